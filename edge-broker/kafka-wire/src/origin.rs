@@ -1,13 +1,15 @@
 //! The origin of a stored batch: a Kafka client wrote it, or the gateway built it.
 //!
-//! Readers trust the headers and time stamps of the gateway's own records, and not those of a
-//! client. The gateway's batches have no base sequence (-1). So a client's batch gets one where it
-//! has none: 0, without a producer id. KafkaJS and Sarama send just that, so every reader takes it.
+//! Readers trust the headers and time stamps of the gateway's own records, but not those of a
+//! client. The gateway's batches are recognised by having no base sequence (-1). A client's batch
+//! that has none is therefore stored with base sequence 0 and no producer id. KafkaJS and Sarama
+//! send exactly that, so every reader accepts it.
 
 use crate::RecordBatch;
 
 impl RecordBatch {
-    /// The batch as it is stored for a Kafka client. One with a base sequence is not touched.
+    /// Marks the batch as written by a Kafka client. Control batches and batches that already have
+    /// a base sequence are returned unchanged.
     #[must_use]
     pub fn of_client(self) -> Self {
         let header = self.header();

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use crate::varint::{Cursor, Small, put_varlong, varlong_len};
 use crate::{BATCH_HEADER_BYTES, BatchError, BatchHeader};
 
-/// One header of a record. Keys may repeat and their order counts.
+/// One header of a record. Keys may repeat, and their order is significant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Header {
     /// Name, by convention UTF-8 (Kafka's clients insist, the format does not).
@@ -37,8 +37,8 @@ pub struct Record {
     pub headers: Vec<Header>,
 }
 
-/// The parts of a record that are the same in each batch, borrowed: what a door has before it
-/// makes a record.
+/// The borrowed key, value and headers of a record: the parts whose encoding does not depend on the
+/// batch. A door has these before it builds a record.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordParts<'a, H> {
     /// Key; `None` is null.
@@ -49,11 +49,11 @@ pub struct RecordParts<'a, H> {
     pub headers: H,
 }
 
-/// Bytes that a record alone in its batch has beside its parts: the batch's header, its own length,
-/// attributes, time and offset.
+/// The overhead of a record that is alone in its batch: the batch header, plus the record's length,
+/// attributes, timestamp and offset.
 const ALONE_BYTES: usize = BATCH_HEADER_BYTES + 19;
 
-/// Size of a record in a batch of its own, before compression, by the bytes of its parts.
+/// Returns the uncompressed size of a batch with a single record whose parts take `parts_bytes`.
 #[must_use]
 pub fn record_bytes(parts_bytes: usize) -> usize {
     parts_bytes + ALONE_BYTES
@@ -78,7 +78,8 @@ where
     pub fn put(self, to: &mut Vec<u8>) {
         put_nullable(to, self.key);
         put_nullable(to, self.value);
-        // Their count stands before them, nearly always in one byte.
+        // The header count precedes the headers. Reserve one byte for it, which is nearly always
+        // enough.
         let (count_at, mut count) = (to.len(), 0);
         to.push(0);
         for (key, value) in self.headers {
@@ -127,8 +128,8 @@ impl Record {
         }
     }
 
-    /// Size in a batch of its own, before compression; less [`BATCH_HEADER_BYTES`] in one with
-    /// others.
+    /// Returns the uncompressed size of a batch that holds only this record. In a batch with other
+    /// records, it takes [`BATCH_HEADER_BYTES`] less.
     #[must_use]
     pub fn bytes(&self) -> usize {
         record_bytes(self.parts().bytes())
@@ -151,11 +152,12 @@ pub struct RecordView<'a> {
     pub(crate) body: &'a [u8],
 }
 
-/// Headers of one record: a header of two bytes takes 64 in a [`Record`].
+/// The maximum number of headers in one record. It bounds memory, because a two-byte header takes
+/// 64 bytes in a [`Record`].
 const HEADERS_MAX: usize = 10_000;
 
 impl<'a> RecordView<'a> {
-    /// Reads one record of a batch, and all of it: nothing inside is left unchecked.
+    /// Reads one record of a batch and checks all of its fields.
     pub(crate) fn read(from: &mut Cursor<'a>, batch: &BatchHeader) -> Result<Self, BatchError> {
         let length = from.count().ok_or(BatchError::Record("length"))?;
         let record = from
@@ -191,7 +193,7 @@ impl<'a> RecordView<'a> {
         self.headers
     }
 
-    /// The value of the first header with this name, unless that has none.
+    /// Returns the value of the first header with this name, or `None` if it is missing or null.
     #[must_use]
     pub fn header(&self, wanted: &[u8]) -> Option<&'a [u8]> {
         self.headers().find(|(name, _)| *name == wanted)?.1
@@ -207,7 +209,7 @@ impl<'a> RecordView<'a> {
         }
     }
 
-    /// Owns the record without copying its bytes, which must be slices of `bytes`.
+    /// Converts the view to an owned record without copying. The view must borrow from `bytes`.
     pub(crate) fn slice_of(&self, bytes: &Bytes) -> Record {
         Record {
             timestamp_ms: self.timestamp_ms,
@@ -248,7 +250,7 @@ impl<'a> HeaderViews<'a> {
         }
         let headers = Self { left, at: from };
         for _ in 0..left {
-            // A count that lies ends here: each header takes at least two bytes.
+            // An overstated count soon fails here, because each header takes at least two bytes.
             read_header(&mut from).ok_or(BatchError::Record("headers longer than their record"))?;
         }
         if from.rest.is_empty() {

@@ -7,8 +7,8 @@ use crate::{BatchError, BatchHeader, Record, RecordView};
 
 /// Largest size of a batch's records after decompression, the same for every reader.
 ///
-/// So a batch that a door takes can be read by store, subscribers and forwarder, too. It is eight
-/// times the largest batch that a topic may allow.
+/// A batch that a door accepts can therefore also be read by the store, subscribers and the
+/// forwarder. The limit is eight times the largest batch that a topic may allow.
 pub const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
 /// The decompressed records of one batch.
@@ -106,7 +106,8 @@ impl<'a> Iterator for RecordViews<'a> {
     }
 }
 
-/// The next record, or the error that ends the batch, or its proper end.
+/// Reads the next record. Returns `None` at the end of the batch, and after an error has been
+/// returned.
 fn next_record<'a>(
     from: &mut Cursor<'a>,
     left: &mut usize,

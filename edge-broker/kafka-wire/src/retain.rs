@@ -1,7 +1,8 @@
-//! Leaves records out of a stored batch, as compaction does; the others stay as they are.
+//! Removes records from a stored batch, as compaction needs. The other records are unchanged.
 //!
-//! A record's own bytes are moved whole, deltas and all, so the header's base offset, base
-//! timestamp and last offset delta stay too. Whoever reads the batch meets gaps in its offsets.
+//! Records are copied byte for byte, including their deltas, so the header's base offset, base
+//! timestamp and last offset delta also stay the same. Readers of the batch see gaps in its
+//! offsets.
 //!
 //! ```text
 //! base 10, last delta 3:  10 a=1 | 11 b=1 | 12 a=2 | 13 b=2     keep 12 and 13
@@ -15,13 +16,13 @@ use crate::{BATCH_HEADER_BYTES, BatchError, BatchHeader, Compression, RecordBatc
 use crate::{RecordsBytes, compression};
 
 impl RecordBatch {
-    /// The batch with only those of its records that `keep` says; `None` when nothing is left.
+    /// Returns the batch with only the records for which `keep` is true, or `None` if none remain.
     ///
-    /// Kept are every such record's offset, timestamp, key, value and headers, and of the header
-    /// where the batch begins and ends, its producer, flags and codec (none, where compressing
-    /// what is left does not pay). The largest timestamp becomes that of the records left, unless
-    /// it is a log-append time. A batch of which all is kept is returned as it was, and so is one
-    /// that holds transaction markers.
+    /// The remaining records keep their offset, timestamp, key, value and headers. The batch keeps
+    /// its offset range, producer, flags and codec, but is left uncompressed if compression no
+    /// longer pays. Its largest timestamp becomes that of the remaining records, unless it is a
+    /// log-append time. The batch is returned unchanged if all records remain, or if it holds
+    /// transaction markers.
     ///
     /// # Errors
     /// When the records cannot be read, or have more than `decompressed_bytes_max` bytes.
@@ -56,7 +57,7 @@ impl RecordBatch {
     }
 }
 
-/// The records that stay, as they lie in the batch.
+/// The remaining records, in their wire encoding.
 #[derive(Default)]
 struct Left {
     records: Vec<u8>,
@@ -87,6 +88,7 @@ impl Left {
     }
 }
 
+/// Builds a batch from the remaining records, compressed with the original codec if that pays.
 fn assemble(header: BatchHeader, left: &Left) -> Result<RecordBatch, BatchError> {
     let codec = header.compression()?;
     let header = BatchHeader {
@@ -100,6 +102,8 @@ fn assemble(header: BatchHeader, left: &Left) -> Result<RecordBatch, BatchError>
     })
 }
 
+/// Builds a batch from a header and a payload already encoded with `codec`, and sets its length and
+/// checksum.
 fn put_together(
     header: BatchHeader,
     codec: Compression,

@@ -13,7 +13,7 @@ use crate::{
     compression,
 };
 
-/// The demands of a topic on the batches that are produced to it.
+/// A topic's requirements for the batches that are produced to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchRules {
     /// Largest size of the records of a compressed batch.
@@ -24,7 +24,7 @@ pub struct BatchRules {
     pub timestamps_ms: RangeInclusive<i64>,
 }
 
-/// The findings about a batch that passed.
+/// The result of validating a batch successfully.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validated {
     /// Largest timestamp of the records. The header may differ: some producers write -1 there.
@@ -44,9 +44,10 @@ pub struct InvalidBatch {
 }
 
 impl RecordBatch {
-    /// Checks a producer's batch and shows each record to `each`, with offsets counted from 0.
+    /// Checks a producer's batch and calls `each` for every record, with offsets counted from 0.
     ///
-    /// An uncompressed batch costs no allocation. `each` has seen the records before a bad one.
+    /// Checking an uncompressed batch does not allocate. If a record is invalid, `each` has already
+    /// been called for the records before it.
     ///
     /// # Errors
     /// The first rule that the batch breaks.
@@ -103,7 +104,7 @@ fn check_records(
 ) -> Result<Validated, InvalidBatch> {
     let mut max_timestamp_ms = NO_TIMESTAMP;
     for (record, index) in RecordViews::new(*header, records).zip(0..=i32::MAX) {
-        // Bytes after the last record are an error, too, but not that of a record.
+        // Trailing bytes after the last record are also an error, but no record is blamed for them.
         let at = |invalid| InvalidBatch {
             record: (index < header.record_count).then_some(index),
             ..invalid
@@ -151,8 +152,8 @@ impl InvalidBatch {
 }
 
 impl From<BatchError> for InvalidBatch {
-    /// Producers send a `CORRUPT_MESSAGE` again. So that code is only for what the way may have
-    /// damaged, and not for mistakes under a checksum that holds.
+    /// Producers retry after `CORRUPT_MESSAGE`. That code is therefore used only for damage that
+    /// may have happened in transit, and not for errors in a batch with a valid checksum.
     fn from(error: BatchError) -> Self {
         let code = match error {
             BatchError::Truncated { .. } | BatchError::BatchLength(_) | BatchError::Crc { .. } => {

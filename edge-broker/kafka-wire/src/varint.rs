@@ -1,8 +1,9 @@
 //! Kafka's zigzag varints, read from slices and written into vectors.
 //!
-//! Read as Kafka's `ByteUtils` reads them: at most 5 (10) bytes, overflowing bits ignored.
+//! They are read as Kafka's `ByteUtils` reads them: at most 5 bytes for a varint and 10 for a
+//! varlong, and overflowing bits are ignored.
 
-/// The rest of a slice that is read. Every method returns `None` rather than run past the end.
+/// A read cursor over a byte slice. Every method returns `None` rather than run past the end.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cursor<'a> {
     pub(crate) rest: &'a [u8],
@@ -41,13 +42,13 @@ impl<'a> Cursor<'a> {
         Some((raw >> 1).cast_signed() ^ -((raw & 1).cast_signed()))
     }
 
-    /// A varint that counts something: `None` when negative, too.
+    /// Reads a varint that is a count or a length. Also returns `None` if it is negative.
     #[inline]
     pub(crate) fn count(&mut self) -> Option<usize> {
         usize::try_from(self.varint()?).ok()
     }
 
-    /// Bytes behind their length; the inner `None` is null (-1).
+    /// Reads length-prefixed bytes. The inner `None` means null (length -1).
     #[inline]
     pub(crate) fn nullable(&mut self) -> Option<Option<&'a [u8]>> {
         match self.varint()? {

@@ -1,9 +1,11 @@
-//! Ways to write a group to sled: one `insert` per value under ascending keys, one `apply_batch`
-//! per group, or as the store puts them, between fences (`sled_disk/leaves.rs`).
+//! Benchmarks three ways to write a group to sled: one `insert` per value under ascending keys, one
+//! `apply_batch` per group, and the store's way, which inserts between fence keys (see
+//! `sled_disk/leaves.rs`).
 //!
-//! `cargo bench -p edge-log --bench engine [-- TOTAL_BYTES]`. Slices of 16 MB, values of 7 KiB,
-//! `flush` and a sync of our own after each group, as the store does it; the folder is made in
-//! `$EDGE_LOG_BENCH_DIR`, else under the target folder, so that it is on a real disk.
+//! Run it with `cargo bench -p edge-log --bench engine [-- TOTAL_BYTES]`. Like the store, it uses
+//! slices of 16 MB and values of 7 KiB, and calls `flush` and its own sync after each group. The
+//! folder is created in `$EDGE_LOG_BENCH_DIR`, or else under the target folder, so that it is on a
+//! real disk.
 #![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs)]
 
 use std::fs::File;
@@ -22,7 +24,7 @@ enum Way {
     Fenced,
 }
 
-/// One slice, written one way.
+/// An open slice: either a plain sled database with its file, or the store's wrapper.
 enum Open {
     Sled(sled::Db, File),
     Store(SledSlice),
@@ -105,8 +107,8 @@ fn open(way: Way, path: &Path) -> Open {
     Open::Sled(db, File::open(path.join("db")).unwrap())
 }
 
-/// Makes all of it durable, and says how long the sync itself took; the store's has the flush in
-/// it.
+/// Makes all writes durable and returns how long the sync took. For `Open::Store`, that time
+/// includes sled's flush.
 fn sync(slice: &Open) -> Duration {
     if let Open::Sled(db, _) = slice {
         db.flush().unwrap();

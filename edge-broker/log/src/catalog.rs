@@ -1,7 +1,9 @@
-//! Which slice holds what: the slices in write order, and each partition's parts of them.
+//! The in-memory catalogue of the log: the slices in write order, and each partition's part of each
+//! slice.
 //!
-//! Small: a sealed slice costs its summary, not its index. The store changes it under a lock held
-//! for microseconds; readers look locations up and read the disk without the lock.
+//! It is small, because it holds only the summary of a sealed slice and not its index. The store
+//! changes it under a lock that is held for microseconds. Readers look up locations under the lock,
+//! and release it before they read the disk.
 
 mod parts;
 mod terms;
@@ -22,32 +24,35 @@ use crate::{EntryKind, PartitionSpan, SliceInfo, TopicPartition};
 #[derive(Debug)]
 pub struct SliceEntry {
     pub number: u64,
-    /// Without its partitions, which are in [`Catalog`]. Kept up to date while written.
+    /// The slice's summary, updated as the slice is written. Its partitions are moved to
+    /// [`Catalog`].
     pub summary: Summary,
-    /// In memory until the slice is sealed.
+    /// The slice's index, which is held in memory until the slice is sealed.
     pub live: Option<SliceIndex>,
     pub file_bytes: u64,
-    /// Of its batches.
+    /// The live and total size of the slice's batches.
     pub bytes: LiveBytes,
+    /// Whether a write or sync to the slice has failed.
     pub poisoned: bool,
-    /// An earlier process left entries in its journal. It is copied, because nobody knows which of
-    /// them the engine has synced.
+    /// Whether an earlier process left entries in the slice's journal. Such a slice is copied,
+    /// because it is unknown which of those entries the engine has synced.
     pub journaled: bool,
-    /// A read found damage in it.
+    /// Whether a read found damage in the slice.
     pub damaged: bool,
-    /// So often the disk failed a reader.
+    /// How many reads failed with a disk error.
     pub failed_reads: u32,
-    /// So often the disk failed who copied it.
+    /// How many attempts to copy the slice failed with a disk error.
     pub failed_copies: u32,
-    /// Before the next try to copy it.
+    /// The back-off before the next attempt to copy the slice.
     pub copy_pause: Pause,
 }
 
-/// A slice that failed its readers so often is copied, what can be read of it.
+/// After this many failed reads, the readable contents of a slice are copied to a new one.
 const FAILED_READS_MAX: u32 = 10;
 
 impl SliceEntry {
-    /// The last index that no later slice voids; less than the first when there is none.
+    /// The last Raft index that no later slice has overwritten. It is less than the first index if
+    /// no entry remains.
     pub fn last_index(&self) -> u64 {
         self.summary
             .last_index
@@ -59,12 +64,13 @@ impl SliceEntry {
         self.live.is_none()
     }
 
-    /// Whether the slice can stay as it is.
+    /// Whether the slice can stay as it is, rather than having to be copied.
     pub fn trusted(&self) -> bool {
         self.is_sound() && !self.journaled
     }
 
-    /// The part of its files that its live batches take. Packed ones take less than their length.
+    /// The share of the slice's file size that its live batches take. Compressed batches take less
+    /// than their length.
     pub fn live_file_bytes(&self) -> u64 {
         packed_bytes(self.bytes.live, self.bytes.all, self.file_bytes)
     }
@@ -75,12 +81,13 @@ impl SliceEntry {
     }
 }
 
-/// A slice to look in.
+/// A slice that a reader should search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lookup {
     pub number: u64,
     /// The slice's position in write order.
     pub position: u64,
+    /// Entries from this Raft index on were overwritten by a later slice.
     pub void_from: u64,
     pub first_index: u64,
     pub last_index: u64,
@@ -89,9 +96,9 @@ pub struct Lookup {
 /// Slices of an import that is not finished.
 #[derive(Debug, Default)]
 pub struct Imported {
-    /// The import that may add to them. 0 means none.
+    /// The id of the import that may add slices, or 0 for none.
     pub by: u64,
-    /// The last index in them.
+    /// The last Raft index in these slices.
     pub last_index: u64,
     pub slices: Vec<u64>,
 }
@@ -107,26 +114,29 @@ impl Imported {
 /// The slices of one store.
 #[derive(Debug, Default)]
 pub struct Catalog {
-    /// By first write sequence.
+    /// The slices, keyed by their first write sequence.
     slices: BTreeMap<u64, SliceEntry>,
     parts: HashMap<TopicPartition, Vec<Part>>,
+    /// The start offset of each partition.
     starts: Arc<BTreeMap<TopicPartition, i64>>,
-    /// The last frame of each partition whose records retention took, since the store was opened.
+    /// For each partition, the last frame from which retention has deleted records since the store
+    /// was opened.
     taken: BTreeMap<TopicPartition, u64>,
     /// Removals of records by retention and compaction, since the store was opened.
     pub removals: Arc<BTreeMap<TopicPartition, crate::Removal>>,
-    /// First raft index that is kept.
+    /// The first Raft index that is still stored.
     pub first_index: u64,
     /// Last raft index; `first_index - 1` when there is none.
     pub last_index: u64,
-    /// Another store's log, as far as it was taken in and is not part of this one yet.
+    /// The slices received so far from another store's log. They are not yet part of this log.
     pub imported: Imported,
-    /// How often slices took the place of others: positions in write order change by it.
+    /// How many times slices were replaced by copies. Each replacement changes positions in write
+    /// order.
     pub copies: u64,
 }
 
 impl Catalog {
-    /// Adds a slice; `live` when it is not sealed.
+    /// Adds a slice. `live` is its in-memory index, if it is not sealed.
     pub fn add(
         &mut self,
         number: u64,
@@ -155,7 +165,8 @@ impl Catalog {
         }
     }
 
-    /// A slice was sealed: its index is stored, its parts are known exactly.
+    /// Records that a slice was sealed. Drops its in-memory index, and replaces its parts with the
+    /// exact ones from `summary`.
     pub fn seal(&mut self, number: u64, summary: &Summary, file_bytes: u64) {
         let Some(key) = self.key_of(number) else {
             return;
@@ -170,7 +181,7 @@ impl Catalog {
         }
     }
 
-    /// Takes a slice out.
+    /// Removes a slice from the catalogue.
     pub fn remove(&mut self, number: u64) -> Option<SliceEntry> {
         let key = self.key_of(number)?;
         self.remove_parts(key);
@@ -201,7 +212,7 @@ impl Catalog {
             .rfind(|slice| slice.number == number)
     }
 
-    /// A durable frame of the newest slice.
+    /// Records a frame that has become durable in the newest slice.
     pub fn push(&mut self, number: u64, frame: FrameLocation, kind: EntryKind, data: &[u8]) {
         if frame.index <= self.last_index {
             self.void_before(number, frame.index);
@@ -233,9 +244,11 @@ impl Catalog {
             .map(|(key, _)| *key)
     }
 
-    /// A write of `index` to slice `number` voids what older slices have from there on. What is
-    /// in the slice itself its own index takes out. The parts stay as they are: they may promise
-    /// too much, so a lookup goes on to the next slice when one has nothing.
+    /// Marks the entries of older slices from `index` on as void, because `index` was written to
+    /// slice `number`. Overwritten entries within that slice are removed by its own index.
+    ///
+    /// The parts are not updated and may now overstate their range, so a lookup continues with the
+    /// next slice if it finds nothing.
     pub fn void_before(&mut self, number: u64, index: u64) {
         for entry in self
             .slices
@@ -248,7 +261,8 @@ impl Catalog {
         }
     }
 
-    /// Slices from a position in write order on whose part of a partition may hold what is wanted.
+    /// Returns the slices whose part of `partition` satisfies `wants`, starting at position `from`
+    /// in write order.
     pub fn lookup(
         &self,
         partition: TopicPartition,
@@ -261,7 +275,8 @@ impl Catalog {
         found.filter_map(move |part| self.slices.get(&part.slice).map(lookup))
     }
 
-    /// The slice with the first frame from an index on; of two that claim it, the later one.
+    /// Returns the slice with the first frame at or after `index`. If two slices claim that frame,
+    /// the later one wins.
     pub fn lookup_frame(&self, index: u64) -> Option<Lookup> {
         let first = |entry: &&SliceEntry| entry.summary.first_index.max(index);
         let slices = self.slices.values().rev();
@@ -269,7 +284,7 @@ impl Catalog {
         having.min_by_key(first).map(lookup)
     }
 
-    /// The figures of each slice.
+    /// Returns the statistics of each slice.
     pub fn infos(&self, droppable: impl Fn(&SliceEntry) -> bool) -> Vec<SliceInfo> {
         let mut partitions: HashMap<u64, Vec<PartitionSpan>> = HashMap::new();
         for (partition, parts) in &self.parts {

@@ -1,10 +1,13 @@
-//! Checkpoint files: the newest that is whole counts.
+//! Reads and writes checkpoint files. The newest intact checkpoint is the one that is used.
 //!
-//! Each is written twice, and one before it is kept. Until the second is on the disk a start could
-//! need the frames from the one before it on, should the first turn out to be damaged: retention
-//! follows [`Loaded::covered_index`]. The checkpoint before cannot serve as the second copy: the
-//! next one may need appends, and a full store refuses them until retention has made room. The data
-//! is the site's; here it gets an index, a term and a checksum. `upkeep` has the copies made.
+//! The site supplies the data, and this module adds an index, a term and a checksum. Each
+//! checkpoint is written twice, and one file of an earlier checkpoint is also kept. `upkeep`
+//! schedules the second copy.
+//!
+//! Until that copy is on disk, a restart that finds the first copy damaged needs all frames since
+//! the previous checkpoint. Retention therefore follows [`Loaded::covered_index`]. The previous
+//! checkpoint cannot serve as the second copy, because the next checkpoint may need appends, which
+//! a full store refuses until retention has freed space.
 
 use bytes::{Buf, BufMut, Bytes};
 
@@ -14,13 +17,14 @@ use crate::{Checkpoint, Disk, DiskError, retry};
 const FOLDER: &str = "checkpoint";
 const MAGIC: [u8; 8] = *b"edgeckp1";
 const HEAD_BYTES: usize = 8 + 8 + 8 + 8;
+/// How many files are retained: both copies of the newest checkpoint, and one older file.
 const KEPT: usize = 3;
 
 fn name(index: u64) -> String {
     format!("{FOLDER}/{index:020}")
 }
 
-/// A name without what tells a copy.
+/// Returns a file name without the suffix that marks the second copy.
 fn index_of(name: &str) -> &str {
     name.trim_end_matches('b')
 }
@@ -29,7 +33,8 @@ fn copy_name(index: u64) -> String {
     format!("{}b", name(index))
 }
 
-/// The data is written from where it is: with many sessions it has tens of megabytes.
+/// Writes a checkpoint file without copying the data, which takes tens of megabytes if there are
+/// many sessions.
 fn write<D: Disk>(disk: &D, name: &str, checkpoint: &Checkpoint) -> Result<(), DiskError> {
     let mut head = Vec::with_capacity(HEAD_BYTES);
     head.put_slice(&MAGIC);
@@ -40,7 +45,7 @@ fn write<D: Disk>(disk: &D, name: &str, checkpoint: &Checkpoint) -> Result<(), D
     disk.replace_file_with(name, &[&head, &checkpoint.data, &crc.to_le_bytes()])
 }
 
-/// The data stays where it was read.
+/// Decodes a checkpoint file without copying the data. Returns `None` if the file is damaged.
 fn decode(bytes: &Bytes) -> Option<Checkpoint> {
     let (body, mut crc) = bytes.split_at_checked(bytes.len().checked_sub(4)?)?;
     if crc.get_u32_le() != crc32c::crc32c(body) {
@@ -60,16 +65,16 @@ fn decode(bytes: &Bytes) -> Option<Checkpoint> {
 /// The contents of the folder.
 #[derive(Debug, Default)]
 pub struct Loaded {
-    /// The newest that is whole.
+    /// The newest intact checkpoint.
     pub newest: Option<Checkpoint>,
-    /// The index from which a start would continue without the newest checkpoint file.
+    /// The index from which a restart would continue if the newest checkpoint file were lost.
     pub covered_index: u64,
-    /// How many files are not whole.
+    /// How many files are damaged or unreadable.
     pub damaged: usize,
 }
 
-/// Looks at every file. Damaged ones go when another counts: by their names they would be kept
-/// before it.
+/// Reads every checkpoint file. If one is intact, the damaged ones are removed, because
+/// `remove_old` goes by name and might keep them instead of the intact one.
 pub fn load<D: Disk>(disk: &D) -> Result<Loaded, DiskError> {
     let mut loaded = Loaded::default();
     let mut useless = Vec::new();
@@ -114,7 +119,7 @@ impl Loaded {
     }
 }
 
-/// The files, the newest first, and of two of one index the first that was written.
+/// Lists the files, newest first. A checkpoint's first file precedes its second copy.
 fn names<D: Disk>(disk: &D) -> Result<Vec<String>, DiskError> {
     let mut names = disk.list_files(FOLDER)?;
     names.sort_unstable();
@@ -122,14 +127,14 @@ fn names<D: Disk>(disk: &D) -> Result<Vec<String>, DiskError> {
     Ok(names)
 }
 
-/// Writes a checkpoint and lets old ones go.
+/// Writes a checkpoint and removes old ones.
 pub fn save<D: Disk>(disk: &D, checkpoint: &Checkpoint) -> Result<(), DiskError> {
     write(disk, &name(checkpoint.index), checkpoint)?;
     remove_old(disk)
 }
 
-/// Writes a checkpoint that is there a second time, and the first one anew if that went bad. A
-/// second one that is there already may never have been synced.
+/// Writes the second copy of a saved checkpoint, and rewrites the first if it is damaged. An
+/// existing second copy is overwritten, because it may never have been synced.
 pub fn copy<D: Disk>(disk: &D, checkpoint: &Checkpoint) -> Result<(), DiskError> {
     let first = name(checkpoint.index);
     let found = disk.read_file(&first, usize::MAX).ok().flatten();
@@ -147,8 +152,8 @@ fn remove_old<D: Disk>(disk: &D) -> Result<(), DiskError> {
     old.try_for_each(|name| disk.remove_file(name))
 }
 
-/// Moves all of them aside, when none can be read: perhaps somebody else can, and nothing else
-/// names the topics. Returns where to.
+/// Quarantines all checkpoint files and returns their new paths. This is for when none can be read:
+/// they are the only record of the topics' names, and someone may yet recover them.
 pub fn quarantine_all<D: Disk>(disk: &D) -> Result<Vec<String>, DiskError> {
     let names = names(disk)?;
     names

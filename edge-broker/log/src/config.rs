@@ -1,24 +1,24 @@
-//! The numbers of one store. Where they come from is the program's affair.
+//! The configuration of one store, which the embedding program supplies.
 
 /// Limits and sizes of one store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreConfig {
     /// A slice is closed once it holds this much.
     pub slice_bytes: u64,
-    /// Files of older slices open for reading at one time.
+    /// How many older slices may be open for reading at once.
     pub slices_open_max: usize,
-    /// Of sled, for the slice that is written.
+    /// The size of sled's cache for the slice being written.
     pub cache_bytes: u64,
     /// The newest slices up to this size stay whole for raft.
     pub raft_window_bytes: u64,
-    /// All files of the store together.
+    /// The limit on the total size of the store's files.
     pub bytes_max: u64,
-    /// Left to the rest of the machine.
+    /// The free space that the store leaves on the filesystem for other programs.
     pub free_bytes_min: u64,
     /// The size of a file that is deleted when the filesystem is full. 0 means no such file.
     pub ballast_bytes: u64,
-    /// Keys that compaction knows at a time, 29 bytes of memory each while it runs. With more keys
-    /// than that it goes over the log several times.
+    /// How many keys compaction tracks at a time. Each takes 29 bytes of memory while it runs. With
+    /// more keys, it scans the log several times.
     pub compaction_keys_max: usize,
 }
 

@@ -1,9 +1,9 @@
 //! Copies frames into a new, sealed slice: salvage, evacuation of a poisoned slice, rewriting, and
 //! the import of another store's log.
 //!
-//! A plain file beside the slice says from the start what it is a copy of; the stored index is
-//! the last thing written. A copy without an index does not count while its originals are there.
-//! Only after it are they removed or moved aside.
+//! A plain file beside the new slice is written first, and records which slices it replaces. The
+//! index is written last. A copy without an index is ignored as long as its originals exist, and
+//! they are removed or quarantined only after the index is stored.
 
 use crate::pack::Packer;
 use crate::scan::{Found, SliceHeader, copy_file};
@@ -17,16 +17,17 @@ use crate::{Disk, DiskError, Slice};
 pub struct Plan {
     pub number: u64,
     pub store_id: u64,
-    /// The write before its first one.
+    /// The write sequence that precedes the copy's first write.
     pub continues: u64,
-    /// The last write it stands for, be it in it or not.
+    /// The last write sequence that the copy covers, even if that write is not copied.
     pub covers: u64,
+    /// The numbers of the original slices.
     pub replaces: Vec<u64>,
-    /// Dead batches are left out.
+    /// Whether dead batches are left out.
     pub reduced: bool,
-    /// The smallest index its originals voided in slices before them.
+    /// The lowest Raft index that the originals overwrote in earlier slices.
     pub voids_from: u64,
-    /// Later slices void it from this index on.
+    /// The Raft index from which later slices have overwritten the copy's entries.
     pub void_from: u64,
 }
 
@@ -45,14 +46,14 @@ impl Plan {
         }
     }
 
-    /// Frames of another store's log: nothing here is copied.
+    /// Whether the frames come from another store's log, so that no local slice is replaced.
     fn is_import(&self) -> bool {
         self.reduced && self.replaces.is_empty()
     }
 }
 
-/// Writes the copy, synced and sealed, and returns its index too; `None` when there was no frame.
-/// Frames come in write order and are let go of one by one.
+/// Writes, syncs and seals the copy. Returns its summary and index, or `None` if there were no
+/// frames. The frames must be in write order, and are dropped as they are written.
 pub fn write<D: Disk>(
     disk: &D,
     secret: Secret,
@@ -138,7 +139,7 @@ impl<D: Disk> Writing<D> {
         self.stored_bytes
     }
 
-    /// Syncs and seals it; from then on it counts.
+    /// Syncs and seals the copy and stores its index, which makes it valid.
     pub fn finish(self, disk: &D, secret: Secret) -> Result<(Summary, SliceIndex), DiskError> {
         let Writing {
             plan,
@@ -168,7 +169,7 @@ impl<D: Disk> Writing<D> {
     }
 }
 
-/// Notes that an imported slice is finished: should it lose its index now, it still counts.
+/// Marks an imported slice as finished, so that it stays valid even if it loses its index.
 pub fn end_import<D: Disk>(disk: &D, number: u64) -> Result<(), DiskError> {
     disk.remove_file(&copy_file(number))
 }

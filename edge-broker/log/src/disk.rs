@@ -1,8 +1,9 @@
-//! The small trait between the store and what keeps its bytes.
+//! The traits through which the store accesses its storage.
 //!
-//! Two implementations: [`SledDisk`](crate::SledDisk), real folders with one sled Db per slice, and
-//! `sim::MemDisk`, the twin that forgets, tears and lies by a seed. What a stored
-//! value is they do not know: that it is whole, and whose, is checked by those who read it.
+//! There are two implementations. [`SledDisk`](crate::SledDisk) uses real folders, with one sled
+//! database per slice. `sim::MemDisk` simulates a disk, and injects faults such as lost and torn
+//! writes from a seed. Both treat values as opaque bytes. Readers check that a value is intact and
+//! where it belongs.
 
 use std::collections::HashMap;
 
@@ -10,15 +11,15 @@ use crate::DiskError;
 
 /// A folder that holds slices and plain files.
 pub trait Disk: Send + Sync + Sized + 'static {
-    /// A slice that is written.
+    /// A slice that is open for writing.
     type Slice: Slice;
     /// A slice that nobody writes any more.
     type Closed: ClosedSlice;
 
     /// Numbers of the slices that exist.
     fn slice_numbers(&self) -> Result<Vec<u64>, DiskError>;
-    /// Creates an empty slice, and beside it the plain file `slices/<number>/secret`; once it
-    /// returns, both exist for sure. After an error nothing is left of them.
+    /// Creates an empty slice, and beside it the plain file `slices/<number>/secret`. On success
+    /// both are durable. After an error, neither exists.
     fn create_slice(&self, number: u64, secret_file: &[u8]) -> Result<Self::Slice, DiskError>;
     /// Opens a slice to go on writing it. `Damaged` means that it cannot be opened; what is in it
     /// may still be salvaged.
@@ -30,12 +31,12 @@ pub trait Disk: Send + Sync + Sized + 'static {
     fn seal_slice(&self, number: u64) -> Result<(), DiskError>;
     /// Size of a slice's files.
     fn slice_bytes(&self, number: u64) -> u64;
-    /// Removes a slice; who reads it may fail from then on. Fine if there is none; a try that
-    /// failed is finished by the next.
+    /// Removes a slice, after which its readers may fail. Succeeds if the slice does not exist. If
+    /// a removal fails, the next call completes it.
     fn remove_slice(&self, number: u64) -> Result<(), DiskError>;
-    /// Moves a slice aside, likewise; returns where to.
+    /// Like `remove_slice`, but moves the slice to the quarantine folder. Returns its new path.
     fn quarantine_slice(&self, number: u64) -> Result<String, DiskError>;
-    /// Moves a plain file there, likewise.
+    /// Like `quarantine_slice`, but for a plain file.
     fn quarantine_file(&self, name: &str) -> Result<String, DiskError>;
 
     /// Reads a plain file, at most its first `bytes_max` bytes.
@@ -49,26 +50,29 @@ pub trait Disk: Send + Sync + Sized + 'static {
     }
     /// Removes a plain file; fine if there is none.
     fn remove_file(&self, name: &str) -> Result<(), DiskError>;
-    /// Names of what is in a folder, with the folder's.
+    /// Lists the entries of a folder, each prefixed with the folder's name.
     fn list_files(&self, folder: &str) -> Result<Vec<String>, DiskError>;
     /// Writes into an existing plain file, in place and not synced.
     fn write_at(&self, name: &str, offset: u64, bytes: &[u8]) -> Result<(), DiskError>;
     /// Makes what [`write_at`](Disk::write_at) wrote durable.
     fn sync_file(&self, name: &str) -> Result<(), DiskError>;
-    /// Creates a file that occupies so many bytes; after an error there is none.
+    /// Creates a file that occupies `bytes` on the disk. After an error, the file does not exist.
     fn allocate_file(&self, name: &str, bytes: u64) -> Result<(), DiskError>;
 
-    /// A folder in this one, as a disk of its own; `None` if there is none and none is wanted.
+    /// Opens a subfolder as a disk of its own. Returns `None` if it does not exist and `create` is
+    /// false.
     fn inner(&self, name: &str, create: bool) -> Result<Option<Self>, DiskError>;
 
-    /// Makes names durable, those in the folders of these slices and in all others that belong to
-    /// no slice: what an earlier process created, renamed or removed last may only be in the cache.
+    /// Syncs the directory entries in the folders of these slices, and in all folders that belong
+    /// to no slice. An earlier process's last creations, renames and removals may still be only in
+    /// the cache.
     fn sync_names(&self, slices: &[u64]) -> Result<(), DiskError>;
     /// Size of a plain file; 0 if there is none.
     fn file_bytes(&self, name: &str) -> u64;
     /// Size of the store's files, quarantine and spool included.
     fn bytes_used(&self) -> u64;
-    /// Like `bytes_used`, but without a look at the slices whose sizes are known, by their numbers.
+    /// Like `bytes_used`, but does not measure the slices whose sizes are given, keyed by slice
+    /// number.
     #[doc(hidden)]
     fn bytes_used_knowing(&self, _slice_bytes: &HashMap<u64, u64>) -> u64 {
         self.bytes_used()
@@ -85,19 +89,19 @@ pub trait Disk: Send + Sync + Sized + 'static {
     fn random(&self) -> u64;
     /// Whether slow work goes to a thread of its own.
     fn background(&self) -> bool;
-    /// Whether the disk was opened only to be read. Nothing is built on its log then, so the newest
-    /// frames count without proof that they are durable.
+    /// Whether the disk was opened only to be read. Nothing is appended to its log then, so the
+    /// newest frames are accepted without proof that they are durable.
     fn is_view(&self) -> bool {
         false
     }
 
-    /// Makes sure, durably, that no program opens the folder which knows neither journals nor
-    /// packs. A disk that cannot do so gets neither.
+    /// Durably marks the folder, so that older versions without support for journals and packs
+    /// cannot open it. On a disk that cannot do this, the store uses neither.
     #[doc(hidden)]
     fn write_barrier(&self) -> Result<(), DiskError> {
         Ok(())
     }
-    /// Whether that was done, by this process or an earlier one.
+    /// Whether this process or an earlier one has written the barrier (see `write_barrier`).
     #[doc(hidden)]
     fn has_barrier(&self) -> bool {
         false
@@ -124,24 +128,26 @@ pub trait Slice: Send + Sync + 'static {
     fn put_in_pairs(&self, sequence: u64, values: &[u8]) -> Result<(), DiskError> {
         self.put(sequence, values)
     }
-    /// Makes everything put so far durable. After an error nothing put since the last good sync
-    /// is known to be, and no later sync can change that.
+    /// Makes everything put so far durable. After an error, anything put since the last successful
+    /// sync may be lost, even if a later sync succeeds.
     fn sync(&self) -> Result<(), DiskError>;
     /// Reads one value.
     fn get(&self, sequence: u64, part: u32) -> Result<Option<Vec<u8>>, DiskError>;
-    /// Reads back past every cache what was synced, to prove that it is there.
+    /// Reads the synced data back, bypassing all caches, to verify that it is on the device.
     fn prove(&self) -> Result<(), DiskError>;
     /// Size of the slice's files.
     fn bytes(&self) -> u64;
 }
 
-/// A slice that nobody writes any more: its bytes, by location. What lies where they say
-/// themselves.
+/// Raw read access to a slice that is no longer written. Its values identify themselves, so they
+/// can be found by scanning.
 pub trait ClosedSlice: Send + Sync + 'static {
-    /// Shows every location where a value may begin, with what lies there: all of the value if one
-    /// is there, perhaps with more behind it. `found` answers how many bytes of it are a value. 0
-    /// means none; what is inside of a value is not shown. In any order, some values perhaps twice.
-    /// What cannot be read is passed over, and answered for.
+    /// Calls `found` with every location at which a value may begin, and with the bytes there. If a
+    /// value does begin there, the bytes hold all of it, and perhaps more.
+    ///
+    /// `found` returns the length of the value, or 0 if there is none. Locations inside a value are
+    /// skipped. Values come in any order, and some may come twice. Unreadable regions are skipped,
+    /// and make the result `Seen::Part`.
     fn find_values(&self, found: &mut dyn FnMut(u64, &[u8]) -> usize) -> Result<Seen, DiskError>;
     /// Reads the given number of bytes from a location, or fewer at the end.
     fn read_at(
@@ -154,7 +160,7 @@ pub trait ClosedSlice: Send + Sync + 'static {
     fn bytes(&self) -> u64;
 }
 
-/// How much of a slice was seen when it was looked through.
+/// How much of a slice could be read during a scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Seen {
     /// All of it: a value that was not found is not there.
@@ -164,12 +170,12 @@ pub enum Seen {
     Part,
 }
 
-/// How bytes are taken that the disk cannot read.
+/// How to treat bytes that the disk cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unreadable {
-    /// An error: what cannot be read now is not gone.
+    /// Return an error, because the bytes may be readable later.
     IsError,
-    /// Zero, so that what is around them can be saved.
+    /// Read them as zeros, so that the data around them can be salvaged.
     IsZero,
 }
 

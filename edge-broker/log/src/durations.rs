@@ -1,8 +1,9 @@
-//! The newest durations of one kind, and what most of them do not exceed.
+//! Percentiles over a sliding window of recent durations.
 //!
-//! Pure. Syncs are measured by it here, commits in `edge-site`, acknowledgements in the MQTT door.
+//! This crate uses it for syncs, `edge-site` for commits, and the MQTT door for acknowledgements.
+//! It does no I/O.
 
-/// How many are remembered.
+/// How many durations the window holds.
 const KEPT: usize = 1024;
 
 /// The newest durations, in microseconds.
@@ -15,9 +16,9 @@ pub struct Durations {
 /// Percentiles of durations; 0 while there are none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Percentiles {
-    /// Half of them were no longer.
+    /// The median, in microseconds.
     pub p50_us: u64,
-    /// 99 % of them were no longer.
+    /// The 99th percentile, in microseconds.
     pub p99_us: u64,
 }
 
@@ -32,7 +33,8 @@ impl Durations {
         self.next = (self.next + 1) % KEPT;
     }
 
-    /// Goes through all of them: for a status, not for every duration.
+    /// Computes the percentiles. This scans the whole window, so call it for a status report rather
+    /// than after every `add`.
     pub fn percentiles(&self) -> Percentiles {
         let Some(last) = self.us.len().checked_sub(1) else {
             return Percentiles::default();

@@ -1,6 +1,6 @@
-//! The parts of the log: partitions, raft entries, raft's hard state, checkpoints.
+//! The basic types of the log: partitions, Raft entries, Raft's hard state and checkpoints.
 //!
-//! Plain data. Nothing here reads or writes a disk. Everybody uses it.
+//! They are plain data, used throughout the broker. Nothing here reads or writes a disk.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

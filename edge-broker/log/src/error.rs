@@ -1,6 +1,6 @@
-//! Errors, by who must act.
+//! The error types of the log, grouped by who has to handle them.
 
-/// A frame that cannot be read: the store's damage, or a newer program's format.
+/// A frame cannot be read, because it is damaged or was written by a newer version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The bytes end before the frame does.
@@ -17,7 +17,7 @@ pub enum FrameError {
     Item(u8),
 }
 
-/// The answer of a disk that cannot do what was asked.
+/// An error from a disk operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DiskError {
     /// No space left on the device.
@@ -35,8 +35,9 @@ pub enum DiskError {
     /// The filesystem takes no writes; what is there can be read.
     #[error("the filesystem is read-only")]
     ReadOnly,
-    /// The system did not let us: a file of another user, too many open files, no memory. That says
-    /// nothing about what is stored, so nothing is decided by it.
+    /// The operating system refused, for example because of another user's file, too many open
+    /// files or lack of memory. This implies nothing about the stored data, so it is never treated
+    /// as damage.
     #[error("{what}; {remedy}")]
     Denied {
         /// The operation that was refused, and its file.
@@ -47,8 +48,9 @@ pub enum DiskError {
 }
 
 impl DiskError {
-    /// Sorts the outcome of a read by which something is decided: what the disk cannot read may be
-    /// gone (inside), what the system denies is not (outside).
+    /// Separates `Denied` from the other outcomes of a read. `Denied` becomes the outer error,
+    /// because no data is lost. Any other error becomes the inner one, and means that the data may
+    /// be lost.
     ///
     /// `unless_denied(read)?.ok()` is what was read, or `None` for a file that is damaged.
     pub(crate) fn unless_denied<T>(
@@ -61,7 +63,8 @@ impl DiskError {
     }
 }
 
-/// Why a store could not be opened. Damage is no reason: it is salvaged and reported.
+/// Why a store could not be opened. Damage does not prevent opening: the store salvages what it can
+/// and reports the rest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
     /// Another process has it open.
@@ -90,7 +93,7 @@ pub enum PersistError {
         /// The limit that was reached.
         cause: String,
     },
-    /// A sync failed, and so did the proof of a new slice.
+    /// A sync failed, and a new slice could not be written and verified either.
     #[error("storage failed, next try in {retry_after_ms} ms: {cause}")]
     Poisoned {
         /// When to try again.
@@ -108,17 +111,17 @@ pub enum PersistError {
 /// Why nothing could be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// The place is damaged; [`maintain`](crate::Store::maintain) salvages what is left of the
-    /// slice, after which the same read answers with what survived.
+    /// The requested data is damaged. [`maintain`](crate::Store::maintain) salvages what is left of
+    /// the slice, after which the same read returns what survived.
     #[error("stored bytes are damaged: {0}")]
     Damaged(String),
     /// The disk failed for now.
     #[error("cannot read: {0}")]
     Disk(DiskError),
-    /// Entries before this index are no longer kept.
+    /// The requested entry is no longer stored.
     #[error("entry is no longer kept, first index: {first_index}")]
     Compacted {
-        /// The first index that is.
+        /// The first index that is still stored.
         first_index: u64,
     },
 }

@@ -9,7 +9,8 @@
 //! store id, kind, length, checksum) differs from store to store and is put around the entry
 //! where it is stored: see `value`.
 //!
-//! The site's core builds frames, everybody reads them. Bytes in, bytes out; no copies on reading.
+//! The site's core builds frames, and many components read them. This module only encodes and
+//! decodes, and decoding does not copy.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -20,16 +21,16 @@ use crate::{FrameError, TopicPartition};
 pub struct FrameHeader {
     /// Format level.
     pub level: u8,
-    /// The proposer's term; differs from the entry's when a deposed leader's frame was passed on,
-    /// and then the frame applies as nothing.
+    /// The proposer's term. It differs from the entry's term if a deposed leader's frame was
+    /// forwarded, and the frame is then applied as a no-op.
     pub proposer_term: u64,
     /// The proposer's store.
     pub store_id: u64,
-    /// The number of the proposal that the frame holds, as its proposer counts.
+    /// The proposer's own sequence number for the proposal in this frame.
     pub first_intake: u64,
     /// The site's time, which never goes back.
     pub site_time_ms: i64,
-    /// The boot of the proposer.
+    /// Identifies the boot during which the proposer built the frame.
     pub boot_id: u64,
     /// Milliseconds since that boot.
     pub boot_ms: u64,
@@ -50,7 +51,7 @@ pub const CONTROL_ITEM_BYTES: usize = 5;
 const TAG_BATCH: u8 = 1;
 const TAG_CONTROL: u8 = 2;
 
-/// One thing in a frame.
+/// One item of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
     /// Records of one partition.
@@ -112,7 +113,7 @@ impl FrameBuilder {
         FrameBuilder::with_capacity(header, 4096)
     }
 
-    /// Like `new`, but for about so many bytes.
+    /// Like `new`, but preallocates `bytes`.
     pub fn with_capacity(header: &FrameHeader, bytes: usize) -> FrameBuilder {
         let mut buffer = BytesMut::with_capacity(bytes.max(FRAME_HEADER_BYTES));
         header.put(&mut buffer);
@@ -153,7 +154,7 @@ impl FrameBuilder {
     }
 }
 
-/// A frame that was read. Its items borrow nothing and copy nothing.
+/// A decoded frame. Its items are reference-counted slices of its data, not copies.
 #[derive(Clone, Debug)]
 pub struct Frame {
     header: FrameHeader,
@@ -161,7 +162,8 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// Reads a frame and checks that it consists of whole items; the checksum is the store's.
+    /// Decodes a frame and checks that it consists of whole items. The checksum is verified by the
+    /// store, not here.
     pub fn decode(data: Bytes) -> Result<Frame, FrameError> {
         let header = FrameHeader::decode(&data)?;
         let mut at = FRAME_HEADER_BYTES;

@@ -1,7 +1,9 @@
-//! Holds: the frames that a snapshot has yet to read, as the snapshot and the store share them.
+//! Holds, which protect the frames that a snapshot has yet to read. Each hold is shared between its
+//! snapshot and the store.
 //!
-//! The snapshot shortens its hold as it reads, and ends it by dropping it. The store leaves held
-//! slices alone while it has space, and notes here what it has removed from them all the same.
+//! The snapshot shrinks its hold as it reads, and releases it by dropping it. The store leaves held
+//! slices alone while it has space. If it must remove records from them anyway, it notes their
+//! partitions in the hold.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -23,7 +25,7 @@ pub fn has_any(slice: &SliceEntry, frames: &Frames) -> bool {
 /// The hold of one snapshot.
 pub struct Hold {
     pub frames: Frames,
-    /// The store knows of the hold, and has finished the rewriting that it began before.
+    /// Whether the store has seen the hold, and has finished any rewrite that it began earlier.
     pub is_in_force: bool,
     /// Partitions that lost records in held slices.
     pub removed: BTreeSet<TopicPartition>,
@@ -33,7 +35,7 @@ pub struct Hold {
 #[derive(Default)]
 pub struct Holds(Mutex<Vec<Weak<Mutex<Hold>>>>);
 
-/// Locks a mutex, also if a thread has panicked with it.
+/// Locks a mutex, ignoring poisoning.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -50,13 +52,14 @@ impl Holds {
         hold
     }
 
+    /// Visits each live hold, and forgets those that were dropped.
     fn each(&self, mut visit: impl FnMut(&mut Hold)) {
         let mut all = lock(&self.0);
         all.retain(|hold| hold.upgrade().map(|it| visit(&mut lock(&it))).is_some());
     }
 
-    /// Returns the frames of each hold that is in force. With `admits_new`, that is all of them
-    /// from now on. No job may be in progress.
+    /// Returns the frames of each hold that is in force. If `admits_new` is set, new holds are put
+    /// into force first. No upkeep job may be in progress.
     pub fn enforce(&self, admits_new: bool) -> Vec<Frames> {
         let mut all = Vec::new();
         self.each(|hold| {
@@ -70,7 +73,8 @@ impl Holds {
         all
     }
 
-    /// Notes that a slice is about to lose records. Only a held one is asked for partitions.
+    /// Notes that a slice is about to lose records. `partitions` is called only if the slice is
+    /// held.
     pub fn note_removal(&self, slice: &SliceEntry, partitions: impl Fn() -> Vec<TopicPartition>) {
         self.each(|hold| {
             if has_any(slice, &hold.frames) {

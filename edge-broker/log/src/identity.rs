@@ -1,8 +1,10 @@
-//! The identity file: who this store is, and how far it is surely durable.
+//! The identity file, which holds the store's id, Raft's hard state, and the position up to which
+//! the log is known to be durable.
 //!
-//! Two slots of 4 KiB with a counter and a checksum each; the valid one with the higher counter
-//! counts. The slot that was synced last is never overwritten before the other one is synced, so
-//! a torn write leaves what was promised. Store and recovery use it; only they do.
+//! The file has two slots of 4 KiB, each with a counter and a checksum. The valid slot with the
+//! higher counter is current. The slot that was synced last is never overwritten before the other
+//! one is synced, so a torn write cannot destroy synced state. Only the store and recovery use this
+//! file.
 
 use bytes::{Buf, BufMut};
 
@@ -15,7 +17,7 @@ const MAGIC: [u8; 8] = *b"edgelog1";
 const SLOT_BYTES: usize = 4096;
 const RECORD_BYTES: usize = 8 + 8 + 10 * 8 + 4 + 4 + SECRET_BYTES + 4;
 
-/// How far the store is surely durable.
+/// The durable mark: the last frame that is known to be on the disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Mark {
     /// Write sequence of the last durable frame. 0 means none yet.
@@ -32,14 +34,14 @@ pub struct Mark {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
     pub store_id: u64,
-    /// Outlives the store id.
+    /// The store's secret, which stays the same when the store id changes.
     pub secret: Secret,
     pub boot_count: u64,
     pub hard_state: HardState,
     pub mark: Mark,
-    /// Stopped in order.
+    /// Whether the store was shut down cleanly.
     pub clean: bool,
-    /// A checkpoint was written: the log may have been trimmed since.
+    /// Whether a checkpoint was ever written, in which case the log may have been trimmed.
     pub had_checkpoint: bool,
 }
 
@@ -122,30 +124,31 @@ pub struct IdentityFile {
     written: Identity,
     synced_at_ms: u64,
     dirty: bool,
-    /// A sync is in progress elsewhere: the slot it is about is left alone until it is done.
+    /// Whether the upkeep thread is syncing the file. No slot is written until it has finished.
     syncing: bool,
-    /// Something changed since; it is written once that sync is done.
+    /// Whether the identity changed during that sync, and must be written afterwards.
     behind: bool,
-    /// The file is to be made anew: a sync of it failed.
+    /// Whether the next sync must recreate the file, for example because a write or sync failed.
     failed: bool,
-    /// The last commit went to a journal, which has the durable mark and the commit index as well.
+    /// Whether the last commit went to a journal, which also records the durable mark and the
+    /// commit index.
     pub is_journaled: bool,
 }
 
 /// The outcome of reading the file.
 pub enum Found {
-    /// There is none.
+    /// The file does not exist.
     Missing,
-    /// There is one and no slot of it can be read.
+    /// The file exists, but neither slot can be read.
     Damaged,
-    /// A slot.
+    /// The content of the newest valid slot.
     Slot(Identity),
 }
 
 impl IdentityFile {
     /// Reads the file.
     pub fn load<D: Disk>(disk: &D) -> Result<(IdentityFile, Found), DiskError> {
-        // Taken for gone it costs an incarnation.
+        // Retry, because treating the file as lost forces the store to start a new incarnation.
         let read = retry::ask(disk, || disk.read_file(FILE, 2 * SLOT_BYTES));
         let bytes = match DiskError::unless_denied(read)? {
             Ok(None) => return Ok((IdentityFile::new(0, true), Found::Missing)),
@@ -184,7 +187,8 @@ impl IdentityFile {
         self.written
     }
 
-    /// Notes what is to be known after the next sync. An error here is told by [`sync`] again.
+    /// Writes `identity` without syncing it. If the write fails, the next [`sync`] recreates the
+    /// file or returns an error.
     ///
     /// [`sync`]: IdentityFile::sync
     pub fn write<D: Disk>(&mut self, disk: &D, identity: Identity) {
@@ -207,8 +211,8 @@ impl IdentityFile {
         }
     }
 
-    /// Makes what was written durable. A file whose sync failed is not trusted again: a new one
-    /// takes its place. Not while a sync is in progress elsewhere.
+    /// Makes the written identity durable. A file whose sync failed is not trusted again, and is
+    /// replaced by a new one. Must not be called while another thread is syncing the file.
     pub fn sync<D: Disk>(&mut self, disk: &D) -> Result<(), DiskError> {
         assert!(!self.syncing, "the identity file is being synced");
         if !self.failed && sync(disk).is_ok() {
@@ -228,12 +232,14 @@ impl IdentityFile {
         Ok(())
     }
 
-    /// A sync elsewhere begins; [`end_sync`](IdentityFile::end_sync) tells what came of it.
+    /// Notes that another thread starts to sync the file. Pass its result to
+    /// [`end_sync`](IdentityFile::end_sync).
     pub fn begin_sync(&mut self) {
         self.syncing = true;
     }
 
-    /// The outcome of that sync. What came meanwhile goes to the other slot.
+    /// Records the result of another thread's sync, and writes any change that was deferred during
+    /// it.
     pub fn end_sync<D: Disk>(&mut self, disk: &D, synced: &Result<(), DiskError>) {
         self.syncing = false;
         match synced {
@@ -249,17 +255,17 @@ impl IdentityFile {
         }
     }
 
-    /// Has the next sync make the file anew.
+    /// Makes the next sync recreate the file.
     pub fn renew(&mut self) {
         self.failed = true;
     }
 
-    /// Whether the file is to be made anew before anything is promised.
+    /// Whether the file must be recreated before anything is reported as durable.
     pub fn is_failed(&self) -> bool {
         self.failed
     }
 
-    /// Whether something written waits for a sync, and the last one is old enough.
+    /// Whether there are unsynced changes, and the sync interval has passed.
     pub fn sync_is_due(&self, now_ms: u64) -> bool {
         let interval_ms = match self.is_journaled && !self.failed {
             true => JOURNALED_SYNC_INTERVAL_MS,
@@ -269,7 +275,7 @@ impl IdentityFile {
     }
 }
 
-/// Makes what was written durable, wherever this is called from.
+/// Syncs the identity file. May be called from any thread.
 pub fn sync<D: Disk>(disk: &D) -> Result<(), DiskError> {
     disk.sync_file(FILE)
 }
@@ -277,7 +283,8 @@ pub fn sync<D: Disk>(disk: &D) -> Result<(), DiskError> {
 /// Changes that nobody waits for are synced this often.
 const SYNC_INTERVAL_MS: u64 = 1000;
 
-/// Linux writes a changed page back after this time anyway.
+/// The sync interval while commits go to a journal. Linux writes back a dirty page after this time
+/// anyway.
 const JOURNALED_SYNC_INTERVAL_MS: u64 = 30_000;
 
 #[cfg(test)]

@@ -1,18 +1,19 @@
-//! Takes in the log of another store: of each frame what is alive, in slices of their own.
+//! Imports the log of another store. The live records of its frames are written to separate slices.
 //!
 //! ```text
 //! here, before     … 41 42 │ 43 44 45            committed up to 42; the others went on without us
 //! import                   │ 43 ─────────── 900  behind all that was written, so it voids 43 to 45
 //! checkpoint                                900  from here on raft goes on
 //! ```
-//! Until the checkpoint is saved and the store is opened again, the slices belong to nobody. So the
-//! store is in use as before while they are written, and a process that ends midway has lost at
-//! most the slice that was not closed. Entries that are appended here meanwhile end the import.
-//! Reading the other log is the caller's affair.
+//! The imported slices do not become part of the log until the checkpoint is saved and the store is
+//! reopened. The store therefore stays usable during the import, and a crash loses at most the
+//! slice that was not yet closed. Appending an entry to this store aborts the import. The caller is
+//! responsible for reading the other log.
 //!
-//! The store's size limit holds for the imported records that are alive, not for them and the old
-//! log together: the end of the old log can only go after the import, so a full log would never
-//! fit. The store is above its limit by that much until retention has run after the next start.
+//! The store's size limit applies to the live imported records alone, without the old log. The end
+//! of the old log can be removed only after the import, so a full log would otherwise never fit.
+//! The store may exceed its limit by the size of the old log, until retention has run after the
+//! next start.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,14 +26,15 @@ use crate::value::{Envelope, FLAG_REDUCED};
 use crate::{Checkpoint, Disk, DiskError, Entry, PersistError, Store, StoreConfig};
 use crate::{PartitionSpan, TopicPartition, slice_index};
 
-/// Numbers that one import has for its writes.
+/// How many write sequence numbers are reserved for one import.
 const WRITES: u64 = 1 << 32;
 
 /// Slices' worth of space that an import leaves on the filesystem for the store itself.
 const SPARE_SLICES: u64 = 2;
 
-/// An import without space begins anew if this share of it is dead, in percent. The other log has
-/// had to take as much meanwhile, so a disk that is too small is not written over and over.
+/// An import that runs out of space starts again if more than this percentage of it is dead. The
+/// other log must have advanced by as much in the meantime, so a disk that is simply too small is
+/// not rewritten endlessly.
 const DEAD_PERCENT_MIN: u64 = 25;
 
 /// An import that is in progress.
@@ -44,23 +46,24 @@ pub struct Import<D: Disk> {
     store_id: u64,
     next_index: u64,
     next_sequence: u64,
-    /// The write before the next one.
+    /// The sequence number of the previous write.
     previous: u64,
     /// The last write that was durable when the import began.
     durable: u64,
-    /// With the number of its slice.
+    /// The number of the slice being written, and its writer.
     writing: Option<(u64, Writing<D>)>,
-    /// The size of the closed slices, and of their part that the other log has dropped since.
+    /// The total size of the closed slices.
     file_bytes: u64,
+    /// The part of `file_bytes` whose records the other log has dropped since.
     dead_bytes: u64,
 }
 
 impl<D: Disk> Store<D> {
-    /// Begins to take in another log, behind what is committed here. If an earlier import was not
-    /// finished, it goes on after that.
+    /// Starts to import another log after `committed_index`. If an earlier import was not finished,
+    /// this one continues where it stopped.
     pub fn import(&mut self, committed_index: u64) -> Import<D> {
         self.trust_earlier_import();
-        // Slices are in write order, so the newest one ends here.
+        // Slices must be in write order, so end the newest one before the import writes.
         if self.active.as_ref().is_some_and(|active| active.begun) {
             self.end_slice();
         }
@@ -86,8 +89,8 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Gives an empty store the id of the store whose log it is about to import, and the raft term
-    /// that it goes on from. The next start knows them.
+    /// Gives an empty store the id of the store whose log it is about to import, and the Raft term
+    /// to continue from. Both are persisted for the next start.
     ///
     /// # Panics
     /// If the store has a log.
@@ -99,7 +102,8 @@ impl<D: Disk> Store<D> {
         self.sync_identity()
     }
 
-    /// Counts the starts on from this number, as the store whose log it has imported would.
+    /// Raises the boot count to at least `boot_count`, to continue that of the store whose log was
+    /// imported.
     #[doc(hidden)]
     pub fn assume_boot_count(&mut self, boot_count: u64) -> Result<(), DiskError> {
         let mut identity = self.identity.current();
@@ -108,8 +112,9 @@ impl<D: Disk> Store<D> {
         self.sync_identity()
     }
 
-    /// Names that an earlier process gave last may only be in the cache. A slice whose index went
-    /// with the power would count as never finished, so they are synced before the import goes on.
+    /// Syncs the directory entries of an earlier process's import, which may be only in the cache.
+    /// Otherwise a power cut could lose a slice's index, and the slice would count as unfinished.
+    /// If the sync fails, the earlier import is discarded.
     fn trust_earlier_import(&mut self) {
         let slices = self.shared.catalog().imported.slices.clone();
         if slices.is_empty() {
@@ -132,8 +137,8 @@ impl<D: Disk> Store<D> {
         self.shared.catalog().imported.last_index
     }
 
-    /// Ends an import: everything up to the checkpoint was taken in. The next start goes on from
-    /// there.
+    /// Completes an import that has received everything up to `checkpoint`. The next start
+    /// continues from that checkpoint.
     ///
     /// # Panics
     /// If something was appended since the import began.
@@ -147,7 +152,7 @@ impl<D: Disk> Store<D> {
 }
 
 impl<D: Disk> Import<D> {
-    /// The first index that is not here yet.
+    /// The first index that has not been imported yet.
     pub fn next_index(&self) -> u64 {
         self.next_index
     }
@@ -158,7 +163,8 @@ impl<D: Disk> Import<D> {
         self.shared.disk.write_barrier()
     }
 
-    /// The start of every partition in the other log: imported records below it are dead.
+    /// Recomputes how much of the import is dead, from the start offsets of the partitions in the
+    /// other log.
     pub fn set_starts(&mut self, starts: &BTreeMap<TopicPartition, i64>) {
         let disk = &self.shared.disk;
         let dead_bytes = |number: u64| {
@@ -175,10 +181,9 @@ impl<D: Disk> Import<D> {
         self.dead_bytes = slices.into_iter().filter_map(dead_bytes).sum();
     }
 
-    /// Takes entries in, in their order. They are surely there once their slice is closed.
+    /// Imports entries, which must be in order. They are durable once their slice is closed.
     ///
-    /// Adds entries. After an error this import is over; the next one goes on after the last closed
-    /// slice.
+    /// An error ends this import. The next import continues after the last closed slice.
     pub fn add(&mut self, entries: Vec<Entry>) -> Result<(), DiskError> {
         for entry in entries {
             assert!(entry.index >= self.next_index, "entries come in order");
@@ -219,8 +224,8 @@ impl<D: Disk> Import<D> {
         Ok(())
     }
 
-    /// A slice that cannot be finished is of no use. What cannot be removed now the next start
-    /// removes.
+    /// Passes `done` through, and removes the unfinished slice if it is an error. If the removal
+    /// fails too, the next start removes the slice.
     fn unless_failed<T>(&self, number: u64, done: Result<T, DiskError>) -> Result<T, DiskError> {
         done.inspect_err(|_| drop(self.shared.disk.remove_slice(number)))
     }

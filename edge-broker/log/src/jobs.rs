@@ -1,7 +1,8 @@
-//! The slow work: what one piece of it does.
+//! The store's slow background jobs, and the code that runs one of them.
 //!
-//! Runs on a thread of its own beside the real disk, in line on the twin. No job adds a slice to
-//! the catalog or takes one out: `upkeep` chooses the jobs and takes note of what came of them.
+//! With a real disk, jobs run on a thread of their own. With the simulated disk, they run inline.
+//! Jobs never add slices to the catalogue or remove them: `upkeep` chooses the jobs and applies
+//! their outcomes.
 
 mod rescue;
 mod rewrite;
@@ -31,21 +32,22 @@ pub enum Job {
         summary: Box<Summary>,
         index: Box<SliceIndex>,
     },
-    /// Removes a slice that is in no catalog; first notes what it voided in older ones.
+    /// Removes a slice that has left the catalogue. First it stores the updated summaries of the
+    /// older slices whose entries that slice overwrote.
     Remove {
         number: u64,
         voided: Vec<(u64, Summary)>,
     },
-    /// Moves a slice that is in no catalog aside.
+    /// Quarantines a slice that has left the catalogue.
     Quarantine { number: u64 },
     /// Copies what can be read of a slice that is not to be trusted.
     Rescue { source: Source, number: u64 },
-    /// Copies what is alive of neighbouring slices into one.
+    /// Copies the live records of adjacent slices into one new slice.
     Rewrite {
         sources: Vec<Source>,
         number: u64,
         starts: Arc<BTreeMap<TopicPartition, i64>>,
-        /// Of compaction: leaves out replaced records, too.
+        /// Set for compaction, which also removes superseded records.
         filter: Option<Arc<Filter>>,
     },
     /// Reads a slice for compaction.
@@ -54,11 +56,11 @@ pub enum Job {
     SaveFile { name: &'static str, bytes: Vec<u8> },
     /// Writes a checkpoint.
     Checkpoint(Checkpoint),
-    /// Writes the checkpoint that is there a second time.
+    /// Writes the second copy of a saved checkpoint.
     CopyCheckpoint(Checkpoint),
     /// Makes what was written to the identity file durable.
     SyncIdentity,
-    /// Makes names durable that an earlier process gave.
+    /// Syncs the directory entries that an earlier process created.
     SyncNames { slices: Vec<u64> },
 }
 
@@ -101,7 +103,8 @@ pub enum Outcome<D: Disk> {
     Rewritten {
         old: Vec<u64>,
         copied: Option<(u64, Box<Summary>)>,
-        /// The last frame of each partition of which records below its start were left out.
+        /// For each partition, the last frame from which records below its start offset were
+        /// removed.
         taken: BTreeMap<TopicPartition, u64>,
         /// The last frame of each partition from which compaction removed records.
         compacted: BTreeMap<TopicPartition, u64>,
@@ -126,13 +129,14 @@ pub enum Outcome<D: Disk> {
     },
 }
 
-/// Of what kind a piece of work is: each kind waits for its own failures only.
+/// The kind of a job. Each kind backs off separately after failures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Prepare,
     CreateJournal,
     Seal,
-    /// Removing, moving aside and copying what is damaged: here each slice has its own pause.
+    /// Removing or quarantining a slice. For this kind and for `Rescue`, each slice has its own
+    /// back-off.
     GetRid,
     Rescue,
     Rewrite,

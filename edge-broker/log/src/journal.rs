@@ -8,17 +8,19 @@
 //! The file is written in full before it is used and never changes its size, so the filesystem has
 //! nothing of its own to sync. Each commit begins a block, so a torn one damages no other.
 //!
-//! The journal is a part of its slice. Its values carry the store's tag and their write sequence,
-//! so recovery judges them together with all others, and those of an earlier lap are mere copies.
-//! A journal is written by the process that has created it, and only until its first error.
+//! The journal is a part of its slice, and is reused as a ring, in laps. Its values carry the
+//! store's tag and their write sequence, so recovery treats them like the slice's other values.
+//! Values from an earlier lap are merely duplicates. Only the process that created a journal writes
+//! to it, and only until the first error.
 //!
 //! A journal has at most 2 MiB. When it is full or a larger commit comes, sled takes all waiting
 //! frames, and a block is used again only after sled has synced them. A new slice gets its journal
 //! once small commits outnumber large ones by 64, or fewer if the journal is smaller.
 //!
-//! A clean stop hands the frames to sled and zeroes the journal, and closing the slice deletes it.
-//! After a crash or a failed write, both are served as they are and copied to a new slice. On btrfs
-//! and f2fs even overwriting needs space, and its lack counts as a full disk.
+//! A clean stop hands the frames to sled and zeroes the journal. Closing the slice deletes the
+//! journal. After a crash or a failed write, the slice and its journal are read as they are, and
+//! copied to a new slice. On btrfs and f2fs even overwriting needs free space, and a lack of it is
+//! treated as a full disk.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +30,8 @@ use crate::secret::Secret;
 use crate::value::{self, VALUE_HEAD_BYTES, Value};
 use crate::{Disk, DiskError, Seen, StoreConfig};
 
-/// A larger commit wears the device less if it is written only once, to the slice.
+/// The largest commit that goes to the journal. A larger one wears the device less if it is written
+/// only once, to the slice.
 pub const COMMIT_BYTES_MAX: usize = 16 << 10;
 
 /// Every size of a block is a multiple of this.
@@ -37,8 +40,9 @@ const BLOCK_BYTES_MIN: usize = 4096;
 const BLOCKS_MIN: usize = 8;
 const FILE_BYTES_MAX: u64 = 2 << 20;
 
-/// The parts of write 0 that hold the size of the file, and a store's commit index.
+/// The part of write sequence 0 that holds the size of the file.
 const HEADER_PART: u32 = 1;
+/// The part of write sequence 0 that holds the store id and the commit index.
 const COMMIT_PART: u32 = 2;
 const COMMIT_VALUE_BYTES: usize = VALUE_HEAD_BYTES + 16;
 
@@ -54,8 +58,8 @@ fn header(secret: Secret, file_bytes: usize) -> Vec<u8> {
     value::encode_single(secret, 0, HEADER_PART, &(file_bytes as u64).to_le_bytes())
 }
 
-/// Whether a journal without a valid header has lost no more than that. Its first commit shows so,
-/// and so does a header with only one wrong byte.
+/// Whether only the header of a journal is damaged. This is assumed if the first commit is valid,
+/// or if the header has at most one wrong byte.
 fn lacks_only_header(secret: Secret, bytes: &[u8], block_bytes: usize) -> bool {
     let pairs = header(secret, bytes.len()).into_iter().zip(bytes);
     let wrong_bytes = pairs.filter(|(right, found)| right != *found).count();
@@ -69,7 +73,8 @@ pub fn blocks(disk: &impl Disk, config: &StoreConfig) -> usize {
     (bytes.min(FILE_BYTES_MAX) as usize / disk.block_bytes()).max(BLOCKS_MIN)
 }
 
-/// Removes the journal of a slice that is sealed. One that stays is removed with its slice.
+/// Removes the journal of a sealed slice. If that fails, the journal is later removed with its
+/// slice.
 pub fn remove(disk: &impl Disk, number: u64) {
     for name in [marker_file(number), file(number)] {
         if let Err(error) = disk.remove_file(&name) {
@@ -85,7 +90,7 @@ pub struct Committed {
     pub index: u64,
 }
 
-/// A journal that is written.
+/// A journal that is open for writing.
 pub struct Journal {
     name: String,
     secret: Secret,
@@ -93,14 +98,15 @@ pub struct Journal {
     pub file_bytes: usize,
     /// The location of the next commit.
     position: usize,
-    /// The end of the longest lap.
+    /// The furthest position that any lap has reached.
     used_bytes: usize,
     /// The blocks of the next commit. Between commits they hold only zeros.
     buffer: Vec<u8>,
 }
 
 impl Journal {
-    /// Writes an empty journal for a slice. An earlier one must have no entries.
+    /// Creates an empty journal for a slice. If the slice already has a journal, it must have no
+    /// entries.
     pub fn create(
         disk: &impl Disk,
         secret: Secret,
@@ -111,7 +117,8 @@ impl Journal {
         let file_bytes = blocks * block_bytes;
         let mut header = header(secret, file_bytes);
         header.resize(block_bytes, 0);
-        // After one large write, the kernel may cache the file in units that are larger than pages.
+        // Write block by block. After one large write, the kernel may cache the file in units that
+        // are larger than pages.
         let empty = vec![0; block_bytes];
         let mut parts = vec![&empty[..]; blocks];
         parts[0] = &header;
@@ -129,12 +136,13 @@ impl Journal {
         })
     }
 
-    /// Whether its file is still there. Writes to a deleted file succeed.
+    /// Whether the journal's file still exists. This needs checking, because writes to a deleted
+    /// file succeed.
     pub fn exists(&self, disk: &impl Disk) -> bool {
         disk.file_bytes(&self.name) == self.file_bytes as u64
     }
 
-    /// Whether this lap has space for a commit with so many bytes of values.
+    /// Whether this lap has space for a commit whose values take `bytes`.
     pub fn has_space(&self, bytes: usize) -> bool {
         self.position + bytes + COMMIT_VALUE_BYTES <= self.file_bytes
     }
@@ -162,8 +170,8 @@ impl Journal {
         disk.sync_file(&self.name)
     }
 
-    /// The slice has synced all entries, so their blocks may be used again. A lap goes on as long
-    /// as it has space, which spreads the wear.
+    /// Allows blocks to be reused, once the slice has synced all entries. The current lap continues
+    /// as long as it has space, which spreads the wear.
     pub fn release(&mut self) {
         if !self.has_space(COMMIT_BYTES_MAX) {
             self.position = self.block_bytes;
@@ -181,19 +189,20 @@ impl Journal {
 /// The contents of a journal that nobody writes any more.
 #[derive(Debug, Default)]
 pub struct Entries {
-    /// The whole values, by write sequence and part.
+    /// The intact values, by write sequence and part.
     pub values: BTreeMap<(u64, u32), Value>,
-    /// The highest write of which anything is there.
+    /// The highest write sequence found, even in a damaged value.
     pub last_sequence: u64,
     pub committed: Committed,
-    /// Whether the disk could read all of it.
+    /// Whether the whole file could be read.
     pub seen: Seen,
     /// The journal is gone, cut short or overwritten.
     pub is_missing: bool,
 }
 
 impl Entries {
-    /// Reads the journal of a slice, as far as that is possible. Only a denial is an error.
+    /// Reads as much as possible of a slice's journal. The only error returned is
+    /// `DiskError::Denied`.
     pub fn load(disk: &impl Disk, secret: Secret, number: u64) -> Result<Entries, DiskError> {
         let read = || {
             Ok(match disk.salvage_file(&file(number))? {
@@ -243,7 +252,7 @@ impl Entries {
         }
     }
 
-    /// Whether the slice is known to be whole without it.
+    /// Whether the journal is known to have no entries, so that the slice is complete without it.
     pub fn is_empty(&self) -> bool {
         self.last_sequence == 0 && self.seen == Seen::All && !self.is_missing
     }

@@ -1,4 +1,4 @@
-//! Frames in slices: what one store keeps on its disk.
+//! The on-disk log of one gateway: frames, stored in slices.
 //!
 //! ```text
 //!            Store (one storage thread)                     Reader (any thread, blocking)
@@ -9,8 +9,9 @@
 //!                            SledDisk        sim::MemDisk
 //! ```
 //!
-//! The store knows frames, raft entries and record batches. It leaves to edge-site what they mean:
-//! topics, commit, retention rules, who may read. Only `sled_disk` knows sled.
+//! The store deals in frames, Raft entries and record batches. Their meaning is left to edge-site,
+//! which handles topics, commits, retention rules and read permissions. Only `sled_disk` depends on
+//! sled.
 
 mod catalog;
 mod checkpoint;

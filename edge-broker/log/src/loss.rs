@@ -1,15 +1,17 @@
-//! Losses of a slice, named as exactly as its remains allow.
+//! Works out which frames and records a damaged slice has lost, as precisely as possible.
 //!
-//! With an index the loss is told frame by frame, with the records in them; without one, by the
-//! offsets that the slice is known to span. Rescue and recovery tell it. Pure.
+//! With an index, the loss is reported frame by frame, with the records in each. Without one, it is
+//! derived from the offsets that the slice is known to span. Rescue and recovery use this module.
+//! It does no I/O.
 
 use crate::slice_index::{BatchLocation, FrameLocation, SliceIndex, Summary};
 use crate::{LostRange, TopicPartition};
 
-/// No slice has so many records, so a larger gap is a jump of the offsets.
+/// No slice holds this many records, so a larger gap is a jump in the offsets rather than a loss.
 const RECORDS_MAX: i64 = 1 << 31;
 
-/// The frames of an index that are lost, and the records in them; `None` when none is.
+/// Returns the lost frames of an indexed slice and the records in them, or `None` if nothing is
+/// lost.
 pub fn lost_frames(
     number: u64,
     known: &SliceIndex,
@@ -34,7 +36,8 @@ pub fn lost_frames(
     })
 }
 
-/// Without an index: the offsets that the slice is known to span and nobody finds.
+/// Returns the loss of a slice without an index: the offsets that its summary spans but `found`
+/// lacks.
 pub fn lost_offsets(
     number: u64,
     summary: &Summary,
@@ -64,7 +67,8 @@ pub fn lost_offsets(
     })
 }
 
-/// Names the records of lost frames by the offsets that are missing between the frames around them.
+/// Adds the offsets of the lost records to `lost`, inferred from the gaps between the surrounding
+/// batches.
 pub fn name_records(lost: &mut LostRange, around: &SliceIndex) {
     for (partition, batches) in &around.partitions {
         let index = |batch: &BatchLocation| around.frames[batch.frame as usize].index;
@@ -79,6 +83,7 @@ pub fn name_records(lost: &mut LostRange, around: &SliceIndex) {
     }
 }
 
+/// Appends an inclusive offset range, merging it with the last range if they are adjacent.
 fn join(
     ranges: &mut Vec<(TopicPartition, i64, i64)>,
     partition: TopicPartition,

@@ -1,5 +1,5 @@
-//! A slice to read from: through its engine while it is written, else by the locations of its
-//! values.
+//! Read access to a slice. A slice that is still being written is read through its engine (sled).
+//! Any other is read directly, at the file locations of its values.
 //!
 //! ```text
 //! newest slice, and one given up until it is copied ── Written ── engine ──┐
@@ -7,7 +7,7 @@
 //!                                                               │
 //!                                       the index says it; else found by looking the slice through
 //! ```
-//! Nothing that is read here is handed on unchecked. What is open is `shared`'s affair.
+//! Every value is verified before it is returned. `shared` manages which slices are open.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,9 +22,9 @@ use crate::{ClosedSlice, Disk, DiskError, Seen, Unreadable, VALUE_BYTES_MAX};
 
 /// A slice to read from.
 pub enum Opened<D: Disk> {
-    /// Through its engine.
+    /// A slice that is read through its engine.
     Written(Arc<Written<D::Slice>>),
-    /// By the locations of its values.
+    /// A slice that is read directly, at the locations of its values.
     Closed(Arc<Closed<D>>),
 }
 
@@ -56,11 +56,11 @@ pub struct Closed<D: Disk> {
     number: u64,
     slice: D::Closed,
     secret: Secret,
-    /// Says where the values lie, if the slice is sealed.
+    /// The index with the locations of the values, if the slice is sealed.
     index: Option<Arc<SliceIndex>>,
     /// The actual locations of the values, once the slice has been scanned.
     found: Mutex<Option<Arc<Found>>>,
-    /// A sealed slice needs none.
+    /// The entries of the slice's journal. Empty for a sealed slice, which does not need them.
     journal: Entries,
     cache: PackCache,
 }
@@ -87,8 +87,8 @@ impl<D: Disk> Closed<D> {
         })
     }
 
-    /// The locations of all values. Only one thread looks through the slice; the others wait for
-    /// it.
+    /// Scans the slice for the locations of all values, and caches the result. Only one thread
+    /// scans, while the others wait for it.
     fn look_through(&self) -> Result<Arc<Found>, DiskError> {
         let mut known = self.found.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(found) = &*known {
@@ -106,8 +106,8 @@ impl<D: Disk> Closed<D> {
         Ok(found)
     }
 
-    /// The location of a value that no index has. If some of the slice could not be read, a value
-    /// that is not found may still be there, and the next call looks again.
+    /// Finds a value that the index could not locate. If part of the slice was unreadable, a
+    /// missing value may still exist, so this returns an error and the next call scans again.
     fn search(&self, sequence: u64, part: u32) -> Result<Option<(u64, usize)>, DiskError> {
         let found = self.look_through()?;
         let location = found.location(sequence, part);
@@ -176,7 +176,7 @@ impl<D: Disk> Values for Closed<D> {
     }
 }
 
-/// The location of each whole value of a slice, sorted by write and part.
+/// The location of each intact value in a slice, sorted by write sequence and part.
 #[derive(Debug, Default)]
 struct Found {
     locations: Vec<ValueLocation>,
@@ -198,7 +198,7 @@ impl ValueLocation {
 }
 
 impl Found {
-    /// Looks a slice through, as far as it can be read.
+    /// Scans the readable parts of a slice.
     fn find(slice: &impl ClosedSlice, secret: Secret) -> Result<Found, DiskError> {
         let mut locations = Vec::new();
         let seen = slice.find_values(&mut |at, bytes| {
@@ -214,7 +214,7 @@ impl Found {
             head.value_bytes()
         })?;
         locations.sort_unstable_by_key(ValueLocation::key);
-        // sled wrote some more than once; one is enough.
+        // sled writes some values more than once, and one location is enough.
         locations.dedup_by_key(|location| location.key());
         locations.shrink_to_fit();
         Ok(Found { locations, seen })

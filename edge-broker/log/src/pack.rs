@@ -9,7 +9,7 @@
 //! neighbours. Readers ask for a packed frame as for any other, and get the same payload. A damaged
 //! pack loses all its frames, so it holds at most [`PLAIN_BYTES_MAX`].
 //!
-//! A slice is full by the unpacked size of its frames, so that its index stays small.
+//! A slice counts as full by the uncompressed size of its frames, so that its index stays small.
 
 use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
@@ -23,7 +23,7 @@ use crate::secret::Secret;
 use crate::value::{self, PACK, PAYLOAD_BYTES_MAX, VALUE_HEAD_BYTES, Value, ValueHead};
 use crate::{DiskError, Slice, VALUE_BYTES_MAX};
 
-/// The most that a pack holds before it is compressed.
+/// The maximum size of a pack before compression.
 const PLAIN_BYTES_MAX: usize = 32 << 10;
 
 const ZSTD_LEVEL: i32 = 1;
@@ -38,13 +38,14 @@ pub type Writes = RangeInclusive<u64>;
 pub struct Packer {
     secret: Secret,
     is_enabled: bool,
-    /// The small frames that are not in the slice yet, each as its value.
+    /// The small frames that are not yet in the slice, as write sequence and encoded value.
     waiting: VecDeque<(u64, Vec<u8>)>,
     waiting_bytes: usize,
-    /// So many bytes of frames should fit into a pack, judging by the last one.
+    /// How many uncompressed bytes should fit into a pack, estimated from the last compression
+    /// ratio.
     target_bytes: usize,
     packs: Vec<Writes>,
-    /// The compressor is made for the first pack, because most large commits have none.
+    /// Created only when the first pack is built, because most large commits need none.
     compressor: Option<Compressor<'static>>,
 }
 
@@ -62,7 +63,7 @@ impl Packer {
         }
     }
 
-    /// Takes the values of the next frame.
+    /// Adds the encoded values of the next frame. Small frames are buffered for packing.
     pub fn add(&mut self, to: &dyn Slice, sequence: u64, values: &[u8]) -> Result<(), DiskError> {
         if !self.is_enabled {
             return to.put(sequence, values);
@@ -76,13 +77,13 @@ impl Packer {
         self.put_beyond(PLAIN_BYTES_MAX, to)
     }
 
-    /// Puts the rest, and returns the packs that it has made.
+    /// Writes the frames that are still buffered, and returns the write ranges of all packs made.
     pub fn finish(mut self, to: &dyn Slice) -> Result<Vec<Writes>, DiskError> {
         self.put_beyond(0, to)?;
         Ok(self.packs)
     }
 
-    /// Puts frames until at most so many bytes wait.
+    /// Writes buffered frames until at most `bytes` remain buffered.
     fn put_beyond(&mut self, bytes: usize, to: &dyn Slice) -> Result<(), DiskError> {
         while self.waiting_bytes > bytes {
             let pack = self.next_pack();
@@ -99,7 +100,8 @@ impl Packer {
         Ok(())
     }
 
-    /// The number of frames in the next pack, and its value. There is none if not even two fit.
+    /// Builds the next pack, and returns its frame count and its value. Returns `None` if fewer
+    /// than two frames fit.
     fn next_pack(&mut self) -> Option<(usize, Vec<u8>)> {
         let first = self.waiting.front()?.0;
         loop {
@@ -107,7 +109,8 @@ impl Packer {
             let mut last = first;
             let mut count = 0;
             for (sequence, value) in &self.waiting {
-                // The head of a value is longer than that of a packed frame.
+                // This is an overestimate, because a value's header is longer than a packed
+                // frame's.
                 let fits = plain.len() + value.len() <= self.target_bytes;
                 if !fits || sequence - first >= u64::from(PACK) {
                     break;
@@ -162,7 +165,7 @@ impl Pack {
         (sequence == head.last_sequence()).then_some(Pack { plain, frames })
     }
 
-    /// The writes in it.
+    /// The write sequences of the frames in this pack.
     pub fn sequences(&self) -> impl Iterator<Item = u64> {
         self.frames.iter().map(|(sequence, _)| *sequence)
     }

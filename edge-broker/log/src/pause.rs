@@ -1,12 +1,12 @@
-//! When something that failed is tried again: after a second, then later and later.
+//! Exponential back-off for retries, from one second up to a minute.
 //!
-//! Pure; the time is an argument. The store has one for its caller's retries, upkeep one for each
-//! kind of work, so that what fails for long holds up nothing else.
+//! The caller passes in the time. The store has one `Pause` for its caller's retries. Upkeep has
+//! one for each kind of work, so that a lasting failure of one kind does not delay the others.
 
 const WAIT_MS_MIN: u64 = 1000;
 const WAIT_MS_MAX: u64 = 60_000;
 
-/// The pause before the next try; none while tries work.
+/// The pause before the next attempt. It is zero as long as attempts succeed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pause {
     wait_ms: u64,
@@ -14,15 +14,15 @@ pub struct Pause {
 }
 
 impl Pause {
-    /// A try failed: the next one comes after this pause or, by others' clocks, after the returned
-    /// milliseconds. It doubles each time.
+    /// Records a failed attempt and doubles the pause. Returns the new pause in milliseconds, for
+    /// callers that use a different clock.
     pub fn failed(&mut self, now_ms: u64) -> u64 {
         self.wait_ms = (self.wait_ms * 2).clamp(WAIT_MS_MIN, WAIT_MS_MAX);
         self.until_ms = now_ms + self.wait_ms;
         self.wait_ms
     }
 
-    /// A try worked.
+    /// Records a successful attempt, which resets the pause.
     pub fn worked(&mut self) {
         *self = Pause::default();
     }

@@ -1,19 +1,18 @@
-//! Few things by slice number, opened when they are needed, the least recently used one going
-//! first.
+//! A small least-recently-used cache, keyed by slice number, whose items are opened on demand.
 //!
 //! ```text
 //! get ──> there? ──────────────────────────────> use it
 //!           │ no       somebody opens it? ─────> wait for that one ──> use it
 //!           └────────────────────── no ────────> open it, no lock held
 //! ```
-//! Opening one thing waits for no other, and nothing is opened twice at a time. What went may
-//! still be in a reader's hands.
+//! Opening one item does not block the opening of others, and no item is opened twice at once. An
+//! evicted item may still be in use by a reader.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use crate::DiskError;
 
-/// A few things by slice number.
+/// A cache of at most `count_max` items, keyed by slice number.
 pub struct Pool<T> {
     count_max: usize,
     state: Mutex<State<T>>,
@@ -21,9 +20,9 @@ pub struct Pool<T> {
 }
 
 struct State<T> {
-    /// The least recently used one first.
+    /// The cached items, least recently used first.
     items: Vec<(u64, Arc<T>)>,
-    /// Being opened by somebody.
+    /// The slice numbers whose items a thread is opening right now.
     opening: Vec<u64>,
 }
 
@@ -44,8 +43,8 @@ impl<T> Pool<T> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The thing of a number, opened if need be. When opening fails, whoever waited for it tries
-    /// by itself.
+    /// Returns the item for a slice, and calls `open` if it is not cached. If that fails, each
+    /// thread that was waiting for the item makes its own attempt.
     pub fn get(
         &self,
         number: u64,
@@ -59,14 +58,14 @@ impl<T> Pool<T> {
         }
         state.opening.push(number);
         drop(state);
-        // Whatever comes of it, nobody waits for it any longer.
+        // The guard wakes the waiting threads, whether or not `open` succeeds.
         let _done = Opening { pool: self, number };
         let item = Arc::new(open()?);
         self.lock().put(number, Arc::clone(&item), self.count_max);
         Ok(item)
     }
 
-    /// Lets go of one.
+    /// Evicts the item for a slice.
     pub fn remove(&self, number: u64) {
         self.lock().items.retain(|(held, _)| *held != number);
     }

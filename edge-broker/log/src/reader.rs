@@ -1,7 +1,7 @@
-//! Reads beside the writer, on the calling thread.
+//! Reads the log on the calling thread, concurrently with the writer.
 //!
-//! A read looks locations up under the catalog's lock, lets go of it, and reads the disk. A slice
-//! that retention took meanwhile makes it look again.
+//! A read looks up locations under the catalogue's lock, releases the lock, and then reads the
+//! disk. If retention has removed the slice in the meantime, the read is retried.
 
 mod snapshot;
 
@@ -22,15 +22,15 @@ use crate::slice_index::{BatchLocation, FrameLocation, SliceIndex};
 use crate::value;
 use crate::{Disk, DiskError, Entry, EntryKind, ReadError, Removal, TopicPartition};
 
-/// Older frames, as far as they are left.
+/// The frames of an index range that retention and compaction have left.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FramesLeft {
-    /// In their order. Those that retention or compaction emptied are not among them.
+    /// The frames in index order, without those that retention or compaction emptied.
     pub entries: Vec<Entry>,
     /// The index to go on from.
     pub next_index: u64,
-    /// Retention took records of these partitions, the last of them from a frame passed here.
-    /// Told since the store was opened.
+    /// The partitions whose last record deleted by retention was in the range covered by this read.
+    /// Only deletions since the store was opened are known.
     pub taken: Vec<TopicPartition>,
 }
 
@@ -47,10 +47,11 @@ impl<D: Disk> Clone for Reader<D> {
     }
 }
 
-/// A batch and the write it lies in.
+/// The write sequence of a batch's frame, and the batch's location in it.
 type LocatedBatch = (u64, BatchLocation);
 
-/// A slice may be taken by retention or salvage under a reader this often.
+/// How often a read is attempted, because retention or salvage may remove a slice while it is being
+/// read.
 const ATTEMPTS_MAX: usize = 3;
 
 impl<D: Disk> Reader<D> {
@@ -58,9 +59,11 @@ impl<D: Disk> Reader<D> {
         Reader { shared }
     }
 
-    /// Whole batches of one partition in offset order, from the one that contains `from_offset`,
-    /// or the first after it. At least one if there is one, otherwise at most `bytes_max`. What is
-    /// durable is here, committed or not: the caller knows how far it may look.
+    /// Reads whole batches of one partition in offset order, starting with the one that contains
+    /// `from_offset`, or else the first after it. Returns at most `bytes_max`, except that the
+    /// first batch is returned whatever its size.
+    ///
+    /// All durable batches are visible, committed or not. The caller must enforce its own limit.
     pub fn read(
         &self,
         partition: TopicPartition,
@@ -80,8 +83,8 @@ impl<D: Disk> Reader<D> {
         self.attempt(|| self.read_once(partition, &offsets, bytes_max))
     }
 
-    /// Frames `from_index..to_index` as far as they are left, also below [`Reader::first_index`]:
-    /// as many as fit `bytes_max`, at least one if there is one.
+    /// Reads what remains of the frames `from_index..to_index`, even below [`Reader::first_index`].
+    /// Returns as many as fit into `bytes_max`, but at least one if any exists.
     pub fn frames_left(
         &self,
         from_index: u64,
@@ -133,9 +136,10 @@ impl<D: Disk> Reader<D> {
         catalog.slices().map(bytes).sum()
     }
 
-    /// Raft entries `from_index..to_index`, as many as fit `bytes_max`, at least one if there is
-    /// one. An index that was lost comes as an empty entry. Raft needs them as they were, so those
-    /// below [`Reader::first_index`] are refused, whatever is left of them.
+    /// Reads the Raft entries `from_index..to_index`: as many as fit into `bytes_max`, but at least
+    /// one if any exists. A lost entry is returned as an empty one. Raft needs its entries
+    /// unmodified, so indexes below [`Reader::first_index`] are refused even if parts of them
+    /// remain.
     pub fn entries(
         &self,
         from_index: u64,
@@ -181,7 +185,7 @@ impl<D: Disk> Reader<D> {
         })
     }
 
-    /// First raft index that is still kept.
+    /// The first Raft index that is still stored.
     pub fn first_index(&self) -> u64 {
         self.shared.catalog().first_index
     }
@@ -209,8 +213,8 @@ impl<D: Disk> Reader<D> {
         loop {
             let catalog = self.shared.catalog();
             if copies.replace(catalog.copies) != Some(catalog.copies) {
-                // A copy stands at the place of its first original, perhaps before `from`, and
-                // has what the later ones had.
+                // Search again from the start. A copy takes the position of its first original,
+                // which may be before `from`, and also holds the records of the later originals.
                 from = 0;
             }
             let reaches = |part: &Part| part.next_offset() > offset;
@@ -261,7 +265,8 @@ impl<D: Disk> Reader<D> {
         })
     }
 
-    /// Looks into a slice's index, in the catalog while it is not sealed.
+    /// Calls `look` with a slice's index and its `void_from`. The index of an unsealed slice is in
+    /// the catalogue.
     fn with_index<T>(
         &self,
         lookup: &Lookup,
@@ -322,6 +327,7 @@ impl<D: Disk> Reader<D> {
         Ok(entries)
     }
 
+    /// Makes one attempt to read the remaining frames of an index range.
     fn left_once(
         &self,
         from_index: u64,
@@ -351,7 +357,7 @@ impl<D: Disk> Reader<D> {
         Ok(left)
     }
 
-    /// The first frame from an index on that is left, and its slice.
+    /// Returns the first remaining frame at or after `index`, with the number of its slice.
     fn next_frame(&self, mut index: u64) -> Result<Option<(u64, FrameLocation)>, ReadError> {
         loop {
             let Some(lookup) = self.shared.catalog().lookup_frame(index) else {

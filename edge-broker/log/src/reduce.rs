@@ -1,8 +1,8 @@
-//! The rest of a frame once its dead batches are left out.
+//! Removes the dead batches from a frame.
 //!
-//! Control entries go, too: they are in the checkpoint. A frame keeps its index, which tells its
-//! age, and by which sessions know their place. Rewriting uses it, and reads for another store's
-//! copy. Pure.
+//! Control entries are removed too, because the checkpoint has their effects. The frame keeps its
+//! index, which determines its age and which sessions use as their position. This is used for
+//! rewriting, and when another store copies the log. It does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub fn reduced(
     term: u64,
     mut keep: impl FnMut(TopicPartition, &[u8], &mut FrameBuilder),
 ) -> Option<Vec<u8>> {
-    // A deposed leader's frame that was passed on applies as nothing.
+    // A frame forwarded from a deposed leader is a no-op.
     let header = FrameHeader::decode(data).ok();
     let header = header.filter(|header| header.proposer_term == term)?;
     let mut builder = FrameBuilder::with_capacity(&header, FRAME_HEADER_BYTES);

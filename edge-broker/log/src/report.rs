@@ -1,4 +1,5 @@
-//! Reports of a store: how it came up, what it holds, what it did.
+//! The reports that a store returns: the result of recovery, its usage, and the work that it has
+//! done.
 
 use std::collections::BTreeMap;
 
@@ -6,20 +7,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Checkpoint, HardState, PersistError, TopicPartition};
 
-/// How a store came up.
+/// The result of opening a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovery {
     /// This incarnation's id, and its raft id.
     pub store_id: u64,
-    /// The id before it, when this open began a new incarnation: something below the durable
-    /// mark was lost, or the identity file was missing beside existing slices. The term in
-    /// `hard_state` is then one higher, its vote empty.
+    /// The previous store id, if this open began a new incarnation. That happens if something below
+    /// the durable mark was lost, or if there were slices but no identity file. The term in
+    /// `hard_state` is then one higher, and its vote is empty.
     pub previous_store_id: Option<u64>,
-    /// Opens of this store, this one included.
+    /// How many times the store has been opened, including this time.
     pub boot_count: u64,
     /// Raft's hard state; `commit` never exceeds `last_index`.
     pub hard_state: HardState,
-    /// The newest checkpoint that is whole.
+    /// The newest intact checkpoint.
     pub checkpoint: Option<Checkpoint>,
     /// First index that [`Reader::entries`](crate::Reader::entries) has.
     pub first_index: u64,
@@ -32,17 +33,18 @@ pub struct Recovery {
     pub terms: Vec<(u64, u64)>,
     /// Frames that were durable and are gone.
     pub lost: Vec<LostRange>,
-    /// Folders of damaged slices that were moved aside, after salvage, and checkpoints with them.
+    /// The paths of the damaged slices and checkpoints that were quarantined.
     pub quarantined: Vec<String>,
-    /// The filesystem takes no writes: what was found is served, and nothing is promised.
+    /// Whether the filesystem is read-only. Existing data is served, but nothing can be made
+    /// durable.
     pub read_only: bool,
-    /// The store was closed in order.
+    /// Whether the store had been shut down cleanly.
     pub clean: bool,
     /// Slices found.
     pub slices: usize,
 }
 
-/// Something durable that is gone.
+/// A range of durable entries that was lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LostRange {
     /// First raft index. 0 means unknown.
@@ -123,28 +125,31 @@ pub struct SliceInfo {
     pub max_timestamp_ms: i64,
     /// The slice's part of each partition.
     pub partitions: Vec<PartitionSpan>,
-    /// Closed for good.
+    /// Whether the slice is closed for good, with its index stored.
     pub sealed: bool,
-    /// A sync of it failed: read only for ever.
+    /// Whether a sync of the slice failed, so that it is never written again.
     pub poisoned: bool,
-    /// Damaged or poisoned: what is in it is being copied, and what is not found there is told.
+    /// Whether the slice is damaged or poisoned. Its contents are being copied, and anything
+    /// missing is reported as lost.
     pub rescuing: bool,
-    /// Retention may take it: below the raft window, and no start needs it.
+    /// Whether retention may remove the slice: it is older than the Raft window, and recovery does
+    /// not need it.
     pub droppable: bool,
 }
 
-/// With little space left a slice is rewritten for this share of dead bytes, in percent. A slice
-/// holds many topics, so what may go is seldom alone in one.
+/// When space is low, a slice is rewritten if this percentage of its bytes is dead. A slice holds
+/// many topics, so it is seldom entirely dead.
 const DEAD_PERCENT_PRESSED: u64 = 15;
 
-/// Whether the store gets rid of what is dead in a slice once there is less space than
-/// [`crate::StoreConfig::wanted_bytes`], by the bytes of its batches.
+/// Whether a slice has enough dead batch bytes to be reclaimed once free space falls below
+/// [`crate::StoreConfig::wanted_bytes`].
 pub(crate) fn is_worth_rewriting(live_bytes: u64, all_bytes: u64) -> bool {
     let dead_bytes = all_bytes.saturating_sub(live_bytes);
     live_bytes == 0 || dead_bytes * 100 >= all_bytes * DEAD_PERCENT_PRESSED
 }
 
-/// The space that `bytes` of batches take at least, in a slice of `all_bytes` and `file_bytes`.
+/// The minimum disk space that `bytes` of batches take, in a slice that stores `all_bytes` of
+/// batches in `file_bytes`.
 pub(crate) fn packed_bytes(bytes: u64, all_bytes: u64, file_bytes: u64) -> u64 {
     match file_bytes < all_bytes {
         true => (u128::from(bytes) * u128::from(file_bytes)).div_ceil(all_bytes.into()) as u64,
@@ -159,14 +164,14 @@ impl SliceInfo {
         self.partitions.iter().map(|span| span.bytes).sum()
     }
 
-    /// The space that so many bytes of its batches take, which is less if they are packed.
+    /// The disk space that `bytes` of the slice's batches take, which is less if they are packed.
     #[doc(hidden)]
     pub fn packed_bytes(&self, bytes: u64) -> u64 {
         packed_bytes(bytes, self.batch_bytes(), self.bytes)
     }
 
-    /// Bytes of its batches that the store frees by itself, with little space left, if so many of
-    /// them still lived: all that are dead, or none where they are too few to be worth it.
+    /// The batch bytes that the store would free when space is low, if `live_bytes` of this slice
+    /// were still live. That is all dead bytes, or 0 if they are too few to justify a rewrite.
     pub fn freed_bytes(&self, live_bytes: u64) -> u64 {
         let all_bytes = self.batch_bytes();
         match is_worth_rewriting(live_bytes, all_bytes) {
@@ -176,15 +181,15 @@ impl SliceInfo {
     }
 }
 
-/// The figures of a store.
+/// The space usage and statistics of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// All files of the store.
+    /// The total size of the store's files.
     pub bytes_used: u64,
     /// The store's size limit.
     pub bytes_max: u64,
-    /// Bytes that may still be appended before the site must refuse or shed. The space kept for one
-    /// rewrite, for checkpoints and for control entries is not in it. 0 means full.
+    /// Bytes that may still be appended before the site must refuse or drop records. This excludes
+    /// the space reserved for one rewrite, for checkpoints and for control entries. 0 means full.
     pub append_bytes_left: u64,
     /// The bytes left for appends under the store's own limit alone, however little the filesystem
     /// has left.
@@ -203,23 +208,23 @@ pub struct Usage {
     pub entry_bytes_written: u64,
     /// Syncs since the store was opened.
     pub syncs: u64,
-    /// How long they take.
+    /// The durations of recent syncs.
     pub sync_times: crate::Percentiles,
     /// Slices that were poisoned since the store was opened.
     pub poisoned_slices: u64,
-    /// The last sync failed and no new slice could be proven since.
+    /// Whether the last sync failed, and no new slice could be written and verified since.
     pub poisoned: bool,
     /// Folders in quarantine.
     pub quarantined: u64,
     /// Compaction is at work or about to be, and may free space.
     pub compacting: bool,
-    /// The offset up to which compaction looked at each partition.
+    /// The offset up to which compaction has scanned each partition.
     pub compacted: BTreeMap<TopicPartition, i64>,
     /// The newest slices up to this size are not compacted.
     pub window_bytes: u64,
-    /// First raft index that is still kept.
+    /// The first Raft index that is still stored.
     pub first_index: u64,
-    /// Slices are being closed or removed, or wait for it: space comes of it.
+    /// Whether slices are being closed or removed, or are waiting for that, which will free space.
     pub closing: bool,
 }
 
@@ -229,6 +234,6 @@ pub struct Usage {
 pub struct Removal {
     /// How often records were removed.
     pub times: u64,
-    /// No frame after this one lost any.
+    /// The last frame that may have lost records.
     pub last_index: u64,
 }

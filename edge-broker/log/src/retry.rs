@@ -1,19 +1,20 @@
-//! Asks a disk again that may have failed only for a moment.
+//! Retries disk operations that may have failed only for a moment.
 //!
-//! For what a start decides by: taken for gone, what cannot be read just now would cost an
-//! incarnation or a slice. Work that can wait has a `pause` instead.
+//! This is for reads on which recovery bases its decisions. Treating briefly unreadable data as
+//! lost would force a new incarnation or give up a slice. Work that can wait uses `pause` instead.
 
 use std::time::Duration;
 
 use crate::Disk;
 
-/// How often it is asked.
+/// How many times an operation is attempted.
 const ATTEMPTS: u64 = 3;
 
-/// A real disk has this long to come back, and once more twice as long.
+/// The wait before the second attempt on a real disk. The wait before the third is twice as long.
 const WAIT_MS: u64 = 20;
 
-/// Asks until an answer is good enough; after some tries the last one counts.
+/// Repeats an operation until `is_good` accepts its result. After `ATTEMPTS` tries, returns the
+/// last result.
 pub fn ask_until<D: Disk, T>(
     disk: &D,
     mut ask: impl FnMut() -> T,
@@ -31,7 +32,7 @@ pub fn ask_until<D: Disk, T>(
     ask()
 }
 
-/// Like `ask_until`, where any answer but an error is good enough.
+/// Repeats an operation until it succeeds, at most `ATTEMPTS` times.
 pub fn ask<D: Disk, T, E>(disk: &D, ask: impl FnMut() -> Result<T, E>) -> Result<T, E> {
     ask_until(disk, ask, Result::is_ok)
 }

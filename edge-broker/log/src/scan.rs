@@ -3,9 +3,9 @@
 //! ```text
 //! bytes ──> values that name and check themselves ──> frames that are whole
 //! ```
-//! Which of the frames count is left to `recovery::chain`: every frame names the write accepted
-//! before it and the last write that was durable when it was written. Recovery, rescue and the
-//! rebuilding of an index use it.
+//! `recovery::chain` decides which of the frames belong to the log. For that purpose, every frame
+//! names the write accepted before it, and the last write that was durable when it was written.
+//! Scanning is used by recovery, by rescue, and to rebuild an index.
 
 use std::collections::BTreeMap;
 
@@ -26,12 +26,14 @@ use crate::{ClosedSlice, Disk, DiskError, Entry, Seen, Unreadable, VALUE_BYTES_M
 pub struct SliceHeader {
     pub level: u8,
     pub store_id: u64,
-    /// The write, index and term it continues from: earlier slices count up to that write.
+    /// The write that this slice continues from. Earlier slices are valid up to that write. `index`
+    /// and `term` are those of its Raft entry.
     pub continues: u64,
     pub index: u64,
     pub term: u64,
     /// The slices whose frames were copied here.
     pub replaces: Vec<u64>,
+    /// Whether dead batches were left out of the slice.
     pub reduced: bool,
 }
 
@@ -55,7 +57,7 @@ impl SliceHeader {
 }
 
 impl Found {
-    /// The raft entry in it.
+    /// Converts the frame to its Raft entry.
     pub fn entry(self) -> Entry {
         Entry {
             index: self.envelope.index,
@@ -95,7 +97,7 @@ impl Found {
     }
 }
 
-/// A frame found in a slice, whole, without its data.
+/// The metadata of an intact frame that a scan found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meta {
     pub sequence: u64,
@@ -115,21 +117,21 @@ impl Meta {
     }
 }
 
-/// A slice, looked through without opening it.
+/// The result of scanning a slice's files without opening its engine.
 #[derive(Debug, Default)]
 pub struct Scanned {
-    /// `None` in a slice that was created ahead and not used yet, or whose header is damaged. A
-    /// copy has another beside it, which counts.
+    /// The slice's header. `None` if it is damaged, or if the slice was created in advance and
+    /// never used. A copy also has its header in a separate file, which takes precedence.
     pub header: Option<SliceHeader>,
-    /// Whole frames in write order.
+    /// The intact frames, in write order.
     pub frames: Vec<Meta>,
-    /// The highest write sequence of which anything is there.
+    /// The highest write sequence of which any trace was found.
     pub last_sequence: u64,
-    /// Something that looks like a value is none of this store.
+    /// Whether the scan saw something that looks like a value, but does not belong to this store.
     pub foreign: bool,
-    /// Whether what is not here is not there.
+    /// Whether the whole slice could be read.
     pub seen: Seen,
-    /// The header stands beside it, too.
+    /// Whether the slice has the separate header file that marks a copy.
     is_copy: bool,
     secret: Secret,
     /// The location of each whole value, or of its pack.
@@ -155,7 +157,8 @@ impl Scanned {
         self.header.is_none() && self.frames.is_empty() && self.last_sequence == 0
     }
 
-    /// The slices it is a copy of, none for the end of the log; `None` when it is no copy.
+    /// The slices that this one is a copy of. The list is empty for a copy of the log's tail or an
+    /// import, and `None` if the slice is not a copy.
     pub fn copy_of(&self) -> Option<&[u64]> {
         let header = self.header.as_ref().filter(|_| self.is_copy);
         header.map(|header| &header.replaces[..])
@@ -173,13 +176,13 @@ impl Scanned {
         !self.locations.is_empty()
     }
 
-    /// Takes note of what lies at a location; answers how much of it is a whole value.
+    /// Records the value at `location`. Returns its length, or 0 if there is no intact value.
     fn find(&mut self, secret: Secret, location: u64, bytes: &[u8]) -> usize {
         let Some(head) = value::check_head(secret, bytes) else {
             self.foreign |= bytes.starts_with(&value::MAGIC);
             return 0;
         };
-        // A torn value still tells that its write was begun.
+        // A torn value still shows that its write was begun.
         self.last_sequence = self.last_sequence.max(head.last_sequence());
         if value::check_prefix(secret, bytes).is_none() {
             return 0;
@@ -203,7 +206,7 @@ impl Scanned {
             .collect()
     }
 
-    /// Joins the values to frames; those of another writer do not count.
+    /// Assembles the values into frames, leaving out those of any store other than `writer`.
     fn find_frames<C: ClosedSlice>(
         &mut self,
         slice: &C,
@@ -224,7 +227,7 @@ impl Scanned {
                     );
                 }
                 Ok(found) => self.frames.push(found.meta()),
-                // Torn, or given up before it was whole.
+                // The frame is torn, or was abandoned before it was complete.
                 Err(DiskError::Damaged(_)) => {}
                 Err(_) => self.seen = Seen::Part,
             }
@@ -252,7 +255,7 @@ impl Scanned {
         retry::ask(disk, || self.read(disk, number, sequence))
     }
 
-    /// The frames of these writes, which are in order.
+    /// Returns the frames with the given write sequences, which must be sorted.
     pub fn among<'a>(&'a self, sequences: &'a [u64]) -> impl Iterator<Item = &'a Meta> {
         let frames = self.frames.iter();
         frames.filter(|frame| sequences.binary_search(&frame.sequence).is_ok())
@@ -270,7 +273,7 @@ impl Scanned {
         }
     }
 
-    /// The frames up to a write, less those that a later writer had given up.
+    /// Returns the frames up to `last_sequence`, except those that a later writer abandoned.
     pub fn counting_to(&self, last_sequence: u64) -> Vec<Meta> {
         let mut kept: Vec<Meta> = Vec::new();
         for frame in self
@@ -317,7 +320,7 @@ impl<C: ClosedSlice> Values for Salvage<'_, C> {
             .slice
             .read_at(Unreadable::IsZero, *location, VALUE_BYTES_MAX)?;
         let value = scanned.cache.check(scanned.secret, read, sequence, part);
-        // It was whole a moment ago.
+        // The scan found this value intact, so a failure now is an I/O error rather than damage.
         let gone = |_| {
             DiskError::Io(format!(
                 "write {sequence} part {part} can no longer be read"
@@ -331,8 +334,8 @@ impl<C: ClosedSlice> Values for Salvage<'_, C> {
     }
 }
 
-/// Looks a slice through for a start; what cannot be read at first is tried again, and then counts
-/// as gone. What the system denies is an error.
+/// Scans a slice during recovery. Unreadable parts are retried, and then treated as lost. The only
+/// error returned is `DiskError::Denied`.
 pub fn scan_at_start<D: Disk>(disk: &D, number: u64, secret: Secret) -> Result<Scanned, DiskError> {
     let look = || scan(disk, number, secret);
     let is_good = |looked: &Result<Scanned, DiskError>| {
@@ -349,7 +352,7 @@ pub fn scan_at_start<D: Disk>(disk: &D, number: u64, secret: Secret) -> Result<S
     }))
 }
 
-/// Looks a slice through, as far as it can be read.
+/// Scans the readable parts of a slice and its journal.
 pub fn scan<D: Disk>(disk: &D, number: u64, secret: Secret) -> Result<Scanned, DiskError> {
     let slice = disk.read_slice(number)?;
     let mut scanned = Scanned {
@@ -382,7 +385,8 @@ pub fn scan<D: Disk>(disk: &D, number: u64, secret: Secret) -> Result<Scanned, D
     Ok(scanned)
 }
 
-/// Stands beside a copy: the header, which names the originals.
+/// The name of the file that marks a slice as a copy. It holds the header, which lists the
+/// originals.
 pub fn copy_file(number: u64) -> String {
     format!("slices/{number}/copy")
 }

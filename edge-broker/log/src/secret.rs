@@ -1,17 +1,18 @@
-//! The secret of a store: with it a stored value is told from bytes that a client sent.
+//! The store's secret key, which distinguishes genuine stored values from look-alike bytes in a
+//! client's payload.
 //!
 //! ```text
 //! identity ──────────── secret ──┐
 //! slices/<n>/secret ─── secret ──┴──> tag of every value's head
 //! ```
-//! Clients choose what lies on the disk inside of values, so after a power cut that tore the value
-//! around it a payload may look like whatever its sender likes, except like something with a tag of
-//! ours. The secret is made with the store's first identity, outlives its incarnations, is in no
-//! record, no answer and no log, and stands beside each slice too: who loses the identity file
-//! loses no data.
+//! Clients choose the bytes inside of values. If a power cut tears the surrounding value, a payload
+//! could therefore pass for a value itself, were it not for the tag, which clients cannot forge.
+//! The secret is created with the store's first identity, and stays the same across incarnations.
+//! It never appears in a record, a response or a log message. A copy is stored beside each slice,
+//! so that losing the identity file loses no data.
 //!
-//! The tag is SipHash-2-4, which is made for this and needs 30 ns for a value's head. The checksum
-//! of a payload stays a CRC: it is there for damage, and the tag covers it.
+//! The tag is SipHash-2-4, which is designed for this purpose and takes 30 ns for a value's header.
+//! The payload's checksum is only a CRC, because it need only detect damage, and the tag covers it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,12 +39,13 @@ const MAGIC: [u8; 8] = *b"edgesec1";
 const FILE_BYTES: usize = MAGIC.len() + SECRET_BYTES + 4;
 
 impl Secret {
-    /// A new one.
+    /// Generates a random secret.
     pub fn new<D: Disk>(disk: &D) -> Secret {
         Secret([disk.random(), disk.random()])
     }
 
-    /// The secret of the store on a disk: the identity's, or the one most of its slices have.
+    /// Returns `known`, the secret from the identity file. Failing that, returns the secret that
+    /// most slices have, or a new one.
     pub fn of<D: Disk>(disk: &D, known: Option<Secret>) -> Result<Secret, DiskError> {
         if let Some(secret) = known {
             return Ok(secret);
@@ -58,7 +60,7 @@ impl Secret {
         Ok(found.map_or_else(|| Secret::new(disk), |(secret, _)| secret))
     }
 
-    /// The secret that stands beside a slice; `None` when the file is missing or damaged.
+    /// Reads the secret file in a slice's folder. Returns `None` if it is missing or damaged.
     pub fn beside<D: Disk>(disk: &D, number: u64) -> Result<Option<Secret>, DiskError> {
         let read = DiskError::unless_denied(disk.read_file(&file(number), FILE_BYTES))?;
         Ok(read.ok().flatten().and_then(|bytes| Secret::parse(&bytes)))
@@ -81,7 +83,7 @@ impl Secret {
         to
     }
 
-    /// Appends its [`SECRET_BYTES`].
+    /// Appends the secret, which takes [`SECRET_BYTES`].
     pub fn encode(&self, to: &mut Vec<u8>) {
         to.put_u64_le(self.0[0]);
         to.put_u64_le(self.0[1]);
@@ -98,7 +100,7 @@ impl Secret {
     }
 }
 
-/// The name of its file beside a slice.
+/// The path of a slice's secret file within the data folder.
 pub fn file(number: u64) -> String {
     format!("slices/{number}/{FILE}")
 }

@@ -1,14 +1,14 @@
-//! Shared by the writer and its readers: the catalog, and the slices that are open.
+//! The state that the writer shares with its readers: the catalogue and the open slices.
 //!
 //! ```text
 //! newest slice ── held ──┐                      ┌── catalog (lock held for microseconds)
 //!                        ├──> Opened <── slice ─┤
 //! others ──────── pool ──┘                      └── disk
 //! ```
-//! Few slices are open with their engine: the newest, the next one, which is created ahead, and
-//! one that was given up, until it is copied. Any other is opened for reading when somebody
-//! asks for it, and closed when others were used since. No lock is held while a slice is opened or
-//! read: neither the writer nor a reader waits for one that another reader needs.
+//! Only a few slices have their engine open: the newest, the next one (which is created in
+//! advance), and an abandoned one until it is copied. All others are opened for reading on demand,
+//! and the least recently used are closed. No lock is held while a slice is opened or read, so one
+//! reader never blocks the writer or the readers of other slices.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -24,7 +24,8 @@ use crate::slice_index::{self, Locations, SliceIndex};
 use crate::written::Written;
 use crate::{Disk, DiskError, Entry, Seen};
 
-/// Data that the disk cannot read in so many tries, about ten minutes, count as lost.
+/// After this many failed attempts to copy it, which take about ten minutes, unreadable data is
+/// treated as lost.
 const FAILED_COPIES_MAX: u32 = 15;
 
 /// A slice that is open with its engine.
@@ -33,22 +34,23 @@ pub type Held<D> = Arc<Written<<D as Disk>::Slice>>;
 /// Shared by the store and its readers.
 pub struct Shared<D: Disk> {
     pub disk: D,
-    /// Tells our values from what clients sent.
+    /// Distinguishes the store's values from bytes that clients sent.
     pub secret: Secret,
     /// The frames that snapshots have yet to read.
     pub holds: Holds,
     catalog: RwLock<Catalog>,
-    /// Open with their engine; closed by the store only.
+    /// The slices whose engine is open. Only the store closes them.
     held: Mutex<Vec<(u64, Held<D>)>>,
     closed: Pool<Closed<D>>,
     indexes: Pool<SliceIndex>,
-    /// For the next slice.
+    /// The number of the next slice to be created.
     next_number: AtomicU64,
-    /// The end of the log while recovery could not write it again; nearly always empty.
+    /// The end of the log, if recovery has not yet been able to write it again. Nearly always
+    /// empty.
     tail: Mutex<Vec<Entry>>,
 }
 
-/// A read takes this long at most before a slice is closed some other time.
+/// How long `close` waits for readers before it gives up for now.
 const CLOSE_WAIT_MS_MAX: usize = 2000;
 
 impl<D: Disk> Shared<D> {
@@ -72,7 +74,7 @@ impl<D: Disk> Shared<D> {
         }
     }
 
-    /// A number that no slice has.
+    /// Allocates an unused slice number.
     pub fn take_number(&self) -> u64 {
         self.next_number.fetch_add(1, Ordering::Relaxed)
     }
@@ -82,13 +84,13 @@ impl<D: Disk> Shared<D> {
         self.catalog.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The catalog, for a change.
+    /// Locks the catalogue for writing.
     pub fn catalog_mut(&self) -> RwLockWriteGuard<'_, Catalog> {
         self.catalog.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sets the end of the log that is in memory only, in the order it was written: an index that
-    /// comes again voids what was there from it on.
+    /// Sets the in-memory tail of the log from entries in write order. An entry replaces all
+    /// earlier ones with the same or a higher index.
     pub fn set_tail(&self, written: impl Iterator<Item = Entry>) {
         let mut tail: Vec<Entry> = Vec::new();
         for entry in written {
@@ -98,7 +100,7 @@ impl<D: Disk> Shared<D> {
         *lock(&self.tail) = tail;
     }
 
-    /// The entries of that end from an index on.
+    /// Returns the entries of the in-memory tail from `index` on.
     pub fn tail_from(&self, index: u64) -> Vec<Entry> {
         let tail = lock(&self.tail);
         tail[tail.partition_point(|entry| entry.index < index)..].to_vec()
@@ -115,7 +117,8 @@ impl<D: Disk> Shared<D> {
         lock(&self.held).push((number, slice));
     }
 
-    /// Lets go of a slice that is written no more; from now on it is only read.
+    /// Closes the engine of a slice that is no longer written. From then on, the slice is read
+    /// directly.
     pub fn let_go(&self, number: u64) {
         let Some(slice) = self.take_held(number) else {
             return;
@@ -123,8 +126,8 @@ impl<D: Disk> Shared<D> {
         if !self.disk.background() {
             return;
         }
-        // Closing syncs, and no append is to wait for that; waiting for the slice's turn to be
-        // sealed would keep all of it in memory.
+        // Close on another thread, because closing syncs and appends must not wait for that.
+        // Delaying it until the slice is sealed would keep the whole slice in memory.
         let close = std::thread::Builder::new().name("slice-close".into());
         if let Err(error) = close.spawn(move || drop(slice)) {
             log::warn!(
@@ -140,8 +143,9 @@ impl<D: Disk> Shared<D> {
         Some(held.swap_remove(at).1)
     }
 
-    /// Closes a slice that is to go and is in the catalog no more; false when a reader did not let
-    /// go of its engine in time. Readers that know where its values lie may go on.
+    /// Closes a slice that has left the catalogue and is about to be removed. Returns `false` if a
+    /// reader did not release its engine in time. Readers that access the file directly may
+    /// continue.
     pub fn close(&self, number: u64) -> bool {
         self.closed.remove(number);
         self.indexes.remove(number);
@@ -149,7 +153,7 @@ impl<D: Disk> Shared<D> {
             return true;
         };
         for _ in 0..CLOSE_WAIT_MS_MAX {
-            // Nobody can have come since it is not held.
+            // No new reader can get the slice, because it is no longer in `held`.
             if Arc::strong_count(&slice) == 1 {
                 return true;
             }
@@ -159,7 +163,7 @@ impl<D: Disk> Shared<D> {
         false
     }
 
-    /// Creates a slice; the store's secret stands beside it.
+    /// Creates a slice, with a copy of the store's secret in its folder.
     pub fn create_slice(&self, number: u64) -> Result<Held<D>, DiskError> {
         let engine = self
             .disk
@@ -180,13 +184,14 @@ impl<D: Disk> Shared<D> {
             Closed::open(&self.disk, number, self.secret, self.sealed_index(number))
         })?;
         if fresh && self.catalog().get(number).is_none() {
-            // It went meanwhile, and nobody else would let go of its file.
+            // The slice was removed in the meantime, and nothing else would close its file.
             self.closed.remove(number);
         }
         Ok(Opened::Closed(slice))
     }
 
-    /// The index of a slice, if it is sealed: until then nothing says where its values lie.
+    /// Returns the index of a slice if it is sealed. Before that, the locations of its values are
+    /// not recorded.
     fn sealed_index(&self, number: u64) -> Option<Arc<SliceIndex>> {
         let is_sealed = self.catalog().get(number).is_some_and(SliceEntry::sealed);
         is_sealed.then(|| self.index(number).ok()).flatten()
@@ -208,7 +213,7 @@ impl<D: Disk> Shared<D> {
         );
         let scanned = scan::scan(&self.disk, number, self.secret)?;
         if scanned.seen == Seen::Part {
-            // Readers would pass what cannot be read without a word.
+            // With a partial index, readers would silently skip the unreadable frames.
             return Err(DiskError::Io(format!(
                 "some of slice {number} cannot be read"
             )));
@@ -233,11 +238,12 @@ impl<D: Disk> Shared<D> {
         Ok(index)
     }
 
-    /// Notes that a read of a slice failed: a damaged slice is salvaged, and of one that fails
-    /// often all that can be read is copied.
+    /// Records a failed read of a slice. Upkeep then rescues the slice if it is damaged, or if
+    /// reads fail repeatedly.
     pub fn note_failed_read(&self, number: u64, error: &DiskError) {
         if matches!(error, DiskError::Io(_)) {
-            // Its journal is read when it is opened, which may work better the next time.
+            // Force a reopen, because the journal is read only on opening and may be readable next
+            // time.
             self.closed.remove(number);
         }
         if let Some(entry) = self.catalog_mut().get_mut(number) {
@@ -250,7 +256,8 @@ impl<D: Disk> Shared<D> {
         }
     }
 
-    /// Notes the same for a copy; whether it is time to go on without.
+    /// Counts a failed read during a copy. Returns whether to give up on the unreadable data and
+    /// continue without it.
     pub fn gives_up_reading(&self, number: u64) -> bool {
         let mut catalog = self.catalog_mut();
         let entry = catalog.get_mut(number);
@@ -260,7 +267,8 @@ impl<D: Disk> Shared<D> {
         })
     }
 
-    /// Notes that nothing at all could be read: only when the disk is back its tries count.
+    /// Resets the count of failed copies after nothing at all could be read. Failures count only
+    /// while the disk as a whole works.
     pub fn start_over_reading(&self, number: u64) {
         if let Some(entry) = self.catalog_mut().get_mut(number) {
             entry.failed_copies = 0;

@@ -1,10 +1,10 @@
 //! The index of one slice: its frames, their values, and (partition, base offset) → frame.
 //!
-//! In memory until the slice is sealed, where every write extends it; then stored beside the slice,
-//! see `file`; rebuilt by scanning where it is missing or damaged. Writer, readers and copies use
-//! it; the catalog tells them which slice to look in.
+//! Until the slice is sealed, its index is in memory and every write extends it. It is then stored
+//! beside the slice (see `file`), and rebuilt by scanning if that file is missing or damaged. The
+//! writer, readers and copy jobs use it, after finding the slice in the catalogue.
 //!
-//! Frames are in write order. An overwrite takes the voided ones out again, so indexes rise too.
+//! Frames are in write order. Overwritten frames are removed, so the Raft indexes ascend too.
 
 mod file;
 mod locations;
@@ -56,18 +56,18 @@ impl BatchLocation {
 pub struct SliceIndex {
     pub frames: Vec<FrameLocation>,
     pub partitions: BTreeMap<TopicPartition, Vec<BatchLocation>>,
-    /// Of the frames' values; of a sealed slice only.
+    /// The file locations of the frames' values. Known only for a sealed slice.
     pub locations: Locations,
 }
 
 impl SliceIndex {
-    /// The location where a value should lie, and its length.
+    /// The expected file location of a value, and its length.
     pub fn location(&self, sequence: u64, part: u32) -> Option<(u64, usize)> {
         self.locations.get(&self.frames, sequence, part)
     }
 
-    /// Adds a frame that was written after all the others, and takes out what it voids.
-    /// Tells of each batch that is now in it.
+    /// Appends a frame, after removing the frames that it overwrites. Calls `added` for each batch
+    /// that is indexed.
     pub fn push(
         &mut self,
         frame: FrameLocation,
@@ -87,7 +87,7 @@ impl SliceIndex {
         if kind != EntryKind::Normal {
             return;
         }
-        // A deposed leader's frame that was passed on applies as nothing, so it holds no batches.
+        // A frame forwarded from a deposed leader is a no-op, so its batches are not indexed.
         match FrameHeader::decode(data) {
             Ok(header) if header.proposer_term == frame.term => {}
             _ => return,
@@ -127,7 +127,7 @@ impl SliceIndex {
         true
     }
 
-    /// Takes out the frames from an index on.
+    /// Removes the frames from `from_index` on.
     pub fn truncate(&mut self, from_index: u64) {
         let kept = self
             .frames
@@ -145,8 +145,8 @@ impl SliceIndex {
         self.frames.get(at)
     }
 
-    /// Batches of a partition from the one that holds `offset`, or the first after it; none of
-    /// frames from `void_from` on.
+    /// Returns a partition's batches, starting with the one that holds `offset`, or else the first
+    /// after it. Frames from `void_from` on are excluded.
     pub fn batches_from(
         &self,
         partition: TopicPartition,
@@ -181,7 +181,8 @@ impl SliceIndex {
     }
 }
 
-/// Reads of a record batch what an index needs; the batch was checked at the door.
+/// Reads the header fields of a record batch that the index needs. The door has already validated
+/// the batch.
 pub fn batch_location(batch: &[u8]) -> Option<BatchLocation> {
     let number = |at: usize| Some(batch.get(at..at + 8)?.get_i64());
     Some(BatchLocation {

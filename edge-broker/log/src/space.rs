@@ -1,12 +1,15 @@
-//! The free space: the store's own limit, the filesystem's, and the ballast.
+//! Tracks free space against the store's own limit and the filesystem's, and manages the ballast
+//! file.
 //!
 //! ```text
 //! bytes_max ── reserve (one rewrite, checkpoints, control entries) ── append_bytes_left ── used
 //! ```
-//! The site stops taking appends when nothing is left; what it has already proposed may use the
-//! reserve, so that the entries which make room again can be written. The ballast is a file that
-//! is given up when the filesystem itself is full, and taken back once there is space.
-//! A leader may write beyond the reserve, too (`Store::enforce_limit`).
+//! The site stops accepting appends when `append_bytes_left` is 0. Entries that it has already
+//! proposed may use the reserve, so that the entries which free space can still be written. A
+//! leader may even write beyond the reserve (`Store::enforce_limit`).
+//!
+//! The ballast is a file that is deleted when the filesystem itself is full, and recreated once
+//! there is space.
 
 use crate::pause::Pause;
 use crate::{Disk, StoreConfig};
@@ -22,7 +25,7 @@ pub struct DiskSpace {
     ballast_bytes: u64,
     /// Size of the ballast file. 0 means that there is none.
     ballast_file_bytes: u64,
-    /// The ballast could not be taken though there was space.
+    /// The back-off after creating the ballast failed although there was space.
     ballast_pause: Pause,
     used_bytes: u64,
     free_bytes: u64,
@@ -31,7 +34,7 @@ pub struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Counts what is there and takes the ballast if there is space for it.
+    /// Reads the free space, and creates the ballast if it fits.
     pub fn new<D: Disk>(disk: &D, config: &StoreConfig) -> DiskSpace {
         let mut space = DiskSpace {
             bytes_max: 0,
@@ -69,7 +72,7 @@ impl DiskSpace {
         }
     }
 
-    /// Asks the filesystem; takes the ballast back when there is space for it twice.
+    /// Reads the filesystem's free space, and recreates the ballast if twice its size is free.
     pub fn refresh<D: Disk>(&mut self, disk: &D) {
         self.free_bytes = disk.free_bytes();
         let spare = self.free_bytes.saturating_sub(self.free_bytes_min);
@@ -101,19 +104,19 @@ impl DiskSpace {
         }
     }
 
-    /// Sets what the store's files take.
+    /// Sets the total size of the store's files.
     pub fn set_used(&mut self, bytes: u64) {
         self.used_bytes = bytes;
     }
 
-    /// A file grew.
+    /// Records that a file grew by `bytes`.
     pub fn grow(&mut self, bytes: u64) {
         self.used_bytes += bytes;
         self.free_bytes = self.free_bytes.saturating_sub(bytes);
     }
 
-    /// The filesystem said that it is full. Gives the ballast up, so that opening, checkpoints and
-    /// retention can work.
+    /// Records that the filesystem is full, and deletes the ballast so that opening, checkpoints
+    /// and retention can still work.
     pub fn give_up_ballast<D: Disk>(&mut self, disk: &D) {
         self.full = true;
         if self.has_ballast() && disk.remove_file(BALLAST).is_ok() {
@@ -126,7 +129,7 @@ impl DiskSpace {
         }
     }
 
-    /// Why not even the reserve has space for so many bytes.
+    /// Returns the reason for refusing `bytes` more, if they do not fit even with the reserve.
     pub fn refuses(&self, bytes: u64) -> Option<String> {
         (self.used_bytes + bytes > self.bytes_max)
             .then(|| format!("{} of {} bytes are used", self.used_bytes, self.bytes_max))
@@ -156,7 +159,7 @@ impl DiskSpace {
         self.full || self.free_bytes <= self.free_bytes_min
     }
 
-    /// The ballast is in place.
+    /// Whether the ballast file exists.
     pub fn has_ballast(&self) -> bool {
         self.ballast_file_bytes > 0
     }
@@ -183,8 +186,8 @@ fn appendable_bytes(bytes_max: u64, taken_bytes: u64) -> u64 {
     bytes_max.saturating_sub(taken_bytes) / FILE_BYTES_PER_BYTE
 }
 
-/// A slice's files take at most about this many times what is put into it: 1.05 where commits are
-/// large, 1.4 where they are of 500 bytes, more below.
+/// An approximate upper bound on file bytes per appended byte. The actual ratio is 1.05 for large
+/// commits, 1.4 for commits of 500 bytes, and higher for smaller ones.
 pub const FILE_BYTES_PER_BYTE: u64 = 2;
 
 /// Gives the ballast up while the store is still opening.

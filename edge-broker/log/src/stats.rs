@@ -2,12 +2,12 @@
 
 use crate::Durations;
 
-/// Figures of a store since it was opened.
+/// The counters of a store since it was opened.
 #[derive(Debug, Default)]
 pub struct Stats {
     pub entry_bytes_written: u64,
     pub syncs: u64,
-    /// All of them together.
+    /// The total duration of all syncs.
     pub sync_us: u64,
     pub poisoned_slices: u64,
     pub sync_times: Durations,

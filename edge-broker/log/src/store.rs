@@ -44,11 +44,11 @@ pub struct Store<D: Disk> {
     pub(crate) next_sequence: u64,
     /// Whether the next start will use another log. Nothing is appended to this one any more.
     pub(crate) replaced: bool,
-    /// The newest part of the log that stays whole for raft, beyond what is configured.
+    /// A temporary minimum for the size of the Raft window, set by `keep_whole`.
     keep_bytes: u64,
     /// The smallest limit of any store that has the same log.
     site_bytes_max: u64,
-    /// Entries beyond `bytes_max` are refused.
+    /// Whether entries beyond `bytes_max` are refused.
     is_limit_enforced: bool,
     /// The last write that is surely on the disk.
     pub(crate) durable: Mark,
@@ -59,7 +59,7 @@ pub struct Store<D: Disk> {
     /// The newest checkpoint, held until its second file is on the disk. If the first file turns
     /// out to be damaged, this is the only copy.
     pub(crate) uncovered: Option<Checkpoint>,
-    /// Folders that an earlier process named last, until their names are durable.
+    /// The folders in which an earlier process's directory entries may not be durable yet.
     pub(crate) names: Names,
     pub(crate) starts: Option<Arc<BTreeMap<TopicPartition, i64>>>,
     pub(crate) stats: Stats,
@@ -99,7 +99,7 @@ pub(crate) struct Start<D: Disk> {
 }
 
 impl<D: Disk> Store<D> {
-    /// The disk that it is on.
+    /// The disk that the store is on.
     pub fn disk(&self) -> &D {
         &self.shared.disk
     }
@@ -179,7 +179,7 @@ impl<D: Disk> Store<D> {
         checkpoint: Checkpoint,
         saved: Result<u64, DiskError>,
     ) -> Result<(), PersistError> {
-        // Appends go on meanwhile, so their pause is left alone.
+        // Appends can continue, so this failure does not affect their back-off.
         let bytes = saved.map_err(|error| self.told(&error, CHECKPOINT_RETRY_MS))?;
         let index = checkpoint.index;
         self.note_had_checkpoint();
@@ -216,9 +216,9 @@ impl<D: Disk> Store<D> {
         self.upkeep.files.insert(name, bytes);
     }
 
-    /// A bounded piece of the work that is not on the append path: the next slice ahead of need,
-    /// sealing, dropping, rewriting, salvage, the identity file's sync. To be called at least a
-    /// few times a second, also while nothing is appended, and again at once when it says `more`.
+    /// Does a bounded amount of the work that is not on the append path: preparing the next slice,
+    /// sealing, dropping, rewriting, salvage, and syncing the identity file. Call it at least a few
+    /// times a second, even while idle, and again at once if the result has `more` set.
     pub fn maintain(&mut self) -> Maintained {
         self.do_upkeep()
     }
@@ -265,8 +265,9 @@ impl<D: Disk> Store<D> {
         self.upkeep.check_again();
     }
 
-    /// Lets the store free dead records as early as a smaller one with the same log has to. The
-    /// size of its files then tells how full that one is. It takes entries up to its own limit.
+    /// Sets the smallest size limit of any store with the same log. This store then frees dead
+    /// records as early as that one must, so that its own file size shows how full that one is. It
+    /// still accepts entries up to its own limit.
     #[doc(hidden)]
     pub fn set_site_bytes_max(&mut self, bytes_max: u64) {
         self.site_bytes_max = bytes_max;
@@ -300,7 +301,7 @@ impl<D: Disk> Store<D> {
         self.space.append_bytes_left()
     }
 
-    /// The first raft index that is still kept, as in [`Usage`]; cheap.
+    /// The first Raft index that is still stored, as in [`Usage`]. This call is cheap.
     pub fn first_index(&self) -> u64 {
         self.shared.catalog().first_index
     }

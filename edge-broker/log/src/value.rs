@@ -1,4 +1,4 @@
-//! How one write lies in a slice: values of at most 7 KiB that name and check themselves.
+//! The stored format of a write: values of at most 7 KiB, each with its own identity and checksum.
 //!
 //! ```text
 //! value    = magic 4 | write sequence 8 | part 4 | length 4 | CRC32C 4 | tag 8 | payload
@@ -6,16 +6,16 @@
 //! envelope = level | kind | flags | 0 | data length 4 | index 8 | entry term 8
 //!          | previous write 8 | durable write 8 | store id 8
 //! ```
-//! The checksum covers the payload, the tag the head before it: no client can make one, since it
-//! takes the store's [`Secret`]. So a part of a frame can be read and checked without the rest of
-//! it, and a value found anywhere in a damaged file says where it belongs, while a payload that
-//! looks like a value is not one. The checksum of the whole frame is the CRC32C of its values'
-//! checksums.
+//! The checksum covers the payload, and the tag covers the header fields before it. Clients cannot
+//! forge a tag, because that needs the store's [`Secret`]. Part of a frame can thus be read and
+//! verified on its own, a value found anywhere in a damaged file identifies itself, and a payload
+//! cannot pass for a value. The checksum of the whole frame is the CRC32C of its values' checksums.
 //!
-//! *Previous* is the write accepted before this one, *durable* the last one known to be on the
-//! disk when this one was written: with them recovery tells a torn tail from a loss.
+//! *Previous* is the write accepted before this one. *Durable* is the last write known to be on the
+//! disk when this one was written. Recovery uses them to distinguish a torn tail from a loss.
 //!
-//! Pure: bytes in, bytes out. The store writes with it; reader, scan and salvage read.
+//! This module only encodes and decodes. It is used by the store for writing, and by readers, scans
+//! and salvage.
 
 use std::ops::Range;
 
@@ -24,35 +24,38 @@ use bytes::Buf;
 use crate::secret::Secret;
 use crate::{DiskError, EntryKind, VALUE_BYTES_MAX};
 
-/// Begins every value; salvage looks for it.
+/// The first bytes of every value, which scans search for.
 pub const MAGIC: [u8; 4] = *b"eLg1";
 
 /// Length of a value's head.
 pub const VALUE_HEAD_BYTES: usize = 32;
 
-/// Payload of every value of a write but its last.
+/// The payload size of every value of a write except the last.
 pub const PAYLOAD_BYTES_MAX: usize = VALUE_BYTES_MAX - VALUE_HEAD_BYTES;
 
 /// Length of the envelope.
 pub const ENVELOPE_BYTES: usize = 48;
 
-/// No write sequence, index or term comes near it; with it one more can always be added.
+/// The upper bound on valid write sequences, indexes and terms. Real ones never come near it, and
+/// it can be incremented without overflow.
 pub const NUMBER_MAX: u64 = 1 << 62;
 
 /// A value whose part is at least this is a pack of several writes.
 pub const PACK: u32 = 1 << 31;
 
-/// A write that is packed or in a journal can be longer than its slice's file, but not than this.
+/// The size up to which a write may be longer than its slice's file, because it is packed or in a
+/// journal.
 const SHORT_BYTES_MAX: u64 = 64 << 10;
 
-/// So many values are read at once, which stay in the processor's cache until they are copied.
+/// How many values are read at once. This many stay in the processor's cache until they are copied.
 const PARTS_READ_MAX: u32 = 8;
 
 const LEVEL: u8 = 1;
 const CRC_AT: usize = 20;
 const TAG_AT: usize = 24;
 
-/// Set in `flags` when dead batches were left out: no raft entry any more.
+/// Set in `flags` if dead batches were left out, so that the frame is no longer a complete Raft
+/// entry.
 pub const FLAG_REDUCED: u8 = 1;
 
 /// The store's half of a frame's header.
@@ -69,7 +72,7 @@ pub struct Envelope {
 }
 
 impl Envelope {
-    /// Appends its [`ENVELOPE_BYTES`].
+    /// Appends the envelope, which takes [`ENVELOPE_BYTES`].
     pub fn put(&self, to: &mut Vec<u8>) {
         let kind = match self.kind {
             EntryKind::Normal => 0,
@@ -99,7 +102,7 @@ impl Envelope {
         }
     }
 
-    /// Writes accepted before this one, and durable ones, have lower numbers.
+    /// Whether the numbers are in range, and `previous` and `durable` precede `sequence`.
     fn is_possible(&self, sequence: u64) -> bool {
         (1..=NUMBER_MAX).contains(&self.index)
             && self.term <= NUMBER_MAX
@@ -140,13 +143,13 @@ impl Envelope {
         })
     }
 
-    /// Values the whole write takes.
+    /// The number of values that the whole write takes.
     pub fn parts(&self) -> u32 {
         parts(self.data_bytes)
     }
 }
 
-/// Values that a write of so many bytes takes.
+/// The number of values that a write with `data_bytes` of entry data takes.
 pub fn parts(data_bytes: u32) -> u32 {
     (ENVELOPE_BYTES as u64 + u64::from(data_bytes)).div_ceil(PAYLOAD_BYTES_MAX as u64) as u32
 }
@@ -214,6 +217,7 @@ fn put_head(to: &mut Vec<u8>, sequence: u64, part: u32, payload_bytes: usize) {
     to.extend_from_slice(&[0; VALUE_HEAD_BYTES - CRC_AT]);
 }
 
+/// Fills in the checksum and the tag of an encoded value, and returns the checksum.
 fn seal(secret: Secret, value: &mut [u8]) -> u32 {
     let crc = crc32c::crc32c(&value[VALUE_HEAD_BYTES..]);
     value[CRC_AT..TAG_AT].copy_from_slice(&crc.to_le_bytes());
@@ -266,13 +270,13 @@ impl ValueHead {
         self.part >= PACK
     }
 
-    /// The last write in it.
+    /// The last write sequence in the value, which differs from the first only for a pack.
     pub fn last_sequence(&self) -> u64 {
         self.sequence + u64::from(self.part.saturating_sub(PACK))
     }
 }
 
-/// A value that was read and is whole.
+/// A value that was read and verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Value {
     bytes: Vec<u8>,
@@ -296,7 +300,7 @@ impl Value {
     }
 }
 
-/// Checks that what was read begins with the value that was asked for, whole.
+/// Checks that `bytes` begin with the requested value and that it is intact, and returns it.
 pub fn check(
     secret: Secret,
     mut bytes: Vec<u8>,
@@ -319,16 +323,16 @@ pub fn check(
 /// The bytes of one read, and the location of each payload in them.
 pub type Payloads = (Vec<u8>, Vec<Range<usize>>);
 
-/// A place to read values from.
+/// A source of stored values.
 pub trait Values {
     /// Reads and checks one value.
     fn get(&self, sequence: u64, part: u32) -> Result<Option<Value>, DiskError>;
-    /// Several parts of a write, checked, if one read gives them all. Otherwise [`Values::get`]
-    /// finds each of them, or tells what is wrong.
+    /// Reads and checks several parts of a write with one read, if possible. After `None`, use
+    /// [`Values::get`], which finds each part or returns the error.
     fn get_together(&self, _sequence: u64, _parts: Range<u32>) -> Option<Payloads> {
         None
     }
-    /// Size of the file that they lie in.
+    /// The size of the file that holds the values.
     fn bytes(&self) -> u64;
 }
 
@@ -366,7 +370,8 @@ pub fn read_frame(values: &impl Values, sequence: u64) -> Result<Found, DiskErro
     })
 }
 
-/// Space for bytes of a write. What is longer than all there is reserves nothing.
+/// Allocates a buffer for `len` bytes of a write. Fails without allocating if the slice cannot hold
+/// that much.
 fn reserve(values: &impl Values, sequence: u64, len: usize) -> Result<Vec<u8>, DiskError> {
     if len as u64 > SHORT_BYTES_MAX && len as u64 > values.bytes() {
         return Err(DiskError::Damaged(format!(

@@ -19,16 +19,16 @@ pub struct Written<S> {
     cache: PackCache,
 }
 
-/// Both lists are in write order.
+/// The slice's packs and journalled frames, both in write order.
 struct Contents {
-    /// The engine has each pack under its first write.
+    /// The write ranges of the packs. The engine stores each pack under its first write sequence.
     packs: Vec<Writes>,
     /// The values of each frame that only the journal has.
     journaled: Vec<(u64, Vec<u8>)>,
 }
 
 impl<S: Slice> Written<S> {
-    /// Takes an engine that has these packs.
+    /// Wraps an engine that already holds `packs`.
     pub fn new(engine: S, secret: Secret, packs: Vec<Writes>) -> Written<S> {
         let journaled = Vec::new();
         Written {
@@ -46,14 +46,14 @@ impl<S: Slice> Written<S> {
             .push((sequence, values.to_vec()));
     }
 
-    /// Gives all those frames to the engine.
+    /// Puts all journalled frames into the engine, through `packer`.
     pub fn put_journaled(&self, packer: &mut Packer) -> Result<(), DiskError> {
         let contents = lock(&self.contents);
         let mut frames = contents.journaled.iter();
         frames.try_for_each(|(sequence, values)| packer.add(&self.engine, *sequence, values))
     }
 
-    /// The engine has synced them, and has these new packs.
+    /// Records that the engine has synced the journalled frames, and now also holds `packs`.
     pub fn note_synced(&self, packs: Vec<Writes>) {
         let mut contents = lock(&self.contents);
         contents.packs.extend(packs);

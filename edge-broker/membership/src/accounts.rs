@@ -1,4 +1,5 @@
-//! Reads the accounts of a log, in the form in which a join compares them.
+//! Reads the accounts (users, groups, devices and quotas) from a log, so that they can be compared
+//! when a gateway joins a site.
 
 mod merge;
 

@@ -6,10 +6,11 @@ use host::machine;
 
 use crate::SiteSettings;
 
-/// More are of no use to anybody.
+/// The maximum number of detected addresses that a gateway advertises.
 const ADDRESSES_MAX: usize = 8;
 
-/// `HOST:PORT`, the likeliest first; `listen` is the real address of the socket.
+/// Returns this gateway's addresses as `HOST:PORT`, with the one most likely to work first.
+/// `listen` is the address that the socket is bound to.
 pub fn own(config: &SiteSettings, listen: SocketAddr) -> Vec<String> {
     if !config.addresses.is_empty() {
         return config.addresses.clone();
@@ -31,7 +32,8 @@ pub fn broadcasts(config: &SiteSettings, listen: SocketAddr) -> Vec<Ipv4Addr> {
     }
 }
 
-/// The address that this machine uses towards others. Nothing is sent to find it.
+/// The source address of this machine's default route. Connecting a UDP socket finds it without
+/// sending anything.
 fn towards_others() -> Option<IpAddr> {
     const SOMEBODY: &str = "192.0.2.1:9";
     let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
@@ -39,7 +41,8 @@ fn towards_others() -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip())
 }
 
-/// On a machine without a network only programs on it are left.
+/// Sorts `main` first, then IPv4 before IPv6. Loopback addresses are dropped, unless the machine
+/// has no others.
 fn sorted(mut ips: Vec<IpAddr>, main: Option<IpAddr>) -> Vec<IpAddr> {
     if ips.iter().any(|ip| !ip.is_loopback()) {
         ips.retain(|ip| !ip.is_loopback());

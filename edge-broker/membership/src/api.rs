@@ -3,7 +3,7 @@
 use host::failure::Refusal;
 use serde::{Deserialize, Serialize};
 
-/// One more gateway may join.
+/// The request of `site invite`, which allows one more gateway to join.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InviteToSite {
     /// Name of this gateway, if the site is founded now. `None` means the name of its machine.
@@ -13,9 +13,9 @@ pub struct InviteToSite {
 /// An invitation.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invited {
-    /// For `site join`: a secret, good for one gateway.
+    /// The secret token for `site join`. It admits one gateway.
     pub token: String,
-    /// Seconds for which it is good.
+    /// How long the token is valid, in seconds.
     pub valid_s: u64,
     /// The site's name.
     pub site: String,
@@ -23,16 +23,16 @@ pub struct Invited {
     pub gateways: Vec<String>,
 }
 
-/// This gateway wants to join a site.
+/// The request of `site join`, which makes this gateway join a site.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinSite {
-    /// The last word that `site invite` printed.
+    /// The token that `site invite` printed.
     pub token: String,
-    /// The name that it wants to have there.
+    /// The name that this gateway should have in the site.
     pub name: Option<String>,
-    /// The member whose place it takes.
+    /// The name of the member that this gateway replaces.
     pub replaces: Option<String>,
-    /// Messages that only this gateway has are dropped.
+    /// Whether to drop the messages that only this gateway has.
     pub forget: bool,
 }
 
@@ -45,18 +45,18 @@ pub struct JoinWarning {
     pub fix: String,
 }
 
-/// A step of joining.
+/// A progress report during a join.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "step", rename_all = "kebab-case")]
 pub enum JoinStep {
-    /// The site takes it in.
+    /// The site has admitted the gateway.
     Welcome {
         /// The site's name.
         site: String,
-        /// The name that it has there.
+        /// The gateway's name in the site.
         name: String,
     },
-    /// Something to know.
+    /// A notice for the operator.
     Note {
         /// One sentence.
         text: String,
@@ -65,14 +65,14 @@ pub enum JoinStep {
     },
     /// How much of the log has been copied.
     Copied {
-        /// Bytes.
+        /// The bytes copied so far.
         bytes: u64,
-        /// Of so many. 0 means not known yet.
+        /// The total bytes to copy, or 0 if not known yet.
         bytes_total: u64,
     },
     /// The gateway starts again, with the site's log.
     Restarting {
-        /// Messages that only this gateway has.
+        /// The number of messages that only this gateway has.
         own: u64,
         /// Whether these messages are dropped. Otherwise they go to the site's log.
         forget: bool,
@@ -81,7 +81,7 @@ pub enum JoinStep {
     Refused(Refusal),
 }
 
-/// A gateway to be taken out, by its name.
+/// The request of `site remove`, which removes a gateway by name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveFromSite {
     /// The gateway's name.
@@ -93,8 +93,8 @@ pub struct RemoveFromSite {
 pub struct Joining {
     /// The site's name.
     pub site: String,
-    /// Copied.
+    /// The bytes copied so far.
     pub bytes: u64,
-    /// All. 0 means not known yet.
+    /// The total bytes to copy, or 0 if not known yet.
     pub bytes_total: u64,
 }

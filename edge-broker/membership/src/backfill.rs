@@ -3,22 +3,27 @@
 //! ```text
 //! before/  mqtt[0]  1200 … 1850 ─▶ the site's mqtt[0], each once ─▶ trimmed here ─▶ folder removed
 //! ```
-//! The old log opens as a site of its own, and shrinks as its messages arrive: its starts say how
-//! far it is. After a power cut the newest ones are sent again, and the site knows them by the
-//! numbers that they bring, as it knows those of devices.
+//! The old log is opened as a site of its own, and is trimmed as its messages are stored, so its
+//! start offsets record the progress. After a power cut the last messages are sent again. The site
+//! deduplicates them by their sequence numbers, as it does for devices.
 //!
-//! The new messages of its devices are held meanwhile, so that each key keeps its order. That hold
-//! has a limit: hours of messages must not keep devices waiting.
+//! New messages from the gateway's devices are held back meanwhile, so that each key stays in
+//! order. The delay is limited, because a backlog of hours must not keep devices waiting.
 //!
-//! Messages that central has stay away: they would come there twice. Nor does a subscriber get any,
-//! since a door must not open a second time. In a compacted topic the site's message of a key wins.
-//! Of Kafka's transactions only the committed ones come, as plain records. Commands from central
-//! stay away, because the site fetches them itself. A message names the rules that have read it
-//! here, so that those of the site do not write their output again. Accounts stay away if they
-//! would change anything for the site's users.
+//! These rules apply:
 //!
-//! A gateway that joined its own site anew brings what it acknowledged and the others never got:
-//! its spool, and what it wrote while a person let another one go on. The rest is there.
+//! - Messages that central already has are skipped, because they would arrive there twice.
+//! - MQTT messages are not delivered to subscribers, who would act on old commands a second time.
+//! - In a compacted topic, the site's record for a key wins.
+//! - Of Kafka transactions only the committed ones are copied, as plain records.
+//! - Commands from central are skipped, because the site fetches them itself.
+//! - Each message lists the rules that have already processed it, so that the site's rules do not
+//!   write their output again.
+//! - Accounts are skipped if they would change anything for the site's users.
+//!
+//! A gateway that rejoins its own site backfills only what it acknowledged and the others never
+//! got: its spool, and what it wrote after an operator promoted another gateway. The site has the
+//! rest.
 
 mod duplicates;
 mod image;
@@ -50,19 +55,19 @@ use super::{Membership, swap};
 
 /// Bytes of one read.
 const READ_BYTES: usize = 256 << 10;
-/// A site that does not take them now is asked again after so long.
+/// The pause before retrying a request that the site has refused for now.
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// Topics whose messages mean something to the old log only.
 const LEFT_OUT: [&str; 1] = ["_wills"];
 
-/// The next start drops the messages of before, instead of submitting them.
+/// Makes the next start drop the old log's messages instead of backfilling them.
 pub fn forget(data: &Path) -> io::Result<()> {
     swap::write(&swap::site(data).join("forget"), b"")
 }
 
-/// Messages that only this log has, for a gateway that is about to join; of a log that several
-/// gateways share it does not know.
+/// Counts the messages that a join would backfill from this log. Returns 0 for a log shared with
+/// other gateways, where the number is not known in advance.
 pub fn waiting(log: &Site) -> u64 {
     match is_shared(log) {
         true => 0,
@@ -76,10 +81,11 @@ pub fn is_shared(log: &Site) -> bool {
     members.list.keys().any(|id| *id != log.store_id())
 }
 
-/// Offsets at which the messages begin that only the old log has, if it is not with the first one.
+/// For each partition, the first offset that only the old log has. A partition that is not listed
+/// is backfilled from its start.
 type Begins = BTreeMap<TopicPartition, i64>;
 
-/// Messages from there on that an uplink lacks.
+/// Counts the messages from `begins` on that an uplink still lacks.
 fn left(log: &Site, begins: &Begins) -> u64 {
     let topics = log.topics();
     let partitions = topics.iter().flat_map(|topic| partitions(topic));
@@ -87,7 +93,7 @@ fn left(log: &Site, begins: &Begins) -> u64 {
     rests.map(|(next, end)| (end - next) as u64).sum()
 }
 
-/// Offsets that are still to come.
+/// Returns the offset range of a partition that remains to be backfilled.
 fn rest(log: &Site, begins: &Begins, tp: TopicPartition) -> Option<(i64, i64)> {
     let marks = log.marks(tp)?;
     let begin = begins.get(&tp).copied().unwrap_or(0);
@@ -105,7 +111,7 @@ fn partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> + use<'_> {
 }
 
 impl Membership {
-    /// Submits the messages of before, if there are any, and goes on with a broken-off copy.
+    /// Resumes an interrupted join, then backfills the old log's messages if there are any.
     pub(super) async fn backfill(self: Arc<Self>) {
         self.go_on_joining().await;
         let before = swap::before(&self.data);
@@ -154,8 +160,9 @@ impl Membership {
         removed.await.map_err(Failure::io)
     }
 
-    /// The names in a topic of the old log that must not enter the site. Topics come in the order
-    /// of their names, so no quota or group is withheld for a user that this gateway has added.
+    /// Returns the account names in a topic of the old log that must not enter the site. Topics are
+    /// backfilled in name order, with `_users` after quotas and groups, so none of those is
+    /// withheld because of a user that this gateway added.
     async fn withheld_accounts(&self, old: &Site, topic: &str) -> Result<Vec<String>, Failure> {
         let Some((_, kind)) = accounts::TOPICS.into_iter().find(|it| it.0 == topic) else {
             return Ok(Vec::new());
@@ -173,7 +180,7 @@ impl Membership {
         Ok(ids.filter(|id| id.0 == kind).map(|id| id.1).collect())
     }
 
-    /// Submits what the old log never got.
+    /// Submits the messages in the old spool, which never reached the old log.
     async fn backfill_spool(&self, before: &Path, note: Option<CopyNote>) -> Result<u64, Failure> {
         let spool = before.join("spool");
         if !spool.exists() {
@@ -195,7 +202,8 @@ fn hash(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// Numbers for a log that is only read: little memory, and nothing goes because of its size.
+/// The settings for opening the old log beside the live one. They use little memory, and drop
+/// nothing because of size limits.
 fn beside(own: &SiteConfig) -> SiteConfig {
     const MIB: usize = 1 << 20;
     SiteConfig {
@@ -215,19 +223,20 @@ fn beside(own: &SiteConfig) -> SiteConfig {
     }
 }
 
-/// From the old log to the site's.
+/// Copies messages from the old log to the site's log.
 struct Backfill {
     log: Site,
     site: Site,
-    /// By which the site knows messages that come twice. It names the new store, because the old
-    /// stores of gateways that began as one image have the same id.
+    /// The writer name by which the site deduplicates messages. It contains the new store's id,
+    /// because gateways cloned from one image all have the same old store id.
     name: String,
-    /// The old log is a copy of that of a member which went on beside it.
+    /// Whether the old log was cloned from a member that kept running.
     is_copy: bool,
 }
 
 impl Backfill {
-    /// Returns how many came. The membership's `left` counts down.
+    /// Runs the backfill, and returns how many messages were copied. The membership's `left` shows
+    /// the number remaining.
     async fn run(&self, membership: &Membership) -> Result<u64, Failure> {
         let shown = &membership.left;
         let Some(begins) = self.begins().await? else {
@@ -263,7 +272,8 @@ impl Backfill {
         Ok(brought)
     }
 
-    /// The first messages that only the old log has; none if the site has all of it.
+    /// Finds where the messages begin that only the old log has. Returns `None` if the site has all
+    /// of them.
     async fn begins(&self) -> Result<Option<Begins>, Failure> {
         let members = self.log.status().await.members;
         let was_alone = members.iter().all(|one| one.is_self || !one.votes);
@@ -314,7 +324,8 @@ impl Backfill {
         }
     }
 
-    /// Submits some messages of a partition, and trims them here once they are there.
+    /// Submits one read's worth of a partition's messages, and trims them from the old log once
+    /// they are stored.
     async fn step(
         &self,
         (from, offset, end): (TopicPartition, i64, i64),
@@ -351,7 +362,7 @@ impl Backfill {
         Ok(brought)
     }
 
-    /// Some batches of the old log. What cannot be read is passed over.
+    /// Reads batches from the old log, skipping damaged ones.
     async fn read(&self, from: TopicPartition, offset: i64, end: i64) -> Result<Piece, Failure> {
         let committed = self.log.ask(move |state| Committed::for_good(state, from));
         let committed = committed.await.map_err(Failure::io)?;

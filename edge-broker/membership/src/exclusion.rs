@@ -4,8 +4,8 @@
 //! a member refuses the link ─▶ file site/excluded ─▶ no links, no referee ─▶ until `site join`
 //!                                                └─▶ a copy tells all members that it exists
 //! ```
-//! The file keeps a copy out also while the original restarts. It names the store, so it no longer
-//! counts once the gateway has joined with a new one.
+//! The file keeps a copy excluded even while the original is restarting. It names the store, so it
+//! no longer applies once the gateway has joined with a new store.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -21,10 +21,10 @@ use smol::channel::Receiver;
 use super::protocol::{COPY_NOTICE, decode, encode};
 use super::{Membership, swap};
 
-/// A copy tells the members this often that it runs.
+/// The interval at which a copy notifies the members that it is running.
 const NOTICE_PAUSE: Duration = Duration::from_secs(20);
 const NOTICE_LIMIT: Duration = Duration::from_secs(3);
-/// A copy that has not been heard for so long is taken to be off.
+/// A copy that has sent no notice for this long is assumed to be off.
 const NOTICE_LASTS: Duration = Duration::from_secs(60);
 
 /// The reason why a gateway takes no part in its site.
@@ -48,7 +48,7 @@ impl Exclusion {
         (of == store_id).then_some(exclusion)
     }
 
-    /// The event, for alarms and errors.
+    /// A description of the exclusion, for alarms and errors.
     pub fn text(self) -> &'static str {
         match self {
             Exclusion::Removed => "this gateway was removed from its site",
@@ -98,7 +98,8 @@ impl Membership {
         while let Ok(refusal) = refusals.recv().await {
             match refusal {
                 Refusal::Duplicate => return self.exclude(Exclusion::Copy).await,
-                // A newcomer whose log has not reached its own entry cannot judge a revision.
+                // A new member may seem removed until its own entry reaches its log, so it ignores
+                // this refusal until then.
                 Refusal::Removed if self.is_in_own_log().await => {
                     return self.exclude(Exclusion::Removed).await;
                 }
@@ -142,7 +143,7 @@ impl Membership {
         }
     }
 
-    /// Takes note of the notice of a copy, if it holds the key of a member.
+    /// Records a notice from a running copy, if the sender has the key of a member.
     pub(super) fn hear_of_copy(&self, key: Key, at: IpAddr) {
         let Some(member) = self.member_with(key) else {
             return;

@@ -1,6 +1,6 @@
-//! Invitations that are open at this gateway: for a quarter of an hour, for one gateway each.
+//! The open invitations of this gateway. Each is valid for 15 minutes and admits one gateway.
 //!
-//! Pure. They are in memory only, so a restart ends them.
+//! They are held only in memory, so a restart cancels them. This module does no I/O.
 
 use std::time::Duration;
 
@@ -8,11 +8,11 @@ use peers::Key;
 
 use super::token::Secret;
 
-/// How long an invitation is good, while the gateway runs.
+/// How long an invitation is valid, unless the gateway restarts.
 pub const VALID: Duration = Duration::from_secs(15 * 60);
-/// Wrong tokens until it ends.
+/// An invitation is cancelled after this many attempts with a wrong token.
 const TRIES_MAX: u8 = 5;
-/// With one more, the oldest ends.
+/// The maximum number of open invitations. Adding another cancels the oldest.
 const OPEN_MAX: usize = 8;
 
 /// The invitations of this gateway.
@@ -26,7 +26,8 @@ struct Invitation {
     secret: Secret,
     until_ms: u64,
     tries_left: u8,
-    /// The gateway that used it. It may ask once more: its answer may have got lost.
+    /// The key of the gateway that used the invitation. That gateway may retry, because the
+    /// response may have been lost.
     used_by: Option<Key>,
 }
 
@@ -55,7 +56,8 @@ impl Invitations {
         used.for_each(|one| one.used_by = None);
     }
 
-    /// The secret that a gateway knows, or why it may not come in.
+    /// Admits the gateway with `key` if it `knows` the secret of an open invitation. Returns that
+    /// secret, or the reason for the refusal.
     pub fn admit(
         &mut self,
         now_ms: u64,

@@ -17,17 +17,19 @@ use super::{Exclusion, Membership, addresses};
 use crate::api::{InviteToSite, Invited};
 use crate::invitations::VALID;
 
-/// A member that says anything in this time runs.
+/// A member that was heard from within this time is considered to be running.
 const RUNS_MS: u64 = 3000;
-/// A member that says anything in this time runs beyond doubt, however late its messages arrive.
+/// A member that was heard from within this time is certainly running, even allowing for delayed
+/// messages.
 const SURELY_RUNS_MS: u64 = 1000;
-/// A promoted gateway leads as soon as its disk has taken what it was writing.
+/// How long to wait for a promoted gateway to lead, which it does once its pending writes are on
+/// disk.
 const PROMOTION_MAX: Duration = Duration::from_secs(10);
-/// Letters of a gateway's name.
+/// The maximum length of a gateway's name.
 const NAME_LETTERS_MAX: usize = 40;
 
 impl Membership {
-    /// Makes a token for one more gateway, and the site if there is none yet.
+    /// Creates a token for one more gateway, after founding a site if there is none yet.
     pub async fn invite(self: &Arc<Self>, wanted: &InviteToSite) -> Result<Invited, Failure> {
         let _alone = self.changes.acquire().await;
         self.check_not_excluded()?;
@@ -45,7 +47,7 @@ impl Membership {
         })
     }
 
-    /// A gateway that its site refuses cannot change that site.
+    /// Fails if this gateway is excluded, because it may then not change the site.
     fn check_not_excluded(&self) -> Result<(), Failure> {
         self.exclusion().map_or(Ok(()), |why| Err(refused_as(why)))
     }
@@ -89,7 +91,7 @@ impl Membership {
         }
         let own = members.list.get(&self.store_id);
         if own.is_some_and(|own| own.name == name) {
-            // The others would not speak with it any more, not even to say that it is done.
+            // Once removed, this gateway would not even receive the confirmation from the others.
             let text = format!("{name} is this gateway: another one has to take it out");
             let fix = format!("on a gateway that stays: edge-broker site remove {name}");
             return Err(Failure::refused(text).fix(fix));
@@ -98,7 +100,8 @@ impl Membership {
         left.map_err(|error| Failure::refused(said(error)))
     }
 
-    /// Lets this gateway lead though it does not see the other one: a person knows that it is off.
+    /// Makes this gateway the leader although it cannot reach the other one. The operator vouches
+    /// that the other one is off.
     pub async fn promote(&self) -> Result<(), Failure> {
         self.check_not_excluded()?;
         if self.site.members().site_id != 0 && !self.is_in_own_log().await {
@@ -115,7 +118,8 @@ impl Membership {
             let text = format!("{} is not off: it was heard a moment ago", other.name);
             return Err(Failure::refused(text).fix("see who leads: edge-broker site status"));
         }
-        // A promotion would make the offsets of one that goes on alone jump for nothing.
+        // If this gateway is already the only voter, a promotion would make its offsets jump
+        // needlessly.
         let is_alone = status.members.iter().all(|one| one.votes == one.is_self);
         if !is_alone {
             self.site.promote_by_hand();
@@ -163,7 +167,8 @@ impl Membership {
         self.proven(secret, key, encode::<Answer>(&answer)).await
     }
 
-    /// An answer for the gateway with this key, with the proof that this one knows the secret.
+    /// Wraps a response for the gateway with `key`, with a proof that this gateway knows the
+    /// secret.
     async fn proven(&self, secret: Option<Secret>, key: Key, message: Vec<u8>) -> Bytes {
         let own = self.identity().await.map(|identity| identity.key()).ok();
         let proof = secret.map(|secret| secret.prove(Side::Member, key, own, &message));
@@ -171,7 +176,8 @@ impl Membership {
         encode(&Proven { proof, message }).into()
     }
 
-    /// The secret that it proves to know. A member needs none: it is known by its key.
+    /// Authenticates a join request, and returns the secret that it proves. An existing member is
+    /// recognised by its key and needs no secret.
     fn admit(&self, key: Key, request: &Proven) -> Result<Option<Secret>, &'static str> {
         let Proven { proof, message } = request;
         if proof.is_empty() && self.member_with(key).is_some() {
@@ -183,14 +189,15 @@ impl Membership {
         admitted.map(Some)
     }
 
+    /// Adds the requesting gateway to the site, in place of the member that it replaces, if any.
     async fn take_in(&self, key: Key, request: &[u8]) -> Answer {
         let _alone = self.changes.acquire().await;
         let request: JoinRequest = decode(request).ok_or(OTHER_VERSION)?;
         let members = self.site.members();
         let replaced = self.replaced(&members, key, &request).await?;
         let name = name_for(&members, &request, replaced.as_deref())?;
-        // The old store of the same gateway goes as the new one comes, or not at all: without a
-        // place it could not ask again.
+        // A rejoining gateway's old store is removed only together with adding its new one. If it
+        // were removed first and the join failed, the gateway could not retry as a member.
         let is_other = |name: &&str| !has_key(&members, name, key);
         if let Some(other) = replaced.as_deref().filter(is_other) {
             self.site.let_leave(other).await.map_err(said)?;
@@ -208,7 +215,8 @@ impl Membership {
         Ok(welcome(&self.site.members(), name))
     }
 
-    /// The member that makes room: the one that is named, or the same gateway with its old store.
+    /// Returns the member to be replaced: the one named in the request, or the same gateway's old
+    /// store. Fails if that member is still running.
     async fn replaced(
         &self,
         members: &Members,
@@ -221,14 +229,14 @@ impl Membership {
         let Some(named) = request.replaces.clone().or(itself.clone()) else {
             return Ok(None);
         };
-        // One that has just been switched off was heard a moment ago, too.
+        // Wait, because a member that has just been switched off would still seem to be running.
         smol::Timer::after(Duration::from_millis(RUNS_MS)).await;
         let status = self.site.status().await;
         if let Some(original) = itself.filter(|itself| is_copy(&status, itself, &named)) {
             return Err(format!("{original} is another gateway; {SAME_KEY}"));
         }
         let Some(known) = status.members.iter().find(|one| one.name == named) else {
-            // If it is there itself, the answer of the first time got lost.
+            // If the joiner is already a member, it is retrying after a lost response.
             let is_there = members.list.contains_key(&request.store_id);
             let why = format!("no such member; see edge-broker site status: {named}");
             return is_there.then_some(None).ok_or(why);
@@ -246,8 +254,8 @@ fn refused_as(exclusion: Exclusion) -> Failure {
     Failure::refused(exclusion.text()).fix(Exclusion::FIX)
 }
 
-/// Whether a gateway that has the key of the member `original`, and is to take the place of the
-/// member `replaced`, is another machine than the original.
+/// Whether a joiner is a clone of the member `original`, whose key it has, rather than the same
+/// machine. `replaced` is the member that it wants to replace.
 fn is_copy(status: &SiteStatus, original: &str, replaced: &str) -> bool {
     let member = status.members.iter().find(|one| one.name == original);
     let silent_ms = member.and_then(|one| one.silent_ms);
@@ -303,7 +311,7 @@ fn name_for(
     Ok(names.find(|name| is_free(name)).unwrap_or_default())
 }
 
-/// The name of this machine, as a gateway may have it.
+/// This machine's host name, converted to a valid gateway name.
 pub fn name_of_host() -> String {
     like_a_name(&rustix::system::uname().nodename().to_string_lossy())
 }
@@ -312,7 +320,7 @@ pub fn name_of_host() -> String {
 fn like_a_name(host: &str) -> String {
     let first = host.split('.').next().unwrap_or_default().to_lowercase();
     let letters = first.chars().filter(|letter| is_letter(*letter));
-    // A number may follow.
+    // Leave space for a numeric suffix.
     let name: String = letters.take(NAME_LETTERS_MAX - 4).collect();
     match name.is_empty() {
         true => "gateway".to_owned(),
@@ -324,7 +332,7 @@ fn is_letter(letter: char) -> bool {
     letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-'
 }
 
-/// The rule for names of gateways.
+/// Checks that `name` is a valid gateway name.
 pub(super) fn check_name(name: &str) -> Result<&str, Failure> {
     match (1..=NAME_LETTERS_MAX).contains(&name.len()) && name.chars().all(is_letter) {
         true => Ok(name),
@@ -335,7 +343,7 @@ pub(super) fn check_name(name: &str) -> Result<&str, Failure> {
     }
 }
 
-/// The reason why a site cannot change, with the remedy where the other gateways are away.
+/// Formats the error of a membership change, with a hint if the site has no leader.
 fn said(error: TopicError) -> String {
     match error {
         TopicError::Refused(edge_site::Refused::NoLeader) => {

@@ -4,9 +4,10 @@
 //! new store ─▶ request with a token ─▶ welcome ─▶ plan ─▶ copy ─▶ swap ─▶ restart
 //!                                                  └──── a power cut goes on here
 //! ```
-//! The plan is a file: once it is written no token is needed any more, since the members know the
-//! key and the new store. A member whose store has no place in the site any more needs none at all:
-//! an older image of its disk was put back, say, or the disk lost something.
+//! The plan is stored in a file. Once it is written the token is no longer needed, because the
+//! members know the gateway's key and its new store. An existing member needs no token at all to
+//! rejoin when the site no longer accepts its store, for example after an older disk image was
+//! restored or the disk lost data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,18 +31,20 @@ use super::token::{Secret, Side, Token};
 use super::{Exclusion, Membership, addresses, backfill, peer_of, swap};
 use crate::api::{JoinSite, JoinStep, Joining};
 
-/// A member asks the others before it answers.
+/// The timeout of a join request. It is long, because the member consults the others before it
+/// answers.
 const ANSWER_LIMIT: Duration = Duration::from_secs(40);
-/// A member that was not heard for so long is away.
+/// A member that has been silent for this long is considered absent.
 const SILENT_MS_MAX: u64 = 2000;
-/// The last words for a command that does not listen are not waited for.
+/// How long to wait for the `site join` command to accept a progress report.
 const TELL_LIMIT: Duration = Duration::from_secs(1);
 
-/// Tells the command about each step, if it still listens.
+/// The channel that reports each step to the `site join` command, if that is still listening.
 pub type Told = Sender<JoinStep>;
 
 impl Membership {
-    /// Joins a site; `told` hears how it goes. Ends with a restart of the gateway.
+    /// Joins a site and reports the progress to `told`. A successful join ends with a restart of
+    /// the gateway.
     pub async fn join(self: Arc<Self>, order: JoinSite, told: Told) {
         let joined = match self.may_join(&order).await {
             Ok((token, _alone)) => self.join_by(Credential::Token(&token), &order, &told).await,
@@ -53,7 +56,7 @@ impl Membership {
         }
     }
 
-    /// Goes on with joining that a restart broke off.
+    /// Resumes a join that a restart interrupted.
     pub(super) async fn go_on_joining(&self) {
         let data = self.data.clone();
         let Some(plan) = background::unblock(move || Plan::left(&data)).await else {
@@ -69,14 +72,16 @@ impl Membership {
         }
     }
 
-    /// Joins its own site anew, with an empty store. What only the old one has is submitted later.
-    /// Its frames up to `own_index` are known to be the site's.
+    /// Rejoins this gateway's own site with an empty store. Messages that only the old store has
+    /// are backfilled later. The old store's frames up to `own_index` are known to match the
+    /// site's.
     pub(super) async fn join_anew(self: &Arc<Self>, own_index: u64) -> Result<(), Failure> {
         let Some(_alone) = self.changes.try_acquire() else {
             return Err(Failure::refused("it is about to join already"));
         };
         let members = self.site.members();
-        // A member that hears the old store takes it for another gateway with the same key.
+        // Disconnect first. A member that still hears the old store would take it for another
+        // gateway with the same key.
         self.hang_up().await;
         let order = JoinSite::default();
         let (told, _) = smol::channel::bounded(1);
@@ -85,7 +90,7 @@ impl Membership {
         if joined.as_ref().is_err_and(has_same_key) {
             self.exclude(Exclusion::Copy).await;
         } else if joined.is_err() {
-            // So that people see the others in the status, and the others this one.
+            // Reconnect, so that the gateways still appear in each other's status.
             self.link(&members).await?;
         }
         joined
@@ -140,7 +145,8 @@ impl Membership {
         self.copy(&plan, told).await
     }
 
-    /// Checks whether this gateway may join. Nobody else changes the site meanwhile.
+    /// Checks whether this gateway may join. Returns the token, and a guard that blocks other
+    /// membership changes at this gateway.
     pub(super) async fn may_join(
         &self,
         order: &JoinSite,
@@ -167,8 +173,8 @@ impl Membership {
             return Err(Failure::refused("this gateway made the token")
                 .fix("run the same command on the gateway that is to join"));
         }
-        // One that hears no leader may have been removed without being told, and one that leads
-        // alone may be a copy.
+        // Refuse only a member that is in contact with a working site. One that hears no leader may
+        // have been removed unnoticed, and one that leads alone may be a copy.
         let mut heard = self.site.status().await.members;
         heard.retain(|one| one.silent_ms.is_some_and(|ms| ms < SILENT_MS_MAX));
         let is_led = heard.len() > 1 && heard.iter().any(|one| one.leads);
@@ -191,8 +197,8 @@ impl Membership {
         members.list.len() > 1 && members.list.contains_key(&self.store_id)
     }
 
-    /// The gateway's copy of a site's log may be the last one: only a person lets it go for another
-    /// site.
+    /// Refuses to move a member to another site without `--forget`, because it may hold the last
+    /// copy of its current site's log.
     fn may_move(&self, welcome: &Welcome, order: &JoinSite) -> Result<(), Failure> {
         let members = self.site.members();
         if !self.is_member() || members.site_id == welcome.site_id || order.forget {
@@ -206,8 +212,8 @@ impl Membership {
         Err(Failure::refused(text).fix(fix))
     }
 
-    /// Knocks. An invited gateway that has the key of another member, because its data folder is a
-    /// copy, makes a key of its own and so joins beside that member.
+    /// Sends the join request. If an invited gateway has another member's key, because its data
+    /// folder is a copy, it generates a key of its own and joins as an additional member.
     async fn knock_with_own_key(
         &self,
         credential: Credential<'_>,
@@ -231,7 +237,7 @@ impl Membership {
         self.knock(credential, order, store_id).await
     }
 
-    /// Asks the site to take this gateway in.
+    /// Sends the join request to the site.
     async fn knock(
         &self,
         credential: Credential<'_>,
@@ -280,13 +286,14 @@ impl Membership {
         Err(nobody_there(&reasons))
     }
 
-    /// The numbers for the copy of the site's log. A reload may have changed its limit.
+    /// The store settings for the copy of the site's log. They are read afresh, because a reload
+    /// may have changed the size limit.
     fn store_config(&self) -> edge_site::StoreConfig {
         self.site.current_config().store.clone()
     }
 
-    /// A pair needs somebody who says which gateway goes on alone. Better known now than in the
-    /// night when one of them dies.
+    /// Warns if central is the referee but cannot act as one. A pair of gateways needs a referee,
+    /// and the operator should find out now rather than when one of them fails.
     async fn check_referee(&self, welcome: &Welcome, told: &Told) {
         if !super::referee::is_central(&self.config, &self.central.get()) {
             return;
@@ -300,7 +307,7 @@ impl Membership {
         }
     }
 
-    /// Copies on a thread of its own, since writing takes its time.
+    /// Copies the log on a separate thread, because writing blocks.
     async fn copy_by(&self, fetcher: LogFetcher, plan: &Plan, told: &Told) -> Result<(), Failure> {
         let (dir, config) = (swap::joining(&self.data), self.store_config());
         let progress = self.progress(&plan.welcome.site_name, told);
@@ -315,7 +322,7 @@ impl Membership {
         copied.await.map(drop).map_err(Failure::io)
     }
 
-    /// Shows how far a copy is: bytes that came, and of how many.
+    /// Returns a callback that publishes the progress of a copy, as bytes received and total bytes.
     pub(super) fn progress(&self, site: &str, told: &Told) -> impl Fn(u64, u64) + use<> {
         let (shown, told, site) = (self.joining.clone(), told.clone(), site.to_owned());
         let progress = move |bytes, bytes_total| {
@@ -324,14 +331,14 @@ impl Membership {
                 bytes,
                 bytes_total,
             });
-            // A command that has not read the last one yet gets the next.
+            // Drop this update if the command has not read the previous one yet.
             let _ = told.try_send(JoinStep::Copied { bytes, bytes_total });
         };
         progress(0, 0);
         progress
     }
 
-    /// Copies the site's log beside the own one, and asks for a restart.
+    /// Copies the site's log to a folder beside this gateway's own log, and requests a restart.
     async fn copy(&self, plan: &Plan, told: &Told) -> Result<(), Failure> {
         self.hang_up().await;
         let (transfers, welcome) = (Arc::<LogTransfers>::default(), &plan.welcome);
@@ -353,7 +360,7 @@ impl Membership {
         self.change_logs(plan, told).await
     }
 
-    /// The next start goes on with the site's log.
+    /// Arranges for the next start to use the site's log, and requests the restart.
     async fn change_logs(&self, plan: &Plan, told: &Told) -> Result<(), Failure> {
         let own = backfill::waiting(&self.site);
         let (data, forget) = (self.data.clone(), plan.forget);
@@ -379,13 +386,13 @@ impl Membership {
 enum Credential<'a> {
     /// Somebody invited the gateway.
     Token(&'a Token),
-    /// The caller is known by its key: a member of this site, with the site's frames up to an
-    /// index.
+    /// The gateway is already a member, and is recognised by its key. The number is the index up to
+    /// which its frames match the site's.
     Member(&'a Members, u64),
 }
 
 impl Credential<'_> {
-    /// Addresses to ask at, and the key that must answer there, if it is known.
+    /// Returns the addresses to try, each with the key expected there, if that is known.
     fn doors(self, own: Key) -> Vec<(String, Option<Key>)> {
         match self {
             Credential::Token(token) => token
@@ -419,7 +426,8 @@ impl Credential<'_> {
     }
 }
 
-/// An error says that nobody answers there.
+/// Sends a request to one address. The outer error means that no gateway answered, and the inner
+/// one is a refusal.
 async fn knock_at<A: DeserializeOwned>(
     address: &str,
     member: Option<Key>,
@@ -438,8 +446,8 @@ async fn knock_at<A: DeserializeOwned>(
     }
 }
 
-/// The answer of a member, if it proves to know the secret of the token. Without one its key was
-/// enough.
+/// Decodes a member's response, and verifies its proof of the token's secret. Without a token, the
+/// member's key has already authenticated it.
 fn read<A: DeserializeOwned>(
     secret: Option<&Secret>,
     own: Key,
@@ -452,7 +460,8 @@ fn read<A: DeserializeOwned>(
     let between = (Side::Member, own, Some(member));
     let is_proven = secret.is_none_or(|secret| secret.is_proven(between, &message, &proof));
     match said {
-        // Only this refusal makes the gateway change anything.
+        // This refusal needs a proof, because it is the only one that makes the gateway change
+        // anything.
         Err(why) if why.ends_with(SAME_KEY) && !is_proven => Err(stranger.into()),
         Err(why) => Err(why),
         Ok(_) if !is_proven => Err(stranger.into()),
@@ -464,7 +473,7 @@ fn has_same_key(failure: &Failure) -> bool {
     failure.message.ends_with(SAME_KEY)
 }
 
-/// The failure of a join at addresses that did not answer, each with its error.
+/// Builds the error for a join at which no address answered, listing the error of each.
 fn nobody_there(reasons: &[(String, RequestError)]) -> Failure {
     let said = reasons.iter().map(|(at, error)| format!("{at}: {error}"));
     let said = said.collect::<Vec<_>>().join(", ");
@@ -473,7 +482,8 @@ fn nobody_there(reasons: &[(String, RequestError)]) -> Failure {
         _ => format!("nobody answers at the known addresses: {said}"),
     };
     let failure = Failure::refused(text);
-    // The likeliest address comes first. An error of the address itself names its own remedy.
+    // Base the hints on the first address, which is the likeliest. Other kinds of error already
+    // include their remedy.
     let Some((address, RequestError::Silent(_) | RequestError::OtherKey(_))) = reasons.first()
     else {
         return failure;
@@ -489,6 +499,6 @@ fn nobody_there(reasons: &[(String, RequestError)]) -> Failure {
 }
 
 async fn tell(told: &Told, step: JoinStep) {
-    // The command may have been ended; the gateway goes on.
+    // The join continues even if the command was interrupted.
     let _ = within(TELL_LIMIT, told.send(step)).await;
 }

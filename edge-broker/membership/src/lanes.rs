@@ -13,13 +13,13 @@ use smol::Task;
 use super::Membership;
 use super::log_transfer::LogTransfers;
 
-/// The links, once there are any, with the task that answers those who copy the log.
+/// The links to the other gateways, once they are open, and the task that serves copies of the log.
 #[derive(Default)]
 pub struct Lanes {
     open: Mutex<Option<Open>>,
-    /// Takes messages at QoS 0 that clients of other gateways sent.
+    /// The handler for QoS 0 messages from clients of other gateways.
     live: OnceLock<Box<HearLive>>,
-    /// Takes the announcements of other gateways' Kafka listeners.
+    /// The handler for announcements of other gateways' Kafka listeners.
     listeners: OnceLock<Box<HearListeners>>,
     /// The last status of each other gateway, and the time of its arrival.
     statuses: Mutex<Vec<(u64, Instant, Bytes)>>,
@@ -35,7 +35,7 @@ const LISTENERS: u8 = 0xff;
 /// The first byte of a gateway's status on the control lane.
 const STATUS: u8 = 0xfe;
 
-/// A gateway sends its status every second. One that is older than this says nothing any more.
+/// The age at which a gateway's status is stale. Each gateway sends its status every second.
 const STATUS_AGE_MAX: Duration = Duration::from_secs(10);
 
 type Open = (Arc<Links>, Task<()>);
@@ -47,14 +47,14 @@ impl Lanes {
         open.as_ref().map(|(links, _)| links.clone())
     }
 
-    /// Uses these links from now on; gives back those of before.
+    /// Replaces the links, and returns the previous ones.
     pub fn set(&self, open: Option<Open>) -> Option<Arc<Links>> {
         let mut place = lock(&self.open);
         std::mem::replace(&mut *place, open).map(|(links, _)| links)
     }
 
-    /// Sends a message of the core, from its thread. Without a link, or behind too many others, it
-    /// is lost: the core says it again.
+    /// Sends a message for the core, on the core's thread. The message is dropped if there is no
+    /// link or the queue is full, and the core then resends it.
     pub fn speak(&self, to: u64, message: &PeerMessage) {
         if let Some(links) = self.get() {
             links.send(to, lane_of(message), message.encode());
@@ -80,18 +80,19 @@ impl Membership {
         }
     }
 
-    /// The status that another gateway has sent a moment ago, and its age.
+    /// Returns the latest status of another gateway and its age, unless it is stale.
     pub fn status_of(&self, gateway: u64) -> Option<(Bytes, Duration)> {
         let statuses = lock(&self.lanes.statuses);
         let (_, at, status) = statuses.iter().find(|(from, ..)| *from == gateway)?;
         (at.elapsed() < STATUS_AGE_MAX).then(|| (status.clone(), at.elapsed()))
     }
 
-    /// Carries QoS 0 messages between gateways. `hear` takes those of other gateways. The result
-    /// sends one to a gateway, and returns false if it is lost.
+    /// Sets up the exchange of QoS 0 messages between gateways. `hear` receives those of other
+    /// gateways. The returned function sends one to a gateway, and returns `false` if it was
+    /// dropped.
     pub fn carry_live(&self, hear: Box<HearLive>) -> impl Fn(u64, Bytes) -> bool + use<> {
         let lanes = self.lanes.clone();
-        // The gateway has one MQTT door.
+        // This is set only once, because the gateway has one MQTT door.
         let _ = lanes.live.set(hear);
         move |to, message| {
             let links = lanes.get();
@@ -99,11 +100,12 @@ impl Membership {
         }
     }
 
-    /// Carries the announcements of Kafka listeners. `hear` takes those of other gateways, and the
-    /// result sends one to a gateway. One that is lost is soon repeated.
+    /// Sets up the exchange of Kafka listener announcements. `hear` receives those of other
+    /// gateways, and the returned function sends one to a gateway. A lost announcement is soon
+    /// repeated.
     pub fn carry_listeners(&self, hear: Box<HearListeners>) -> impl Fn(u64, &[u8]) + use<> {
         let lanes = self.lanes.clone();
-        // The gateway has one Kafka door.
+        // This is set only once, because the gateway has one Kafka door.
         let _ = lanes.listeners.set(hear);
         move |to, announcement| {
             if let Some(links) = lanes.get() {
@@ -117,7 +119,7 @@ impl Membership {
 fn lane_of(message: &PeerMessage) -> Lane {
     match message {
         PeerMessage::Raft(_) => Lane::Raft,
-        // The metadata of a group may be large.
+        // Calls and replies go here too, because the metadata of a consumer group may be large.
         PeerMessage::HandIn { .. } | PeerMessage::Call { .. } | PeerMessage::Replied { .. } => {
             Lane::HandIn
         }
@@ -125,7 +127,7 @@ fn lane_of(message: &PeerMessage) -> Lane {
     }
 }
 
-/// Hands an event of a link to the core, to clients, or to those who copy the log.
+/// Dispatches an event from a link to the core, the doors or the log transfers.
 pub fn hear(site: &Site, lanes: &Lanes, transfers: &LogTransfers, event: &Event) {
     let Event::Message {
         peer,

@@ -1,4 +1,5 @@
-//! Internal to edge-broker: the links to the other gateways of a site, and how one more joins.
+//! Site membership: the links between the gateways of a site, and joining a site. Internal to
+//! edge-broker.
 //!
 //! ```text
 //!  core ─▶ lanes ═══ QUIC ═══▶ lanes ─▶ core of another gateway
@@ -86,6 +87,7 @@ pub struct Membership {
     exclusions: Mutex<Exclusions>,
     /// The number of messages from before the join that the site does not have yet.
     left: AtomicU64,
+    /// Whether the log from before the join is still being backfilled.
     brings: AtomicBool,
     duplicates: Mutex<Vec<Duplicates>>,
     /// The copy of a site's log that is in progress.
@@ -334,15 +336,15 @@ impl Membership {
 /// The state of this gateway's links to its site.
 #[derive(Default)]
 pub struct LinkState {
-    /// The reason why the others cannot reach it, and the remedy.
+    /// The reason why the other gateways cannot reach this one, and the remedy.
     pub fault: Option<Refusal>,
-    /// The reason why the site refuses it.
+    /// The reason why the site refuses this gateway.
     pub exclusion: Option<Exclusion>,
     /// A copy of a member that runs elsewhere.
     pub copy: Option<RunningCopy>,
 }
 
-/// Draws the number of a new site, which is never 0.
+/// Generates a random id for a new site. It is never 0.
 pub fn new_site_id() -> Result<u128, Failure> {
     Ok(u128::from_be_bytes(door::random().map_err(Failure::io)?) | 1)
 }

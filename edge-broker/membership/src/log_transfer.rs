@@ -21,9 +21,9 @@ use smol::channel::{Receiver, Sender, bounded};
 
 use super::protocol::{decode, encode};
 
-/// Messages that wait; those beyond are asked for again.
+/// The capacity of the message queues. Further messages are dropped, and the request is repeated.
 const MESSAGES_MAX: usize = 8;
-/// An answer that takes longer got lost, or its sender is gone.
+/// The timeout after which a response is considered lost.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// How long a request waits for a link.
 const LINK_LIMIT: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ type Numbered = (u64, Message);
 /// Both ends of a channel.
 type Ends<T> = (Sender<T>, Receiver<T>);
 
-/// The gateways that are linked, and what they say on the lane.
+/// Tracks which gateways are linked, and queues their messages on the `Copy` lane.
 pub struct LogTransfers {
     linked: Mutex<BTreeSet<u64>>,
     arrivals: (Sender<()>, Receiver<()>),
@@ -65,7 +65,7 @@ impl LogTransfers {
         match event {
             Event::Up { peer } => {
                 lock(&self.linked).insert(*peer);
-                // One that was not noticed yet says the same.
+                // If the channel is full, a wake-up is already pending.
                 let _ = self.arrivals.0.try_send(());
             }
             Event::Down { peer } => drop(lock(&self.linked).remove(peer)),
@@ -78,13 +78,14 @@ impl LogTransfers {
         }
     }
 
-    /// Answers requests from this site, and hands answers on. Runs until it is dropped.
+    /// Serves requests from the log of `site`, and passes responses on to the `LogFetcher`. Runs
+    /// until it is dropped.
     pub async fn run(&self, site: Option<&Site>, links: &Links) {
         while let Ok((peer, message)) = self.messages.1.recv().await {
             let decoded = background::unblock(move || decode::<Numbered>(&message));
             match decoded.await {
                 Some((number, Message::Answer(answer))) => {
-                    // Nobody waits for one that is late.
+                    // If the queue is full, the response is late and no longer awaited.
                     let _ = self.answers.0.try_send((number, answer));
                 }
                 Some((number, Message::Request(request))) => {
@@ -99,7 +100,7 @@ impl LogTransfers {
     }
 }
 
-/// False means that it is lost.
+/// Sends a message on the `Copy` lane. Returns `false` if it was dropped.
 async fn say(links: &Links, peer: u64, message: Numbered) -> bool {
     let message = background::unblock(move || Bytes::from(encode(&message))).await;
     links.ready(peer, Lane::Copy).await;
@@ -117,7 +118,7 @@ pub struct LogFetcher {
 }
 
 impl LogFetcher {
-    /// By these links, with at most so many megabits a second. 0 means no limit.
+    /// Creates a fetcher that is limited to `mbit_max` megabits per second. 0 means no limit.
     pub fn new(links: Arc<Links>, transfers: Arc<LogTransfers>, mbit_max: u64) -> LogFetcher {
         LogFetcher {
             links,
@@ -152,7 +153,8 @@ impl LogFetcher {
         answer
     }
 
-    /// The one that was asked last, as long as it is linked.
+    /// Chooses the gateway to fetch from: the same as last time if it is still linked, or else the
+    /// next one.
     async fn gateway(&self) -> Option<u64> {
         let choose = || {
             let linked = lock(&self.transfers.linked);
@@ -175,7 +177,7 @@ impl LogFetcher {
         self.from.store(from.wrapping_add(1), Ordering::Relaxed);
     }
 
-    /// Keeps to `site.copy_mbit_max`.
+    /// Sleeps long enough to stay within `site.copy_mbit_max`.
     async fn slow_down(&self, begun: Instant, answer: &CopyAnswer) {
         let bits = 8 * encode(answer).len() as u64;
         if let Some(least_us) = bits.checked_div(self.mbit_max) {

@@ -1,5 +1,5 @@
-//! The background tasks of a member of a site: it asks the referee, tells the others where it
-//! is, copies what it missed, and joins anew if its store has no place in the site any more.
+//! The background tasks of a site member. They query the referee, announce the gateway's address,
+//! copy missed parts of the log, and rejoin if the site no longer accepts the store.
 //!
 //! ```text
 //! away for too long                          copy the difference ─▶ restart
@@ -24,28 +24,29 @@ use super::log_transfer::LogFetcher;
 use super::referee::Referee;
 use super::{Membership, addresses};
 
-/// A copy that failed is tried again after so long, then later and later.
+/// The initial back-off after a failed copy. It doubles up to `COPY_RETRY_MAX`.
 const COPY_RETRY: Duration = Duration::from_secs(30);
 const COPY_RETRY_MAX: Duration = Duration::from_secs(600);
 
-/// A cable or a lease changes the address now and then.
+/// How often to check whether the gateway's address has changed, as after recabling or a new DHCP
+/// lease.
 const LOOK_FOR_MOVES_S: u32 = 5;
 
-/// A member that runs has answered a call within this time after the links were opened.
+/// A running member responds to a connection attempt within this time after the links are opened.
 const FIRST_ANSWER: Duration = Duration::from_secs(1);
-/// A member that has answered a call accepts or refuses it within this time.
+/// A member that has responded accepts or refuses the connection within this time.
 const GREETING_MAX: Duration = Duration::from_secs(5);
 const GREETING_POLL: Duration = Duration::from_millis(50);
 
 impl Membership {
-    /// Lets the core ask the referee, if the settings name one. Ends with its task.
+    /// Spawns the task that forwards the core's requests to the referee, if one is configured.
     pub(super) async fn ask_referee(
         self: &Arc<Self>,
         site_id: u128,
     ) -> Result<smol::Task<()>, Failure> {
         let identity = self.identity().await?;
         let (asks, asked) = bounded(1);
-        // While one request is in flight the core repeats the next one.
+        // A request that does not fit into the channel is dropped, and the core repeats it.
         self.site
             .ask_referee_by(move |request| asks.try_send(request).unwrap_or_default());
         let (membership, opened) = (self.clone(), Instant::now());
@@ -68,8 +69,8 @@ impl Membership {
         }))
     }
 
-    /// Gives a member that runs the time to refuse this gateway. The referee cannot tell a copy
-    /// from its original, and would let the copy go on alone beside the pair.
+    /// Gives running members time to refuse this gateway. The referee cannot distinguish a copy
+    /// from its original, and would let the copy continue alone while the real pair is running.
     async fn wait_for_greetings(&self, opened: Instant) {
         smol::Timer::at(opened + FIRST_ANSWER).await;
         let until = Instant::now() + GREETING_MAX;
@@ -122,7 +123,8 @@ impl Membership {
         }
     }
 
-    /// Gets from the others what raft cannot bring, whenever something is missing.
+    /// Waits until this gateway lacks data that Raft cannot replicate, then copies it from the
+    /// others or rejoins.
     pub(super) async fn catch_up(self: Arc<Self>) {
         let mut pause = COPY_RETRY;
         let said = |failure: Failure| failure.message;
@@ -148,8 +150,8 @@ impl Membership {
         }
     }
 
-    /// Whether the site has this gateway with another store: a store that lost something has a new
-    /// id, and the others do not speak with it.
+    /// Whether the site knows this gateway only under another store id. A store that has lost data
+    /// gets a new id, which the other gateways do not accept.
     async fn is_unknown(&self) -> bool {
         let members = self.site.members();
         if members.list.len() < 2 || members.list.contains_key(&self.store_id) {
@@ -159,14 +161,15 @@ impl Membership {
         own.is_ok_and(|own| self.member_with(own).is_some())
     }
 
-    /// Copies on a thread of its own, since writing takes its time.
+    /// Copies the missing part of the log on a separate thread, because writing blocks, and
+    /// requests a restart.
     async fn copy_missing(&self) -> Result<(), String> {
         let links = self.lanes.get().ok_or("there are no links yet")?;
         let fetcher = LogFetcher::new(links, self.transfers.clone(), self.config.copy_mbit_max);
         let site = self.site.clone();
         let name = site.members().site_name.clone();
         log::warn!("this gateway was offline for too long: it copies the log of {name}");
-        // Nobody waits for this copy at a terminal.
+        // No command is listening for the progress of this copy.
         let (told, _) = bounded(1);
         let progress = self.progress(&name, &told);
         let copied = background::unblock(move || {

@@ -1,6 +1,6 @@
 //! Before a join, an invited gateway fetches the site's accounts and compares them with its own.
 //!
-//! The request is proven by the token, like a request to join, and changes nothing in the site.
+//! The request is authenticated by the token, like a join request, and changes nothing in the site.
 
 use std::ops::Bound;
 
@@ -16,7 +16,7 @@ use crate::protocol::{ACCOUNTS_REQUEST, OTHER_VERSION, decode, encode};
 use crate::token::Token;
 use crate::{Exclusion, Membership, backfill};
 
-/// A page leaves this much of a message for its accounts, and the rest for the proof.
+/// The maximum size of the accounts in one page. The rest of the message is reserved for the proof.
 const PAGE_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 1024;
 
 /// Some accounts of the site, in the order of their ids.
@@ -45,7 +45,8 @@ impl Membership {
         })
     }
 
-    /// Saves the names in the site's password files, so that the backfill hides none of them.
+    /// Saves the user names in the site's password files, so that the backfill adds no user that
+    /// would shadow one.
     pub(super) async fn save_file_users(&self, token: &Token) -> Result<(), Failure> {
         if self.accounts_to_compare().await?.is_none() {
             return Ok(());
@@ -66,8 +67,9 @@ impl Membership {
         accounts::read(&self.site, file_users.unwrap_or_default(), OnDamage::Skip).await
     }
 
-    /// This gateway's accounts, if it has any of its own. A refused copy of a member has those of
-    /// the site, and its request would bind the token to the key that it is about to give up.
+    /// Returns this gateway's accounts, if it has any of its own. An excluded copy of a member gets
+    /// `None`: its accounts are the site's, and a request would bind the token to the key that it
+    /// is about to replace.
     async fn accounts_to_compare(&self) -> Result<Option<Accounts>, Failure> {
         let is_copy = self.exclusion() == Some(Exclusion::Copy);
         Ok(Some(self.accounts().await?).filter(|own| !own.is_empty() && !is_copy))

@@ -4,12 +4,12 @@ use edge_site::Member;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The request with which a copy of a member's data folder says that it runs. It is no [`Proven`],
-/// so version 0.2.0 ignores it.
+/// The request with which a copy of a member's data folder reports that it is running. It is not a
+/// valid [`Proven`], so version 0.2.0 ignores it.
 pub const COPY_NOTICE: &[u8] = b"copy of a member";
 
-/// The end of the refusal for a gateway that has the key of another member. Version 0.2.0 sends the
-/// same words, and shows them as they are. Later versions make a new key instead.
+/// The suffix of the refusal for a gateway that has another member's key. Version 0.2.0 sends the
+/// same text, and only displays it on receipt. Later versions generate a new key instead.
 pub const SAME_KEY: &str =
     "it has the same key, as a copied card: remove the data folder of the copy";
 
@@ -17,57 +17,58 @@ pub const SAME_KEY: &str =
 pub const OTHER_VERSION: &str =
     "its version is another one: update edge-broker on the older gateway";
 
-/// The start of the request for a page of accounts, which the id of the last known one follows. No
-/// number begins like this, so a version before 0.6 cannot take it for a [`JoinRequest`].
+/// The prefix of a request for a page of accounts. It is followed by the id of the last account
+/// received. No postcard integer begins with these bytes, so versions before 0.6 cannot mistake it
+/// for a [`JoinRequest`].
 pub const ACCOUNTS_REQUEST: &[u8] = &[0xff; 10];
 
 /// A message, and the proof that its sender knows the secret of the invitation.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Proven {
-    /// Empty where the keys alone prove it: the sender is a member already.
+    /// The proof. It is empty if the sender is already a member, whose key is enough.
     pub proof: Vec<u8>,
     /// A [`JoinRequest`] or an [`ACCOUNTS_REQUEST`], or the answer to one.
     pub message: Vec<u8>,
 }
 
-/// A gateway wants to join.
+/// A gateway's request to join the site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinRequest {
     /// The gateway's new store.
     pub store_id: u64,
-    /// The name that it wants to have. `None` means one like `host`.
+    /// The requested gateway name. With `None`, a name is derived from `host`.
     pub name: Option<String>,
-    /// Name of its machine.
+    /// The host name of the gateway's machine.
     pub host: String,
-    /// The member whose place it takes.
+    /// The name of the member that the gateway replaces.
     pub replaces: Option<String>,
-    /// `HOST:PORT` of its door for the others.
+    /// The `HOST:PORT` addresses at which the other gateways can reach it.
     pub addresses: Vec<String>,
 }
 
-/// The answer to a [`JoinRequest`]: who is there, or why not, in words with a remedy.
+/// The response to a [`JoinRequest`]. A refusal is a message with the reason and a remedy.
 pub type Answer = Result<Welcome, String>;
 
-/// The gateway is a member now.
+/// The response to a gateway that has been admitted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
-    /// The number that only members know.
+    /// The site's id, which only members know.
     pub site_id: u128,
     /// The site's name.
     pub site_name: String,
-    /// The name that it has there.
+    /// The new member's name in the site.
     pub name: String,
-    /// All members by store id, itself included.
+    /// All members by store id, including the new one.
     pub members: Vec<(u64, Member)>,
 }
 
-/// Bytes of a message.
+/// Encodes a message.
 pub fn encode<T: Serialize>(message: &T) -> Vec<u8> {
-    // Plain data into memory: it fails only on a bug of ours, and then nobody understands it.
+    // Encoding plain data fails only on a bug. The receiver then cannot decode the empty message.
     postcard::to_stdvec(message).unwrap_or_default()
 }
 
-/// The message; none if it is not whole, or of another version.
+/// Decodes a message. Returns `None` if it is truncated or from an incompatible version.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(bytes).ok()
 }

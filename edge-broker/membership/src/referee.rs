@@ -1,4 +1,5 @@
-//! The one who says which gateway of a pair goes on alone, as `site.referee` names it.
+//! The client for the referee, which decides which gateway of a pair continues alone. Its current
+//! decision is a `Line`. The setting `site.referee` selects the referee:
 //!
 //! | `site.referee` | |
 //! |---|---|
@@ -22,11 +23,11 @@ use crate::SiteSettings;
 pub enum Referee {
     /// The central cluster.
     Central(Box<CentralReferee>),
-    /// A machine of its own.
+    /// A separate machine that runs `edge-broker referee`.
     Machine(Machine),
 }
 
-/// The referee of the settings, for people; none where a person decides.
+/// The display name of the configured referee, or `None` if the operator decides.
 pub fn name(config: &SiteSettings, central: &CentralConfig) -> Option<String> {
     match config.referee.as_str() {
         _ if is_central(config, central) => Some("the central cluster".to_owned()),
@@ -44,8 +45,8 @@ pub fn is_central(config: &SiteSettings, central: &CentralConfig) -> bool {
     }
 }
 
-/// Tries the referee on a machine of its own, and changes nothing here or there: it asks with a
-/// temporary key, and only reads the line of a site that does not exist. Blocks.
+/// Checks that the referee machine at `address` responds, without changing anything on either side.
+/// It uses a temporary key, and only reads the `Line` of a site that does not exist. Blocks.
 pub fn probe(address: &str, data: &Path) -> Result<(), String> {
     let machine = Machine {
         address: address.to_owned(),
@@ -63,7 +64,7 @@ fn key_file(data: &Path) -> PathBuf {
 }
 
 impl Referee {
-    /// The referee of the settings; none where a person decides.
+    /// Creates the client for the configured referee, or returns `None` if the operator decides.
     pub fn of(
         config: &SiteSettings,
         central: &CentralConfig,
@@ -86,8 +87,8 @@ impl Referee {
         }
     }
 
-    /// Asks for the line; without a request it only reads. An error says why there is no answer,
-    /// and what helps. Then nothing is known.
+    /// Sends `request` to the referee and returns its decision. With `None`, only reads the current
+    /// decision. An error gives the cause and a remedy, and means that the outcome is unknown.
     pub async fn ask(&self, request: Option<RefereeRequest>) -> Result<Line, String> {
         match self {
             Referee::Central(referee) => {
@@ -146,7 +147,7 @@ impl Machine {
     }
 }
 
-/// The key that the machine at this address showed first.
+/// Reads the key that was pinned at the first contact with the referee at `address`.
 fn known_key(file: &Path, address: &str) -> Result<Option<Key>, String> {
     let text = match fs::read_to_string(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),

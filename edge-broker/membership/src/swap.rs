@@ -1,12 +1,13 @@
-//! A joined gateway changes its log: the copy of the site's log comes in, its own goes aside.
+//! Swaps the logs at the end of a join: the gateway's own log moves to `before/`, and the copy of
+//! the site's log replaces it.
 //!
 //! ```text
 //! file site/swap   none   "out"                        "in"                          none
 //! the folder       own    own ─▶ before/, name by name  joining/ ─▶ here, by name    the site's
 //! ```
-//! The gateway writes `out` once the copy is whole, and restarts. Each start finishes a change that
-//! a power cut left half done, before it opens the log. Each name is moved at most once in a phase,
-//! and the next phase begins when all moves are on the disk: so it never matters where it stopped.
+//! The gateway writes `out` once the copy is complete, and restarts. Before it opens the log, each
+//! start finishes any swap in progress. Each file or folder is moved at most once per phase, and
+//! the next phase begins only when all moves are durable, so a power cut at any point is safe.
 
 mod plan;
 
@@ -19,8 +20,9 @@ use rustix::fs::FlockOperation;
 
 pub(crate) use self::plan::Plan;
 
-/// Names of a store in its folder, the one first that goes first and comes last: where `identity`
-/// is, the store is whole. The lock stays: this process holds it by its name.
+/// The files and folders of a store. They are moved out in this order and moved in in reverse, so
+/// the data folder has `identity` only while it has a complete store. The lock file is not moved,
+/// because this process holds the lock through it.
 pub const STORE_NAMES: [&str; 8] = [
     "identity",
     "checkpoint",
@@ -32,17 +34,17 @@ pub const STORE_NAMES: [&str; 8] = [
     "ballast",
 ];
 
-/// The copy of the site's log, until it is whole.
+/// The folder for the copy of the site's log, until it is swapped in.
 pub(crate) fn joining(data: &Path) -> PathBuf {
     data.join("joining")
 }
 
-/// The log of before the gateway joined, until the site has its messages.
+/// The folder for the log from before the join, until its messages are backfilled.
 pub fn before(data: &Path) -> PathBuf {
     data.join("before")
 }
 
-/// The folder of everything about the site but its log.
+/// The folder for the membership state other than the log.
 pub(crate) fn site(data: &Path) -> PathBuf {
     data.join("site")
 }
@@ -51,23 +53,24 @@ fn marker(data: &Path) -> PathBuf {
     site(data).join("swap")
 }
 
-/// From now on the next start changes the logs. The copy must be closed.
+/// Makes the next start swap the logs. The copy must be closed.
 pub(crate) fn begin(data: &Path) -> io::Result<()> {
     mark(data, "out")
 }
 
-/// Finishes a change that was begun. A copy that nobody goes on with is removed. Returns
-/// whether the log is another one now. Blocks; called before the log is opened.
+/// Finishes a pending swap, or removes an abandoned copy. Returns whether the log was replaced.
+/// This blocks, and must be called before the log is opened.
 pub fn finish(data: &Path) -> io::Result<bool> {
     match try_finish(data) {
-        // On a card that can only be read, the store that is whole is served.
+        // On a read-only filesystem, serve the store in the data folder if it is complete.
         Err(error) if error.kind() == ErrorKind::ReadOnlyFilesystem => {
             match data.join("identity").exists() {
                 true => Ok(false),
                 false => Err(error),
             }
         }
-        // The folder is another user's. The log cannot be opened either, and names the remedy.
+        // The folder belongs to another user. Opening the log will fail too, with an error that
+        // gives the remedy.
         Err(error) if is_denied(&error) => match fs::metadata(data.join("identity")) {
             Err(denied) if is_denied(&denied) => Ok(false),
             _ => Err(error),
@@ -91,7 +94,7 @@ fn try_finish(data: &Path) -> io::Result<bool> {
         }
         Err(error) => return Err(error),
     };
-    // Another process may be at work here. Then the log cannot be opened either, which says so.
+    // If another process holds the lock, opening the log will fail too and report that.
     let Some(_lock) = lock(data)? else {
         return Ok(false);
     };
@@ -134,7 +137,7 @@ pub(crate) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     files::write(path, bytes)
 }
 
-/// Takes a folder away; gone already is as good.
+/// Removes a folder. Succeeds if it does not exist.
 pub(crate) fn remove(folder: &Path) -> io::Result<()> {
     unless_missing(fs::remove_dir_all(folder))
 }

@@ -3,9 +3,9 @@
 //! ```text
 //! aebag-bafay…   level │ secret of 128 bits │ addresses of the gateway that gave it out │ checksum
 //! ```
-//! Both sides prove that they know the secret, and neither says it: a stranger who answers at that
-//! address learns nothing, and cannot pose as the site. The keys of both are part of the proofs, so
-//! nobody can pass them on as his own. Pure, but for the random number.
+//! Both sides prove that they know the secret without sending it. A stranger who answers at that
+//! address learns nothing, and cannot pose as the site. The proofs include the gateways' keys, so a
+//! third party cannot replay them as its own. This module does no I/O.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -17,18 +17,18 @@ use ring::hmac;
 
 /// The port that gateways of a site listen on, unless `site.listen` names another one.
 pub const PORT: u16 = 4883;
-/// Addresses in a token: each makes it longer.
+/// The maximum number of addresses in a token, which keeps it short.
 const ADDRESSES_MAX: usize = 2;
-/// Letters between two hyphens.
+/// The number of characters between two hyphens.
 const GROUP: usize = 5;
-/// Level of the format.
+/// The version of the token format.
 const LEVEL: u8 = 1;
 
 /// The secret of an invitation.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(pub [u8; 16]);
 
-/// The side that proves to know a secret.
+/// The side that is proving its knowledge of the secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     /// The gateway that wants to join.
@@ -46,7 +46,7 @@ impl Secret {
         tag.as_ref().to_vec()
     }
 
-    /// Whether such a proof is right.
+    /// Verifies a proof made by `prove`.
     pub fn is_proven(
         &self,
         (side, joiner, member): (Side, Key, Option<Key>),
@@ -61,6 +61,7 @@ impl Secret {
     }
 }
 
+/// Returns the bytes that a proof signs.
 fn said(side: Side, joiner: Key, member: Option<Key>, message: &[u8]) -> Vec<u8> {
     let side = [side as u8, u8::from(member.is_some())];
     let member = member.map_or([0; 32], |key| key.0);
@@ -73,17 +74,17 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// A token as text is what `site invite` prints and `site join` takes.
+/// An invitation token. `site invite` prints its text form, and `site join` parses it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
-    /// Known to the one who made the token, and to whom it was given.
+    /// The secret that the inviting and the joining gateway share.
     pub secret: Secret,
-    /// `HOST:PORT` of the gateway that gave it out.
+    /// The `HOST:PORT` addresses of the inviting gateway.
     pub addresses: Vec<String>,
 }
 
 impl Token {
-    /// A token with the first of these addresses.
+    /// Creates a token with at most the first `ADDRESSES_MAX` of `addresses`.
     pub fn new(secret: Secret, mut addresses: Vec<String>) -> Token {
         addresses.truncate(ADDRESSES_MAX);
         Token { secret, addresses }
@@ -134,7 +135,7 @@ impl FromStr for Token {
     }
 }
 
-/// Two bytes: one typing error in 65,536 is not noticed here, and then the proof fails.
+/// A two-byte checksum. It misses one typing error in 65,536, and the proof then fails instead.
 fn checksum(bytes: &[u8]) -> [u8; 2] {
     let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
     let digest = digest.as_ref();
@@ -145,7 +146,7 @@ fn checksum(bytes: &[u8]) -> [u8; 2] {
 const V4: u8 = 4;
 const V6: u8 = 6;
 const NAME: u8 = 0;
-/// Added to a kind that is followed by a port of its own.
+/// A flag in the kind byte, set if a non-default port follows.
 const WITH_PORT: u8 = 8;
 
 /// An IP address takes 5 or 17 bytes with the usual port, 7 or 19 with another one.
@@ -196,7 +197,7 @@ fn take<const LEN: usize>(from: &mut &[u8]) -> Option<[u8; LEN]> {
     Some(*taken)
 }
 
-/// None where a letter is none of ours. Bits that are left over do not count.
+/// Decodes base32, ignoring leftover bits. Returns `None` if a character is invalid.
 fn from_base32(text: &str) -> Option<Vec<u8>> {
     let mut letters = text.to_ascii_uppercase().into_bytes();
     letters.resize(text.len().next_multiple_of(8), b'A');

@@ -1,4 +1,5 @@
-//! Two gateways in one process: what a link carries, and how fast the control lane is meanwhile.
+//! Measures the throughput of a link between two gateways in one process, and the latency of the
+//! control lane under that load.
 //!
 //! ```text
 //! SMOL_THREADS=2 cargo run --release -p peers --example throughput [SECONDS] [MESSAGE_BYTES]
@@ -24,7 +25,7 @@ fn main() {
     let identities = [1, 2].map(|id| Identity::open(&folder.join(id.to_string())).unwrap());
     std::fs::remove_dir_all(&folder).unwrap();
 
-    // The second gateway counts what comes on the lane of raft. Both send control messages back.
+    // The second gateway counts the bytes on the Raft lane. Control messages go in both directions.
     let received = Arc::new(AtomicU64::new(0));
     let [(up, is_up), (answered, answers)] = [bounded(2), bounded(2)];
     let open = |store_id: u64| {

@@ -20,13 +20,14 @@ use smol::channel::{Receiver, Sender, bounded};
 
 const MAGIC: &[u8] = b"\0edge-here/1";
 const TAG_BYTES: usize = 16;
-/// Announcements that wait to be looked at. More are dropped, and their senders repeat them.
+/// The capacity of the queue of received announcements. Further ones are dropped, and their senders
+/// repeat them.
 const ANNOUNCEMENTS_MAX: usize = 16;
 
-/// Names one store of one site to the members of that site.
+/// Identifies a store, in a form that only the members of its site can recognise.
 pub(crate) type Tag = [u8; TAG_BYTES];
 
-/// Announcements that came, each with the address of its sender.
+/// The received announcements, each with the address of its sender.
 pub(crate) type Announcements = Receiver<(Tag, SocketAddr)>;
 
 pub(crate) fn tag(site_id: u128, store_id: u64) -> Tag {

@@ -3,13 +3,13 @@
 use std::fmt;
 use std::io;
 
-/// Something on this machine that is needed cannot be used.
+/// A local socket or file cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot use {what}: {error}")]
 pub struct OpenError {
-    /// The thing: a socket address or a path.
+    /// The socket address or the path.
     pub what: String,
-    /// The system's answer.
+    /// The error from the operating system.
     pub error: io::Error,
 }
 

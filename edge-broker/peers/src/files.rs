@@ -1,4 +1,4 @@
-//! Small files that a power cut leaves whole: the old one or the new one.
+//! Writes small files atomically, so that a power cut leaves either the old content or the new.
 
 use std::fs::DirBuilder;
 use std::io;
@@ -10,9 +10,9 @@ pub fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     durable::replace(path, bytes, |_| Ok(()))
 }
 
-/// Makes a folder for such files, with those above it. Once this returns, it is on the disk.
+/// Creates a private folder and its parents. Once this returns, they are on the disk.
 pub fn make_folder(folder: &Path) -> io::Result<()> {
-    // Above a relative path is the empty one, which stands for the current folder.
+    // The topmost parent of a relative path is the empty path, which stands for the current folder.
     if folder.is_dir() || folder.as_os_str().is_empty() {
         return Ok(());
     }
@@ -21,6 +21,6 @@ pub fn make_folder(folder: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => {}
     }
-    // Its name is in the one above.
+    // Make the new directory entry durable.
     durable::sync_parent(folder)
 }

@@ -1,4 +1,4 @@
-//! The key pair of a gateway, and the short name of a key that other gateways know it by.
+//! The key pair of a gateway, and the fingerprint by which other gateways know it.
 //!
 //! There is no certificate: TLS carries the bare public key (RFC 7250). So there is no date that a
 //! gateway without a clock could get wrong.
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{OpenError, files};
 
-/// Name of a public key: the SHA-256 of its SubjectPublicKeyInfo.
+/// The fingerprint of a public key: the SHA-256 of its SubjectPublicKeyInfo.
 ///
 /// As a text it has 52 letters and digits, for example
 /// `mzxw6ytboi3dcmrtgq2tmnzyhfqwey3emvtgo2djnjvwy3lon5yq`.
@@ -28,7 +28,7 @@ use crate::{OpenError, files};
 pub struct Key(pub [u8; 32]);
 
 impl Key {
-    /// The name of a public key, given as SubjectPublicKeyInfo (DER).
+    /// Computes the fingerprint of a public key, given as SubjectPublicKeyInfo (DER).
     pub(crate) fn of(public_key: &[u8]) -> Key {
         let mut name = [0; 32];
         name.copy_from_slice(digest(&SHA256, public_key).as_ref());
@@ -38,7 +38,8 @@ impl Key {
 
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Base32 (RFC 4648) in small letters can be read out, and never looks like an option.
+        // Lower-case base32 (RFC 4648) can be read aloud, and never looks like a command-line
+        // option.
         f.write_str(&BASE32_NOPAD.encode(&self.0).to_ascii_lowercase())
     }
 }
@@ -67,14 +68,16 @@ pub struct Identity {
     pub(crate) pair: Arc<CertifiedKey>,
 }
 
-/// The key's file in the folder. The format is PKCS #8 with the public key, which also proves it
-/// whole.
+/// The name of the key file. It is in PKCS #8 format and includes the public key, which allows
+/// damage to be detected.
 const FILE: &str = "peer.key";
 
 impl Identity {
-    /// The identity that a folder keeps. It is made if there is none, or if its file is damaged.
+    /// Loads the identity stored in `folder`. A new one is created if the file is missing or
+    /// damaged.
     ///
-    /// Blocks as long as the disk does. A file that may not be read is an error, and stays.
+    /// This blocks on the disk. If permission to read the file is denied, an error is returned and
+    /// the file is left alone.
     pub fn open(folder: &Path) -> Result<Identity, OpenError> {
         let path = folder.join(FILE);
         match std::fs::read(&path) {
@@ -96,7 +99,7 @@ impl Identity {
         Ok(identity)
     }
 
-    /// Makes a new identity, which replaces the one that the folder keeps. Blocks.
+    /// Creates a new identity, which replaces the one stored in `folder`. Blocks.
     pub fn make(folder: &Path) -> Result<Identity, OpenError> {
         let failed = || OpenError::of(&folder.join(FILE).display());
         let pair = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new());
@@ -109,7 +112,8 @@ impl Identity {
         Ok(identity.expect("ring reads the keys that it makes"))
     }
 
-    /// A new identity that is kept nowhere; none if the system gives no random numbers.
+    /// Creates an identity that is not stored. Returns `None` if the system provides no random
+    /// numbers.
     pub fn temporary() -> Option<Identity> {
         let pair = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).ok()?;
         Identity::of(pair.as_ref().to_vec())
@@ -127,7 +131,7 @@ impl Identity {
         })
     }
 
-    /// The name of its public key.
+    /// The fingerprint of the public key.
     pub fn key(&self) -> Key {
         self.key
     }

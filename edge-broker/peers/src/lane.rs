@@ -1,17 +1,17 @@
-//! The lanes of a link. Each has its own order, its own queue, and gives way to those above it.
+//! The lanes of a link. Each is an ordered stream of messages with its own queue and priority.
 
-/// A lane of a link, from the most urgent one to the one that may wait.
+/// A lane of a link. The variants are in descending order of priority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Lane {
-    /// Signs of life, states, requests.
+    /// Heartbeats, status messages and requests.
     Control,
-    /// Messages of the consensus, with their entries.
+    /// Raft messages, including log entries.
     Raft,
-    /// Frames that a gateway took and hands to the leader.
+    /// Frames that a follower forwards to the leader.
     HandIn,
     /// Messages at QoS 0 for subscribers at other gateways.
     Live,
-    /// Old records for a gateway that was away for long.
+    /// Old records for a gateway that is copying the log, for example after a long absence.
     Copy,
 }
 
@@ -19,7 +19,7 @@ const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
 impl Lane {
-    /// All lanes, the most urgent one first. The place of a lane is its number on the wire.
+    /// All lanes, highest priority first. A lane's position is its number on the wire.
     pub const ALL: [Lane; 5] = [
         Lane::Control,
         Lane::Raft,
@@ -28,7 +28,8 @@ impl Lane {
         Lane::Copy,
     ];
 
-    /// The longest message. One batch of records may be larger than a frame, and stands alone.
+    /// The maximum message size. It allows for a single record batch that exceeds the usual frame
+    /// size and is sent alone.
     pub const fn message_bytes_max(self) -> usize {
         match self {
             Lane::Raft | Lane::HandIn | Lane::Copy => 17 * MIB,
@@ -36,7 +37,7 @@ impl Lane {
         }
     }
 
-    /// While so many bytes wait to be sent, the lane takes no message.
+    /// The lane refuses new messages while this many bytes are queued.
     pub(crate) const fn queue_bytes_max(self) -> usize {
         match self {
             Lane::Control => 256 * KIB,
@@ -46,7 +47,7 @@ impl Lane {
         }
     }
 
-    /// As quinn wants it: more is more urgent.
+    /// The stream priority for quinn, where higher is more urgent.
     pub(crate) const fn priority(self) -> i32 {
         -(self as i32)
     }

@@ -36,7 +36,7 @@ use crate::{Identity, Key, Lane, OpenError};
 const LINK: &[u8] = b"edge-peer/1";
 /// Requests that may come from one address in a second.
 const REQUESTS_PER_S: u64 = 1;
-/// The time that a caller with an unknown key has to say which site it belongs to.
+/// How long a caller with an unknown key has to send its greeting, which names its site.
 const STRANGER_LIMIT: Duration = Duration::from_secs(1);
 
 /// Another gateway of the site.
@@ -55,15 +55,15 @@ pub struct Peer {
 pub enum Event {
     /// There is a link to this peer: messages can be sent.
     Up {
-        /// Its store id.
+        /// The peer's store id.
         peer: u64,
     },
     /// The link to this peer has ended, and a new one is being established.
     Down {
-        /// Its store id.
+        /// The peer's store id.
         peer: u64,
     },
-    /// A message came.
+    /// A message was received.
     Message {
         /// Store id of the sender.
         peer: u64,
@@ -74,14 +74,14 @@ pub enum Event {
     },
 }
 
-/// Needed to open `Links`. It holds a secret, the site id, so it cannot be printed.
+/// The configuration of `Links`. It does not implement `Debug`, because the site id is a secret.
 #[derive(Clone)]
 pub struct LinksConfig {
     /// The UDP address for all links. `[::]` accepts IPv4, too.
     pub listen: SocketAddr,
     /// This gateway's key pair.
     pub identity: Identity,
-    /// The site. Gateways of other sites are turned away.
+    /// The id of the site. Gateways of other sites are refused.
     pub site_id: u128,
     /// This gateway's store.
     pub store_id: u64,
@@ -97,7 +97,7 @@ pub struct Links {
     _announcements: Task<()>,
 }
 
-// Nothing in it is ever pinned, though its channels are not `Unpin`.
+// No field is ever pinned, although the channels are not `Unpin`.
 impl Unpin for Links {}
 
 /// The state that all tasks of the links share.
@@ -128,12 +128,14 @@ struct PeerTask {
 }
 
 impl Links {
-    /// Opens the socket, and waits for `set_peers`.
+    /// Opens the socket. No links are made until `set_peers` is called.
     ///
     /// `hear` is called from the tasks of the links and must not block. While it runs, nothing more
-    /// is read from that peer. `answer` gets the requests of machines that are no peers: the key
-    /// that the asker holds, its address, and its request. Both request and answer have at most
-    /// `MESSAGE_BYTES_MAX`; an empty answer is none.
+    /// is read from that peer.
+    ///
+    /// `answer` handles requests from machines that are not peers. It gets the sender's key, its
+    /// address and the request. Requests and responses are limited to `MESSAGE_BYTES_MAX`, and an
+    /// empty response counts as no response.
     pub fn open<F: Future<Output = Bytes> + Send + 'static>(
         config: &LinksConfig,
         hear: impl Fn(Event) + Send + Sync + 'static,
@@ -164,8 +166,8 @@ impl Links {
         })
     }
 
-    /// Names all other gateways of the site. Links to those that are left out end; their `Down`
-    /// may come after this returns. This gateway itself may be among them.
+    /// Sets the gateways to link to. An entry for this gateway itself is ignored. Links to gateways
+    /// that are no longer listed are closed, and their `Down` may come after this returns.
     pub fn set_peers(&self, peers: Vec<Peer>) {
         let mut members = self.members.lock();
         let mut before = std::mem::take(&mut *members);
@@ -184,7 +186,7 @@ impl Links {
         }
     }
 
-    /// Gives the revision of the list that the last `set_peers` named.
+    /// Sets the revision of the list that was last passed to `set_peers`.
     pub fn set_revision(&self, revision: Revision) {
         *self.own.revision() = revision;
     }
@@ -194,7 +196,8 @@ impl Links {
         self.refusals.clone()
     }
 
-    /// Whether a peer has answered a call, and has not yet said whether it accepts this gateway.
+    /// Whether an outgoing connection is established, but its peer has not yet accepted or refused
+    /// this gateway.
     pub fn awaits_greeting(&self) -> bool {
         let members = self.members.lock();
         members.values().any(|entry| entry.member.awaits_greeting())
@@ -216,6 +219,8 @@ impl Links {
         self.own.port.announce(&tag, (broadcast, port));
     }
 
+    /// Spawns the task that maintains the link to `peer`. It first cancels `before`, the peer's
+    /// previous task.
     fn keep(&self, peer: &Peer, before: Option<Task<()>>) -> PeerTask {
         let member = Arc::new(Member::new(peer));
         let (calls, called) = bounded(1);
@@ -250,7 +255,7 @@ impl Links {
         entry.is_some_and(|entry| entry.member.queue(lane).push(message))
     }
 
-    /// Waits until the lane takes a message again, or there is no link. Safe to drop.
+    /// Waits until the lane accepts messages again, or there is no link. This is cancel-safe.
     pub async fn ready(&self, to: u64, lane: Lane) {
         let member = (self.members.lock().get(&to)).map(|entry| entry.member.clone());
         if let Some(member) = member {
@@ -263,7 +268,8 @@ impl Links {
         self.listen
     }
 
-    /// Ends all links. Each `Down` has come when this returns, and the address is free.
+    /// Closes all links. When this returns, every `Down` has been delivered and the address is
+    /// free.
     pub async fn close(&self) {
         let all = std::mem::take(&mut *self.members.lock());
         for entry in all.into_values() {
@@ -273,6 +279,7 @@ impl Links {
     }
 }
 
+/// Accepts incoming connections, and dispatches them as links or as single requests.
 async fn take_calls(own: Arc<Own>, members: Arc<Members>, handler: Arc<RequestHandler>) {
     let port = own.port.clone();
     let take = move |caller: Caller| {
@@ -313,7 +320,8 @@ async fn turn_away(own: &Own, caller: &Caller, revision: Revision) {
 }
 
 impl Members {
-    /// Hands a call to the task of its peer, once the caller has said who it is.
+    /// Passes an incoming connection to the task of its peer, once the caller has identified
+    /// itself.
     async fn take(&self, own: &Own, caller: Caller) {
         // The revision is read first, so that it is never newer than the list.
         let revision = *own.revision();
@@ -325,7 +333,8 @@ impl Members {
         };
         let call = &caller.connection;
         if member.is_greeted(own, call).await && member.may_replace_link(call).await {
-            // If another call waits there already, this one ends here, and the peer calls again.
+            // If another connection is already queued, this one is dropped and the peer dials
+            // again.
             let _ = calls.try_send(caller.connection);
         }
     }

@@ -1,10 +1,11 @@
-//! A UDP socket with quinn on it. It dials, takes calls, and says which key is at the other end.
+//! A QUIC endpoint on one UDP socket. It makes and accepts connections, and reports the key of the
+//! other side.
 //!
 //! ```text
 //!  dial ─▶ all addresses of a name at once ─▶ handshake ─▶ the expected key? ─▶ Connection
 //!  serve ─▶ many handshakes open? first prove the address ─▶ handshake ─▶ Caller: key, protocol
 //! ```
-//! quinn asks the system whether it cuts large packets itself (GSO), and does without if not.
+//! quinn uses UDP segmentation offload (GSO) if the system supports it.
 
 use std::future::poll_fn;
 use std::io;
@@ -35,47 +36,51 @@ pub(crate) struct Port {
     pub announcements: Announcements,
 }
 
-/// Somebody who called, and has proved to hold this key.
+/// An incoming connection whose peer has proved that it holds `key`.
 pub(crate) struct Caller {
     pub connection: Connection,
     pub key: Key,
     pub address: SocketAddr,
-    /// The one of our protocols that it wants to speak.
+    /// The protocol negotiated by ALPN.
     pub protocol: Vec<u8>,
 }
 
-/// An address that did not answer by then is tried again later.
+/// The timeout of a handshake.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
-/// With more handshakes open, callers first have to prove their address.
+/// With this many handshakes in progress, new callers must first validate their address (QUIC
+/// Retry).
 const UNPROVEN_MAX: usize = 16;
-/// With more, they are refused.
+/// With this many handshakes in progress, new callers are refused.
 const HANDSHAKES_MAX: usize = 64;
-/// Memory for packets of callers whose handshake has not begun, each and all.
+/// The buffer limits for callers whose handshake has not begun: for each one, and for all together.
 const INCOMING_BYTES_MAX: u64 = 64 << 10;
 const ALL_INCOMING_BYTES_MAX: u64 = 1 << 20;
 
-/// Unread bytes of one stream, of a link, and of a connection that is no link (yet).
+/// The receive window of one stream.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+/// The receive window of a link.
 const LINK_WINDOW_BYTES: u32 = 8 << 20;
+/// The receive window of a connection that is not, or not yet, a link.
 const CALLER_WINDOW_BYTES: u32 = 128 << 10;
-/// Bytes that were written and are not confirmed yet, of all streams. As each stream has at most
-/// its window in flight, no lane can take this from another.
+/// The limit on unacknowledged bytes across all streams. Each stream has at most its own window in
+/// flight, so no lane can use it up at the expense of another.
 const SEND_WINDOW_BYTES: u64 = 16 << 20;
-/// The system may give less.
+/// The requested size of the socket's buffers. The system may grant less.
 const SOCKET_BUFFER_BYTES: usize = 2 << 20;
 
-/// The first packets of QUIC have 1,200 bytes, and the headers of IPv4 and UDP.
+/// The smallest usable MTU: 1,200 bytes for QUIC's first packets, plus the IPv4 and UDP headers.
 const MTU_MIN: u32 = 1228;
 
 const KEEP_ALIVE: Duration = Duration::from_secs(4);
 const IDLE_MS_MAX: u32 = 12_000;
-/// Gateways of a site are near each other: a lost first packet is sent again after 0.3 s, not 1 s.
+/// The initial round-trip estimate. Gateways of a site are close together, so a lost first packet
+/// is resent after 0.3 s instead of 1 s.
 const FIRST_ROUND_TRIP: Duration = Duration::from_millis(100);
-/// How long `close` waits until the others have heard of it, and then until the socket is closed.
+/// How long `close` waits for the peers to be notified, and then again for the socket to close.
 const CLOSE_LIMIT: Duration = Duration::from_millis(500);
 
 impl Port {
-    /// Takes calls at `listen`, for these protocols.
+    /// Opens an endpoint that accepts connections for `protocols` at `listen`.
     pub fn open(listen: SocketAddr, identity: &Identity, protocols: &[&[u8]]) -> io::Result<Port> {
         let mut config = ServerConfig::with_crypto(trust::server(identity, protocols));
         config
@@ -88,7 +93,7 @@ impl Port {
         Port::on(socket, identity, Some(config))
     }
 
-    /// Only dials.
+    /// Opens an endpoint for outgoing connections only.
     pub fn open_to_dial(identity: &Identity) -> io::Result<Port> {
         let any = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
         Port::on(bind(any)?, identity, None)
@@ -121,14 +126,15 @@ impl Port {
         }
     }
 
-    /// The real address, also if port 0 was asked for.
+    /// The bound address, with the actual port if port 0 was requested.
     pub fn listen_addr(&self) -> io::Result<SocketAddr> {
         self.endpoint.local_addr()
     }
 
-    /// Connects to `HOST:PORT`. If a key is expected there, nothing is sent to any other.
+    /// Connects to `HOST:PORT`. If the peer's key is not the `expected` one, this fails before any
+    /// data is sent.
     ///
-    /// Dropped midway, the attempt ends.
+    /// Dropping the future cancels the attempt.
     pub async fn dial(
         &self,
         address: &str,
@@ -156,12 +162,12 @@ impl Port {
         connected.unwrap_or_else(|| Err(explain_silence(&all)))
     }
 
-    /// Hands everybody who calls to `take`, until the port is closed.
+    /// Passes each incoming connection to `take`, until the port is closed.
     pub async fn serve<T: Future<Output = ()> + Send>(
         &self,
         take: impl Fn(Caller) -> T + Clone + Send + 'static,
     ) {
-        // Each open handshake has a clone.
+        // Each handshake in progress holds a clone, so the reference count is their number.
         let open = Arc::new(());
         while let Some(call) = self.endpoint.accept().await {
             let count = Arc::strong_count(&open) - 1;
@@ -170,7 +176,7 @@ impl Port {
                 continue;
             }
             if count >= UNPROVEN_MAX && !call.remote_address_validated() {
-                // It is refused if it cannot be asked for a proof.
+                // If no Retry packet can be sent, the caller is refused.
                 let _ = call.retry();
                 continue;
             }
@@ -186,11 +192,12 @@ impl Port {
         }
     }
 
-    /// Says good-bye to all. Afterwards the address is free.
+    /// Closes all connections and the socket. Afterwards the address is free.
     pub async fn close(&self) {
         self.endpoint.close(0u32.into(), b"it stops");
         within(CLOSE_LIMIT, self.endpoint.wait_idle()).await;
-        // quinn holds a socket until the second one after it. Then connections let go of it, too.
+        // Rebind twice, because quinn keeps the previous socket after one rebind. Its connections
+        // then release the socket too.
         for _ in 0..2 {
             let spare = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0));
             if let Err(error) = spare.and_then(|spare| self.endpoint.rebind(spare)) {
@@ -206,7 +213,8 @@ impl Port {
     }
 }
 
-/// A socket with larger buffers. On a machine without IPv6, `[::]` is 0.0.0.0.
+/// Binds a socket and enlarges its buffers. On a machine without IPv6, `[::]` falls back to
+/// 0.0.0.0.
 fn bind(at: SocketAddr) -> io::Result<UdpSocket> {
     let every = at.is_ipv6() && at.ip().is_unspecified();
     let socket = UdpSocket::bind(at).or_else(|error| match error.kind() {
@@ -249,7 +257,8 @@ fn transport() -> Arc<TransportConfig> {
         .stream_receive_window(STREAM_WINDOW_BYTES.into())
         .receive_window(CALLER_WINDOW_BYTES.into())
         .send_window(SEND_WINDOW_BYTES)
-        // The greeting and the lanes of a link; one request.
+        // A link needs a one-way stream for the greeting and one per lane. A request needs one
+        // two-way stream.
         .max_concurrent_uni_streams(VarInt::from(Lane::ALL.len() as u32 + 1))
         .max_concurrent_bidi_streams(1u32.into())
         .datagram_receive_buffer_size(None)
@@ -259,7 +268,7 @@ fn transport() -> Arc<TransportConfig> {
     Arc::new(config)
 }
 
-/// Gives a connection the memory of a link.
+/// Raises a connection's receive window to that of a link.
 pub(crate) fn widen(connection: &Connection) {
     connection.set_receive_window(LINK_WINDOW_BYTES.into());
 }
@@ -273,7 +282,8 @@ async fn resolve(address: String) -> Result<Vec<SocketAddr>, AskError> {
     resolved.await.map_err(AskError::Address)
 }
 
-/// The first attempt that succeeds; the others are dropped. If none does, why the last one failed.
+/// Runs the attempts concurrently, returns the first success and drops the rest. If all fail,
+/// returns the last error.
 pub(crate) async fn first<T>(
     attempts: impl IntoIterator<Item = impl Future<Output = Result<T, AskError>>>,
 ) -> Result<T, AskError> {
@@ -347,13 +357,13 @@ fn other_program() -> AskError {
 /// The reason why there is no answer from another machine.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AskError {
-    /// The address cannot be used; says what is wrong with it.
+    /// The address cannot be used, for the given reason.
     #[error("the address cannot be used: {0}")]
     Address(String),
     /// Nobody answered there, or the connection was lost. Asking again may help.
     #[error("no answer: {0}")]
     Silent(String),
-    /// A machine with another key is there. This is its key.
+    /// The machine at that address has an unexpected key, which is given here.
     #[error("another machine is there, its key is {0}")]
     OtherKey(Key),
     /// The peer refused, and gave this reason.

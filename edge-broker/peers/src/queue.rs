@@ -8,7 +8,8 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
 
-/// The queue. It is closed while there is no link; then it is empty and takes nothing.
+/// The send queue of one lane. While there is no link it is closed: it is empty and refuses
+/// messages.
 pub(crate) struct Queue {
     bytes_max: usize,
     state: Mutex<State>,
@@ -18,10 +19,10 @@ pub(crate) struct Queue {
 struct State {
     is_open: bool,
     messages: VecDeque<Bytes>,
-    /// Of the messages, and of those that are being written.
+    /// The size of the queued messages, including those that are being written.
     bytes: usize,
     writer: Option<Waker>,
-    /// Tasks that wait for room.
+    /// The tasks that are waiting for free capacity.
     senders: Vec<Waker>,
 }
 
@@ -35,7 +36,7 @@ fn cost(message: &Bytes) -> usize {
 }
 
 impl Queue {
-    /// A closed queue that takes messages until `bytes_max` wait.
+    /// Creates a closed queue. Once opened, it accepts messages until `bytes_max` are queued.
     pub fn new(bytes_max: usize) -> Queue {
         Queue {
             bytes_max,
@@ -52,7 +53,7 @@ impl Queue {
         before.senders.into_iter().for_each(Waker::wake);
     }
 
-    /// Puts a message at the end. Says no if there is no link, or too much waits.
+    /// Appends a message. Returns `false` if there is no link or the queue is full.
     pub fn push(&self, message: Bytes) -> bool {
         let mut state = self.state();
         if !state.is_open || state.bytes >= self.bytes_max {
@@ -68,7 +69,8 @@ impl Queue {
         true
     }
 
-    /// The next messages, at least one. They count until they are given to `wrote`.
+    /// Waits for messages and takes at least one. They count towards the limit until they are
+    /// passed to `wrote`.
     pub async fn take(&self) -> Vec<Bytes> {
         poll_fn(|cx| {
             let mut state = self.state();
@@ -100,7 +102,7 @@ impl Queue {
         }
     }
 
-    /// Waits until `push` would say yes, or the link has ended. Safe to drop.
+    /// Waits until `push` would succeed, or the link has ended. This is cancel-safe.
     pub async fn room(&self) {
         poll_fn(|cx| self.poll_room(cx)).await;
     }

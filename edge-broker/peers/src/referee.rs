@@ -1,4 +1,5 @@
-//! The referee: a small server that says which gateway of a pair may go on alone.
+//! The referee: a small server that decides which gateway of a pair may continue alone. Its current
+//! decision for a site is that site's *line*.
 //!
 //! ```text
 //!  gateway ── site id, change ─▶ Lines: one file for each site ─▶ the line, once it is on disk
@@ -26,29 +27,30 @@ use crate::{AskError, Identity, Key, OpenError};
 
 /// Protocol of the referee (ALPN).
 const PROTOCOL: &[u8] = b"edge-referee/1";
-/// Requests that may come from one address in a second: both gateways may be behind one.
+/// The requests allowed per second from one address. Both gateways may share an address through
+/// NAT.
 const REQUESTS_PER_S: u64 = 10;
-/// A referee that did not answer by then is asked again.
+/// The timeout of a request to the referee.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// The request: site id, and the change that is asked for, if any.
 type Request = (u128, Option<Question>);
-/// The answer: the line, or why there is none.
+/// The response: the site's line, or an error message.
 type Answer = Result<Line, String>;
 
-/// A running referee. Dropped, it stops.
+/// A running referee. It stops when dropped.
 pub struct Referee {
     port: Port,
     listen: SocketAddr,
     serving: Task<()>,
 }
 
-// Nothing in it is ever pinned, though its channels are not `Unpin`.
+// No field is ever pinned, although the channels are not `Unpin`.
 impl Unpin for Referee {}
 
 impl Referee {
-    /// Serves the lines that `folder` keeps. `identity` is best kept in the same folder: the
-    /// gateways remember its key.
+    /// Starts a referee that stores its lines in `folder`. `identity` should be stored in the same
+    /// folder, because the gateways pin its key.
     pub fn open(
         listen: SocketAddr,
         identity: &Identity,
@@ -99,7 +101,7 @@ impl fmt::Debug for Referee {
     }
 }
 
-/// Blocks as long as the disk does. One request at a time changes lines.
+/// Handles one request, blocking on the disk. The lock serialises all requests.
 fn answer(lines: &Mutex<Lines>, from: SocketAddr, request: &[u8]) -> Bytes {
     let answer: Answer = match postcard::from_bytes::<Request>(request) {
         Ok((site_id, change)) => door::lock(lines).ask(site_id, change),
@@ -114,7 +116,7 @@ fn answer(lines: &Mutex<Lines>, from: SocketAddr, request: &[u8]) -> Bytes {
 
 /// Asks the referee at `HOST:PORT` for the line of a site. Without a change it only reads.
 ///
-/// If there is an error, nobody knows whether the line has changed: read the line, or ask again.
+/// After an error it is unknown whether the line has changed. Read the line, or repeat the request.
 pub async fn ask(
     address: &str,
     expected: Option<Key>,

@@ -1,4 +1,5 @@
-//! One request, one answer: between machines that are no members of one site, or not yet.
+//! Single request-response exchanges between machines that are not, or not yet, members of the same
+//! site.
 //!
 //! ```text
 //!  ask ─▶ connection of its own ─▶ request ─▶ RequestHandler: not too many? ─▶ answer
@@ -19,22 +20,23 @@ use smol::lock::Semaphore;
 use crate::port::{Caller, Port};
 use crate::{AskError, Identity, Key};
 
-/// Protocol of the requests that `Links` answers (ALPN): of a gateway that wants to join.
+/// The ALPN protocol of join requests, which `Links` answers.
 pub const JOIN: &[u8] = b"edge-join/1";
 /// The longest request and the longest answer.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
-/// Requests that are answered at the same time.
+/// How many requests are handled concurrently.
 const PERMITS: usize = 4;
-/// How long an asker may take to say what it wants, and to hang up.
+/// How long a client may take to send its request, and to close the connection after the response.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for the reason after a request has failed.
 const CLOSE_REASON_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Asks the machine at `HOST:PORT` in the given protocol. Gives back its key with the answer.
+/// Sends a request to `HOST:PORT` in the given protocol. Returns that machine's key and its
+/// response.
 ///
-/// If a key is expected, a machine with another one hears nothing of the request. Dropped midway,
-/// or after `limit`, nobody knows whether the request was heard.
+/// The request is not sent to a machine whose key differs from `expected`. If the future is dropped
+/// or `limit` passes, it is unknown whether the request arrived.
 pub async fn ask(
     address: &str,
     expected: Option<Key>,
@@ -64,7 +66,7 @@ async fn exchange(connection: &Connection, request: Bytes) -> Option<Bytes> {
     request_stream.write_chunk(request).await.ok()?;
     request_stream.finish().ok()?;
     let answer = answer.read_to_end(MESSAGE_BYTES_MAX).await.ok()?;
-    // A stream that the other side gave up looks like a complete one to quinn.
+    // Treat an empty response as none, because quinn reports an abandoned stream as complete.
     (!answer.is_empty()).then(|| answer.into())
 }
 
@@ -77,7 +79,8 @@ pub(crate) struct RequestHandler {
 }
 
 impl RequestHandler {
-    /// One address may ask `per_s_max` times a second, and fifty times that at once.
+    /// Creates a handler that allows each address `per_s_max` requests per second, with bursts of
+    /// fifty times that.
     pub fn new<F: Future<Output = Bytes> + Send + 'static>(
         per_s_max: u64,
         answer: impl Fn(Key, SocketAddr, Bytes) -> F + Send + Sync + 'static,
@@ -90,10 +93,10 @@ impl RequestHandler {
         }
     }
 
-    /// Answers the request of a caller, or says why not.
+    /// Answers a caller's request, or closes the connection with the reason for refusing it.
     pub async fn serve(&self, caller: Caller) {
         match self.talk(&caller).await {
-            // The asker hangs up once it has the answer.
+            // The client closes the connection once it has the response.
             Ok(()) => drop(within(TIMEOUT, caller.connection.closed()).await),
             Err(why) => {
                 log::info!(

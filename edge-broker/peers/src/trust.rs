@@ -1,9 +1,9 @@
 //! TLS 1.3 between machines that know each other by their keys.
 //!
-//! The handshake proves that the other side holds the key that it shows. Whether that key is the
-//! right one is checked by `Port::dial`, and for those who call, by the table of `Links`, which
-//! changes while the gateway runs. Names and dates play no part. Nothing is resumed: each
-//! connection proves its key anew, so a member that was removed stays out.
+//! The handshake proves only that the other side holds the key that it presents. `Port::dial`
+//! checks that key for outgoing connections. For incoming ones, `Links` checks it against its table
+//! of peers, which changes at run time. Host names and dates are not checked. Session resumption is
+//! disabled, so every connection proves its key, and a removed member stays out.
 
 use std::sync::Arc;
 
@@ -59,8 +59,9 @@ pub(crate) fn server(identity: &Identity, protocols: &[&[u8]]) -> Arc<QuicServer
     Arc::new(QuicServerConfig::try_from(config).expect("AES-128 is among the suites"))
 }
 
-/// Processors without AES are several times as fast with ChaCha20. One such side decides for both.
-/// QUIC itself needs AES-128 for the first packets.
+/// Returns a provider that prefers ChaCha20 on processors without AES instructions, where it is
+/// several times faster. It is used if either side prefers it. AES-128 is always included, because
+/// QUIC needs it for the first packets.
 fn provider() -> Arc<CryptoProvider> {
     let mut suites = vec![
         cipher_suite::TLS13_AES_128_GCM_SHA256,
@@ -75,11 +76,11 @@ fn provider() -> Arc<CryptoProvider> {
     })
 }
 
-/// Takes every key whose holder signs the handshake with it.
+/// A verifier that accepts any key, as long as the peer signs the handshake with it.
 #[derive(Debug)]
 struct Holder(WebPkiSupportedAlgorithms);
 
-/// TLS 1.2 is not offered, so nobody asks.
+/// The error for a TLS 1.2 signature. It cannot occur, because TLS 1.2 is not offered.
 const TLS12: Error =
     Error::PeerMisbehaved(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme);
 

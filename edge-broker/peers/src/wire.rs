@@ -1,4 +1,5 @@
-//! Messages on a stream: the number of the lane once, then length (u32) and bytes of each message.
+//! The framing of a lane's stream: one byte with the lane's number, then each message as a `u32`
+//! length and its bytes.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use quinn::{Connection, RecvStream};
@@ -6,7 +7,8 @@ use quinn::{Connection, RecvStream};
 use crate::Lane;
 use crate::queue::Queue;
 
-/// Writes the messages of a queue, on a stream that opens with the first one. Ends with the link.
+/// Writes a lane's queued messages until the link ends. The stream is opened when the first message
+/// is queued.
 pub(crate) async fn write(connection: &Connection, lane: Lane, queue: &Queue) -> Option<()> {
     let mut messages = queue.take().await;
     let mut stream = connection.open_uni().await.ok()?;
@@ -20,10 +22,11 @@ pub(crate) async fn write(connection: &Connection, lane: Lane, queue: &Queue) ->
     }
 }
 
-/// Messages up to this size are copied together; quinn walks over all pieces for each packet.
+/// Messages up to this size are copied into a shared buffer, because quinn iterates over all
+/// buffers for each packet.
 const COPIED_BYTES_MAX: usize = 8 << 10;
 
-/// The messages with their lengths, in few pieces.
+/// Frames the messages with their lengths, using few buffers.
 fn gathered(messages: &[Bytes]) -> Vec<Bytes> {
     let (mut pieces, mut small) = (Vec::new(), BytesMut::new());
     for message in messages {
@@ -42,7 +45,7 @@ fn gathered(messages: &[Bytes]) -> Vec<Bytes> {
 /// Messages that arrive on one stream.
 pub(crate) struct Messages {
     stream: RecvStream,
-    /// Bytes that arrived with those before.
+    /// Bytes that were received but not yet consumed.
     arrived: Bytes,
 }
 
@@ -54,7 +57,7 @@ impl Messages {
         }
     }
 
-    /// The lane, which comes first. Otherwise says what the other side did wrong.
+    /// Reads the lane number at the start of the stream.
     pub async fn lane(&mut self) -> Result<Lane, String> {
         let number = self.bytes(1).await?[0];
         let lane = Lane::ALL.get(usize::from(number)).copied();
@@ -73,7 +76,8 @@ impl Messages {
         self.bytes(len).await.map(Bytes::from)
     }
 
-    /// The next `len` bytes. Takes at most twice the memory of what has arrived.
+    /// Reads the next `len` bytes. It allocates at most twice what has actually arrived, whatever
+    /// `len` is.
     async fn bytes(&mut self, len: usize) -> Result<Vec<u8>, String> {
         let mut bytes = Vec::new();
         while bytes.len() < len {

@@ -1,7 +1,7 @@
 //! The routes of a running gateway, and those that reloads have replaced.
 //!
-//! Readers of the log are behind the writers, so they meet records that earlier routes placed, and
-//! records of Kafka clients to which earlier routes gave an MQTT topic.
+//! Readers of the log lag behind the writers. They therefore see records that were routed by
+//! earlier routes, and records of Kafka clients to which earlier routes gave an MQTT topic.
 //!
 //! A record of a Kafka client that gets its MQTT topic from a route keeps that topic for waiting
 //! subscribers across 16 changes of the routes, but not across a restart. The MQTT bridge always
@@ -16,20 +16,21 @@ use crate::Routes;
 /// How many earlier sets of routes are remembered.
 const FORMER_MAX: usize = 16;
 
-/// Gives a reader that outlives a reload the present routes.
+/// A function that returns the current routes, for readers that outlive a reload.
 pub type RoutesNow = Arc<dyn Fn() -> Arc<Routes> + Send + Sync>;
 
 /// The present routes and the earlier ones.
 #[derive(Clone)]
 pub struct RouteHistory {
     present: Arc<Routes>,
-    /// The oldest first, each with the last frame of its time.
+    /// The earlier routes, oldest first, each with the last frame to which they applied.
     former: Vec<(u64, Arc<Routes>)>,
+    /// Whether old routes were dropped from `former`.
     has_forgotten: bool,
 }
 
 impl RouteHistory {
-    /// Begins with these routes.
+    /// Creates a history without earlier routes.
     pub fn new(present: Arc<Routes>) -> RouteHistory {
         RouteHistory {
             present,
@@ -38,7 +39,7 @@ impl RouteHistory {
         }
     }
 
-    /// The history after `routes` have taken over behind a frame.
+    /// Returns a new history in which `routes` apply after `last_frame`.
     pub fn followed_by(&self, routes: Arc<Routes>, last_frame: u64) -> RouteHistory {
         let mut next = self.clone();
         let replaced = std::mem::replace(&mut next.present, routes);

@@ -5,9 +5,9 @@
 //! `tele.plug1` with key `SENSOR`. The built-in last route takes everything to topic `mqtt` with
 //! the MQTT topic as key.
 //!
-//! [`View`] is the meaning of a stored record for all of its readers.
+//! [`View`] interprets a stored record in the same way for all of its readers.
 //!
-//! The package is pure. It leaves it to the caller to find out which topics exist.
+//! The package does no I/O. The caller has to find out which topics exist.
 
 mod config;
 mod history;
@@ -68,7 +68,8 @@ struct Route {
 /// The destination of one MQTT topic of one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// Which route decided, for its level and the settings of its topic.
+    /// The index of the matching route, which gives the acknowledgement level and the topic's
+    /// settings.
     route: usize,
     /// The topic of the log.
     pub topic: String,
@@ -80,14 +81,14 @@ pub struct Decision {
 
 /// Why a message went to the built-in route although another one matched.
 ///
-/// The decision is stateless, so the same one of two colliding texts gets the name after every
-/// start.
+/// The decision is stateless, so if two MQTT topics would map to the same name, the same one gets
+/// it after every restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fallback {
     /// A dot in the text would collide with a slash: `plant/a.b` would become `plant.a.b`, which is
     /// the name for `plant/a/b`.
     Ambiguous(String),
-    /// The text makes no legal name.
+    /// The template expands to an invalid topic name.
     NotAName(String),
 }
 
@@ -159,7 +160,7 @@ impl Routes {
         route.is_some_and(|route| !route.store_qos0)
     }
 
-    /// Topics whose names are known without a message.
+    /// The topics that routes name literally, without placeholders.
     pub fn fixed_topics(&self) -> BTreeSet<&str> {
         let fixed = self.routes.iter().filter(|route| route.topic.is_fixed());
         fixed.map(|route| route.topic.source()).collect()
@@ -170,12 +171,12 @@ impl Routes {
         self.settings.get(topic)
     }
 
-    /// One of those settings. `None` means that the topic decides.
+    /// One setting that routes give to a topic. `None` means that the topic's own setting applies.
     pub fn setting(&self, topic: &str, setting: &str) -> Option<RouteSetting> {
         self.settings_of(topic)?.get(setting).cloned()
     }
 
-    /// The values of those settings, in the form that the site takes.
+    /// The values of the settings that routes give to a topic, in the form that the site accepts.
     pub fn values_of(&self, topic: &str) -> BTreeMap<String, String> {
         let all = self.settings_of(topic).into_iter().flatten();
         all.map(|(name, setting)| ((*name).to_owned(), setting.value.clone()))
@@ -200,8 +201,9 @@ impl Routes {
         })
     }
 
-    /// Filters of the routes that lead to this topic; `None` where a template could, too, and for
-    /// the commands from central, which come by no route.
+    /// Returns the filters of the routes that lead to `topic`. Returns `None` if other messages
+    /// could be in it too: if any route has a templated topic, or for the commands from central,
+    /// which bypass the routes.
     pub fn filters_of(&self, topic: &str) -> Option<Vec<Bytes>> {
         if topic == COMMANDS_TOPIC || self.routes.iter().any(|route| !route.topic.is_fixed()) {
             return None;

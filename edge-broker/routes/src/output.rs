@@ -1,11 +1,13 @@
-//! The headers of a rule's output, by which it keeps the origin and the rights of its input.
+//! Builds the headers of a rule's output, which carry over the origin and the access rights of its
+//! input.
 //!
-//! In order: `edge-rule`, `edge-origin` if a Kafka client wrote the input, `mqtt.topic`,
-//! `edge-input-topic` for each other topic that went into it, and the input's other headers.
+//! The headers are, in order: `edge-rule`, `edge-origin` if a Kafka client wrote the input,
+//! `mqtt.topic`, an `edge-input-topic` for each other MQTT topic that contributed, and the input's
+//! other headers.
 //!
-//! In a row of more than five topics, filters stand for several. A denial of any of them covers the
-//! output, also at a gateway that plays central and after an import. The MQTT bridge leaves out
-//! `edge-origin` and `edge-input-topic`.
+//! If a window's row has more than five input topics, some are merged into wildcard filters. A
+//! reader who is denied any input topic is also denied the output, even at a gateway that acts as
+//! central, or after an import. The MQTT bridge leaves out `edge-origin` and `edge-input-topic`.
 
 use bytes::Bytes;
 use edge_site::Header;
@@ -18,9 +20,10 @@ use crate::view::{Origin, View};
 /// output's topic of the log, a slash, and the MQTT topic.
 pub const RETAINED_OUTPUTS: &str = "_edge_retained_outputs";
 
-/// A row names so many further topics. Beyond that, filters stand for several of them.
+/// How many input topics a row lists besides the first. Further ones are merged into wildcard
+/// filters.
 const INPUTS_MAX: usize = 4;
-/// The bytes of a header beside its value, at most.
+/// The maximum size of a header, excluding its value.
 const HEADER_BYTES: usize = 24;
 
 /// Whether the output of a rule can have this MQTT topic.
@@ -80,15 +83,17 @@ impl View<'_> {
 pub struct Sources {
     /// The MQTT topic of the first message, or empty.
     topic: Vec<u8>,
-    /// The sender and the `edge-via` of the first message, while uplinks have brought all of them.
-    /// A row with anything of this site in it is this site's own, and these are empty.
+    /// The sender of the first message, as long as all messages came through uplinks. Once a local
+    /// message is added, the row counts as local, and this field and `via` are cleared.
     uplink: Vec<u8>,
+    /// The `edge-via` header of the first message.
     via: Vec<u8>,
+    /// The other input topics, or filters that cover them.
     inputs: Vec<Vec<u8>>,
 }
 
 impl Sources {
-    /// Begins with the first message.
+    /// Creates the sources of a row from its first message.
     pub fn of(view: &View<'_>) -> Sources {
         let mut sources = Sources {
             topic: view.topic().unwrap_or_default().to_vec(),
@@ -102,7 +107,7 @@ impl Sources {
         sources
     }
 
-    /// Takes a further message.
+    /// Adds another message of the row.
     pub fn add(&mut self, view: &View<'_>) {
         if !self.uplink.is_empty() && view.origin() != Origin::Uplink {
             self.uplink.clear();
@@ -125,7 +130,8 @@ impl Sources {
         Some(&self.topic[..]).filter(|topic| !topic.is_empty())
     }
 
-    /// At least the size of the row's headers, without the rule's name and its own topic.
+    /// An upper bound on the size of the row's headers, excluding the rule's name and its own
+    /// topic.
     pub fn bytes(&self) -> usize {
         self.parts().map(|part| HEADER_BYTES + part.len()).sum()
     }
@@ -155,7 +161,7 @@ impl Sources {
         fixed.into_iter().chain(&self.inputs)
     }
 
-    /// The stored form: each part behind its length.
+    /// Encodes the sources for storage, with a length prefix before each part.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         for part in self.parts() {

@@ -5,13 +5,13 @@ use std::pin::Pin;
 use bytes::Bytes;
 use edge_site::{AppendRequest, TopicError};
 
-/// The sender of a message that a rule has published is this and the rule's name.
+/// The client id of a message that a rule publishes is this prefix followed by the rule's name.
 pub const RULE_SENDER_PREFIX: &str = "\0rule/";
 
 /// A message that a rule publishes at QoS 1.
 #[derive(Clone, Debug, Default)]
 pub struct RuleMessage {
-    /// The client id in its record.
+    /// The client id stored in the message's record.
     pub sender: Bytes,
     /// The message's MQTT topic.
     pub topic: Bytes,
@@ -21,7 +21,7 @@ pub struct RuleMessage {
     pub via: Bytes,
     /// The message's retain flag.
     pub retain: bool,
-    /// The time at which the rule made it.
+    /// The time at which the rule produced the message.
     pub timestamp_ms: i64,
     /// The message's expiry interval, which counts from the timestamp.
     pub expiry_s: Option<u32>,
@@ -32,9 +32,10 @@ pub type Appending<'a> = Pin<Box<dyn Future<Output = Result<(), TopicError>> + S
 
 /// Stores the messages of rules like those of clients.
 pub trait Publisher: Send + Sync {
-    /// Returns at least the size of a message in a frame, or `None` if the settings forbid it.
+    /// Returns an upper bound on a message's size in a frame, or `None` if the settings forbid the
+    /// message.
     fn frame_bytes(&self, message: &RuleMessage) -> Option<usize>;
 
-    /// Adds the messages to a request, and appends all of that or nothing.
+    /// Adds the messages to `request`, and appends the whole request atomically.
     fn append(&self, messages: Vec<RuleMessage>, request: AppendRequest) -> Appending<'_>;
 }

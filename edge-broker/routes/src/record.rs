@@ -12,7 +12,8 @@ use crate::{ReverseRoutes, Routes, is_mqtt_topic};
 pub const TOPIC_HEADER: &[u8] = edge_site::headers::TOPIC;
 
 impl Routes {
-    /// Sets whether a record has no MQTT topic if its header names one that is routed elsewhere.
+    /// Sets whether misrouted records are withheld from MQTT. A record is misrouted if its header
+    /// names an MQTT topic that the routes send to a different topic.
     pub fn withholding_misrouted(mut self, withholds: bool) -> Routes {
         self.withholds_misrouted = withholds;
         self
@@ -59,8 +60,8 @@ impl MqttTopics<'_> {
     }
 }
 
-/// The MQTT topic of a record: that of its header, else that of its route. None if no client may
-/// publish there, and for names that begin with `$`.
+/// Returns the MQTT topic of a record from its header, or else from its route. Returns `None` if
+/// that is not a valid topic to publish to, or begins with `$`.
 pub(crate) fn mqtt_topic<'r>(
     record: &RecordView<'r>,
     by_route: impl FnOnce() -> Option<Cow<'r, [u8]>>,
@@ -75,8 +76,8 @@ pub(crate) fn mqtt_topic<'r>(
     (is_name && !topic.starts_with(b"$")).then_some(topic)
 }
 
-/// Every MQTT topic that the headers of a record name. The first one counts here, but another
-/// reader may take the last.
+/// Every MQTT topic that the headers of a record name. This broker uses the first, but other
+/// software may use the last.
 fn named_topics<'r>(record: &RecordView<'r>) -> impl Iterator<Item = &'r [u8]> + use<'r> {
     let named = record.headers().filter(|(name, _)| *name == TOPIC_HEADER);
     named.filter_map(|(_, topic)| topic.filter(|topic| !topic.is_empty()))

@@ -7,8 +7,9 @@
 //! tele/+/#    tele.{1}    {2}            tele.plug1   POWER      tele/plug1/POWER
 //! alarms/#    alarms      {client}       alarms       dev7       none: nothing says which alarm
 //! ```
-//! The name alone decides where it is enough. Else the route must make this name and this key of
-//! the MQTT topic. If two MQTT topics would do, the record has none.
+//! If the topic's name alone determines the MQTT topic, the key is ignored. Otherwise the MQTT
+//! topic is the one that the route maps to this name and this key. If several qualify, the record
+//! has no MQTT topic.
 
 use std::borrow::Cow;
 
@@ -23,9 +24,10 @@ use super::{Route, Routes, capture, is_mqtt_topic, is_topic_name};
 pub struct ReverseRoutes<'r> {
     site: &'r Bytes,
     name: &'r str,
-    /// Each with what the name says about its placeholders; a route is there for each reading.
+    /// Each route with the placeholder values that the topic's name implies. A route appears once
+    /// for each possible `Reading` of the name.
     ways: Vec<(&'r Route, Reading<'r>)>,
-    /// The MQTT topic of all records, if the name alone says it.
+    /// The MQTT topic of all records, if the name alone determines it.
     by_name: Option<Bytes>,
 }
 
@@ -60,7 +62,7 @@ impl Routes {
         self.leading_to(name).filter_map(filter).collect()
     }
 
-    /// Routes whose topic may be this one, by a quick look.
+    /// The routes that may lead to this topic, by a cheap check that allows false positives.
     pub(super) fn leading_to(&self, name: &str) -> impl Iterator<Item = &Route> {
         let may_lead = move |route: &&Route| route.topic.may_make(name) && is_topic_name(name);
         self.routes.iter().filter(may_lead)
@@ -68,7 +70,7 @@ impl Routes {
 }
 
 impl ReverseRoutes<'_> {
-    /// Whether the routes put messages of an MQTT topic into this topic, those of some client.
+    /// Whether the routes send this MQTT topic to this topic, for at least one client id.
     pub(crate) fn is_target(&self, routes: &Routes, mqtt_topic: &[u8]) -> bool {
         let (mqtt_topic, anybody) = (Bytes::copy_from_slice(mqtt_topic), Bytes::from("client"));
         let named = self
@@ -89,11 +91,12 @@ impl ReverseRoutes<'_> {
         the_one(ways.flat_map(|(route, named)| self.by_key(route, named, key)))
     }
 
-    /// The MQTT topic or filter whose messages have this key here, and that `may_write` refuses.
+    /// Returns an MQTT topic or filter that `may_write` refuses, and whose messages would have this
+    /// key in this topic.
     ///
-    /// A record with the key looks like such a message, and replaces it where the topic is
-    /// compacted. `needs_allowance`: it is not enough that no rule denies the MQTT topic. Where the
-    /// key does not say the whole MQTT topic, only denials can count.
+    /// A record with that key would pass for such a message, and would replace it in a compacted
+    /// topic. With `needs_allowance`, the MQTT topic must be explicitly allowed, and not merely not
+    /// denied. If the key does not determine the whole MQTT topic, only denials apply.
     pub fn denied_key(
         &self,
         key: Option<&[u8]>,
@@ -123,6 +126,7 @@ impl ReverseRoutes<'_> {
         })
     }
 
+    /// Returns the MQTT topics that `route` maps to this topic and this key.
     fn by_key<'k>(&self, route: &Route, named: &Reading, key: &'k [u8]) -> Vec<Cow<'k, [u8]>> {
         if route.topic.is_fixed() && route.key.source() == "{mqtt_topic}" {
             let does_fit = fits(&route.filter, key, |_| ());
@@ -134,7 +138,8 @@ impl ReverseRoutes<'_> {
         found.map(|topic| Cow::Owned(topic.into())).collect()
     }
 
-    /// The MQTT topic that a reading says, if the route makes this name of it, and this key.
+    /// Builds the MQTT topic from a reading, and checks that the route maps it back to this name
+    /// and key.
     fn mqtt_topic(&self, route: &Route, reading: &Reading, key: Option<&[u8]>) -> Option<Bytes> {
         let mqtt_topic = filled(route, reading, |_| None)?;
         let client = value(reading, &Part::Client).cloned().unwrap_or_default();
@@ -150,7 +155,8 @@ impl ReverseRoutes<'_> {
     }
 }
 
-/// The filter of a route with what a name says in place of wildcards; none if it contradicts.
+/// Returns the route's filter with the wildcards filled in whose values the reading has, or `None`
+/// if the reading contradicts the filter.
 pub(super) fn narrowed(route: &Route, reading: &Reading) -> Option<Bytes> {
     filled(route, reading, Some)
 }
@@ -176,7 +182,7 @@ fn filled<'f>(
             }
         };
         match value(reading, &part) {
-            // `a/#` stands for `a`, too.
+            // `a/#` also matches `a`.
             Some(value) if value.is_empty() && level == b"#" => levels.extend(unknown(level)),
             Some(value) => levels.push(value),
             None => levels.push(unknown(level)?),
@@ -190,7 +196,7 @@ fn value<'v>(reading: &'v Reading, part: &Part) -> Option<&'v Bytes> {
     found.map(|(_, value)| value)
 }
 
-/// The item, if all are the same one.
+/// Returns the first item if all items are equal.
 fn the_one<T: PartialEq>(mut all: impl Iterator<Item = T>) -> Option<T> {
     let first = all.next()?;
     all.all(|other| other == first).then_some(first)

@@ -31,11 +31,12 @@ pub(super) struct Values<'a> {
     pub(super) wildcards: &'a [Bytes],
 }
 
-/// Values that placeholders have in a text that their template made.
+/// The placeholder values recovered from a text that a template has produced.
 pub(super) type Reading<'t> = Vec<(&'t Part, Bytes)>;
 
 impl Template {
-    /// Compiles, for the wildcards of a filter; the error says what is allowed.
+    /// Compiles a template whose numbered placeholders refer to the wildcards of `filter`. The
+    /// error describes what is allowed.
     pub(super) fn compile(source: &str, filter: &str) -> Result<Template, String> {
         let wildcards: Vec<&str> = filter
             .split('/')
@@ -60,12 +61,12 @@ impl Template {
         &self.source
     }
 
-    /// Without placeholders.
+    /// Whether the template has no placeholders.
     pub(super) fn is_fixed(&self) -> bool {
         self.parts.iter().all(|part| matches!(part, Part::Text(_)))
     }
 
-    /// As a key; without a copy where the template is one placeholder.
+    /// Expands the template to a record key. A template that is a single placeholder needs no copy.
     pub(super) fn expand_key(&self, values: Values) -> Bytes {
         if let [part] = self.parts.as_slice() {
             return part.value(values).clone();
@@ -88,21 +89,22 @@ impl Template {
         texts.flatten().copied().collect()
     }
 
-    /// As the name of a topic: the slashes of an MQTT topic become dots.
+    /// Expands the template to a topic name, in which the slashes of an MQTT topic become dots.
     ///
-    /// Where that can happen, a text that has a dot of its own gets no name, and is the error:
-    /// otherwise `a/b.c` and `a/b/c` would share one, or whoever comes first would have it.
+    /// If the template has a multi-level placeholder, a value that already contains a dot is
+    /// returned as the error. Otherwise `a/b.c` and `a/b/c` would share a name, or the first to
+    /// arrive would claim it.
     pub(super) fn expand_name(&self, values: Values) -> Result<String, String> {
         let brings_slashes = self.parts.iter().any(Part::brings_slashes);
         let mut name = String::new();
         for part in &self.parts {
-            // Values are UTF-8, they come from MQTT texts.
+            // The values are valid UTF-8, because they come from MQTT strings.
             let value = String::from_utf8_lossy(part.value(values));
             if brings_slashes && part.is_from_outside() && value.contains('.') {
                 return Err(value.into_owned());
             }
             match part {
-                // A client id is no path: its slash makes no name.
+                // A client id is not a path, so a slash in it stays and makes the name invalid.
                 Part::Client => name.push_str(&value),
                 _ => name.push_str(&value.replace('/', ".")),
             }
@@ -119,7 +121,7 @@ impl Template {
         }
     }
 
-    /// Readings of a name that it may have made; see [`Template::read`].
+    /// Recovers the placeholder values from a topic name. See [`Template::read`].
     pub(super) fn read_name(&self, name: &str, site: &[u8]) -> Vec<Reading<'_>> {
         let mut readings = self.read(name.as_bytes(), site, b'.');
         for (part, value) in readings.iter_mut().flatten() {
@@ -130,13 +132,14 @@ impl Template {
         readings
     }
 
-    /// Readings of a key that it may have made; see [`Template::read`].
+    /// Recovers the placeholder values from a key. See [`Template::read`].
     pub(super) fn read_key(&self, key: &[u8], site: &[u8]) -> Vec<Reading<'_>> {
         self.read(key, site, b'/')
     }
 
-    /// No reading, the only one, or the two that lie furthest apart: `{1}.{2}` reads `a.b.c` as `a`
-    /// and `b.c`, and as `a.b` and `c`. `slash` stands for a slash of the template.
+    /// Matches `text` against the template. Returns no reading if it does not match, one if it is
+    /// unambiguous, and otherwise the two extreme ones: `{1}.{2}` reads `a.b.c` as `a` and `b.c`,
+    /// and as `a.b` and `c`. `slash` is the byte that a slash of the template has become in `text`.
     fn read(&self, text: &[u8], site: &[u8], slash: u8) -> Vec<Reading<'_>> {
         let (mut fixed, mut between, mut parts) = (Vec::new(), Vec::new(), Vec::new());
         for part in &self.parts {
@@ -176,7 +179,7 @@ fn replaced(text: &[u8], from: u8, to: u8) -> impl Iterator<Item = u8> {
     each.map(move |byte| if *byte == from { to } else { *byte })
 }
 
-/// The pieces of a text between fixed ones, each as short as it can be.
+/// Splits `text` at the `fixed` strings, making each piece as short as possible from left to right.
 fn split(text: &[u8], fixed: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
     let (first, others) = fixed.split_first()?;
     let rest = text.strip_prefix(&first[..])?;
@@ -215,7 +218,7 @@ impl Part {
         matches!(self, Part::MqttTopic | Part::Levels(_))
     }
 
-    /// Whether devices say what it is, not the configuration.
+    /// Whether the value comes from a client rather than from the configuration.
     fn is_from_outside(&self) -> bool {
         !matches!(self, Part::Text(_) | Part::Site)
     }

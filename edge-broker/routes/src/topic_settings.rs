@@ -1,8 +1,9 @@
-//! Settings of topics that stand in routes: a setting belongs to the topic, not to the route.
+//! Collects the topic settings that routes specify. Such a setting belongs to the topic, not to the
+//! route.
 //!
-//! A route that leaves a setting out says nothing: the topic keeps its own. A setting in a route of
-//! the file counts from every start on, and `topic set` of it is refused; the built-in route has
-//! none. Where the topic is a template, topics that the route creates get the setting.
+//! If no route specifies a setting, the topic keeps its own. A setting in a configured route is
+//! applied at every start, and `topic set` refuses to change it. The built-in route has no
+//! settings. If a route's topic is a template, the topics that it creates get the setting.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -21,10 +22,10 @@ pub struct RouteSetting {
     pub value: String,
 }
 
-/// By the names of settings: `edge.forward`.
+/// The settings that routes give to one topic, keyed by name, such as `edge.forward`.
 pub(crate) type TopicSettings = BTreeMap<&'static str, RouteSetting>;
 
-/// Settings in the routes, by topic; refuses routes that contradict each other.
+/// Collects the routes' settings by topic. Fails if two routes contradict each other.
 pub(super) fn gather(
     configs: &[RouteConfig],
 ) -> Result<HashMap<String, TopicSettings>, RouteError> {
@@ -48,6 +49,7 @@ pub(super) fn gather(
     Ok(topics)
 }
 
+/// The topic settings that a route specifies. `ack = "central"` implies `edge.forward`.
 fn named(config: &RouteConfig) -> impl Iterator<Item = (&'static str, String)> {
     let unnamed = TopicConfig::default();
     let topic = TopicConfig {

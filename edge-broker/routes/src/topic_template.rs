@@ -22,7 +22,8 @@ impl TopicTemplate {
         })
     }
 
-    /// The topic for a message. One whose topic does not match the filter keeps that topic.
+    /// Expands the template for a message. An MQTT topic that does not match the filter is returned
+    /// unchanged.
     pub fn expand(&self, mqtt_topic: &Bytes, client: &Bytes) -> Bytes {
         let Some(wildcards) = capture(&self.filter, mqtt_topic) else {
             return mqtt_topic.clone();

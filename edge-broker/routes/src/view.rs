@@ -8,10 +8,12 @@
 //! the gateway      edge-origin    a copy from before a join        no            yes
 //! the gateway      another        a plain record, or a receipt     no            no
 //! ```
-//! Every reader asks here, so a record means the same to all of them. A Kafka client can write any
-//! header, so none of its headers makes a record retained, an output, or one that a rule skips.
+//! Every reader uses this module, so a record means the same to all of them. A Kafka client can
+//! write any header, so its headers never mark a record as retained, as a rule's output, or as
+//! already read by a rule.
 //!
-//! The row of a window counts as an uplink's only if uplinks brought all of its messages.
+//! The output row of a window has the origin `Uplink` only if all its messages came through
+//! uplinks.
 
 use std::borrow::Cow;
 
@@ -22,16 +24,16 @@ use edge_site::{COMMANDS_SENDER, RecordView};
 use crate::record::mqtt_topic;
 use crate::{MqttTopics, RULE_SENDER_PREFIX, Routes};
 
-/// The sender of a message that an uplink brought in is this and the uplink's name. No client can
-/// have such an id.
+/// The client id of a message that came in through an uplink is this prefix followed by the
+/// uplink's name. No real client can have such an id.
 pub const UPLINK_SENDER_PREFIX: &str = "\0uplink/";
 
-/// The way by which a message came to the site. The output of a rule has that of its input.
+/// How a message entered the site. The output of a rule inherits the origin of its input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// An MQTT client, a device or the gateway itself.
     Local,
-    /// A Kafka client or an imported file, which chose all of its headers.
+    /// A Kafka client or an imported file. Either can set any header.
     Kafka,
     /// An MQTT bridge.
     Uplink,
@@ -39,7 +41,7 @@ pub enum Origin {
     Central,
 }
 
-/// The rows of the table above.
+/// The kind of a record, as in the table in the module documentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// The record of a Kafka client.
@@ -48,21 +50,21 @@ pub enum Kind {
     Published,
     /// The output of a rule of this site.
     Output,
-    /// The record of a Kafka client that a gateway brought when it joined the site.
+    /// The record of a Kafka client that a gateway backfilled when it joined the site.
     Copied,
     /// Any other record that the gateway wrote.
     Other,
 }
 
-/// Gives the records of one batch their meaning.
+/// Interprets the records of one batch.
 pub struct Viewer<'t> {
     routes: &'t Routes,
     topic: &'t str,
-    /// Only a Kafka client's batch has them.
+    /// The lookup of MQTT topics, if a Kafka client wrote the batch.
     produced: Option<MqttTopics<'t>>,
 }
 
-/// A record with its meaning.
+/// A record, with its kind and its MQTT topic.
 #[derive(Clone, Debug)]
 pub struct View<'r> {
     /// The record itself.
@@ -84,7 +86,7 @@ impl Routes {
 }
 
 impl Viewer<'_> {
-    /// The meaning of a record of its batch.
+    /// Interprets one record of the batch.
     #[inline]
     pub fn view<'r>(&'r self, record: RecordView<'r>) -> View<'r> {
         if let Some(topics) = &self.produced {
@@ -112,7 +114,8 @@ impl Viewer<'_> {
     }
 }
 
-/// A gateway that is central for others has their messages under `$`, and shows them as such.
+/// Returns the MQTT topic in the record's header if it begins with `$`. A gateway that acts as
+/// central receives such messages from other gateways, and shows them with that topic.
 fn dollar_topic<'r>(record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
     let topic = record.header(TOPIC).filter(|it| it.starts_with(b"$"));
     topic.map(Cow::Borrowed)
@@ -123,7 +126,7 @@ fn named_topic<'r>(record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
 }
 
 impl<'r> View<'r> {
-    /// The meaning of a record that the gateway wrote, as far as that needs no routes.
+    /// Interprets a record that the gateway wrote, as far as possible without the routes.
     #[inline]
     pub fn of_own(record: RecordView<'r>) -> View<'r> {
         let (kind, topic) = match record.headers().next() {
@@ -139,13 +142,13 @@ impl<'r> View<'r> {
         }
     }
 
-    /// Its kind.
+    /// The record's kind.
     #[inline]
     pub fn kind(&self) -> Kind {
         self.kind
     }
 
-    /// Its MQTT topic.
+    /// The record's MQTT topic.
     #[inline]
     pub fn topic(&self) -> Option<&[u8]> {
         self.topic.as_deref()
@@ -157,12 +160,13 @@ impl<'r> View<'r> {
         self.topic
     }
 
-    /// The client id of its publisher. A Kafka client may claim any, as a forwarding gateway does.
+    /// The client id of the record's publisher. A Kafka client, such as a forwarding gateway, may
+    /// claim any id.
     pub fn sender(&self) -> Option<&'r [u8]> {
         self.record.header(CLIENT_ID)
     }
 
-    /// The way by which it came.
+    /// How the record entered the site.
     pub fn origin(&self) -> Origin {
         if self.has_foreign_headers() {
             return Origin::Kafka;
@@ -182,45 +186,49 @@ impl<'r> View<'r> {
         }
     }
 
-    /// The name of the rule whose output it is.
+    /// The name of the rule that produced the record, if it is a rule's output.
     pub fn rule(&self) -> Option<&'r [u8]> {
         (self.kind == Kind::Output).then(|| self.record.header(RULE))?
     }
 
-    /// Whether a rule of this site has published it.
+    /// Whether a rule of this site has published the message.
     pub fn is_published_by_rule(&self) -> bool {
         let is_rule = |id: &[u8]| id.starts_with(RULE_SENDER_PREFIX.as_bytes());
         self.kind == Kind::Published && self.sender().is_some_and(is_rule)
     }
 
-    /// Whether it was published with the retain flag, or made of a message that was.
+    /// Whether the message, or the message that it was derived from, was published with the retain
+    /// flag.
     pub fn is_retained(&self) -> bool {
         self.before_sender(RETAIN).is_some()
     }
 
-    /// The MQTT clients that get it, with a NUL between their ids, if not all do.
+    /// The NUL-separated ids of the MQTT clients that may receive the message, or `None` if all
+    /// may.
     pub fn only_for(&self) -> Option<&'r [u8]> {
         self.before_sender(ONLY_FOR)
     }
 
+    /// Returns a header that the gateway itself has set. Those precede the client id header.
     fn before_sender(&self, wanted: &[u8]) -> Option<&'r [u8]> {
         let mut ours = self.record.headers().take_while(|it| it.0 != CLIENT_ID);
         let value = ours.find(|(name, _)| *name == wanted)?.1;
         value.filter(|_| !self.has_foreign_headers())
     }
 
-    /// Whether the rule with this cursor had read it before its gateway joined the site.
+    /// Whether the rule with this cursor had already read the record before its gateway joined the
+    /// site.
     pub fn was_read_by(&self, cursor: &str) -> bool {
         let mark = (READ_BY, Some(cursor.as_bytes()));
         self.kind != Kind::Produced && self.record.headers().any(|header| header == mark)
     }
 
-    /// Whether it lacks an MQTT topic only because of [`Routes::withholding_misrouted`].
+    /// Whether the record lacks an MQTT topic only because of [`Routes::withholding_misrouted`].
     pub fn is_withheld(&self) -> bool {
         self.topic.is_none() && named_topic(&self.record).is_some()
     }
 
-    /// Whether an MQTT bridge may send it.
+    /// Whether an MQTT bridge may send the record.
     #[inline]
     pub fn is_for_bridges(&self) -> bool {
         match self.kind {
@@ -230,35 +238,37 @@ impl<'r> View<'r> {
         }
     }
 
-    /// Whether the subscribers and devices of the site get it.
+    /// Whether the record is delivered to the subscribers and devices of the site.
     #[inline]
     pub fn is_for_subscribers(&self) -> bool {
         matches!(self.kind, Kind::Published | Kind::Produced) && self.is_for_bridges()
     }
 
-    /// Whether a search by an MQTT filter finds it. The output of a rule would pass for a reading
-    /// of its device, so it is found only if the search also names its topic of the log.
+    /// Whether a search by MQTT filter matches the record. A rule's output could be mistaken for a
+    /// measurement from its device, so it matches only if the search also names its log topic.
     pub fn fits(&self, filter: &str, is_topic_named: bool) -> bool {
         let fits = |topic| door::fits(filter.as_bytes(), topic, |_| ());
         (is_topic_named || self.kind != Kind::Output) && self.topic().is_some_and(fits)
     }
 
-    /// The other MQTT topics or filters of the messages that it was made of. They only ever take
-    /// rights away, so they also count in an output that was forwarded or imported.
+    /// The other MQTT topics or filters of the messages that the record was derived from. They can
+    /// only restrict access, so they are honoured even in forwarded or imported outputs.
     pub fn input_topics(&self) -> impl Iterator<Item = &'r [u8]> + use<'r> {
         let named = self.record.headers().filter(|it| it.0 == INPUT_TOPIC);
         named.filter_map(|(_, topic)| topic)
     }
 
-    /// All MQTT topics or filters whose denial covers it.
+    /// The MQTT topics or filters that guard the record. A user who is denied any of them may not
+    /// read it.
     pub fn covered_by(&self) -> impl Iterator<Item = &[u8]> {
         let view: &View<'_> = self;
         let own = view.topic().or_else(|| view.record.header(TOPIC));
         own.into_iter().chain(view.input_topics())
     }
 
-    /// Whether a user may read it. `reads` asks the user's rights, and `reads_topic` says that they
-    /// allow its topic of the log. Without that, they have to allow its MQTT topics.
+    /// Whether a user may read the record. `reads` checks the user's rights. `reads_topic` is true
+    /// if the user may read the record's log topic. If not, the user needs access to its MQTT
+    /// topics.
     pub fn may_be_read(&self, reads_topic: bool, reads: &dyn Fn(Resource<'_>) -> bool) -> bool {
         let subscribes = || {
             let reads_inputs = || self.input_topics().all(|it| reads(Resource::Filter(it)));

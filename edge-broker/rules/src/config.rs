@@ -1,14 +1,15 @@
-//! The keys of a `[[rule]]`, and their mistakes. Pure.
+//! The settings of a `[[rule]]` section, and their validation. Does no I/O.
 
 mod compile;
 mod publishing;
 
 use edge_site::{CursorConfig, CursorKind, CursorStart, check_topic_name, is_internal};
 
-/// The most rules of a gateway.
+/// The maximum number of rules in a gateway.
 pub const RULES_MAX: usize = 64;
 
-/// No uplink has a colon in its name.
+/// The prefix of a rule's cursor name. It cannot clash with an uplink's, whose name never has a
+/// colon.
 const CURSOR_PREFIX: &str = "rule:";
 
 settings::settings! {
@@ -73,7 +74,7 @@ settings::settings! {
 pub struct Problem {
     /// The key within its `[[rule]]`.
     pub key: &'static str,
-    /// The mistake and the remedy, as a sentence that continues the key.
+    /// The mistake and the remedy, phrased to follow the key's name in a sentence.
     pub reason: String,
 }
 
@@ -124,7 +125,7 @@ fn check_topic(key: &'static str, name: &str) -> Result<(), Problem> {
 }
 
 impl RuleConfig {
-    /// The settings of its cursor in the log.
+    /// The settings of the rule's cursor in the log.
     pub fn cursor(&self) -> CursorConfig {
         let mut cursor = CursorConfig::new(cursor_name(&self.name), CursorKind::Rule);
         (cursor.topics, cursor.start) = (vec![self.from.clone()], self.start);

@@ -1,8 +1,9 @@
-//! Decides what the records of a topic become, and cuts the outcome into steps of one frame each.
+//! The rule engine: turns a topic's records into outputs, and groups those into steps that each fit
+//! into one frame.
 //!
-//! A record whose payload cannot be read, or whose key finds no room, passes unchanged: a rule may
-//! save less than it should, but it never drops what it does not understand. A rule that publishes
-//! skips and counts such a record instead.
+//! A record passes unchanged if its payload cannot be read, or if its key would exceed `keys_max`.
+//! A rule may thus reduce less than it should, but never drops what it does not understand. A rule
+//! that publishes skips and counts such a record instead.
 
 mod deadband;
 mod message;
@@ -32,7 +33,7 @@ use self::window::Windows;
 use crate::cursor_name;
 use crate::expr::{Fields, Row, Select};
 
-/// A rule whose expressions have been read.
+/// A compiled rule.
 #[derive(Debug)]
 pub struct Rule {
     pub name: String,
@@ -44,12 +45,13 @@ pub struct Rule {
     pub publishing: Option<Publishing>,
 }
 
+/// How a rule reduces the number of messages.
 #[derive(Debug)]
 pub enum Reduction {
     None,
     Deadband {
         bands: Vec<Band>,
-        /// The text that its stored states are hashed with.
+        /// The text that is hashed into the keys of the deadband's stored states.
         identity: String,
         heartbeat_ms: u64,
     },
@@ -69,12 +71,13 @@ pub struct Engine {
     steps: Steps,
     outlet: Option<Outlet>,
     timers: Timers,
-    /// In a trial, the timestamps of the records stand for the clocks.
+    /// Whether this is a trial run on stored records, whose timestamps then drive the clocks.
     is_trial: bool,
 }
 
 impl Engine {
-    /// An engine for any rule. It needs [`set_clock`](Engine::set_clock) before its input.
+    /// Creates an engine for a live rule. Call [`set_clock`](Engine::set_clock) before passing it
+    /// input.
     pub fn with_publisher(rule: Rule, publisher: &Arc<dyn Publisher>) -> Engine {
         let outlet = |settings| Outlet::new(&rule.name, settings, publisher.clone());
         let outlet = rule.publishing.map(outlet);
@@ -84,7 +87,8 @@ impl Engine {
         }
     }
 
-    /// An engine that treats each stored record as if it had just come.
+    /// Creates an engine for a trial run, which treats each stored record as if it had just
+    /// arrived.
     pub fn for_trial(mut rule: Rule, publisher: &Arc<dyn Publisher>) -> Engine {
         rule.publishing.iter_mut().for_each(|it| it.expiry_ms = 0);
         Engine {
@@ -145,7 +149,7 @@ impl Engine {
         }
     }
 
-    /// Fires the timers that were due at a time up to which all input has been read.
+    /// Fires the timers that are due at `mono_ms`. All input up to that time must have been read.
     pub fn handle_timers(&mut self, mono_ms: u64) {
         let Some(outlet) = &mut self.outlet else {
             return;
@@ -159,7 +163,7 @@ impl Engine {
         }
     }
 
-    /// Moves the clocks of a trial to a date, and returns them.
+    /// Advances the clocks of a trial run to `wall_ms`, and returns them.
     pub fn advance_trial(&mut self, wall_ms: i64) -> Now {
         let mono_ms = wall_ms.max(0) as u64;
         self.handle_timers(mono_ms);
@@ -175,7 +179,7 @@ impl Engine {
         self.windows.as_mut()
     }
 
-    /// Takes one stored key, in the order of the log.
+    /// Restores the stored state of one key. States must be passed in log order.
     pub fn handle_stored(&mut self, key: KeyHash, state: Option<&[u8]>) {
         if let Some(deadband) = &mut self.deadband {
             deadband.restore(key, state);
@@ -193,7 +197,7 @@ impl Engine {
         }
     }
 
-    /// Takes the next record of a partition.
+    /// Processes the next record of a partition.
     pub fn handle_record(&mut self, mut now: Now, partition: u32, view: &View<'_>) {
         let record = &view.record;
         if view.was_read_by(&self.cursor) || view.is_published_by_rule() {
@@ -228,7 +232,7 @@ impl Engine {
         self.add(partition, Step::skipping(partition, next));
     }
 
-    /// Closes the windows whose time is over, of the partitions that are read to their end.
+    /// Closes overdue windows, but only in partitions that have been read to their end.
     pub fn handle_time(&mut self, now: Now, is_at_end: impl Fn(u32) -> bool) {
         if let Some(windows) = &mut self.windows {
             windows.close_overdue(now, is_at_end, &mut self.steps);
@@ -249,7 +253,7 @@ impl Engine {
         }
     }
 
-    /// Whether the time alone can make a step.
+    /// Whether the mere passing of time can produce a step.
     pub fn needs_ticks(&self) -> bool {
         self.has_open_window() || self.timers.any_runs()
     }
@@ -263,12 +267,14 @@ impl Engine {
         self.steps.is_full()
     }
 
-    /// The oldest step. Unless `is_flush`, only one that is full.
+    /// Returns the oldest pending step. Unless `is_flush` is set, it is returned only if it is
+    /// full.
     pub fn poll_step(&mut self, is_flush: bool) -> Option<Step> {
         self.steps.pop(is_flush)
     }
 
-    /// The cursor must not pass input that an open window has not saved, so that holds the step.
+    /// Queues a step. An open window holds it back instead, because the cursor must not pass input
+    /// that the window has not saved.
     fn add(&mut self, partition: u32, step: Step) {
         let passed = match &mut self.windows {
             Some(windows) => windows.hold(partition, step, &mut self.steps),

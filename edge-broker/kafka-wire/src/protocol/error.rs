@@ -1,4 +1,4 @@
-//! Mistakes in a protocol message.
+//! Errors in encoding or decoding a protocol message.
 
 /// A frame or message that cannot be read or written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -12,7 +12,7 @@ pub enum ProtocolError {
         /// The largest size allowed.
         frame_bytes_max: usize,
     },
-    /// The message does not follow its schema; what the codec said.
+    /// The message does not follow its schema. Contains the codec's error message.
     #[error("malformed message: {0}")]
     Malformed(String),
     /// A version of an API outside of what this build speaks.

@@ -1,7 +1,9 @@
-//! The answer to Fetch: like Produce it carries megabytes, so it is written by hand.
+//! The Fetch response. Like the Produce request it carries megabytes, so its codec is written by
+//! hand.
 //!
-//! A client gets slices of the frame it received; a server gets a frame in pieces, without a copy.
-//! What only replicas read (diverging epoch, snapshot id) is passed over and never written.
+//! Neither side copies the records: a client gets slices of the frame it received, and a server
+//! gets the frame to send as a list of buffers. Fields that only replicas read (diverging epoch,
+//! snapshot id) are skipped when decoding and never written.
 //!
 //! Versions 4 to 18: flexible from 12 on, topics by id from 13 on.
 
@@ -26,7 +28,7 @@ pub struct FetchResponse {
     pub node_endpoints: Vec<FetchNodeEndpoint>,
 }
 
-/// Fetched from one topic.
+/// The data fetched from one topic.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FetchableTopicResponse {
     /// Name, up to version 12.
@@ -37,7 +39,7 @@ pub struct FetchableTopicResponse {
     pub partitions: Vec<PartitionData>,
 }
 
-/// Fetched from one partition.
+/// The data fetched from one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionData {
     /// Partition.
@@ -50,7 +52,7 @@ pub struct PartitionData {
     pub last_stable_offset: i64,
     /// First offset, from version 5 on.
     pub log_start_offset: i64,
-    /// The broker that leads instead, if the error says so; from version 12 on.
+    /// The current leader, if the error is about a change of leader. From version 12 on.
     pub current_leader: Option<CurrentLeader>,
     /// Transactions among the records that were aborted.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
@@ -108,8 +110,9 @@ impl Default for PartitionData {
     }
 }
 
-/// Tags: of the response, of a partition.
+/// The tag of `node_endpoints` in the response.
 const NODE_ENDPOINTS_TAG: u32 = 0;
+/// The tag of `current_leader` in a partition.
 const CURRENT_LEADER_TAG: u32 = 1;
 
 fn is_flexible(version: i16) -> bool {
@@ -189,6 +192,7 @@ impl FetchResponse {
         check_version(version)?;
         let mut fields = BytesMut::new();
         let mut to = Writer::new(&mut fields, is_flexible(version));
+        // A placeholder for the frame size, which is filled in below.
         to.i32(0);
         to.i32(correlation_id);
         to.no_tags();

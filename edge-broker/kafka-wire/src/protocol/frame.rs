@@ -13,7 +13,7 @@ pub struct RequestHeader {
     pub api_key: i16,
     /// The version the body is in.
     pub api_version: i16,
-    /// Comes back in the response.
+    /// The id that the response echoes.
     pub correlation_id: i32,
     /// Name that the client gives itself.
     pub client_id: Option<KafkaString>,
@@ -37,7 +37,7 @@ pub fn request_frame<M: Request>(
     frame.put_i16(M::KEY as i16);
     frame.put_i16(version);
     frame.put_i32(correlation_id);
-    // Not compact in any version.
+    // The client id is not a compact string, even in flexible versions.
     Writer::new(&mut frame, false).nullable_string(client_id.as_ref())?;
     if request_header_version(M::KEY as i16, version) >= 2 {
         frame.put_u8(0);
@@ -97,8 +97,8 @@ pub fn response_frame<M: Request>(
     finish(frame)
 }
 
-/// Reads a response to a request `M` of `version`, its size already cut off: correlation id and
-/// message.
+/// Parses the response to a request `M` of `version`, and returns its correlation id and message.
+/// `frame` must not include the size prefix.
 ///
 /// # Errors
 /// When the bytes do not follow the schema.
@@ -118,7 +118,8 @@ pub fn parse_response<M: Request>(
     Ok((correlation_id, M::Response::decode(&mut frame, version)?))
 }
 
-/// Takes one frame off what a socket has brought, without its size; `None` while it is incomplete.
+/// Splits one frame off the receive buffer and returns it without its size prefix. Returns `None`
+/// while the frame is incomplete.
 ///
 /// # Errors
 /// When the announced size is negative or above `frame_bytes_max`, before anything is buffered.
@@ -148,6 +149,7 @@ pub fn split_frame(
     Ok(Some(buffer.split_to(size).freeze()))
 }
 
+/// Fills in the size prefix of a frame.
 fn finish(mut frame: BytesMut) -> Result<BytesMut, ProtocolError> {
     let size = frame.len() - 4;
     let Ok(announced) = i32::try_from(size) else {

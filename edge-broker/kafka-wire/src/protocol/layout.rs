@@ -1,9 +1,10 @@
 //! Counts the elements of a large request before a generated reader gets it.
 //!
-//! A generated reader makes a structure of 100 bytes from an element of three, and reserves 40
-//! bytes for each byte that is left where tagged fields are announced. So 512 KiB could take 20 MB
-//! and more. This walk allocates nothing for what it reads. It refuses a request with more than
-//! [`ELEMENTS_MAX`](super::primitives::ELEMENTS_MAX) elements, or with a count that lies.
+//! A generated reader turns a three-byte element into a structure of 100 bytes. Where tagged fields
+//! are announced, it reserves 40 bytes for each remaining byte of input. A request of 512 KiB could
+//! therefore take 20 MB or more. This module walks the request first, without allocating for its
+//! contents. It refuses a request with more than [`ELEMENTS_MAX`](super::primitives::ELEMENTS_MAX)
+//! elements, or with a count that exceeds the data.
 //!
 //! A layout is Kafka's schema without the names:
 //!
@@ -21,8 +22,8 @@ use kacrab_protocol::version::request_header_version;
 use super::primitives::Reader;
 use super::{ApiKey, ProtocolError};
 
-/// A request up to this size is read without the walk. It has no string that is too long, and
-/// takes less than 4 MB.
+/// A request up to this size is decoded without being walked first. It cannot contain an overlong
+/// string, and takes less than 4 MB when decoded.
 pub(super) const UNCOUNTED_BYTES_MAX: usize = 32 << 10;
 
 /// The layout of a request; none for those that are always small.
@@ -31,7 +32,7 @@ pub(super) fn of(key: ApiKey) -> Option<&'static str> {
     row.map(|(_, layout)| *layout)
 }
 
-/// Passes over the body of a request.
+/// Walks the body of a request and checks its element counts and lengths.
 pub(super) fn walk(
     key: ApiKey,
     layout: &str,
@@ -52,7 +53,7 @@ enum Field {
     Tags,
 }
 
-/// The fields that the version has, up to the bracket that closes them.
+/// Parses a layout up to the closing bracket, and returns the fields that exist in `version`.
 fn parse(words: &mut SplitAsciiWhitespace<'_>, version: i16) -> Vec<Field> {
     let mut fields = Vec::new();
     while let Some(word) = words.next() {
@@ -76,6 +77,7 @@ fn parse(words: &mut SplitAsciiWhitespace<'_>, version: i16) -> Vec<Field> {
     fields
 }
 
+/// Skips `fields` in the input, counting their elements towards the reader's limit.
 fn pass(fields: &[Field], from: &mut Reader<'_>) -> Result<(), ProtocolError> {
     fields.iter().try_for_each(|field| match field {
         Field::Fixed(bytes) => from.skip(*bytes),

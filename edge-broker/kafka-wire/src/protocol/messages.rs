@@ -46,18 +46,18 @@ pub trait Request: Message {
     const KEY: ApiKey;
     /// Versions this build can write and read, both ends included.
     const VERSIONS: (i16, i16);
-    /// The request's answer.
+    /// The response type.
     type Response: Message;
 }
 
 /// Above this size a generated request is refused before it is read.
 ///
-/// A request without long lists, as `Heartbeat`, may have 32 KiB. No request has more than 32,768
-/// elements in its arrays; so none takes more than 8 MB when it is read. `Produce` and the answer
-/// to `Fetch` are written by hand and have no limit in bytes.
+/// A request without long lists, such as `Heartbeat`, is limited to 32 KiB. No request may have
+/// more than 32,768 array elements, so none takes more than 8 MB when decoded. The `Produce`
+/// request and the `Fetch` response have hand-written codecs and no byte limit.
 pub const REQUEST_BYTES_MAX: usize = 512 << 10;
-/// Above this size a generated response is refused before it is read: 40,000 partitions in an
-/// answer to `Metadata`.
+/// Above this size a generated response is refused before it is read. It is enough for 40,000
+/// partitions in a `Metadata` response.
 pub const RESPONSE_BYTES_MAX: usize = 4 << 20;
 
 /// Work that is done for every kind of request in turn; see [`for_each_request`].

@@ -68,7 +68,7 @@ impl<'a> Reader<'a> {
         string.map(short).transpose()
     }
 
-    /// Bytes without a copy.
+    /// Reads a nullable byte field without copying it.
     pub(super) fn nullable_bytes(&mut self) -> Result<Option<Bytes>> {
         let read = if self.flexible {
             bytes_io::read_compact_nullable_bytes
@@ -129,7 +129,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Passes over tagged fields, which only flexible versions have.
+    /// Skips tagged fields, which only flexible versions have.
     pub(super) fn skip_tags(&mut self) -> Result<()> {
         self.tags(|_, _| Ok(()))
     }
@@ -158,11 +158,12 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Writes fields behind each other, or only counts them.
+/// Appends fields to a buffer, or only measures their size.
 pub(super) struct Writer<'a> {
     bytes: &'a mut BytesMut,
     flexible: bool,
-    /// While the writer counts: payload that was not copied.
+    /// The number of payload bytes that were counted instead of copied. `None` unless the writer is
+    /// only measuring.
     left_out_bytes: Option<usize>,
 }
 
@@ -175,7 +176,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// How much `write` would write: megabytes of batches are counted and not copied.
+    /// Returns the number of bytes that `write` would produce, without copying the record batches.
     pub(super) fn count(
         flexible: bool,
         write: impl FnOnce(&mut Writer<'_>) -> Result<()>,
@@ -222,7 +223,8 @@ impl<'a> Writer<'a> {
         write(self.bytes, value).map_err(damaged)
     }
 
-    /// Gives the copy, to be changed in place; nothing while it counts.
+    /// Writes a nullable byte field and returns the written copy, so that the caller can patch it.
+    /// The slice is empty if the writer is only measuring.
     pub(super) fn nullable_bytes(&mut self, value: Option<&[u8]>) -> Result<&mut [u8]> {
         self.length(value.map(<[u8]>::len))?;
         let (start, value) = (self.bytes.len(), value.unwrap_or_default());
@@ -233,7 +235,8 @@ impl<'a> Writer<'a> {
         Ok(&mut self.bytes[start..])
     }
 
-    /// Writes only the length of some bytes, and returns the place at which they belong.
+    /// Writes only the length prefix of a byte field, and returns the position at which its
+    /// contents belong.
     pub(super) fn gap(&mut self, bytes: usize) -> Result<usize> {
         self.length(Some(bytes))?;
         Ok(self.bytes.len())
@@ -291,7 +294,8 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Kafka allows a compact string no more bytes than the older form can hold.
+/// Checks the length of a string. Kafka limits compact strings to what the older, 16-bit length can
+/// express.
 fn short(string: KafkaString) -> Result<KafkaString> {
     match string.len() {
         ..=STRING_BYTES_MAX => Ok(string),

@@ -44,10 +44,10 @@ pub struct PartitionProduceData {
     pub index: i32,
     /// Exactly one record batch.
     pub records: Option<Bytes>,
-    /// If set, the copy in the request gets base offset 0, no leader epoch, these producer fields,
-    /// the mark of a transaction where the request has a transactional id, and the checksum that
-    /// follows; `records` itself is left as it is. `Producer::NONE` sends without idempotence.
-    /// Never set by decoding.
+    /// If set, the encoded copy of the batch is patched: it gets base offset 0, no leader epoch,
+    /// these producer fields, the transactional flag if the request has a transactional id, and a
+    /// new checksum. `records` itself is unchanged. `Producer::NONE` sends without idempotence.
+    /// Decoding never sets this field.
     pub producer: Option<Producer>,
 }
 
@@ -145,6 +145,7 @@ impl PartitionProduceData {
                 let what = "a producer is set on bytes that are no batch";
                 return Err(ProtocolError::Malformed(what.to_owned()));
             }
+            // The copy is empty while the writer is only measuring.
             if !copy.is_empty() {
                 set_base_offset(copy, 0, -1);
                 set_producer(copy, producer, in_transaction);

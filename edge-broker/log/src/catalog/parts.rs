@@ -1,7 +1,7 @@
-//! Which offsets and bytes of each partition lie in which slice.
+//! Tracks the offset range and size of each partition in each slice.
 //!
-//! After an overwrite a part may promise too much. Lookups begin with the parts; retention and
-//! compaction weigh slices by them.
+//! After an overwrite, a part may overstate what its slice holds. Lookups use the parts to find
+//! slices, and retention and compaction use them to estimate sizes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -22,11 +22,13 @@ pub struct Part {
     pub(super) max_timestamp_ms: i64,
 }
 
-/// Bytes of a slice's batches. Kept up to date with every part and start: upkeep asks many times
-/// a second, and there may be as many parts as partitions times slices.
+/// The live and total bytes of a slice's batches. They are updated whenever a part or a start
+/// offset changes, because upkeep reads them many times a second, and there may be as many parts as
+/// partitions times slices.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LiveBytes {
-    /// At or behind the start of their partition; of a part that it cuts, by the share of offsets.
+    /// The bytes at or after their partition's start offset. A part that straddles the start counts
+    /// in proportion to its offsets.
     pub live: u64,
     pub all: u64,
 }
@@ -43,7 +45,8 @@ impl LiveBytes {
     }
 }
 
-/// The start of a partition; all of one that is not named is dead.
+/// Returns the start offset of a partition. If the partition is not in `starts`, all its records
+/// are dead.
 pub(super) fn start_of(starts: &BTreeMap<TopicPartition, i64>, partition: TopicPartition) -> i64 {
     starts.get(&partition).copied().unwrap_or(i64::MAX)
 }
@@ -53,9 +56,9 @@ impl Part {
         self.bytes_between(start, i64::MAX)
     }
 
-    /// Returns the part's bytes for the offsets `from..to`, by their share of its offsets. A share
-    /// that is tiny, as after a jump of the offsets, still has a byte: a slice without live bytes
-    /// is removed.
+    /// Estimates the part's bytes for the offsets `from..to`, in proportion to its offset range.
+    /// Even a tiny share, as after a jump in the offsets, counts as one byte, because a slice
+    /// without live bytes is removed.
     pub fn bytes_between(&self, from: i64, to: i64) -> u64 {
         let offsets = self.next_offset - self.first_offset;
         let within = self
@@ -89,6 +92,7 @@ impl Part {
     }
 }
 
+/// Adds a batch to a partition's part of `slice`, and updates the slice's byte counts.
 pub(super) fn grow_part(
     parts: &mut Vec<Part>,
     slice: u64,
@@ -99,7 +103,7 @@ pub(super) fn grow_part(
     match parts.last_mut() {
         Some(part) if part.slice == slice => {
             of_slice.take(part, start);
-            // Less where it overwrites what came before it in this slice.
+            // The base offset can be lower if the batch overwrites earlier ones in this slice.
             part.first_offset = part.first_offset.min(batch.base_offset);
             part.next_offset = batch.next_offset();
             part.bytes += u64::from(batch.len);
@@ -139,7 +143,7 @@ impl Catalog {
         }
     }
 
-    /// Takes the parts of one slice out.
+    /// Removes the parts of one slice.
     pub(super) fn remove_parts(&mut self, slice: u64) {
         self.parts.retain(|_, parts| {
             if let Ok(at) = parts.binary_search_by_key(&slice, |part| part.slice) {
@@ -152,8 +156,8 @@ impl Catalog {
         }
     }
 
-    /// Takes the starts of partitions: records below are dead, and so is a partition that is not
-    /// named.
+    /// Sets the start offsets of the partitions. Records below a start offset are dead, and so are
+    /// all records of a partition that is not listed.
     pub fn set_starts(&mut self, starts: Arc<BTreeMap<TopicPartition, i64>>) {
         for (partition, parts) in &self.parts {
             let old = start_of(&self.starts, *partition);
@@ -202,7 +206,7 @@ impl Catalog {
         }
     }
 
-    /// Notes that retention deleted records of partitions, the last of them from these frames.
+    /// Notes, for each given partition, the last frame from which retention deleted records.
     pub fn note_taken(&mut self, frames: impl IntoIterator<Item = (TopicPartition, u64)>) {
         for (partition, index) in frames {
             let last = self.taken.entry(partition).or_default();
@@ -210,7 +214,8 @@ impl Catalog {
         }
     }
 
-    /// Records of a partition are gone from this frame, and perhaps from earlier ones.
+    /// Notes that records of a partition were removed from the frame `index`, and perhaps from
+    /// earlier frames.
     pub fn note_removal(&mut self, partition: TopicPartition, index: u64) {
         if self.starts.contains_key(&partition) {
             let removal = Arc::make_mut(&mut self.removals)
@@ -221,7 +226,7 @@ impl Catalog {
         }
     }
 
-    /// Partitions whose last taken record was in one of these frames.
+    /// Returns the partitions whose last record deleted by retention was in one of `frames`.
     pub fn taken(&self, frames: Range<u64>) -> Vec<TopicPartition> {
         let passed = self.taken.iter().filter(|(_, last)| frames.contains(last));
         passed.map(|(partition, _)| *partition).collect()

@@ -1,11 +1,11 @@
-//! Which term each raft index is of: runs of one term, put together over the slices.
+//! Maps Raft indexes to terms, by joining the runs of equal terms that the slices record.
 //!
-//! Asked by readers for entries that were lost and, when a store is opened, for raft.
+//! Readers use this for entries that were lost, and Raft needs it when a store is opened.
 
 use super::Catalog;
 
 impl Catalog {
-    /// The term of an entry, or of the nearest before it.
+    /// Returns the term of the entry at `index`, or of the nearest entry before it.
     pub fn term_at(&self, index: u64) -> u64 {
         let entry =
             self.slices.values().rev().find(|s| {
@@ -44,7 +44,8 @@ impl Catalog {
     }
 }
 
-/// Adds entries to runs of terms; they take the place of what the runs have from there on.
+/// Adds `(index, term)` entries to runs of terms. Each entry replaces whatever the runs have from
+/// its index on.
 pub fn join_terms(
     mut runs: Vec<(u64, u64)>,
     entries: impl Iterator<Item = (u64, u64)>,

@@ -1,7 +1,8 @@
-//! Decides which records are old enough to go. Pure.
+//! Decides which records are old enough to be removed. Does no I/O.
 //!
-//! A timestamp is whatever a producer or a wrong clock made of it. So the site tells the age of a
-//! topic's records by their frames, and only the records of other topics are judged by timestamps.
+//! Record timestamps are unreliable, because they come from producers and possibly wrong clocks.
+//! The site therefore reports, for each topic, which frames are old enough. Timestamps are used
+//! only for topics without such a report.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +14,9 @@ use crate::{TopicId, TopicPartition};
 /// The newest frames whose records are old enough.
 #[derive(Clone, Copy, Debug)]
 pub struct AgedFrames {
-    /// For a record to be replaced.
+    /// The last frame whose records may be removed if a newer record supersedes them.
     pub record_index: u64,
-    /// For a tombstone to be removed.
+    /// The last frame whose tombstones may be removed.
     pub tombstone_index: u64,
 }
 
@@ -26,7 +27,7 @@ struct AgedOffsets {
     tombstones_below: i64,
 }
 
-/// The ages as one round knows them.
+/// The age limits that one compaction round uses.
 #[derive(Clone, Debug, Default)]
 pub struct Ages {
     frames: BTreeMap<TopicId, AgedFrames>,
@@ -40,7 +41,7 @@ impl Ages {
         Ages { frames, offsets }
     }
 
-    /// A batch is in the frame of this index. Batches come in the order of their offsets.
+    /// Notes that `batch` is in the frame `index`. Batches must be passed in offset order.
     pub fn note(&mut self, partition: TopicPartition, batch: &RecordBatch, index: u64) {
         let Some(frames) = self.frames.get(&partition.topic) else {
             return;

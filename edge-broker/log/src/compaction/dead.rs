@@ -1,16 +1,17 @@
-//! The records that earlier rounds have found dead, one bit for each offset. Pure.
+//! The set of records that earlier compaction rounds found dead, with one bit per offset. Does no
+//! I/O.
 //!
-//! With it, a log with more keys than one map holds is rewritten once, and not once for each share
-//! of the keys.
+//! If a log has more keys than one offset map holds, this set lets it be rewritten only once,
+//! instead of once for each share of the keys.
 
 use std::collections::HashMap;
 
 use crate::TopicPartition;
 
-/// Neighbouring offsets that share an entry.
+/// How many consecutive offsets one block covers.
 const BLOCK_OFFSETS: i64 = 256;
 
-/// An entry takes the memory of about this many keys of the map.
+/// One block takes about as much memory as this many keys in the offset map.
 const KEYS_PER_BLOCK: usize = 4;
 
 type Block = [u64; BLOCK_OFFSETS as usize / 64];
@@ -24,7 +25,7 @@ pub struct DeadSet {
 }
 
 impl DeadSet {
-    /// An empty set beside a map of so many keys.
+    /// Creates an empty set, limited to the memory of an offset map with `keys_max` keys.
     pub fn new(keys_max: usize) -> DeadSet {
         DeadSet {
             blocks: HashMap::new(),
@@ -56,7 +57,8 @@ impl DeadSet {
         found.is_some_and(|block| block[word] & bit != 0)
     }
 
-    /// Whether a record has found no space, so that only the map of this round knows it.
+    /// Whether a dead record did not fit into the set, so that only this round's offset map can
+    /// identify it.
     pub fn has_overflowed(&self) -> bool {
         self.has_overflowed
     }

@@ -1,4 +1,4 @@
-//! Leaves replaced and deleted records out of batches. Pure.
+//! Filters superseded and deleted records out of batches. Does no I/O.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,25 +13,27 @@ use crate::compaction::dead::DeadSet;
 use crate::compaction::markers::{Emptied, Markers};
 use crate::compaction::offset_map::{Newest, OffsetMap, Share};
 
-/// The newest offsets, and up to where they may be used.
+/// Decides which records compaction removes, from the newest offset of each key and the limits of
+/// each partition.
 #[derive(Clone, Debug)]
 pub struct Filter {
+    /// The compaction limits of each partition.
     pub to: Arc<BTreeMap<TopicPartition, CompactTo>>,
     pub ages: Ages,
     pub map: OffsetMap,
-    /// The findings of the rounds since the last rewriting.
+    /// The dead records found by the rounds since the last rewrite.
     pub dead: DeadSet,
-    /// The shares that have no round yet, apart from those that the map has left out.
+    /// The shares of the keys that still need a round, apart from those that `map` has left out.
     pub shares: Vec<Share>,
-    /// The part of all keys that those earlier rounds have covered, from 0 to 1.
+    /// The fraction of all keys, from 0 to 1, covered by earlier rounds since the last rewrite.
     pub covered: f64,
     pub markers: Markers,
-    /// There may be records that were not read, so nobody knows what a tombstone still hides,
-    /// nor which marker follows which.
+    /// Set if some records may not have been read. Tombstones and markers are then not removed,
+    /// because a tombstone may still hide a record, and the sequence of markers is unknown.
     pub tombstones_stay: bool,
 }
 
-/// The rest of a batch.
+/// What remains of a batch after filtering.
 pub enum Left {
     Whole,
     Part(RecordBatch),
@@ -53,18 +55,19 @@ impl Filter {
         }
     }
 
-    /// Whether the slices are rewritten after this round, because its findings cannot wait.
+    /// Whether the slices must be rewritten after this round, because it is the last one or `dead`
+    /// has overflowed.
     pub fn is_rewriting_due(&self) -> bool {
         self.is_last() || self.dead.has_overflowed()
     }
 
-    /// The part of all keys whose dead records it knows, from 0 to 1.
+    /// The fraction of all keys, from 0 to 1, whose dead records the filter knows.
     pub fn known_part(&self) -> f64 {
         self.covered + 1.0 / self.map.share().of() as f64
     }
 
-    /// The filter of the next round, if a share is left. It keeps the findings that no rewriting
-    /// has used, and with them any doubt about tombstones.
+    /// Returns the filter for the next round, or `None` if no share is left. `dead` and
+    /// `tombstones_stay` carry over, unless this round ended with a rewrite.
     pub fn next_round(mut self, to: Arc<BTreeMap<TopicPartition, CompactTo>>) -> Option<Filter> {
         self.covered = self.known_part();
         if self.is_rewriting_due() {
@@ -81,8 +84,8 @@ impl Filter {
         self.shares.is_empty() && self.map.left_out().is_empty()
     }
 
-    /// Leaves out what is dead. A batch that cannot be read stays. Batches come in the order of
-    /// their offsets.
+    /// Removes the dead records from a batch. A batch that cannot be read stays whole. Batches must
+    /// be passed in offset order.
     pub fn reduce(&self, partition: TopicPartition, batch: &[u8], emptied: &mut Emptied) -> Left {
         let Some(to) = self.to.get(&partition) else {
             return Left::Whole;
@@ -109,8 +112,8 @@ impl Filter {
         left
     }
 
-    /// Takes the keys of a batch into the map, also of records that stay as they are: what they
-    /// replaced may go.
+    /// Adds the keys of a batch to the offset map. This includes records that may not be compacted
+    /// yet, because the records that they supersede can still be removed.
     pub fn note(
         &mut self,
         partition: TopicPartition,
@@ -160,7 +163,8 @@ impl Filter {
         Ok(dead)
     }
 
-    /// Whether a marker or an aborted batch goes; none for a batch whose keys decide.
+    /// Whether a marker or an aborted batch is removed as a whole. Returns `None` for other
+    /// batches, which are filtered by key.
     fn goes_whole(
         &self,
         partition: TopicPartition,

@@ -1,17 +1,17 @@
-//! The markers of transactions that compaction leaves out.
+//! Decides which transaction markers compaction removes. Does no I/O.
 //!
 //! ```text
 //! one producer   data commit  dead commit  dead commit  data abort  dead commit  data commit
 //! afterwards     data commit                    commit       abort               data commit
 //! ```
 //! A commit marker stays as long as a record of its transaction does, because MQTT subscribers get
-//! the records at the marker. After that it goes if the next marker of its producer commits, too.
-//! So ten commits a second leave a marker for each record that is left, and two for each abort.
-//! Each producer's first marker among the slices that are rewritten together stays as well, because
-//! its records may be in an earlier one.
+//! the records at the marker. After that it is removed if the next marker of its producer is also a
+//! commit. Even ten commits a second thus leave only one marker for each surviving record, and two
+//! for each abort. Each producer's first marker among the slices that are rewritten together also
+//! stays, because its records may be in an earlier slice.
 //!
-//! An abort marker stays. A consumer is told of the aborted transaction with each fetch, and
-//! without the marker it would skip all later records of that producer. Pure.
+//! An abort marker always stays. Each fetch reports the aborted transaction to the consumer, which
+//! would skip all later records of that producer if the marker were missing.
 
 use std::collections::{HashMap, HashSet};
 
@@ -19,15 +19,16 @@ use kafka_wire::{BatchHeader, RecordBatch};
 
 use crate::TopicPartition;
 
-/// Producers, and aborts, that a round remembers. With more of them, further markers stay.
+/// How many producers, and how many aborts, a round tracks. Beyond that, further markers are not
+/// removed.
 const KNOWN_MAX: usize = 16_384;
 
-/// The markers that a round has met.
+/// The markers that a round has seen.
 #[derive(Clone, Debug, Default)]
 pub struct Markers {
-    /// By partition and producer id.
+    /// The producers, keyed by partition and producer id.
     producers: HashMap<(TopicPartition, i64), Producer>,
-    /// Commit markers that an abort marker follows.
+    /// The commit markers that are followed by an abort marker, as partition and offset.
     before_abort: HashSet<(TopicPartition, i64)>,
 }
 
@@ -35,12 +36,13 @@ pub struct Markers {
 struct Producer {
     /// Offset of its newest commit marker.
     last_commit: i64,
-    /// An abort of it found no space: its later markers are not noted.
+    /// Set when `before_abort` was too full to record one of this producer's aborts. Its later
+    /// markers are then ignored.
     is_closed: bool,
 }
 
 impl Markers {
-    /// A marker there is; those of a partition come in the order of their offsets.
+    /// Records a marker. The markers of a partition must be passed in offset order.
     pub fn note(&mut self, partition: TopicPartition, marker: &RecordBatch) {
         let commits = marker.marker_commits() == Some(true);
         let key = (partition, marker.header().producer_id);
@@ -61,7 +63,7 @@ impl Markers {
         }
     }
 
-    /// Whether a marker commits, and so does the next one of its producer.
+    /// Whether `marker` and the next marker of the same producer are both commit markers.
     pub fn is_spare(&self, partition: TopicPartition, marker: &RecordBatch) -> bool {
         let (offset, key) = (
             marker.base_offset(),
@@ -74,13 +76,13 @@ impl Markers {
     }
 }
 
-/// During a walk over neighbouring slices: the producers that have no record left behind their last
-/// marker, by partition and producer id.
+/// The producers that have no surviving record after their last marker, by partition and producer
+/// id. The set is maintained during a scan of adjacent slices.
 #[derive(Debug, Default)]
 pub struct Emptied(HashSet<(TopicPartition, i64)>);
 
 impl Emptied {
-    /// A batch keeps some of its records.
+    /// Notes that some records of a batch survive compaction.
     pub fn note_kept(&mut self, partition: TopicPartition, batch: &BatchHeader) {
         if batch.is_transactional() {
             self.0.remove(&(partition, batch.producer_id));

@@ -1,6 +1,7 @@
-//! `cleanup.policy=compact`: of each key the newest record stays, the older ones go.
+//! Log compaction (`cleanup.policy=compact`): keeps the newest record of each key and removes the
+//! older ones.
 //!
-//! With `compact,delete` the newest one expires as well. That is retention's business.
+//! With `compact,delete` the newest record also expires, but retention handles that.
 //!
 //! ```text
 //! set_compaction ─> due? ─> a round for each share of the keys ─> rewrite
@@ -9,25 +10,29 @@
 //!      measure  in each round, slice by slice: the records that are dead       (reads)
 //!      rewrite  neighbours that are dead enough, into one slice                (as retention does)
 //! ```
-//! As Kafka's log cleaner works, with three differences. The log is one for all partitions, so one
-//! map serves them all, and a slice is rewritten for what all of them free. A map that is full
-//! covers a share of the keys of the whole log, not all keys of a part of it, and the rounds
-//! collect their dead records for one rewriting (`dead`). And what a rewriting frees is measured
-//! first, because cards wear: half of a slice is worth it, or a tenth if the store is nearly full.
+//! This works like Kafka's log cleaner, with three differences:
 //!
-//! Only slices that retention may take are looked at: sealed, covered by a checkpoint, below raft's
-//! window (`storage.raft_window_bytes`). Only offsets below the site's limit go.
+//! - All partitions share one log, so one map serves them all, and a slice is rewritten for the
+//!   space that they free together.
+//! - A full map covers a share of the keys across the whole log, rather than all keys in a part of
+//!   the log. The rounds collect their dead records for a single rewrite (see `dead`).
+//! - The space that a rewrite would free is measured first, because SD cards wear out. It must be
+//!   half of a slice, or a tenth if the store is nearly full.
 //!
-//! The newest record of a key never goes, unless it is a tombstone (a record without a value). That
-//! one goes when it is older than `delete.retention.ms` and nothing older of its key is there any
-//! more, not even a dead record. Its age is that of its frame (`ages`). Kafka counts from an
-//! earlier cleaning, and has to note in the batch when that was.
+//! Compaction considers only the slices that retention may remove: those that are sealed, covered
+//! by a checkpoint, and older than Raft's window (`storage.raft_window_bytes`). It removes only
+//! offsets below the limit that the site sets.
 //!
-//! Records of an aborted transaction replace nothing, and go. Those of an open one replace nothing
-//! yet. `markers` says which markers of transactions stay.
+//! The newest record of a key is never removed, unless it is a tombstone (a record without a
+//! value). A tombstone is removed once it is older than `delete.retention.ms` and no older record
+//! of its key is still stored, not even a dead one. Its age is that of its frame (see `ages`).
+//! Kafka instead counts from an earlier cleaning, whose time it has to store in the batch.
 //!
-//! It all runs on the upkeep's thread, a slice at a time. How far partitions were looked at is in
-//! the plain file `compacted`; without it they are looked at once more.
+//! Records of an aborted transaction supersede nothing and are removed. Records of an open
+//! transaction supersede nothing yet. `markers` decides which transaction markers stay.
+//!
+//! Compaction runs on the upkeep thread, one slice at a time. The plain file `compacted` records
+//! how far each partition has been scanned. If it is missing, the partitions are scanned again.
 
 pub mod ages;
 pub mod dead;
@@ -40,16 +45,18 @@ use std::collections::BTreeMap;
 
 use kafka_wire::BatchHeader;
 
-/// Up to where a partition is compacted.
+/// The limits within which a partition is compacted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompactTo {
     /// Records from this offset on stay as they are.
     pub below: i64,
-    /// A null value older than this, the newest of its key, goes in the end.
+    /// A tombstone with an earlier timestamp is eventually removed, even as the newest record of
+    /// its key.
     pub delete_before_ms: i64,
     /// Records with a later timestamp stay as they are.
     pub young_after_ms: i64,
-    /// Records from this offset on replace nothing: a transaction is open there. At least `below`.
+    /// The offset at which an open transaction begins, at least `below`. Records from there on
+    /// supersede nothing.
     pub stable_end: i64,
     /// Aborted transactions: the offset of the marker, by producer id and first offset.
     pub aborted: BTreeMap<(i64, i64), i64>,

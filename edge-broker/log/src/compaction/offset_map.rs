@@ -1,10 +1,9 @@
-//! Which offset is the newest of each key, within a fixed number of keys.
+//! A map of bounded size from record keys to their newest offsets. Does no I/O.
 //!
-//! Keys are known by 128 bits of their hash: two that share all of them would be taken for one,
-//! which is less likely than a failing memory. When there are more keys than the map may have, it
-//! keeps half of them, chosen by their hash, and names the half it left out: that is another
-//! round's. So a round knows everything about its share of the keys, however many there are.
-//! Pure.
+//! Keys are identified by a 128-bit hash. Two keys with the same hash would be treated as one, but
+//! that is less likely than a memory fault. When the map is full, it drops half of its keys, chosen
+//! by hash, and records that half for a later round. Each round therefore has complete information
+//! about its share of the keys, however many keys there are.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -13,7 +12,7 @@ use siphasher::sip128::{Hasher128, SipHasher13};
 
 use crate::TopicPartition;
 
-/// Keys whose hash ends in certain bits.
+/// A subset of the keys: those whose hash ends in certain bits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Share {
     bits: u32,
@@ -41,7 +40,8 @@ impl Share {
 
 type KeyHash = (u64, u64);
 
-/// Gives the table the second half of a [`KeyHash`], which is salted and has no bits of the share.
+/// A hasher that passes on the second half of a [`KeyHash`]. That half is already salted, and does
+/// not contain the bits that select the share.
 #[derive(Default)]
 struct SecondHalf(u64);
 
@@ -55,7 +55,7 @@ impl Hasher for SecondHalf {
     }
 }
 
-/// The newest record of a key.
+/// The offset of a key's newest record, with the `has_older` flag in the lowest bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Newest(i64);
 
@@ -69,7 +69,7 @@ impl Newest {
         self.0 >> 1
     }
 
-    /// An older record of the key was met.
+    /// Whether an older record with the same key was seen.
     pub fn has_older(self) -> bool {
         self.0 & 1 == 1
     }
@@ -105,17 +105,17 @@ impl OffsetMap {
         self.newest.clear();
     }
 
-    /// The share it has come down to.
+    /// The share of the keys that the map still covers.
     pub fn share(&self) -> Share {
         self.share
     }
 
-    /// Shares of the keys that it had to leave out, for other rounds.
+    /// The shares that the map had to drop, which are left to later rounds.
     pub fn left_out(&self) -> &[Share] {
         &self.left_out
     }
 
-    /// A record there is.
+    /// Notes that `key` has a record at `offset`. If the map is full, its share is halved first.
     pub fn note(&mut self, partition: TopicPartition, key: &[u8], offset: i64) {
         let hash = self.hash(partition, key);
         if !self.share.has(hash) {
@@ -135,7 +135,7 @@ impl OffsetMap {
         }
     }
 
-    /// The newest record of a key; `None` when the key is another round's.
+    /// Returns the newest record of a key, or `None` if the key belongs to another round.
     pub fn get(&self, partition: TopicPartition, key: &[u8]) -> Option<Newest> {
         let hash = self.hash(partition, key);
         self.share
@@ -143,7 +143,7 @@ impl OffsetMap {
             .then(|| self.newest.get(&hash).copied())?
     }
 
-    /// Like `get`, but for the record at an offset. If that is an older one, this is remembered.
+    /// Like `get`, but also sets the key's `has_older` flag if `offset` is below its newest offset.
     pub fn meet(&mut self, partition: TopicPartition, key: &[u8], offset: i64) -> Option<Newest> {
         let hash = self.hash(partition, key);
         let newest = self.share.has(hash).then(|| self.newest.get_mut(&hash))??;
@@ -159,7 +159,7 @@ impl OffsetMap {
     }
 }
 
-/// A thousandth of a millionth of the keys fits every map.
+/// The limit on halving a share. A billionth of the keys fits into any map.
 const SHARE_BITS_MAX: u32 = 30;
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
-//! One round over the log for a share of the keys: the reading part, a slice at a time.
+//! The reading phases of one compaction round, which scan the log slice by slice for one share of
+//! the keys.
 //!
-//! Runs on the upkeep's thread. Which slices, when, and what is rewritten is chosen in `run`.
+//! This runs on the upkeep thread. `run` decides which slices are read and when, and which are
+//! rewritten.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,13 +21,14 @@ pub struct Pass {
     pub filter: Arc<Filter>,
     pub starts: Arc<BTreeMap<TopicPartition, i64>>,
     pub phase: Phase,
-    /// In write order: all that hold records of these partitions, up to raft's window.
+    /// All slices before Raft's window that hold records of the compacted partitions, in write
+    /// order.
     pub slices: Vec<u64>,
-    /// The next of them.
+    /// The position in `slices` of the next slice to read.
     pub at: usize,
-    /// Of each slice, what is dead by the map; by the share of records in a batch.
+    /// The dead bytes of each slice, estimated from the fraction of dead records in each batch.
     pub dead_bytes: BTreeMap<u64, u64>,
-    /// Slices that were in a group already.
+    /// The slices that have already been chosen for a rewrite.
     pub done: BTreeSet<u64>,
 }
 
@@ -66,7 +69,7 @@ impl Pass {
             return Ok(());
         };
         self.at += 1;
-        // Nobody else has the filter before the slices are rewritten.
+        // This does not clone, because the filter is not shared before the rewrite phase.
         let filter = Arc::make_mut(&mut self.filter);
         let phase = self.phase;
         let to = Arc::clone(&filter.to);
@@ -93,11 +96,12 @@ impl Pass {
     }
 }
 
+/// Estimates how many bytes of a batch belong to `records` of its records.
 fn share_of(batch: &RecordBatch, records: u64) -> u64 {
     batch.bytes().len() as u64 * records / u64::from(batch.record_count()).max(1)
 }
 
-/// Looks at a batch, which is in the frame of this index.
+/// A callback for each batch. Its last argument is the index of the batch's frame.
 type Visitor<'a> =
     dyn FnMut(TopicPartition, &CompactTo, &RecordBatch, u64) -> Result<(), BatchError> + 'a;
 
@@ -111,7 +115,7 @@ fn each_batch<D: Disk>(
 ) -> Result<(), DiskError> {
     let void_from = shared.catalog().get(number).map(|e| e.summary.void_from);
     let Some(void_from) = void_from else {
-        // Retention took it meanwhile.
+        // Retention has removed the slice in the meantime.
         return Ok(());
     };
     let index = shared.index(number)?;
@@ -122,7 +126,7 @@ fn each_batch<D: Disk>(
         };
         let batches = index.batches_from(*partition, *start, void_from);
         let end = match phase {
-            // The last record of a key stays, and yet those before it may go.
+            // Records at or after `below` stay, but they can still supersede earlier ones.
             Phase::Map => to.stable_end,
             Phase::Measure | Phase::Rewrite => to.below,
         };

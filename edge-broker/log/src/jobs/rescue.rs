@@ -1,4 +1,4 @@
-//! Copies what can be read of a slice that is not to be trusted, and says what cannot.
+//! Copies the readable frames of an untrusted slice to a new slice, and reports the rest as lost.
 //!
 //! Getting rid of the original is left to `upkeep`, once this is done. A slice that is damaged when
 //! the store is opened is salvaged by `recovery`.
@@ -12,8 +12,8 @@ use crate::slice_index::{self, SliceIndex, Summary};
 use crate::value::read_frame;
 use crate::{Disk, DiskError, Seen};
 
-/// Copies everything that can be read of a slice, frame by frame. What its index names and nobody
-/// finds is lost, exactly.
+/// Copies all readable frames of `source` to the new slice `number`. If the source has an index,
+/// the loss is exactly the indexed frames that could not be read.
 pub fn rescue<D: Disk>(
     shared: &Shared<D>,
     source: &Source,
@@ -42,10 +42,12 @@ pub fn rescue<D: Disk>(
     })
 }
 
-/// Copies the frames that count and can be read, from the raw bytes: what an engine says of a slice
-/// that is not to be trusted is asked only for what is not found there, and only while it is open.
-/// A read that the disk fails ends this try, and in the end only the frame. While nothing at all
-/// can be read it may be all there once the disk is back, so nothing is given up.
+/// Copies the wanted frames that can be read. They are taken from the raw file. The untrusted
+/// engine is consulted only for frames that are not found there, and only if it is still open.
+///
+/// An I/O error fails this attempt. After repeated failures, only the affected frame is skipped. If
+/// nothing at all can be read, no frame is given up, because all of them may be there once the disk
+/// recovers.
 fn copy_readable<D: Disk>(
     shared: &Shared<D>,
     source: &Source,
@@ -54,7 +56,7 @@ fn copy_readable<D: Disk>(
 ) -> Result<Option<(Summary, SliceIndex)>, DiskError> {
     let scanned = match scan::scan(&shared.disk, source.number, shared.secret) {
         Err(DiskError::Io(_)) if shared.gives_up_reading(source.number) => Scanned::default(),
-        // Of what the slice held nothing is there any more.
+        // None of the slice's contents are left.
         Err(DiskError::Damaged(_)) => Scanned::default(),
         scanned => scanned?,
     };
@@ -100,7 +102,7 @@ fn copy_readable<D: Disk>(
     }
 }
 
-/// The writes that count.
+/// Returns the write sequences of the frames that belong to the log and should be copied.
 fn wanted(source: &Source, known: Option<&SliceIndex>, scanned: &Scanned) -> Vec<u64> {
     match known {
         Some(known) => known.frames.iter().map(|frame| frame.sequence).collect(),

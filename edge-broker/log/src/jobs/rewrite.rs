@@ -1,7 +1,7 @@
-//! Copies what is alive of neighbouring slices into one.
+//! Copies the live records of adjacent slices into one new slice.
 //!
-//! Which slices, and what is dead of them, retention and compaction say. Getting rid of the
-//! originals is left to `upkeep`, once this is done.
+//! Retention and compaction choose the slices and decide which records are dead. `upkeep` removes
+//! the originals afterwards.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -69,8 +69,8 @@ fn is_alive<D: Disk>(
 /// A source with what is needed to read it.
 type Open<'a, D> = (&'a Source, Arc<SliceIndex>, Opened<D>);
 
-/// Opens all sources. One that cannot be opened is noted, so that it is rescued in the end: else
-/// this would fail for ever.
+/// Opens all sources. A failure is counted against its slice, so that the slice is eventually
+/// rescued. Otherwise the rewrite would fail for ever.
 fn open_all<'a, D: Disk>(
     shared: &Shared<D>,
     sources: &'a [Source],
@@ -113,8 +113,9 @@ fn read_all<'a, V: Values>(
         .map(|frame| read_frame(values, frame.sequence))
 }
 
-/// A frame without its dead batches and control entries; `None` when nothing is left. Notes of each
-/// partition the last frame in which a batch was below its start, and in which one was compacted.
+/// Returns the frame without control entries and dead batches, or `None` if nothing is left.
+/// Records the frame's index in `taken` for each partition with a batch below its start offset, and
+/// in `compacted` for each that compaction reduced.
 fn reduce(
     mut frame: Found,
     starts: &BTreeMap<TopicPartition, i64>,

@@ -3,8 +3,8 @@
 //! ```text
 //! Reader::snapshot ─▶ is_in_force? ─▶ the caller takes its state ─▶ select ─▶ next_frame …
 //! ```
-//! Nothing is copied aside. The store leaves the slices alone that are still to be read, unless it
-//! runs out of space. Then the snapshot is overtaken, and says so instead of leaving records out.
+//! Nothing is copied. The store leaves alone the slices that are still to be read, unless it runs
+//! out of space. The snapshot then fails with `Overtaken`, rather than silently omitting records.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -16,7 +16,7 @@ use crate::{Disk, Entry, PartitionSpan, ReadError, TopicPartition};
 
 type Starts = BTreeMap<TopicPartition, i64>;
 
-/// Why a snapshot does not give its next frame.
+/// Why a snapshot could not return its next frame.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
@@ -34,13 +34,15 @@ pub struct Snapshot {
     log: Box<dyn Log>,
     hold: Arc<Mutex<Hold>>,
     starts: Starts,
-    /// The rest of the first held range, once its slice was looked into.
+    /// The indexes still to be read in the first held range. `None` until that range has been
+    /// listed.
     listed: Option<VecDeque<u64>>,
 }
 
-/// A reader, whatever disk is below.
+/// A `Reader` with its disk type erased.
 trait Log: Send {
-    /// The ranges up to an index whose slices have wanted batches, and the bytes of those.
+    /// Returns the index ranges, up to `last_index`, of the slices with wanted batches, and the
+    /// total size of those batches.
     fn ranges(&self, last_index: u64, starts: &Starts) -> (Frames, u64);
     /// The frames in a range that have wanted batches.
     fn list(&self, range: &RangeInclusive<u64>, starts: &Starts) -> Result<Vec<u64>, ReadError>;
@@ -121,18 +123,21 @@ impl<D: Disk> Log for Reader<D> {
 }
 
 impl Snapshot {
-    /// Whether the store has begun to heed it, which it does in its upkeep once no slice is being
-    /// rewritten or removed for space. A state that is taken earlier may be overtaken at once.
+    /// Whether the store is protecting the snapshot's frames yet. Its upkeep starts to do so once
+    /// no slice is being rewritten or removed for space. If the caller captures its state earlier,
+    /// the snapshot may be overtaken at once.
     pub fn is_in_force(&self) -> bool {
         lock(&self.hold).is_in_force
     }
 
-    /// Chooses the frames up to an index, and of them the batches from the `starts` on. Partitions
-    /// without a start are left out. Returns about how many bytes these batches have.
+    /// Selects the frames up to `last_index`, and within them the batches from the offsets in
+    /// `starts` on. Partitions without a start are left out. Returns the approximate size of these
+    /// batches.
     pub fn select(&mut self, last_index: u64, starts: BTreeMap<TopicPartition, i64>) -> u64 {
         let (frames, bytes) = self.log.ranges(last_index, &starts);
         let mut hold = lock(&self.hold);
-        // If the caller has not waited, removals must not be forgotten when the store heeds it.
+        // Put the hold into force, in case the caller has not waited for that. Otherwise the store
+        // would later do so, and clear the removals noted until then.
         (hold.frames, hold.is_in_force) = (frames, true);
         (self.starts, self.listed) = (starts, None);
         bytes

@@ -1,20 +1,20 @@
-//! From which index to which the recovered log goes.
+//! Determines the first and last Raft index of the recovered log.
 //!
-//! Asked once, when every slice is in the catalog and the tail is known.
+//! This runs once, when every slice is in the catalogue and the tail is known.
 
 use super::Recovering;
 use crate::Disk;
 use crate::catalog::{Catalog, SliceEntry};
 
 impl<D: Disk> Recovering<D> {
-    /// The first and last raft index: from the end back as far as the log goes without a hole
-    /// that no checkpoint covers.
+    /// Sets the first and last Raft index. Working back from the end, the log extends to the first
+    /// hole that begins no later than right after the checkpoint. Later holes stay within the log.
     pub(super) fn set_bounds(&self, catalog: &mut Catalog) {
         let checkpoint = self
             .checkpoint
             .as_ref()
             .map_or(0, |checkpoint| checkpoint.index);
-        // The tail voids what the slices have from its lowest index on.
+        // The tail overwrites the slices' entries from its lowest index on.
         let tail_from = self.tail.iter().map(|frame| frame.envelope.index).min();
         let void_from = tail_from.unwrap_or(u64::MAX);
         let mut first = tail_from;
@@ -37,7 +37,7 @@ impl<D: Disk> Recovering<D> {
             }
         }
         let mut last = last.unwrap_or(0);
-        // The tail is in no slice that counts yet, but it is the end of the log.
+        // The tail has not been copied to a slice yet, but it is the end of the log.
         let end = self
             .tail
             .last()

@@ -1,18 +1,20 @@
-//! Which of the writes found on a disk count.
+//! Decides which of the writes found on a disk count, that is, belong to the log.
 //!
 //! ```text
 //! found      … 66 <- 67?  68 <- 67   71 <- 66   72 <- 71   73 <- 72   75 <- 74?
 //!                 torn, given up │       durable up to 72 │    whole        torn
 //! counts     … 66                    71         72             73
 //! ```
-//! Every write names the one accepted before it. Up to the durable mark the chain is followed
-//! back from the mark: what it leaves out was given up by a later writer, where it breaks
-//! something is lost. Behind the mark it is followed forward: where it breaks the tail was torn,
-//! which nobody was told of. Pure; `judge` calls it with what was found and acts on the verdict.
+//! Every write names the write that was accepted before it. Up to the durable mark, this chain is
+//! followed backwards from the mark. Writes that it skips were abandoned by a later writer, and a
+//! break means that data was lost. After the mark, the chain is followed forwards. A break there is
+//! a torn tail, which was never acknowledged.
+//!
+//! This module does no I/O. `judge` passes in what was found, and acts on the verdict.
 
 use std::ops::RangeInclusive;
 
-/// A whole write, found.
+/// An intact write that was found on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Write {
     pub sequence: u64,
@@ -21,43 +23,45 @@ pub struct Write {
     pub index: u64,
 }
 
-/// A slice, found. Slices come in write order.
+/// A slice that was found on the disk. Sections are passed in write order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Section {
-    /// Known by its summary, or a copy: all of it counts.
+    /// A sealed slice or a copy. All of its writes count.
     Closed {
         continues: u64,
         last_sequence: u64,
         indexes: RangeInclusive<u64>,
     },
-    /// Read write by write; its header may be gone.
+    /// A slice that was scanned write by write. `continues` is `None` if its header is lost.
     Open {
         continues: Option<u64>,
         writes: Vec<Write>,
     },
 }
 
-/// Writes that were durable and are not there.
+/// A range of writes that were durable but are missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
     /// The missing write sequences lie after `after`, up to `to`.
     pub after: u64,
     pub to: u64,
-    /// The slice they should be in or behind.
+    /// The position of the section that should contain the missing writes, or that precedes them.
     pub section: usize,
-    /// Index of the last write before and the first after them.
+    /// The Raft index of the last write before the gap.
     pub index_before: u64,
+    /// The Raft index of the first write after the gap.
     pub index_after: Option<u64>,
-    /// The smallest index written after them: what was lost from there on was void.
+    /// The lowest Raft index written after the gap. Lost entries from that index on had been
+    /// overwritten anyway.
     pub void_from: Option<u64>,
 }
 
 /// The writes that count, and the gaps between them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// By section, the sequences of open ones that count.
+    /// For each section, the write sequences that count. Empty for closed sections.
     pub counts: Vec<Vec<u64>>,
-    /// Oldest first.
+    /// The gaps, oldest first.
     pub gaps: Vec<Gap>,
 }
 
@@ -73,8 +77,8 @@ pub fn judge(sections: &[Section], durable: u64) -> Verdict {
     verdict
 }
 
-/// A closed slice holds all that counts between its ends; what open ones have of it are leftovers
-/// of what was copied there.
+/// Removes from the open sections all writes within the range of a closed one. The closed slice
+/// holds everything that counts in its range, so these writes are leftovers from copying.
 fn without_copied(sections: &[Section]) -> Vec<Section> {
     let closed: Vec<RangeInclusive<u64>> = sections
         .iter()
@@ -96,8 +100,9 @@ fn without_copied(sections: &[Section]) -> Vec<Section> {
     sections
 }
 
+/// The state of the backward walk along the chain.
 struct Back {
-    /// The next write of the chain.
+    /// The write sequence that the walk expects next.
     need: u64,
     index_after: Option<u64>,
     void_from: Option<u64>,
@@ -105,7 +110,8 @@ struct Back {
 }
 
 impl Back {
-    /// Comes to a write or an end that should be the needed one.
+    /// Arrives at a write or at the boundary of a slice. Records a gap if `sequence` is below the
+    /// expected one.
     fn reach(&mut self, sequence: u64, section: usize, index_before: u64) {
         if sequence < self.need {
             self.gaps.push(Gap {
@@ -119,7 +125,7 @@ impl Back {
         }
     }
 
-    /// Goes on before a write of that index.
+    /// Steps back over a write with this Raft index, and expects `previous` next.
     fn pass(&mut self, index: u64, previous: u64) {
         self.index_after = Some(index);
         self.void_from = Some(self.void_from.map_or(index, |lowest| lowest.min(index)));
@@ -130,7 +136,7 @@ impl Back {
     fn walk(&mut self, writes: &[Write], section: usize) -> Vec<u64> {
         let mut counts = Vec::new();
         for write in writes.iter().rev() {
-            // A later writer gave up the writes that are not needed.
+            // Writes that the chain skips were abandoned by a later writer.
             if write.sequence <= self.need {
                 self.reach(write.sequence, section, write.index);
                 self.pass(write.index, write.previous);
@@ -161,7 +167,7 @@ fn follow_back(sections: &[Section], durable: u64, verdict: &mut Verdict) {
             }
             Section::Open { continues, writes } => {
                 let counts = back.walk(writes, at);
-                // A slice without a write that counts proves nothing: it was given up itself.
+                // A slice in which no write counts was itself abandoned, so its header is ignored.
                 let begun = continues.filter(|_| !counts.is_empty());
                 verdict.counts[at] = counts;
                 if let Some(continues) = begun.filter(|continues| *continues < back.need) {
@@ -179,7 +185,7 @@ fn follow_back(sections: &[Section], durable: u64, verdict: &mut Verdict) {
     verdict.gaps = back.gaps;
 }
 
-/// The last index of the slices before one.
+/// Returns the last Raft index in the sections before `at`.
 fn index_before(sections: &[Section], at: usize) -> u64 {
     let last = |section: &Section| match section {
         Section::Closed { indexes, .. } => Some(*indexes.end()),
@@ -188,6 +194,7 @@ fn index_before(sections: &[Section], at: usize) -> u64 {
     sections[..at].iter().rev().find_map(last).unwrap_or(0)
 }
 
+/// Follows the chain forwards from the durable mark. Where it forks, the later branch wins.
 fn follow_on(sections: &[Section], durable: u64, verdict: &mut Verdict) {
     // (section, sequence, index) of what is accepted after the mark.
     let mut accepted: Vec<(usize, u64, u64)> = Vec::new();

@@ -1,4 +1,4 @@
-//! Slices of an import: which of them belong to the log.
+//! Decides during recovery which imported slices belong to the log.
 //!
 //! ```text
 //! found     1–9 │ import 10–40                          unfinished: the next import goes on
@@ -6,8 +6,8 @@
 //!           1–9 │ import 10–40 │ 41–50, continues it    finished, also without its checkpoint
 //!           1–9 │ import 10–40 │ 10–15, continues 9     given up: entries came after all
 //! ```
-//! Until an import is finished, the log is as it was before. Called by the opening of a store,
-//! before anything is judged.
+//! Until an import is finished, the log stays as it was. This runs when a store is opened, before
+//! `judge` examines the slices.
 
 use super::inventory::Unwanted;
 use super::piece::{Content, Piece};
@@ -18,11 +18,12 @@ use crate::catalog::Imported;
 #[derive(Default)]
 pub struct Imports {
     pub unfinished: Imported,
-    /// The last write in them.
+    /// The last write sequence in these slices.
     pub last_sequence: u64,
 }
 
-/// Takes out the slices of an import that is not finished. Those of one that was given up go.
+/// Takes the slices of unfinished imports out of `pieces`. Those of an abandoned import are also
+/// deleted.
 pub fn take_out<D: Disk>(
     disk: &D,
     checkpoint_index: u64,
@@ -30,9 +31,9 @@ pub fn take_out<D: Disk>(
     unwanted: &mut Unwanted,
 ) -> Imports {
     let mut imports = Imports::default();
-    // From the end: the first slice behind an import tells what became of it.
+    // Walk backwards, because the first slice after an import shows whether it was finished.
     let mut continues = None;
-    // The first index of the import behind.
+    // The first index of the imported slices that follow.
     let mut next_from = u64::MAX;
     for at in (0..pieces.len()).rev() {
         let piece = &pieces[at];
@@ -50,7 +51,7 @@ pub fn take_out<D: Disk>(
         }
         imports.last_sequence = imports.last_sequence.max(last_sequence);
         let piece = pieces.remove(at);
-        // One that begins before the end of this one did not trust it.
+        // If a later import begins before the end of this one, it has discarded this one.
         let is_over = continues.is_some() || piece.last_index() >= next_from;
         match is_over {
             true => unwanted.remove(disk, number),
@@ -63,8 +64,8 @@ pub fn take_out<D: Disk>(
     imports
 }
 
-/// The write before a slice, if enough of it is left to tell. Of one that a power cut tore there
-/// may be nothing but a sign that it was begun.
+/// Returns the write that precedes a slice, or `None` if too little of the slice is left to know.
+/// After a power cut, a slice may have neither a header nor frames.
 fn continues_from(piece: &Piece) -> Option<u64> {
     let tells = match &piece.content {
         Content::Sealed(_) => true,

@@ -1,9 +1,11 @@
-//! The identity of the store from now on: its id, its hard state and its durable mark.
+//! Determines the store's identity after recovery: its id, its hard state and its durable mark.
 //!
-//! After a loss, or beside slices whose identity file is gone, a new incarnation begins: a new id,
-//! the next term, an empty vote. It begins in a slice of its own. So all writes of a slice name one
-//! store, and a write of another store is noticed. Called by the opening of a store; the file
-//! itself is `identity`'s.
+//! If data was lost, or if there are slices but no identity file, the store starts a new
+//! incarnation, with a new id, the next term and no vote. An incarnation begins in a slice of its
+//! own. All writes of a slice therefore carry the same store id, and a write from another store can
+//! be detected.
+//!
+//! This runs when a store is opened. The `identity` module reads and writes the file.
 
 use super::{Recovering, SYNC_ATTEMPTS};
 use crate::catalog::Catalog;
@@ -11,8 +13,8 @@ use crate::identity::{Identity, Mark};
 use crate::{Disk, DiskError, HardState};
 
 impl<D: Disk> Recovering<D> {
-    /// A disk that refuses this now is asked again before anything is promised. Returns whether
-    /// the filesystem is read-only.
+    /// Syncs the identity file, and returns whether the filesystem is read-only. If the sync fails
+    /// now, it is retried before anything is reported as durable.
     pub(super) fn sync_identity(&mut self) -> bool {
         for _ in 0..SYNC_ATTEMPTS {
             match self.identity.sync(&self.disk) {
@@ -55,7 +57,8 @@ impl<D: Disk> Recovering<D> {
         (identity, renewed.then_some(known.store_id))
     }
 
-    /// The known one, where the log does not say more, and no more than the log has.
+    /// Returns the stored hard state, with the term raised to the highest one in the log or
+    /// checkpoint, and the commit index capped at the end of the log.
     fn hard_state(&self, known: HardState, catalog: &Catalog) -> HardState {
         let in_slices = catalog.terms().into_iter().map(|(_, term)| term);
         let in_tail = self.tail.iter().map(|frame| frame.envelope.term);
@@ -68,7 +71,7 @@ impl<D: Disk> Recovering<D> {
         }
     }
 
-    /// The last write that counts and is durable; the tail comes after it.
+    /// Returns the durable mark: the last accepted write that is durable. The tail comes after it.
     fn mark(&self, known: &Mark, catalog: &Catalog, last_crc: u32) -> Mark {
         let index = catalog.last_index;
         Mark {

@@ -1,7 +1,9 @@
-//! Which slices there are: each one found is read as far as it must be.
+//! Takes the inventory of the slices on the disk. It reads the summary of each sealed slice, and
+//! scans the others.
 //!
-//! Removes unfinished copies that a crash left, and originals whose copy is finished. `judge` says
-//! which frames of the rest count. Called once, when a store is opened.
+//! It removes unfinished copies that a crash left, and originals whose copy is finished. `judge`
+//! then decides which of the remaining frames belong to the log. This runs once, when a store is
+//! opened.
 
 use super::piece::{Content, Piece};
 use crate::scan;
@@ -14,13 +16,15 @@ pub struct Inventory {
     /// The slices in write order.
     pub pieces: Vec<Piece>,
     pub unwanted: Unwanted,
-    /// Slices whose folders are not synced yet; `None` when no folder is.
+    /// The slices whose folders are not synced yet. `None` means that all folders still need a
+    /// sync.
     pub unsynced: Option<Vec<u64>>,
     /// The first number that no slice has, not even one that is unwanted.
     pub next_number: u64,
 }
 
-/// Slices that do not count and could not be got rid of: upkeep goes on trying.
+/// Slices that are not part of the log, but could not be removed or quarantined. Upkeep retries
+/// them.
 #[derive(Default)]
 pub struct Unwanted {
     pub to_remove: Vec<u64>,
@@ -39,7 +43,7 @@ impl Unwanted {
         }
     }
 
-    /// Moves a damaged slice aside; where to.
+    /// Quarantines a damaged slice, and returns its new path if that succeeds.
     pub fn quarantine<D: Disk>(&mut self, disk: &D, number: u64) -> Option<String> {
         let moved = disk.quarantine_slice(number);
         if let Err(error) = &moved {
@@ -53,7 +57,7 @@ impl Unwanted {
     }
 }
 
-/// Looks at every slice.
+/// Takes the inventory of all slices on the disk.
 pub fn take<D: Disk>(disk: &D, secret: Secret) -> Result<Inventory, DiskError> {
     let numbers = disk.slice_numbers()?;
     let mut inventory = Inventory {
@@ -64,7 +68,7 @@ pub fn take<D: Disk>(disk: &D, secret: Secret) -> Result<Inventory, DiskError> {
     };
     let found = numbers.iter().map(|number| piece(disk, secret, *number));
     let found: Vec<Piece> = found.collect::<Result<_, DiskError>>()?;
-    // Before anything that they stand for goes.
+    // Copies must be durable before the slices that they replace are removed.
     inventory.unsynced = sync_names(disk, &found);
     let unfinished = found
         .iter()
@@ -84,10 +88,12 @@ pub fn take<D: Disk>(disk: &D, secret: Secret) -> Result<Inventory, DiskError> {
     Ok(inventory)
 }
 
-/// Syncs the names of slices: those that an earlier process gave last may only be in the cache. A
-/// slice that is not sealed, and a copy whose originals are still there, is synced now. Sealed ones
-/// cost a sync each, and there may be hundreds: they are left to upkeep, which drops nothing
-/// before. If this fails, upkeep does all of it later.
+/// Syncs the directory entries of slices, because an earlier process's last changes may be only in
+/// the cache. Returns the slices that still need a sync.
+///
+/// Unsealed slices, and copies whose originals still exist, are synced now. The others cost a sync
+/// each, and there may be hundreds, so they are left to upkeep, which removes nothing until they
+/// are synced. On failure this returns `None`, and upkeep syncs everything later.
 fn sync_names<D: Disk>(disk: &D, found: &[Piece]) -> Option<Vec<u64>> {
     let is_there = |number: &u64| found.iter().any(|piece| piece.number == *number);
     let is_recent = |piece: &&Piece| match &piece.content {
@@ -124,7 +130,7 @@ fn is_unfinished_copy(piece: &Piece, all: &[Piece]) -> bool {
     let others = || all.iter().filter(|other| other.number != piece.number);
     match scanned.copy_of() {
         None => false,
-        // An import: all of it is still with the store that it came from.
+        // This is an import, whose data is still in the store that it came from.
         Some([]) if scanned.is_reduced() => true,
         // A copy of the end of the log names no originals. Its frames came from slices that were
         // not sealed, so they are looked for there.
@@ -139,7 +145,7 @@ fn is_unfinished_copy(piece: &Piece, all: &[Piece]) -> bool {
     }
 }
 
-/// A crash may leave a finished copy beside its originals.
+/// Removes or quarantines the originals of finished copies, which a crash may have left behind.
 fn drop_replaced<D: Disk>(disk: &D, inventory: &mut Inventory) {
     let mut replaced = Vec::new();
     for piece in &inventory.pieces {
@@ -164,9 +170,9 @@ fn drop_replaced<D: Disk>(disk: &D, inventory: &mut Inventory) {
     });
 }
 
-/// A copy that failed at its very end is made again under another number. Removed, but not for
-/// sure, the first one may come back by a power cut: of two copies that begin with the same write
-/// the one that goes further counts, or the later one.
+/// Removes duplicate copies. A copy that fails at its very end is made again under another number,
+/// and the first one can reappear after a power cut if its removal was not durable. Of two copies
+/// that begin with the same write, the longer one is kept, or the later one if they are equal.
 fn drop_doubled<D: Disk>(disk: &D, inventory: &mut Inventory) {
     let copies = |piece: &Piece| match &piece.content {
         Content::Sealed(summary) => Some((summary.first_sequence, summary.last_sequence)),
@@ -196,6 +202,7 @@ fn drop_doubled<D: Disk>(disk: &D, inventory: &mut Inventory) {
         .retain(|piece| !doubled.contains(&piece.number));
 }
 
+/// Reads the summary of a slice, or scans the slice if it has none.
 fn piece<D: Disk>(disk: &D, secret: Secret, number: u64) -> Result<Piece, DiskError> {
     let poisoned_at = retry::ask(disk, || disk.read_file(&poison_file(number), 8));
     let poisoned_at = DiskError::unless_denied(poisoned_at)?.ok().flatten();
@@ -212,10 +219,10 @@ fn piece<D: Disk>(disk: &D, secret: Secret, number: u64) -> Result<Piece, DiskEr
         });
     }
     let mut scanned = scan::scan_at_start(disk, number, secret)?;
-    // Without anything that was read it may have held anything.
+    // If the slice is partly unreadable and nothing was found, it may have held anything.
     let mut damaged = scanned.is_empty() && scanned.seen == Seen::Part;
     if scanned.is_empty() && scanned.foreign && Secret::beside(disk, number)? != Some(secret) {
-        // Nobody can tell its contents, and it is not ours to remove.
+        // Its contents cannot be verified, and this store must not delete another store's data.
         log::error!(
             "slices/{number} seems to belong to another data folder, so it is moved to \
              quarantine/; if you need it, take it back to its own folder"

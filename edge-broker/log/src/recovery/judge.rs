@@ -1,8 +1,9 @@
-//! Judges the slices: which frames count, which are lost, which are not proven yet.
+//! Decides which recovered frames belong to the log, which are lost, and which are not yet known to
+//! be durable.
 //!
-//! `chain` follows the writes and knows numbers only; here they become frames kept, slices marked
-//! as damaged, ranges to be told as lost, and the tail. Called once, when a store is opened; it
-//! reads the disk and changes nothing there.
+//! `chain` works on sequence numbers only. This module turns its verdict into accepted frames,
+//! damaged slices, lost ranges to report, and the tail. It runs once, when a store is opened, and
+//! reads the disk without changing it.
 
 use super::chain::{self, Gap, Section};
 use super::piece::{Content, Piece};
@@ -11,9 +12,9 @@ use crate::scan::Found;
 use crate::slice_index::SliceIndex;
 use crate::{Disk, DiskError, LostRange, loss};
 
-/// The verdict of the chain of writes about the slices.
+/// The result of checking the slices against the chain of writes.
 pub struct Judged {
-    /// The highest write of which anything is there.
+    /// The highest write sequence of which any trace was found.
     pub highest: u64,
     pub lost: Vec<LostRange>,
 }
@@ -24,7 +25,8 @@ pub fn durable(known: Option<Identity>, pieces: &[Piece]) -> u64 {
     proven.max(known.map_or(0, |identity| identity.mark.sequence))
 }
 
-/// The identity with the commit index of the journals, which are synced more often than its file.
+/// Raises the identity's commit index to that in the journals, which are synced more often than the
+/// identity file.
 pub fn with_commit_index(mut known: Identity, pieces: &[Piece]) -> Identity {
     let notes = pieces
         .iter()
@@ -37,7 +39,7 @@ pub fn with_commit_index(mut known: Identity, pieces: &[Piece]) -> Identity {
     known
 }
 
-/// Sorts out which frames count, and marks the slices that lost some as damaged.
+/// Decides which frames belong to the log, and marks the slices that lost frames as damaged.
 pub fn judge(
     known: Option<Identity>,
     checkpoint_index: u64,
@@ -75,14 +77,15 @@ pub fn judge(
             .push(lost_range(gap, mark.filter(|mark| mark.sequence == gap.to)));
     }
     let unread = unread_end(known, pieces);
-    // Beside a loss with a name it would tell nothing new.
+    // This vague loss adds nothing if another loss is already reported.
     judged
         .lost
         .extend(unread.filter(|_| judged.lost.is_empty()));
     judged
 }
 
-/// Adds the records to the losses, as far as the rest of the damaged slices tells them.
+/// Adds record offsets to the lost ranges, where they can be inferred from what remains of the
+/// damaged slices.
 pub fn name_lost_records<D: Disk>(disk: &D, pieces: &[Piece], lost: &mut [LostRange]) {
     let mut named = Vec::new();
     for piece in pieces.iter().filter(|it| it.damaged && !it.is_reduced()) {
@@ -104,11 +107,12 @@ pub fn name_lost_records<D: Disk>(disk: &D, pieces: &[Piece], lost: &mut [LostRa
     }
 }
 
-/// After the durable mark only what is read tells what was written. What was answered for last may
-/// lie where the disk cannot read: that is no torn tail.
+/// Reports a possible loss if the end of the log is partly unreadable or its journal is missing.
+/// Writes after the durable mark are known only by reading them. The unreadable part may hold
+/// acknowledged writes, so it cannot be treated as a torn tail.
 fn unread_end(known: Option<Identity>, pieces: &mut [Piece]) -> Option<LostRange> {
     if known.is_some_and(|identity| identity.clean) {
-        // A store that stopped in order knows its last write.
+        // After a clean shutdown, the durable mark is the last write.
         return None;
     }
     let newest = pieces.iter().rposition(|piece| !piece.is_empty());
@@ -142,7 +146,8 @@ fn is_dropped(gap: &Gap, sections: &[Section], checkpoint_index: u64) -> bool {
     not_void <= checkpoint_index || behind <= gap.index_before
 }
 
-/// Without a durable mark nothing else tells that there was something in such a slice.
+/// Reports a loss for a damaged slice in which nothing was found. Without a durable mark, nothing
+/// else would reveal that it held data.
 fn unknown_loss(piece: &Piece) -> Option<LostRange> {
     let is_unknown = piece.damaged && piece.is_empty() && !piece.is_read_in_part();
     is_unknown.then(|| LostRange {
@@ -166,9 +171,9 @@ fn lost_range(gap: &Gap, mark: Option<Mark>) -> LostRange {
     }
 }
 
-/// Takes the last writes out, to be copied to a new slice. Perhaps they were answered for and never
-/// synced. That they can be read proves nothing, and after a sync that failed another one may find
-/// nothing to do.
+/// Takes the writes after `durable` out of their slices, to be copied to a new slice. They may have
+/// been acknowledged, or may never have been synced. Being readable does not prove that they are
+/// durable. Nor would another sync, which may find nothing to write after a failed one.
 ///
 /// A write that cannot be read any more, though it could a moment ago, ends the tail and is lost.
 pub fn take_tail<D: Disk>(
@@ -177,7 +182,7 @@ pub fn take_tail<D: Disk>(
     durable: u64,
 ) -> Result<(Vec<Found>, Option<LostRange>), DiskError> {
     let (mut tail, mut lost) = (Vec::new(), None);
-    // Frames that were rewritten or imported are no raft entries.
+    // Rewritten or imported frames are no longer complete Raft entries.
     for piece in pieces.iter_mut().filter(|piece| !piece.is_reduced()) {
         if let Content::Scanned {
             accepted, scanned, ..

@@ -1,4 +1,4 @@
-//! Opening: from what the disk holds to a log that goes on.
+//! Recovery: opens a store, and rebuilds a usable log from whatever the disk holds.
 //!
 //! ```text
 //! identity ──┐
@@ -6,12 +6,13 @@
 //! slices ────┘   what is       what      catalog,    what a start goes on
 //!                there         counts    salvage     from
 //! ```
-//! Slices count in write order. A gap in the chain of writes is a torn tail when nobody can have
-//! been told that it was on the disk, otherwise a loss: then what is left of the slice is copied,
-//! the original goes to quarantine, and the store begins a new incarnation. Of sealed slices the
-//! frames after the checkpoint are read (`sealed`), since the replay would stop at one that is
-//! lost. Opening never refuses for damage. Called by `Store::open`; the store that comes of it
-//! writes what is not proven again.
+//! Slices are processed in write order. A gap in the chain of writes is a torn tail if the missing
+//! writes cannot have been reported as durable. Any other gap is a loss: the rest of the slice is
+//! copied, the original is quarantined, and the store begins a new incarnation.
+//!
+//! In sealed slices, the frames after the checkpoint are verified (see `sealed`), because the
+//! replay would stop at a lost one. Damage never prevents opening. The opened store writes the
+//! frames again that are not proven to be durable.
 
 mod bounds;
 mod chain;
@@ -36,7 +37,7 @@ use crate::store::{Names, Start, Store};
 use crate::{Checkpoint, Disk, DiskError, LostRange, OpenError, Recovery, StoreConfig, checkpoint};
 
 impl<D: Disk> Store<D> {
-    /// Opens what the disk holds, or begins there.
+    /// Opens and recovers the store on `disk`, or creates one if the disk is empty.
     pub fn open(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery), OpenError> {
         open(disk, config)
     }
@@ -105,8 +106,9 @@ fn open<D: Disk>(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery), O
     Ok(recovering.finish(pieces)?)
 }
 
-/// Whether retention took the beginning of the log. It does so only after a checkpoint, so one
-/// that is not there was lost; what damage took while there was none is just gone.
+/// Whether retention may have removed the beginning of the log. It does so only after a checkpoint,
+/// so a missing checkpoint must then have been lost. If there never was a checkpoint, a missing
+/// beginning is ordinary damage.
 fn may_be_trimmed(known: Option<Identity>, pieces: &[Piece]) -> bool {
     let had_checkpoint = known.is_none_or(|identity| identity.had_checkpoint);
     had_checkpoint && pieces.first().is_some_and(Piece::is_trimmed)
@@ -114,7 +116,7 @@ fn may_be_trimmed(known: Option<Identity>, pieces: &[Piece]) -> bool {
 
 const SYNC_ATTEMPTS: usize = 3;
 
-/// A store on its way up.
+/// The state of a store during recovery.
 struct Recovering<D: Disk> {
     disk: D,
     config: StoreConfig,
@@ -126,19 +128,19 @@ struct Recovering<D: Disk> {
     covered_index: u64,
     lost: Vec<LostRange>,
     quarantined: Vec<String>,
-    /// The last write that counts and is durable.
+    /// The last accepted write that is durable.
     top: u64,
-    /// Frames written after it.
+    /// The frames written after `top`, which are not known to be durable.
     tail: Vec<Found>,
-    /// The highest write of which anything is there.
+    /// The highest write sequence of which any trace was found.
     highest: u64,
-    /// Of another log, and not finished.
+    /// The slices of an unfinished import.
     imported: Imported,
-    /// There was something here before.
+    /// Whether the store had been written to before this start.
     begun: bool,
     unsynced: Option<Vec<u64>>,
     unwanted: Unwanted,
-    /// For the first slice that this life creates.
+    /// The number of the first slice that this process creates.
     next_number: u64,
 }
 
@@ -177,7 +179,7 @@ impl<D: Disk> Recovering<D> {
         Ok((store, recovery))
     }
 
-    /// The report of the start. Its proven index is known only when the tail is copied.
+    /// Builds the recovery report. The caller fills in `proven_index` once the tail is copied.
     fn report(
         &mut self,
         slices: usize,

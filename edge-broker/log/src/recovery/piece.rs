@@ -1,7 +1,7 @@
 //! One slice as recovery finds it: sealed and known by its summary, or read frame by frame.
 //!
-//! A piece answers what `judge` asks of it and keeps what `judge` says counts. It changes nothing
-//! on the disk: `inventory` finds the pieces, `rebuild` takes them into the log.
+//! A `Piece` provides the facts that `judge` needs, and records which frames it accepted. It
+//! changes nothing on the disk. `inventory` finds the pieces, and `rebuild` adds them to the log.
 
 use super::chain::{Section, Write};
 use crate::identity::Mark;
@@ -14,11 +14,11 @@ use crate::{Disk, DiskError, LostRange, Seen};
 pub struct Piece {
     pub number: u64,
     pub content: Content,
-    /// The slice was given up after a failed write, and counts up to this one.
+    /// Set if the slice was abandoned after a failed write. It is valid up to this write sequence.
     pub poisoned_at: Option<u64>,
-    /// Frames of it are lost: to be salvaged.
+    /// Whether the slice has lost frames and must be salvaged.
     pub damaged: bool,
-    /// The salvage of a sealed slice that has lost frames, with what is left of it.
+    /// The readable remainder, if this is a sealed slice that has lost frames.
     pub salvage: Option<Salvage>,
 }
 
@@ -29,34 +29,34 @@ pub struct Salvage {
     pub kept: Vec<Meta>,
 }
 
-/// The knowledge of a slice.
+/// What recovery knows about a slice's contents.
 pub enum Content {
-    /// Closed for good.
+    /// A sealed slice, known by its stored summary.
     Sealed(Box<Summary>),
-    /// Looked through.
+    /// A slice without a summary, which was scanned.
     Scanned {
         scanned: Box<Scanned>,
-        /// The writes that count, once that is judged.
+        /// The write sequences that `judge` has accepted.
         accepted: Vec<u64>,
-        /// The last write it stands for.
+        /// The last write sequence that the slice covers, even if that write is lost.
         covers: u64,
     },
 }
 
 impl Salvage {
-    /// Reads one of them again.
+    /// Reads one of the surviving frames.
     pub fn read<D: Disk>(&self, disk: &D, number: u64, frame: &Meta) -> Result<Found, DiskError> {
         self.scanned.read_patiently(disk, number, frame.sequence)
     }
 }
 
 impl Piece {
-    /// The write accepted before its first one.
+    /// The write that was accepted before the slice's first write.
     pub fn continues(&self) -> u64 {
         match &self.content {
             Content::Sealed(summary) => summary.continues,
             Content::Scanned { scanned, .. } => {
-                // Without a header, no more than its first frame vouches for.
+                // Without a header, fall back to the durable mark stored in the first frame.
                 let first = scanned.frames.first().map(|frame| frame.envelope.durable);
                 scanned
                     .header
@@ -74,7 +74,7 @@ impl Piece {
         matches!(&self.content, Content::Scanned { scanned, .. } if scanned.is_empty())
     }
 
-    /// The slice's position in write order; one without anything comes last.
+    /// The slice's position in write order. An empty slice comes last.
     pub fn order(&self) -> u64 {
         match &self.content {
             Content::Sealed(summary) => summary.first_sequence,
@@ -86,7 +86,7 @@ impl Piece {
         }
     }
 
-    /// The highest write of which it proves that it was durable.
+    /// The highest write that this slice proves to have been durable.
     pub fn proves(&self) -> u64 {
         match &self.content {
             Content::Sealed(summary) => summary.last_sequence,
@@ -135,7 +135,7 @@ impl Piece {
         }
     }
 
-    /// Whether a write was found in it when it was looked through.
+    /// Whether the scan found this write in the slice.
     pub fn has_scanned(&self, sequence: u64) -> bool {
         let Content::Scanned { scanned, .. } = &self.content else {
             return false;
@@ -166,7 +166,7 @@ impl Piece {
         }
     }
 
-    /// The smallest index that counts in it: earlier slices are void from there on.
+    /// The lowest accepted Raft index in the slice. It overwrites earlier slices from there on.
     pub fn voids_from(&self) -> u64 {
         match &self.content {
             Content::Sealed(summary) => summary.voids_from,
@@ -193,7 +193,7 @@ impl Piece {
         }
     }
 
-    /// The last write that counts.
+    /// The last accepted write in the slice.
     pub fn last_accepted(&self) -> Option<u64> {
         if self
             .salvage
@@ -208,7 +208,7 @@ impl Piece {
         }
     }
 
-    /// The last index in it.
+    /// The last Raft index in the slice.
     pub fn last_index(&self) -> u64 {
         match &self.content {
             Content::Sealed(summary) => summary.last_index,
@@ -219,7 +219,7 @@ impl Piece {
         }
     }
 
-    /// The size of the frames that were found when it was looked through.
+    /// The total size of the frames that the scan found.
     pub fn data_bytes(&self) -> u64 {
         let Content::Scanned { scanned, .. } = &self.content else {
             return 0;
@@ -228,7 +228,7 @@ impl Piece {
         frames.map(|it| u64::from(it.envelope.data_bytes)).sum()
     }
 
-    /// The last write of which anything is there.
+    /// The highest write sequence of which the slice has any trace.
     pub fn last_sequence(&self) -> u64 {
         match &self.content {
             Content::Sealed(summary) => summary.last_sequence,
@@ -236,7 +236,7 @@ impl Piece {
         }
     }
 
-    /// Keeps the frames that count.
+    /// Records `counts` as the accepted writes. In a copy, all writes are accepted.
     pub fn accept(&mut self, counts: &[u64]) {
         let closed = matches!(self.section(), Section::Closed { .. });
         if let Content::Scanned {
@@ -253,7 +253,8 @@ impl Piece {
         }
     }
 
-    /// The write of the durable mark must be the one that was marked.
+    /// Returns a loss if the slice has the write of the durable mark, but with a different
+    /// checksum.
     pub fn misses_mark(&self, mark: &Mark) -> Option<LostRange> {
         let Content::Scanned {
             accepted, scanned, ..
@@ -262,7 +263,7 @@ impl Piece {
             return None;
         };
         if scanned.is_reduced() {
-            // It was written before its checksum could be known.
+            // The checksum in the mark does not apply to a rewritten or imported frame.
             return None;
         }
         accepted.binary_search(&mark.sequence).ok()?;

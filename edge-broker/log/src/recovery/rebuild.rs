@@ -4,8 +4,8 @@
 //! sealed ──> catalog          newest ──> opened, to go on in it
 //! others ──> catalog, frame by frame     damaged ──> copied, original to quarantine
 //! ```
-//! `judge` settles before which frames count. Called by the opening of a store, once for each
-//! slice.
+//! `judge` has already decided which frames belong to the log. This runs once for each slice when a
+//! store is opened.
 
 use std::sync::Arc;
 
@@ -25,8 +25,8 @@ use crate::{Disk, DiskError, LostRange};
 const REOPENED_BYTES_MAX: u64 = 1 << 20;
 
 impl<D: Disk> Recovering<D> {
-    /// Takes all slices in; the newest is gone on with, unless a tail is to be copied first, or a
-    /// new incarnation begins: all of a slice has one store id.
+    /// Adds all slices to the log. Writing continues in the newest one, unless a tail must be
+    /// copied first, or a new incarnation begins (all writes of a slice have the same store id).
     pub(super) fn rebuild(&mut self, pieces: Vec<Piece>) -> Result<Built<D>, DiskError> {
         let mut built = Built {
             catalog: Catalog::default(),
@@ -38,8 +38,8 @@ impl<D: Disk> Recovering<D> {
         };
         let newest = pieces.iter().rposition(|piece| !piece.is_empty());
         for (at, piece) in pieces.into_iter().enumerate() {
-            // After an import that is not finished comes a slice of its own: by that the next
-            // start knows that entries came after all.
+            // After an unfinished import, new entries go to a new slice. That is how the next start
+            // can see that the import was abandoned.
             let is_last = self.tail.is_empty() && self.imported.slices.is_empty();
             let may_go_on = Some(at) == newest && is_last && !self.is_renewed();
             self.take(&mut built, piece, may_go_on)?;
@@ -47,7 +47,7 @@ impl<D: Disk> Recovering<D> {
         Ok(built)
     }
 
-    /// Takes a slice into the log.
+    /// Adds one slice to the log. `may_go_on` allows writing to continue in it.
     fn take(
         &mut self,
         built: &mut Built<D>,
@@ -55,7 +55,7 @@ impl<D: Disk> Recovering<D> {
         may_go_on: bool,
     ) -> Result<(), DiskError> {
         if piece.is_empty() {
-            // Created ahead; nobody knows whether it was synced.
+            // The slice was created in advance, and may never have been synced.
             match piece.damaged {
                 true => self.quarantine(piece.number),
                 false => self.unwanted.remove(&self.disk, piece.number),
@@ -68,7 +68,7 @@ impl<D: Disk> Recovering<D> {
                 None => built.add_sealed(piece.number, *summary, file_bytes),
                 Some(left) => return self.copy_sealed(built, piece.number, &summary, left),
             },
-            // The tail may be in it: not before that is copied.
+            // The slice may hold the tail, so it cannot be removed until the tail is copied.
             Content::Scanned { ref accepted, .. } if accepted.is_empty() => {
                 built.leftovers.push(Leftover {
                     number: piece.number,
@@ -80,8 +80,8 @@ impl<D: Disk> Recovering<D> {
         Ok(())
     }
 
-    /// Lists a slice that was not sealed. The newest is opened to go on in it, if it is small; a
-    /// damaged one is copied.
+    /// Adds an unsealed slice to the catalogue. The newest slice is reopened for writing if it is
+    /// small. A damaged slice is copied.
     fn reopen(
         &mut self,
         built: &mut Built<D>,
@@ -106,16 +106,16 @@ impl<D: Disk> Recovering<D> {
         }
         if let Some(entry) = built.catalog.get_mut(number) {
             entry.summary.reduced = piece.is_reduced();
-            // Upkeep copies it.
+            // Upkeep later copies a slice that has either flag.
             entry.poisoned = piece.poisoned_at.is_some();
             entry.journaled = is_journaled;
         }
         Ok(())
     }
 
-    /// Opens the newest slice. sled may find less in it than there is: then what is there is
-    /// copied from memory. On a read-only filesystem it is left as it is, and the next write
-    /// begins a new one.
+    /// Reopens the newest slice for writing. If sled recovers less than the scan found, the frames
+    /// are copied from memory to a new slice. On a read-only filesystem the slice is left as it is,
+    /// and the next write begins a new one.
     fn go_on(
         &mut self,
         built: &mut Built<D>,
@@ -164,8 +164,8 @@ impl<D: Disk> Recovering<D> {
         Ok(())
     }
 
-    /// Copies what is left of a damaged slice, then moves the original aside. While the tail,
-    /// which may be in it, is not copied, that is left to upkeep.
+    /// Copies what is left of a damaged slice, then quarantines the original. If there is a tail
+    /// still to be copied, this is left to upkeep, because the tail may be in this slice.
     fn salvage(
         &mut self,
         built: &mut Built<D>,
@@ -195,7 +195,8 @@ impl<D: Disk> Recovering<D> {
         Ok(())
     }
 
-    /// Whether the copy is made; otherwise upkeep tries it again.
+    /// Copies `frames` to a new slice that replaces `piece`. Returns `false` if that fails, in
+    /// which case upkeep retries it.
     fn copy(
         &mut self,
         built: &mut Built<D>,
@@ -214,7 +215,8 @@ impl<D: Disk> Recovering<D> {
         Ok(is_copied)
     }
 
-    /// Takes the copy of a slice in and moves the original aside; false if there is no copy now.
+    /// Adds the copy of a slice to the log and quarantines the original. Returns `false` if the
+    /// copy failed.
     pub(super) fn take_copy(
         &mut self,
         built: &mut Built<D>,
@@ -242,8 +244,8 @@ impl<D: Disk> Recovering<D> {
         }
     }
 
-    /// Lists a damaged slice as it is; upkeep tries the copy again. A frame that cannot be read now
-    /// has its place in the list: upkeep copies it, or tells that it is lost.
+    /// Adds a damaged slice to the catalogue as it is, for upkeep to copy later. Frames that cannot
+    /// be read now are indexed too, so that upkeep either copies them or reports them as lost.
     fn serve_damaged(
         &self,
         built: &mut Built<D>,
@@ -281,7 +283,7 @@ impl<D: Disk> Recovering<D> {
     }
 }
 
-/// A frame that was there a moment ago.
+/// Describes the loss of a frame that the scan found, but that can no longer be read.
 pub fn gone(frame: &Meta, error: &DiskError) -> LostRange {
     LostRange {
         first_index: frame.envelope.index,
@@ -291,7 +293,7 @@ pub fn gone(frame: &Meta, error: &DiskError) -> LostRange {
     }
 }
 
-/// A copy of what counts in a slice that was read frame by frame.
+/// Plans a copy of the accepted frames of a scanned slice.
 fn salvage_plan(piece: &Piece, number: u64) -> Option<Plan> {
     let Content::Scanned {
         scanned, covers, ..
@@ -312,12 +314,12 @@ fn salvage_plan(piece: &Piece, number: u64) -> Option<Plan> {
     })
 }
 
-/// The log as it is put together.
+/// The log that is being rebuilt.
 pub struct Built<D: Disk> {
     pub catalog: Catalog,
     pub active: Option<Active<D>>,
     pub held: Vec<(u64, Held<D>)>,
-    /// Slices in which nothing counts.
+    /// Slices without any accepted frame.
     pub leftovers: Vec<Leftover>,
     pub last_crc: u32,
     pub next_number: u64,
@@ -368,7 +370,8 @@ fn open_slice<D: Disk>(disk: &D, number: u64) -> Result<D::Slice, DiskError> {
     }
 }
 
-/// Whether the engine finds a frame to its end: what it recovers may end within one.
+/// Checks that the engine has the first and last part of a frame, because its recovery may stop in
+/// the middle of one.
 fn has_frame(slice: &impl Values, frame: &Found) -> Result<(), DiskError> {
     let sequence = frame.sequence;
     for part in [0, frame.envelope.parts() - 1] {

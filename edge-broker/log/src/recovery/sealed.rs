@@ -1,10 +1,12 @@
-//! Sealed slices of which a start reads more than the summary: is it all there?
+//! Verifies the frames in sealed slices that have to be replayed at start-up.
 //!
-//! Frames after the checkpoint are replayed, so they are read here before anything is promised.
-//! Missing frames are told by name, and with the loss a new incarnation begins: a frame that nobody
-//! can apply would let its offsets be given twice. The rest is copied, and the original goes to
-//! quarantine. Frames before the checkpoint are checked when somebody reads them. Called by the
-//! opening of a store, after `judge`.
+//! Frames after the checkpoint are replayed, so they are read here before the store accepts writes.
+//! Missing frames are reported, and the loss starts a new incarnation, because the offsets of a
+//! frame that cannot be applied would be assigned twice. The rest of the slice is copied, and the
+//! original is quarantined.
+//!
+//! Frames before the checkpoint are verified only when they are read. This runs when a store is
+//! opened, after `judge`.
 
 use std::sync::Arc;
 
@@ -19,7 +21,8 @@ use crate::secret::Secret;
 use crate::slice_index::{self, SliceIndex, Summary};
 use crate::{Disk, DiskError, LostRange, Seen, retry, value};
 
-/// Reads what a start needs of the sealed slices, and notes what must be salvaged.
+/// Reads the frames after the checkpoint in sealed slices. Marks damaged slices for salvage, and
+/// returns the losses.
 pub fn check<D: Disk>(
     disk: &D,
     secret: Secret,
@@ -49,13 +52,13 @@ pub fn check<D: Disk>(
     Ok(lost)
 }
 
-/// A sealed slice, and the indexes that a start needs of it: `first..end`.
+/// A sealed slice, and the range `first..end` of its indexes that must be replayed.
 struct Needed<'a> {
     number: u64,
     summary: &'a Summary,
     first: u64,
     end: u64,
-    /// Later slices void it from here on.
+    /// The index from which later slices have overwritten this one.
     void_from: u64,
 }
 
@@ -66,7 +69,7 @@ impl Needed<'_> {
         disk: &D,
         secret: Secret,
     ) -> Result<Option<(Salvage, Option<LostRange>)>, DiskError> {
-        // Frames of a rewritten slice are no raft entries any more.
+        // The frames of a rewritten slice are no longer complete Raft entries.
         if self.first >= self.end || self.summary.reduced {
             return Ok(None);
         }
@@ -89,12 +92,12 @@ impl Needed<'_> {
             }),
             None => self.lost_indexes(&kept),
         };
-        // With its index gone, whoever looks for a frame would stop at what cannot be read.
+        // Without an index, a search for a frame would fail at the unreadable part.
         let is_whole = lost.is_none() && (index.is_some() || scanned.seen == Seen::All);
         Ok((!is_whole).then_some((Salvage { scanned, kept }, lost)))
     }
 
-    /// Whether every frame that a start needs can be read.
+    /// Whether every frame that must be replayed can be read.
     fn reads<D: Disk>(
         &self,
         disk: &D,
@@ -115,7 +118,8 @@ impl Needed<'_> {
         Ok(true)
     }
 
-    /// Without an index, which indexes are missing: those of a slice follow each other.
+    /// Finds the missing frames of a slice whose index is lost. This relies on the Raft indexes in
+    /// a slice being consecutive.
     fn lost_indexes(&self, kept: &[Meta]) -> Option<LostRange> {
         let is_lost = |index: &u64| kept.iter().all(|frame| frame.envelope.index != *index);
         let mut lost = (self.first..self.end).filter(is_lost);
@@ -132,7 +136,7 @@ impl Needed<'_> {
     }
 }
 
-/// The frames found that an index names.
+/// Returns the scanned frames that are listed in `index`.
 fn named(index: &SliceIndex, scanned: &Scanned) -> Vec<Meta> {
     let sequences: Vec<u64> = index.frames.iter().map(|frame| frame.sequence).collect();
     scanned.among(&sequences).copied().collect()
@@ -163,7 +167,8 @@ impl<D: Disk> Recovering<D> {
         }
     }
 
-    /// Lists what is left of it as if it were not sealed, until upkeep has copied it.
+    /// Adds the surviving frames to the catalogue as an unsealed slice, until upkeep has copied
+    /// them.
     fn serve_sealed(
         &self,
         built: &mut Built<D>,

@@ -1,10 +1,12 @@
-//! Checkpoints that cannot be read or are gone, and entries that only they stood for.
+//! Handles lost or unreadable checkpoints at start-up, and the entries that only they covered.
 //!
-//! Each is there twice and retention follows the second, so it takes two damaged files to come
-//! here. With the one before them a start goes on and names the entries between. With none, and a
-//! log that was trimmed, nobody knows which topics there are: retention would take every record for
-//! one of a deleted topic. So all slices go to quarantine, and the checkpoints with them, for
-//! whoever can tell, and the log begins anew. Called by the opening of a store.
+//! Each checkpoint is stored twice, and retention waits for the second copy, so this takes two
+//! damaged files. If the previous checkpoint is intact, the store starts from it and reports the
+//! entries missing in between.
+//!
+//! If no checkpoint is left and the log was trimmed, the topics are unknown, and retention would
+//! treat every record as belonging to a deleted topic. All slices and checkpoints are then
+//! quarantined for manual recovery, and the log starts empty.
 
 use super::Recovering;
 use super::inventory::Unwanted;
@@ -12,7 +14,7 @@ use super::piece::{Content, Piece};
 use crate::catalog::{Catalog, SliceEntry};
 use crate::{Disk, LostRange, checkpoint};
 
-/// Whether the first entry there ever was is there: then all state can be made anew.
+/// Whether the log still has entry 1, so that all state can be rebuilt without a checkpoint.
 pub fn begins_at_first(pieces: &[Piece]) -> bool {
     let first_index = |piece: &Piece| match &piece.content {
         _ if piece.is_reduced() => None,
@@ -25,7 +27,7 @@ pub fn begins_at_first(pieces: &[Piece]) -> bool {
         .any(|first| first == 1)
 }
 
-/// Moves all slices aside, and then the checkpoints.
+/// Quarantines all slices, and then the checkpoints. Returns their new paths and the loss.
 pub fn put_aside<D: Disk>(
     disk: &D,
     pieces: &mut Vec<Piece>,
@@ -39,7 +41,8 @@ pub fn put_aside<D: Disk>(
             false => moved.extend(unwanted.quarantine(disk, piece.number)),
         }
     }
-    // Not before: with slices and without these a start would take the records for dead ones.
+    // The checkpoints go last. A start that found slices but no checkpoint files would treat the
+    // records as dead.
     if unwanted.to_quarantine.is_empty() {
         match checkpoint::quarantine_all(disk) {
             Ok(names) => moved.extend(names),
@@ -58,8 +61,9 @@ pub fn put_aside<D: Disk>(
 }
 
 impl<D: Disk> Recovering<D> {
-    /// Names what is missing between the checkpoint and the log, unless that was done before: then
-    /// the newest slice is of another incarnation than the one behind the hole.
+    /// Reports the entries missing between the checkpoint and the start of the log. If the newest
+    /// slice belongs to a different incarnation than the first one after the hole, an earlier start
+    /// has already reported them.
     pub(super) fn note_hole(&mut self, catalog: &Catalog) {
         let covered = self
             .checkpoint

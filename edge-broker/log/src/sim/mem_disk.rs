@@ -1,4 +1,5 @@
-//! A disk in memory that forgets, tears, reorders and lies by a seed.
+//! An in-memory disk that injects faults from a seed: lost, torn and reordered writes, and syncs
+//! that falsely report success.
 //!
 //! ```text
 //! put, write_at ──> pending ── sync ──> durable
@@ -7,12 +8,12 @@
 //!                            bytes, or garbage; unsynced creations, renames and removals
 //!                            happened or did not
 //! ```
-//! After a failed sync what it covered can never become durable any more, though it still reads
-//! back; that is what Linux does. A lying sync answers Ok and keeps nothing. The same seed and the
-//! same calls give the same disk. No clock, file or thread is used: time goes on by `advance_ms`.
+//! As on Linux, data covered by a failed sync can still be read, but no later sync makes it
+//! durable. A lying sync returns `Ok` and persists nothing. The same seed and the same calls give
+//! the same disk. No clock, file or thread is used, and time passes only through `advance_ms`.
 //!
-//! Here is what a test asks of the disk; what is on it and what a cut does to it is in the modules
-//! below. Simulations here and in edge-site use it.
+//! This module has the controls for tests. The disk's contents and the effects of a power cut are
+//! in its submodules. The simulations in this crate and in edge-site use it.
 
 mod closed;
 mod contents;
@@ -29,18 +30,18 @@ pub use slice::MemSlice;
 
 use crate::DiskError;
 
-/// Faults by chance, besides those that a test asks for directly.
+/// Random faults, in addition to those that a test injects directly.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Faults {
-    /// One sync in so many fails with EIO; 0 = none.
+    /// On average, one in this many syncs fails with EIO. 0 means never.
     pub sync_fails_one_in: u32,
-    /// One sync in so many answers Ok and keeps nothing; 0 = none.
+    /// On average, one in this many syncs returns `Ok` but persists nothing. 0 means never.
     pub sync_lies_one_in: u32,
-    /// One read of a value in so many fails with EIO; 0 = none.
+    /// On average, one in this many reads of a value fails with EIO. 0 means never.
     pub read_fails_one_in: u32,
 }
 
-/// Counts of what happened to a disk, for tests that want to know that it did.
+/// Event counters of a disk, with which tests check that an event happened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemStats {
     /// Operations that change the disk.
@@ -51,7 +52,7 @@ pub struct MemStats {
     pub syncs_failed: u64,
     /// Power cuts.
     pub power_cuts: u64,
-    /// Closed slices looked through from end to end.
+    /// Full scans of closed slices.
     pub looked_through: u64,
 }
 
@@ -93,8 +94,8 @@ impl MemDisk {
         }
     }
 
-    /// The power goes: what was not synced is lost, kept, torn or garbage, by the seed. Handles
-    /// from before fail from now on; begin anew with the returned one.
+    /// Simulates a power cut. The seed decides whether unsynced data survives, or is lost, torn or
+    /// garbled. Existing handles fail from now on, so use the returned one.
     #[must_use]
     pub fn power_cut(&self) -> MemDisk {
         let mut contents = self.lock();
@@ -106,8 +107,8 @@ impl MemDisk {
         self.restarted()
     }
 
-    /// The process is killed and started again: everything written is still there, synced or not.
-    /// Handles from before fail from now on; begin anew with the returned one.
+    /// Simulates killing and restarting the process. All written data survives, synced or not.
+    /// Existing handles fail from now on, so use the returned one.
     #[must_use]
     pub fn restarted(&self) -> MemDisk {
         let mut contents = self.lock();
@@ -127,7 +128,7 @@ impl MemDisk {
         }
     }
 
-    /// Another disk with the same on it, as `dd` makes one.
+    /// Returns an independent copy of the disk, like an image made with `dd`.
     #[must_use]
     pub fn image(&self) -> MemDisk {
         let mut contents = self.lock().clone();
@@ -139,7 +140,7 @@ impl MemDisk {
         }
     }
 
-    /// Lets the disk's clock go on.
+    /// Advances the disk's clock.
     pub fn advance_ms(&self, ms: u64) {
         let mut contents = self.lock();
         contents.now_ms += ms;
@@ -149,17 +150,18 @@ impl MemDisk {
             .for_each(|inner| inner.advance_ms(ms));
     }
 
-    /// After so many more operations everything fails, until the power cut or restart.
+    /// Lets `operations` more operations succeed. After that everything fails, until a power cut or
+    /// restart.
     pub fn crash_after(&self, operations: u64) {
         self.lock().crash_in = Some(operations);
     }
 
-    /// Whether [`crash_after`](MemDisk::crash_after) has struck.
+    /// Whether the crash scheduled by [`crash_after`](MemDisk::crash_after) has happened.
     pub fn is_crashed(&self) -> bool {
         self.lock().crashed
     }
 
-    /// The next so many syncs fail.
+    /// Makes the next `count` syncs fail.
     pub fn fail_syncs(&self, count: u32) {
         self.lock().fail_syncs = count;
     }
@@ -169,32 +171,33 @@ impl MemDisk {
         self.lock().fail_sync_nth = nth.checked_sub(1);
     }
 
-    /// After so many reads of plain files and closed slices so many fail.
+    /// Lets `after` reads of plain files and closed slices succeed, then fails the next `count`.
     pub fn fail_reads(&self, after: u32, count: u32) {
         let mut contents = self.lock();
         contents.fail_reads = (after, count);
         contents.denies = false;
     }
 
-    /// After so many such reads the system denies all others, as those of another user's files.
+    /// Lets `after` reads of plain files and closed slices succeed, then denies all further ones,
+    /// as if the files belonged to another user.
     pub fn deny_reads(&self, after: u32) {
         let mut contents = self.lock();
         contents.fail_reads = (after, u32::MAX);
         contents.denies = true;
     }
 
-    /// Makes the filesystem one that takes no writes, or one that does again.
+    /// Makes the filesystem read-only, or writable again.
     pub fn set_read_only(&self, read_only: bool) {
         self.lock().read_only = read_only;
     }
 
-    /// Sets the size of a page, as another kernel does.
+    /// Sets the page size, to simulate a different kernel.
     #[doc(hidden)]
     pub fn set_block_bytes(&self, bytes: usize) {
         self.lock().block_bytes = bytes;
     }
 
-    /// Sets the faults that come by chance.
+    /// Sets the rates of random faults.
     pub fn set_faults(&self, faults: Faults) {
         self.lock().faults = faults;
     }
@@ -224,8 +227,8 @@ impl MemDisk {
         true
     }
 
-    /// After so many reads the disk cannot read the n-th value of a slice any more, 0 being the
-    /// first; false when the slice has no such value.
+    /// Makes the `nth` value of a slice (counted from 0) unreadable after `reads` more reads.
+    /// Returns `false` if there is no such value.
     pub fn spoil_value(&self, number: u64, nth: usize, reads: u32) -> bool {
         let mut contents = self.lock();
         let slice = contents.slices.get_mut(&number);
@@ -236,14 +239,14 @@ impl MemDisk {
         })
     }
 
-    /// Makes a slice one of which nothing can be read, or one that can be read again.
+    /// Makes a whole slice unreadable, or readable again.
     pub fn set_unreadable(&self, number: u64, unreadable: bool) {
         if let Some(slice) = self.lock().slices.get_mut(&number) {
             slice.unreadable = unreadable;
         }
     }
 
-    /// Makes a slice one that cannot be removed or moved aside, or one that can again.
+    /// Sets whether attempts to remove or quarantine a slice fail.
     pub fn pin_slice(&self, number: u64, pinned: bool) {
         if let Some(slice) = self.lock().slices.get_mut(&number) {
             slice.pinned = pinned;
@@ -299,6 +302,7 @@ impl MemDisk {
         self.contents.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Locks the contents. Fails if the disk has crashed, or if this handle predates a restart.
     fn live(&self) -> Result<MutexGuard<'_, Contents>, DiskError> {
         let contents = self.lock();
         if contents.crashed || contents.generation != self.generation {

@@ -1,4 +1,4 @@
-//! The twin of the real disk, for simulations here and in edge-site.
+//! A simulated disk, for the simulations in this crate and in edge-site.
 
 mod mem_disk;
 

@@ -1,12 +1,13 @@
-//! Errors of the system, sorted: a bad disk, a full one, one without writes, or something denied.
+//! Classifies operating system errors as a failing disk, a full disk, a read-only filesystem or a
+//! denied operation.
 //!
 //! ```text
 //! open identity: EIO    ─▶ Io       what the file held may be gone
 //! open identity: EACCES ─▶ Denied   it is there, and belongs to another user
 //! ```
-//! A store that takes the second for the first gives up data that are whole. So a start is refused
-//! where the system denies a read: another user's file, too many open files, no memory. All of
-//! `sled_disk` turns its errors into [`DiskError`] here.
+//! A store that mistook a denial for an I/O error would give up intact data. It therefore refuses
+//! to start if the system denies a read, because of another user's file, too many open files or
+//! lack of memory. All of `sled_disk` converts its errors to [`DiskError`] here.
 
 use std::fs;
 use std::io::{Error, ErrorKind};
@@ -17,12 +18,12 @@ use rustix::io::Errno;
 
 use crate::DiskError;
 
-/// For `map_err`: what was done, and with which file.
+/// Returns a closure for `map_err` that converts an error from the operation `what` on `path`.
 pub fn io_error(what: &'static str, path: &Path) -> impl FnOnce(Error) -> DiskError {
     move |error| disk_error(what, path, &error)
 }
 
-/// An error of the system as the store sees it.
+/// Converts an operating system error to a `DiskError`.
 pub fn disk_error(what: &str, path: &Path, error: &Error) -> DiskError {
     let text = format!("{what} {}: {error}", path.display());
     match error.kind() {
@@ -39,12 +40,13 @@ pub fn disk_error(what: &str, path: &Path, error: &Error) -> DiskError {
     }
 }
 
-/// Whether an error says nothing about what is stored.
+/// Whether the system refused the operation, which implies nothing about the stored data.
 pub fn is_denial(error: &Error) -> bool {
     error.kind() == ErrorKind::PermissionDenied || remedy(error).is_some()
 }
 
-/// The remedy for a limit of the system: the disk works and no right is missing.
+/// Returns the remedy for an error caused by a resource limit or by the wrong type of file, rather
+/// than by the disk or permissions.
 fn remedy(error: &Error) -> Option<&'static str> {
     match Errno::from_io_error(error)? {
         Errno::MFILE => Some("raise the limit of open files: LimitNOFILE in the unit, ulimit -n"),
@@ -57,14 +59,16 @@ fn remedy(error: &Error) -> Option<&'static str> {
     }
 }
 
-/// A file that this user may not use, its owner, and the command that gives it back.
+/// Builds the error for a permission failure, with the file's owner and a command that helps.
 fn not_ours(text: &str, path: &Path) -> DiskError {
     let own = rustix::process::geteuid().as_raw();
-    // Files in a closed folder cannot be asked for their owner; then the folder is asked.
+    // The owner of a file in an inaccessible folder cannot be read, so fall back to the folder's
+    // owner.
     let owner = |path: &Path| Some(fs::symlink_metadata(path).ok()?.uid());
     let owner = path.ancestors().find_map(owner).unwrap_or(own);
     let is_data_folder = |folder: &&Path| folder.join("slices").exists();
-    // Of a closed one nobody can say what is in it: then it is the first that can be looked at.
+    // An inaccessible data folder cannot be recognised by its contents, so fall back to the nearest
+    // visible ancestor.
     let is_seen = |path: &&Path| fs::symlink_metadata(path).is_ok();
     let folder = path.ancestors().find(is_data_folder);
     let folder = folder.or_else(|| path.ancestors().find(is_seen));

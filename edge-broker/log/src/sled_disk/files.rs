@@ -9,7 +9,7 @@ use super::denied::{disk_error, io_error};
 use super::written::note_metadata_sync;
 use crate::DiskError;
 
-/// Ends the name of a file that is being written.
+/// The name suffix of a file that is still being written.
 pub const TEMPORARY: &str = ".tmp";
 
 /// Makes the names in a folder durable.
@@ -20,14 +20,15 @@ pub fn sync_folder(path: &Path) -> Result<(), DiskError> {
         .map_err(io_error("sync", path))
 }
 
-/// Removes what an earlier process did not come to remove.
+/// Removes the temporary files and the dead or unfinished slices that an earlier process left
+/// behind.
 pub fn remove_leftovers(dir: &Path) {
     let slices = dir.join("slices");
     let entries = fs::read_dir(&slices).into_iter().flatten().flatten();
     let dead = entries.filter(|entry| entry.file_name().to_string_lossy().ends_with(".dead"));
     let dead: Vec<fs::DirEntry> = dead.collect();
-    // The new names may only be in the cache: until they are durable nothing in the folders may
-    // go, or a power cut could bring a slice back in part.
+    // The renames to `.dead` must be durable before any contents are deleted. Otherwise a power cut
+    // could bring back part of a slice.
     if !dead.is_empty() && sync_folder(&slices).is_ok() {
         for entry in dead {
             let _ = fs::remove_dir_all(entry.path());
@@ -48,16 +49,16 @@ pub fn remove_leftovers(dir: &Path) {
     }
 }
 
-/// Whether the creation of a slice ended before it had a file for data. One that has lost that file
-/// still has its secret.
+/// Whether the creation of a slice was interrupted before its data file existed. A slice that lost
+/// that file later is recognised by still having its secret.
 fn is_unfinished(slice: &Path) -> bool {
     let comes_first =
         |name: &String| name == "conf" || name == "blobs" || name.starts_with("snap.");
     !slice.join("db").exists() && names(slice).is_ok_and(|names| names.iter().all(comes_first))
 }
 
-/// Names of what is in a folder. One entry that cannot be read fails all of it: what is not listed
-/// would be taken for gone.
+/// Lists the names in a folder. A single unreadable entry fails the call, because an omitted entry
+/// would be treated as lost.
 pub fn names(path: &Path) -> Result<Vec<String>, DiskError> {
     let list = || {
         let entries = fs::read_dir(path)?;
@@ -65,12 +66,12 @@ pub fn names(path: &Path) -> Result<Vec<String>, DiskError> {
         names.collect::<std::io::Result<Vec<_>>>()
     };
     let names = list().map_err(io_error("list", path))?;
-    // Names that are no text are none of ours.
+    // The store never creates names that are not UTF-8.
     let texts = names.into_iter().filter_map(|name| name.into_string().ok());
     Ok(texts.collect())
 }
 
-/// Reads a file, at most its first bytes.
+/// Reads at most the first `bytes_max` bytes of a file. Returns `None` if it does not exist.
 pub fn read(path: &Path, bytes_max: usize) -> Result<Option<Vec<u8>>, DiskError> {
     let file = match File::open(path) {
         Ok(file) => file,
@@ -113,7 +114,7 @@ fn write_new(path: &Path, parts: &[&[u8]]) -> std::io::Result<()> {
     file.sync_all()
 }
 
-/// Creates a file whose blocks are really taken; after an error there is none.
+/// Creates a file with all its blocks allocated. After an error, the file does not exist.
 pub fn allocate(path: &Path, bytes: u64) -> Result<(), DiskError> {
     let file = File::create(path).map_err(io_error("create", path))?;
     let taken = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes);

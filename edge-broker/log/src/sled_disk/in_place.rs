@@ -1,7 +1,7 @@
 //! The files that are written in place: the identity, and the journal of the newest slice.
 //!
-//! Their handles stay open, because only the handle that has written is sure to hear of a failed
-//! write. A sync of one file never keeps a write to the other waiting.
+//! Their handles stay open, because a failed write is reliably reported only to the handle that
+//! made it. A sync of one file never blocks a write to the other.
 
 use std::fs::{File, OpenOptions};
 use std::path::Path;

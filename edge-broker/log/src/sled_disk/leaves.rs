@@ -1,11 +1,12 @@
-//! Which key a value gets in sled, so that sled writes it once.
+//! Chooses the sled keys of values so that sled writes each value only once.
 //!
-//! sled 0.34.7 splits a leaf that holds more than 16 entries and writes both halves anew, with the
-//! values in them: values put under ascending keys are written 2.9 times on average. So a leaf is
-//! split off while nothing is in it but nine empty entries, its fences, and then gets seven values:
-//! with 16 entries it is never split again. The ten links after which sled writes a leaf anew are
-//! not reached either. For each byte stored, the device gets 1.05 to 2.1 bytes instead of 4.5 to
-//! 8.8 (`cargo bench -p edge-log --bench engine`).
+//! sled 0.34.7 splits a leaf that holds more than 16 entries, and rewrites both halves with their
+//! values. Values inserted under ascending keys are thus written 2.9 times on average.
+//!
+//! To avoid that, each leaf is split off while it holds only nine empty entries, its fences. It
+//! then gets seven values, which makes 16 entries, so it is never split again. Nor does it reach
+//! the ten linked updates after which sled rewrites a leaf. For each byte stored, the device gets
+//! 1.05 to 2.1 bytes instead of 4.5 to 8.8 (`cargo bench -p edge-log --bench engine`).
 //!
 //! ```text
 //! leaf n            | n.0 … n.8 |                     its fences
@@ -19,18 +20,20 @@
 //! to a file that it never syncs. Wherever it splits, 17 entries in a row include nine fences, so
 //! a leaf has at most eight pairs, or 112 KiB.
 //!
-//! Pure; called by `slice`, which asks sled. The values themselves say what they are, so whoever
-//! reads without sled needs none of this.
+//! This module only computes keys, and `slice` makes the calls to sled. Values identify themselves,
+//! so code that reads the file without sled does not need the keys.
 
 use std::ops::Range;
 
-/// Entries of which sled leaves so many in the lower half when it splits 17.
+/// The number of fences per leaf. sled leaves this many entries in the lower half when it splits
+/// 17.
 const FENCES: u8 = 9;
 
-/// With the fences 16 entries, the most that sled leaves together.
+/// Together with the fences this makes 16 entries, the most that a leaf holds without being split.
 const VALUES_PER_LEAF: u32 = 7;
 
-/// Far more than a slice has; one more can always be added.
+/// The highest valid leaf number. It is far more than a slice needs, and can be incremented without
+/// overflow.
 const LEAF_MAX: u32 = 1 << 30;
 
 const FENCE_KEY_BYTES: usize = 5;
@@ -42,18 +45,18 @@ const VALUE_MARK: u8 = 255;
 pub struct Leaves {
     /// Leaves with values and the first (write sequence, part) in each; ascending in both.
     firsts: Vec<(u32, (u64, u32))>,
-    /// Bytes that the newest of them still takes.
+    /// How many more values fit into the newest leaf.
     space: u32,
-    /// The leaf after it.
+    /// The number of the next leaf to be filled.
     next: u32,
-    /// Leaves below have their fences.
+    /// The leaves below this number already have their fences.
     fenced: u32,
 }
 
 /// The key of a value in sled, and the fences before it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct LeafKey {
-    /// Leaves whose fences come before it.
+    /// The leaves whose fences must be inserted before the value.
     pub to_fence: Range<u32>,
     /// The value's own key.
     pub key: [u8; VALUE_KEY_BYTES],
@@ -86,9 +89,9 @@ impl Leaves {
         Some(value_key(*leaf, sequence, part))
     }
 
-    /// Takes note of a key that is in the tree; keys come in ascending order. What is put from
-    /// then on goes to leaves behind all of them: the last one may be without some of its fences.
-    /// False when the key is none of ours.
+    /// Registers a key that is already in the tree. Keys must be passed in ascending order. Later
+    /// values go to new leaves, because the last existing one may lack some of its fences. Returns
+    /// `false` if the key does not have this module's format.
     pub fn note(&mut self, key: &[u8]) -> bool {
         let Some((leaf, value)) = read_key(key) else {
             return false;
@@ -116,7 +119,7 @@ fn value_key(leaf: u32, sequence: u64, part: u32) -> [u8; VALUE_KEY_BYTES] {
     key
 }
 
-/// The leaf of a key, and the value if it is a value's.
+/// Parses a key into its leaf and, unless it is a fence, its write sequence and part.
 fn read_key(key: &[u8]) -> Option<(u32, Option<(u64, u32)>)> {
     let (leaf, rest) = key.split_first_chunk()?;
     let leaf = u32::from_be_bytes(*leaf);

@@ -40,16 +40,16 @@ pub struct SledDisk {
     cache_bytes: u64,
     block_bytes: usize,
     started: Instant,
-    /// Holds the lock. A view of a copy without that file has none.
+    /// The open lock file. `None` for a view of a copied folder that lacks the file.
     _lock: Option<File>,
-    /// Every write is refused.
+    /// Whether this is a read-only view, which refuses every write.
     is_view: bool,
     has_barrier: AtomicBool,
     in_place: in_place::InPlace,
     io: written::DeviceCounter,
 }
 
-/// sled's memory for a store within a store.
+/// The size of sled's cache for a store nested in this one's folder.
 const INNER_CACHE_BYTES: u64 = 1 << 20;
 
 impl SledDisk {
@@ -69,12 +69,14 @@ impl SledDisk {
         let lock = lock(dir)?;
         files::remove_leftovers(dir);
         if let Some(parent) = dir.canonicalize().ok().as_deref().and_then(Path::parent) {
-            // The folder above may belong to somebody else; then its owner created ours.
+            // Ignore errors. The parent may belong to another user, who then also created the data
+            // folder.
             let _ = files::sync_folder(parent);
         }
         let disk = SledDisk::new(dir, cache_bytes, Some(lock));
         match retry::ask(&disk, || files::sync_folder(dir)) {
-            // The slices can be served. Nothing is written that needs durable names.
+            // A read-only store can still serve its slices, and writes nothing that depends on this
+            // sync.
             Err(DiskError::ReadOnly) => {}
             synced => synced?,
         }
@@ -141,7 +143,7 @@ impl SledDisk {
             already = std::mem::replace(&mut name, quarantine_name(what, copy));
         }
         match fs::rename(from, self.dir.join(&name)) {
-            // An earlier try came as far as here.
+            // An earlier attempt has already moved it.
             Err(error) if error.kind() == ErrorKind::NotFound => name = already,
             renamed => renamed.map_err(io_error("quarantine", from))?,
         }
@@ -150,8 +152,8 @@ impl SledDisk {
         Ok(name)
     }
 
-    /// Made when it is needed: people delete it once they looked at what was in it, and then a full
-    /// disk may have no space for it.
+    /// Creates the quarantine folder on demand. Operators delete it after inspecting it, and
+    /// creating it at every start could then fail on a full disk.
     fn make_quarantine(&self) -> Result<(), DiskError> {
         let path = self.dir.join(QUARANTINE);
         match private().create(&path) {
@@ -171,14 +173,14 @@ fn private() -> fs::DirBuilder {
     builder
 }
 
-/// Holds what was put aside.
+/// The folder to which damaged slices and files are moved.
 const QUARANTINE: &str = "quarantine";
 
 /// The folders that count against the store's limit, with `slices`. A gateway that joins a site
 /// keeps a second store beside them for a while, which has a limit of its own.
 const OWN_FOLDERS: [&str; 3] = ["checkpoint", QUARANTINE, "spool"];
 
-/// Renames a folder; what an earlier one left under the new name goes.
+/// Renames a folder, replacing any leftover folder with the new name.
 fn rename_over(from: &Path, to: &Path) -> std::io::Result<()> {
     fs::rename(from, to).or_else(|error| match error.kind() {
         ErrorKind::DirectoryNotEmpty | ErrorKind::AlreadyExists => {
@@ -188,8 +190,8 @@ fn rename_over(from: &Path, to: &Path) -> std::io::Result<()> {
     })
 }
 
-/// A name in quarantine. It is numbered, because a start may give the number of a slice there to a
-/// new one.
+/// Returns a path in quarantine. `copy` keeps it unique, because a restart may reuse the number of
+/// a quarantined slice.
 fn quarantine_name(what: &str, copy: u32) -> String {
     match copy {
         0 => format!("quarantine/{what}"),
@@ -208,12 +210,13 @@ fn lock(dir: &Path) -> Result<File, DiskError> {
         .write(true)
         .open(&path);
     let file = match file.map_err(io_error("open", &path)) {
-        // Reading is enough to hold it. Without the file no store was ever here.
+        // A read-only handle is enough for the lock. If the file is missing, there never was a
+        // store here.
         Err(DiskError::ReadOnly) => File::open(&path).map_err(|_| DiskError::ReadOnly)?,
         opened => opened?,
     };
     take_lock(&file, &path, FlockOperation::NonBlockingLockExclusive)?;
-    // For people who look; the lock itself is the kernel's.
+    // The pid is only informational. The actual lock is the `flock`.
     let _ = file.set_len(0);
     let _ = std::io::Write::write_all(&mut &file, format!("{}\n", std::process::id()).as_bytes());
     Ok(file)
@@ -222,7 +225,7 @@ fn lock(dir: &Path) -> Result<File, DiskError> {
 fn take_lock(file: &File, path: &Path, kind: FlockOperation) -> Result<(), DiskError> {
     match rustix::fs::flock(file, kind) {
         Ok(()) => Ok(()),
-        // A view does not write its pid, and only views let another view in.
+        // A view does not write its pid. If a shared lock succeeds, the holder must be a view.
         Err(rustix::io::Errno::WOULDBLOCK) => {
             let shared = rustix::fs::flock(file, FlockOperation::NonBlockingLockShared);
             let pid = fs::read_to_string(path).unwrap_or_default();
@@ -251,7 +254,7 @@ impl Disk for SledDisk {
         self.check_writable()?;
         let path = self.slice_dir(number);
         SledSlice::create(&path, self.cache_bytes, secret_file).inspect_err(|_| {
-            // On a full disk each new try would take more of it.
+            // Remove the partial slice, or each retry would use up more of a full disk.
             let dead = path.with_extension("dead");
             let _ = rename_over(&path, &dead).and_then(|()| fs::remove_dir_all(&dead));
         })
@@ -282,14 +285,15 @@ impl Disk for SledDisk {
         let dead = from.with_extension("dead");
         match rename_over(&from, &dead) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                // An earlier try came as far as here, or to the end.
+                // An earlier attempt has already renamed the slice, and may have removed it too.
                 if !dead.exists() {
                     return Ok(());
                 }
             }
             renamed => renamed.map_err(io_error("remove", &from))?,
         }
-        // Until the new name is durable nothing in it may go: it could come back in part.
+        // The rename must be durable before any contents are deleted, or a power cut could bring
+        // back part of the slice.
         files::sync_folder(&self.dir.join("slices"))?;
         fs::remove_dir_all(&dead).map_err(io_error("remove", &dead))
     }
@@ -365,7 +369,7 @@ impl Disk for SledDisk {
         }
         let folders = slices.iter().map(|number| self.slice_dir(*number));
         let folders = folders.chain([self.dir.join(QUARANTINE)]);
-        // One that is gone meanwhile has no names.
+        // Skip folders that have been removed in the meantime.
         let mut folders = folders.filter(|folder| folder.exists());
         folders.try_for_each(|folder| files::sync_folder(&folder))
     }

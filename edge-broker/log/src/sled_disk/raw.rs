@@ -1,11 +1,14 @@
-//! sled's file without sled: our values in it name and check themselves.
+//! Reads sled's data file directly, without sled. This works because each stored value carries its
+//! own identity and checksum.
 //!
-//! Slices that nobody writes any more are read here: an open Db of 16 MB keeps all of it in memory
-//! (sled evicts a page only after 64 accesses to its 256th of the cache) and opening one reads and
-//! writes; here a read costs what it reads. While a backlog drained, the process held 126 MB with
-//! open Dbs, and holds 36 MB so. Sealing does not open a slice again either, for the same reason.
-//! Opening a damaged file with sled may cut it short, so a slice that was not closed in order is
-//! looked through here first. Also the read past every cache that proves a new slice.
+//! Slices that are no longer written are read this way, to save memory and I/O. An open sled
+//! database of 16 MB keeps all its data in memory, because sled evicts a page only after 64
+//! accesses to its cache shard, one of 256. Opening a database also reads and writes. While
+//! draining a backlog, the process takes 126 MB with open databases, and 36 MB with direct reads.
+//! For the same reason, sealing does not reopen a slice.
+//!
+//! sled may truncate a damaged file when it opens it, so a slice that was not closed cleanly is
+//! scanned here first. This module also has the uncached read that verifies a new slice.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -22,7 +25,7 @@ use crate::{secret, value};
 const WINDOW_BYTES: usize = 1 << 20;
 const BLOCK_BYTES: usize = 4096;
 
-/// A damaged filesystem can give a file any size.
+/// The most that `salvage` reads, because a damaged filesystem can report any size for a file.
 const SALVAGED_BYTES_MAX: u64 = 16 << 20;
 
 /// A slice's `db` file, for reading only.
@@ -32,8 +35,8 @@ pub struct SledFile {
 }
 
 impl SledFile {
-    /// Opens the file of the slice in a folder. `Damaged` means that it is gone, and the rest of
-    /// the slice is not: a disk that is not mounted has neither.
+    /// Opens the `db` file in a slice's folder. A missing file is `Damaged` only if the slice's
+    /// other files exist. If they are missing too, the disk may just be unmounted.
     pub fn open(slice: &Path) -> Result<SledFile, DiskError> {
         let path = slice.join("db");
         match File::open(&path) {
@@ -46,7 +49,7 @@ impl SledFile {
     }
 }
 
-/// Whether a folder has what else there is of a slice.
+/// Whether the folder has the slice's secret or sled's `conf` file.
 fn has_others(slice: &Path) -> bool {
     [secret::FILE, "conf"]
         .iter()
@@ -95,6 +98,7 @@ pub fn salvage(path: &Path) -> Result<Option<(Vec<u8>, Seen)>, DiskError> {
     Ok(Some((bytes, seen)))
 }
 
+/// Scans the file for the magic bytes of values, and calls `found` at each match.
 fn walk(file: &File, found: &mut dyn FnMut(u64, &[u8]) -> usize) -> std::io::Result<Seen> {
     let mut window = vec![0; WINDOW_BYTES + VALUE_BYTES_MAX];
     let (mut location, mut seen) = (0, Seen::All);
@@ -115,7 +119,8 @@ fn walk(file: &File, found: &mut dyn FnMut(u64, &[u8]) -> usize) -> std::io::Res
         if len < window.len() && at < WINDOW_BYTES {
             return Ok(seen);
         }
-        // A value that began in this window was seen whole; one that begins after it comes next.
+        // Windows overlap, so every value that began in this one was seen whole. Continue after
+        // them.
         location += at.clamp(WINDOW_BYTES, WINDOW_BYTES + VALUE_BYTES_MAX) as u64;
     }
 }
@@ -148,7 +153,8 @@ fn read_around_errors(
     let len = size.saturating_sub(location).min(window.len() as u64) as usize;
     let (mut at, mut seen) = (0, Seen::All);
     while at < len {
-        // The kernel fails whole blocks: a piece across two of them would cost both.
+        // Read in aligned blocks. The kernel fails whole blocks, so a read across a boundary would
+        // lose data of the good block too.
         let location = location + at as u64;
         let end = (at + BLOCK_BYTES - location as usize % BLOCK_BYTES).min(len);
         if file.read_exact_at(&mut window[at..end], location).is_err() {
@@ -176,8 +182,8 @@ fn find(bytes: &[u8], what: &[u8; 4]) -> Option<usize> {
     None
 }
 
-/// Whether the device has what the page cache shows of a file. It is asked past the cache where
-/// that is possible, else after telling the kernel to forget the file.
+/// Whether the device has the same file contents as the page cache. Reads with `O_DIRECT` if
+/// possible, and otherwise asks the kernel to drop the file from its cache first.
 pub fn is_on_device(path: &Path) -> Result<bool, DiskError> {
     let cached = File::open(path).map_err(io_error("open", path))?;
     let direct = rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECT, Mode::empty());

@@ -1,4 +1,4 @@
-//! A slice in a sled Db, and the rules under which sled 0.34.7 keeps what it was given.
+//! A slice stored in a sled database, with the workarounds that sled 0.34.7 needs to be crash-safe.
 
 use std::fs::{self, File};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -44,7 +44,7 @@ impl SledSlice {
         File::open(&conf)
             .and_then(|file| file.sync_all())
             .map_err(io_error("sync", &conf))?;
-        // A start takes a secret without a `db` for a loss.
+        // Make `db` durable first, because recovery treats a secret without a `db` as data loss.
         sync_folder(path)?;
         files::create(&path.join(secret::FILE), secret_file)?;
         slice.ask("flush", |db| db.flush().map(|_| ()))?;
@@ -68,7 +68,7 @@ impl SledSlice {
         Ok(slice)
     }
 
-    /// Takes note of what an earlier process put.
+    /// Rebuilds `leaves` from the keys that an earlier process inserted.
     fn note_leaves(&self) -> Result<(), DiskError> {
         let mut leaves = self.leaves();
         let ours = self.ask("list", |db| {
@@ -138,9 +138,9 @@ pub(super) fn open_guarded(path: &Path, cache_bytes: u64) -> Result<sled::Db, Di
 const LOCK_STEP_MS: u64 = 5;
 const LOCK_WAIT_MS_MAX: u64 = 2000;
 
-/// sled never syncs `conf`: after a power cut it may be short, zeroed or cut between its two
-/// writes, and sled would refuse the slice. It holds only constants, so we write it anew, durably:
-/// left to sled, the next cut could damage the new one just the same.
+/// Restores sled's `conf` file if it is damaged. sled never syncs it, so a power cut may leave it
+/// short, zeroed or half written, and sled would then refuse the slice. It holds only constants, so
+/// it is rewritten here, durably. If sled recreated it, the next power cut could damage it again.
 fn repair_conf(path: &Path) -> Result<(), DiskError> {
     let conf = path.join("conf");
     let read = DiskError::unless_denied(files::read(&conf, usize::MAX))?;
@@ -176,7 +176,8 @@ pub fn seal(path: &Path) -> Result<(), DiskError> {
 }
 
 impl SledSlice {
-    /// Stores a frame's values, so many in each entry. An entry has the key of its first value.
+    /// Stores a frame's values, with `together` of them in each sled entry. An entry has the key of
+    /// its first value.
     fn insert(&self, sequence: u64, values: &[u8], together: usize) -> Result<(), DiskError> {
         self.ask("write", |db| {
             let mut leaves = self.leaves();
@@ -191,7 +192,7 @@ impl SledSlice {
         })
     }
 
-    /// The value at a position in the entry that begins with this part.
+    /// Returns value number `at` of the sled entry that begins with `part`.
     fn value_in(&self, sequence: u64, part: u32, at: usize) -> Result<Option<Vec<u8>>, DiskError> {
         let Some(key) = self.leaves().key(sequence, part) else {
             return Ok(None);
@@ -200,7 +201,8 @@ impl SledSlice {
         Ok(entry.and_then(|it| it.chunks(VALUE_BYTES_MAX).nth(at).map(<[u8]>::to_vec)))
     }
 
-    /// Asks sled for something; a panic of its is an error of this slice, not of the gateway.
+    /// Runs a sled operation. A panic in sled becomes an error of this slice, and does not take
+    /// down the gateway.
     fn ask<T>(
         &self,
         what: &str,
@@ -219,7 +221,8 @@ impl SledSlice {
 
 impl Drop for SledSlice {
     fn drop(&mut self) {
-        // sled panics when the sync of its last handle fails; what was promised was synced before.
+        // sled panics if the sync on dropping its last handle fails. That can be ignored, because
+        // all acknowledged data is already synced.
         if let Some(db) = self.db.take() {
             let _ = catch_unwind(AssertUnwindSafe(|| drop(db)));
             release_garbage();
@@ -227,11 +230,11 @@ impl Drop for SledSlice {
     }
 }
 
-/// Frees what sled has put aside on this thread, after it created or closed a slice.
+/// Frees the memory whose release sled has deferred on this thread.
 ///
-/// sled defers the release of every buffer of half a megabyte that it is done with to when the
-/// thread has put 64 things aside. A thread that only creates or closes slices puts one aside each
-/// time. Each call moves the epoch on by one, and what is two old is freed.
+/// sled's used buffers, of half a megabyte each, are released only once a thread has deferred 64
+/// objects. A thread that only creates or closes slices defers just one each time. Each `flush`
+/// advances the epoch by one, and garbage that is two epochs old is freed.
 fn release_garbage() {
     for _ in 0..3 {
         crossbeam_epoch::pin().flush();
@@ -248,9 +251,10 @@ impl Slice for SledSlice {
     }
 
     fn sync(&self) -> Result<(), DiskError> {
-        // sled's flush writes its buffers out and calls `sync_file_range`, which is no sync.
+        // sled's flush writes its buffers out and calls `sync_file_range`, which does not make them
+        // durable.
         self.ask("flush", |db| db.flush())?;
-        // Otherwise up to 64 buffers wait on the thread that writes.
+        // Otherwise up to 64 unused buffers pile up on the writing thread.
         release_garbage();
         super::written::note_metadata_sync();
         self.file.sync_data().map_err(io_error("sync", &self.path))

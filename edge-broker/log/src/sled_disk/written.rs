@@ -30,7 +30,7 @@ pub fn note_metadata_sync() {
     METADATA_SYNCS.fetch_add(1, Ordering::Relaxed);
 }
 
-/// The bytes written since its creation.
+/// Counts the bytes that this process has caused on the device since the counter was created.
 pub struct DeviceCounter {
     kernel: Kernel,
     share: Mutex<Share>,
@@ -59,7 +59,7 @@ impl DeviceCounter {
     pub fn bytes(&self) -> u64 {
         let mut share = self.share.lock().unwrap_or_else(PoisonError::into_inner);
         let now_ms = self.kernel.opened.elapsed().as_millis() as u64;
-        // The writes of a start are shown at once.
+        // Read every time during the first interval, so that start-up writes show at once.
         if now_ms < READ_INTERVAL_MS || now_ms >= share.read_at_ms() + READ_INTERVAL_MS {
             share.add(self.kernel.read(now_ms));
         }
@@ -68,9 +68,10 @@ impl DeviceCounter {
 }
 
 struct Kernel {
-    /// A kernel may be built without it.
+    /// `/proc/self/io`, which some kernels are built without.
     process: Option<File>,
-    /// btrfs, overlay and network filesystems name no device, and a container may hide `/sys`.
+    /// The device's `stat` file. It is missing on btrfs, overlay and network filesystems, and in
+    /// containers that hide `/sys`.
     device: Option<File>,
     opened: Instant,
 }
@@ -87,7 +88,7 @@ impl Kernel {
     }
 }
 
-/// The word at a position behind a label, counted from 0.
+/// Parses the whitespace-separated number at `position`, counted from 0, after `label` in the file.
 fn number_in(file: Option<&File>, label: &str, position: usize) -> Option<u64> {
     let mut bytes = [0; 512];
     let len = file?.read_at(&mut bytes, 0).ok()?;

@@ -3,8 +3,8 @@
 //! ```text
 //! magic 8 | summary length 4 | its CRC32C 4 | body length 4 | its CRC32C 4 | summary | body
 //! ```
-//! The summary comes first so that a start reads no more than that. Damage is answered like a
-//! missing file: who asks rebuilds the index from the slice.
+//! The summary comes first, so that start-up need not read the body. A damaged file is treated like
+//! a missing one, and the caller rebuilds the index from the slice.
 
 use bytes::{Buf, BufMut};
 use serde::{Deserialize, Serialize};
@@ -105,7 +105,7 @@ fn index(bytes: &[u8]) -> Option<SliceIndex> {
     SliceIndex::unpacked(&postcard::from_bytes(body).ok()?)
 }
 
-/// The index as differences, which are short.
+/// The delta-encoded form of the index, which is more compact.
 #[derive(Serialize, Deserialize)]
 struct Packed {
     /// Sequence, index, term, data length.
@@ -116,8 +116,8 @@ struct Packed {
     locations: Vec<i64>,
 }
 
-/// Base offset less the last next offset, timestamp difference, last delta, frame difference,
-/// start, length.
+/// A delta-encoded batch. The fields are the offset gap after the previous batch, the timestamp
+/// difference, `last_delta`, the frame difference, `start` and `len`.
 type PackedBatch = (u64, i64, u32, u32, u32, u32);
 
 impl SliceIndex {

@@ -1,9 +1,8 @@
-//! Locations of the values of a slice's frames, as its index says.
+//! The file locations of a slice's values, as recorded in its index.
 //!
-//! Noted when a slice is sealed, by one look through the file that was just written, and stored
-//! with its index, so that one old record can be read without looking all of the slice through.
-//! Only hints: who reads there checks what it finds, and looks through the slice where one does
-//! not hold. The frames of a pack all have its location.
+//! They are found by one scan of the file when the slice is sealed, so that an old record can later
+//! be read without a scan. They are only hints: a reader verifies the value at a location, and
+//! scans the slice if it is wrong. All frames of a pack have the pack's location.
 
 use super::FrameLocation;
 use crate::secret::Secret;
@@ -13,16 +12,18 @@ use crate::{ClosedSlice, DiskError};
 /// Locations of the values of some frames, in the order of the frames and their parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Locations {
-    /// Of each frame, which value is its first; at the end, how many there are.
+    /// For each frame, the position of its first value in `at`. A final element holds the total
+    /// count.
     firsts: Vec<u32>,
+    /// The file location of each value.
     at: Vec<u32>,
 }
 
-/// Of a value whose location is not known; at the start of a file none lies.
+/// Marks an unknown location. No value begins at the very start of a file.
 const NOWHERE: u32 = 0;
 
 impl Locations {
-    /// Looks a slice through for the values of its frames.
+    /// Scans a slice for the values of its frames.
     pub fn find(
         slice: &impl ClosedSlice,
         secret: Secret,
@@ -80,7 +81,7 @@ impl Locations {
         }
     }
 
-    /// Of which frame a value is, and which of all values.
+    /// Returns the position of a value's frame in `frames`, and of the value in `at`.
     fn position(
         &self,
         frames: &[FrameLocation],
@@ -93,7 +94,7 @@ impl Locations {
         (nth < *self.firsts.get(frame + 1)?).then_some((frame, nth as usize))
     }
 
-    /// The location where a value should lie, and its length.
+    /// The expected file location of a value, and its length.
     pub fn get(&self, frames: &[FrameLocation], sequence: u64, part: u32) -> Option<(u64, usize)> {
         let (frame, nth) = self.position(frames, sequence, part)?;
         let bytes = value::value_bytes(frames[frame].data_bytes, part);
@@ -101,7 +102,8 @@ impl Locations {
         (at != NOWHERE).then_some((u64::from(at), bytes))
     }
 
-    /// As differences: most values lie right after the one before.
+    /// Encodes each location as its distance from the end of the previous value, which is usually
+    /// small.
     pub(super) fn packed(&self, frames: &[FrameLocation]) -> Vec<i64> {
         let mut end = 0;
         let lens = frames.iter().flat_map(value_lens);

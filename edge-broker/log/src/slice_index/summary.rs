@@ -1,7 +1,8 @@
-//! The summary of a slice: known without reading its index.
+//! The summary of a slice, which is available without reading its index.
 //!
-//! Kept up to date while the slice grows, stored at the head of its index when it is sealed. A
-//! start reads no more than this of a sealed slice; the catalog holds it.
+//! The summary is updated while the slice grows, and stored at the start of the index file when it
+//! is sealed. Start-up normally reads nothing else of a sealed slice. The catalogue holds all
+//! summaries in memory.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,22 +13,23 @@ use crate::value::NUMBER_MAX;
 /// The summary of a slice.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// The store that wrote it.
+    /// The store that wrote the slice.
     pub store_id: u64,
-    /// The write accepted before its first one; earlier slices count up to here.
+    /// The write that was accepted before the slice's first. Earlier slices are valid up to that
+    /// write.
     pub continues: u64,
     pub first_sequence: u64,
     pub last_sequence: u64,
     /// The slice's live frames, `first..=last`; `last < first` when there are none.
     pub first_index: u64,
     pub last_index: u64,
-    /// The smallest index written here: earlier slices are void from there on.
+    /// The lowest Raft index written to this slice. It overwrites earlier slices from there on.
     pub voids_from: u64,
-    /// Later slices void what is here from this index on.
+    /// The Raft index from which later slices have overwritten this one.
     pub void_from: u64,
     /// (first index, term) of each run of one term.
     pub terms: Vec<(u64, u64)>,
-    /// Dead batches were left out: no raft entries any more.
+    /// Whether dead batches were left out, so that the frames are no longer complete Raft entries.
     pub reduced: bool,
     /// The slices that this one replaced.
     pub replaces: Vec<u64>,

@@ -47,10 +47,12 @@ impl Staged {
 impl<D: Disk> Store<D> {
     /// Writes entries and syncs once; nothing is durable unless this returns `Ok`.
     ///
-    /// The first entry's index may lie before the end of the log: what was there from that index
-    /// on is void. After an error the caller repeats the call with the same entries.
-    /// `hard_state` is synced before this returns when `must_sync_hard_state` says so, otherwise
-    /// by [`maintain`](Store::maintain): within a second, or within 30 s beside a journal.
+    /// The first entry's index may lie before the end of the log, and then replaces all entries
+    /// from that index on. After an error the caller repeats the call with the same entries.
+    ///
+    /// If `must_sync_hard_state` is set, `hard_state` is synced before this returns. Otherwise
+    /// [`maintain`](Store::maintain) syncs it within a second, or within 30 s while commits go to a
+    /// journal.
     ///
     /// # Panics
     /// If the entries are not consecutive or leave a gap after the end of the log that no
@@ -183,7 +185,8 @@ impl<D: Disk> Store<D> {
         match error {
             DiskError::Full => PersistError::Full { cause },
             DiskError::ReadOnly => {
-                // The next persist begins with this small file: it tells whether writes work again.
+                // Make the next `persist` rewrite this small file first, to test whether writes
+                // work again.
                 self.identity.renew();
                 PersistError::ReadOnly
             }
@@ -202,7 +205,8 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Writes a run and syncs; with `prove`, into a new slice that is read back past every cache.
+    /// Writes and syncs a run of entries. With `prove`, the new slice is first verified by reading
+    /// it back past all caches.
     fn write_run(&mut self, run: &[Entry], prove: bool) -> Result<(), DiskError> {
         self.roll_if_full();
         if self.active.is_none() {
@@ -251,7 +255,7 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Makes a run of so many bytes durable in the journal.
+    /// Makes a run durable in the journal. `bytes` is its encoded size.
     fn write_to_journal(&mut self, run: &[Entry], bytes: usize) -> Result<(), DiskError> {
         let slice = Arc::clone(&self.active.as_ref().ok_or_else(no_slice)?.slice);
         let mut commit = Vec::with_capacity(bytes);

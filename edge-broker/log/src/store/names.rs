@@ -1,23 +1,26 @@
-//! Names that an earlier process gave, until they are durable: nothing is dropped before.
+//! Tracks the directory entries of an earlier process that may not be durable yet. No slice is
+//! dropped until they are.
 //!
-//! They may only be in the cache: were what they stand for gone, a power cut could take both. A
-//! start syncs what it needs at once, upkeep the folders of all other slices, a few at a time.
-//! On a card each sync takes 10 ms or more: 500 slices at once cost a start eight seconds.
+//! Such an entry may exist only in the cache. If the data that it replaces were removed, a power
+//! cut could lose both. Start-up syncs only the folders that it needs at once, and upkeep syncs the
+//! others, a few at a time. On an SD card each sync takes 10 ms or more, so 500 slices would delay
+//! start-up by eight seconds.
 
 /// Folders that are not synced yet.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
-    /// Slices; the folders that belong to none go with each of them.
+    /// The slices whose folders still need a sync. Each sync also covers the folders that belong to
+    /// no slice.
     slices: Vec<u64>,
     synced: bool,
 }
 
-/// More in one go would keep other upkeep waiting, on a card with slow syncs.
+/// How many slice folders one job syncs. More would delay other upkeep on a card with slow syncs.
 const SLICES_MAX: usize = 8;
 
 impl Names {
-    /// Takes the slices that a start left unsynced. `None` means that it could sync nothing, so
-    /// `all` of them.
+    /// Starts with the slices that start-up `left` unsynced, or with `all` slices if it could sync
+    /// nothing (`None`).
     pub fn new(left: Option<Vec<u64>>, all: Vec<u64>) -> Names {
         let synced = left.as_ref().is_some_and(Vec::is_empty);
         Names {
@@ -31,7 +34,7 @@ impl Names {
         self.synced
     }
 
-    /// The slices whose folders are next.
+    /// The slices whose folders should be synced next.
     pub fn next(&self) -> Vec<u64> {
         self.slices.iter().take(SLICES_MAX).copied().collect()
     }

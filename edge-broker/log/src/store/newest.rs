@@ -1,7 +1,7 @@
 //! The newest slice: how it begins, when it is full, what happens when a write to it fails.
 //!
-//! `append` writes to it, `upkeep` seals it. Only the append path calls this, and recovery, which
-//! may open a slice to go on in it.
+//! `append` writes to the slice, and `upkeep` seals it. This module is used by the append path, and
+//! by recovery when it reopens a slice for writing.
 
 use std::sync::Arc;
 
@@ -10,19 +10,21 @@ use crate::journal::{self, Journal};
 use crate::shared::Held;
 use crate::{Disk, DiskError};
 
-/// The slice that is written.
+/// The slice that is currently being written.
 pub(crate) struct Active<D: Disk> {
     pub number: u64,
     pub slice: Held<D>,
     pub journal: Option<Journal>,
     /// The bytes of the frames that only the journal has.
     pub journaled_bytes: u64,
-    /// The bytes of all frames before they are packed. They bound the index and the time to start.
+    /// The size of all frames before packing. Limiting it bounds the size of the index and the
+    /// start-up time.
     pub stored_bytes: u64,
-    /// The slice's header is in it, though perhaps not synced.
+    /// Whether the slice's header has been written, though perhaps not synced.
     pub begun: bool,
-    /// The slice's first frames are in the catalog.
+    /// Whether the slice is in the catalogue, which it enters with its first durable frames.
     pub listed: bool,
+    /// The write that precedes the slice's first.
     pub continues: u64,
 }
 
@@ -43,13 +45,14 @@ impl<D: Disk> Store<D> {
         self.drain_journal();
         self.commits_until_journal = self.journal_price();
         if let Some(active) = self.active.take() {
-            // An open slice keeps all it holds in memory, and at full speed several wait to be
-            // sealed.
+            // Close the engine now. An open slice keeps all its data in memory, and under full load
+            // several slices may be waiting to be sealed.
             self.shared.let_go(active.number);
         }
     }
 
-    /// So many small commits without a journal wear the device about half as much as creating one.
+    /// How many small commits justify a journal. Without one, this many commits wear the device
+    /// about half as much as creating the journal does.
     pub(super) fn journal_price(&self) -> usize {
         journal::blocks(&self.shared.disk, &self.config) / 8
     }
@@ -115,8 +118,8 @@ impl<D: Disk> Store<D> {
         Ok(())
     }
 
-    /// A failed write or sync: nothing more is written to this slice or its journal, ever. What was
-    /// durable in them stays readable; upkeep copies it elsewhere.
+    /// Abandons the newest slice after a failed write or sync. The slice and its journal are never
+    /// written again. Their durable frames stay readable, and upkeep copies them to a new slice.
     pub(super) fn give_up_active(&mut self, error: &DiskError) {
         let Some(active) = self.active.take() else {
             return;
@@ -129,7 +132,8 @@ impl<D: Disk> Store<D> {
              {error}",
             active.number
         );
-        // If only this process dies, the cache still shows what the disk never got.
+        // Record how far the slice is valid. If the process restarts without a reboot, the page
+        // cache still shows data that never reached the disk.
         let mark = self.durable.sequence.to_le_bytes();
         let _ = self
             .shared
@@ -142,7 +146,7 @@ impl<D: Disk> Store<D> {
     }
 }
 
-/// Stands beside a poisoned slice: how far it counts.
+/// The name of the file that marks a slice as poisoned, and holds its last valid write sequence.
 pub(crate) fn poison_file(number: u64) -> String {
     format!("slices/{number}/poisoned")
 }

@@ -83,13 +83,13 @@ impl<D: Disk> Store<D> {
         let (disk, secret) = (&self.shared.disk, self.shared.secret);
         let copied = copy::write(disk, secret, &plan, &mut tail);
         if copied.is_err() {
-            // The unfinished copy was removed at once, if the disk let it.
+            // `copy::write` has tried to remove the unfinished copy, but that may have failed too.
             self.upkeep.remove_later(plan.number);
         }
         let Some((summary, _)) = copied? else {
             return Ok(());
         };
-        // Before the catalog is locked: this walks a folder.
+        // Measure before locking the catalogue, because this walks a folder.
         let file_bytes = self.shared.disk.slice_bytes(plan.number);
         let mut catalog = self.shared.catalog_mut();
         catalog.void_before(plan.number, summary.voids_from);

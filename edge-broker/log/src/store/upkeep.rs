@@ -1,14 +1,14 @@
-//! The work off the append path: what is to be done next, and what came of it.
+//! Upkeep: schedules the store's background jobs and applies their outcomes.
 //!
 //! ```text
 //! maintain ──> identity file, space, tail ─> outcome of the last job ──> choice ──> worker ─┐
 //!                                                │                                          │
 //!                                          catalog, gone                    jobs <──────────┘
 //! ```
-//! One job at a time. Beside the real disk a thread does it, so that an append never waits for a
-//! slice being sealed; on the twin it is done in line, so that a seed tells everything. What fails
-//! is tried again after a pause of its own: a slice that cannot be removed, sealed or copied for
-//! now holds up no other work.
+//! One job runs at a time. With a real disk it runs on a thread of its own, so that an append never
+//! waits for a slice to be sealed. With the simulated disk it runs inline, so that the seed
+//! determines the whole run. Each failure has its own back-off, so a slice that cannot be removed,
+//! sealed or copied delays no other work.
 
 mod choice;
 mod compaction;
@@ -34,26 +34,27 @@ use crate::jobs::{Kind, Source};
 use crate::pause::Pause;
 use crate::{Checkpoint, Disk, DiskError, Maintained, Store, shared};
 
-/// The job in progress and those that wait.
+/// The running job and the pending work.
 pub struct Upkeep<D: Disk> {
     background: bool,
     worker: Option<Worker<D>>,
     running: Option<Kind>,
+    /// The slices that are waiting to be removed or quarantined.
     gone: Vec<Gone>,
     checkpoint: Option<Checkpoint>,
     /// Plain files to write, by name.
     pub(crate) files: BTreeMap<&'static str, Vec<u8>>,
-    /// Of the kinds of work that failed last time.
+    /// The back-off of each kind of work whose last attempt failed.
     pauses: BTreeMap<Kind, Pause>,
     checked_at_ms: u64,
-    /// Starts or checkpoint moved since retention looked last.
+    /// Whether the start offsets or the checkpoint have moved since retention last ran.
     stale: bool,
     pub(crate) compacting: Compacting,
     sweeping: Sweeping,
     pub(crate) held: Held,
-    /// Compaction's turn comes before retention's rewriting.
+    /// Whether compaction has its turn before retention's rewriting. This alternates.
     compaction_first: bool,
-    /// Work done since the last call.
+    /// The work done since the last call of `maintain`.
     report: Maintained,
 }
 
@@ -80,7 +81,7 @@ impl<D: Disk> Upkeep<D> {
         }
     }
 
-    /// Writes a checkpoint, when there is time.
+    /// Queues a checkpoint to be written, replacing any that is still queued.
     pub fn save_later(&mut self, checkpoint: Checkpoint) {
         self.checkpoint = Some(checkpoint);
     }
@@ -97,7 +98,7 @@ impl<D: Disk> Upkeep<D> {
             .is_none_or(|pause| pause.is_over(now_ms))
     }
 
-    /// The next try comes after a pause, in milliseconds.
+    /// Records a failure of this kind of work, and returns the back-off in milliseconds.
     fn failed(&mut self, kind: Kind, now_ms: u64) -> u64 {
         self.pauses.entry(kind).or_default().failed(now_ms)
     }
@@ -129,7 +130,8 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// The identity file, where its sync failed, the space there is, and the journal.
+    /// Retries a failed sync of the identity file, refreshes the free space, and checks that the
+    /// journal still exists.
     fn maintain_files(&mut self, now_ms: u64) {
         if !self.identity.is_failed() {
             self.upkeep.pauses.remove(&Kind::SyncIdentity);
@@ -161,7 +163,7 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Takes note of how a try went that was no job.
+    /// Records the result of work that ran inline rather than as a job.
     fn tried(&mut self, kind: Kind, what: &str, done: &Result<(), DiskError>, now_ms: u64) {
         match done {
             Ok(()) => drop(self.upkeep.pauses.remove(&kind)),
@@ -204,9 +206,9 @@ impl<D: Disk> Store<D> {
         self.shared.take_number()
     }
 
-    /// Counts what the store's files take. The journal is paid from the reserve, so that it does
-    /// not look like growth of the log. Appends wait meanwhile, and there can be thousands of
-    /// sealed slices, so those count with the sizes that they were sealed with.
+    /// Recounts the size of the store's files. The journal is charged to the reserve, so that it
+    /// does not look like growth of the log. Sealed slices count with their recorded sizes, because
+    /// there can be thousands of them and appends wait for this call.
     pub(crate) fn count_space(&mut self) {
         let journal = self.active.as_ref().and_then(|it| it.journal.as_ref());
         let journal_bytes = journal.map_or(0, |it| it.file_bytes as u64);

@@ -1,8 +1,10 @@
-//! Decides which accounts a joining gateway adds to a site, and what its clients will notice. Pure.
+//! Decides which accounts a joining gateway adds to a site, and what its clients will notice. Does
+//! no I/O.
 //!
-//! The site's users keep their passwords, rights and quotas. So the gateway adds no account whose
-//! name means something in the site, even if the site has no record of it: `default` counts without
-//! one, and an added user would hide one in a password file.
+//! The site's users must keep their passwords, rights and quotas. The gateway therefore adds no
+//! account whose name already has a meaning in the site, even if the site's log has no record of
+//! it. For example, the group `default` applies without a record, and an added user would shadow
+//! one in a password file.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::JoinWarning;
 
-/// The kinds of accounts. They are sent by their position.
+/// The kinds of accounts. They are serialised by position, so the order must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Kind {
     User,
@@ -87,7 +89,8 @@ pub fn withheld(own: &Accounts, site: &Accounts) -> BTreeSet<AccountId> {
     withheld
 }
 
-/// The accounts that count at the gateway once it has joined. Its password files stay its own.
+/// The accounts that apply at the gateway once it has joined. It keeps using its own password
+/// files.
 fn merged(own: &Accounts, site: &Accounts, adds_own: bool) -> Accounts {
     let withheld = withheld(own, site);
     let stays = |id: &AccountId| id.0 == Kind::FileUser || adds_own && !withheld.contains(id);

@@ -19,7 +19,7 @@ use host::table::counted;
 use super::{Begins, partitions, rest};
 use crate::Membership;
 
-/// The alarm stands for so long after the count.
+/// How long the alarm stays raised after the duplicates are counted.
 const ALARM_TIME: Duration = Duration::from_mins(15);
 
 /// The records that may arrive twice through one uplink.
@@ -57,7 +57,7 @@ impl Membership {
         old: &Site,
         begins: &Begins,
     ) -> Result<(), Failure> {
-        // The list of cursors is that of the last status.
+        // Fetch the status first, because that refreshes the list of cursors.
         old.status().await;
         let topics = old.topics();
         for uplink in old.cursors().into_iter().map(|it| it.name) {

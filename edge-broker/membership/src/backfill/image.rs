@@ -7,7 +7,7 @@
 //! ```
 //! Topic ids are random, so only logs with a common past have the same partitions. Their records
 //! are compared from the oldest offset that both still have. If the site has already deleted all
-//! records of the image, nothing proves that it had them, and they are brought.
+//! records of the image, nothing proves that it had them, and they are backfilled.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -25,8 +25,9 @@ use crate::swap;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The note of a gateway that had the key of a member when it joined. Its old store has the id of
-/// that member's store, and both have numbered their proposals alike since the copy was made.
+/// Records that this gateway was a clone of a member, with that member's key, when it joined. Its
+/// old store has the same id as that member's, and both have used the same proposal numbers since
+/// the cloning.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub struct CopyNote {
     /// The id of both stores.
@@ -55,7 +56,7 @@ impl CopyNote {
         background::unblock(move || swap::write(&file, &encode(&note))).await
     }
 
-    /// The last note. It counts only for the store that it names.
+    /// Reads the last note written. It applies only to the store that it names.
     pub async fn read(data: &Path) -> Option<CopyNote> {
         decode(&smol::fs::read(CopyNote::file(data)).await.ok()?)
     }
@@ -92,7 +93,7 @@ async fn common_end(old: &Site, site: &Site, tp: TopicPartition) -> i64 {
             match theirs.by_offset.get(at) {
                 Some(theirs) if theirs == digest => common = at + 1,
                 Some(_) => return common,
-                // Compaction has removed it there.
+                // The site has compacted this record away.
                 None => {}
             }
         }
@@ -106,7 +107,8 @@ struct Digests {
 }
 
 impl Digests {
-    /// None at the end of the partition, and where it cannot be read.
+    /// Reads and hashes records from `from` on. Returns `None` at the end of the partition, or if
+    /// the read fails.
     async fn read(log: &Site, tp: TopicPartition, from: i64) -> Option<Digests> {
         let reader = log.partition_reader(tp, OnDamage::Fail).uncommitted();
         let piece = reader.read(from..i64::MAX, READ_BYTES).await.ok()?;

@@ -1,4 +1,4 @@
-//! Keys of a compacted topic: which records of the old log come to the site.
+//! Decides by key which records of a compacted topic are backfilled.
 //!
 //! A key that the site already has is not copied. For any other key, only the newest record is
 //! copied: if an older one went first, the site would have the key and the newest would be skipped.
@@ -10,11 +10,12 @@ use host::failure::Failure;
 
 use super::{Backfill, READ_BYTES, hash};
 
-/// Hashes of the keys, eight bytes each.
+/// The keys of one compacted topic, as 64-bit hashes.
 #[derive(Default)]
 pub struct Keys {
+    /// The keys that the site has.
     known: HashSet<u64>,
-    /// By partition, the first offset that was not read.
+    /// For each partition of the site's topic, the first offset that has not been read.
     next: Vec<i64>,
     /// The offset of each key's newest record, in the old partition that is being copied.
     newest: HashMap<u64, i64>,
@@ -29,14 +30,15 @@ impl Keys {
         }
     }
 
-    /// Whether this is the newest record of a key that the site lacks. A deletion of such a key
-    /// means nothing.
+    /// Whether to copy this record: it must be the newest of a key that the site lacks. Tombstones
+    /// are skipped, because the site has nothing to delete.
     pub fn wants(&self, offset: i64, record: &RecordView<'_>) -> bool {
         let comes = |key| !self.known.contains(&key) && self.newest.get(&key) == Some(&offset);
         record.value.is_some() && record.key.map(hash).is_some_and(comes)
     }
 
-    /// Reads what is left of a partition of the old log, before any of it is submitted.
+    /// Scans the rest of an old partition for the newest record of each key, before any of it is
+    /// submitted.
     pub(super) async fn look_ahead(
         &mut self,
         backfill: &Backfill,
@@ -55,7 +57,7 @@ impl Keys {
         Ok(())
     }
 
-    /// Reads what came to the topic since the last time.
+    /// Adds the keys that the site's topic has received since the last call.
     pub async fn follow(&mut self, site: &Site, topic: &Topic) -> Result<(), Failure> {
         self.next.resize(topic.partitions as usize, 0);
         for (number, next) in (0..).zip(&mut self.next) {

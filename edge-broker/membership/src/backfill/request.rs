@@ -1,4 +1,4 @@
-//! Messages of the old log on their way into the site's, some hundred at a time.
+//! Builds and sends the append requests of a backfill, each with a few hundred messages.
 
 use edge_site::headers::{CLIENT_ID, ONLY_FOR, ORIGIN, TOPIC};
 use edge_site::{
@@ -9,19 +9,19 @@ use host::failure::Failure;
 
 use super::{AGAIN, hash};
 
-/// Bytes of one request: a frame takes twice as much.
+/// The size limit of one request. A frame can hold twice as much.
 const REQUEST_BYTES: usize = 512 << 10;
-/// Bytes beside the parts of each record in a request: its number.
+/// The bytes allowed for each record's deduplication number in a request.
 const NUMBER_BYTES: usize = 128;
 
-/// Messages of one partition.
+/// An append request with messages from one partition of the old log.
 pub struct Request<'b> {
     site: &'b Site,
-    /// By which the site knows those that come twice.
+    /// The writer name by which the site deduplicates the messages.
     name: &'b str,
     from: TopicPartition,
     to: &'b Topic,
-    /// The cursors of the old log's rules, with their marks.
+    /// The cursor name of each rule in the old log, and the offset up to which it has read.
     rules: &'b [(String, i64)],
     items: Items,
     changes: Vec<Change>,
@@ -29,7 +29,7 @@ pub struct Request<'b> {
 }
 
 impl<'b> Request<'b> {
-    /// None yet.
+    /// Creates an empty request.
     pub fn new(
         site: &'b Site,
         name: &'b str,
@@ -53,7 +53,8 @@ impl<'b> Request<'b> {
         !self.items.is_empty() && self.bytes + bytes_of(record) > REQUEST_BYTES
     }
 
-    /// Adds a record by its old offset.
+    /// Adds a record, using its old offset as the deduplication number. Commands from central are
+    /// skipped.
     pub fn add(&mut self, offset: i64, record: &RecordView<'_>, is_of_client: bool) {
         let to = self.to.partition(self.partition_for(record));
         let mut headers = match self.to.is_internal() {
@@ -90,7 +91,8 @@ impl<'b> Request<'b> {
         }
     }
 
-    /// Returns how many came, once they are stored: on this gateway's disk at least.
+    /// Sends the request, and waits until it is stored at least on this gateway's disk. Returns how
+    /// many messages were accepted.
     pub async fn send(self) -> Result<u64, Failure> {
         let count = self.items.len();
         if count == 0 {
@@ -106,7 +108,8 @@ impl<'b> Request<'b> {
             let request = request.clone();
             let stored = async { self.site.append_ahead(request)?.await };
             let refused = match stored.await {
-                // A compacted topic may take some keys and not others. Repeats are left out.
+                // A compacted topic may accept some keys and refuse others. Retry them all, because
+                // the site drops the duplicates.
                 Ok(appended) if appended.refused.iter().any(|one| one.why.is_retriable()) => {
                     smol::Timer::after(AGAIN).await;
                     continue;
@@ -137,7 +140,8 @@ fn count_too_large(site: &Site, to: &Topic, count: usize) {
     }
 }
 
-/// The headers of a Kafka client's record, which gain no trust by being in a gateway's batch now.
+/// Returns the headers of a Kafka client's record, marked so that readers do not trust them
+/// although the record is now in a batch built by the gateway.
 fn untrusted<'r>(record: &RecordView<'r>) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
     let mut headers: Vec<_> = record.headers().collect();
     headers.retain(|(name, _)| *name != READ_BY_HEADER);

@@ -1,4 +1,4 @@
-//! The file with which a join goes on after a power cut.
+//! The plan file, from which a join resumes after a power cut.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,7 @@ use crate::protocol::{Welcome, decode, encode};
 pub struct Plan {
     pub store_id: u64,
     pub welcome: Welcome,
+    /// Whether to drop the messages that only the old log has.
     pub forget: bool,
     /// Frames of the old store up to this index go into the copy. 0 means none.
     pub own_index: u64,
@@ -22,7 +23,7 @@ impl Plan {
         super::site(data).join("plan")
     }
 
-    /// The plan of a gateway that was joining when it ended.
+    /// Reads the plan that an interrupted join has left, if any.
     pub fn left(data: &Path) -> Option<Plan> {
         decode(&fs::read(Plan::file(data)).ok()?)
     }
@@ -38,7 +39,7 @@ impl Plan {
 
     /// Abandons the plan, and leaves nothing of it behind.
     pub fn give_up(data: &Path) {
-        // If the disk does not let go of the file, the next start goes on with the copy.
+        // If the plan cannot be removed, the next start resumes the copy.
         let _ = Plan::remove(data).and_then(|()| super::remove(&super::joining(data)));
     }
 }

@@ -1,16 +1,19 @@
 //! The task that keeps one link to one peer.
 //!
-//! Both sides dial until there is a link. A caller first says who it is, and only on a call that it
-//! will use. So two calls that cross end in one link:
+//! Both sides dial until there is a link. Each such connection is a *call*. The caller first sends
+//! a greeting that identifies it, and does so only on a call that it will use. If two calls cross,
+//! the lower store id decides which becomes the link:
 //!
 //! ```text
 //!  store 3   uses the first call that succeeds, its own or the other, and refuses the second one
 //!  store 8   takes each call of store 3, and drops the one that it had
 //! ```
-//! After two seconds, store 3 takes a second call, too: store 8 calls only if it has lost the link.
+//! After two seconds, store 3 accepts a second call too, because store 8 calls only if it has lost
+//! the link.
 //!
-//! A call from another address than that of the link comes from a peer that has moved, or from a
-//! copy of its data folder. The link tells which: a peer that has moved sends nothing more on it.
+//! A call from a different address than the link's comes either from a peer that has moved, or from
+//! a copy of its data folder. Traffic on the existing link distinguishes them: a peer that has
+//! moved sends nothing more on it.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -31,7 +34,7 @@ use crate::queue::Queue;
 use crate::wire::{self, Messages};
 use crate::{AskError, Key, Lane};
 
-/// A peer, and what waits to be sent to it.
+/// A peer, with its connection and its send queues.
 pub(super) struct Member {
     pub store_id: u64,
     pub key: Key,
@@ -41,23 +44,24 @@ pub(super) struct Member {
     link: Mutex<Option<Connection>>,
     /// The address at which the peer has announced itself last.
     hints: (Sender<SocketAddr>, Receiver<SocketAddr>),
-    /// Own calls that the peer has neither accepted nor refused yet.
+    /// The number of outgoing calls that the peer has neither accepted nor refused yet.
     open_calls: AtomicUsize,
 }
 
-/// Calls that come so soon after each other have crossed.
+/// Two calls within this time of each other are treated as simultaneous.
 const CROSSING: Duration = Duration::from_secs(2);
-/// A link that lasted so long was none of a series of failures.
+/// A link that lasted this long resets the back-off.
 const STEADY: Duration = Duration::from_secs(10);
 /// The close reason for a peer whose call is not used.
 const CROSSED: &str = "another link is used";
 const GREETING_LIMIT: Duration = Duration::from_secs(5);
 /// Data that arrives on a link so soon after a second call may have been sent before that call.
 const IN_FLIGHT: Duration = Duration::from_millis(500);
-/// A link that is silent for so long after a second call has no process at its other end.
+/// If a link stays silent for this long after a second call, its peer process is assumed to be
+/// gone.
 const LINK_SILENCE: Duration = Duration::from_secs(3);
 const LINK_POLL: Duration = Duration::from_millis(50);
-/// No network takes so long. Such a round trip was measured while the gateways stood still.
+/// The longest plausible round trip. A longer one was measured while a gateway was paused.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(10);
 const FIRST_PAUSE_MS: u64 = 200;
 const PAUSE_MS_MAX: u64 = 10_000;
@@ -90,7 +94,7 @@ impl Member {
         parsed.map(|(_, port)| port).collect()
     }
 
-    /// Has this address dialled, unless there is a link.
+    /// Makes the task dial `address`, unless there is already a link.
     pub fn hint(&self, address: SocketAddr) {
         if self.link().is_none() {
             let _ = self.hints.0.force_send(address);
@@ -110,7 +114,8 @@ impl Member {
         door::lock(&self.addresses)
     }
 
-    /// Makes a link, again and again. Dropped, the link ends.
+    /// Establishes the link, and re-establishes it whenever it ends. Dropping the future closes the
+    /// link.
     pub async fn keep_link(&self, own: &Own, calls: &Receiver<Connection>) -> Infallible {
         let (mut next, mut failures) = (None, 0);
         loop {
@@ -135,7 +140,7 @@ impl Member {
         }
     }
 
-    /// Tries until somebody answers.
+    /// Dials the peer's known addresses, with back-off, until it answers.
     async fn dial(&self, own: &Own, failures: &mut u32) -> Connection {
         loop {
             Timer::after(pause(*failures)).await;
@@ -164,8 +169,8 @@ impl Member {
         pending().await
     }
 
-    /// Whether a call may take the place of the link. It is refused if it comes from another
-    /// address while the peer goes on sending on the link.
+    /// Whether an incoming call may replace the current link. It is refused if it comes from
+    /// another address while the peer is still sending on the link.
     pub async fn may_replace_link(&self, call: &Connection) -> bool {
         let (link, from) = (self.link().clone(), call.remote_address());
         let Some(link) = link.filter(|link| link.remote_address() != from) else {
@@ -190,7 +195,7 @@ impl Member {
         true
     }
 
-    /// Waits for a call that replaces the connection of `begun`.
+    /// Waits for an incoming call that replaces the connection made at `begun`.
     async fn replaced(
         &self,
         own: &Own,
@@ -210,7 +215,7 @@ impl Member {
     async fn carry(&self, own: &Own, connection: &Connection) {
         port::widen(connection);
         let said = self.say(own, connection).await.is_some();
-        // A caller has said before who it is.
+        // On an incoming call, the peer's greeting has already been checked.
         let is_caller = connection.side() == Side::Server;
         if !said || !(is_caller || self.is_accepted(own, connection).await) {
             return;
@@ -221,7 +226,7 @@ impl Member {
         log::warn!("the link to {self} has ended: {error}");
     }
 
-    /// Says on the first stream who we are.
+    /// Sends this gateway's greeting on the first stream.
     async fn say(&self, own: &Own, connection: &Connection) -> Option<()> {
         let mut stream = connection.open_uni().await.ok()?;
         let greeting = greeting(own.site_id, own.store_id);
@@ -229,13 +234,14 @@ impl Member {
         stream.finish().ok()
     }
 
-    /// Waits for the answer to an own call.
+    /// Waits for the peer to accept or refuse an outgoing call.
     async fn is_accepted(&self, own: &Own, connection: &Connection) -> bool {
         let _open = OpenCall::new(&self.open_calls);
         self.is_greeted(own, connection).await
     }
 
-    /// Whether the other side says that it is this peer. Otherwise it is turned away.
+    /// Reads the other side's greeting, and returns whether it identifies this peer. If not, the
+    /// connection is closed.
     pub async fn is_greeted(&self, own: &Own, connection: &Connection) -> bool {
         let why = match read_greeting(connection, GREETING_LIMIT).await {
             Some(said) if said == greeting(own.site_id, self.store_id) => return true,
@@ -252,7 +258,8 @@ impl Member {
             Some(AskError::Refused(said)) if said != CROSSED => {
                 log::warn!("no link to {self}, it refuses: {said}");
                 if let Some(refusal) = Refusal::read(&said, *own.revision()) {
-                    // If one waits already, this one comes again with the next call.
+                    // If a refusal is already queued, this one is dropped and recurs with the next
+                    // call.
                     let _ = own.refusals.try_send(refusal);
                 }
             }
@@ -261,7 +268,7 @@ impl Member {
         false
     }
 
-    /// Writes and reads on all lanes. Dropped, nothing more is heard.
+    /// Writes and reads on all lanes. Once the future is dropped, no more messages are delivered.
     async fn run(&self, own: &Own, connection: &Connection) -> ConnectionError {
         let tasks = Executor::new();
         for lane in Lane::ALL {
@@ -279,7 +286,7 @@ impl Member {
         tasks.run(or(read, stalled(connection))).await
     }
 
-    /// Hands on the messages of one stream.
+    /// Delivers the messages of one stream to `hear`.
     async fn read(&self, own: &Own, connection: &Connection, stream: RecvStream) {
         let mut messages = Messages::new(stream);
         let read = async {
@@ -315,7 +322,7 @@ fn greeting(site_id: u128, store_id: u64) -> Vec<u8> {
     [&site_id.to_be_bytes()[..], &store_id.to_be_bytes()].concat()
 }
 
-/// The first stream of the other side, if it comes in time.
+/// Reads the other side's greeting from its first stream, if it arrives within `limit`.
 pub(super) async fn read_greeting(connection: &Connection, limit: Duration) -> Option<Vec<u8>> {
     let said = within(limit, async {
         let mut stream = connection.accept_uni().await.ok()?;
@@ -333,7 +340,7 @@ async fn stalled(connection: &Connection) -> ConnectionError {
     ConnectionError::TimedOut
 }
 
-/// The next call; waits for ever once nobody can call.
+/// Waits for the next incoming call. Never returns once the channel is closed.
 async fn called(calls: &Receiver<Connection>) -> Connection {
     match calls.recv().await {
         Ok(connection) => connection,
@@ -341,7 +348,8 @@ async fn called(calls: &Receiver<Connection>) -> Connection {
     }
 }
 
-/// The time before the next attempt. Chance keeps two gateways from calling at the same moment.
+/// The back-off before the next attempt. Jitter keeps two gateways from dialling at the same
+/// moment.
 fn pause(failures: u32) -> Duration {
     let longest_ms = match failures {
         0 => 0,
@@ -350,7 +358,7 @@ fn pause(failures: u32) -> Duration {
     Duration::from_millis(fastrand::u64(longest_ms / 2..=longest_ms))
 }
 
-/// Counts a call for as long as it lives.
+/// A guard that counts one call in `open_calls` until it is dropped.
 struct OpenCall<'m>(&'m AtomicUsize);
 
 impl OpenCall<'_> {
@@ -366,7 +374,8 @@ impl Drop for OpenCall<'_> {
     }
 }
 
-/// From `Event::Up` to `Event::Down`, also if the task is dropped in between.
+/// A guard that emits `Event::Up` when created and `Event::Down` when dropped, even if the task is
+/// cancelled.
 struct Up<'m> {
     own: &'m Own,
     member: &'m Member,

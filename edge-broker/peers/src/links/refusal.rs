@@ -1,4 +1,4 @@
-//! Refusals that concern the caller's place in the site, and their form on the wire.
+//! Refusals that concern the caller's membership of the site, and their form on the wire.
 //!
 //! A refusal is the reason with which a connection is closed. It is a sentence, because version
 //! 0.2.0 writes it to its log as it is.
@@ -28,8 +28,8 @@ pub(super) fn no_member_as_of(revision: Revision) -> String {
 }
 
 impl Refusal {
-    /// Reads a reason. A peer whose list is older than `own` has only missed that this gateway
-    /// joined.
+    /// Parses a close reason. `Removed` requires the peer's member list to be newer than `own`,
+    /// because a peer with an older list may just not know yet that this gateway has joined.
     pub(super) fn read(reason: &str, own: Revision) -> Option<Refusal> {
         if reason == DUPLICATE {
             return Some(Refusal::Duplicate);

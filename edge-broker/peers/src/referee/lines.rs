@@ -1,7 +1,8 @@
-//! The lines of all sites, each in a small file of its own.
+//! The referee's storage: one small file per site with its *line*, the current decision on which
+//! gateway may continue alone.
 //!
-//! A line never goes back: a gateway that goes on alone has records that nobody else has. So a line
-//! is answered only once it is surely on the disk, and a damaged file is no line at all.
+//! A line must never revert, because a gateway that continues alone has records that no other has.
+//! A line is therefore returned only once it is durable, and a damaged file is an error.
 
 use std::collections::HashMap;
 use std::fs;
@@ -13,17 +14,18 @@ use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 
 use crate::files;
 
-/// Sites with a file. More than these have no referee here.
+/// The maximum number of sites with a file. Further sites are refused.
 const SITES_MAX: usize = 10_000;
-/// Then nobody is alone, which is where a new referee begins.
+/// The remedy for a lost line. While both gateways are linked, neither is alone, which is the
+/// initial state of a new referee.
 const REMEDY: &str = "give the site another referee while both gateways are linked";
 
 pub(super) struct Lines {
     folder: PathBuf,
-    /// Files in it.
+    /// The number of line files in the folder.
     sites: usize,
-    /// Lines that this process has written whole. Any other is written again before it is answered:
-    /// it may be only in the system's memory.
+    /// The lines that this process has made durable. Any other line is written again before it is
+    /// returned, because it may be only in the page cache.
     on_disk: HashMap<u128, Line>,
 }
 
@@ -39,7 +41,8 @@ impl Lines {
         })
     }
 
-    /// Answers the line of a site after the request, or why nobody may go by it.
+    /// Applies `request`, if there is one, and returns the site's resulting line. Fails if the line
+    /// cannot be trusted or stored.
     pub fn ask(&mut self, site_id: u128, request: Option<RefereeRequest>) -> Result<Line, String> {
         let line = self.line(site_id)?;
         let Some(request) = request else {
@@ -96,10 +99,10 @@ fn name(site_id: u128) -> String {
     format!("{site_id:032x}.line")
 }
 
-/// Level of the files' format.
+/// The version of the file format.
 const LEVEL: u8 = 1;
 
-/// Level, site id and line; then the SHA-256 of all that.
+/// Encodes the format version, the site id and the line, followed by their SHA-256.
 fn encode(site_id: u128, line: Line) -> Vec<u8> {
     let bytes = postcard::to_stdvec(&(LEVEL, site_id, line));
     let mut bytes = bytes.expect("there is memory for a few numbers");
@@ -107,7 +110,7 @@ fn encode(site_id: u128, line: Line) -> Vec<u8> {
     bytes
 }
 
-/// The line, if every byte is as it was written, and for this site.
+/// Decodes a line. Returns `None` if the file is damaged or belongs to another site.
 fn decode(site_id: u128, bytes: &[u8]) -> Option<Line> {
     let (content, sum) = bytes.split_last_chunk::<SHA256_OUTPUT_LEN>()?;
     let (level, site, line) = postcard::from_bytes::<(u8, u128, Line)>(content).ok()?;

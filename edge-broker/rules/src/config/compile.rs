@@ -1,4 +1,5 @@
-//! Reads the expressions of a `[[rule]]`, and makes the rule that an engine runs. Pure.
+//! Parses the expressions of a `[[rule]]`, and compiles it to the `Rule` that an engine runs. Does
+//! no I/O.
 
 use super::publishing::EXAMPLE;
 use super::{Problem, RuleConfig, wrong};
@@ -30,7 +31,8 @@ impl RuleConfig {
         })
     }
 
-    /// The keys that decide which outputs a stored state belongs to; empty if none is set.
+    /// Joins the settings that determine which outputs a stored state belongs to. Empty if none of
+    /// them is set.
     fn scope(&self) -> String {
         match [&self.each, &self.key, &self.mqtt_topic].map(|it| it.trim()) {
             ["", "", ""] => String::new(),
@@ -114,6 +116,7 @@ impl RuleConfig {
     }
 }
 
+/// Converts a mistake in an expression to a `Problem` of the setting `key`.
 fn told(key: &'static str, Mistake(reason): Mistake) -> Problem {
     let reason = match key {
         "publish" => format!("{reason}; the value is SQL, {EXAMPLE}"),
@@ -132,7 +135,7 @@ fn expression(key: &'static str, text: &str, fields: &mut Fields) -> Result<Opti
     Ok(Some(expr))
 }
 
-/// The text of an expression, with a letter for each part that depends on the message.
+/// Returns a sample result of an expression, with `x` for each part that depends on the message.
 fn example(expr: &Expr) -> String {
     match expr {
         Expr::Literal(value) => value.borrowed().into_text().unwrap_or_default().into(),
@@ -141,7 +144,8 @@ fn example(expr: &Expr) -> String {
     }
 }
 
-/// Reads `VALUE = NUMBER` or `VALUE = "NUMBER%"`. Stored states are hashed with the name.
+/// Parses a deadband entry, `VALUE = NUMBER` or `VALUE = "NUMBER%"`. Also returns the value's name,
+/// which goes into the hash of stored states.
 fn band(text: &str) -> Result<(String, Band), Problem> {
     let (value, width) = text.rsplit_once('=').unwrap_or((text, ""));
     let width = width.trim().trim_matches(['"', '\'']);
@@ -168,8 +172,9 @@ fn band(text: &str) -> Result<(String, Band), Problem> {
     ))
 }
 
-/// A deadband names a field without the quotes of SQL, so `payload.temp-1` and `payload.l/min` are
-/// fields. `payload.a - 1` is a field if the message has one of that name, and else a difference.
+/// Parses the value that a deadband watches. Field names need no SQL quotes here, so
+/// `payload.temp-1` and `payload.l/min` are fields. `payload.a - 1` is a field if the message has
+/// one of that name, and otherwise a subtraction.
 fn watched(text: &str) -> Result<(String, Expr), Problem> {
     let sql = expr::condition(text);
     let Some(path) = Path::parse(text) else {

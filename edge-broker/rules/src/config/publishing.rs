@@ -1,4 +1,4 @@
-//! The keys of a rule that publishes: how they combine, and how they are stored. Pure.
+//! Validates and serialises the settings of rules that publish to MQTT. Does no I/O.
 
 use serde_json::{Value as Json, json};
 
@@ -6,7 +6,7 @@ use super::{Problem, RuleConfig, wrong};
 use crate::engine::{Delay, Publishing};
 use crate::expr::{Column, Expr, Fields, Function, Row};
 
-/// Version 0.5 knows none of these keys.
+/// The settings that apply only to publishing rules. Version 0.5 knows none of them.
 const KEYS: [&str; 6] = [
     "publish",
     "payload",
@@ -19,7 +19,7 @@ const KEYS: [&str; 6] = [
 pub(super) const EXAMPLE: &str = "as in publish = \"'alarm/' || topic\"";
 
 impl RuleConfig {
-    /// Whether its output goes to MQTT subscribers.
+    /// Whether the rule's output goes to MQTT subscribers.
     pub fn publishes(&self) -> bool {
         is_set(&self.publish)
     }
@@ -34,7 +34,8 @@ impl RuleConfig {
         all
     }
 
-    /// Whether the last values and the pending outputs of earlier keys are still right.
+    /// Whether the last values and pending outputs stored under the `earlier` configuration are
+    /// still valid for this one.
     pub(crate) fn continues(&self, earlier: RuleConfig) -> bool {
         let same_timer = |old: u64, new: u64| if old > 0 && new > 0 { new } else { old };
         let alike = RuleConfig {
@@ -49,7 +50,7 @@ impl RuleConfig {
         !self.publishes() || alike == *self
     }
 
-    /// Checks that the keys go together.
+    /// Checks that the settings are compatible with each other.
     pub(super) fn check_publishing(&self) -> Result<(), Problem> {
         if !self.publishes() {
             let (own, default) = (json!(self), json!(RuleConfig::default()));
@@ -122,7 +123,8 @@ fn is_set(text: &str) -> bool {
     !text.trim().is_empty()
 }
 
-/// Whether a topic begins in a way that no payload can choose. With `is_whole`, nothing follows.
+/// Whether the start of a topic expression is beyond the control of the payload. `is_whole` means
+/// that `expr` is the entire topic rather than its first part.
 fn is_anchored(expr: &Expr, is_whole: bool) -> bool {
     match expr {
         Expr::Column(Column::Topic) => true,

@@ -1,6 +1,7 @@
 //! Lets a message through if it differs enough from the last one that was written for its key.
 //!
-//! Keys and texts are kept as hashes, so the memory of a key does not depend on the messages.
+//! Keys and text values are stored as hashes, so the memory per key does not depend on the
+//! messages.
 
 use std::collections::HashMap;
 use std::hash::Hasher;
@@ -11,17 +12,20 @@ use super::key_of;
 use super::steps::{ENTRY_BYTES, Step, Steps};
 use crate::expr::{Expr, Row, Value};
 
-/// The hash of a key and of the deadband's fields, so that other fields start anew. It is stored.
+/// Identifies a key in stored state. The hash also covers the names of the deadband's fields, so
+/// changing them starts with fresh state.
 pub type KeyHash = [u8; 16];
 
 /// The bytes of one field in a stored state: its kind, and its number or hash.
 const FIELD_BYTES: usize = 9;
 
+/// The outcome of passing a row to a deadband or a window.
 pub enum Verdict {
     Unchanged,
     Changed,
     /// The message has none of the fields.
     WithoutFields,
+    /// The key is new, and `keys_max` keys are already tracked.
     WithoutRoom,
 }
 
@@ -34,7 +38,7 @@ pub enum Comparison {
     Different,
 }
 
-/// A value that a deadband watches, and the change of it that is still too small.
+/// A value that a deadband watches, and the largest change that it ignores.
 #[derive(Debug)]
 pub struct Band {
     pub value: Expr,
@@ -47,17 +51,19 @@ pub struct Deadband {
     bands: Vec<Band>,
     heartbeat_ms: u64,
     keys_max: usize,
-    /// The hasher has hashed the fields already.
+    /// A hasher that has already been fed the deadband's identity.
     hasher: SipHasher13,
+    /// The values last written for each key.
     last: HashMap<KeyHash, Written>,
-    /// With a key from an expression: the keys of the input whose last message passed unchanged
-    /// without such a key. Their states have no fields.
+    /// The input keys whose last message passed unchanged because the rule's `key` expression had
+    /// no value for it. Their states have no fields.
     passed: HashMap<KeyHash, Written>,
     /// The entry of `passed` for the message that is being judged.
     recovering: Option<KeyHash>,
-    /// The fields of that message. The buffer saves an allocation for each one that is dropped.
+    /// The watched fields of the current row. Reusing this buffer saves an allocation for each
+    /// dropped message.
     fields: Vec<Field>,
-    /// The timestamp of the message for which room was last looked for.
+    /// The timestamp of the message at which old keys were last evicted.
     swept_ms: Option<i64>,
 }
 
@@ -92,7 +98,8 @@ impl Deadband {
         }
     }
 
-    /// Takes a stored state. One that finds no room is left out, which costs one message more.
+    /// Restores a stored state. A state beyond `keys_max` is skipped, which only causes one extra
+    /// message to be written.
     pub fn restore(&mut self, key: KeyHash, state: Option<&[u8]>) {
         self.last.remove(&key);
         self.passed.remove(&key);
@@ -109,18 +116,20 @@ impl Deadband {
         }
     }
 
-    /// At least the bytes that the state of one key adds to a step.
+    /// An upper bound on the bytes that the state of one key adds to a step.
     pub fn state_bytes(&self) -> usize {
         ENTRY_BYTES + FIELD_BYTES * (self.bands.len() + 1)
     }
 
-    /// Comes before the rows of a message are judged, while it still has the key of its record.
+    /// Starts on a new message. Call this before judging its rows, while it still has its record's
+    /// own key.
     pub fn begin(&mut self, message: &Row<'_>) {
         let key = (!self.passed.is_empty()).then(|| self.input_hash(message));
         self.recovering = key.filter(|it| self.passed.contains_key(it));
     }
 
-    /// A new state goes into `step`. Keys that are forgotten to make room go into `steps`.
+    /// Decides whether a row is written. Its new state goes into `step`, and any evictions of other
+    /// keys go into `steps`.
     pub fn judge(&mut self, row: &Row<'_>, step: &mut Step, steps: &mut Steps) -> Verdict {
         if !self.read(row) {
             return Verdict::WithoutFields;
@@ -175,7 +184,7 @@ impl Deadband {
         }
     }
 
-    /// The current fields, in the form in which a pending output keeps them.
+    /// Encodes the current fields, to be stored with a pending output.
     pub fn snapshot(&self) -> Vec<u8> {
         self.current(0).encode()
     }
@@ -189,8 +198,8 @@ impl Deadband {
         Written::decode(snapshot).is_some_and(|it| self.is_near(&it))
     }
 
-    /// A message of this key has passed unchanged. Readers no longer have the value that was last
-    /// written, so the next one is written in any case.
+    /// Forgets a key after one of its messages has passed unchanged. The value last written is no
+    /// longer the newest that readers have, so the next one must be written in any case.
     pub fn forget(&mut self, row: &Row<'_>, step: &mut Step) {
         let key = self.hash(row);
         if self.last.remove(&key).is_some() {
@@ -198,9 +207,9 @@ impl Deadband {
         }
     }
 
-    /// Like `forget`, but for a message in which the rule's `key` is not found. The next message
-    /// whose record has the same key is written in any case. Beyond `keys_max` of these, all keys
-    /// start anew.
+    /// Like `forget`, but for a message for which the rule's `key` has no value. The next message
+    /// with the same record key is written in any case. If `keys_max` such keys are already noted,
+    /// all keys are forgotten.
     pub fn forget_input(&mut self, message: &Row<'_>, step: &mut Step, steps: &mut Steps) {
         if self.recovering.is_some() {
             return;
@@ -219,7 +228,7 @@ impl Deadband {
         hasher.finish128().as_bytes()
     }
 
-    /// The hash differs from the hash of the same text as a key of the output.
+    /// Hashes an input key, so that it cannot collide with an output key of the same text.
     fn input_hash(&self, message: &Row<'_>) -> KeyHash {
         self.hash(message).map(|byte| !byte)
     }
@@ -231,7 +240,7 @@ impl Deadband {
         }
     }
 
-    /// A clock that was set back counts as time that has passed.
+    /// Whether a heartbeat is due. A clock that was set back also counts as elapsed time.
     fn is_old(&self, last: &Written, now_ms: i64) -> bool {
         self.heartbeat_ms > 0 && last.timestamp_ms.abs_diff(now_ms) >= self.heartbeat_ms
     }
@@ -244,7 +253,9 @@ impl Deadband {
         })
     }
 
-    /// Forgets the keys whose next message is written anyway, at most once in each heartbeat.
+    /// Returns whether another key fits. If the table is full, this first evicts the keys whose
+    /// heartbeat is due, because their next message is written anyway. That happens at most once
+    /// per heartbeat interval.
     fn make_room(&mut self, now_ms: i64, steps: &mut Steps) -> bool {
         let is_due = self
             .swept_ms
@@ -283,12 +294,14 @@ impl Band {
         match value {
             _ if value.is_null() => Field::Missing,
             Value::Number(number) => Field::Number(number),
-            // A float would lose the last bits of a long id or of a word of flags.
+            // Only exact numbers are compared as floats, which would lose the low bits of a long id
+            // or bit field.
             Value::Json(json) if json.is_number() && (json.is_f64() || value.is_exact()) => {
                 Field::Number(value.number().unwrap_or(0.0))
             }
             _ => {
-                // The width was meant for this number, and has no effect on a text.
+                // The text holds a number, for which the width was meant, but a width has no effect
+                // on text.
                 if self.width > 0.0 && value.text().is_some() && value.cast_to_number().is_some() {
                     row.note_mistyped(&[&self.value]);
                 }

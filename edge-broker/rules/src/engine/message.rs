@@ -1,4 +1,4 @@
-//! The way of one message through a rule. All its outputs go into one step.
+//! Runs one message through a rule. All its outputs go into one step.
 
 mod publishing;
 
@@ -18,7 +18,7 @@ use super::timers::Timers;
 use super::window::Windows;
 use crate::expr::{Row, Select, Value};
 
-/// A longer list passes unchanged.
+/// The maximum length of an `each` list. A message with a longer one passes unchanged.
 const ELEMENTS_MAX: usize = 1000;
 
 /// A message, and the parts of the engine that work on it.
@@ -78,8 +78,8 @@ impl Message<'_> {
         if list.len() <= ELEMENTS_MAX && self.fits(rows.clone()) {
             return rows.for_each(|row| self.take(&row));
         }
-        // Readers get newer values than those last written. Forgetting a key is safe at any time,
-        // so it need not fit into the step of the message.
+        // The message passes unchanged, so readers get newer values than the deadband knows.
+        // Forgetting a key is safe at any time, so it need not be in the message's own step.
         if let Some(deadband) = &mut self.deadband {
             for row in rows {
                 let mut step = Step::default();
@@ -90,10 +90,10 @@ impl Message<'_> {
         self.pass_unread(message);
     }
 
-    /// Whether one step has room even if every row is written. This is asked first, because a row
-    /// cannot be taken out of a window again.
+    /// Whether the outputs fit into one step even if every row is written. This is checked first,
+    /// because a row cannot be taken out of a window again.
     fn fits<'r>(&self, rows: impl Iterator<Item = Row<'r>>) -> bool {
-        // Any MQTT topic of its own gives an output the further headers that go with one.
+        // Use a dummy MQTT topic, to count the extra headers of an output that has its own topic.
         let empty = self.record(self.view.record.key, Some("/"), None);
         let state_bytes = self.deadband.as_ref().map_or(0, |it| it.state_bytes());
         let fixed_bytes = record_bytes(empty.parts().bytes()) + state_bytes;
@@ -110,7 +110,7 @@ impl Message<'_> {
         })
     }
 
-    /// Takes the message, or one element of its list.
+    /// Processes one row: the message itself, or one element of its list.
     fn take(&mut self, input: &Row<'_>) {
         if self.shape.excludes(input) {
             return;
@@ -134,7 +134,8 @@ impl Message<'_> {
         }
     }
 
-    /// A row that a window takes gives no output now, like one that has not changed.
+    /// Passes a row to the deadband or the window. A row that a window absorbs gives no output now,
+    /// so it counts as `Unchanged`.
     fn reduce(&mut self, row: &Row<'_>) -> Verdict {
         if let Some(deadband) = &mut self.deadband {
             return deadband.judge(row, self.step, self.steps);
@@ -157,8 +158,8 @@ impl Message<'_> {
         }
     }
 
-    /// Writes a row as it came. It has the rule's key and MQTT topic as far as they can be found,
-    /// so that an empty message clears the retained output.
+    /// Writes a row with its payload unchanged. It gets the rule's key and MQTT topic where those
+    /// can be computed, so that an empty message clears the retained output.
     fn pass_unread(&mut self, input: &Row<'_>) {
         self.step.counts.unreadable = 1;
         let key = self.shape.key(input);

@@ -13,28 +13,31 @@ use super::timers::Delay;
 #[derive(Debug, Clone, Copy)]
 pub struct Publishing {
     pub retain: bool,
-    /// With 0, no input is too old.
+    /// The age at which input expires. 0 means never.
     pub expiry_ms: u64,
-    /// A rule that names no field takes any payload.
+    /// Whether the rule refers to a payload field. If not, it accepts any payload.
     pub reads_payload: bool,
     pub delay: Delay,
     pub delay_ms: u64,
 }
 
-/// The facts from which the age of input follows.
+/// The clock state from which the age of input is computed.
 #[derive(Clone, Default)]
 pub struct Clock {
     pub wall_ms: i64,
-    /// The rows of other rules' windows are dated so long before they are written.
+    /// The most by which the timestamp of an upstream rule's window row precedes the time at which
+    /// it is written.
     pub windows_ms: i64,
-    /// While the clock is unconfirmed: the time since the gateway's start, and the end that each
-    /// partition had then. Earlier input may be of any age, whatever its timestamp says.
+    /// Set while the wall clock is unconfirmed. It holds the milliseconds since the gateway
+    /// started, and the end offset of each partition at that time. Earlier input may be of any age,
+    /// whatever its timestamp.
     pub unconfirmed: Option<(u64, Vec<i64>)>,
 }
 
 /// The MQTT topic, the payload and the `edge-via` of an output.
 pub type Content<'a> = [&'a [u8]; 3];
 
+/// Turns the outputs of a publishing rule into MQTT messages.
 #[derive(Clone)]
 pub struct Outlet {
     pub settings: Publishing,
@@ -67,7 +70,8 @@ impl Outlet {
         (expiry_ms == 0 || !is_old).then_some(age_ms)
     }
 
-    /// The message for an output and its size in a frame, unless it is refused or overfills `step`.
+    /// Builds the message for an output, with its size in a frame. Returns `None` if the publisher
+    /// refuses it, or if it does not fit into `step`.
     pub fn message(
         &self,
         content: Content<'_>,
@@ -92,7 +96,8 @@ impl Outlet {
         (step.bytes + bytes <= STEP_BYTES_MAX).then_some((message, bytes))
     }
 
-    /// Publishes the row of a window, or counts why not. The caller splits a step that overflows.
+    /// Publishes the row of a window, or counts it as skipped or expired. The caller splits a step
+    /// that overflows.
     pub fn publish_row(&self, row: &Record, age_ms: Option<u64>, step: &mut Step) {
         let header = |name: &[u8]| {
             row.headers

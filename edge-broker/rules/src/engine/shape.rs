@@ -6,15 +6,17 @@ use serde_json::Value as Json;
 
 use crate::expr::{Expr, Row, Value};
 
-/// A larger payload passes unread, because its JSON could take thirty times the memory.
+/// The largest payload that is parsed, because parsed JSON can take thirty times the memory. A
+/// larger one passes unread.
 const PAYLOAD_BYTES_MAX: usize = 256 << 10;
 
 /// The longest key or MQTT topic that an expression may give.
 const NAME_BYTES_MAX: usize = 1024;
 
-/// The keys of a rule that apply before a deadband or a window, and have no state.
+/// The stateless settings of a rule, which apply before its deadband or window.
 #[derive(Debug)]
 pub struct Shape {
+    /// Whether a payload that is not JSON is read as text (`plain_text`).
     pub reads_text: bool,
     pub each: Option<Expr>,
     pub filter: Option<Expr>,
@@ -46,7 +48,8 @@ impl Shape {
             .is_some_and(|it| it.truth(row) != Some(true))
     }
 
-    /// A condition on the topic or the key also holds for a message that the rule cannot read.
+    /// Whether the filter excludes a message whose payload cannot be read. Conditions on the topic
+    /// or the key still apply to it.
     pub fn excludes_unread(&self, message: &Row<'_>) -> bool {
         self.filter
             .as_ref()
@@ -72,7 +75,8 @@ fn name(value: Value<'_>) -> Option<Cow<'_, str>> {
     value.into_text().filter(|it| it.len() <= NAME_BYTES_MAX)
 }
 
-/// An empty payload clears a retained message, and one that begins with a brace is damaged JSON.
+/// Reads a payload as text. This excludes an empty payload, which clears a retained message, and
+/// one that begins with a brace, which is damaged JSON.
 fn plain_text(bytes: &[u8]) -> Option<&str> {
     let text = str::from_utf8(bytes).ok()?.trim();
     (!text.is_empty() && !text.starts_with('{')).then_some(text)

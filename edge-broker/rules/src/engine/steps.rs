@@ -1,4 +1,5 @@
-//! Steps: the outputs of a rule, together with the input that they use up.
+//! A step is a rule's unit of commit: its outputs and state changes, together with the input that
+//! it has consumed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::AddAssign;
@@ -10,16 +11,16 @@ use serde::{Deserialize, Serialize};
 use super::KeyHash;
 use crate::expr::Faults;
 
-/// A frame takes 1 MB, or one larger record.
+/// The size limit of a step. It must fit into a frame, which holds 1 MB or a single larger record.
 pub const STEP_BYTES_MAX: usize = 900 << 10;
 
-/// No further record is read while so many steps wait.
+/// No further record is read while this many steps are queued.
 const WAITING_STEPS_MAX: usize = 4;
 
-/// The key of a stored state, and the frame's bytes for a record or a mark.
+/// The frame overhead allowed for one stored state, including its key, or for one cursor mark.
 pub const ENTRY_BYTES: usize = 160;
 
-/// The work of a rule. Bytes are those of keys, values and headers, before compression.
+/// The counters of a rule. Byte counts cover keys, values and headers, before compression.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
     /// Messages that the rule has read.
@@ -30,14 +31,14 @@ pub struct Counts {
     pub written: u64,
     /// The number of bytes written.
     pub written_bytes: u64,
-    /// Messages that passed unchanged because it could not read them.
+    /// Messages that passed unchanged because the rule could not read them.
     pub unreadable: u64,
-    /// Messages that passed unchanged because it had `keys_max` other keys.
+    /// Messages that passed unchanged because the rule already tracked `keys_max` other keys.
     pub without_room: u64,
-    /// Messages that lacked a field which it needed.
+    /// Messages that lacked a field which the rule needed.
     #[serde(default)]
     pub missing: u64,
-    /// Messages with a value that it could not use, such as a text in place of a number.
+    /// Messages with a value that the rule could not use, such as text instead of a number.
     #[serde(default)]
     pub mistyped: u64,
     /// Messages that the rule did not publish, because it could not read them or make their output.
@@ -49,7 +50,7 @@ pub struct Counts {
     /// The fields that were missing or mistyped.
     #[serde(skip)]
     pub(crate) faults: Faults,
-    /// Windows that were closed by a message from more than a period before them.
+    /// Windows that were closed by a message that was more than one period late.
     #[serde(skip)]
     pub(crate) closed_by_late: u64,
 }
@@ -71,7 +72,7 @@ impl AddAssign for Counts {
     }
 }
 
-/// All that goes into one frame.
+/// The changes that a rule commits together in one frame.
 #[derive(Debug, Default)]
 pub struct Step {
     /// The offset up to which each partition is consumed. A partition's last entry wins.
@@ -80,11 +81,12 @@ pub struct Step {
     pub records: Vec<(u32, Record)>,
     /// The output of a rule that publishes.
     pub messages: Vec<RuleMessage>,
-    /// The new pending output of keys; none for one that has fired or is cancelled.
+    /// The changed pending outputs, by key. `None` removes one that has fired or was cancelled.
     pub timers: BTreeMap<KeyHash, Option<Vec<u8>>>,
-    /// The new state of keys; none for one that is forgotten.
+    /// The changed states, by key. `None` removes the state of a forgotten key.
     pub states: BTreeMap<KeyHash, Option<Vec<u8>>>,
-    /// The first offset of each window that is saved; none for a saved one that is closed.
+    /// The partition and first offset of each saved window. `None` means that a saved window has
+    /// closed.
     pub windows: Vec<(u32, Option<i64>)>,
     pub counts: Counts,
     /// An upper bound on the step's size in a frame.
@@ -113,7 +115,7 @@ impl Step {
         self.records.push((partition, record));
     }
 
-    /// Adds a message that takes so many bytes of the frame.
+    /// Adds a message to publish, which takes `bytes` in the frame.
     pub(super) fn publish(&mut self, (message, bytes): (RuleMessage, usize)) {
         self.counts.written += 1;
         self.counts.written_bytes += (message.topic.len() + message.payload.len()) as u64;

@@ -1,7 +1,8 @@
 //! The pending outputs of `silence_s` and `hold_s`, at most one for each key.
 //!
-//! Outputs are stored and deadlines are not. So a healthy sensor costs no writes, and each timer
-//! starts afresh with a run: nobody could reach the gateway while it was off.
+//! Pending outputs are stored, but their deadlines are not, so a healthy sensor causes no writes.
+//! Every timer starts afresh when the rule starts, because no device could reach the gateway while
+//! it was off.
 
 use std::collections::{BinaryHeap, HashMap};
 
@@ -13,10 +14,11 @@ use super::steps::{Step, Steps};
 
 const CONTENT_BYTES_MAX: usize = 1024;
 
-/// An unchanged output is stored again after so long, so that retention does not take it.
+/// An unchanged pending output is stored again after this long, so that retention does not delete
+/// it.
 const REFRESH_MS: u64 = 86_400_000;
 
-/// The reason why the outputs of a rule wait.
+/// The setting that delays a rule's outputs, if any.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Delay {
     None,
@@ -24,11 +26,12 @@ pub enum Delay {
     Hold,
 }
 
-/// An output and the snapshot of the deadband's fields that goes with it. This is a stored form.
+/// An output, with the snapshot of the deadband's fields that goes with it. This type is part of
+/// the stored format.
 type Pending<'a> = (Content<'a>, &'a [u8]);
 
 struct Timer {
-    /// The deadline, by the monotonic clock of the run.
+    /// The deadline, in monotonic milliseconds since the rule started.
     due_ms: u64,
     /// The wall clock when the output was stored.
     stored_ms: i64,
@@ -57,7 +60,7 @@ impl Timers {
         !self.all.is_empty()
     }
 
-    /// Takes a stored output, in the order of the log.
+    /// Restores a stored pending output. Outputs must be passed in log order.
     pub fn restore(&mut self, key: KeyHash, pending: Option<&[u8]>, stored_ms: i64) {
         let due_ms = self.delay_ms;
         match pending.map(Box::from) {

@@ -1,4 +1,5 @@
-//! Windows: for each partition, a run of offsets whose timestamps lie in one period.
+//! Time windows. Each window is a run of offsets in one partition whose timestamps lie in one
+//! period.
 //!
 //! Most windows store nothing: their rows and the move of the cursor are one step, and after a
 //! crash the open one is read again. A window is *saved* if the log must be able to free its input,
@@ -8,12 +9,13 @@
 //! save    the state of each changed group … ─▶ the move of the cursor
 //! close   each row with the removal of its group's state …
 //! ```
-//! Either may end after any step. A state names the last offset that it covers, so a record that is
-//! read again is not counted again.
+//! A crash may interrupt either sequence after any step. Each state records the last offset that it
+//! covers, so a record that is read again is not counted twice.
 //!
 //! A window is saved whenever the log has grown by half of `storage.slice_bytes`, or by a 32nd of
-//! `storage.bytes_max` if that is less, and after a quarter of the input's retention. When the
-//! clock is set, a saved window moves as a whole, and only if the clock had not been set at all.
+//! `storage.bytes_max` if that is less, and after a quarter of the input's retention. If the clock
+//! is set for the first time, a saved window moves to the corrected time as a whole. Other clock
+//! changes do not move it.
 
 mod group;
 
@@ -31,16 +33,19 @@ use super::steps::{STEP_BYTES_MAX, Step, Steps};
 use super::{KeyHash, key_of};
 use crate::expr::{Column, Expr, Row, Select};
 
-/// A window waits so long after its end for messages that are still on their way to the log.
+/// How long a window waits after its end for messages that are still on their way to the log.
 const GRACE_MS: u64 = 1000;
 
-/// All open windows together hold so much of the records that pass unchanged. Then one is saved.
+/// The limit on pass-through records that all open windows together hold back. Beyond it, a window
+/// is saved.
 const HELD_BYTES_MAX: usize = 4 << 20;
 
-/// Keys, topics and kept values take so much memory for each of `keys_max` keys, or
-/// [`HELD_BYTES_MAX`] if that is more. Then a window closes early.
+/// The memory allowed per key for keys, topics and the values of `first` and `last`. A window
+/// closes early once the total exceeds `keys_max` times this, or [`HELD_BYTES_MAX`] if that is
+/// more.
 const BYTES_PER_KEY_MAX: usize = 1024;
 
+/// The open windows of a rule, at most one per partition.
 pub struct Windows {
     select: Select,
     length_ms: i64,
@@ -49,26 +54,27 @@ pub struct Windows {
     open: BTreeMap<u32, Window>,
     /// The stored states, until [`resume`](Windows::resume) makes windows of them.
     loaded: BTreeMap<KeyHash, Option<Vec<u8>>>,
-    /// The sums over all open windows.
+    /// The number of groups in all open windows. The two byte counts below are also totals.
     keys: usize,
     group_bytes: usize,
     held_bytes: usize,
-    /// Other rules may still write input with this timestamp, or with a later one.
+    /// The earliest timestamp with which other rules may still write input for this one.
     pub awaited_ms: i64,
-    /// The rows of a rule that publishes go through this.
+    /// The outlet for the rows, if the rule publishes.
     pub outlet: Option<Outlet>,
 }
 
 #[derive(Default)]
 struct Window {
     extent: Extent,
-    /// The next offset to read. After an interrupted save it is not behind the extent at first.
+    /// The next offset to read. After an interrupted save it may at first lie within `extent`.
     next: i64,
-    /// The monotonic clock at its first record and at its last one.
+    /// The monotonic time at which the window got its first record.
     opened_ms: u64,
+    /// The monotonic time at which the window got its latest record.
     fed_ms: u64,
     groups: BTreeMap<Vec<u8>, Group>,
-    /// The input that it has used up since it was saved, and the records that pass unchanged.
+    /// The input consumed since the last save, and the records that pass unchanged.
     held: Step,
     is_saved: bool,
 }
@@ -104,7 +110,7 @@ impl Windows {
         self.open.values().map(|it| it.held.counts.read_bytes).sum()
     }
 
-    /// Whether the payload of a row has a date.
+    /// Whether the payload of an output row contains a timestamp.
     pub fn shows_dates(&self) -> bool {
         let Select {
             fields, aggregates, ..
@@ -112,7 +118,7 @@ impl Windows {
         fields.iter().any(|it| has_date(&it.1)) || aggregates.iter().any(|it| has_date(&it.1))
     }
 
-    /// Takes a stored state, in the order of the log.
+    /// Loads a stored state. States must be passed in log order.
     pub fn restore(&mut self, key: KeyHash, state: Option<&[u8]>) {
         match state {
             Some(state) => self.loaded.insert(key, Some(state.to_vec())),
@@ -120,8 +126,9 @@ impl Windows {
         };
     }
 
-    /// Opens the stored windows, at these marks of the cursor. `corrected_ms` takes the partition,
-    /// the offset and the timestamp of a record, and returns its right timestamp.
+    /// Reopens the stored windows. `marks` holds the cursor's offset in each partition.
+    /// `corrected_ms` takes the partition, offset and timestamp of a record, and returns its
+    /// corrected timestamp.
     pub fn resume(&mut self, marks: &[i64], corrected_ms: &dyn Fn(u32, i64, i64) -> i64) {
         for state in std::mem::take(&mut self.loaded).into_values().flatten() {
             let Some((extent, key, group)) = Group::decode(&state) else {
@@ -146,8 +153,9 @@ impl Windows {
         }
     }
 
-    /// Opens the window of a record. One that is less than a period late joins the open window, so
-    /// that senders whose clocks differ a little do not close it in turn.
+    /// Assigns a record to a window, opening a new one if needed. A record from the previous period
+    /// joins the open window, so that senders with slightly different clocks do not keep closing
+    /// each other's windows.
     pub fn enter(&mut self, now: Now, partition: u32, record: &RecordView<'_>, steps: &mut Steps) {
         let start_ms = start_of(record.timestamp_ms, self.length_ms);
         if let Some(open) = self.open.get_mut(&partition) {
@@ -178,7 +186,8 @@ impl Windows {
         window.extent.is_partial |= record.header(headers::PARTIAL).is_some();
     }
 
-    /// Adds a message to the window that it has entered. False if it finds no room.
+    /// Adds a row to the window that its record has entered. Returns `false` if it exceeds
+    /// `keys_max` or a size limit.
     pub fn aggregate(&mut self, partition: u32, view: &View<'_>, row: &Row<'_>) -> bool {
         let key = key_of(row);
         let addition = Addition::of(&self.select, key, row);
@@ -200,7 +209,8 @@ impl Windows {
         is_added
     }
 
-    /// Keeps a step until the partition's window is saved or closed, or gives it back for the log.
+    /// Holds a step back until the partition's window is saved or closed. Returns the step if it
+    /// should be queued right away.
     pub fn hold(&mut self, partition: u32, step: Step, steps: &mut Steps) -> Option<Step> {
         let Some(window) = self.open.get_mut(&partition) else {
             return Some(step);
@@ -217,7 +227,7 @@ impl Windows {
         None
     }
 
-    /// Lets the cursor pass all that the open windows have read.
+    /// Saves all open windows, so that the cursor can advance past their input.
     pub fn save_all(&mut self, steps: &mut Steps) {
         let unsaved = self
             .open

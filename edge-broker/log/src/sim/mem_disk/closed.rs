@@ -1,4 +1,5 @@
-//! A closed slice on the twin disk: a value's location is made of its write and its part.
+//! A closed slice on the simulated disk. A value's location encodes its write sequence and part
+//! number.
 //!
 //! A store uses it as it does a closed slice of the real disk.
 
@@ -8,7 +9,7 @@ use crate::{ClosedSlice, DiskError, Seen, Slice, Unreadable};
 /// A slice of a [`MemDisk`](super::MemDisk) that nobody writes any more.
 pub struct MemClosed(pub(super) MemSlice);
 
-/// Of a location, the bits that are the part.
+/// How many low bits of a location hold the part number.
 const PART_BITS: u32 = 20;
 
 impl ClosedSlice for MemClosed {

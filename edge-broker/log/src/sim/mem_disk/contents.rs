@@ -1,6 +1,6 @@
-//! The contents of the twin disk, durable or not, and whether its next operation works.
+//! The state of the simulated disk: its durable and pending data, and the faults to inject.
 //!
-//! One value behind the lock of [`MemDisk`]. What a power cut makes of it is in `power_cut`.
+//! It is protected by the lock in [`MemDisk`]. `power_cut` implements the effects of a power cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,9 @@ use crate::DiskError;
 #[derive(Clone)]
 pub struct Contents {
     pub rng: fastrand::Rng,
+    /// Incremented at each restart, which invalidates older handles.
     pub generation: u64,
+    /// How many operations are left before a scheduled crash.
     pub crash_in: Option<u64>,
     pub crashed: bool,
     pub now_ms: u64,
@@ -19,8 +21,9 @@ pub struct Contents {
     pub faults: Faults,
     pub fail_syncs: u32,
     pub fail_sync_nth: Option<u64>,
+    /// How many more reads succeed, and how many fail after them.
     pub fail_reads: (u32, u32),
-    /// They fail because the system denies them.
+    /// Whether failing reads return `Denied` rather than an I/O error.
     pub denies: bool,
     pub read_only: bool,
     pub block_bytes: usize,
@@ -29,7 +32,7 @@ pub struct Contents {
     pub slices: BTreeMap<u64, SliceData>,
     pub files: BTreeMap<String, FileData>,
     pub quarantined: BTreeMap<String, SliceData>,
-    /// Slices whose creation failed: removed, and after a power cut perhaps there.
+    /// Slices that were removed because their creation failed. A power cut may bring them back.
     pub ghosts: BTreeSet<u64>,
     /// Folders that are disks of their own.
     pub inner: BTreeMap<String, MemDisk>,
@@ -39,7 +42,7 @@ pub struct Contents {
 pub enum State {
     Durable,
     Pending,
-    /// A sync failed or lied: it reads back, but it never becomes durable.
+    /// A sync of the value failed or lied. It can be read, but no later sync makes it durable.
     Orphan,
 }
 
@@ -47,7 +50,7 @@ pub enum State {
 pub struct Value {
     pub bytes: Vec<u8>,
     pub state: State,
-    /// A power cut or a test changed it.
+    /// Whether a power cut or a test has corrupted the value.
     pub torn: bool,
 }
 
@@ -55,29 +58,29 @@ pub struct Value {
 pub struct SliceData {
     pub values: BTreeMap<(u64, u32), Value>,
     pub unsynced: BTreeSet<(u64, u32)>,
-    /// It exists for sure.
+    /// Whether the slice's creation is durable.
     pub created: bool,
-    /// It is gone for readers, and after a power cut perhaps not.
+    /// Whether the slice was removed. A power cut may bring it back, unless `gone` is set.
     pub removed: bool,
-    /// It is gone after a power cut too, and only takes space.
+    /// Whether the removal is durable. The slice still takes up space.
     pub gone: bool,
-    /// Its name in quarantine, if it was moved aside.
+    /// The slice's path in quarantine, if it was moved there.
     pub aside: Option<String>,
-    /// It cannot be removed or moved.
+    /// Whether removing or moving the slice fails.
     pub pinned: bool,
-    /// It cannot be opened.
+    /// Whether opening the slice fails.
     pub damaged: bool,
-    /// Values that the disk cannot read after so many reads more.
+    /// Values that become unreadable, each with the number of reads that still succeed.
     pub spoiled: BTreeMap<(u64, u32), u32>,
-    /// Nothing of it can be read.
+    /// Whether all reads of the slice fail.
     pub unreadable: bool,
-    /// A write was refused: no more are taken until it is opened again.
+    /// Whether a write failed for lack of space. All further writes fail until a restart.
     pub full: bool,
     pub bytes: u64,
 }
 
 impl SliceData {
-    /// Reads a value; false when the disk cannot.
+    /// Counts a read of a value, and returns whether it succeeds.
     pub fn reads(&mut self, key: (u64, u32)) -> bool {
         let left = self.spoiled.get_mut(&key);
         let is_spoiled = left.is_some_and(|left| {
@@ -88,7 +91,7 @@ impl SliceData {
         !self.unreadable && !is_spoiled
     }
 
-    /// Pending values become durable, or never will.
+    /// Makes the pending values durable, or orphans them if `durable` is false.
     fn settle(&mut self, durable: bool) {
         let values = &mut self.values;
         self.unsynced.retain(|key| {
@@ -117,7 +120,7 @@ pub struct FileData {
 }
 
 impl FileData {
-    /// The folder was synced: what it is now it will be.
+    /// Makes the current content durable, as a sync of the folder does.
     pub fn make_durable(&mut self) {
         self.durable = self.current.clone();
         self.renamed = false;
@@ -135,7 +138,7 @@ pub enum SyncOutcome {
 }
 
 impl Contents {
-    /// Every change of the disk begins with this: here a crash may strike.
+    /// Starts an operation that changes the disk. A scheduled crash takes effect here.
     pub fn step(&mut self) -> Result<(), DiskError> {
         if self.read_only {
             return Err(DiskError::ReadOnly);
@@ -151,7 +154,7 @@ impl Contents {
         Ok(())
     }
 
-    /// Reads begin with this: some may be asked to fail.
+    /// Starts a read, and fails it if a test has arranged that.
     pub fn may_read(&mut self) -> Result<(), DiskError> {
         match &mut self.fail_reads {
             (_, 0) => Ok(()),
@@ -192,20 +195,20 @@ impl Contents {
         Ok(SyncOutcome::Works)
     }
 
-    /// A sync of a slice's values, and what comes of them.
+    /// Syncs a slice. Its pending values become durable or orphaned, depending on the outcome.
     pub fn sync_slice(&mut self, number: u64) -> Result<SyncOutcome, DiskError> {
         let outcome = self.sync_outcome()?;
         let works = matches!(outcome, SyncOutcome::Works);
         let slice = self.slice(number)?;
-        // To one that takes no more the values were not even handed on.
+        // A slice that ran out of space has not even passed its values to the disk.
         if !slice.full {
             slice.settle(works);
         }
         Ok(outcome)
     }
 
-    /// A sync of the folder of slices. It covers every change of a name there, also one whose own
-    /// sync failed: the change after that wrote the same block anew.
+    /// Syncs the `slices` folder. This covers all changes to its entries, even one whose own sync
+    /// failed, because the next change wrote the same block again.
     pub fn sync_slice_names(&mut self) -> Result<SyncOutcome, DiskError> {
         let outcome = self.sync_outcome()?;
         if matches!(outcome, SyncOutcome::Works) {
@@ -247,7 +250,8 @@ impl Contents {
         }
     }
 
-    /// A removal or a move aside, made and perhaps not durable.
+    /// Removes a slice, or moves it to the path `aside`, without making that durable. Returns
+    /// whether the slice existed.
     pub fn take_away(&mut self, number: u64, aside: Option<&str>) -> Result<bool, DiskError> {
         self.step()?;
         let Some(slice) = self.slices.get_mut(&number) else {

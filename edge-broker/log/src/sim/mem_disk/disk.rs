@@ -1,6 +1,7 @@
-//! The twin as a [`Disk`]: every change of it is a step at which a crash may strike.
+//! Implements [`Disk`] for the simulated disk. Every change is a step at which a crash can be
+//! injected.
 //!
-//! A store uses it as it does the real one. What a slice does by itself is in `slice`.
+//! A store uses it like the real disk. The operations on a single slice are in `slice`.
 
 use super::MemDisk;
 use super::closed::MemClosed;
@@ -25,7 +26,7 @@ impl Disk for MemDisk {
             bytes: SLICE_OVERHEAD_BYTES,
             ..SliceData::default()
         };
-        // An earlier slice of that number has another name by now.
+        // Any earlier slice with this number has been renamed by now.
         contents.forget_slice(number);
         contents.ghosts.remove(&number);
         contents.slices.insert(number, slice);
@@ -144,7 +145,7 @@ impl Disk for MemDisk {
 
     fn replace_file(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
         let mut contents = self.live()?;
-        // The temporary file: written and synced under another name.
+        // Simulate writing and syncing the temporary file.
         contents.step()?;
         if !contents.has_folder_of(name) {
             return Err(DiskError::Io(format!("there is no folder for {name}")));
@@ -154,7 +155,7 @@ impl Disk for MemDisk {
             SyncOutcome::Fails => return Err(sync_failed(name)),
             SyncOutcome::Works | SyncOutcome::Lies => {}
         }
-        // The rename: seen at once, durable with the folder.
+        // Simulate the rename, which is visible at once and durable when the folder is synced.
         let file = contents.files.entry(name.to_string()).or_default();
         file.current = Some(bytes.to_vec());
         file.pending.clear();

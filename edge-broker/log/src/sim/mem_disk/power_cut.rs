@@ -1,4 +1,5 @@
-//! A power cut of the twin disk: its seed says what is lost, kept or torn.
+//! Simulates a power cut. The disk's seed decides which unsynced data survives, and which is lost
+//! or torn.
 //!
 //! Called by the tests, through [`MemDisk::power_cut`](super::MemDisk::power_cut).
 
@@ -31,7 +32,7 @@ impl Contents {
         self.rng = rng;
     }
 
-    /// Unsynced: a creation that was not finished, a removal, a move. Either may have happened.
+    /// Decides at random whether an unsynced creation, removal or move of a slice took effect.
     fn cut_name(&mut self, rng: &mut fastrand::Rng, number: u64) {
         let Some(slice) = self.slices.get_mut(&number) else {
             return;

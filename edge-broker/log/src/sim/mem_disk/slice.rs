@@ -1,4 +1,4 @@
-//! A slice on the twin disk: values that stay pending until a sync that works.
+//! A slice on the simulated disk. Its values stay pending until a sync succeeds.
 //!
 //! A store uses it as it does a slice of the real disk.
 
@@ -73,7 +73,7 @@ impl Slice for MemSlice {
     }
 
     fn prove(&self) -> Result<(), DiskError> {
-        // Past every cache only what is durable can be seen; a lie shows here.
+        // A read that bypasses the caches sees only durable data, which exposes a lying sync.
         let mut contents = self.disk.live()?;
         match contents.slice(self.number)?.unsynced.is_empty() {
             true => Ok(()),

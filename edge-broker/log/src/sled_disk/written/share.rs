@@ -1,9 +1,9 @@
 //! Decides how much of a device's writes this process has caused. It reads no file and no clock.
 //!
-//! Our dirty pages and our syncs give an estimate for the time between two readings. If they can
-//! explain what the device got, the device's count is taken, and teaches how far off the estimate
-//! is on this machine. If the device got more, another program has written too, and the corrected
-//! estimate is taken. So other programs cannot use up the write budget.
+//! The writes between two readings are estimated from this process's dirty pages and syncs. If
+//! those can explain the device's count, that count is used, and also calibrates the estimate for
+//! this machine. If the device's count is higher, another program has written too, and the
+//! calibrated estimate is used. Other programs therefore cannot use up the write budget.
 
 /// The usual cost of a commit of ext4's journal: a descriptor, one or two blocks, and an end.
 const METADATA_BYTES: f64 = 14_336.0;
@@ -14,13 +14,13 @@ const METADATA_BYTES_MAX: f64 = 32_768.0;
 /// The most that a dirty byte can cost and still count as ours.
 const DATA_FACTOR_MAX: f64 = 1.15;
 
-/// ext4 commits changed times of files this often, without being asked.
+/// The interval at which ext4 commits changed file times by itself.
 const METADATA_INTERVAL_MS: f64 = 5000.0;
 
 /// The most that the filesystem may still write for us after a reading, beside dirty pages.
 const LATE_BYTES_MAX: f64 = 65_536.0;
 
-/// The weight that earlier readings keep when a new one is learnt from.
+/// The decay factor applied to earlier readings in the calibration.
 const MEMORY: f64 = 0.95;
 
 /// The counters at one moment. Those that the kernel does not show are `None`.
@@ -66,7 +66,7 @@ impl Share {
         self.last.at_ms
     }
 
-    /// Counts the time since the last reading.
+    /// Adds this process's share of the writes since the last reading.
     pub fn add(&mut self, now: Reading) {
         let last = std::mem::replace(&mut self.last, now);
         let device = rise(last.device_bytes, now.device_bytes);
@@ -85,11 +85,12 @@ impl Share {
         let mut late_max = self.late_bytes.min(LATE_BYTES_MAX);
         let ours = match device {
             Some(device) if device <= ours_max => {
-                // An idle time must not make it forget.
+                // Idle intervals must not decay the calibration.
                 let memory = if dirtied > 0.0 { MEMORY } else { 1.0 };
                 self.measured = self.measured * memory + device;
                 self.estimated = self.estimated * memory + estimate;
-                // It grows only here, or a steady other writer would pass for us now and then.
+                // The allowance is renewed only here. Otherwise another program's steady writes
+                // would sometimes be counted as ours.
                 late_max = LATE_BYTES_MAX;
                 device
             }

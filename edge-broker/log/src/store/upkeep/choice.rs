@@ -1,7 +1,7 @@
-//! Which job is next: what is most urgent of what may be tried now.
+//! Chooses the next upkeep job: the most urgent one that is not backing off.
 //!
-//! Called by `upkeep` whenever no job is in progress. What retention takes is in `retention`, what
-//! compaction reads in `compaction`.
+//! `upkeep` calls this whenever no job is running. `retention` and `compaction` choose the slices
+//! for their own jobs.
 
 use super::source;
 use crate::catalog::{Catalog, SliceEntry};
@@ -44,8 +44,8 @@ impl<D: Disk> Store<D> {
         {
             return Some(Job::SaveFile { name, bytes });
         }
-        // The end of the log that waits to be copied lies in slices that do not list it: neither
-        // sealed nor copied without it they could give it back.
+        // An uncopied tail lies in slices whose indexes do not list it. Sealing or copying those
+        // slices now would lose it.
         let settled = self.tail.is_empty();
         if settled && let Some(job) = self.close_slice(now_ms) {
             return Some(job);
@@ -55,8 +55,8 @@ impl<D: Disk> Store<D> {
         if let Some(job) = self.get_rid(now_ms) {
             return Some(job);
         }
-        // Earlier journals are gone by now. Otherwise a run of short lives would fill the store
-        // with them, one for each start.
+        // This comes after the removal of old journals. Otherwise a series of quick restarts would
+        // fill the store with one journal per start.
         if self.upkeep.may(Kind::CreateJournal, now_ms)
             && let Some(job) = self.journal_wanted()
         {
@@ -102,8 +102,8 @@ impl<D: Disk> Store<D> {
         may.then(|| self.unsealed()).flatten()
     }
 
-    /// A store that has just filled one slice may fill the next before the old one is sealed, so
-    /// then the one after it comes first.
+    /// Whether to create the next slice now. A store that has just filled one slice may fill
+    /// another before the first is sealed, so preparing then takes priority over sealing.
     fn next_slice_is_due(&self) -> bool {
         let Some(active) = self.active.as_ref().filter(|_| self.next.is_none()) else {
             return false;
@@ -127,8 +127,8 @@ impl<D: Disk> Store<D> {
         })
     }
 
-    /// A slice that is not to be trusted; it is not written from then on. One that cannot be
-    /// copied for now holds up no other.
+    /// Picks an untrusted slice to rescue, and stops writing to it. Slices that are backing off are
+    /// skipped, so that they do not delay others.
     fn untrusted(&mut self, now_ms: u64) -> Option<Source> {
         let catalog = self.shared.catalog();
         let may = |entry: &&SliceEntry| entry.copy_pause.is_over(now_ms);
@@ -149,7 +149,7 @@ impl<D: Disk> Store<D> {
         !entry.sealed() && Some(entry.number) != active
     }
 
-    /// Slices are being closed or removed, or wait for it.
+    /// Whether slices are being closed or removed, or are waiting for that.
     pub(crate) fn is_closing(&self, catalog: &Catalog) -> bool {
         let upkeep = &self.upkeep;
         let works = upkeep.running.is_some() || upkeep.stale || !upkeep.gone.is_empty();
@@ -157,6 +157,7 @@ impl<D: Disk> Store<D> {
         works || covers || catalog.slices().any(|entry| self.to_seal(entry))
     }
 
+    /// Returns a job that seals the oldest trusted slice that is filled but not sealed.
     fn unsealed(&self) -> Option<Job> {
         let catalog = self.shared.catalog();
         let entry = catalog.slices().find(|e| self.to_seal(e) && e.trusted())?;

@@ -1,7 +1,8 @@
-//! When compaction is due, and what its next piece of work is.
+//! Decides when compaction is due, and chooses its next job.
 //!
-//! A run takes rounds (`pass`) over shares of the keys until none is left, then notes how far it
-//! looked. The store's thread chooses here; reading and rewriting are jobs.
+//! A run consists of rounds (see `pass`), one for each share of the keys. At its end it records how
+//! far it has scanned. These decisions are made on the storage thread, while reading and rewriting
+//! are background jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,33 +17,35 @@ use crate::compaction::pass::{Pass, Phase};
 use crate::jobs::{Job, Kind};
 use crate::{Disk, Store, TopicId, TopicPartition};
 
-/// A run begins when so much of what it would read was not looked at yet, in percent; Kafka's
-/// `min.cleanable.dirty.ratio`. A slice is rewritten when so much of its batches goes by it.
+/// A run begins when this percentage of the data that it would read has never been scanned, like
+/// Kafka's `min.cleanable.dirty.ratio`. A slice is rewritten if that frees this percentage of its
+/// batches.
 const DIRTY_PERCENT: u64 = 50;
 
 /// The dirty ratio, in percent, that applies when the store is nearly full.
 const DIRTY_PERCENT_PRESSED: u64 = 10;
 
-/// Nearly full: fewer slices than this may be appended; a quarter of a small store. The site makes
-/// space by other means from half of that on.
+/// The store is nearly full when it has space for fewer than this many slices, or for less than a
+/// quarter of its limit if that is smaller. At half of that, the site starts to free space by other
+/// means.
 const PRESSED_SLICES: u64 = 4;
 
 /// One rewriting reads no more slices than this, so that sealing need not wait for long.
 const GROUP_SLICES_MAX: usize = 4;
 
-/// Whether a run is due is asked so often at most.
+/// The minimum interval between checks of whether a run is due.
 const POLL_MS: u64 = 200;
 
-/// How far partitions were looked at; with a checksum after it.
+/// The file that records how far each partition has been scanned, followed by a checksum.
 const FILE: &str = "compacted";
 
 /// The partitions that are compacted, and the run in progress.
 #[derive(Default)]
 pub struct Compacting {
     to: Arc<BTreeMap<TopicPartition, CompactTo>>,
-    /// The topics whose ages the site has told.
+    /// The age limits that the site has reported, by topic.
     pub(super) aged: BTreeMap<TopicId, AgedFrames>,
-    /// The offset up to which each partition was looked at; `None` before the file was read.
+    /// The offset up to which each partition has been scanned. `None` until `FILE` is read.
     looked: Option<BTreeMap<TopicPartition, i64>>,
     run: Option<Run>,
     checked_at_ms: u64,
@@ -52,20 +55,20 @@ pub struct Compacting {
     sweep_bytes_left: i64,
 }
 
-/// One run.
+/// A compaction run in progress.
 struct Run {
     /// The round in progress, while no job has it.
     pass: Option<Box<Pass>>,
-    /// How far every round of it looked.
+    /// The offset up to which all rounds of the run scan each partition.
     reached: BTreeMap<TopicPartition, i64>,
-    /// Slices were copied by somebody else, so this round may miss records.
+    /// Whether other upkeep has copied or removed slices, so that this round may miss records.
     disturbed: bool,
-    /// A sweep asked for it, so a slice is rewritten for a single dead record.
+    /// Whether a sweep requested the run. A slice is then rewritten even for a single dead record.
     is_sweep: bool,
 }
 
 impl Compacting {
-    /// Asks for a run that frees all it can, as long as it has copied less than this.
+    /// Requests a run that frees all it can, until it has copied about `bytes`.
     pub fn sweep(&mut self, bytes: u64) {
         self.is_sweep_due = true;
         self.sweep_bytes_left = self.sweep_bytes_left.min(0).saturating_add_unsigned(bytes);
@@ -80,7 +83,8 @@ impl Compacting {
         self.sweep_bytes_left > 0 && self.run.as_ref().is_some_and(|run| run.is_sweep)
     }
 
-    /// A copy was made that a round does not know.
+    /// Notes that slices were copied outside of compaction, so that the current round may miss
+    /// records.
     pub fn disturb(&mut self) {
         if let Some(run) = self.run.as_mut() {
             run.disturbed = true;
@@ -92,7 +96,8 @@ impl Compacting {
         self.run = None;
     }
 
-    /// A round comes back from its job; one that was given up meanwhile is forgotten.
+    /// Takes a round back from its finished job. It is dropped if the run was abandoned in the
+    /// meantime.
     pub fn take_back(&mut self, pass: Box<Pass>) {
         if let Some(run) = self.run.as_mut() {
             run.pass = Some(pass);
@@ -102,7 +107,7 @@ impl Compacting {
 
 /// The slices that a run would read, and how much of them is new.
 struct Extent {
-    /// In write order.
+    /// The slice numbers, in write order.
     slices: Vec<u64>,
     all_bytes: u64,
     dirty_bytes: u64,
@@ -117,7 +122,7 @@ impl<D: Disk> Store<D> {
             .keys()
             .any(|partition| !to.contains_key(partition))
         {
-            // A topic is not compacted any more: at once, not after this run.
+            // Compaction was turned off for a topic. That must take effect now, not after this run.
             compacting.give_up();
             let before: BTreeSet<TopicId> = compacting.to.keys().map(|it| it.topic).collect();
             let now: BTreeSet<TopicId> = to.keys().map(|it| it.topic).collect();
@@ -138,7 +143,7 @@ impl<D: Disk> Store<D> {
         self.upkeep.compacting.run.is_some() || self.due_extent().is_some()
     }
 
-    /// The offset up to which each partition was looked at.
+    /// The offset up to which each partition has been scanned.
     pub(crate) fn compacted(&self) -> BTreeMap<TopicPartition, i64> {
         self.upkeep.compacting.looked.clone().unwrap_or_default()
     }
@@ -150,7 +155,8 @@ impl<D: Disk> Store<D> {
             self.begin_run(now_ms)?;
         }
         loop {
-            // A slice that may come back has what tombstones hide.
+            // A slice that is not yet deleted could come back after a restart, with records that
+            // tombstones hide.
             let all_gone = self.upkeep.all_gone();
             let run = self.upkeep.compacting.run.as_mut()?;
             run.disturbed |= !all_gone;
@@ -263,8 +269,8 @@ impl<D: Disk> Store<D> {
         Some(extent)
     }
 
-    /// The slices, oldest first, up to the first one that raft, a checkpoint or salvage is not
-    /// done with. None is left out between them but those that a snapshot holds.
+    /// The slices that compaction may read, oldest first. The list ends before the first slice that
+    /// Raft, a checkpoint or salvage still needs. Its only gaps are slices that a snapshot holds.
     fn settled_numbers(&self, catalog: &Catalog) -> Vec<u64> {
         let free = self.unneeded_numbers(catalog);
         let settled = catalog
@@ -288,7 +294,8 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// Rewrites neighbouring slices into one: each frees enough, or is small.
+    /// Returns the next job that rewrites adjacent slices into one. Each of them frees enough
+    /// space, or is small.
     fn next_group(&mut self, pass: &mut Pass) -> Option<Job> {
         pass.filter.is_rewriting_due().then_some(())?;
         let percent = ((self.dirty_percent() as f64 * pass.filter.known_part()) as u64).max(1);

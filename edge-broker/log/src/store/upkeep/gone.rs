@@ -1,7 +1,7 @@
-//! Slices that were taken out of the log, until they are out of the folder too.
+//! Tracks slices that have left the catalogue, until they are deleted or quarantined on disk.
 //!
-//! A start would find them there. So each is tried again after a pause of its own, and one that
-//! voided something in another goes after it.
+//! Until then a restart would find them again, so each removal is retried with its own back-off. A
+//! slice that overwrote entries of an older one in this queue is removed only after that one.
 
 use super::{Upkeep, source};
 use crate::catalog::{Catalog, SliceEntry};
@@ -9,11 +9,12 @@ use crate::jobs::Job;
 use crate::pause::Pause;
 use crate::{Disk, Store};
 
-/// A slice in no catalog, to be got rid of. It is still in the folder: a start would find it.
+/// A slice that has left the catalogue, but is still on the disk.
 #[derive(Debug)]
 pub struct Gone {
     pub number: u64,
-    /// Older slices in which it voided something: that is noted there first.
+    /// The older slices whose entries this one overwrote. That is recorded in their summaries
+    /// before this one is removed.
     pub voids: Vec<u64>,
     pub quarantine: bool,
     pub pause: Pause,
@@ -31,12 +32,12 @@ impl Gone {
 }
 
 impl<D: Disk> Upkeep<D> {
-    /// Removes a slice that is in no catalog, when there is time.
+    /// Queues the removal of a slice that is not in the catalogue.
     pub fn remove_later(&mut self, number: u64) {
         self.gone.push(Gone::new(number, false));
     }
 
-    /// Moves one aside, when there is time.
+    /// Queues a slice that is not in the catalogue to be quarantined.
     pub fn quarantine_later(&mut self, number: u64) {
         self.gone.push(Gone::new(number, true));
     }
@@ -46,15 +47,15 @@ impl<D: Disk> Upkeep<D> {
         self.gone.is_empty()
     }
 
-    /// Whether a slice is still in the folder though it is in no catalog.
+    /// Whether a slice has left the catalogue, but is still on the disk.
     pub(super) fn is_gone(&self, number: u64) -> bool {
         self.gone.iter().any(|gone| gone.number == number)
     }
 }
 
 impl<D: Disk> Store<D> {
-    /// The next slice in no catalog. One that voided something in another goes after it: else the
-    /// other could come back with it.
+    /// Returns the next job that removes or quarantines a queued slice. A slice waits for older
+    /// queued slices whose entries it overwrote, or a restart could bring those entries back.
     pub(super) fn get_rid(&self, now_ms: u64) -> Option<Job> {
         let may = |gone: &&Gone| {
             let is_last = !gone.voids.iter().any(|older| self.upkeep.is_gone(*older));
@@ -76,21 +77,22 @@ impl<D: Disk> Store<D> {
         Some(Job::Remove { number, voided })
     }
 
-    /// A copy whose original is still in the folder: without the copy a start would take the
-    /// original for the log.
+    /// Whether `entry` is a copy whose original is still on the disk. If the copy were removed, a
+    /// restart would take the original back into the log.
     pub(super) fn stands_for_gone(&self, entry: &SliceEntry) -> bool {
         let originals = &entry.summary.replaces;
         originals.iter().any(|number| self.upkeep.is_gone(*number))
     }
 
-    /// A slice is no longer in the folder; what waited for that may go too.
+    /// Records that a slice has left the folder, which may allow retention to remove others.
     pub(super) fn note_rid(&mut self, number: u64) {
         self.upkeep.gone.retain(|gone| gone.number != number);
         self.upkeep.stale = true;
     }
 }
 
-/// Takes a slice out of the catalog; older slices are to remember what it voided in them.
+/// Removes a slice from the catalogue. The result lists the older slices whose entries it
+/// overwrote.
 pub fn take_out(catalog: &mut Catalog, number: u64, quarantine: bool) -> Option<Gone> {
     let entry = catalog.remove(number)?;
     let is_voided = |older: &&SliceEntry| {

@@ -5,9 +5,9 @@
 //!          free           not removed,      free
 //!                         not rewritten
 //! ```
-//! Appends come first. A full store asks the site to make room among the slices that were read, and
-//! it gives the held ones up before it would have to refuse anything. A new snapshot waits while
-//! space is being made, because the slices that go for that would overtake it at once.
+//! Appends take priority. A full store first lets the site free space among the slices that were
+//! already read, but gives up the held ones rather than refuse an append. A new snapshot waits
+//! while space is being freed, because the removals would overtake it at once.
 //!
 //! Without the hold, compaction could remove a record for a later one that the backup lacks.
 
@@ -18,12 +18,14 @@ use crate::{Disk, Store, TopicPartition};
 /// How long the site has to free space among the slices that were read.
 const SHORT_MS_MAX: u64 = 3000;
 
-/// The holds as they were when the last job was chosen, so that one choice sees one state of them.
+/// A copy of the snapshots' holds, taken before each job is chosen, so that the choice sees a
+/// consistent state.
 #[derive(Default)]
 pub struct Held {
     frames: Vec<Frames>,
-    /// The site is told that no slice from this frame on makes room.
+    /// Slices from this frame on are not reported to the site as droppable.
     hidden_from: Option<u64>,
+    /// When the store became short of space, if it is.
     short_since_ms: Option<u64>,
 }
 
@@ -38,7 +40,7 @@ impl Held {
         self.frames.iter().any(|frames| has_any(slice, frames))
     }
 
-    /// Whether the site must not count on a slice when it makes room.
+    /// Whether a slice is hidden from the site's attempts to free space.
     pub fn hides(&self, slice: &SliceEntry) -> bool {
         self.hidden_from
             .is_some_and(|from| slice.last_index() >= from)
@@ -46,7 +48,7 @@ impl Held {
 }
 
 impl<D: Disk> Store<D> {
-    /// Takes over what the snapshots hold now, as far as there is space for it.
+    /// Refreshes the copy of the snapshots' holds. They are ignored if space is too short.
     pub(super) fn follow_holds(&mut self, now_ms: u64) {
         let (left, wanted) = (self.append_bytes_left(), self.config.wanted_bytes());
         let since_ms = self.upkeep.held.short_since_ms.unwrap_or(now_ms);

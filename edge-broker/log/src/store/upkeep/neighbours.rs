@@ -3,18 +3,18 @@
 //! ```text
 //! left of each slice   9 MB │ 1 MB │ 2 MB │ stays │ 1 MB      the first three fit into one
 //! ```
-//! Only neighbours may be joined: the copy takes their place in the order of writing.
+//! Only adjacent slices may be merged, because the copy takes their position in write order.
 
 use crate::catalog::{Catalog, SliceEntry};
 
-/// Whether so little is left of a slice that it goes along when a neighbour is rewritten.
+/// Whether a slice has so little live data that it is merged when a neighbour is rewritten.
 pub fn is_small(left_bytes: u64, slice_bytes: u64) -> bool {
     left_bytes < slice_bytes / 8
 }
 
-/// The first neighbours that are worth rewriting into one slice, at most `slices_max`; none if
-/// there are no such. `left` says how many bytes a slice would keep, or nothing if it stays as it
-/// is.
+/// Returns the first group of at most `slices_max` adjacent slices that is worth rewriting into
+/// one, or an empty list. `left` returns how many bytes a slice would keep, or `None` if it must
+/// stay as it is.
 pub fn worth_joining(
     catalog: &Catalog,
     slice_bytes: u64,

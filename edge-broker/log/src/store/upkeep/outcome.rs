@@ -1,6 +1,7 @@
-//! Outcomes of jobs: the catalog and the counters take note, and a job that failed gets its pause.
+//! Applies the outcomes of jobs to the catalogue and the counters, and starts the back-off of
+//! failed jobs.
 //!
-//! Called on the storage thread, wherever the job was done.
+//! This runs on the storage thread, whichever thread ran the job.
 
 use super::gone::take_out;
 use super::held::partitions_in;
@@ -9,14 +10,14 @@ use crate::jobs::{Job, Outcome};
 use crate::slice_index::Summary;
 use crate::{Disk, DiskError, LostRange, Store, TopicPartition};
 
-/// The number of a copy, and what is in it.
+/// The slice number and summary of a copy, or `None` if there was nothing to copy.
 type Copied = Option<(u64, Box<Summary>)>;
 
 impl<D: Disk> Store<D> {
     pub(super) fn note(&mut self, outcome: Outcome<D>) {
         let kind = self.upkeep.running.take();
         match outcome {
-            // These two have their own ways to be tried again.
+            // These two kinds have their own retry logic.
             Outcome::Checkpoint { checkpoint, saved } => {
                 let index = checkpoint.index;
                 let saved = self.note_checkpoint(checkpoint, saved);
@@ -68,7 +69,8 @@ impl<D: Disk> Store<D> {
                 self.shared.catalog_mut().note_taken(taken.clone());
                 let partitions = || taken.keys().chain(compacted.keys()).copied().collect();
                 self.note_rewritten(&old, copied, partitions);
-                // Second, so that a reader who hears of a removal no longer finds its records.
+                // Publish the removals last, so that a reader who sees one no longer finds its
+                // records.
                 let mut catalog = self.shared.catalog_mut();
                 for (partition, index) in taken.iter().chain(&compacted) {
                     catalog.note_removal(*partition, *index);
@@ -111,7 +113,8 @@ impl<D: Disk> Store<D> {
         self.upkeep.compacting.disturb();
     }
 
-    /// `reduced` gives the partitions that have lost records by it.
+    /// Replaces the `old` slices by their copy in the catalogue. `reduced` returns the partitions
+    /// that lost records in the rewrite.
     fn note_rewritten(
         &mut self,
         old: &[u64],
@@ -133,7 +136,8 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// A copy with its size: asked before the catalog is locked, since that walks a folder.
+    /// Adds the file size to a copy. This walks a folder, so it is called before the catalogue is
+    /// locked.
     fn measured(&self, copied: Copied) -> Option<(u64, Box<Summary>, u64)> {
         let (number, summary) = copied?;
         Some((number, summary, self.shared.disk.slice_bytes(number)))
@@ -152,7 +156,7 @@ impl<D: Disk> Store<D> {
             }
             Job::Seal { number, .. } => self.note_unsealed(*number, error),
             Job::Compact(_) => self.upkeep.compacting.give_up(),
-            // The unfinished copy was removed at once, if the disk let it.
+            // The job has tried to remove its unfinished copy, but that may have failed too.
             Job::Rescue { source, number } => {
                 self.upkeep.remove_later(*number);
                 return self.note_uncopied(source.number, now_ms);
@@ -184,7 +188,8 @@ impl<D: Disk> Store<D> {
         entry.map(|entry| entry.copy_pause.failed(now_ms));
     }
 
-    /// Sealing syncs, and a slice whose sync failed is not synced again: it is copied.
+    /// Handles a failure to seal a slice. After a failed sync the slice is not synced again, but
+    /// marked to be copied.
     fn note_unsealed(&mut self, number: u64, error: &DiskError) {
         let mut catalog = self.shared.catalog_mut();
         let Some(entry) = catalog.get_mut(number) else {

@@ -26,7 +26,7 @@ const REWRITE_AT_PERCENT: u64 = 60;
 const MOSTLY_DEAD_PERCENT: u64 = 25;
 
 impl<D: Disk> Store<D> {
-    /// Takes slices out of the catalog all of whose records are dead.
+    /// Removes the slices that have only dead records from the catalogue.
     pub(super) fn drop_dead(&mut self) {
         if self.starts.is_none() {
             return;
@@ -68,9 +68,9 @@ impl<D: Disk> Store<D> {
         free
     }
 
-    /// Slices that may go without the next start reporting a loss. A start takes a gap in the
-    /// numbers for retention's work only if the slice before the gap is sealed. A slice that voids
-    /// frames of an unsealed one must stay: nothing else says so.
+    /// The slices that can be removed without recovery reporting a loss. Recovery attributes a gap
+    /// in the writes to retention only if the slice before it is sealed. A slice that overwrote
+    /// frames of an unsealed one must stay, because nothing else records that overwrite.
     fn spare_numbers(&self, catalog: &Catalog) -> BTreeSet<u64> {
         let mut spare = BTreeSet::new();
         let mut after_sealed = true;
@@ -159,16 +159,19 @@ impl<D: Disk> Store<D> {
         catalog.slices().find(may)
     }
 
-    /// Slices that retention may not touch: the newest ones that fit whole into raft's window,
-    /// unless a sweep has released them, what a start from the second checkpoint needs, and what is
-    /// not sealed.
+    /// The slices that retention may not touch:
+    ///
+    /// - the newest ones that fit into Raft's window, unless a sweep has released them,
+    /// - those that a restart would need if the newest checkpoint file were lost,
+    /// - unsealed slices, and the very newest one.
     pub(crate) fn kept_numbers(&self, catalog: &Catalog) -> BTreeSet<u64> {
         // A log that an import is about to replace feeds no follower, and its space is needed.
         let window = match catalog.imported.by {
             0 => self.window_bytes(),
             _ => 0,
         };
-        // Somebody who copies the log goes on from frames that all members have.
+        // While a peer copies the log, the window also keeps frames that all current members have,
+        // because that peer continues from them.
         let needed_from = match self.keep_bytes {
             0 => self.upkeep.sweeping.index,
             _ => 0,

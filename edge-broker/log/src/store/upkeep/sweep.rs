@@ -1,12 +1,14 @@
 //! Sweeps: retention and compaction for a log that grows too slowly to need space.
 //!
-//! By itself the store closes a slice when it is full, and rewrites one when that frees much. A
-//! quiet log would keep dead records for years that way. So the site asks for a sweep now and then:
+//! By itself the store closes a slice only when it is full, and rewrites one only when that frees a
+//! lot. A quiet log would keep dead records for years that way. So the site requests a sweep now
+//! and then:
 //!
 //! ```text
 //! CloseSlice ─▶ a frame, a checkpoint ─▶ Run: compaction ─▶ dead records ─▶ small slices
 //! ```
-//! A sweep copies only as many bytes as it is allowed, and writes nothing if nothing can go.
+//! A sweep copies no more than its byte budget allows, and writes nothing if nothing can be
+//! removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +21,7 @@ use crate::jobs::Job;
 use crate::space::FILE_BYTES_PER_BYTE;
 use crate::{Disk, Store, TopicId, TopicPartition};
 
-/// So many small neighbours are joined, even if nothing in them is dead.
+/// This many small adjacent slices are merged, even if nothing in them is dead.
 const GROUP_SLICES: usize = 8;
 
 /// A step of a sweep.
@@ -28,7 +30,7 @@ const GROUP_SLICES: usize = 8;
 pub enum Sweep {
     /// The next entry begins a new slice.
     CloseSlice,
-    /// Frees all that can go in the closed slices that a checkpoint covers, however little it is.
+    /// Frees all dead records, however few, in the closed slices that a checkpoint covers.
     Run {
         /// Raft needs no frame before this one, even within its window.
         index: u64,
@@ -37,7 +39,8 @@ pub enum Sweep {
         /// About how much may be copied to remove the records below the starts.
         retention_bytes: u64,
     },
-    /// Tells the ages of a compacted topic's records, which then count instead of their timestamps.
+    /// Reports the ages of a compacted topic's records, which are then used instead of their
+    /// timestamps.
     #[doc(hidden)]
     Aged {
         /// The topic.
@@ -105,7 +108,8 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// The next rewriting of the sweep. It waits for compaction, which it would disturb.
+    /// Returns the sweep's next rewrite job. The sweep waits while compaction runs, so as not to
+    /// disturb it.
     pub(super) fn next_of_sweep(&mut self) -> Option<Job> {
         if self.upkeep.compacting.is_at_work() {
             return None;
@@ -127,7 +131,8 @@ impl<D: Disk> Store<D> {
         self.rewriting_of(sources, None)
     }
 
-    /// The first neighbours that have dead records, or that are many and small.
+    /// Returns the first group of adjacent slices that has dead records, or that consists of many
+    /// small slices.
     fn group_to_sweep<'a>(&self, catalog: &'a Catalog, run: &Run) -> Vec<&'a SliceEntry> {
         let slice_bytes = self.config.slice_bytes;
         let is_refused = self.space.refuses(FILE_BYTES_PER_BYTE * slice_bytes);

@@ -1,7 +1,7 @@
-//! The thread beside the one that appends: it does one job and answers what came of it.
+//! The upkeep thread, which runs one job at a time and sends back its outcome.
 //!
-//! Beside the real disk only; on the twin, and where no thread can be had, a job is done in line.
-//! `jobs` has the work itself; `upkeep` hands a job over and collects its outcome.
+//! With the simulated disk, or if no thread can be started, jobs run inline instead. The jobs
+//! themselves are in `jobs`.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, sync_channel};
@@ -49,8 +49,8 @@ impl<D: Disk> Drop for Worker<D> {
 }
 
 impl<D: Disk> Store<D> {
-    /// Has a job done, by the upkeep thread if there is one. True when it is done already, and
-    /// well.
+    /// Sends a job to the upkeep thread, or runs it inline if there is none. Returns `true` if it
+    /// ran inline and succeeded.
     pub(super) fn hand_over(&mut self, job: Job) -> bool {
         self.upkeep.running = Some(job.kind());
         if self.upkeep.background && self.upkeep.worker.is_none() {
@@ -70,7 +70,7 @@ impl<D: Disk> Store<D> {
         worked
     }
 
-    /// Takes note of the job that ended, if one did.
+    /// Applies the outcome of the running job if it has finished. With `wait`, blocks until it has.
     pub(super) fn collect(&mut self, wait: bool) {
         if self.upkeep.running.is_none() {
             return;
@@ -89,8 +89,8 @@ impl<D: Disk> Store<D> {
         }
     }
 
-    /// The thread ended in the middle of a job, and nobody knows how far it came: the panic goes on
-    /// here, where it ends the store.
+    /// Propagates a panic of the upkeep thread, which ends the store. It is unknown how far the
+    /// interrupted job got.
     fn follow_worker(&mut self) {
         self.upkeep.running = None;
         let thread = self.upkeep.worker.take().and_then(|mut w| w.thread.take());

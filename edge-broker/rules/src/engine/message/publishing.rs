@@ -1,4 +1,4 @@
-//! The way of one message through a rule that publishes.
+//! Runs one message through a rule that publishes to MQTT.
 //!
 //! The output may switch a machine, so nothing passes unchanged here. A function that returns
 //! `None` has skipped its row, and has left the deadband as it was.
@@ -16,7 +16,8 @@ use crate::expr::Row;
 
 impl Message<'_> {
     pub(super) fn publish(&mut self, outlet: &Outlet, message: &Row<'_>) {
-        // A rule that shares its topic with other devices must not find fault with their fields.
+        // Drop messages of other devices in the same topic first, so that their fields are not
+        // counted as missing or mistyped.
         let is_foreign = |is_silent| {
             self.shape.excludes_unread(&Row {
                 payload: None,
@@ -67,7 +68,8 @@ impl Message<'_> {
         }
     }
 
-    /// Restarts the timer of `silence_s`, even if this message gives no pending output.
+    /// Restarts the key's `silence_s` timer and updates its pending output. The timer restarts even
+    /// if no output can be computed.
     fn watch(&mut self, row: &Row<'_>) -> Option<()> {
         let row = Row {
             payload: None,
@@ -82,6 +84,7 @@ impl Message<'_> {
         self.postpone(key, &row)
     }
 
+    /// Aggregates, suppresses, postpones or publishes a selected row.
     fn act(&mut self, outlet: &Outlet, row: &Row<'_>) -> Option<()> {
         if self.windows.is_some() {
             self.shape.mqtt_topic(row)?;
@@ -93,7 +96,8 @@ impl Message<'_> {
         if let Some(deadband) = &mut self.deadband {
             deadband.read(row).then_some(())?;
             comparison = deadband.compare(key, row.timestamp_ms);
-            // Expired input starts nothing, but it does show that a held value has not lasted.
+            // This also applies to expired input, which starts no timer but does show that a held
+            // value has not lasted.
             if holds && let Some(held) = self.timers.snapshot(key) {
                 match comparison == Comparison::Different && deadband.is_near_snapshot(held) {
                     true => comparison = Comparison::Same,
@@ -123,7 +127,7 @@ impl Message<'_> {
         Some(())
     }
 
-    /// Makes the output of a row the pending one of its key.
+    /// Stores the output of a row as the pending output of its key, and starts the timer.
     fn postpone(&mut self, key: KeyHash, row: &Row<'_>) -> Option<()> {
         let [topic, payload, via] = &self.content(row)?;
         let snapshot = self

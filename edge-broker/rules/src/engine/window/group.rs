@@ -8,32 +8,36 @@ use serde_json::Value as Json;
 
 use crate::expr::{Aggregate, Row, Select, Value};
 
-/// The values of `first` and `last` share so many bytes of JSON, in equal parts.
+/// The size limit for the JSON values of a group's `first` and `last` aggregates, divided equally
+/// among them.
 const KEPT_BYTES_MAX: usize = 256 << 10;
 
-/// A longer key could make a state that no frame takes.
+/// The longest key of a group. With a longer one, its state might not fit into a frame.
 const KEY_BYTES_MAX: usize = 256 << 10;
 
-/// The facts about a window that are stored with each of its groups. This is a stored form.
+/// The description of a window that is stored with each of its groups. This type is part of the
+/// stored format.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub struct Extent {
     pub partition: u32,
     pub start_ms: i64,
-    /// The offsets of its first record and of its last one.
+    /// The offset of the window's first record.
     pub first: i64,
+    /// The offset of the window's last record.
     pub last: i64,
-    /// The timestamp of the last one.
+    /// The timestamp of the window's last record.
     pub last_ms: i64,
     /// Whether the period may have other rows, which may count the same messages.
     pub is_partial: bool,
 }
 
+/// The aggregates of one key in one window.
 pub struct Group {
     sources: Sources,
     content: Content,
     /// The offset of the last record that its stored state covers; none if it is not stored.
     pub stored_to: Option<i64>,
-    /// Whether the group has changed since.
+    /// Whether the group has changed since it was last stored.
     pub is_changed: bool,
 }
 
@@ -47,14 +51,14 @@ struct Content {
     totals: Vec<Total>,
 }
 
-/// One aggregate. This is a stored form.
+/// The running state of one aggregate. This type is part of the stored format.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Total {
-    /// The number of its values.
+    /// The number of values aggregated.
     count: u64,
     /// The sum, minimum or maximum of the values.
     number: f64,
-    /// The first or the last of them, as JSON.
+    /// The first or the last value, as JSON.
     kept: Vec<u8>,
 }
 
@@ -62,7 +66,8 @@ struct Total {
 pub struct Addition(Vec<Total>);
 
 impl Addition {
-    /// None if the key or a value is too large to be kept.
+    /// Evaluates the aggregates' arguments for a row. Returns `None` if the key or a value is too
+    /// large to store.
     pub fn of(select: &Select, key: &[u8], row: &Row<'_>) -> Option<Addition> {
         let all = select.aggregates.iter();
         let keeping = all.clone().filter(|(kind, _)| keeps(*kind)).count();
@@ -77,7 +82,7 @@ impl Addition {
 }
 
 impl Group {
-    /// A group to which this message is about to be added.
+    /// Creates an empty group for the message that is about to be added.
     pub fn new(select: &Select, view: &View<'_>, row: &Row<'_>) -> Group {
         Group {
             sources: Sources::of(view),
@@ -92,8 +97,8 @@ impl Group {
         }
     }
 
-    /// Adds a message, unless the stored state has it. False for one that is read again and had
-    /// found no room the first time.
+    /// Adds a message, unless the stored state already covers it. Returns `false` for a replayed
+    /// message that predates the group, and so was not aggregated the first time either.
     pub fn add(&mut self, select: &Select, view: &View<'_>, addition: Addition) -> bool {
         if Some(view.record.offset) <= self.stored_to {
             return view.record.offset >= self.content.first;
@@ -107,7 +112,7 @@ impl Group {
         true
     }
 
-    /// The part of its memory that depends on the messages.
+    /// The part of the group's memory that depends on the messages.
     pub fn bytes(&self) -> usize {
         let kept: usize = self.content.totals.iter().map(|it| it.kept.len()).sum();
         kept + self.sources.bytes() + self.content.output_topic.as_ref().map_or(0, Vec::len)
