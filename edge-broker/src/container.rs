@@ -1,7 +1,7 @@
-//! The gateway in its container image: other defaults, and advice that fits a container.
+//! Adapts the defaults and the hints in messages when the gateway runs in its container image.
 //!
-//! The image says that it is one by a variable. The mounts tell the rest: whether the data folder
-//! outlives the container, and by which id the engine knows it.
+//! The image identifies itself through an environment variable. The mount table shows whether the
+//! data folder outlives the container, and what the container's id is.
 
 use std::path::Path;
 
@@ -9,8 +9,9 @@ use host::machine::{Mount, Mounts, is_image};
 use rustix::fs::Access;
 use rustix::io::Errno;
 
-/// Section, key and default in the image. Nobody reaches a container's own loopback address. Some
-/// engines let every client seem to come from there, so it proves nothing either.
+/// The defaults that differ in the image, as section, key and value. Listeners bind all interfaces,
+/// because a container's loopback address is unreachable from outside. Anonymous access is off,
+/// because some engines make every client appear to come from loopback.
 const DEFAULTS: [(&str, &str, &str); 5] = [
     ("mqtt.listener", "address", ":1883"),
     ("mqtt.listener", "allow_anonymous", "no"),
@@ -19,23 +20,25 @@ const DEFAULTS: [(&str, &str, &str); 5] = [
     ("admin", "http", ":9883"),
 ];
 
-/// Digits of the id of a container or of a volume without a name, and those that engines show.
+/// The number of hex digits in the id of a container or an anonymous volume.
 const ID_DIGITS: usize = 64;
+/// The number of digits in the abbreviated id that container engines display.
 const SHORT_ID_DIGITS: usize = 12;
 
-/// The keys of a section that have another default in the image; none outside of it.
+/// Returns the image's own defaults for a section, or nothing outside the image.
 pub fn defaults(section: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     let changed = DEFAULTS.into_iter();
     let changed = changed.filter(move |(of, ..)| *of == section && is_image());
     changed.map(|(_, key, value)| (key, value))
 }
 
-/// The words in front of a command that run it in this container; none outside of the image.
+/// Returns the prefix that runs a command in this container, such as `docker exec ID`, or `None`
+/// outside the image.
 pub fn exec_prefix() -> Option<String> {
     is_image().then(|| exec_prefix_by(&Mounts::read()))
 }
 
-/// A warning if the data folder is lost with the container.
+/// Returns a warning if the data folder would be lost when the container is replaced.
 pub fn volume_warning(data: &Path) -> Option<String> {
     let why = is_image().then(|| why_lost(&Mounts::read(), data))??;
     let data = data.display();
@@ -45,7 +48,8 @@ pub fn volume_warning(data: &Path) -> Option<String> {
     ))
 }
 
-/// The remedy for a mounted folder of another user: the image has no shell and no `chown`.
+/// Returns a hint for a mounted folder that belongs to another user. It must be fixed on the host,
+/// because the image has no shell and no `chown`.
 pub fn owner_fix(data: &Path) -> Option<String> {
     let nearest = data.ancestors().find(|folder| folder.exists())?;
     let is_closed = rustix::fs::access(nearest, Access::WRITE_OK) == Err(Errno::ACCESS);
@@ -58,7 +62,8 @@ pub fn owner_fix(data: &Path) -> Option<String> {
     })
 }
 
-/// The id that stands in the source of a mount, below a folder whose name has this ending.
+/// Extracts an id from a mount's source path. The id must follow a folder whose name ends with
+/// `ending`.
 fn id_below<'t>(mount: &Mount<'t>, ending: &str) -> Option<&'t str> {
     let is_id =
         |name: &str| name.len() == ID_DIGITS && name.bytes().all(|digit| digit.is_ascii_hexdigit());
@@ -68,7 +73,8 @@ fn id_below<'t>(mount: &Mount<'t>, ending: &str) -> Option<&'t str> {
     found.map(|(_, id)| id)
 }
 
-/// Docker and Podman mount `/etc/hostname` from a folder that has the container's id as its name.
+/// Derives the `exec` prefix from the mounts. Docker and Podman mount `/etc/hostname` from a folder
+/// named after the container's id.
 fn exec_prefix_by(mounts: &Mounts) -> String {
     let hostname = mounts.of(Path::new("/etc/hostname"));
     let found = hostname.and_then(|mount| {
@@ -80,7 +86,7 @@ fn exec_prefix_by(mounts: &Mounts) -> String {
     format!("{engine} exec {id}")
 }
 
-/// The reason for which a folder goes with its container.
+/// Returns why a folder would be lost with the container, or `None` if it is persistent.
 fn why_lost(mounts: &Mounts, data: &Path) -> Option<&'static str> {
     let mount = mounts.of(data)?;
     if mount.place == Path::new("/") {
@@ -90,7 +96,8 @@ fn why_lost(mounts: &Mounts, data: &Path) -> Option<&'static str> {
     } else if mount.source.contains("/kubernetes.io~empty-dir/") {
         Some("is an emptyDir")
     } else {
-        // The engine makes such a volume by itself, because the image asks for one.
+        // The engine creates an anonymous volume automatically, because the image declares a
+        // volume.
         let id = id_below(&mount, "volumes");
         id.map(|_| "is a volume without a name")
     }

@@ -1,7 +1,8 @@
-//! Describes a gateway to the package `doctor`, and judges its configuration.
+//! Collects what the `doctor` package needs to know about a gateway, and checks its configuration
+//! file.
 //!
-//! A running gateway calls it for the command `doctor` and for the dashboard. The command calls it
-//! itself if no gateway answers.
+//! A running gateway uses this module to serve the `doctor` command and the dashboard. If no
+//! gateway responds, the command uses it directly.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,8 +24,9 @@ use crate::config::{Config, Disk, Rejection, Source, site_config};
 
 const CHECK: &str = "configuration";
 
-/// Lets a running gateway examine itself. `read` reads its file as a reload would. `request` has
-/// what the command saw with its own rights, or is null. Blocks for up to [`doctor::TIME_MAX`].
+/// Runs the checks inside a running gateway. `read` reads the configuration file as a reload would.
+/// `request` holds what the `doctor` command observed with its own privileges, or is null. Blocks
+/// for up to [`doctor::TIME_MAX`].
 pub fn of_running(
     config: &Arc<Config>,
     read: impl FnOnce() -> (Source, Result<Config, Rejection>) + Send + 'static,
@@ -50,12 +52,12 @@ pub fn of_running(
     doctor::examine(subject, first, until)
 }
 
-/// A path as it works in a remedy, from any folder.
+/// Makes a path absolute, so that a suggested command works from any folder.
 pub fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
-/// The line about a gateway that answers.
+/// The result line for a gateway that is running.
 pub fn runs(report: &Report) -> Line {
     let (version, pid, age) = (&report.version, report.pid, show_age(report.up_s * 1000));
     Line::ok(
@@ -64,13 +66,13 @@ pub fn runs(report: &Report) -> Line {
     )
 }
 
-/// The line about a file that did not come in time.
+/// The result line for a configuration file whose read timed out.
 pub fn hangs(source: &Source) -> Line {
     let fix = "make it an ordinary file on a local disk";
     Line::fail(CHECK, format!("reading {source} hangs"), fix).about(&source.to_string())
 }
 
-/// Judges the outcome of reading a file, and compares it with the settings that run.
+/// Reports whether the configuration file is valid, and whether it matches the running settings.
 pub fn judge_file(
     source: &Source,
     read: &Result<Config, Rejection>,
@@ -87,7 +89,8 @@ pub fn judge_file(
     }
 }
 
-/// The first mistake. Its further lines may quote the file, and are left to `check-config`.
+/// Reports a summary of the first mistake. The details may quote the file, so they are left to
+/// `check-config`.
 fn mistaken(source: &Source, rejection: &Rejection) -> Line {
     let failure = &rejection.failure;
     let nearest = rejection
@@ -207,6 +210,7 @@ fn listener(door: &'static str, section: &str, key: &str, address: &str) -> List
     }
 }
 
+/// Whether a listener admits clients from anywhere without a login or a certificate.
 fn takes_anybody(anonymous: Anonymous, authority: &str, certificate: ClientCertificate) -> bool {
     let needs_certificate = !authority.is_empty() && certificate == ClientCertificate::Required;
     anonymous == Anonymous::Yes && !needs_certificate

@@ -1,4 +1,4 @@
-//! edge-broker: the program.
+//! The `edge-broker` executable.
 //!
 //! ```text
 //!  command line ─▶ serve ─▶ configuration, log, doors, forwarder, admin server
@@ -34,7 +34,7 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return cli::wrong_usage(&error),
     };
-    // The demo has handlers of its own.
+    // The demo installs its own signal handlers.
     if !matches!(cli.command, Command::Demo(_)) {
         host::signals::keep_defaults_as_first_process();
     }

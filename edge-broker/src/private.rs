@@ -1,8 +1,9 @@
-//! The data folder is private: no other user of this machine reads anything of the gateway in it.
+//! Keeps the gateway's files in the data folder unreadable for other users of this machine.
 //!
-//! New files are private by the umask of the process. At each start, whatever an older version, a
-//! restored backup or `mkdir` left open is closed. The folder may be one that other programs use
-//! too, such as `/data`, so their files and the folder's own mode are left alone then.
+//! The process's umask makes new files private. Each start also removes the group and world
+//! permissions that an older version, a restored backup or `mkdir` has left. If the folder is
+//! shared with other programs, as `/data` may be, their files and the folder's own mode are not
+//! changed.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -14,7 +15,7 @@ use rustix::fs::Mode;
 
 use crate::config::Config;
 
-/// The names that a gateway has in its folder, beside those of its store.
+/// The gateway's files and folders in the data folder, in addition to `STORE_NAMES`.
 const OTHER_NAMES: [&str; 11] = [
     "lock",
     "joining",
@@ -40,8 +41,8 @@ pub fn set_umask() {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
 }
 
-/// Closes the data folder to other users. A failure is logged and does not stop the start: the
-/// card may be read-only, or have a file system without permissions.
+/// Makes the data folder private. A failure is logged but does not prevent the start, because the
+/// disk may be read-only or have a file system without permissions.
 pub fn close_data_folder(config: &Config) {
     let data = &config.storage.dir;
     let listeners = config.bridge.mqtt.listener.iter();
@@ -61,8 +62,8 @@ pub fn close_data_folder(config: &Config) {
     }
 }
 
-/// Closes all that it can, and returns the first failure. `has_door` says that clients of other
-/// users have to reach a socket in the folder.
+/// Makes as much as possible private, and returns the first error. `has_door` means that other
+/// users' clients must still be able to reach a socket in the folder.
 fn close(data: &Path, has_door: bool) -> io::Result<()> {
     let mut outcome = Ok(());
     let mut is_shared = fs::metadata(data)?.permissions().mode() & STICKY != 0;
@@ -84,9 +85,10 @@ fn close(data: &Path, has_door: bool) -> io::Result<()> {
     }
 }
 
-/// Closes a file, or a folder with all that is in it. Symbolic links are not followed.
+/// Makes a file or a folder private, recursively. Symbolic links are not followed.
 ///
-/// A folder that is closed already hides what it holds, so an ordinary start reads no folder.
+/// A folder that is already private protects its contents and is skipped, so a normal start does
+/// not walk the tree.
 fn close_tree(path: &Path) -> io::Result<()> {
     let found = fs::symlink_metadata(path)?;
     if found.is_symlink() || found.permissions().mode() & OTHERS == 0 {
@@ -101,7 +103,8 @@ fn close_tree(path: &Path) -> io::Result<()> {
     outcome.and(take_away(path, OTHERS))
 }
 
-/// Takes permissions away, and checks whether they are gone: FAT may agree and change nothing.
+/// Clears permission bits and verifies the result, because FAT may report success without changing
+/// anything.
 fn take_away(path: &Path, bits: u32) -> io::Result<()> {
     let mode = || fs::metadata(path).map(|found| found.permissions().mode());
     let failed = |why: String| io::Error::other(format!("{}: {why}", path.display()));

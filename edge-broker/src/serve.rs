@@ -35,15 +35,17 @@ use self::reload::{Reloader, StatusPart};
 use self::restart::restart;
 use crate::cli::ServeArgs;
 
-/// A stop takes no longer; what is not done then is as after a power cut, which is safe.
+/// The time limit for a shutdown. The process then exits regardless, which is as safe as a power
+/// cut.
 const STOP_MAX: Duration = Duration::from_secs(5);
-/// A disk that hangs delays the word "ready" no longer, so that signals and reloads are followed.
+/// How long start-up waits for the first disk write before it reports "ready". The limit ensures
+/// that signals and reloads are handled even if the disk hangs.
 const FIRST_WRITE_MAX: Duration = Duration::from_secs(5);
 
-/// The way in which a gateway ends that nothing has hit.
+/// How the gateway ends if no error has occurred.
 enum End {
     Stop,
-    /// The gateway goes on with another log.
+    /// The gateway has joined a site, and restarts with the site's log.
     Restart,
 }
 
@@ -119,12 +121,14 @@ async fn serve(
 /// Something that the gateway has to act on.
 enum Order {
     Signal(Request),
+    /// A reload request with its reply channel, or `None` if the request channel has closed.
     Command(Option<(ReloadRequest, Sender<Reloaded>)>),
-    /// A trial has run out, or the configuration has run for a minute.
+    /// A trial has expired, or the configuration has run for a minute and can be saved as the last
+    /// good one.
     Time,
 }
 
-/// Carries out reloads one after the other, until a signal says to stop.
+/// Handles reloads one at a time, until a stop signal arrives.
 async fn follow_orders(
     mut signals: Signals,
     mut reloader: Reloader,

@@ -1,8 +1,8 @@
-//! The smallest gateway, to try a client with: it prints messages and keeps nothing.
+//! A minimal gateway for trying out a client. It prints messages and stores nothing.
 //!
 //! `cargo run -p firmware-client --features gateway --example gateway -- 127.0.0.1:7883 KEY`
 //!
-//! KEY has 32 hexadecimal digits; every device has the same one here.
+//! KEY consists of 32 hexadecimal digits, and is used for every device.
 
 #![allow(clippy::print_stdout)]
 
@@ -16,7 +16,8 @@ use firmware_client::gateway::{Output, Rules, Session};
 use firmware_client::proof::key_of;
 use firmware_client::wire::down::Refusal;
 
-/// The next number of each device and boot value: what a real gateway finds in its log.
+/// The next expected message number for each device name and `boot` value. A real gateway reads
+/// this from its log.
 type Log = BTreeMap<(String, u64), u64>;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -36,7 +37,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Serves one device after the other.
+/// Serves one connection until it closes.
 fn serve(mut stream: TcpStream, key: &[u8; 16], log: &mut Log) -> std::io::Result<()> {
     stream.set_read_timeout(Some(Duration::from_millis(100)))?;
     let start = Instant::now();

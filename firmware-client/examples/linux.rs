@@ -1,4 +1,5 @@
-//! A Linux program as a device, over TCP: a message each second, and the commands that come.
+//! A Linux program that acts as a device over TCP. It publishes a message every second and prints
+//! the commands that it receives.
 //!
 //! ```text
 //! edge-broker serve --device :7883
@@ -16,7 +17,7 @@ use std::time::{Duration, Instant};
 use firmware_client::proof::key_of;
 use firmware_client::{Client, Device, Level};
 
-/// A socket with the traits of `embedded-io`. It never waits.
+/// A non-blocking socket that implements the `embedded-io` traits.
 struct Socket(TcpStream);
 
 impl embedded_io::ErrorType for Socket {
@@ -57,7 +58,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         return Err("usage: linux ADDRESS NAME KEY".into());
     };
     let key = key_of(key).ok_or("the key has 32 hexadecimal digits")?;
-    // Topics that each device may use, unless `device add --allow` said otherwise.
+    // A device may use the topics under `dev/NAME/`, unless `device add --allow` specifies others.
     let (counter, all) = (format!("dev/{name}/counter"), format!("dev/{name}/#"));
     let mut client = Client::new(Device { name, key }, random().to_le_bytes());
     let counter = client.topic(&counter)?;
@@ -90,12 +91,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// A random number: the standard library seeds its maps with one.
+/// Returns a random number, using the random seed of the standard library's hash maps.
 fn random() -> u64 {
     RandomState::new().hash_one(0)
 }
 
-/// Tries again until the gateway is there.
+/// Connects to the gateway, retrying until it succeeds.
 fn connect(gateway: &str) -> std::io::Result<Socket> {
     loop {
         match TcpStream::connect(gateway) {

@@ -1,5 +1,5 @@
-//! A device on a serial line, as firmware would have it. Nothing here needs std but `main`, which
-//! stands in for the board.
+//! Example firmware for a device on a serial line. `main` simulates the board, and the device logic
+//! needs `std` only for printing.
 
 #![allow(clippy::print_stdout)]
 
@@ -9,8 +9,8 @@ use firmware_client::{Client, Device, Event, Level, LineError};
 /// Paste what `edge-broker device add press-7` prints.
 const KEY: [u8; 16] = [7; 16];
 
-/// Work of the device. `uart` is that of your HAL, `clock` counts milliseconds, and `random` are 8
-/// bytes of your random generator, new at each start.
+/// The device's main loop. `uart` comes from your HAL, `clock` returns milliseconds, and `random`
+/// is 8 bytes from your random generator, fresh at each start.
 fn device<U: Read + ReadReady + Write>(mut uart: U, clock: fn() -> u64, random: [u8; 8]) {
     let device = Device {
         name: "press-7",
@@ -52,7 +52,8 @@ fn device<U: Read + ReadReady + Write>(mut uart: U, clock: fn() -> u64, random: 
     }
 }
 
-/// A line that begins with a framing error, prints what the device says, and closes after HELLO.
+/// A fake UART that first reports a framing error, prints what the device sends, and closes after
+/// HELLO.
 struct Printed(bool);
 
 impl embedded_io::ErrorType for Printed {

@@ -1,4 +1,5 @@
-//! The device's end: publish, receive commands, and one call that moves the bytes.
+//! The device side of the protocol. A `Client` queues messages and receives commands, and its
+//! `drive` method does all the I/O.
 //!
 //! ```
 //! use firmware_client::{Client, Device, Level};
@@ -39,7 +40,7 @@ pub use value::ValueError;
 /// Identity of the device.
 #[derive(Clone, Copy)]
 pub struct Device<'a> {
-    /// Name, 1 to 32 bytes, as the gateway's configuration has it.
+    /// The device's name, 1 to 32 bytes, as registered with the gateway.
     pub name: &'a str,
     /// Key that only this device and its gateway know. It is never sent.
     pub key: Key,
@@ -50,18 +51,19 @@ pub struct Device<'a> {
 pub struct Topic(u8);
 
 impl Topic {
-    /// The topic that was registered as number `id`, from 0.
+    /// Returns the topic with the given index. Topics are numbered from 0 in the order of
+    /// registration.
     pub const fn by_id(id: u8) -> Self {
         Self(id)
     }
 
-    /// Its number, for `by_id`.
+    /// Returns the topic's index, as used by `by_id`.
     pub const fn id(self) -> u8 {
         self.0
     }
 }
 
-/// Number of a message, to recognise it in an `Event`.
+/// The sequence number of a message, which identifies it in an `Event`.
 pub type Number = u32;
 
 /// Reason why a message was not queued.
@@ -72,7 +74,7 @@ pub enum PublishError {
     Full,
     /// Topic, key and payload do not fit into one frame.
     TooLarge,
-    /// No more topics or filters can be registered, or the name is too long.
+    /// No more topics or filters can be registered, or the topic is not registered.
     TooMany,
 }
 
@@ -94,21 +96,21 @@ impl fmt::Display for PublishError {
 
 impl core::error::Error for PublishError {}
 
-/// News for the application. The four newest are kept for `Client::event`.
+/// An event for the application. The four most recent ones are queued for `Client::event`.
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The gateway took the device in. Filters that it refused have their bit set.
+    /// The gateway has accepted the session.
     Opened {
-        /// Bit 0 is the first filter.
+        /// A bit mask of the filters that the gateway refused. Bit 0 is the first filter.
         refused_filters: u8,
     },
     /// A message left the outbox because it reached this level.
     Reached(Number, Level),
-    /// A message was refused for ever and left the outbox.
+    /// A message was permanently refused and removed from the outbox.
     Refused(Number, Refusal),
-    /// No session is possible: the gateway says so, or it proves another key than ours
-    /// (`Denial::Unknown`). The client goes on trying.
+    /// No session could be opened, because the gateway denied it or has a different key
+    /// (`Denial::Unknown`). The client keeps retrying.
     Denied(Denial),
 }
 
@@ -116,18 +118,18 @@ pub enum Event {
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Command<'c> {
-    /// Number of the command.
+    /// The command's sequence number.
     pub id: u32,
-    /// Its topic, in UTF-8.
+    /// The topic, in UTF-8.
     pub topic: &'c [u8],
-    /// Its payload.
+    /// The payload.
     pub payload: &'c [u8],
 }
 
 /// The device client.
 ///
-/// `FRAME` bytes are the largest frame in each direction, `TOPICS` the topics that can be
-/// registered, and `O` keeps the messages.
+/// `FRAME` is the maximum frame size in bytes in each direction, `TOPICS` is the maximum number of
+/// registered topics, and `O` is the outbox that stores the messages.
 #[repr(C)]
 pub struct Client<'a, O = Ram<1024>, const FRAME: usize = 256, const TOPICS: usize = 8> {
     inbox: Inbox<FRAME>,
@@ -136,19 +138,20 @@ pub struct Client<'a, O = Ram<1024>, const FRAME: usize = 256, const TOPICS: usi
 }
 
 impl<'a> Client<'a> {
-    /// A client of the usual size. `random` are 8 random bytes, new at each start.
+    /// Creates a client with the default sizes. `random` must be 8 random bytes, fresh at each
+    /// start.
     ///
-    /// **Sealing needs fresh bytes.** If they repeat, messages still arrive once, but somebody who
-    /// records the line and writes to it can replay a session and read the sealed messages. Only
-    /// the outbox in flash guards against that, with a stored count of starts.
+    /// **Sealing (encryption) needs fresh bytes.** If they repeat, messages are still delivered
+    /// once, but an attacker who can record and write to the line can replay a session and read the
+    /// sealed messages. Only the flash outbox guards against that, with a persistent start counter.
     pub const fn new(device: Device<'a>, random: [u8; 8]) -> Self {
         Self::with_outbox(device, random, Ram::new())
     }
 }
 
 impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME, TOPICS> {
-    /// A client with an outbox and sizes of your own. `random` are 8 random bytes, new at each
-    /// start. Sealing needs them to be fresh: see [`Client::new`].
+    /// Creates a client with a custom outbox and sizes. `random` must be 8 random bytes, fresh at
+    /// each start. Sealing depends on that: see [`Client::new`].
     pub const fn with_outbox(device: Device<'a>, random: [u8; 8], outbox: O) -> Self {
         const {
             assert!(FRAME >= 128 && FRAME <= crate::wire::FRAME_BYTES_MAX);
@@ -161,11 +164,12 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
         }
     }
 
-    /// Registers a topic; messages then need one byte for it. Register all of them at the start,
-    /// always in the same order.
+    /// Registers a topic, so that messages can refer to it with one byte. Register all topics at
+    /// start-up, always in the same order.
     ///
-    /// A waiting message knows its topic only by that order, so new firmware adds topics at the
-    /// end. A message whose topic is still missing at `finish`, or 30 s into a session, is refused.
+    /// A queued message identifies its topic only by its index, so new firmware must add topics at
+    /// the end. A message is refused if its topic is still unregistered at `finish`, or 30 s into a
+    /// session.
     pub fn topic(&mut self, name: &'a str) -> Result<Topic, PublishError> {
         let id = self.session.topics.len() as u8;
         if name.len() > FRAME / 2 {
@@ -182,8 +186,8 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
         Ok(Topic(id))
     }
 
-    /// Asks for the commands of a topic, or of several with `+` and `#`. At most four filters.
-    /// Call it before the first `drive`.
+    /// Subscribes to the commands that match `filter`, which may contain `+` and `#`. There can be
+    /// up to four filters. Call this before the first `drive`.
     pub fn subscribe(&mut self, filter: &'a str) -> Result<(), PublishError> {
         if filter.len() > FILTER_BYTES_MAX
             || self.session.filters_len + filter.len() + handshake::PROOF_BYTES > FRAME
@@ -197,15 +201,15 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
             .map_err(|_| PublishError::TooMany)
     }
 
-    /// Asks for the retained messages that match the filters, such as a setpoint. They come as
-    /// commands, after those that wait. Call it before the first `drive`.
+    /// Requests the retained messages that match the filters, such as a setpoint. They arrive as
+    /// commands, after any that are already queued. Call this before the first `drive`.
     pub fn request_retained(&mut self) {
         self.session.retained = Some(RetainedRequest::All);
     }
 
     /// Queues a message and returns its number at once. `drive` sends it.
     ///
-    /// An empty key is none. The message stays in the outbox until it reached `level`.
+    /// An empty `key` means no key. The message stays in the outbox until it has reached `level`.
     pub fn publish(
         &mut self,
         topic: Topic,
@@ -247,7 +251,7 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
         Ok(())
     }
 
-    /// The command that waits, if there is one. Call `command_done` when it is carried out.
+    /// Returns the pending command, if any. Call `command_done` once it has been carried out.
     pub fn command(&self) -> Option<Command<'_>> {
         match Down::parse(self.inbox.waiting()?)? {
             Down::Command { id, topic, payload } => Some(Command { id, topic, payload }),
@@ -257,9 +261,9 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
 
     /// Confirms the command, so that the gateway sends the next one.
     ///
-    /// Call it after the work: a reset in between makes the command come again. The next `drive`
-    /// tells the gateway, in a new session if the client has hung up. For work that resets the
-    /// board, use [`Client::confirm_command`].
+    /// Call this after carrying out the command, so that it is redelivered if the device resets
+    /// first. The next `drive` sends the confirmation, opening a new session if necessary. For a
+    /// command that resets the board, use [`Client::confirm_command`].
     pub fn command_done(&mut self) {
         if let Some(command) = self.command() {
             let id = command.id;
@@ -268,9 +272,9 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
         }
     }
 
-    /// Like `command_done`, for a command that has to be confirmed before its work, such as a
-    /// reset. Copy what you need of it, call this, `drive` until `is_confirmed`, and act then.
-    /// That takes two round trips.
+    /// Like `command_done`, but for a command that must be confirmed before it is carried out, such
+    /// as a reset. Copy what you need from the command, call this, call `drive` until
+    /// `is_confirmed` is true, and only then act. This takes two round trips.
     pub fn confirm_command(&mut self) {
         self.session.is_confirming |= self.session.has_command;
         self.command_done();
@@ -281,25 +285,26 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
         !self.session.is_confirming && (self.is_open() || self.session.is_idle())
     }
 
-    /// Makes `finish` wait for so many milliseconds for a command, and as long again after each
-    /// one; 0 at first. Allow for a round trip and a write to the gateway's disk.
+    /// Makes `finish` wait until no command has arrived for `quiet_ms`. The default is 0. Allow for
+    /// a round trip and a write to the gateway's disk.
     pub fn wait_for_commands(&mut self, quiet_ms: u16) {
         self.session.linger_ms = quiet_ms;
     }
 
-    /// The oldest news that the application has not seen.
+    /// Removes and returns the oldest queued event.
     pub fn event(&mut self) -> Option<Event> {
         self.session.events.pop_front()
     }
 
-    /// Milliseconds since 1970, if the gateway told them.
+    /// Returns the Unix time in milliseconds, if the gateway has sent its time.
     pub fn time_ms(&self, now_ms: u64) -> Option<u64> {
         self.session
             .time_at_zero
             .map(|zero| zero.wrapping_add(now_ms))
     }
 
-    /// Whether the outbox is empty. One in flash is read by the first `drive` or `publish`.
+    /// Whether the outbox is empty. A flash outbox is not loaded until the first `drive` or
+    /// `publish`.
     pub fn is_empty(&mut self) -> bool {
         self.session.outbox.find(0).is_none()
     }
@@ -309,21 +314,21 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
         self.session.is_open()
     }
 
-    /// Hangs up as soon as the gateway has everything. `is_idle` then says that the device may
-    /// sleep; the next `publish` calls again. A command that has arrived gets a second for its
-    /// `command_done`.
+    /// Closes the session as soon as the gateway has all messages. The device may sleep once
+    /// `is_idle` is true, and the next `publish` opens a new session. If a command is pending, the
+    /// client waits up to a second for `command_done`.
     pub fn finish(&mut self) {
         self.session.is_finishing = true;
     }
 
-    /// Whether the client hung up after `finish`.
+    /// Whether the session has closed after `finish`.
     pub fn is_idle(&self) -> bool {
         self.session.is_idle() && self.outgoing.unsent().is_empty()
     }
 
-    /// Begins a session, because the line is a new one or the device wakes up to listen.
+    /// Starts a new session, after reconnecting or when the device wakes up to receive commands.
     ///
-    /// Needed after each new connection of TCP or a modem. A UART needs it never.
+    /// Call this after each new TCP or modem connection. A UART does not need it.
     pub fn connect(&mut self, now_ms: u64) {
         self.inbox.restart();
         self.outgoing.clear();
@@ -332,33 +337,35 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
         self.session.begin();
     }
 
-    /// Sends the first messages of a start together with the proof, which saves a round trip.
+    /// Sends the first messages after a start together with the handshake's PROOF frame, which
+    /// saves a round trip.
     ///
-    /// Only for devices whose `random` comes from a real random generator. If it ever returns,
+    /// Use this only if `random` comes from a true random generator. If its value ever repeats,
     /// messages can be lost.
     pub fn trust_random(&mut self) {
         self.session.is_known = true;
     }
 
-    /// Seconds of silence before the client asks for a sign of life; 30 at first. After three
-    /// times as long it begins a new session.
+    /// Sets the number of seconds of silence after which the client sends a ping. The default
+    /// is 30. After three times as long, the client starts a new session.
     pub fn set_keep_alive(&mut self, seconds: u16) {
         self.session.keep_alive_ms = u32::from(seconds.max(1)) * 1000;
     }
 
-    /// Address of the device on a line with many devices, 1 to 254. It then speaks only when the
-    /// gateway gives it the turn.
+    /// Sets the device's address on a shared bus, from 1 to 254. The device then transmits only
+    /// when the gateway polls it.
     pub fn set_address(&mut self, address: u8) {
         self.session.link.address = Some(address);
     }
 
-    /// Talks only to a gateway that seals the session. Otherwise the gateway decides.
+    /// Refuses sessions that are not sealed (encrypted). By default, the gateway decides whether to
+    /// seal.
     #[cfg(feature = "seal")]
     pub fn require_sealed(&mut self) {
         self.session.is_sealed_only = true;
     }
 
-    /// Frames that came damaged, or were none.
+    /// Returns the number of corrupt or invalid frames received.
     pub fn damaged_frames(&self) -> u32 {
         self.inbox.damaged
     }
@@ -369,13 +376,13 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
         &mut self.session.outbox
     }
 
-    /// Gives the outbox back, for a device that keeps it while it sleeps.
+    /// Consumes the client and returns its outbox, for a device that preserves it during sleep.
     pub fn into_outbox(self) -> O {
         self.session.outbox
     }
 
-    /// Moment at which `drive` should be called again if no bytes come. Nothing: not before the
-    /// next `publish`.
+    /// Returns when `drive` should next be called if no bytes arrive. `None` means that there is
+    /// nothing to do until the next `publish`.
     pub fn next_wakeup(&mut self, now_ms: u64) -> Option<u64> {
         if !self.outgoing.unsent().is_empty() {
             return Some(now_ms + u64::from(self.session.is_stalled) * drive::STALL_MS);
@@ -385,7 +392,7 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
         Some(now_ms + u64::from(wait))
     }
 
-    /// Takes bytes from the line. `drive` does it for you.
+    /// Processes bytes received from the line. `drive` calls this for you.
     pub fn receive(&mut self, bytes: &[u8], now_ms: u64) {
         self.session.now_ms = now_ms;
         for byte in bytes {
@@ -395,8 +402,8 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
         }
     }
 
-    /// Bytes for the line. Call `sent` with the number of those that it took. `drive` does it for
-    /// you.
+    /// Returns the bytes to write to the line. Then call `sent` with the number that were written.
+    /// `drive` does both for you.
     pub fn transmit(&mut self, now_ms: u64) -> &[u8] {
         if self.outgoing.unsent().is_empty() {
             self.outgoing.clear();
@@ -406,13 +413,13 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
         self.outgoing.unsent()
     }
 
-    /// Notes how many bytes of `transmit` the line took.
+    /// Records that `len` bytes from `transmit` were written.
     pub fn sent(&mut self, len: usize) {
         self.outgoing.sent(len);
     }
 }
 
-/// Whether a device can have this name.
+/// Whether `name` is a valid device name.
 pub fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len())
 }

@@ -1,4 +1,5 @@
-//! The gateway's end of one connection, as a core: bytes and answers go in, outputs come out.
+//! The gateway's side of a device connection, as a state machine without I/O. The caller passes in
+//! bytes and the door's decisions, and polls for outputs. `PROTOCOL.md` describes the packets.
 //!
 //! ```text
 //!  line ─ handle_bytes ─▶ Session ─ poll_output ─▶ WantKey, Opened, Message, Done, Closed
@@ -6,8 +7,9 @@
 //!                            └─ handle_key, handle_opened, handle_stored, command
 //! ```
 //!
-//! It knows neither sockets nor the log. Several devices on one line are `Line`'s work. Whatever a
-//! device sends, a session holds at most one frame, one window and the names of 64 topics.
+//! A session has no access to sockets or the log. `Line` handles several devices on a shared bus.
+//! Whatever a device sends, a session holds at most one frame, one window of messages and 64 topic
+//! names.
 
 mod handshake;
 mod line;
@@ -31,31 +33,32 @@ use crate::wire::down::{Denial, Refusal};
 use crate::wire::link::Link;
 use crate::wire::{Down, FRAME_BYTES_MAX, Level, WINDOW_MAX};
 
-/// Bytes for the line that a session keeps if nobody takes them. Frames beyond are not written;
-/// the protocol repeats them.
+/// The limit on buffered output that the caller has not taken. Further frames are dropped, and the
+/// protocol retransmits them.
 const OUT_BYTES_MAX: usize = 64 * 1024;
 
-/// Bytes that a command leaves free in the device's buffer: 7 for its own fields, and 30 for
-/// CHALLENGE, the longest frame that has to fit beside it while it waits.
+/// The space that a command needs in the device's buffer besides its topic and payload: 7 bytes for
+/// its own fields, and 30 for CHALLENGE, the longest frame that must fit while the command is
+/// pending.
 const COMMAND_BYTES: usize = 37;
 
 /// Settings of a session.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
-    /// Whether frames have to be sealed.
+    /// Whether frames must be sealed (encrypted).
     pub seal: bool,
     /// Messages that a device may have in flight, 1 to 64.
     pub window: u8,
-    /// Largest frame that is taken, before COBS; at most 4,096.
+    /// The largest accepted frame, before COBS encoding. It can be at most 4,096.
     pub frame_bytes_max: u16,
-    /// Silence after which a device asks for a sign of life. After three times as long the
+    /// The period of silence after which a device sends PING. After three times as long, the
     /// session is closed.
     pub keep_alive_ms: u64,
-    /// Whether other gateways may take a copy. Without them, messages for the level `site` are
-    /// answered at the level `disk`.
+    /// Whether there are other gateways to replicate to. If not, messages for the level `site` are
+    /// acknowledged at the level `disk`.
     pub has_site: bool,
-    /// Whether messages go on to a central cluster. Without one, those for the level `central` are
-    /// answered at the level `disk`.
+    /// Whether messages are forwarded to a central cluster. If not, messages for the level
+    /// `central` are acknowledged at the level `disk`.
     pub has_central: bool,
 }
 
@@ -76,75 +79,77 @@ impl Default for Rules {
 /// One message of a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// The message's number under the device's boot value. Numbers grow; some may be left out.
+    /// The message's sequence number for the device's `boot` value. Numbers increase, but may have
+    /// gaps.
     pub number: u64,
-    /// Name of its topic.
+    /// The name of the topic.
     pub topic: Arc<str>,
     /// Key, if there is one.
     pub key: Option<Vec<u8>>,
-    /// Age when the message was sent. Nothing if the device was reset meanwhile.
+    /// The message's age when it was sent, or `None` if the device was reset after queueing it.
     pub age_ms: Option<u64>,
-    /// Level that the device waits for.
+    /// The acknowledgement level that the device requested.
     pub level: Level,
     /// Payload.
     pub payload: Vec<u8>,
 }
 
-/// Something that the door has to do.
+/// An event or request for the door to handle.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Answer with `handle_key`. Until then the session takes no more frames.
+    /// The session needs the device's key. It processes no more frames until the door calls
+    /// `handle_key`.
     ///
-    /// This output comes with each HELLO, also with a repeat. Several without `Opened` between them
-    /// mean that the device ignores the answers: its key is another one, or it hears nothing.
+    /// This is emitted for every HELLO, including retransmissions. Several in a row without
+    /// `Opened` mean that the device has a different key or is not receiving the responses.
     WantKey {
-        /// Name that the device gives itself. Nothing is proved yet.
+        /// The name that the device claims. It is not authenticated yet.
         name: String,
     },
-    /// The device proved its key. Answer with `handle_opened`, or with `deny`. Until then the
-    /// session takes no more frames.
+    /// The device has authenticated. The session processes no more frames until the door calls
+    /// `handle_opened` or `deny`.
     Opened {
         /// Name of the device.
         name: String,
-        /// Value under which it numbers its messages.
+        /// The random value that identifies the device's current sequence of message numbers.
         boot: u64,
-        /// Lowest number that it still has.
+        /// The lowest message number that the device still has.
         first: u64,
-        /// Last command that it carried out, 0 for none.
+        /// The id of the last command that the device carried out, or 0 for none.
         received: u32,
         /// Filters for commands.
         filters: Vec<String>,
     },
-    /// The next message, in order, each once in this session.
+    /// The next message. Messages are emitted in order, and only once per session.
     Message(Message),
     /// The device carried out this command.
     Done {
         /// Number of the command.
         id: u32,
     },
-    /// The session ended. The line may begin a new one.
+    /// The session has ended. The device may start a new one on the same line.
     Closed(Reason),
-    /// A packet of the device as text, or a damaged frame with its length, after `watch`.
+    /// A trace of a received packet, or of a damaged frame with its length. Enabled by `watch`.
     Heard(String),
-    /// A packet to the device as text, after `watch`.
+    /// A trace of a packet sent to the device. Enabled by `watch`.
     Said(String),
 }
 
 /// Reason for the end of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// The device hung up.
+    /// The device closed the session.
     Bye,
-    /// Nothing was heard for three times `keep_alive_ms`.
+    /// Nothing was received for three times `keep_alive_ms`.
     Silent,
 }
 
-/// Reason why a command was not taken.
+/// The reason why a command was not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommandError {
-    /// Another command waits for the device.
+    /// The device has not yet confirmed the previous command.
     Busy,
-    /// The device takes no frame as large as this.
+    /// The command exceeds the device's maximum frame size.
     TooLarge,
     /// The device carried out a command with this id or a higher one: see `Output::Opened`.
     Old,
@@ -162,25 +167,25 @@ impl fmt::Display for CommandError {
 
 impl core::error::Error for CommandError {}
 
-/// Sums since the session was made.
+/// Totals since the session was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Whole frames.
+    /// Intact frames received.
     pub frames: u64,
-    /// Frames that were damaged, or none at all.
+    /// Corrupt or invalid frames received.
     pub damaged: u64,
-    /// Messages that came again.
+    /// Duplicate messages received.
     pub repeats: u64,
-    /// Messages that came before one that was lost.
+    /// Messages that arrived while an earlier one was still missing.
     pub gaps: u64,
-    /// Proofs that were wrong.
+    /// Invalid PROOF packets received.
     pub wrong_proofs: u64,
 }
 
-/// One connection, or one device of a line.
+/// The protocol state for one connection, or for one device on a shared bus.
 pub struct Session {
     rules: Rules,
-    /// Secret start of the random values that the gateway gives out.
+    /// The secret seed from which the gateway's nonces are derived.
     seed: [u8; 8],
     hellos: u64,
     address: Option<u8>,
@@ -188,12 +193,12 @@ pub struct Session {
     cobs: Cobs,
     frame: Vec<u8>,
     is_too_long: bool,
-    /// Bytes that came while the door was asked something.
+    /// Bytes received while waiting for the door to respond to `WantKey` or `Opened`.
     held: Vec<u8>,
     attempt: Option<Attempt>,
     open: Option<Open>,
     command: Option<Waiting>,
-    /// Moment of the last WHO.
+    /// When WHO, which makes the device restart its handshake, was last sent.
     who_at: Option<u64>,
     outputs: VecDeque<Output>,
     out: Vec<u8>,
@@ -208,12 +213,15 @@ struct Waiting {
     id: u32,
     topic: String,
     payload: Vec<u8>,
+    /// When the command is next sent.
     again_at: u64,
+    /// The current retransmission interval.
     wait_ms: u64,
 }
 
 impl Session {
-    /// A session that waits for HELLO. `nonce` are 8 random bytes that are never used again.
+    /// Creates a session that waits for HELLO. `nonce` must be 8 random bytes that are never
+    /// reused.
     pub fn new(rules: Rules, nonce: [u8; 8], now_ms: u64) -> Self {
         Self {
             rules: Rules {
@@ -240,7 +248,7 @@ impl Session {
         }
     }
 
-    /// Sets the session's address, for one device on a line with many.
+    /// Sets the address of the session's device on a shared bus.
     pub fn with_address(self, address: u8) -> Self {
         Self {
             address: Some(address),
@@ -248,7 +256,7 @@ impl Session {
         }
     }
 
-    /// Takes bytes from the line.
+    /// Processes bytes received from the line.
     pub fn handle_bytes(&mut self, now_ms: u64, bytes: &[u8]) {
         self.now_ms = now_ms;
         for (at, byte) in bytes.iter().enumerate() {
@@ -259,7 +267,7 @@ impl Session {
         }
     }
 
-    /// Answers `Output::WantKey`. Nothing: there is no such device.
+    /// Responds to `Output::WantKey`. `None` means that the device is unknown.
     pub fn handle_key(&mut self, key: Option<&Key>) {
         match key {
             Some(key) => self.challenge(key),
@@ -270,8 +278,8 @@ impl Session {
 
     /// Answers `Output::Opened`.
     ///
-    /// `next` is the lowest number from `first` on that the log has not; everything below has to
-    /// be on the disk. `time_ms` are milliseconds since 1970, 0 if they are not known.
+    /// `next` is the lowest number from `first` on that is not in the log. All lower ones must be
+    /// on disk. `time_ms` is the Unix time in milliseconds, or 0 if it is unknown.
     pub fn handle_opened(&mut self, next: u64, time_ms: u64, refused_filters: u8) {
         self.open_from(next, time_ms, refused_filters);
         self.resume();
@@ -284,7 +292,8 @@ impl Session {
         self.say(&Down::Denied(reason));
     }
 
-    /// Notes that all numbers below `to` reached this level, and whether a better one will come.
+    /// Records that all messages below `to` have reached `level`. `is_final` means that no higher
+    /// level will follow.
     pub fn handle_stored(&mut self, to: u64, level: Level, is_final: bool) {
         if let Some(open) = &mut self.open {
             open.note_stored(to, level, is_final);
@@ -293,7 +302,7 @@ impl Session {
         }
     }
 
-    /// Notes that the central cluster has all numbers below `to`.
+    /// Records that the central cluster has all messages below `to`.
     pub fn handle_central(&mut self, to: u64) {
         let pong = self
             .open
@@ -304,7 +313,7 @@ impl Session {
         }
     }
 
-    /// Refuses a message for ever.
+    /// Refuses a message permanently.
     pub fn handle_refused(&mut self, number: u64, reason: Refusal) {
         if let Some(open) = &mut self.open {
             open.note_refused(number, reason);
@@ -315,10 +324,10 @@ impl Session {
         }
     }
 
-    /// Sends a command, again and again until `Output::Done`.
+    /// Sends a command, and retransmits it until `Output::Done`.
     ///
-    /// Ids grow, beginning at 1, and are higher than `received` in `Output::Opened`. One command at
-    /// a time: call it for the next one when `Done` is durable.
+    /// Ids start at 1, must increase, and must be higher than `received` in `Output::Opened`. Only
+    /// one command can be pending, so send the next one after its `Done` has been stored durably.
     pub fn command(&mut self, id: u32, topic: &str, payload: &[u8]) -> Result<(), CommandError> {
         if self.command.is_some() {
             return Err(CommandError::Busy);
@@ -347,7 +356,7 @@ impl Session {
         Ok(())
     }
 
-    /// Does what is due at `deadline_ms`.
+    /// Handles expired timers. Call it at `deadline_ms`.
     pub fn handle_tick(&mut self, now_ms: u64) {
         self.now_ms = self.now_ms.max(now_ms);
         if self.silent_at().is_some_and(|at| now_ms >= at) {
@@ -366,12 +375,12 @@ impl Session {
         Some(again_at.min(silent_at))
     }
 
-    /// The next thing to do.
+    /// Returns the next output for the door to handle.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// Bytes for the line.
+    /// Takes the bytes to write to the line.
     pub fn take_bytes(&mut self) -> Vec<u8> {
         core::mem::take(&mut self.out)
     }
@@ -381,12 +390,12 @@ impl Session {
         self.open.is_some()
     }
 
-    /// Sums of this session.
+    /// Returns the session's counters.
     pub fn counters(&self) -> Counters {
         self.counters
     }
 
-    /// Begins or ends the outputs `Heard` and `Said`.
+    /// Turns the tracing outputs `Heard` and `Said` on or off.
     pub fn watch(&mut self, is_on: bool) {
         self.is_watched = is_on;
     }
@@ -431,7 +440,7 @@ impl Session {
         }
     }
 
-    /// Writes a packet behind the others.
+    /// Encodes a packet and appends it to the output buffer.
     fn say(&mut self, packet: &Down<'_>) {
         if self.out.len() > OUT_BYTES_MAX {
             return;

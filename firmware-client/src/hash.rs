@@ -1,7 +1,7 @@
-//! HMAC-SHA-256 around the compression function of the crate `sha2`.
+//! HMAC-SHA-256, built on the compression function of the `sha2` crate.
 //!
-//! The crates `hmac` and `digest` do the same for every hash there is. That takes half a kilobyte
-//! more in firmware, so here they are only the judges in the tests.
+//! The generic `hmac` and `digest` crates would add half a kilobyte to the firmware, so they are
+//! used only as a reference in the tests.
 
 use sha2::block_api::compress256;
 
@@ -16,7 +16,7 @@ const START: [u32; 8] = [
     0x5be0_cd19,
 ];
 
-/// SHA-256 of bytes that come one by one.
+/// An incremental SHA-256 that takes one byte at a time.
 struct Hash {
     state: [u32; 8],
     block: [u8; 64],
@@ -24,7 +24,7 @@ struct Hash {
 }
 
 impl Hash {
-    /// Begins with the 64 bytes that HMAC makes of the key.
+    /// Starts a hash with HMAC's 64-byte key block, which is the zero-padded key XOR `pad`.
     fn new(key: &[u8], pad: u8) -> Self {
         let mut hash = Self {
             state: START,
@@ -66,7 +66,7 @@ impl Hash {
     }
 }
 
-/// HMAC-SHA-256 over several pieces. The key has at most 64 bytes.
+/// Computes HMAC-SHA-256 over the concatenated `pieces`. The key must be at most 64 bytes.
 pub fn hmac(key: &[u8], pieces: &[&[u8]]) -> [u8; 32] {
     let mut inner = Hash::new(key, 0x36);
     pieces

@@ -1,4 +1,4 @@
-//! Device client for an edge-broker gateway: no std, no allocation, no clock of its own.
+//! A device client for an edge-broker gateway. It needs neither `std` nor an allocator.
 //!
 //! ```text
 //!  publish ─▶ outbox ─▶ client ─▶ frames ─▶ UART, TCP, USB, modem ─▶ gateway
@@ -6,12 +6,13 @@
 //!                         └─ next_wakeup: when to call drive again
 //! ```
 //!
-//! `client` is the part for firmware, `wire` the frames and packets of both ends, `gateway` the
-//! other end of the line. None of them reads a clock: the time is an argument, in milliseconds
-//! since any moment. `PROTOCOL.md` describes every byte.
+//! Firmware uses `client`. `gateway` is the other end of the connection, and `wire` has the frames
+//! and packets that both share. None of them reads a clock. The caller passes in the time, in
+//! milliseconds since any fixed point. `PROTOCOL.md` specifies the wire format.
 //!
-//! Nobody gives out boot epochs: a device numbers its messages under 8 random bytes, which are new
-//! whenever its outbox is. A count of its starts would have to outlive them.
+//! A device's message numbers are scoped by its *boot value*, 8 random bytes that are chosen
+//! whenever the outbox is new. Unlike a boot counter, this needs no state that outlives the outbox,
+//! and nobody has to assign it.
 
 #![no_std]
 #![forbid(unsafe_code)]
@@ -19,7 +20,7 @@
 #[cfg(any(test, feature = "gateway"))]
 extern crate std;
 
-/// Says something to the application's log, if it has one.
+/// Writes a debug message through `log` or `defmt`, if either feature is enabled.
 macro_rules! note {
     ($($text:tt)*) => {{
         #[cfg(feature = "log")]

@@ -1,5 +1,5 @@
-//! A TCP connection through a cellular modem, by the AT commands that Quectel's modems have
-//! (BG95, BG96, BC66, EC21 and others).
+//! A TCP connection through a cellular modem, using the AT commands of Quectel modems (BG95, BG96,
+//! BC66, EC21 and others).
 //!
 //! ```text
 //!  AT+QIOPEN=1,0,"TCP","gateway.example",7883,0,1 ─▶ OK, +QIOPEN: 0,0
@@ -7,9 +7,9 @@
 //!                 ◀─ +QIURC: "recv",0,24, then 24 bytes
 //! ```
 //!
-//! `Modem` sits between the UART and the client and never waits for an answer. Network registration
-//! and the APN are the application's work. If the connection fails or breaks, it is opened again;
-//! when the client is idle, it is closed.
+//! `Modem` sits between the UART and the client, and never blocks waiting for a response. The
+//! application is responsible for network registration and the APN. The connection is reopened if
+//! it fails, and closed when the client is idle.
 
 use embedded_io::{Read, ReadReady, Write};
 use heapless::Vec;
@@ -17,42 +17,42 @@ use heapless::Vec;
 use crate::client::{Client, LineError};
 use crate::outbox::Outbox;
 
-/// Time in which the modem has to answer a command.
+/// The timeout for the modem's response to a command.
 const ANSWER_MS: u64 = 30_000;
-/// Time in which it has to open a connection: that is what its manual allows.
+/// The timeout for opening a connection, which is the maximum given in the modem's manual.
 const OPEN_MS: u64 = 150_000;
-/// Pause before the next try to connect.
+/// The delay before the next connection attempt.
 const PAUSE_MS: u64 = 5000;
-/// Pause after the modem took no bytes because its buffer is full.
+/// The delay before retrying a send that failed because the modem's buffer was full.
 const FULL_MS: u64 = 500;
-/// Longest line of the modem that matters. The rest of longer ones is ignored.
+/// The length of the longest relevant response line. Longer lines are truncated.
 const LINE_BYTES: usize = 48;
 
-/// Answer for which the driver waits.
+/// The state of the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     /// There is no connection.
     Closed,
-    /// The old connection is being closed, so that its number is free.
+    /// The old connection is being closed, to free its connection id.
     Closing,
     /// The connection is being opened.
     Opening,
     /// Ready for the next command.
     Open,
-    /// The modem will ask for this many bytes.
+    /// Waiting for the modem's prompt to write this many bytes.
     Asking(usize),
-    /// The modem sends this many bytes.
+    /// Waiting for the modem to confirm that it has sent this many bytes.
     Sending(usize),
-    /// The modem has no room for bytes.
+    /// The modem's send buffer is full.
     Full,
 }
 
-/// Meaning of a byte that the modem said.
+/// The result of parsing one byte from the modem.
 enum Heard {
     Nothing,
     Data(u8),
     Prompt,
-    /// The last command is done, or failed.
+    /// The last command ended with OK (true) or ERROR (false).
     Done(bool),
     Connected(bool),
     Sent(bool),
@@ -64,10 +64,10 @@ pub struct Modem<'a> {
     host: &'a str,
     port: u16,
     step: Step,
-    /// End of the step, if the modem says nothing.
+    /// When the current step times out.
     deadline: u64,
     line: Vec<u8, LINE_BYTES>,
-    /// Bytes of the gateway that follow before the next line.
+    /// The number of data bytes from the gateway still to come before the next response line.
     data: usize,
 }
 
@@ -84,7 +84,7 @@ impl<'a> Modem<'a> {
         }
     }
 
-    /// Moment at which `drive` should be called again if no bytes come.
+    /// Returns when `drive` should next be called if no bytes arrive.
     pub fn next_wakeup<O: Outbox, const F: usize, const T: usize>(
         &self,
         client: &mut Client<'_, O, F, T>,
@@ -97,8 +97,9 @@ impl<'a> Modem<'a> {
         }
     }
 
-    /// Takes the bytes of the modem and says what is due. It never waits for bytes to come, but
-    /// the UART's `write` may wait for room. After an error of the UART, call it again.
+    /// Reads the available bytes from the modem, and sends any commands that are due. It never
+    /// blocks on reading, but the UART's `write` may block if its buffer is full. After a UART
+    /// error, call it again.
     pub fn drive<U, O: Outbox, const F: usize, const T: usize>(
         &mut self,
         uart: &mut U,
@@ -151,7 +152,7 @@ impl<'a> Modem<'a> {
         Ok(())
     }
 
-    /// Begins the next step, if the last one is over.
+    /// Sends the next AT command, if the previous step has finished or timed out.
     fn speak<U: Write, O: Outbox, const F: usize, const T: usize>(
         &mut self,
         uart: &mut U,
@@ -202,7 +203,7 @@ impl<'a> Modem<'a> {
         }
     }
 
-    /// Goes on after OK and ERROR.
+    /// Handles an OK or ERROR response.
     fn handle_done<U: Write>(
         &mut self,
         is_done: bool,
@@ -234,7 +235,7 @@ impl<'a> Modem<'a> {
         Ok(())
     }
 
-    /// Takes a byte of the modem.
+    /// Parses one byte from the modem.
     fn hear(&mut self, [byte]: [u8; 1]) -> Heard {
         if self.data > 0 {
             self.data -= 1;
@@ -244,7 +245,8 @@ impl<'a> Modem<'a> {
             return Heard::Prompt;
         }
         if byte != b'\n' {
-            // Spaces follow the prompt; long lines are none that matter.
+            // Drop spaces, because one follows the prompt. Lines that overflow the buffer are
+            // irrelevant.
             if !matches!(byte, b'\r' | b' ') {
                 let _ = self.line.push(byte);
             }
@@ -253,7 +255,7 @@ impl<'a> Modem<'a> {
         self.end_line()
     }
 
-    /// Understands the line that is complete.
+    /// Parses a complete response line.
     fn end_line(&mut self) -> Heard {
         let line = core::mem::take(&mut self.line);
         match &line[..] {
@@ -274,7 +276,7 @@ impl<'a> Modem<'a> {
     }
 }
 
-/// Writes all pieces. A line that takes nothing is left alone; the deadline then ends the step.
+/// Writes all pieces. If the UART accepts no bytes, it gives up, and the step later times out.
 fn say<U: Write>(uart: &mut U, pieces: &[&[u8]]) -> Result<(), U::Error> {
     for piece in pieces {
         let mut rest = *piece;
@@ -296,7 +298,7 @@ fn digits(number: usize) -> Digits {
 }
 
 impl Digits {
-    /// The number without zeros in front.
+    /// The digits without leading zeros.
     fn text(&self) -> &[u8] {
         let from = self.0.iter().position(|digit| *digit != b'0');
         self.0.get(from.unwrap_or(4)..).unwrap_or_default()

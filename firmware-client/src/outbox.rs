@@ -1,7 +1,7 @@
-//! Messages that wait for their acknowledgement.
+//! The outbox, which stores messages until they are acknowledged.
 //!
-//! The client numbers them, sends them in order and frees them in any order. `Ram` keeps them in
-//! memory and loses them at a reset, `Flash` keeps them over a power cut.
+//! The client numbers the messages, sends them in order and frees them in any order. `Ram` holds
+//! them in memory and loses them at a reset. `Flash` preserves them across a power cut.
 
 use core::fmt;
 
@@ -15,14 +15,14 @@ mod ram;
 pub use flash::Flash;
 pub use ram::Ram;
 
-/// Outcome of an outbox's start.
+/// The state that an outbox restores at start-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kept {
-    /// Random value under which the messages are numbered.
+    /// The boot value, which is random and identifies this sequence of message numbers.
     pub boot: [u8; 8],
     /// Id of the last command that was carried out, 0 for none.
     pub received: u32,
-    /// Whether a gateway ever welcomed this boot value.
+    /// Whether a gateway has ever accepted this boot value.
     pub is_known: bool,
 }
 
@@ -35,13 +35,14 @@ pub struct Entry {
     pub topic: u8,
     /// Level that the message has to reach.
     pub level: Level,
-    /// Whether a key stands in front of the payload.
+    /// Whether the payload is preceded by a key.
     pub has_key: bool,
-    /// Moment when the message was queued, in milliseconds. Nothing if a reset lies between.
+    /// The time in milliseconds at which the message was queued, or `None` if a reset has made that
+    /// meaningless.
     pub queued_ms: Option<u32>,
 }
 
-/// The outbox has no room until something is acknowledged.
+/// The outbox is full until a message is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Full;
 
@@ -53,34 +54,39 @@ impl fmt::Display for Full {
 
 impl core::error::Error for Full {}
 
-/// Place for messages. Numbers grow by one with each `push`.
+/// Storage for unacknowledged messages. The message number increases by one with each `push`.
 pub trait Outbox {
-    /// Begins with what a reset left. `random` becomes the boot value if nothing is left.
+    /// Restores the state that has survived a reset. If there is none, `random` becomes the boot
+    /// value.
     fn start(&mut self, random: [u8; 8]) -> Kept;
     /// Number of the next message.
     fn next_number(&self) -> u32;
-    /// Adds a message, whose bytes come in pieces. The number in `entry` is `next_number`.
+    /// Adds a message that consists of the concatenated `pieces`. `entry.number` equals
+    /// `next_number`.
     fn push(&mut self, entry: Entry, pieces: &[&[u8]]) -> Result<(), Full>;
-    /// Lowest message from this number on.
+    /// Returns the message with the lowest number that is at least `from`.
     fn find(&mut self, from: u32) -> Option<Entry>;
-    /// Copies the bytes of a message that `find` found. Nothing if `into` is too small.
+    /// Copies the bytes of a message that `find` returned. Returns their length, or `None` if
+    /// `into` is too small.
     fn read(&mut self, number: u32, into: &mut [u8]) -> Option<usize>;
-    /// Forgets a message that `find` found.
+    /// Removes a message that `find` returned.
     fn free(&mut self, number: u32);
-    /// Adds `by` to all numbers from `from` on, and to the next one.
+    /// Adds `by` to all message numbers from `from` on, and to `next_number`.
     fn renumber(&mut self, from: u32, by: u32);
-    /// Notes that a gateway welcomed the boot value, or that the firmware trusts it.
+    /// Records that a gateway has accepted the boot value, or that the firmware trusts it to be
+    /// unique.
     fn note_known(&mut self) {}
-    /// Notes the last command that was carried out.
+    /// Records the id of the last command that was carried out.
     fn note_received(&mut self, _id: u32) {}
-    /// The stored count of starts, asked for right after `start`; nothing if the outbox keeps none.
+    /// Returns the persistent start counter, or `None` if the outbox has none. It is called right
+    /// after `start`.
     ///
-    /// The count goes into the nonces of this start. Once `note_start` has returned, every later
-    /// start has to find another count, also after a power cut. The count may skip numbers.
+    /// The counter is mixed into the nonces. Once `note_start` has returned, every later start must
+    /// see a different value, even after a power cut. The counter may skip values.
     fn starts(&self) -> Option<u32> {
         None
     }
-    /// Stores that the count of this start is used up. It is called whenever a gateway has
-    /// answered, before the client says anything under the keys of that session.
+    /// Persists that the current value of the start counter has been used. It is called whenever a
+    /// gateway has answered HELLO, before the client sends anything with that session's keys.
     fn note_start(&mut self) {}
 }

@@ -1,11 +1,12 @@
-//! Proofs that an end of the line has the device's key. The key itself is never sent.
+//! The HMAC proofs with which the device and the gateway show that they know the device's key. The
+//! key itself is never sent.
 
 use crate::hash::hmac;
 
 /// Key that the device and its gateway share.
 pub type Key = [u8; 16];
 
-/// The key in 32 hexadecimal digits, as `edge-broker device add --format hex` prints it.
+/// Parses a key from 32 hexadecimal digits, as printed by `edge-broker device add --format hex`.
 pub fn key_of(digits: &str) -> Option<Key> {
     let is_key = digits.len() == 32 && !digits.starts_with('+');
     let number = u128::from_str_radix(digits, 16).ok();
@@ -15,23 +16,25 @@ pub fn key_of(digits: &str) -> Option<Key> {
 /// Public values of a session, which both proofs cover.
 #[derive(Clone, Copy)]
 pub struct Greeting<'a> {
-    /// Boot value of the device.
+    /// The device's boot value, which identifies its sequence of message numbers.
     pub boot: &'a [u8; 8],
-    /// Random value of the device.
+    /// The device's nonce for this session.
     pub device_nonce: &'a [u8; 8],
-    /// Random value of the gateway.
+    /// The gateway's nonce for this session.
     pub gateway_nonce: &'a [u8; 8],
     /// Name of the device.
     pub name: &'a str,
 }
 
 impl Greeting<'_> {
-    /// Proof of the gateway, in CHALLENGE. It covers the flag, so that nobody can unseal a session.
+    /// Computes the gateway's proof for CHALLENGE. It covers `is_sealed`, so that an attacker
+    /// cannot turn off encryption.
     pub fn prove_gateway(&self, key: &Key, is_sealed: bool) -> Proved {
         self.prove(key, b"edge-broker gateway 1", &[is_sealed.into()])
     }
 
-    /// Proof of the device, in PROOF. `said` are the bytes between head and proof.
+    /// Computes the device's proof for PROOF. `said` is the part of the packet between its head
+    /// byte and the proof.
     pub fn prove_device(&self, key: &Key, said: &[u8]) -> Proved {
         self.prove(key, b"edge-broker device 1", said)
     }
@@ -54,15 +57,16 @@ impl Greeting<'_> {
     }
 }
 
-/// Proof and the session's salt: the first 16 and the next 4 bytes of the HMAC.
+/// A proof and a salt, which are the first 16 and the next 4 bytes of the HMAC.
 pub struct Proved {
     /// Bytes that the other end compares.
     pub proof: [u8; 16],
-    /// Start of the checksums in this session; that of the gateway's proof counts.
+    /// The initial value for the session's checksums. Only the salt from the gateway's proof is
+    /// used.
     pub salt: u32,
 }
 
-/// Compares two proofs in a time that does not depend on where they differ.
+/// Compares two proofs in constant time.
 pub fn is_equal(a: &[u8; 16], b: &[u8; 16]) -> bool {
     let differences = a.iter().zip(b).fold(0, |sum, (a, b)| sum | (a ^ b));
     core::hint::black_box(differences) == 0

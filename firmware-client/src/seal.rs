@@ -1,17 +1,19 @@
-//! Sealed frames, for lines without TLS: OSCORE (RFC 8613) without CoAP.
+//! Seals (encrypts and authenticates) frames on lines without TLS, using OSCORE (RFC 8613) without
+//! CoAP.
 //!
-//! Keys and nonces are those of §3.2 and §5.2, the additional data those of §5.4. Each direction is
-//! a request of its sender, whose partial IV is the counter of the frame. The cipher is
-//! AES-CCM-16-64-128; `ccm.rs` has it.
+//! Keys follow §3.2, nonces §5.2 and the additional authenticated data §5.4. Frames in both
+//! directions are treated as OSCORE requests, with the sender's frame counter as the partial IV.
+//! The cipher is AES-CCM-16-64-128, implemented in `ccm.rs`.
 
 mod ccm;
 
 use crate::hash::hmac;
 use crate::proof::Key;
 
-/// Bytes that sealing adds in front: kind and the low bytes of the counter.
+/// The size of a sealed frame's header, which is `SEALED_HEAD` and the two low bytes of the
+/// counter.
 pub const HEAD_BYTES: usize = 3;
-/// Bytes of the tag at the end.
+/// The size of the authentication tag at the end of a sealed frame.
 pub const TAG_BYTES: usize = 8;
 /// First byte of a sealed frame.
 pub const SEALED_HEAD: u8 = 0xf0;
@@ -20,7 +22,8 @@ pub const SEALED_HEAD: u8 = 0xf0;
 const DEVICE: &[u8] = &[];
 /// The gateway's id in RFC 8613.
 const GATEWAY: &[u8] = &[1];
-/// Counters below the highest one that may still come.
+/// The size of the replay window. A counter that is at least this far below the highest one is
+/// rejected.
 const REPLAY_WINDOW: u32 = 32;
 /// `nil` in CBOR: there is no id context.
 const NO_CONTEXT: &[u8] = &[0xf6];
@@ -29,14 +32,16 @@ const NO_CONTEXT: &[u8] = &[0xf6];
 #[derive(Clone)]
 pub struct Sealer {
     is_device: bool,
+    /// The key for sending.
     ours: Key,
+    /// The key for receiving.
     theirs: Key,
     common_iv: [u8; 13],
     /// Counter of our next frame.
     counter: u32,
-    /// End of the counters that came.
+    /// One past the highest counter received.
     seen_to: u32,
-    /// Bit `n`: the counter `seen_to - 1 - n` came.
+    /// Bit `n` is set if the counter `seen_to - 1 - n` has been received.
     seen: u32,
 }
 
@@ -69,14 +74,15 @@ impl Sealer {
         }
     }
 
-    /// Bytes in front of the next frame.
+    /// Returns the header for the next frame.
     pub fn head(&self) -> [u8; HEAD_BYTES] {
         let [low, high, ..] = self.counter.to_le_bytes();
         [SEALED_HEAD, low, high]
     }
 
-    /// Encrypts a packet in its place and returns its tag. After 4 billion frames there is none:
-    /// the line falls silent, and a new session begins.
+    /// Encrypts a packet in place and returns its tag. Returns `None` once the counter is
+    /// exhausted, after 4 billion frames. Nothing more is then sent, so the session times out and a
+    /// new one starts.
     pub fn seal(&mut self, packet: &mut [u8]) -> Option<[u8; TAG_BYTES]> {
         let counter = self.counter;
         self.counter = counter.checked_add(1)?;
@@ -91,7 +97,7 @@ impl Sealer {
         ))
     }
 
-    /// Decrypts a sealed frame in its place. False: it is damaged, forged or came before.
+    /// Decrypts a sealed frame in place. Returns false if it is damaged, forged or replayed.
     pub fn open(&mut self, frame: &mut [u8]) -> bool {
         let Some(([_, low, high], sealed)) = frame.split_first_chunk_mut::<HEAD_BYTES>() else {
             return false;
@@ -99,7 +105,8 @@ impl Sealer {
         let Some((packet, tag)) = sealed.split_last_chunk_mut::<TAG_BYTES>() else {
             return false;
         };
-        // The counter with these low bytes that is nearest to the one that is expected.
+        // Reconstruct the full counter as the one with these low bytes that is nearest to the
+        // expected value.
         let ahead = u16::from_le_bytes([*low, *high]).wrapping_sub(self.seen_to as u16) as i16;
         let counter = self.seen_to.wrapping_add_signed(ahead.into());
         if !self.is_new(counter) {
@@ -131,7 +138,8 @@ impl Sealer {
     }
 }
 
-/// HKDF-SHA-256 over the info of §3.2.1. `kind` is its type and length, in CBOR.
+/// Derives a key or IV with HKDF-SHA-256 (§3.2.1). `kind` holds the CBOR-encoded type and length
+/// fields of `info`.
 fn derive<const N: usize>(
     secret: &[u8],
     salt: &[u8],
@@ -179,7 +187,7 @@ impl Piv {
     }
 }
 
-/// Nonce of §5.2: length of the id, the id, the partial IV, mixed with the common IV.
+/// Builds the nonce of §5.2: the id's length, the id and the partial IV, XORed with the common IV.
 fn nonce(common_iv: &[u8; 13], id: &[u8], piv: &Piv) -> [u8; 13] {
     let mut nonce = *common_iv;
     let [size, _, _, _, _, _, _, id_end, _, p0, p1, p2, p3] = &mut nonce;

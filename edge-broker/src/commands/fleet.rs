@@ -16,10 +16,10 @@ use crate::cli::ServeArgs;
 use crate::cli::fleet::FleetArgs;
 use crate::config::Config;
 
-/// How often the reader is asked whether it has all records.
+/// How often to check whether the reader has read all records.
 const POLL: Duration = Duration::from_millis(20);
 
-/// Does what was asked for.
+/// Runs the `fleet` command.
 pub fn run(args: &FleetArgs) -> Result<ExitCode, Failure> {
     let config = Config::load(&ServeArgs {
         central: args.central.clone(),
@@ -51,6 +51,7 @@ pub fn run(args: &FleetArgs) -> Result<ExitCode, Failure> {
     Ok(ExitCode::from(if is_well { 0 } else { Exit::DEGRADED }))
 }
 
+/// Chooses the uplink from whose server the reports are read.
 fn choose(config: &Config, args: &FleetArgs) -> Result<UplinkConfig, Failure> {
     let mut uplinks = admin::check::choose(&config.uplinks, args.name.as_deref())?;
     let carries_reports = |it: &UplinkConfig| it.kafka().is_some() || it.mqtt().is_some();
@@ -59,7 +60,7 @@ fn choose(config: &Config, args: &FleetArgs) -> Result<UplinkConfig, Failure> {
         return Err(Failure::refused(text).fix("name an uplink to Kafka or to an MQTT broker"));
     }
     uplinks.retain(carries_reports);
-    // `--uplink` adds the last one.
+    // An uplink given with `--uplink` is last in the list.
     let uplink = match args.uplink.is_empty() || args.name.is_some() {
         true => uplinks.swap_remove(0),
         false => uplinks.swap_remove(uplinks.len() - 1),

@@ -1,4 +1,5 @@
-//! `tail --format`: kcat's letters. Pure.
+//! Parses and applies the format string of `tail --format`, which uses kcat's placeholders. This
+//! module does no I/O.
 
 use admin::record::{Blob, Line};
 
@@ -9,15 +10,15 @@ enum Piece {
     Field(Field),
 }
 
-/// Takes one part out of a record.
+/// Extracts one field from a record.
 type Field = fn(&Line) -> Vec<u8>;
 
-/// A format that was read: `%t %p %o %k %s\n`.
+/// A parsed format string, such as `%t %p %o %k %s\n`.
 #[derive(Debug)]
 pub struct Format(Vec<Piece>);
 
 impl Format {
-    /// Reads a format; says which letters there are otherwise.
+    /// Parses a format string. The error lists the valid placeholders or escapes.
     pub fn parse(text: &str) -> Result<Format, String> {
         let mut pieces = Vec::new();
         let mut plain = String::new();
@@ -39,7 +40,7 @@ impl Format {
         Ok(Format(pieces))
     }
 
-    /// One record, as the bytes it is made of: a payload that is no UTF-8 goes out as it is.
+    /// Formats a record as raw bytes. A payload that is not UTF-8 is written unchanged.
     pub fn write(&self, line: &Line, out: &mut Vec<u8>) {
         for piece in &self.0 {
             match piece {
@@ -49,7 +50,8 @@ impl Format {
         }
     }
 
-    /// One record for a terminal: only the format itself can begin a line or move the cursor.
+    /// Formats a record for a terminal. Fields are escaped, so only the format string can start a
+    /// new line or move the cursor.
     pub fn escaped(&self, line: &Line) -> String {
         let shown = |piece: &Piece| match piece {
             Piece::Text(text) => text.clone(),
@@ -102,12 +104,12 @@ fn bytes(blob: Option<&Blob>) -> Vec<u8> {
     blob.and_then(Blob::bytes).unwrap_or_default()
 }
 
-/// As kcat: -1 where there is none.
+/// Returns the length in bytes, or -1 for null, as kcat does.
 fn length(blob: Option<&Blob>) -> String {
     blob.map_or_else(|| "-1".into(), |blob| bytes(Some(blob)).len().to_string())
 }
 
-/// `name=value,name=value`
+/// Formats the headers as `name=value,name=value`.
 fn headers(line: &Line) -> String {
     let pair = |(name, value): &(String, Option<Blob>)| {
         format!("{name}={}", value.as_ref().map_or("NULL", Blob::show))

@@ -1,4 +1,4 @@
-//! `group set|list|remove`.
+//! `group set|list|remove`: manages groups of users and their rights.
 
 use std::process::ExitCode;
 
@@ -15,7 +15,7 @@ These are groups of users. For Kafka consumer groups, see Topics on the
 dashboard (edge-broker dashboard), or use kafka-consumer-groups.sh.
 ";
 
-/// One of the three.
+/// Runs a `group` subcommand.
 pub fn run(command: &GroupCommand) -> Result<ExitCode, Failure> {
     match command {
         GroupCommand::Set {
@@ -72,6 +72,7 @@ fn replaced(before: &[GroupInfo], group: &GroupInfo) -> String {
     format!("\nThis replaced its rights, which were: {had}\n")
 }
 
+/// Describes the result of `group remove`. `stays` means that the group is still listed afterwards.
 fn removed(group: &GroupInfo, stays: bool) -> String {
     let name = &group.name;
     match group.users.as_slice() {

@@ -1,4 +1,5 @@
-//! `import mosquitto`; what it stored is the business of `take_over`.
+//! `import`: dispatches the subcommands and implements `import mosquitto`, which translates a
+//! Mosquitto configuration. Mosquitto's database is imported by `take_over`.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -14,7 +15,7 @@ use crate::cli::{Common, ImportCommand};
 use crate::config::data_dir_by_default;
 use crate::import::{self, Folders, Imported, Password};
 
-/// Prints the configuration, or takes over what is stored.
+/// Runs an `import` subcommand.
 pub fn run(command: &ImportCommand) -> Result<ExitCode, Failure> {
     match command {
         ImportCommand::Mosquitto {
@@ -28,7 +29,7 @@ pub fn run(command: &ImportCommand) -> Result<ExitCode, Failure> {
 }
 
 fn translate(common: &Common, file: &Path, secrets: &Path) -> Result<Imported, Failure> {
-    // The gateway needs the paths from any folder.
+    // The paths must be valid whatever the gateway's working directory is.
     let absolute = |path: &Path| path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let data = common
         .data_folder()
@@ -58,7 +59,7 @@ fn configuration(common: &Common, file: &Path, secrets: &Path) -> Result<ExitCod
     let off = "bridges that cannot be taken over as they are have their uplinks off";
     for (what, count) in [(closed, made.closed), (off, made.bridges_off)] {
         if count > 0 {
-            // The configuration usually goes into a file.
+            // Warn on stderr, because stdout is usually redirected to a file.
             tell(&format!(
                 "warning: {what}: {count}\n  see \"need you\" at the end of the configuration\n"
             ));
@@ -90,8 +91,8 @@ fn save(password: &Password) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Creates a file that only its owner may read. Root gives it to the owner of its folder, as whom
-/// the gateway is likely to run.
+/// Creates a file that only its owner may read. When run as root, it gives the file to the owner of
+/// the folder, because the gateway is likely to run as that user.
 fn create_private(path: &Path, text: &str) -> io::Result<()> {
     let folder = fs::metadata(path.parent().unwrap_or(path))?;
     let mut options = File::options();

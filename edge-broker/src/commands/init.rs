@@ -1,7 +1,7 @@
-//! `init`: a first configuration file, with the certificate and the users that it needs.
+//! `init`: creates an initial configuration file, with the certificate and users that it needs.
 //!
-//! All answers are checked before anything is written. The users come last, because their passwords
-//! are shown only once; if they cannot be stored, the file is taken back.
+//! All answers are validated before anything is written. The users are created last, because their
+//! passwords are shown only once. If they cannot be stored, the change to the file is undone.
 
 mod logins;
 mod text;
@@ -95,7 +95,8 @@ fn target(common: &Common) -> Result<PathBuf, Failure> {
     }
 }
 
-/// The text that will be replaced, if there is a file.
+/// Returns the content of an existing file that may be replaced, or `None` if there is no file.
+/// Fails if the file has been edited.
 fn read_template(file: &Path) -> Result<Option<String>, Failure> {
     let text = match fs::metadata(file) {
         Err(error) if error.kind() == ErrorKind::NotFound && !file.is_symlink() => return Ok(None),
@@ -124,7 +125,7 @@ fn unusable(file: &Path, error: &std::io::Error) -> Failure {
         .fix("name another file: --config FILE")
 }
 
-/// Refuses a gateway that would lose its settings by a restart with the new file.
+/// Fails if the running gateway would lose its settings when restarted with the new file.
 fn check_running(report: &Report, file: &Path) -> Result<(), Failure> {
     logins::check_single(report.members.len())?;
     let is_other = |own: &PathBuf| own.canonicalize().ok() != file.canonicalize().ok();
@@ -145,7 +146,7 @@ fn check_running(report: &Report, file: &Path) -> Result<(), Failure> {
     )
 }
 
-/// Asks for what the flags have left open.
+/// Prompts for the values that were not given as flags.
 fn interview(args: &mut InitArgs) -> Result<(), Failure> {
     if args.name.is_none() {
         let name = ask(
@@ -174,7 +175,8 @@ fn interview(args: &mut InitArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A mistake in the text is one in an answer, so it is told without a line.
+/// Validates the generated configuration. Any error comes from one of the user's answers, so it is
+/// reported with the corresponding flag instead of a line number.
 fn checked(text: &str, common: &Common) -> Result<Config, Failure> {
     Config::from_text(text, &Source::BuiltIn, &common.flags()).map_err(|mut refused| {
         for problem in refused.problems.iter_mut().filter(|it| it.line > 0) {

@@ -19,7 +19,8 @@ use serde::Serialize;
 use super::tell;
 use crate::cli::ledger::LedgerArgs;
 
-/// The ledger as `status --json` has it, and whether it makes the gateway degraded now.
+/// The ledger in the format of `status --json`, and whether it currently makes the gateway
+/// degraded.
 #[derive(Serialize)]
 struct Answer {
     degraded: bool,
@@ -27,7 +28,7 @@ struct Answer {
     ledger: Ledger,
 }
 
-/// The part of the ledger that is asked for.
+/// The filters that select a part of the ledger.
 struct Selection<'a> {
     topic: Option<&'a str>,
     since_ms: Option<i64>,
@@ -53,7 +54,8 @@ pub fn run(args: &LedgerArgs) -> Result<ExitCode, Failure> {
     args.common.answer(&answer, |it| shown(it, &selection))
 }
 
-/// A typing mistake would otherwise read as "nothing was lost". A deleted topic still has losses.
+/// Warns about an unknown topic, because a typo would otherwise read as "nothing was lost". A
+/// deleted topic counts as known if it has ledger entries.
 fn warn_of_unknown(name: &str, report: &Report) {
     let of_losses = report.ledger.entries.iter().map(|entry| &*entry.topic);
     let known = report.topics.iter().map(|it| &*it.name).chain(of_losses);
@@ -65,7 +67,8 @@ fn warn_of_unknown(name: &str, report: &Report) {
 }
 
 impl Selection<'_> {
-    /// An entry without a topic stays, because its messages may have been of this one.
+    /// Filters the ledger. Entries without a topic match any topic, because their messages may have
+    /// belonged to it.
     fn of(&self, ledger: &Ledger) -> Ledger {
         let mut chosen = Ledger::default();
         let is_of_topic = |name: &str| name.is_empty() || self.topic.is_none_or(|it| it == name);
@@ -75,7 +78,8 @@ impl Selection<'_> {
                 chosen.push(entry.clone());
             }
         }
-        // Offsets have no time of their own.
+        // Lost offsets have no timestamp, so with `--since` they are shown only if a selected entry
+        // reports a disk loss in their topic.
         let is_shown = |name: &str| {
             let mut entries = chosen.entries.iter();
             let is_its =
@@ -133,7 +137,7 @@ pub(super) fn topic(entry: &LedgerEntry) -> String {
     }
 }
 
-/// The way to avoid drops of a cause, by its name.
+/// Returns advice on how to avoid drops with the given cause.
 fn remedy(cause: &str) -> &'static str {
     match cause {
         "retention" => {

@@ -1,6 +1,8 @@
-//! The commands that ask a running gateway, `check-config` and `certificate`.
+//! The command-line tool's subcommands, and their shared helpers for output and for locating the
+//! gateway.
 //!
-//! Each reads its flags, asks over the admin socket, prints. `serve` and `demo` are elsewhere.
+//! Most commands read their flags, send a request over the admin socket and print the response.
+//! `serve` and `demo` are implemented elsewhere.
 
 pub mod alive;
 pub mod backup;
@@ -56,13 +58,13 @@ use crate::cli::{Common, ServeArgs, variables};
 use crate::config::{Config, Source, data_dir_by_default, data_dir_in};
 use crate::import::shell_word;
 
-/// The exit code that a shell gives a command which Ctrl-C has ended.
+/// The exit code that a shell reports for a command interrupted by Ctrl-C.
 const INTERRUPTED: i32 = 130;
 
-/// Prints a whole answer. A reader that went away (`| head`) ends the command quietly.
+/// Prints a command's output. If the pipe is closed (`| head`), the command ends quietly.
 ///
-/// Everything but line feeds is escaped here. Text that a client or a file supplied goes through
-/// [`door::escape`] or a table first, so that it cannot begin a line of its own.
+/// All control characters except line feeds are escaped here. Callers must first pass text from a
+/// client or a file through [`door::escape`] or a table, so that it cannot start a new line.
 fn print(text: &str) -> Result<ExitCode, Failure> {
     match write_out(&escape_as(text, Syntax::Page)) {
         Ok(()) => Ok(ExitCode::SUCCESS),
@@ -75,7 +77,7 @@ fn write_out(text: &str) -> io::Result<()> {
     out.write_all(text.as_bytes()).and_then(|()| out.flush())
 }
 
-/// The end of a command that cannot write its output. A reader that went away is a good end.
+/// Converts a write error into the command's result. A broken pipe counts as success.
 fn ended(error: &io::Error) -> Result<ExitCode, Failure> {
     match error.kind() {
         io::ErrorKind::BrokenPipe => Ok(ExitCode::SUCCESS),
@@ -83,7 +85,7 @@ fn ended(error: &io::Error) -> Result<ExitCode, Failure> {
     }
 }
 
-/// Prints to stderr. If that is closed, nobody is left to tell.
+/// Prints to stderr. Errors are ignored, because there is nowhere to report them.
 fn tell(text: &str) {
     let _ = io::stderr().write_all(text.as_bytes());
 }
@@ -95,7 +97,8 @@ fn print_json<T: Serialize>(answer: &T) -> Result<ExitCode, Failure> {
     print(&format!("{}\n", escape_as(&text, Syntax::Json)))
 }
 
-/// The topic and the MQTT filter to read. A name that no topic can have is a filter.
+/// Returns the topic and the MQTT filter to read. If `name` is not a valid topic name, it is
+/// treated as a filter.
 fn topic_and_filter(
     name: Option<&str>,
     mqtt: Option<&str>,
@@ -114,12 +117,13 @@ fn topic_and_filter(
     Ok([topic, filter].map(|it| it.map(str::to_owned)))
 }
 
-/// The working directory of a gateway, at which its relative paths start.
+/// The working directory of a gateway, against which its relative paths are resolved.
 fn folder_of(report: &Report) -> PathBuf {
     std::fs::read_link(format!("/proc/{}/cwd", report.pid)).unwrap_or_default()
 }
 
-/// The file that a gateway reloads. None if it has none, or has read a pipe.
+/// The configuration file that a gateway reloads, or `None` if it has no file or read its
+/// configuration from a pipe.
 fn file_of(report: &Report) -> Option<PathBuf> {
     let source = &report.config.as_ref()?.source;
     let is_pipe = ["/dev/fd/", "/dev/stdin", "/proc/"]
@@ -129,7 +133,8 @@ fn file_of(report: &Report) -> Option<PathBuf> {
 }
 
 impl Common {
-    /// The flags and variables that `serve` would have in the place of this command.
+    /// The flags and environment variables that `serve` would get if it were run instead of this
+    /// command.
     fn flags(&self) -> ServeArgs {
         ServeArgs {
             common: self.clone(),
@@ -152,8 +157,9 @@ impl Common {
         named.or_else(|failure| self.folder_despite(&failure).ok_or(failure))
     }
 
-    /// The data folder of a wrong configuration, since a gateway may still run on an earlier one.
-    /// None if it does not exist, or if `--config` names no file: that may mean another gateway.
+    /// Finds the data folder of an invalid configuration, because a gateway may still be running
+    /// with an earlier version of it. Returns `None` if the folder does not exist, or if the
+    /// `--config` file cannot be read, since the user may then mean another gateway.
     fn folder_despite(&self, failure: &Failure) -> Option<PathBuf> {
         static TOLD: Once = Once::new();
         let text = Source::find(self.config.as_deref()).read_leniently();
@@ -180,7 +186,7 @@ impl Common {
             .in_default_folder(is_default))
     }
 
-    /// The command that starts that gateway.
+    /// The command line that starts the gateway, for use in hints.
     fn serve_command(&self) -> String {
         let config = self
             .config
@@ -207,7 +213,7 @@ impl Common {
         Some((gateway, report))
     }
 
-    /// The topic of that name, or the one that stores the MQTT topic of that name.
+    /// Resolves a topic name. An MQTT topic is resolved to the topic that stores its messages.
     fn topic(&self, name: Option<&str>) -> Result<Option<String>, Failure> {
         let Some(mqtt) = name.filter(|it| admin::is_mqtt_name(it)) else {
             return Ok(name.map(str::to_owned));
@@ -221,7 +227,7 @@ impl Common {
         Ok(Some(topic))
     }
 
-    /// Prints an answer: as JSON with `--json`, and else as the text for people.
+    /// Prints a result as JSON with `--json`, and otherwise as human-readable text.
     fn answer<T: Serialize>(
         &self,
         answer: &T,

@@ -1,4 +1,5 @@
-//! Progress on standard error: one line that is overwritten on a terminal, and else a few lines.
+//! Shows progress on standard error. A terminal gets a single line that is overwritten, and a file
+//! or pipe gets a new line at intervals.
 
 use std::io::IsTerminal;
 use std::sync::Mutex;
@@ -9,13 +10,13 @@ use host::units::show_bytes;
 
 use super::tell;
 
-/// A file or a pipe gets a line of progress so often.
+/// The interval between progress lines when stderr is not a terminal.
 const LOGGED_EVERY: Duration = Duration::from_secs(10);
 
-/// Bytes are counted far more often than a person can read them.
+/// The minimum interval between updates of a byte count, so that it stays readable.
 const BYTES_SHOWN_EVERY: Duration = Duration::from_millis(200);
 
-/// The line of progress of a command. Its texts have to be escaped already.
+/// A command's progress line. Callers must escape the text that they pass in.
 pub struct Progress {
     is_terminal: bool,
     logged_at: Mutex<Instant>,
@@ -40,7 +41,7 @@ impl Progress {
         }
     }
 
-    /// Prints a line that stays.
+    /// Prints a message that later progress updates do not overwrite.
     pub fn say(&self, text: &str) {
         self.clear();
         tell(&format!("{text}\n"));
@@ -54,7 +55,7 @@ impl Progress {
     }
 }
 
-/// The progress of work that counts bytes. Its line on a terminal goes with it.
+/// Shows progress in bytes. Dropping it clears the line on a terminal.
 pub struct ByteProgress {
     line: Progress,
     verb: &'static str,
@@ -70,7 +71,7 @@ impl ByteProgress {
         }
     }
 
-    /// Shows the bytes that are done, if it is time to. `of` is an estimate.
+    /// Shows that `done` bytes of an estimated total `of` are complete. Updates are rate-limited.
     pub fn show(&mut self, done: u64, of: u64) {
         let text = || {
             let total = show_bytes(of.max(done));

@@ -1,4 +1,4 @@
-//! `publish TOPIC PAYLOAD`: one message, stored before this returns.
+//! `publish TOPIC PAYLOAD`: publishes one message and waits until it is stored.
 
 use std::io::Read;
 use std::process::ExitCode;
@@ -14,9 +14,10 @@ use crate::cli::PublishArgs;
 /// Largest payload read from standard input. The gateway applies its own limits.
 const PAYLOAD_BYTES_MAX: u64 = 8_000_000;
 
-/// Stores one message and says where it is.
+/// Stores one message and prints its position in the log.
 pub fn run(args: &PublishArgs) -> Result<ExitCode, Failure> {
-    // A topic of the log has no slash in its name: this is an MQTT topic, and the routes decide.
+    // Topic names cannot contain a slash, so such a name is an MQTT topic and goes through the
+    // routes.
     let mqtt = args.mqtt || args.topic.contains('/');
     if args.retain && !mqtt {
         let text = format!("--retain is for MQTT topics: {}", args.topic);
@@ -42,7 +43,7 @@ pub fn run(args: &PublishArgs) -> Result<ExitCode, Failure> {
     args.common.answer(&published, text)
 }
 
-/// `acked disk mqtt[0]@18212 in 3.1 ms`
+/// Formats the result, such as `acked disk mqtt[0]@18212 in 3.1 ms`.
 fn shown(published: &Published, took: Duration) -> String {
     let (level, topic, partition) = (&published.level, &published.topic, published.partition);
     let offset = published.offset.map(|offset| format!("@{offset}"));

@@ -1,4 +1,5 @@
-//! `referee`: says which of two gateways goes on alone. A process of its own, on a third machine.
+//! `referee`: runs the tie-breaker that decides which of two gateways continues alone. It is a
+//! separate process on a third machine.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -16,14 +17,14 @@ use super::{print_json, tell};
 use crate::cli::RefereeArgs;
 use crate::config::data_dir_by_default;
 
-/// Facts for programs that start one.
+/// The referee's address and public key, which `--json` prints for programs that start a referee.
 #[derive(Serialize)]
 struct Facts {
     listen: SocketAddr,
     key: String,
 }
 
-/// Runs until it is told to stop.
+/// Runs the referee until it receives a stop signal.
 pub fn run(args: &RefereeArgs) -> Result<ExitCode, Failure> {
     let signals = Signals::catch();
     let mut signals = signals.map_err(|error| Failure::new(Exit::SOFTWARE, error.to_string()))?;

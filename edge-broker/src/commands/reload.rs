@@ -1,4 +1,4 @@
-//! `reload`: has the gateway apply its configuration file, and prints what has changed.
+//! `reload`: makes the gateway apply its configuration file, and prints what has changed.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -36,10 +36,11 @@ pub fn run(args: &ReloadArgs) -> Result<ExitCode, Failure> {
     }
 }
 
-/// `--config` only leads to the gateway, which reads the file that it was started with.
+/// Returns a note if `--config` names a file other than the gateway's own. The flag only locates
+/// the gateway, which always reloads the file that it was started with.
 fn other_file(args: &ReloadArgs, source: &str) -> Option<String> {
     let (named, own) = (args.common.config.as_ref()?, Path::new(source));
-    // A relative path starts at the gateway's working directory.
+    // A relative path depends on the gateway's working directory, so it cannot be compared here.
     let is_unknown = own.is_relative() && source != Source::BuiltIn.to_string();
     let is_same = is_unknown || own.canonicalize().ok() == named.canonicalize().ok();
     let named = named.display();
@@ -91,7 +92,8 @@ fn on_trial(left_s: u64) -> String {
     format!("on trial; it goes back in {left} unless you run edge-broker reload --keep")
 }
 
-/// The line of `status`; none while the file is the one that runs.
+/// The configuration line for `status`, or `None` if the file matches the running settings and no
+/// trial is active.
 pub(super) fn status_line(state: &ConfigState) -> Option<String> {
     let source = escape(&state.source);
     match state.trial_left_s {

@@ -1,4 +1,4 @@
-//! `uplink resend NAME`: asks for the job, shows its progress, and prints the result.
+//! `uplink resend NAME`: starts a resend job, shows its progress and prints the result.
 
 use std::process::ExitCode;
 
@@ -12,7 +12,8 @@ use host::units::{show_bytes, show_count};
 use super::progress::Progress;
 use crate::cli::resend::ResendArgs;
 
-/// Ends with 1 unless all that was asked for has arrived or was rightly left out.
+/// Runs the command. The exit code is 1 unless every requested message was delivered or
+/// deliberately skipped.
 pub fn run(args: &ResendArgs) -> Result<ExitCode, Failure> {
     let modes = [
         (args.dead_letters, ResendMode::DeadLetters),
@@ -89,7 +90,7 @@ async fn follow(
     Err(Failure::new(Exit::NO_GATEWAY, text).fix(fix))
 }
 
-/// The messages that the server may get twice.
+/// Describes which messages the server may receive twice.
 fn repeats(mode: ResendMode) -> String {
     match mode {
         ResendMode::Since => "this repeats each message of the period that the server has".into(),

@@ -1,4 +1,4 @@
-//! `retained`: the last message of each MQTT topic that keeps one, and clearing them.
+//! `retained`: lists or clears retained MQTT messages.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,5 @@
-//! `rule list`, `rule try NAME` and `rule forget NAME`.
+//! `rule list|try|forget`: shows the rules' counters, tries a rule on stored messages, or forgets a
+//! rule.
 
 use std::fmt::Write;
 use std::process::ExitCode;
@@ -17,7 +18,7 @@ use super::progress::Progress;
 use crate::cli::rules::{RuleCommand, TryArgs};
 use crate::config::Config;
 
-/// Does what was asked for.
+/// Runs a `rule` subcommand.
 pub fn run(command: &RuleCommand) -> Result<ExitCode, Failure> {
     match command {
         RuleCommand::List(common) => {
@@ -74,7 +75,8 @@ fn listed(rules: &[Rule]) -> String {
     text
 }
 
-/// A rule saves nothing if its input is forwarded, or if it writes nothing because of a fault.
+/// Whether it makes sense to show a rule's savings. It does not if the rule's input is forwarded
+/// anyway, if it publishes to MQTT, or if it writes nothing because of missing or mistyped fields.
 fn has_savings(counts: &Counts, review: &Review) -> bool {
     let drops_all = counts.written == 0 && counts.missing + counts.mistyped > 0;
     counts.read_bytes > 0 && !review.source_forwarded && !drops_all && !review.publishes
@@ -89,7 +91,7 @@ pub(super) fn saved(counts: &Counts, review: &Review) -> String {
     format!("{:.1} %", 100.0 - written)
 }
 
-/// The messages that passed a rule unchanged or were left out, in words, and then its warnings.
+/// Describes the messages that a rule passed on unchanged or dropped, followed by its warnings.
 pub(super) fn notes(counts: &Counts, review: &Review) -> impl Iterator<Item = String> {
     let causes = [
         (

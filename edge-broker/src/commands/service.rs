@@ -1,4 +1,5 @@
-//! `service`: the package's systemd unit, for a program that no package has installed.
+//! `service`: prints or installs the systemd unit, for a binary that was not installed from a
+//! package.
 
 pub mod install;
 
@@ -16,7 +17,7 @@ use crate::import::shell_word;
 const PACKAGED_UNIT: &str = include_str!("../../package/edge-broker.service");
 const PACKAGED_PROGRAM: &str = "/usr/bin/edge-broker";
 
-/// The place for a program that the service cannot run from where it is.
+/// The path that the binary is copied to if the service cannot run it from its current location.
 const COPY: &str = "/usr/local/bin/edge-broker";
 
 pub fn run(args: &ServiceArgs) -> Result<ExitCode, Failure> {
@@ -49,7 +50,7 @@ pub fn run(args: &ServiceArgs) -> Result<ExitCode, Failure> {
 /// Whether the service's user can run this file at every boot, from inside its sandbox.
 fn is_reachable(program: &Path) -> bool {
     let is_open = |path: &Path| path.metadata().is_ok_and(|found| found.mode() & 0o001 != 0);
-    // A space, `%` or `$` has a meaning in a unit.
+    // Spaces, `%` and `$` are special characters in a unit file.
     let is_plain = Path::new(&shell_word(program)) == program;
     let is_installed = ["/usr", "/opt", "/srv"]
         .iter()

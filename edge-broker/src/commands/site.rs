@@ -1,4 +1,4 @@
-//! `site invite|join|status|remove|promote`.
+//! `site invite|join|status|remove|promote`: shows and changes the membership of a site.
 
 mod clients;
 
@@ -16,16 +16,18 @@ use host::units::{show_age, show_bytes, show_bytes_of, show_count};
 use super::{print, print_json, tell};
 use crate::cli::{Common, JoinArgs, SiteCommand};
 
-/// A gateway that has restarted follows the site within seconds; a slow card takes longer.
+/// How long `site join` waits for the restarted gateway to become a voter. This normally takes
+/// seconds, but longer on a slow SD card.
 const RESTART_MAX: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// A gateway that has all of the log gets its vote sooner, unless the referee is away.
+/// How long a caught-up gateway may wait to become a voter before a hint is printed. It takes this
+/// long only if the referee is unreachable.
 const VOTE_WAIT: Duration = Duration::from_secs(5);
 
-/// Columns of a line.
+/// The column at which output is wrapped.
 const WIDTH: usize = 96;
 
-/// One of the five.
+/// Runs a `site` subcommand.
 pub fn run(command: &SiteCommand) -> Result<ExitCode, Failure> {
     match command {
         SiteCommand::Invite { common, name } => invite(common, name.clone()),
@@ -61,7 +63,7 @@ fn invite(common: &Common, name: Option<String>) -> Result<ExitCode, Failure> {
     common.answer(&invited, |_| text)
 }
 
-/// Joins, and waits until the gateway is back as a member.
+/// Joins a site, and waits until the gateway has restarted as a member.
 fn join(args: &JoinArgs) -> Result<ExitCode, Failure> {
     let gateway = args.common.gateway()?;
     let order = JoinSite {
@@ -84,7 +86,8 @@ fn join(args: &JoinArgs) -> Result<ExitCode, Failure> {
     common.answer(&Site::of(&report), |_| member_of(&report))
 }
 
-/// Shows each step. Returns whether the gateway restarts, as it ends the connection then.
+/// Starts the join and shows each step until the connection closes. Returns whether the gateway
+/// announced its restart, in which case the close is expected.
 async fn follow(gateway: &Gateway, order: &JoinSite, json: bool) -> Result<bool, Failure> {
     let mut lines = gateway.lines(path::JOIN, order).await?;
     let (mut screen, mut restarts) = (Screen::new(json), false);
@@ -104,7 +107,7 @@ async fn follow(gateway: &Gateway, order: &JoinSite, json: bool) -> Result<bool,
     Ok(restarts)
 }
 
-/// The token of the command line; `-` asks for it at a terminal.
+/// Returns the token given on the command line, or reads it from standard input for `-`.
 fn token(given: &str) -> Result<String, Failure> {
     if given != "-" {
         return Ok(given.to_owned());
@@ -119,11 +122,11 @@ fn token(given: &str) -> Result<String, Failure> {
     Ok(line)
 }
 
-/// Steps on a terminal or in a file.
+/// Shows the steps of a join.
 struct Screen {
     json: bool,
     is_terminal: bool,
-    /// Tenths of the copy that a file has.
+    /// The copy progress last reported, in tenths. Used only if stderr is not a terminal.
     tenths: u64,
 }
 
@@ -149,7 +152,8 @@ impl Screen {
         Ok(())
     }
 
-    /// One line that changes; in a file, a line for each tenth.
+    /// Formats the copy progress. A terminal gets one line that is overwritten, and a file gets a
+    /// new line for every 10 %.
     fn copied(&mut self, bytes: u64, total: u64) -> Option<String> {
         let text = show_copied(bytes, total);
         if self.is_terminal {
@@ -181,7 +185,7 @@ fn told(step: &JoinStep) -> String {
     }
 }
 
-/// Waits until the gateway decides with the others.
+/// Waits until the restarted gateway is a voting member.
 fn member_again(gateway: &Gateway) -> Result<Report, Failure> {
     let until = Instant::now() + RESTART_MAX;
     let (mut caught_up, mut is_told) = (None, false);
@@ -211,7 +215,8 @@ fn member_again(gateway: &Gateway) -> Result<Report, Failure> {
     }
 }
 
-/// Waits until the site's log has the messages of before, too.
+/// Waits until the messages that the gateway stored before joining have been copied to the site's
+/// log.
 fn brought(gateway: &Gateway, mut report: Report) -> Result<Report, Failure> {
     let mut told = Instant::now();
     while report.brings {
@@ -232,7 +237,7 @@ fn member_of(report: &Report) -> String {
     format!("member of {site}, {voters} of {all}\n")
 }
 
-/// `site status --json`.
+/// The output of `site status --json`.
 #[derive(serde::Serialize)]
 struct Site<'r> {
     site: &'r str,
@@ -241,6 +246,7 @@ struct Site<'r> {
     members: &'r [Member],
     #[serde(skip_serializing_if = "Option::is_none")]
     joining: &'r Option<admin::report::Joining>,
+    /// The number of messages from before the join that are not yet in the site's log.
     before_left: u64,
 }
 
@@ -256,7 +262,7 @@ impl Site<'_> {
     }
 }
 
-/// Place of a message when it is acknowledged at level `disk` or above.
+/// Describes where a message is stored when it is acknowledged at level `disk` or above.
 pub fn acknowledged(members: &[Member]) -> String {
     let voters = members.iter().filter(|one| one.votes).count();
     let leader = members.iter().find(|one| one.leads);
@@ -270,7 +276,8 @@ pub fn acknowledged(members: &[Member]) -> String {
     }
 }
 
-/// A line with the gateways that may fail; none for a gateway without others.
+/// Formats the line that lists the gateways whose failure the site can tolerate. It is empty for a
+/// single gateway.
 fn may_fail(members: &[Member]) -> String {
     let names = members.iter().filter(|one| one.may_fail);
     let names: Vec<&str> = names.map(|one| one.name.as_str()).collect();
@@ -338,7 +345,7 @@ fn table(members: &[Member]) -> Table<'_, Member> {
         .left("ADDRESSES", |one| one.addresses.join(" "))
 }
 
-/// A gateway that was not heard for so long is away.
+/// A gateway is shown as away after it has been silent for this long.
 const AWAY_MS: u64 = 2000;
 
 fn state(one: &Member) -> String {
@@ -355,7 +362,8 @@ fn state(one: &Member) -> String {
     }
 }
 
-/// Others tell three times a second how far they are: a little is no news.
+/// Formats a member's lag. A small lag is hidden, because peers report their position only three
+/// times a second.
 fn behind(one: &Member) -> String {
     const NEWS: u64 = 100;
     match one.behind {

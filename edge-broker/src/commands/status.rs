@@ -1,6 +1,7 @@
-//! `status`: a verdict first, then figures, topics, alarms.
+//! `status`: prints the gateway's overall health, followed by its statistics, topics and alarms.
 //!
-//! Shows a report; a figure that is not in it is not shown. The exit code is the verdict's degree.
+//! Figures that are missing from the gateway's report are omitted. The exit code reflects the
+//! health.
 
 mod refusals;
 
@@ -22,16 +23,17 @@ use host::units::{
 use super::site::acknowledged;
 use crate::cli::StatusArgs;
 
-/// Columns of a terminal that nobody asked.
+/// The assumed terminal width. The real width is not queried.
 const WIDTH: usize = 80;
 
-/// With less payload, what an empty store writes is all that a ratio would show.
+/// The minimum payload for which write amplification is shown. Below it, the ratio would mostly
+/// reflect what an empty store writes.
 const PAYLOAD_BYTES_MIN: u64 = 1_000_000;
 
-/// Under the verdict's word.
+/// The width of the label column, which starts with the verdict (such as `OK`).
 const VERDICT_INDENT: usize = 10;
 
-/// Prints the status once, or again and again.
+/// Prints the status once, or repeatedly with `--watch`.
 pub fn run(args: &StatusArgs) -> Result<ExitCode, Failure> {
     let gateway = args.common.gateway()?;
     let shown = |report: &Report| shown(report, args.verbose);
@@ -48,7 +50,7 @@ pub fn run(args: &StatusArgs) -> Result<ExitCode, Failure> {
     Ok(ExitCode::from(report.verdict.degree.code()))
 }
 
-/// The whole picture; before the log is open the verdict is all there is.
+/// Formats the whole report. Until the log is open, there is only the verdict.
 fn shown(report: &Report, is_verbose: bool) -> String {
     let mut text = verdict(report);
     if report.node.is_empty() {
@@ -79,7 +81,7 @@ fn shown(report: &Report, is_verbose: bool) -> String {
     text
 }
 
-/// A line behind its name. Figures that do not fit go on below.
+/// Formats a line with `name` as its label, wrapping between figures where needed.
 fn folded(name: &str, line: &str) -> String {
     let (mut text, mut column) = (format!("{name:<VERDICT_INDENT$}"), VERDICT_INDENT);
     for figure in line.split_inclusive("   ") {
@@ -127,7 +129,7 @@ fn head(report: &Report, is_verbose: bool) -> String {
     )
 }
 
-/// One line per part of the gateway; a part that says nothing has none.
+/// Returns the labelled lines for each component of the gateway that has something to report.
 fn lines(report: &Report, is_verbose: bool) -> Vec<(&'static str, String)> {
     let mut lines = vec![("devices", devices(report, is_verbose))];
     lines.extend(device_door(report).map(|line| ("", line)));
@@ -198,7 +200,7 @@ fn devices(report: &Report, is_verbose: bool) -> String {
     )
 }
 
-/// Devices with `firmware-client`, where there are any.
+/// The line for devices that use `firmware-client`, if there are any.
 fn device_door(report: &Report) -> Option<String> {
     let connected = report.device_door.connected;
     let door = report.device_door.counts;
@@ -228,7 +230,7 @@ fn throttled(report: &Report) -> impl Iterator<Item = (&'static str, String)> {
     ["quotas", "", ""].into_iter().zip(lines)
 }
 
-/// The serial lines, where there are any.
+/// The state of each serial line, if there are any.
 fn serial(report: &Report) -> Option<String> {
     let lines = report.serial_lines.iter().map(|line| {
         let state = if line.up { "up" } else { "DOWN" };
@@ -259,7 +261,8 @@ fn log(report: &Report) -> String {
     format!("{marks}{sync}")
 }
 
-/// Of a site of several gateways: who leads, and where a message is when it is acknowledged.
+/// The line for a site of several gateways: its leader, and where a message is stored when it is
+/// acknowledged.
 fn site(report: &Report) -> Option<String> {
     let members = &report.members;
     let leader = members.iter().find(|one| one.leads);
@@ -275,7 +278,7 @@ fn site(report: &Report) -> Option<String> {
     })
 }
 
-/// A gateway that was heard so lately is there.
+/// A gateway counts as present if it was heard from within this time.
 const HERE_MS: u64 = 2000;
 
 fn commands(uplink: &Uplink) -> Option<String> {
@@ -342,7 +345,7 @@ fn disk(report: &Report) -> String {
     text
 }
 
-/// Bytes that commits may write a day, why so many, and how many are in hand.
+/// Describes the daily write budget for commits, how it was chosen and how much of it is left.
 fn wear(report: &Report) -> Option<String> {
     let disk = &report.disk;
     let left = match disk.wear_left_bytes {
@@ -392,7 +395,8 @@ fn topics(topics: &[&Topic], report: &Report) -> String {
         .to_string()
 }
 
-/// For each topic, its state at every uplink that takes it: `aws sending, backlog 120`.
+/// Maps each topic to its state at every uplink that forwards it, such as
+/// `aws sending, backlog 120`.
 fn at_uplinks(uplinks: &[Uplink]) -> HashMap<&str, Vec<String>> {
     let mut by_topic = HashMap::<_, Vec<_>>::new();
     for uplink in uplinks {
@@ -413,7 +417,7 @@ fn topic_state(state: &str, parked_ms: Option<u64>) -> String {
     }
 }
 
-/// The code and the start of an alarm, and below them its cause and its fix.
+/// Formats an alarm's code and start time, with its cause and fix on the following lines.
 fn alarm_lines(alarm: &Alarm, now_ms: i64) -> String {
     let mut text = format!("{}   since {}\n", alarm.code, since(alarm.since_ms, now_ms));
     for (mut label, words) in [("", &alarm.text()), ("fix:", &alarm.fix)] {
@@ -424,7 +428,8 @@ fn alarm_lines(alarm: &Alarm, now_ms: i64) -> String {
     text
 }
 
-/// Today the time, before that the day, before this year the whole date.
+/// Formats a start time as a time of day if it was today, as a day and month if it was this year,
+/// and otherwise as a full date.
 fn since(since_ms: i64, now_ms: i64) -> String {
     const MONTHS: [&str; 12] = [
         "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
@@ -468,7 +473,7 @@ fn ledger(report: &Report) -> String {
     text
 }
 
-/// The newest ranges that the disk lost, a line for each partition.
+/// Appends the most recent offset ranges lost from the disk, with one line per partition.
 fn lost_offsets(text: &mut String, lost: &[LostOffsets]) {
     let left_out = lost.len().saturating_sub(LOST_SHOWN);
     let shown = &lost[left_out..];
@@ -487,10 +492,10 @@ fn lost_offsets(text: &mut String, lost: &[LostOffsets]) {
     }
 }
 
-/// Lost ranges shown.
+/// The maximum number of lost offset ranges that are shown.
 const LOST_SHOWN: usize = 12;
 
-/// A value behind its label, or nothing if it is not known.
+/// Formats a label followed by its value, or returns an empty string if the value is unknown.
 fn if_known(label: &str, value: Option<u64>, show: fn(u64) -> String) -> String {
     value.map_or(String::new(), |value| format!("{label}{}", show(value)))
 }

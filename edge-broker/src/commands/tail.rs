@@ -1,4 +1,4 @@
-//! `tail`: the messages of a topic, one per line, and on as they come.
+//! `tail`: prints the messages of a topic, one per line, and follows new ones as they arrive.
 
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
@@ -17,16 +17,16 @@ use super::export::csv;
 use super::format::Format;
 use crate::cli::TailArgs;
 
-/// Without a start, the newest so many are shown first.
+/// The number of recent messages that are shown first if no start position is given.
 const NEWEST: u64 = 10;
 
 /// How a message is printed.
 enum Style {
-    /// For people.
+    /// The default, human-readable line.
     Line,
-    /// As the user said, with the bytes as they are: for a pipe or a file.
+    /// A user-supplied format with raw bytes, for a pipe or a file.
     Format(Format),
-    /// As the user said, with the text of the record escaped: for a terminal.
+    /// A user-supplied format with the record's text escaped, for a terminal.
     EscapedFormat(Format),
     /// One object per line.
     Json,
@@ -34,7 +34,7 @@ enum Style {
     Csv,
 }
 
-/// Prints messages until the end, the count or Ctrl-C.
+/// Prints messages until the requested end or count is reached, or the user presses Ctrl-C.
 pub fn run(args: &TailArgs) -> Result<ExitCode, Failure> {
     let style = style(args)?;
     let query = query(args)?;
@@ -51,7 +51,7 @@ pub fn run(args: &TailArgs) -> Result<ExitCode, Failure> {
         let mut complete = true;
         while let Some(line) = lines.next().await? {
             let printed = print_one(&line, &style, &mut out).map(|read| complete &= read);
-            // Many lines per write while there are many, at once when they come one by one.
+            // Batch the writes while more lines are buffered, and flush as soon as there are none.
             let flushed = if lines.more_is_here() {
                 Ok(())
             } else {
@@ -72,11 +72,12 @@ pub fn run(args: &TailArgs) -> Result<ExitCode, Failure> {
     })
 }
 
-/// `tail mqtt | head -1` ends when `head` does, not with the next message, which may be hours away.
+/// Exits the process when stdout is closed. Otherwise `tail mqtt | head -1` would keep running
+/// until the next message, which may be hours away.
 fn end_with_reader() {
     std::thread::spawn(|| {
         let out = std::io::stdout();
-        // Asked for nothing, it tells errors only: a pipe without a reader, a terminal that closed.
+        // With no events requested, `poll` reports only errors, such as a closed pipe or terminal.
         let mut watched = [PollFd::new(&out, PollFlags::empty())];
         if poll(&mut watched, None).is_ok() {
             std::process::exit(0);
@@ -108,7 +109,7 @@ fn start(args: &TailArgs) -> Result<Start, Failure> {
         (Some(back), _) if back < 0 => Start::Back(back.saturating_neg()),
         (Some(offset), _) => Start::Offset(offset),
         (None, Some(count)) => Start::Newest(count),
-        // With -e and nothing else, whoever asks wants what is there.
+        // With only `-e`, the user wants all stored messages.
         (None, None) if args.exit_at_end => Start::Beginning,
         (None, None) => Start::Newest(NEWEST),
     })
@@ -129,7 +130,8 @@ fn style(args: &TailArgs) -> Result<Style, Failure> {
     }
 }
 
-/// Prints one line of the answer; false when it says that records could not be read.
+/// Prints one line of the response. Returns false if the line is malformed or reports unreadable
+/// records.
 fn print_one(line: &[u8], style: &Style, out: &mut impl Write) -> std::io::Result<bool> {
     let record = match Streamed::parse(line) {
         Ok(Streamed::Record(record)) => record,
@@ -158,7 +160,8 @@ fn print_one(line: &[u8], style: &Style, out: &mut impl Write) -> std::io::Resul
     Ok(true)
 }
 
-/// `mqtt[0]@18211 2026-11-21T09:12:03.120Z tele/plug1/SENSOR q1 {"temp":21.5}`
+/// Formats a record for reading, such as `mqtt[0]@18211 2026-11-21T09:12:03.120Z tele/plug1/SENSOR
+/// q1 {"temp":21.5}`.
 fn shown(line: &Line) -> String {
     let mut text = format!(
         "{}[{}]@{} {}",
@@ -182,7 +185,8 @@ fn shown(line: &Line) -> String {
     text
 }
 
-/// Text, or hex digits. Kafka's serializers write numbers as bytes, most of them NUL: no text.
+/// Formats bytes as text or as hex digits. Text that contains NUL is shown as hex, because it is
+/// probably a number written by one of Kafka's serializers.
 fn shown_bytes(bytes: &Blob) -> String {
     match bytes {
         Blob::Text(text) if text.contains('\0') => format!("0x{}", hex(text.as_bytes())),

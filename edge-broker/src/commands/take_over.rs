@@ -1,4 +1,5 @@
-//! `import mosquitto-db`: what a Mosquitto stored comes into the running gateway.
+//! `import mosquitto-db`: imports Mosquitto's retained messages, sessions and queued messages into
+//! the running gateway.
 //!
 //! ```text
 //! mosquitto.db ─▶ import: taken apart, in our words ─▶ some at a time ─▶ gateway ─▶ summary
@@ -18,13 +19,14 @@ use serde::Serialize;
 use crate::cli::TakeOverArgs;
 use crate::import::{self, Kind, Stored, Summary, Waiting};
 
-/// One request has about this much, and no more things than that.
+/// The approximate maximum size of one request.
 const REQUEST_BYTES: usize = 1 << 20;
+/// The maximum number of items in one request.
 const REQUEST_COUNT_MAX: usize = 1000;
-/// A request beside the things in it.
+/// The allowance for the JSON that surrounds the items of a request.
 const NAMES_BYTES: usize = 100;
 
-/// Brings everything over that the gateway does not have.
+/// Imports everything that the gateway does not already have.
 pub fn run(args: &TakeOverArgs) -> Result<ExitCode, Failure> {
     let file = &args.file;
     let bytes = std::fs::read(file).map_err(|error| cannot_read(args, &error))?;
@@ -42,8 +44,8 @@ pub fn run(args: &TakeOverArgs) -> Result<ExitCode, Failure> {
     args.common.answer(&summary, Summary::text)
 }
 
-/// The remedy for a file of another user. sudo does not search the folders of this user, so the
-/// program is named by its path.
+/// Returns the hint for a file that belongs to another user. It gives the program's full path,
+/// because sudo does not search this user's `PATH`.
 pub(super) fn as_root(arguments: &str) -> String {
     let program = std::env::current_exe().unwrap_or_else(|_| "edge-broker".into());
     let program = import::shell_word(&program);
@@ -56,7 +58,7 @@ fn cannot_read(args: &TakeOverArgs, error: &std::io::Error) -> Failure {
     let failure = Failure::io(text);
     match error.kind() {
         ErrorKind::PermissionDenied => {
-            // Root has another data folder than this user.
+            // Name the data folder explicitly, because root has a different default.
             let data = args.common.data_folder().unwrap_or_else(|_| "DIR".into());
             let anyway = if args.anyway { " --anyway" } else { "" };
             failure.fix(as_root(&(import::database_command(file, &data) + anyway)))
@@ -67,7 +69,8 @@ fn cannot_read(args: &TakeOverArgs, error: &std::io::Error) -> Failure {
     }
 }
 
-/// Mosquitto writes the file now and then, and all that it has when it stops.
+/// Fails if the database may be out of date. A running Mosquitto saves it only periodically, so it
+/// is complete only after a shutdown.
 fn check_is_newest(file: &Path, is_final: bool) -> Result<(), Failure> {
     let owner = machine::processes("mosquitto").into_iter().find(|owner| {
         let theirs = import::database_of(&owner.arguments);
@@ -115,7 +118,8 @@ fn take_over(gateway: &Gateway, stored: Stored, summary: &mut Summary) -> Result
     Ok(())
 }
 
-/// Messages for sessions that came over just now: so another run does not repeat them.
+/// Selects the queued messages of the sessions that this run has imported, so that a second run
+/// does not duplicate them.
 fn due(
     waiting: Vec<Waiting>,
     adopted: &HashSet<String>,
@@ -141,7 +145,7 @@ fn due(
     due
 }
 
-/// Sends things in as many requests as they take; gives back the name and the outcome of each.
+/// Sends items in as many requests as needed, and returns the name and outcome of each item.
 fn send<T: Serialize>(
     gateway: &Gateway,
     things: Vec<T>,

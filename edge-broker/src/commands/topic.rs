@@ -1,4 +1,4 @@
-//! `topic list|create|describe|set|delete`.
+//! `topic list|create|describe|set|delete`: manages the topics of a running gateway.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -14,7 +14,7 @@ use super::confirm::{confirm, has_terminal};
 use super::print;
 use crate::cli::{Common, TopicCommand};
 
-/// One of the five.
+/// Runs a `topic` subcommand.
 pub fn run(command: &TopicCommand) -> Result<ExitCode, Failure> {
     match command {
         TopicCommand::List { common, all } => run_list(common, *all),
@@ -67,7 +67,7 @@ fn run_delete(common: &Common, name: &str, yes: bool) -> Result<ExitCode, Failur
     common.answer(&done, |done| format!("deleted {}\n", done.topic))
 }
 
-/// `delete mqtt and its 120 messages? The uplink aws lacks 101 of them.`
+/// Builds a prompt such as "delete mqtt and its 120 messages? The uplink aws lacks 101 of them."
 fn deletion_question_with_uplinks(topic: &TopicInfo, uplinks: &[Uplink]) -> String {
     let lacks = |uplink: &Uplink| {
         let taken = uplink.topics.iter().find(|one| one.name == topic.name)?;
@@ -82,7 +82,7 @@ fn deletion_question_with_uplinks(topic: &TopicInfo, uplinks: &[Uplink]) -> Stri
     format!("delete {} and its {messages}?{lacks}", topic.name)
 }
 
-/// `delete mqtt and its 120 messages? Central lacks 101 of them.`
+/// Builds a prompt such as "delete mqtt and its 120 messages? Central lacks 101 of them."
 fn deletion_question(topic: &TopicInfo, has_central: bool) -> String {
     let records = topic.records;
     let messages = counted(records, "message");
@@ -108,8 +108,8 @@ fn run_list(common: &Common, all: bool) -> Result<ExitCode, Failure> {
     common.answer(&topics, |topics| list(topics))
 }
 
-/// Reads `KEY=VALUE` arguments. `partitions=4` is a setting for people, and a number of its own for
-/// the gateway.
+/// Parses `KEY=VALUE` arguments. Users write `partitions=4` like any other setting, but it is sent
+/// to the gateway as a separate field.
 fn spec(name: &str, arguments: &[String]) -> Result<TopicSpec, Failure> {
     let mut settings = BTreeMap::new();
     for text in arguments {

@@ -1,4 +1,4 @@
-//! The commands `list`, `init`, `flush`, `skip` and `forget` of `uplink`.
+//! `uplink list|init|flush|skip|forget`: inspects and controls the gateway's uplinks.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -18,7 +18,7 @@ use super::progress::Progress;
 use super::{INTERRUPTED, print, tell};
 use crate::cli::{Common, UplinkCommand};
 
-/// Does what was asked for.
+/// Runs an `uplink` subcommand.
 pub fn run(command: &UplinkCommand) -> Result<ExitCode, Failure> {
     match command {
         UplinkCommand::List(common) => {
@@ -77,6 +77,7 @@ pub(super) fn state(uplink: &Uplink) -> &'static str {
     }
 }
 
+/// Initialises the folder of an archive uplink.
 fn init(common: &Common, name: &str) -> Result<ExitCode, Failure> {
     let config = common.load()?;
     let uplinks = choose(&config.uplinks, Some(name))?;
@@ -106,6 +107,7 @@ fn init(common: &Common, name: &str) -> Result<ExitCode, Failure> {
     })
 }
 
+/// Unblocks an uplink by moving the messages that its server rejects to `_dead_letter`.
 fn skip(common: &Common, name: &str, is_dry_run: bool) -> Result<ExitCode, Failure> {
     if !is_dry_run && let Ok(mut signals) = Signals::catch() {
         signals.stop_in_order();

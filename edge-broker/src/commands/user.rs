@@ -1,4 +1,4 @@
-//! `user add|list|set|password|remove`.
+//! `user add|list|set|password|remove`: manages users, their passwords and their rights.
 
 use std::io::{self, BufRead, IsTerminal, Read, Write};
 use std::net::SocketAddr;
@@ -16,7 +16,7 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 use crate::cli::{AddUserArgs, Common, SetUserArgs, UserCommand};
 
-/// One of the five.
+/// Runs a `user` subcommand.
 pub fn run(command: &UserCommand) -> Result<ExitCode, Failure> {
     match command {
         UserCommand::Add(args) => add(args),
@@ -54,7 +54,8 @@ fn add(args: &AddUserArgs) -> Result<ExitCode, Failure> {
     })
 }
 
-/// The note for the first user, who does not end anonymous access.
+/// Returns the note shown after the first user is added, because adding a user does not disable
+/// anonymous access.
 fn about_anonymous(common: &Common) -> Result<String, Failure> {
     let settings: Vec<Setting> = common.gateway()?.ask(path::SETTINGS, &())?;
     let has = |value: &str| {
@@ -104,7 +105,8 @@ fn set(args: &SetUserArgs) -> Result<ExitCode, Failure> {
     args.common.answer(&user, |_| text)
 }
 
-/// Makes a change add to the lists of a user. Naming its groups keeps it in `default`.
+/// Merges the user's current groups and filters into `change`, for `--add`. The groups are always
+/// listed, so that a member of `default` stays in it.
 fn keep_rights(user: &UserInfo, change: &mut Change) {
     for (old, new) in [
         (&user.groups, &mut change.groups),
@@ -119,7 +121,7 @@ fn keep_rights(user: &UserInfo, change: &mut Change) {
     }
 }
 
-/// The filters that a change has removed, as flags.
+/// Formats the filters that a change has removed as command-line flags.
 pub(super) fn removed(old: &Rules, new: &Rules) -> String {
     missing("--publish", &old.publish, &new.publish)
         + &missing("--subscribe", &old.subscribe, &new.subscribe)
@@ -141,7 +143,8 @@ fn new_password(common: &Common, name: &str, file: Option<&str>) -> Result<ExitC
     common.answer(&user, added_to)
 }
 
-/// The password that was chosen; without a file a new one is drawn.
+/// Reads the password from a file, or from standard input for `-`. Without a file, the gateway
+/// generates one.
 fn password(file: Option<&str>) -> Result<Password, Failure> {
     let failed = |what: String| {
         Failure::io(format!("no password was read: {what}"))
@@ -152,7 +155,7 @@ fn password(file: Option<&str>) -> Result<Password, Failure> {
         Some("-") => from_input().map_err(|error| failed(error.to_string()))?,
         Some(file) => door::read_secret(file).map_err(failed)?,
     };
-    // Editors end a file with one.
+    // Strip the trailing newline that editors add.
     let text = text.strip_suffix('\n').unwrap_or(&text);
     let text = text.strip_suffix('\r').unwrap_or(text);
     match text.is_empty() {
@@ -161,7 +164,7 @@ fn password(file: Option<&str>) -> Result<Password, Failure> {
     }
 }
 
-/// All of standard input; a person is asked for one line, which the terminal does not show.
+/// Reads all of standard input. On a terminal, prompts for one line with echo turned off instead.
 fn from_input() -> io::Result<String> {
     let mut input = io::stdin().lock();
     let mut text = String::new();
@@ -180,7 +183,7 @@ fn from_input() -> io::Result<String> {
     read.map(|_| text)
 }
 
-/// After `add` and `password`: the password, and a line to try it with.
+/// Formats the result of `add` or `password`: the user, the password and a command to try it with.
 fn added_to(user: &UserInfo) -> String {
     let line = line(user);
     let shown = match &user.password {
@@ -211,7 +214,8 @@ fn mqtt_example(user: &UserInfo, password: &str) -> Option<String> {
     })
 }
 
-/// Lists the topics that the user may know of, at a listener without TLS if there is one.
+/// Builds a `kcat` command that lists the topics visible to the user. It prefers a listener without
+/// TLS.
 fn kafka_example(user: &UserInfo, password: &str) -> Option<String> {
     let doors = user
         .kafka_addresses
@@ -234,7 +238,7 @@ fn kafka_example(user: &UserInfo, password: &str) -> Option<String> {
     ))
 }
 
-/// Flags for the first door that mosquitto_pub can use, one without TLS if there is one.
+/// Returns the `mosquitto_pub` flags to reach one of the listeners, preferring one without TLS.
 fn reached_at(doors: &[String]) -> String {
     let with = |scheme: &str| {
         let address = doors.iter().find_map(|url| url.strip_prefix(scheme));
@@ -255,7 +259,7 @@ fn reached_at(doors: &[String]) -> String {
     }
 }
 
-/// A word as a shell takes it.
+/// Quotes a word for the shell, if necessary.
 fn quoted(word: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-@%+".contains(letter);
     match word.chars().all(is_plain) {
@@ -296,7 +300,7 @@ fn list(users: &[UserInfo]) -> String {
 
 fn rights(user: &UserInfo) -> String {
     let own = rules(&user.rules);
-    // `#` does not cover the topics under `$`, so their rules say more than "every topic".
+    // `#` does not match topics that start with `$`, so such filters grant more than "every topic".
     let mut filters = user.rules.publish.iter().chain(&user.rules.subscribe);
     let has_more = filters.any(|filter| filter.starts_with('$'));
     let groups = match user.groups.as_slice() {
@@ -312,7 +316,8 @@ fn rights(user: &UserInfo) -> String {
     }
 }
 
-/// `50 messages/s, publish 64KiB/s, 4 connections`, with sizes as the flags take them.
+/// Formats a quota, such as `50 messages/s, publish 64KiB/s, 4 connections`. Sizes use the syntax
+/// of the flags.
 pub(super) fn quota(quota: Quota) -> String {
     let size = settings::exact_bytes;
     let limits = Limit::ALL.iter().filter_map(|limit| {
@@ -327,7 +332,7 @@ pub(super) fn quota(quota: Quota) -> String {
     Vec::from_iter(limits).join(", ")
 }
 
-/// `publish a b; subscribe c; not publish d`
+/// Formats access rules, such as `publish a b; subscribe c; not publish d`.
 pub(super) fn rules(rules: &Rules) -> String {
     let lists = [
         ("publish", &rules.publish),

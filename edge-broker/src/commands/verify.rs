@@ -1,4 +1,5 @@
-//! `verify [TOPIC]`: has central read back, shows the progress, and prints the findings.
+//! `verify [TOPIC]`: reads forwarded records back from central, compares them with the log and
+//! prints the findings.
 
 mod text;
 
@@ -18,7 +19,7 @@ use crate::cli::{ServeArgs, VerifyArgs};
 use crate::config::Config;
 use crate::serve::offline;
 
-/// Verifies, and ends with 1 if a record is missing or there twice.
+/// Runs the command. The exit code is 1 if a record is missing or duplicated.
 pub fn run(args: &VerifyArgs) -> Result<ExitCode, Failure> {
     let ask = VerifyRequest {
         topic: args.common.topic(args.topic.as_deref())?,
@@ -52,7 +53,7 @@ async fn ask_gateway(
         match serde_json::from_slice(&line) {
             Ok(VerifyLine::Done(done)) => return Ok(done),
             Ok(VerifyLine::Progress(uplink, progress)) => show(display, &uplink, progress),
-            // A newer gateway may have news that this program does not know.
+            // A newer gateway may send kinds of lines that this program does not know.
             Err(_) => {}
         }
     }
@@ -62,7 +63,8 @@ async fn ask_gateway(
     ))
 }
 
-/// Opens the log itself: a gateway that runs would send what waits before it could be adopted.
+/// Runs `--adopt`, which marks records that central already has as forwarded. It opens the log
+/// directly, because a running gateway would send those records again first.
 fn adopt(
     args: &VerifyArgs,
     ask: VerifyRequest,

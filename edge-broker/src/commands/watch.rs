@@ -1,4 +1,5 @@
-//! `--watch`: shows an answer anew every two seconds, until Ctrl-C or until nobody reads any more.
+//! `--watch`: refreshes a command's output every two seconds, until Ctrl-C is pressed or stdout is
+//! closed.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -11,10 +12,10 @@ use super::{ended, write_out};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// A watched terminal starts anew at its top.
+/// Moves the cursor to the top left and clears the screen.
 const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
 
-/// Watches the answer of a command. A server that is away for the moment is waited for.
+/// Repeatedly calls `ask` and prints the result. Keeps retrying while the server is unavailable.
 pub fn run<T: Serialize>(
     command: &str,
     json: bool,
@@ -28,7 +29,7 @@ pub fn run<T: Serialize>(
             Err(failure) if ![Exit::NO_GATEWAY, Exit::UNAVAILABLE].contains(&failure.code) => {
                 return Err(failure);
             }
-            // On standard error, where programs that read the figures do not look.
+            // Report the error on stderr, so that stdout contains only the JSON results.
             Err(failure) if json => {
                 failure.report();
                 String::new()
@@ -51,18 +52,19 @@ fn json_line(answer: &impl Serialize) -> String {
     format!("{}\n", escape_as(&text, Syntax::Json))
 }
 
-/// How many lines the terminal has; none where the output is no terminal.
+/// The height of the terminal, or `None` if stdout is not a terminal.
 fn terminal_lines() -> Option<usize> {
     let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok()?;
     Some(usize::from(size.ws_row)).filter(|lines| *lines > 0)
 }
 
-/// The verdict stands at the top: what does not fit goes at the end.
+/// Truncates text to fit a terminal of `lines` lines. The end is dropped, because the verdict is at
+/// the top.
 pub(super) fn cut(text: &str, lines: usize, command: &str) -> String {
     if text.lines().count() < lines {
         return text.to_owned();
     }
-    // One for what is left out, one for the cursor.
+    // Reserve one line for the truncation notice and one for the cursor.
     let shown = text.lines().take(lines.saturating_sub(2));
     let shown: String = shown.map(|line| format!("{line}\n")).collect();
     format!("{shown}… more: edge-broker {command}\n")

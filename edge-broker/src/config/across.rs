@@ -1,7 +1,7 @@
-//! Mistakes that no single key shows: keys that do not fit each other.
+//! Checks a configuration for keys that are valid on their own but contradict each other.
 //!
-//! Finds all that is wrong, each with its line. What another mistake may only make look wrong is
-//! left out by the caller.
+//! All problems are collected, each with its line number. The caller filters out those that may
+//! only be a consequence of another error.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -14,7 +14,7 @@ use host::machine::Medium;
 use super::{Config, Disk, KeyLocator, Problem, site_config};
 
 impl Config {
-    /// Every contradiction; empty is good.
+    /// Returns all contradictions between keys.
     pub(super) fn across(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
         let mut problems = Vec::new();
         let doors = self.bridge.problems();
@@ -34,7 +34,8 @@ impl Config {
         problems
     }
 
-    /// Devices of such a route would wait for ever, or be told of a delivery that never happens.
+    /// Checks that an uplink can serve routes with `ack = "central"`. Otherwise their publishers
+    /// would wait for ever, or get an acknowledgement for a delivery that never happens.
     fn levels(&self, locator: &KeyLocator<'_>) -> Option<Problem> {
         let mut routes = self.bridge.routes.iter();
         let at = routes.position(|route| route.ack == AckLevel::Central)?;
@@ -98,7 +99,8 @@ impl Config {
             })
     }
 
-    /// Two doors cannot share an address, however it is written.
+    /// Checks that the MQTT, device and admin listeners do not share an address, even if it is
+    /// spelt differently.
     fn listeners(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
         let listeners = self.bridge.mqtt.listener.iter().enumerate();
         let networks = listeners.filter(|(_, one)| one.socket.is_empty());
@@ -122,7 +124,8 @@ impl Config {
         doors.iter().enumerate().filter_map(taken).collect()
     }
 
-    /// Checks that each listener has either an address or a Unix socket, which no other one has.
+    /// Checks that no listener has both an address and a Unix socket, and that no two share a
+    /// socket.
     fn sockets(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
         let listeners = &self.bridge.mqtt.listener;
         let wrong = |(at, one): (usize, &ListenerConfig)| {
@@ -149,6 +152,7 @@ impl Config {
         listeners.iter().enumerate().filter_map(wrong).collect()
     }
 
+    /// Checks the storage and memory settings.
     fn stores(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
         let storage = &self.storage;
         let mut problems = Vec::new();
@@ -182,8 +186,8 @@ impl Config {
     }
 }
 
-/// Socket addresses of an address; none for names, which only a resolver knows, and for port 0,
-/// which is another port each time.
+/// Returns the socket addresses that `address` would bind. The result is empty for host names,
+/// which would need a DNS lookup, and for port 0, which picks a free port.
 fn bound_by(address: &str) -> Vec<SocketAddr> {
     match parse_address(address) {
         Ok((host, port)) if port > 0 && is_plain(&host) => resolve(&host, port).unwrap_or_default(),
@@ -195,7 +199,8 @@ fn is_plain(host: &str) -> bool {
     host.is_empty() || host == "localhost" || host.parse::<IpAddr>().is_ok()
 }
 
-/// Linux: the IPv6 wildcard takes IPv4's addresses as well.
+/// Whether two addresses cannot both be bound. On Linux, the IPv6 wildcard also covers IPv4
+/// addresses.
 fn exclude_each_other(one: &SocketAddr, other: &SocketAddr) -> bool {
     let takes = |a: IpAddr, b: IpAddr| a.is_unspecified() && (a.is_ipv6() || b.is_ipv4());
     let (a, b) = (one.ip(), other.ip());

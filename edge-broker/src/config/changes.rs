@@ -1,4 +1,5 @@
-//! The differences between two configurations, and the part of them that a reload applies. Pure.
+//! Compares two configurations, and determines which changes a reload can apply. This module does
+//! no I/O.
 
 use admin::api::{KeyChange, SettingSource};
 use settings::{Kind, parse_bytes};
@@ -9,16 +10,17 @@ use super::schema::{self, SECTIONS, Schema, Section, UPLINK};
 use super::{Config, KeyLocator, Refused, check};
 
 impl Config {
-    /// The keys that say something else than in `before`, in the order of the file.
+    /// Returns the keys whose values differ from `before`, in the order of the file.
     pub fn changes_since(&self, before: &Config) -> Vec<KeyChange> {
         changes(&before.values, &self.values)
     }
 
-    /// The keys that have changed in the file, and that a flag or a variable sets, with that.
+    /// Returns the keys that have changed in the file but are overridden by a flag or an
+    /// environment variable, each with the source of its override.
     pub fn overridden_since(&self, before: &Config) -> Vec<(String, &SettingSource)> {
         let of_file = |config: &Config| check::check_with(&config.texts.file, "", None).values;
         let with_source = |change: KeyChange| {
-            // A flag for the address of a door leaves only its first listener.
+            // A flag that sets a door's address also removes all of its listeners but the first.
             let (door, rest) = change.key.split_once(".listener[").unwrap_or_default();
             let flag = self.overrides.get(&format!("{door}.listener[0].address"));
             let is_flag = |it: &&SettingSource| matches!(it, SettingSource::Flag { .. });
@@ -30,8 +32,8 @@ impl Config {
         changed.filter_map(with_source).collect()
     }
 
-    /// The configuration that runs after a reload: the keys that need a restart are as in
-    /// `running`. The others may contradict those.
+    /// Returns the configuration in effect after a reload, in which keys that need a restart keep
+    /// their values from `running`. Fails if the new values contradict those.
     pub fn applied_to(&self, running: &Config) -> Result<Config, Refused> {
         let (mut values, mut lines) = (self.values.clone(), self.lines.clone());
         let changes = self.changes_since(running).into_iter();
@@ -68,7 +70,7 @@ fn changes(before: &Table, after: &Table) -> Vec<KeyChange> {
     walk.found
 }
 
-/// Goes through the sections of two sets of values, whose defaults are filled in.
+/// Compares two configurations section by section. Both must have their defaults filled in.
 struct Walk {
     schema: Schema,
     /// The uplink that is being compared writes to InfluxDB, before and after the change.
@@ -77,7 +79,8 @@ struct Walk {
 }
 
 impl Walk {
-    /// Compares two tables of a section. Their path ends with a dot, unless it is empty.
+    /// Compares two tables of a section. `path` is the prefix for their keys, and is empty or ends
+    /// with a dot.
     fn table(&mut self, name: &str, path: &str, before: &Table, after: &Table) {
         let schema = self.schema;
         for section in schema.iter().filter(|it| it.name == name) {
@@ -102,7 +105,8 @@ impl Walk {
         }
     }
 
-    /// Compares two lists. Their common end is left out, so one new table is one change.
+    /// Compares two lists of tables. Their common suffix is skipped, so that inserting a table
+    /// counts as one change.
     fn list(&mut self, section: &Section, path: &str, before: &[&Table], after: &[&Table]) {
         let ends = before.iter().rev().zip(after.iter().rev());
         let common = ends.take_while(|(one, other)| one == other).count();
@@ -160,7 +164,8 @@ impl Walk {
     }
 }
 
-/// The query in the URL of an HTTP uplink can have a secret, and so can the path of a webhook.
+/// Redacts the parts of an HTTP uplink's URL that can contain a secret: the query, and the path of
+/// a webhook.
 fn without_secret(key: &str, mut value: serde_json::Value, is_influx: bool) -> serde_json::Value {
     let url = match key.starts_with(UPLINK) {
         true if key.ends_with(".http") => Some(&mut value),
@@ -193,7 +198,7 @@ fn is_same(kind: Kind, one: Option<&Value>, other: Option<&Value>) -> bool {
     one == other || number(one).is_some_and(|one| Some(one) == number(other))
 }
 
-/// A table without the keys that have their defaults.
+/// Returns a copy of a table without the keys that have their default values.
 fn given(section: &Section, table: &Table) -> Value {
     let (mut defaults, mut table) = (Table::new(), table.clone());
     section.fill(&mut defaults);

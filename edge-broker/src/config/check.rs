@@ -1,6 +1,7 @@
-//! From text to values: reads TOML, finds everything that is wrong, fills in the defaults.
+//! Parses the TOML of a configuration, validates each value and fills in the defaults.
 //!
-//! Pure. What the keys are is `schema`'s business; who reads the values is `Config`'s.
+//! This module does no I/O. `schema` defines the keys, and `Config` converts the values to typed
+//! settings.
 
 mod slips;
 
@@ -17,15 +18,15 @@ use toml::{Spanned, Table, Value};
 pub use self::slips::decode;
 use super::schema::{self, SECTIONS, Schema, Section, UPLINK, UPLINKS, key_named, keys_in};
 
-/// One thing that is wrong, and where.
+/// An error in the configuration, with its location.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Problem {
-    /// `path:line`, a variable, a flag, or the file alone.
+    /// The location: `path:line`, an environment variable, a flag, or just the path of the file.
     pub place: String,
-    /// The problem's line; 0 where it has none. Problems are told in this order.
+    /// The line number, or 0 if there is none. Problems are reported in line order.
     #[serde(skip)]
     pub line: usize,
-    /// Dotted key; "" where the text is no TOML at all.
+    /// The dotted key, or an empty string if the text is not valid TOML.
     pub key: String,
     /// A key of another section that it conflicts with.
     #[serde(skip)]
@@ -33,12 +34,12 @@ pub struct Problem {
     /// An earlier release accepted it, so it does not prevent a start.
     #[serde(skip)]
     pub is_tolerated: bool,
-    /// The mistake.
+    /// A description of the error.
     pub message: String,
     /// The key that was probably meant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub nearest: Option<String>,
-    /// Values that are allowed there.
+    /// The allowed values, or a hint on how to fix the error.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed: Option<String>,
 }
@@ -72,12 +73,12 @@ impl Problem {
         self.place.starts_with("--")
     }
 
-    /// Whether `other`, about keys that do not fit each other, may be nothing but its effect: a
-    /// value that is wrong is not there, and its default was looked at instead.
+    /// Whether `other`, a conflict between keys, may only be a consequence of this problem. An
+    /// invalid value is replaced by its default, which can then conflict with related keys.
     pub fn hides(&self, other: &Problem) -> bool {
         let section = |key: &str| key.split(['.', '[']).next().unwrap_or_default().to_owned();
         let (here, there) = (section(&self.key), section(&other.key));
-        // Memory is shared out by keys of the store.
+        // The division of memory depends on keys in `[storage]`.
         here.is_empty() || here == there || (here == "storage" && there == "memory")
     }
 }
@@ -95,25 +96,25 @@ impl fmt::Display for Problem {
     }
 }
 
-/// The values of a text, defaults filled in.
+/// The result of parsing and validating a configuration text.
 #[derive(Debug)]
 pub struct Checked {
-    /// Every key there is.
+    /// The value of every key, with the defaults filled in.
     pub values: Table,
     /// Lines of the keys that were given: `storage.dir` → 3, `route[0].filter` → 17.
     pub lines: BTreeMap<String, usize>,
-    /// Everything that is wrong.
+    /// All errors that were found.
     pub problems: Vec<Problem>,
 }
 
-/// Reads `text`; `place` is how problems name it.
+/// Parses and validates `text`. `place` is the file name to use in problems.
 #[cfg(test)]
 pub fn check(text: &str, place: &str) -> Checked {
     check_with(text, place, None)
 }
 
-/// Reads `text`; `place` is how problems name it. The first uplink may lack the key `server`,
-/// because a variable has it.
+/// Parses and validates `text`. `place` is the file name to use in problems. `server` names a
+/// server key that the first uplink may omit, because an environment variable sets it.
 pub fn check_with(text: &str, place: &str, server: Option<&'static str>) -> Checked {
     let mut reader = Reader {
         text,
@@ -135,7 +136,7 @@ pub fn check_with(text: &str, place: &str, server: Option<&'static str>) -> Chec
     }
 }
 
-/// Adds the defaults of its kind to one uplink.
+/// Fills in the missing keys of an uplink with the defaults for its kind.
 pub fn fill_uplink(uplink: &mut Table) {
     let Some(schema) = schema::of_uplink(|key| uplink.contains_key(key)) else {
         return;
@@ -167,7 +168,7 @@ pub fn with_defaults(schema: Schema, mut given: Table) -> Table {
     given
 }
 
-/// The place of a section in a table, made where it is missing.
+/// Returns the section with the dotted `name`, creating it if it is missing.
 fn descend<'t>(root: &'t mut Table, name: &str, repeated: bool) -> Option<&'t mut Value> {
     let (table, last) = match name.rsplit_once('.') {
         Some((parents, last)) => (descend(root, parents, false)?.as_table_mut()?, last),
@@ -181,19 +182,21 @@ fn descend<'t>(root: &'t mut Table, name: &str, repeated: bool) -> Option<&'t mu
     Some(table.entry(last).or_insert(empty))
 }
 
+/// Walks a TOML document, validating it against the schema.
 struct Reader<'a> {
     text: &'a str,
     place: &'a str,
-    /// The key of a server that the next uplink gets from a variable.
+    /// The server key, such as `kafka`, that an environment variable sets for the next uplink.
     server: Option<&'static str>,
-    /// The sections that can occur where the reader is.
+    /// The sections that are valid in the part of the document being read.
     schema: Schema,
     lines: BTreeMap<String, usize>,
     problems: Vec<Problem>,
 }
 
 impl Reader<'_> {
-    /// Walks one table; `name` is the section's, `path` also counts the items of lists.
+    /// Reads one table. `name` is the name of its section, such as `route`, and `path` also
+    /// includes list indices, as in `route[0]`.
     fn table(&mut self, name: &str, path: &str, table: &DeTable<'_>, into: &mut Table) {
         for (key, value) in table {
             let line = self.line(key.span().start);
@@ -224,7 +227,8 @@ impl Reader<'_> {
         into.insert(UPLINK.into(), uplinks.into());
     }
 
-    /// Reads one uplink by the sections of its kind. It stays empty if it has no kind.
+    /// Reads one uplink using the schema for its kind. The result is empty if the kind cannot be
+    /// determined.
     fn uplink(&mut self, path: &str, item: &Spanned<DeValue<'_>>) -> Table {
         let (line, mut inner) = (self.line(item.span().start), Table::new());
         self.lines.insert(path.to_owned(), line);
@@ -375,7 +379,7 @@ impl Reader<'_> {
     }
 }
 
-/// The end of the message about a value, for what its kind does not say.
+/// Returns extra advice to append to the allowed values in an error message.
 fn hint(path: &str, kind: Kind, shown: &str) -> &'static str {
     let bare = shown.trim_matches(['"', '\'']).parse::<Value>();
     match bare.is_ok_and(|bare| schema::check(kind, &bare).is_ok()) {
@@ -385,7 +389,8 @@ fn hint(path: &str, kind: Kind, shown: &str) -> &'static str {
     }
 }
 
-/// `retention.ms` without quotes arrives as a table `retention`; gives the name that was meant.
+/// Detects a key with a dot that was written without quotes, and returns its full name. TOML parses
+/// an unquoted `retention.ms` as a table named `retention`.
 fn dotted(schema: Schema, section: &str, key: &str, value: &DeValue<'_>) -> Option<String> {
     let inner = value.as_table()?;
     let last = inner.keys().next()?.get_ref();
@@ -412,7 +417,7 @@ fn elsewhere(key: &str) -> Option<String> {
     Some(join(section.name, key))
 }
 
-/// A value without its places; none for numbers that are too large.
+/// Converts a value to one without source spans. Returns `None` for a number that is too large.
 fn plain(value: &Spanned<DeValue<'_>>) -> Option<Value> {
     Value::deserialize(ValueDeserializer::from(value.clone())).ok()
 }
@@ -425,7 +430,7 @@ fn join(section: &str, key: &str) -> String {
     }
 }
 
-/// The beginning of a value, for a message.
+/// Truncates a value for use in an error message.
 pub fn shorten(text: &str) -> String {
     match text.char_indices().nth(60) {
         Some((end, _)) => format!("{}…", &text[..end]),
@@ -433,7 +438,8 @@ pub fn shorten(text: &str) -> String {
     }
 }
 
-/// Sets one key from a flag, or says what is wrong with it; the flag is the place of a problem.
+/// Sets one key from a command-line flag. If the value is invalid, returns a problem with the flag
+/// as its location.
 pub fn set(values: &mut Table, path: &str, value: Value, flag: &str) -> Option<Problem> {
     let problem = |allowed: String| Problem {
         allowed: Some(allowed),

@@ -1,4 +1,5 @@
-//! The settings that the gateways of a site have to agree on, and their digests. Pure.
+//! Computes digests of the settings that all gateways of a site must agree on. This module does no
+//! I/O.
 //!
 //! A setting belongs here if it decides where a message goes, what it looks like or who gets it.
 //! Each is listed by name, so that no secret gets into a digest by default.
@@ -16,7 +17,7 @@ const ROUTES: &str = "[[route]]";
 const INCLUDE: &str = "central.include";
 const EXCLUDE: &str = "central.exclude";
 
-/// The sections that give existing topics their settings.
+/// The sections that determine the settings of existing topics.
 pub const TOPIC_SECTIONS: [&str; 3] = [ROUTES, INCLUDE, EXCLUDE];
 
 /// The keys that are compared one by one, because the rest of their sections may differ.
@@ -37,15 +38,16 @@ const KEYS: [&str; 14] = [
     "mqtt.withhold_misrouted",
 ];
 
-/// The keys that are compared for each kind of uplink, beside its servers and its cursor.
+/// The keys that are compared for each kind of uplink, in addition to its servers and its cursor.
 const KAFKA_KEYS: &str = "topic guarantee create_topics on_rejected source_headers status_topic";
 const MQTT_KEYS: &str = "out in retain relay clean_session state_topic status_topic";
 const ARCHIVE_KEYS: &str = "serve_reads";
 const HTTP_KEYS: &str = "format measurement tags";
 
 impl Config {
-    /// The digests of the settings that have to agree. The caller says whether central is the
-    /// referee, because a reload that adds or removes `[central]` leaves that to a restart.
+    /// Returns the digests of the settings that must agree. The caller passes in whether central is
+    /// the referee, because that changes only on a restart, even if a reload adds or removes
+    /// `[central]`.
     pub fn digests(&self, has_central_referee: bool) -> Digests {
         let mut digests = Digests::new();
         let mut add = |name: &str, value: Value| {
@@ -80,7 +82,7 @@ impl Config {
     }
 }
 
-/// Makes a set of each list of texts. Lists of tables, such as routes, keep their order.
+/// Sorts and deduplicates every list of strings. Lists of tables, such as routes, keep their order.
 fn normal_form(value: Value) -> Value {
     match value {
         Value::Array(mut items) if items.iter().all(Value::is_string) => {
@@ -97,7 +99,8 @@ fn normal_form(value: Value) -> Value {
     }
 }
 
-/// A rule as one text, so that the order of rules does not count.
+/// Serialises a rule to a string, so that `normal_form` sorts the rules and their order does not
+/// matter.
 fn of_rule(rule: &RuleConfig) -> String {
     let mut rule = rule.clone();
     let expressions = [
@@ -145,12 +148,13 @@ fn of_uplink(uplink: &UplinkConfig) -> Value {
         .split(' ')
         .map(|key| (key, table[key].clone()))
         .collect();
-    // A cursor begins only once, so `start` may differ afterwards.
+    // `start` applies only when a cursor is created, so it is not compared.
     let cursor = uplink.cursor();
     json!([servers, values, cursor.topics, cursor.hold])
 }
 
-/// The host and port of each address. Its login, path and query may be secret.
+/// Reduces each address to its host and port, because the credentials, path and query may be
+/// secret.
 fn servers(addresses: &[String]) -> Value {
     let server = |address: &String| {
         let (scheme, rest) = address.split_once("://").unwrap_or(("", address));

@@ -1,8 +1,9 @@
-//! The rights of a gateway that runs its last good configuration in the place of a rejected file.
+//! Determines the access rights when a gateway falls back to its last good configuration because
+//! the current file was rejected.
 //!
-//! A mistake in one line must not give back a right that another line has taken away. So the files
-//! of users and rights are those that the rejected file names, and a listener lets in clients
-//! without a name only as far as both files do. Pure.
+//! An error in one line must not restore a right that another line has revoked. The password and
+//! ACL files are therefore taken from the rejected file, and a listener admits anonymous clients
+//! only as far as both configurations allow it. This module does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ const ANONYMOUS: [&str; 3] = ["no", "loopback", "yes"];
 /// The keys of one section, with their values as text.
 type Keys = BTreeMap<String, String>;
 
-/// Lays the keys about rights of a rejected text over the values of the last good one.
+/// Applies the access settings of the `rejected` text to the values of the last good configuration.
 pub fn overlay_rights(values: &mut Table, rejected: &str) {
     let sections = sections(rejected);
     let named = |name: &str| {
@@ -40,7 +41,9 @@ pub fn overlay_rights(values: &mut Table, rejected: &str) {
     }
 }
 
-/// A listener is the one with the same place, or else the next one that has moved.
+/// Applies the rejected file's listeners, `newer`, to the last good ones. Listeners are paired by
+/// address or socket, and the remaining ones in order. One that is left unpaired refuses anonymous
+/// clients.
 fn overlay_listeners(listeners: Vec<&mut Table>, section: &str, mut newer: Vec<&Keys>) {
     if newer.is_empty() {
         return;
@@ -70,7 +73,8 @@ fn overlay_listeners(listeners: Vec<&mut Table>, section: &str, mut newer: Vec<&
 
 fn overlay_listener(listener: &mut Table, section: &str, keys: &Keys) {
     overlay_files(listener, keys);
-    // A key that is missing has its default, unless it may be the one that is misspelt.
+    // A missing key takes its default, unless the section has an unknown key that may be a
+    // misspelling of it.
     let is_known = |name: &String| keys_in(SECTIONS, section).any(|key| key.name == name);
     let is_whole = keys.keys().all(is_known);
     let value = |key: &str, default| {
@@ -101,7 +105,8 @@ fn overlay_files(table: &mut Table, keys: &Keys) {
     }
 }
 
-/// A value that cannot be read counts as the strictest.
+/// Restricts `allow_anonymous` to be no more permissive than `most`. An invalid value counts as the
+/// strictest.
 fn restrict_anonymous(listener: &mut Table, most: &str) {
     let rank = |value: &str| ANONYMOUS.iter().position(|it| *it == value).unwrap_or(0);
     let own = rank(text(listener, "allow_anonymous").unwrap_or_default());
@@ -113,9 +118,10 @@ fn text<'t>(table: &'t Table, key: &str) -> Option<&'t str> {
     table.get(key)?.as_str()
 }
 
-/// Reads each line by itself, so that no mistake hides the lines after it.
+/// Splits possibly invalid TOML into sections. Each line is parsed separately, so that an error
+/// does not hide the lines after it.
 fn sections(text: &str) -> Vec<(String, Keys)> {
-    // Written anew, inline tables get headers.
+    // Serialising valid TOML again turns its inline tables into sections with headers.
     let text = (text.parse::<Table>()).map_or_else(|_| text.to_owned(), |it| it.to_string());
     let mut sections = vec![(String::new(), Keys::new())];
     for line in text.split(['\n', '\r']).map(str::trim) {

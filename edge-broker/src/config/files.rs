@@ -1,7 +1,7 @@
-//! The files that a configuration names, loaded as `serve` loads them.
+//! Checks the files that a configuration refers to, by loading them as `serve` does.
 //!
-//! None of them keeps a gateway from starting, because it reads them again when they change. For
-//! `check-config` each is a mistake, unless the file may look different to the gateway's own user.
+//! An unusable file does not prevent a start, because the gateway reads it again when it changes.
+//! `check-config` reports it as an error, unless the gateway's own user may be able to read it.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -17,7 +17,7 @@ use super::{Config, Problem, schema};
 /// systemd fills this folder for a service when it starts it.
 const CREDENTIALS: &str = "/run/credentials/";
 
-/// The one file that may be missing, as it may in released versions.
+/// The only key whose file may be missing without an error, because released versions allow that.
 const CENTRAL_PASSWORD: &str = "central.sasl.password_file";
 
 /// The outcome of checking all files.
@@ -25,8 +25,8 @@ const CENTRAL_PASSWORD: &str = "central.sasl.password_file";
 pub struct Findings {
     /// Files that the gateway cannot use, and the other mistakes that do not prevent a start.
     pub problems: Vec<Problem>,
-    /// Matters that are not certain, or no mistake of the configuration. Each comes after the path
-    /// of the file that cannot be used, which is empty for other matters.
+    /// Findings that are uncertain or are not configuration errors, as pairs of path and message.
+    /// The path is empty if the warning is not about an unusable file.
     pub warnings: Vec<(String, String)>,
 }
 
@@ -63,7 +63,8 @@ impl Config {
         findings
     }
 
-    /// The files that this process cannot use, but for those that `running` lacks already. Blocks.
+    /// Returns the problems with files that this process cannot use, except for those that
+    /// `running` already has. Blocks.
     pub fn new_file_problems(&self, running: &Config) -> Vec<Problem> {
         let all = |config: &Config| config.faults(&mut Vec::new());
         let mut faults = all(self);
@@ -83,14 +84,15 @@ impl Config {
         faults.map(problem).collect()
     }
 
-    /// The last name of a key and the path that it has, which stay when a list is sorted anew.
+    /// Returns the last component of a key and the path that it names. Together they identify a
+    /// file even if a list is reordered.
     fn file_of(&self, key: &str) -> (Option<String>, Option<&str>) {
         let named = self.named_files().into_iter().find(|it| it.0 == key);
         let name = key.rsplit('.').next().map(str::to_owned);
         (name, named.map(|(_, path)| path))
     }
 
-    /// A problem at the line or the variable of a key.
+    /// Creates a problem located at the line or environment variable that sets `key`.
     fn problem(&self, key: &str, message: String) -> Problem {
         let line = self.lines.get(key).copied().unwrap_or(0);
         let mut problem = Problem::at(&self.source.to_string(), line, key, message);
@@ -107,7 +109,7 @@ impl Config {
         named
     }
 
-    /// Each key of a listener whose file cannot be used, with its message.
+    /// Returns the key and error message for each unusable TLS file of a listener.
     fn listener_faults(&self, warnings: &mut Vec<(String, String)>) -> Vec<(String, String)> {
         let mqtt = self.bridge.mqtt.listener.iter().enumerate();
         let kafka = self.kafka.listener.iter().enumerate();
@@ -125,7 +127,8 @@ impl Config {
         faults
     }
 
-    /// The files of listeners, uplinks and users that cannot be used, by key and message.
+    /// Returns the key and error message for each unusable file of the listeners, uplinks and
+    /// users.
     fn faults(&self, warnings: &mut Vec<(String, String)>) -> Vec<(String, String)> {
         let mut faults = self.listener_faults(warnings);
         for uplink in &self.uplinks {
@@ -153,7 +156,7 @@ impl Config {
         }
     }
 
-    /// A warning about a file that root may read, and the owner of the data folder may not.
+    /// When run as root, returns a warning if the owner of the data folder cannot read the file.
     fn closed_to_gateway(&self, key: &str, path: &str) -> Option<String> {
         let (user, file) = (
             fs::metadata(&self.storage.dir).ok()?.uid(),

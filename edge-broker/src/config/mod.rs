@@ -1,4 +1,5 @@
-//! The configuration: where it comes from, what it says, and who gets which part.
+//! Loads the configuration from the file, environment variables and flags, and splits it into the
+//! settings of each component.
 //!
 //! ```text
 //!  file ─▶ check ─▶ values (defaults filled in) ◀─ variables ◀─ flags
@@ -59,14 +60,14 @@ pub use site::{Disk, site_config, wear_budget};
 use sources::{Overrides, name_variables};
 use variables::Variables;
 
-/// Everything that `serve` is told.
+/// The complete, validated configuration of a gateway.
 #[derive(Debug)]
 pub struct Config {
     /// The file the configuration was read from.
     pub source: Source,
     /// `[site]`
     pub site: SiteSettings,
-    /// `[storage]`, with the real data folder.
+    /// `[storage]`, with `dir = "auto"` resolved to a path.
     pub storage: StorageSettings,
     /// `[topics]`
     pub topics: TopicsSettings,
@@ -76,9 +77,10 @@ pub struct Config {
     pub device: DeviceSettings,
     /// `[kafka]`
     pub kafka: KafkaSettings,
-    /// `[central]`, owned by cloud-sync. If that names no cluster, the first uplink to Kafka.
+    /// `[central]`, owned by cloud-sync. If that section names no cluster, this is the first uplink
+    /// to Kafka.
     pub central: CentralConfig,
-    /// `[central]` and every `[[uplink]]`. Those to Kafka come first.
+    /// `[central]` and every `[[uplink]]`, with the Kafka uplinks first.
     pub uplinks: Vec<UplinkConfig>,
     /// `[[rule]]`
     pub rules: Vec<::rules::RuleConfig>,
@@ -88,33 +90,34 @@ pub struct Config {
     pub memory: MemorySettings,
     /// `[log]`
     pub log: Log,
-    /// A warning for each variable that looks like a key and is none.
+    /// A warning for each environment variable that looks like a setting but matches no key.
     pub ignored: Vec<String>,
-    /// A warning for each listener of the file that a flag turns off or moves with its TLS.
+    /// A warning for each listener in the file that a flag turns off, and for each TLS listener
+    /// that a flag moves.
     pub displaced: Vec<String>,
     /// The mistakes that do not prevent a start.
     pub tolerated: Vec<Problem>,
-    /// The texts that it was made from.
+    /// The source texts of this configuration.
     pub texts: Texts,
     values: Table,
-    /// The line of each key that the file has; 0 where a variable sets it.
+    /// The line number of each key given in the file, or 0 if an environment variable sets the key.
     lines: BTreeMap<String, usize>,
     overrides: Overrides,
 }
 
-/// The texts from which a configuration can be made again.
+/// The source texts from which a configuration can be rebuilt.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Texts {
-    /// The file.
+    /// The content of the configuration file.
     pub file: String,
-    /// A newer file that was rejected. Its keys about rights count all the same.
+    /// The content of a newer file that was rejected. Its access settings still apply.
     pub rejected: Option<String>,
 }
 
 /// Everything that is wrong with a configuration.
 #[derive(Debug)]
 pub struct Refused {
-    /// At least one.
+    /// The errors. This list is never empty.
     pub problems: Vec<Problem>,
 }
 
@@ -128,7 +131,7 @@ impl Refused {
 impl From<Refused> for Failure {
     fn from(refused: Refused) -> Failure {
         let lines: Vec<String> = refused.problems.iter().map(Problem::to_string).collect();
-        // A wrong flag is wrong usage; who also has a wrong file has to look there first.
+        // An invalid flag is a usage error, but errors in the configuration take precedence.
         let code = match refused.problems.iter().all(Problem::is_of_a_flag) {
             true => Exit::USAGE,
             false => Exit::CONFIG,
@@ -143,7 +146,7 @@ impl From<Refused> for Failure {
 }
 
 impl Config {
-    /// Reads the file that rules and lays the variables and the flags over it.
+    /// Reads the configuration file, and applies the environment variables and flags on top of it.
     pub fn load(args: &ServeArgs) -> Result<Config, Failure> {
         Ok(Config::read(args)?)
     }
@@ -160,7 +163,8 @@ impl Config {
         Config::from_texts(Texts { file, rejected }, source, args)
     }
 
-    /// Reads the configuration from a text that may stand in for a rejected file.
+    /// Builds the configuration from `texts`, including the access settings of the rejected file if
+    /// there is one.
     pub fn from_texts(texts: Texts, source: &Source, args: &ServeArgs) -> Result<Config, Refused> {
         let (variables, mut overrides) = (Variables::of(args), Overrides::new());
         let mut checked = check::check_with(&texts.file, &source.to_string(), variables.server);
@@ -191,7 +195,8 @@ impl Config {
         Ok(config)
     }
 
-    /// Types the values, and adds the mistakes of several keys to those of single ones.
+    /// Builds the typed configuration and checks for conflicts between keys. `problems` holds the
+    /// errors already found in individual values.
     fn whole(
         values: Table,
         locator: &KeyLocator<'_>,
@@ -200,7 +205,8 @@ impl Config {
     ) -> Result<Config, Refused> {
         let (config, mut across) = match Config::typed(values, locator) {
             Ok(typed) => typed,
-            // The rest cannot be looked at; where something is wrong already, it is due to that.
+            // No further checks are possible. If errors were already found, they caused this one,
+            // so only they are reported.
             Err(refused) if problems.is_empty() => return Err(refused),
             Err(_) => return Err(Refused::sorted(problems)),
         };
@@ -220,7 +226,7 @@ impl Config {
         }
     }
 
-    /// Every key with the value that rules and its source, as a commented file.
+    /// Renders every key with its effective value and its source, as a commented TOML file.
     pub fn effective(&self) -> String {
         render::render(&self.values, &|path| self.source_of(path))
     }
@@ -230,7 +236,8 @@ impl Config {
         serde_json::to_value(&self.values).unwrap_or_default()
     }
 
-    /// Types the values, and returns with them the problems of `[central]` and the uplinks.
+    /// Deserialises the values into a `Config`. Also returns the problems of `[central]` and the
+    /// uplinks.
     fn typed(values: Table, locator: &KeyLocator<'_>) -> Result<(Config, Vec<Problem>), Refused> {
         let refused = |error: toml::de::Error| Refused {
             problems: vec![locator.problem("", error.message().to_owned())],
@@ -282,7 +289,7 @@ impl Config {
     }
 }
 
-/// The file as its tables type it; every key is there.
+/// The typed sections of the file, deserialised after the defaults have been filled in.
 #[derive(Deserialize)]
 struct Sections {
     site: SiteSettings,
@@ -301,7 +308,8 @@ struct Sections {
     log: Log,
 }
 
-/// Finds the line of a key for problems that the check of single values cannot see.
+/// Looks up the line of a key, for problems that are found after the individual values were
+/// checked.
 struct KeyLocator<'a> {
     source: &'a Source,
     lines: &'a BTreeMap<String, usize>,
@@ -316,7 +324,8 @@ impl KeyLocator<'_> {
     }
 }
 
-/// Flags win over the variables and the file; all that is wrong with them.
+/// Applies the command-line flags, which override the environment and the file. Returns the
+/// problems with their values.
 fn overlay_flags(values: &mut Table, args: &ServeArgs, overrides: &mut Overrides) -> Vec<Problem> {
     let text = |text: &str| Value::String(text.to_owned());
     let data = args.common.data.as_ref();
@@ -344,7 +353,7 @@ fn overlay_flags(values: &mut Table, args: &ServeArgs, overrides: &mut Overrides
     given.filter_map(set).collect()
 }
 
-/// Sets one key, in a list of tables that of each table.
+/// Sets one key from a flag. In a list of tables, the key is set in every table.
 fn overlay_flag(
     values: &mut Table,
     flag: &str,
@@ -363,8 +372,9 @@ fn flagged(path: String, flag: &str) -> (String, SettingSource) {
     (path, SettingSource::Flag { flag })
 }
 
-/// `--mqtt` and `--kafka` name the one address, also in the place of a Unix socket; what else the
-/// first listener says stays. Returns a warning for each listener that its clients will miss.
+/// Removes all of a door's listeners but the first if `--mqtt` or `--kafka` is given. The flag
+/// replaces that listener's address or Unix socket, and its other settings remain. Returns a
+/// warning for each removed listener, and for a TLS listener that moves.
 fn first_listener_only(values: &mut Table, door: &str, flag: Option<&str>) -> Vec<String> {
     let list = values
         .get_mut(door)

@@ -29,7 +29,7 @@ impl fmt::Display for LeftBehind {
 }
 
 impl Config {
-    /// The keys that a move of the data has left behind. Blocks.
+    /// Returns the keys that still point into the old data folder. Blocks.
     pub fn files_left_behind(&self) -> Vec<LeftBehind> {
         let left_behind = |(key, named): (String, &str)| {
             let named = PathBuf::from(named);
@@ -43,12 +43,12 @@ impl Config {
     }
 }
 
-/// The copy in `data` of a file that is gone, or that lies in another data folder.
+/// Finds the copy in `data` of a file that no longer exists, or that is in another data folder.
 fn copy_in(data: &Path, named: &Path) -> Option<PathBuf> {
     let is_gone = named.try_exists().is_ok_and(|exists| !exists);
     named.ancestors().skip(1).find_map(|old| {
         let copy = std::path::absolute(data.join(named.strip_prefix(old).ok()?)).ok()?;
-        // A certificate that was renewed since the move differs, but its authority does not.
+        // A certificate that was renewed since the move differs, but its CA does not.
         let [old_ca, new_ca] = [named, &copy].map(|it| it.with_file_name("ca.crt"));
         let was_copied = || {
             old.join("identity").exists()

@@ -13,20 +13,22 @@ use super::check::decode;
 use super::variables::Variables;
 use crate::cli::ServeArgs;
 
-/// The configuration of the machine.
+/// The system-wide configuration file.
 pub const SYSTEM_FILE: &str = "/etc/edge-broker/edge-broker.toml";
 
 /// The file that `init` writes to the working directory when it is not run by root.
 pub const LOCAL_FILE: &str = "edge-broker.toml";
 
-/// The default data folder of root and of the service, and that of a user below their home.
+/// The default data folder of root and of the service.
 pub const SYSTEM_DATA: &str = "/var/lib/edge-broker";
+/// The default data folder of other users, relative to their home folder.
 pub const HOME_DATA: &str = ".local/state/edge-broker";
 
-/// Names a file for everything that is started from here.
+/// The environment variable that names the configuration file.
 const VARIABLE: &str = "EDGE_BROKER_CONFIG";
 
-/// In the default data folder, it names a configuration file and the other folder that this uses.
+/// A file in the default data folder that records the path of a configuration file and the data
+/// folder that it uses instead.
 const POINTER: &str = "data-folder.json";
 
 /// The file that `service --install` writes.
@@ -54,14 +56,15 @@ pub enum Source {
     File(PathBuf),
     /// A file that the environment names.
     Variable(PathBuf),
-    /// The machine's file.
+    /// The system-wide file.
     System(PathBuf),
     /// No file: the defaults.
     BuiltIn,
 }
 
 impl Source {
-    /// `--config`, else `$EDGE_BROKER_CONFIG`, else the system's file if it exists, else built in.
+    /// Chooses the first of `--config`, `$EDGE_BROKER_CONFIG`, the system-wide file if it exists,
+    /// and the built-in defaults.
     pub fn find(flag: Option<&Path>) -> Source {
         match (flag, folder_in(VARIABLE)) {
             (Some(file), _) => Source::File(file.into()),
@@ -70,8 +73,8 @@ impl Source {
         }
     }
 
-    /// A file that may be there but not be looked at counts as there: defaults in its place, and
-    /// without a word, would be another gateway than the one that was set up.
+    /// Chooses the system-wide file unless it is known not to exist. If the file is merely
+    /// inaccessible, silently using the defaults would start a gateway with the wrong settings.
     fn system(path: &Path) -> Source {
         match path.try_exists() {
             Ok(false) => Source::BuiltIn,
@@ -79,7 +82,7 @@ impl Source {
         }
     }
 
-    /// The path of its file.
+    /// The path of the file, if there is one.
     pub fn path(&self) -> Option<&Path> {
         match self {
             Source::File(path) | Source::Variable(path) | Source::System(path) => Some(path),
@@ -87,18 +90,19 @@ impl Source {
         }
     }
 
-    /// The file in the working directory, if the built-in defaults are used in spite of it.
+    /// Returns `LOCAL_FILE` if it exists in the working directory but the built-in defaults are in
+    /// use.
     pub fn unread_file(&self) -> Option<PathBuf> {
         Some(PathBuf::from(LOCAL_FILE)).filter(|it| *self == Source::BuiltIn && it.is_file())
     }
 
-    /// Returns the file's text in whatever encoding, or `None` if it cannot be read.
+    /// Returns the file's text, decoded lossily if it is not UTF-8, or `None` if it cannot be read.
     pub fn read_leniently(&self) -> Option<String> {
         let Some(path) = self.path() else {
             return Some(String::new());
         };
         let bytes = std::fs::read(path).ok()?;
-        // UTF-16 has a zero beside each letter of ASCII, and a mark at its beginning.
+        // Recover ASCII text from UTF-16 by removing the zero bytes and the byte order mark.
         Some(String::from_utf8_lossy(&bytes).replace(['\0', '\u{fffd}', '\u{feff}'], ""))
     }
 
@@ -131,7 +135,7 @@ impl fmt::Display for Source {
     }
 }
 
-/// The data folder that a configuration names, whatever else is wrong with it.
+/// Finds the data folder that a configuration names, even if the configuration is invalid.
 pub fn data_dir_in(text: &str, args: &ServeArgs) -> PathBuf {
     let variable = Variables::of(args).text("storage", "dir");
     match variable.map(str::to_owned).or_else(|| dir_line(text)) {
@@ -144,8 +148,9 @@ pub fn data_dir_in(text: &str, args: &ServeArgs) -> PathBuf {
     }
 }
 
-/// Leaves the way to the data folder in the default one, for the day when the file's line about it
-/// cannot be read. Without a default folder that may be written, only that line tells.
+/// Records the location of the data folder in `POINTER`, so that it can still be found if the
+/// `storage.dir` line becomes unreadable. Nothing is recorded if the default data folder is missing
+/// or not writable.
 pub fn note_data_dir(source: &Source, data: &Path) {
     let usual = data_dir_by_default();
     let (pointer, noted) = (usual.join(POINTER), noted_data_dir(source));
@@ -165,7 +170,8 @@ fn noted_data_dir(source: &Source) -> Option<PathBuf> {
     (file == std::path::absolute(source.path()?).ok()?).then_some(data)
 }
 
-/// Reads each line by itself below its header, so that no mistake hides the lines after it.
+/// Extracts `storage.dir`. Each line is parsed separately with its section header, so that an error
+/// does not hide the lines after it.
 fn dir_line(text: &str) -> Option<String> {
     let mut header = "";
     text.split(['\n', '\r']).map(str::trim).find_map(|line| {
@@ -178,7 +184,7 @@ fn dir_line(text: &str) -> Option<String> {
     })
 }
 
-/// `storage.dir = "auto"`.
+/// The data folder for `storage.dir = "auto"`.
 pub fn data_dir_by_default() -> PathBuf {
     if let Some(dir) = first_folder_in("STATE_DIRECTORY") {
         return dir;

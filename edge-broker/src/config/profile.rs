@@ -1,10 +1,11 @@
-//! The defaults that the profile of a hosted Kafka service changes. Pure.
+//! Applies profiles, which change an uplink's defaults to suit a hosted Kafka service. This module
+//! does no I/O.
 
 use toml::{Table, Value};
 
 use super::schema::UPLINK;
 
-/// Lays the defaults of each Kafka uplink's profile over the keys that are not given.
+/// Applies each Kafka uplink's profile to the keys that are not set explicitly.
 pub fn overlay(values: &mut Table, is_given: &dyn Fn(&str) -> bool) {
     if let Some(Value::Table(central)) = values.get_mut("central") {
         overlay_one(central, &|key| is_given(&format!("central.{key}")));
@@ -27,7 +28,7 @@ fn overlay_one(uplink: &mut Table, is_given: &dyn Fn(&str) -> bool) {
     set(uplink, "create_topics", false.into(), is_given);
     // Azure drops a connection that has been idle for 240 s.
     set(uplink, "idle_s_max", 180.into(), is_given);
-    // It closes the connection above 1,046,528 bytes, which include the head of the request.
+    // Azure closes the connection if a request, including its header, exceeds 1,046,528 bytes.
     set(uplink, "message_bytes_max", 1_046_000.into(), is_given);
     set(uplink, "acks_timeout_s", 60.into(), is_given);
     set(uplink, "tls.enabled", true.into(), is_given);

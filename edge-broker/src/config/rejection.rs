@@ -1,34 +1,36 @@
-//! The reason why a file does not run, and how much of it each reader is told. Pure.
+//! Describes why a configuration file was rejected, at a level of detail that suits each audience.
+//! This module does no I/O.
 //!
-//! Of a mistake, the HTTP port shows only the key and the line. `status`, `doctor` and the log add
-//! its cause and value, unless that is a secret. `check-config`, `reload` and `serve` show all.
+//! The HTTP port shows only the key and line of an error. `status`, `doctor` and the log add the
+//! cause and the value, unless the value is a secret. `check-config`, `reload` and `serve` show
+//! everything.
 
 use door::escape;
 use host::failure::Failure;
 
 use super::{Problem, Refused, holds};
 
-/// The reason why a file does not run.
+/// The reason why a configuration file was rejected.
 #[derive(Debug)]
 pub struct Rejection {
-    /// All of it, for the command of somebody who may read the file.
+    /// The full error, for commands run by a user who may read the file.
     pub failure: Failure,
     pub cause: Cause,
 }
 
-/// The kinds of reasons.
+/// The kind of a rejection.
 #[derive(Debug)]
 pub enum Cause {
     /// Keys are wrong, and the failure may quote their values.
     Mistakes(Vec<Problem>),
-    /// The file was on trial, and was not kept.
+    /// The file was on trial, and was not confirmed with `reload --keep`.
     NotKept,
     /// The file as a whole cannot be used, and the failure quotes none of its values.
     File,
 }
 
 impl Rejection {
-    /// A failure that is due to one key.
+    /// Creates a rejection caused by a single key.
     pub fn of_key(place: &str, key: &str, mut failure: Failure) -> Rejection {
         let problem = Problem::at(place, 0, key, failure.message.clone());
         failure.message = format!("{}: {}", escape(place), failure.message);
@@ -44,12 +46,12 @@ impl Rejection {
         }
     }
 
-    /// The key and the line of the first mistake, for readers without a login.
+    /// Names only the key and line of the first mistake, for unauthenticated readers.
     pub fn outline(&self) -> String {
         self.sentence(false)
     }
 
-    /// The first mistake in words, unless its key may hold a secret.
+    /// Describes the first mistake in full, or like `outline` if its key may hold a secret.
     pub fn summary(&self) -> String {
         let first = self.mistakes().first();
         self.sentence(first.is_some_and(|it| !holds(&it.key).may_be_secret()))

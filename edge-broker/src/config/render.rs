@@ -1,6 +1,8 @@
-//! Values as a commented file: `configs/edge-broker.toml` and `check-config --effective`.
+//! Renders configuration values as commented TOML, for `configs/edge-broker.toml` and
+//! `check-config --effective`.
 //!
-//! Pure. The comments come from `schema`, so the file cannot say something else than the check.
+//! The comments come from `schema`, so they always agree with the validation. This module does no
+//! I/O.
 
 use std::fmt::Write;
 
@@ -13,23 +15,23 @@ use toml::{Table, Value};
 use super::check::with_defaults;
 use super::schema::{self, SECTIONS, Schema, Section, UPLINK, UPLINKS};
 
-/// Comments start here, so that they stand below each other.
+/// The column at which comments are aligned.
 const COMMENT_COLUMN: usize = 35;
 
-/// Stands before the lines of a section that is only an example.
+/// The prefix that comments out the lines of an example section.
 const COMMENT: &str = "# ";
 
-/// No line is longer.
+/// The maximum line width.
 const WIDTH: usize = 100;
 
-/// Stands above a text in which some value has a source.
+/// The heading of the output if any value is annotated with its source.
 const LEGEND: &str = "# A value without \"from\" is the default.\n\n";
 
 /// Finds the source of a key by its path.
 type Sources<'a> = &'a dyn Fn(&str) -> SettingSource;
 
-/// Every key with its value, its source and what it does; one that was left out where that means
-/// something is a comment. The result reads back as the same values.
+/// Renders every key with its value, source and description. Optional keys that are unset are
+/// commented out, so that parsing the result gives the same values.
 pub fn render(values: &Table, sources: Sources<'_>) -> String {
     let mut page = Page {
         text: String::new(),
@@ -48,7 +50,8 @@ pub fn render(values: &Table, sources: Sources<'_>) -> String {
     format!("{legend}{}", page.text)
 }
 
-/// The values by their schemas: all but the uplinks, and then each uplink with its position.
+/// Splits the values by schema. The first entry covers everything but the uplinks, and is followed
+/// by one entry per uplink, with its index.
 pub fn roots(values: &Table) -> Vec<(Schema, usize, Table)> {
     let uplinks = values.get(UPLINK).and_then(Value::as_array);
     let uplinks = uplinks.into_iter().flatten().enumerate().map(|(at, one)| {
@@ -83,7 +86,8 @@ struct Page<'a> {
 }
 
 impl Page<'_> {
-    /// Writes the tables of a schema. Without a position they are only an example.
+    /// Writes the tables of a schema. If `position` is `None`, they are commented out as an
+    /// example.
     fn sections(&mut self, schema: Schema, root: &Table, position: Option<usize>) {
         for parts in schema.chunk_by(|a, b| a.name == b.name) {
             let tables = tables(root, parts[0].name, position.unwrap_or(0));
@@ -98,7 +102,7 @@ impl Page<'_> {
         }
     }
 
-    /// Writes one table. Without a path it is only an example.
+    /// Writes one table. If `path` is `None`, it is commented out as an example.
     fn section(&mut self, parts: &[Section], table: &Table, path: Option<&str>) {
         let (section, prefix) = (&parts[0], path.map_or(COMMENT, |_| ""));
         if !self.text.is_empty() {
@@ -135,7 +139,8 @@ pub fn lookup<'t>(values: &'t Table, name: &str) -> Option<&'t Value> {
     names.try_fold(first, |value, name| value.get(name))
 }
 
-/// Text and comment on one line; a long comment goes on below itself. A source comes first.
+/// Writes `text` with a trailing comment that gives its source, if any, and then `about`. A long
+/// comment wraps in the same column.
 fn line(out: &mut String, text: &str, source: Option<&SettingSource>, about: &str) {
     let mut text = text;
     // Writing to a String cannot fail.
@@ -163,7 +168,7 @@ fn quoted(name: &str) -> String {
     }
 }
 
-/// Numbers from ten thousand on with `_`, as in the schema; the rest as TOML writes it.
+/// Formats a value as TOML. Integers of 10,000 or more get `_` separators, as in the schema.
 fn shown(key: &Key, value: &Value) -> String {
     match (key.kind, value) {
         (_, Value::Integer(number)) if *number >= 10_000 => {

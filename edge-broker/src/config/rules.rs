@@ -1,11 +1,12 @@
-//! `[[rule]]` sections: the table of a deadband, and the mistakes of rules at their lines.
+//! Handles `[[rule]]` sections: converts deadband tables to lists, and adds line numbers to errors
+//! in rules.
 
 use toml::{Table, Value};
 
 use super::{Config, KeyLocator, Problem, tolerated};
 
-/// Turns `{ "payload.temp" = 0.5 }` into the list that the key holds, `["payload.temp = 0.5"]`.
-/// Without its quotes, the name of a field is a table in TOML, and means the same.
+/// Converts `{ "payload.temp" = 0.5 }` to the list form, `["payload.temp = 0.5"]`. TOML parses an
+/// unquoted dotted name as nested tables, which give the same result.
 pub(super) fn bands(table: &Table) -> Vec<String> {
     let of_field = |(name, value): (&String, &Value)| match value {
         Value::Table(inner) => bands(inner)

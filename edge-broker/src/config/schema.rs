@@ -1,8 +1,9 @@
-//! Every section there is, each with the table of the package that uses it.
+//! The schema of the configuration file, which maps each section to the settings table of the
+//! package that uses it.
 //!
-//! The check, the effective configuration and `configs/edge-broker.toml` are made from these
-//! tables: name, default, range and sentence of a setting stand there and nowhere else. This file
-//! knows how each kind of setting looks in TOML.
+//! Those tables are the only definition of each setting's name, default, range and description.
+//! Validation, the effective configuration and `configs/edge-broker.toml` are all derived from
+//! them. This module also defines how each kind of setting is written in TOML.
 
 use admin::AdminSettings;
 use admin::uplinks::{Target, UplinkSettings};
@@ -29,21 +30,22 @@ pub struct Section {
     pub name: &'static str,
     /// Whether it may occur many times.
     pub repeated: bool,
-    /// One line above its keys; "" = none.
+    /// A one-line description shown with the section header, or an empty string.
     pub about: &'static str,
-    /// Whether a list of it is empty by default. If not, it has one table of defaults.
+    /// Whether a repeated section has no entries by default. Otherwise it has one, with default
+    /// values.
     pub optional: bool,
     keys: &'static [Key],
-    /// For each of those keys, when a new value counts.
+    /// For each of `keys`, when a changed value takes effect.
     applies: &'static [Applies],
-    /// For each of those keys, the secret that its row names.
+    /// For each of `keys`, the kind of private data that it is declared to hold, if any.
     holds: &'static [Option<Holds>],
     /// Keys of the package's table that this section does not have.
     without: &'static [&'static str],
     defaults: fn() -> Table,
 }
 
-/// Sections in the order of the file. Several of one name are parts of the same table.
+/// Sections in file order. Consecutive sections with the same name make up one table.
 pub type Schema = &'static [Section];
 
 /// All sections but those of the uplinks.
@@ -128,7 +130,7 @@ const HTTP_UPLINK: Schema = &[
     section::<TlsSettings>("uplink.tls", ""),
 ];
 
-/// The sections of each kind of uplink, behind the key that names its server.
+/// The schema for each kind of uplink, paired with the key that names its server.
 pub const UPLINKS: [(&str, Schema); 5] = [
     ("mqtt", MQTT_UPLINK),
     ("kafka", KAFKA_UPLINK),
@@ -137,13 +139,14 @@ pub const UPLINKS: [(&str, Schema); 5] = [
     ("http", HTTP_UPLINK),
 ];
 
-/// How the kinds of uplink name their servers.
+/// An example of the server key for each kind of uplink, for error messages.
 pub const UPLINK_EXAMPLES: &str = concat!(
     r#"mqtt = "mqtts://broker.example.com", kafka = "example.com:9092", "#,
     r#"s3 = "https://nas:9000/BUCKET", folder = "/mnt/usb/edge", or http = "https://…""#
 );
 
-/// Types the checked keys that are particular to an uplink's kind; none if it names no server.
+/// Deserialises the validated keys that are specific to an uplink's kind. Returns `None` if the
+/// table names no server.
 pub fn target(mut table: Table) -> Result<Option<Target>, toml::de::Error> {
     let Some(server) = server_keys().into_iter().find(|it| table.contains_key(*it)) else {
         return Ok(None);
@@ -172,7 +175,7 @@ pub fn target(mut table: Table) -> Result<Option<Target>, toml::de::Error> {
     }))
 }
 
-/// Takes the keys of some settings out of a table.
+/// Removes the keys of `T` from a table and returns them.
 pub fn take<T: Settings>(table: &mut Table) -> Table {
     let keys = T::KEYS.iter();
     keys.filter_map(|key| table.remove_entry(key.name))
@@ -191,7 +194,8 @@ settings::settings! {
     }
 }
 
-/// The sections of an uplink that has these keys; none unless it names one kind of server.
+/// Returns the schema for an uplink with the given keys, or `None` unless it has exactly one server
+/// key.
 pub fn of_uplink(has_key: impl Fn(&str) -> bool) -> Option<Schema> {
     let mut kinds = UPLINKS.into_iter().filter(|(key, _)| has_key(key));
     let (_, schema) = kinds.next()?;
@@ -227,24 +231,24 @@ const fn optional<T: Settings>(name: &'static str, about: &'static str) -> Secti
 }
 
 impl Section {
-    /// Its keys in the order of the file.
+    /// The section's keys, in file order.
     pub fn keys(&self) -> impl Iterator<Item = &'static Key> {
         let keys = self.keys.iter();
         keys.filter(|key| !self.without.contains(&key.name))
     }
 
-    /// The key of that name.
+    /// Looks up a key by name.
     pub fn key(&self, name: &str) -> Option<&'static Key> {
         self.keys().find(|key| key.name == name)
     }
 
-    /// Whether a reload cannot apply the key of that name.
+    /// Whether a change to the key `name` takes effect only after a restart.
     pub fn needs_restart(&self, name: &str) -> bool {
         let mut rows = self.keys.iter().zip(self.applies);
         rows.any(|(key, applies)| key.name == name && *applies == Applies::Restart)
     }
 
-    /// Adds the default of each key that is missing, but of those that may be left out.
+    /// Adds the default value of each missing key. Optional keys without a default stay unset.
     pub fn fill(&self, table: &mut Table) {
         let mut defaults = (self.defaults)();
         for (key, value) in crate::container::defaults(self.name) {
@@ -258,13 +262,13 @@ impl Section {
     }
 }
 
-/// The keys of the section of that dotted name.
+/// Returns the keys of the section with the given dotted name.
 pub fn keys_in(schema: Schema, name: &str) -> impl Iterator<Item = &'static Key> {
     let parts = schema.iter().filter(move |section| section.name == name);
     parts.flat_map(Section::keys)
 }
 
-/// The key of that dotted name (`storage.dir`, `topics.retention.ms`).
+/// Looks up a key by its full name, such as `storage.dir` or `topics.retention.ms`.
 pub fn key_named(path: &str) -> Option<&'static Key> {
     let in_section = |section: &'static Section| {
         section.key(path.strip_prefix(section.name)?.strip_prefix('.')?)
@@ -272,7 +276,7 @@ pub fn key_named(path: &str) -> Option<&'static Key> {
     SECTIONS.iter().find_map(in_section)
 }
 
-/// The private content of the key with a path such as `uplink[0].sasl.user`.
+/// Returns the kind of private data that a key holds, given a path such as `uplink[0].sasl.user`.
 pub fn holds(path: &str) -> Holds {
     let path: String = path.split(['[', ']']).step_by(2).collect();
     let in_section = |section: &Section| {
@@ -285,7 +289,7 @@ pub fn holds(path: &str) -> Holds {
     sections.find_map(in_section).unwrap_or(Holds::Names)
 }
 
-/// The allowed values in words.
+/// Describes the allowed values, for error messages.
 pub fn allowed(kind: Kind) -> String {
     let size = |least: i64, most: i64| {
         let [least, most] = [least, most].map(|bytes| exact_bytes(bytes.unsigned_abs()));
@@ -311,7 +315,8 @@ pub fn allowed(kind: Kind) -> String {
     }
 }
 
-/// Turns `"30d"` or `"1G"` into the number that a key with that unit in its name takes.
+/// Converts a value such as `"30d"` or `"1G"` to a number in the unit that the key's name
+/// specifies.
 pub fn without_unit(key: &Key, value: Value) -> Value {
     let number = value.as_str().and_then(|text| match key.kind {
         Kind::Int(..) => Some(Value::Integer(
@@ -325,7 +330,7 @@ pub fn without_unit(key: &Key, value: Value) -> Value {
     number.unwrap_or(value)
 }
 
-/// Checks a value; says what is allowed otherwise.
+/// Validates a value. The error describes the allowed values.
 pub fn check(kind: Kind, value: &Value) -> Result<(), String> {
     let fits = match (kind, value) {
         (Kind::Bool, Value::Boolean(_)) | (Kind::Text, Value::String(_)) => true,
@@ -362,7 +367,7 @@ fn number_of(value: &Value) -> Option<f64> {
     whole.or_else(|| value.as_float())
 }
 
-/// A size as the file may write it.
+/// Parses a size given as an integer or as a string with a unit.
 fn bytes_of(value: &Value) -> Option<i64> {
     match value {
         Value::Integer(bytes) => Some(*bytes),
@@ -371,7 +376,8 @@ fn bytes_of(value: &Value) -> Option<i64> {
     }
 }
 
-/// A name that nothing logs under would be obeyed without a word.
+/// Validates per-module log levels. Unknown modules are rejected, because they would silently have
+/// no effect.
 fn levels(table: &Table) -> Result<(), String> {
     for (module, level) in table {
         if !level.as_str().is_some_and(|level| LEVELS.contains(&level)) {

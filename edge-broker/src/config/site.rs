@@ -1,6 +1,7 @@
-//! From `[site]`, `[storage]` and `[topics]` to what edge-site takes; resolves "auto".
+//! Converts `[site]`, `[storage]` and `[topics]` to the configuration of edge-site, resolving
+//! "auto" values.
 //!
-//! Pure: facts about the filesystem are an argument. Called by `serve`.
+//! This module does no I/O. `serve` passes in the properties of the filesystem.
 
 use admin::uplinks::UplinkConfig;
 use edge_site::{MemorySettings, SiteConfig, StorageSettings};
@@ -13,7 +14,7 @@ use super::Config;
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 
-/// Of device writes a day, on what wears out.
+/// The default daily write budget on SD cards and eMMC, which wear out.
 const WEAR_GB_PER_DAY: f64 = 20.0;
 
 /// Facts about the filesystem that holds the data folder.
@@ -25,16 +26,17 @@ pub struct Disk {
     pub medium: Medium,
 }
 
-/// How much commits may write a day without waiting, and why so much.
+/// The amount that commits may write per day before they are delayed, and the reason for that
+/// amount.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WearBudget {
     /// The budget in GB per day, or 0 if there is none.
     pub gb_per_day: f64,
-    /// For people: `20 GB a day (mmcblk0 is an SD card or eMMC)`.
+    /// A description such as `20 GB a day (mmcblk0 is an SD card or eMMC)`.
     pub words: String,
 }
 
-/// `storage.wear_gb_per_day`, where it says "auto" by what the disk is.
+/// Resolves `storage.wear_gb_per_day`. For "auto", the budget depends on the storage medium.
 pub fn wear_budget(storage: &StorageSettings, medium: &Medium) -> WearBudget {
     let (gb_per_day, why) = match (storage.wear_gb_per_day, medium) {
         (Some(given), _) => (given, "storage.wear_gb_per_day".to_owned()),
@@ -49,7 +51,8 @@ pub fn wear_budget(storage: &StorageSettings, medium: &Medium) -> WearBudget {
 }
 
 impl Config {
-    /// Decides `memory.bytes_max` where it says "auto"; gives back the budget and its reason.
+    /// Resolves `memory.bytes_max = "auto"`, normally to half of `limit`. Returns a description of
+    /// the budget and its reason.
     ///
     /// The other half of the limit is for the program itself, checkpoints, the Kafka door's
     /// requests, the kernel's socket buffers and other programs.
@@ -73,7 +76,7 @@ impl Config {
     }
 }
 
-/// The site's configuration, "auto" decided by the disk.
+/// Builds the site's configuration, resolving "auto" values from the disk's size and medium.
 pub fn site_config(config: &Config, disk: &Disk) -> SiteConfig {
     let storage = &config.storage;
     let mut site = SiteConfig::of(storage, &config.topics, &config.memory);

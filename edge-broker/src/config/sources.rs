@@ -1,4 +1,5 @@
-//! The source of each value: a default, a line of the file, a variable or a flag. Pure.
+//! Tracks where each value comes from: a default, a line of the file, an environment variable or a
+//! flag. This module does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -43,8 +44,8 @@ impl Config {
     }
 }
 
-/// Makes a problem of several keys name the variables that may be among them: those of its table,
-/// and that of the key that it conflicts with.
+/// Adds to a problem the environment variables that may have caused it: those that set a key in the
+/// same table, or the conflicting key.
 pub fn name_variables(problem: &mut Problem, overrides: &Overrides) {
     let table_of = |path| str::rsplit_once(path, '.').map_or(path, |it| it.0);
     let key = problem.key.clone();

@@ -1,4 +1,5 @@
-//! Mistakes that an earlier release accepted, and that must therefore not prevent a start. Pure.
+//! Configuration errors that an earlier release accepted, and that must therefore not prevent a
+//! start. This module does no I/O.
 //!
 //! The gateway warns, and runs without the part that is wrong. `check-config` still fails, and a
 //! reload or `--last-good` still rejects a file that adds such a mistake. Every check that refuses
@@ -9,7 +10,7 @@ use admin::uplinks::Target;
 use super::{Config, Problem, Refused};
 
 impl Config {
-    /// Refuses the tolerated mistakes, too, for a command that checks or writes a file.
+    /// Fails if there are any tolerated mistakes. Used by commands that check or write a file.
     pub fn without_mistakes(self) -> Result<Config, Refused> {
         match self.tolerated.is_empty() {
             true => Ok(self),
@@ -17,7 +18,8 @@ impl Config {
         }
     }
 
-    /// The tolerated mistakes that `earlier` does not have, at whatever position.
+    /// Returns the tolerated mistakes that `earlier` does not have. A mistake that has only moved
+    /// to another list index is not new.
     pub fn new_mistakes(&self, earlier: &Config) -> Vec<Problem> {
         let reason = |it: &Problem| it.message.replacen(&it.key, "", 1);
         let known: Vec<_> = earlier.tolerated.iter().map(reason).collect();
@@ -27,12 +29,14 @@ impl Config {
     }
 }
 
-/// Version 0.3 read more forms of SQL. Such a rule stops with an alarm, and its input waits.
+/// Whether a rule's key holds SQL. Errors there are tolerated, because version 0.3 accepted more
+/// forms of SQL. The rule stops with an alarm, and its input waits.
 pub(super) fn is_sql(key_of_rule: &str) -> bool {
     matches!(key_of_rule, "where" | "select")
 }
 
-/// Version 0.4 accepted MQTT filters among an uplink's topics, where they match nothing.
+/// Returns a mistake for each MQTT filter among an uplink's topics. Version 0.4 accepted them,
+/// although they match nothing.
 pub(super) fn filters_in_topics(topics: &[String]) -> Vec<(String, String)> {
     let filters = topics.iter().filter(|it| it.contains(['/', '#', '+']));
     let mistake = |filter| {
@@ -45,8 +49,9 @@ pub(super) fn filters_in_topics(topics: &[String]) -> Vec<(String, String)> {
     filters.map(mistake).collect()
 }
 
-/// Version 0.3 took `$share` behind a `remote_prefix` for an ordinary level. Removes such `in`
-/// lines if they cannot be shared subscriptions, and moves their mistakes out of `found`.
+/// Removes the `in` entries that combine `$share` with a `remote_prefix` and are not valid shared
+/// subscriptions. Their mistakes are taken out of `found` and returned. Version 0.3 treated such a
+/// `$share` as an ordinary topic level.
 pub(super) fn remove_unshareable(
     target: &mut Target,
     found: &mut Vec<(String, String)>,

@@ -1,4 +1,4 @@
-//! `[central]` and the `[[uplink]]` sections as one list, and the mistakes that concern it.
+//! Combines `[central]` and the `[[uplink]]` sections into one list of uplinks, and validates it.
 //!
 //! An `[[uplink]]` has one key that names its server, which decides what its other keys are.
 
@@ -17,7 +17,7 @@ pub(super) const UPSTREAM: &str = "upstream";
 /// The `[[uplink]]` sections with their positions in the file. One without a server is left out.
 pub(super) type Sections = Vec<(usize, UplinkConfig)>;
 
-/// Types the sections, whose values have been checked.
+/// Deserialises the sections, whose values have already been validated.
 pub(super) fn typed(tables: Vec<Table>) -> Result<Sections, toml::de::Error> {
     let mut sections = Sections::new();
     for (position, mut table) in tables.into_iter().enumerate() {
@@ -31,8 +31,9 @@ pub(super) fn typed(tables: Vec<Table>) -> Result<Sections, toml::de::Error> {
     Ok(sections)
 }
 
-/// All uplinks, beginning with the one named `central`, or else with the first one to Kafka.
-/// `central` gets the settings of that one, because acknowledgements and the referee depend on it.
+/// Returns all uplinks, starting with the one named `central`, or else the first Kafka uplink. That
+/// uplink's settings are copied into `central`, because acknowledgements and the referee depend on
+/// them.
 pub(super) fn all(central: &mut CentralConfig, sections: &Sections) -> Vec<UplinkConfig> {
     let of_central = (!central.bootstrap.is_empty()).then(|| UplinkConfig {
         settings: UplinkSettings {
@@ -112,7 +113,8 @@ pub(super) fn problems(
     problems
 }
 
-/// Two uplinks that write one topic to one place would each write every message there.
+/// Checks that two archive uplinks do not write the same topic to the same destination, which would
+/// store every message twice.
 fn of_shared_archive(uplink: &UplinkConfig, other: &UplinkConfig) -> Option<(String, String)> {
     let locator = |it: &UplinkConfig| Some(PathBuf::from(it.archive()?.address()));
     let (own, others) = (&uplink.settings.topics, &other.settings.topics);
@@ -135,7 +137,8 @@ fn of_topics(topics: &[String]) -> Option<String> {
     (topics.is_empty()).then(|| r#"is empty: name topics, or "*" for all"#.into())
 }
 
-/// The mistakes of one section alone. It loses the lines that the gateway has to start without.
+/// Validates a single section. Also removes any invalid `in` entries that are tolerated, so that
+/// the gateway can start without them.
 fn of_section(
     position: usize,
     uplink: &mut UplinkConfig,
@@ -171,7 +174,8 @@ fn of_name(uplink: &UplinkConfig, earlier: &[&str]) -> Option<String> {
     })
 }
 
-/// A problem at the line of its key, or of the nearest section that the file has.
+/// Creates a problem at the line of its key, or of the nearest enclosing section if the key is not
+/// in the file.
 fn placed(position: usize, key: &str, reason: &str, locator: &KeyLocator<'_>) -> Problem {
     let path = format!("uplink[{position}].{key}");
     if locator.flagged_uplink == Some(position) && key == "mqtt" {
@@ -189,7 +193,8 @@ fn placed(position: usize, key: &str, reason: &str, locator: &KeyLocator<'_>) ->
 }
 
 impl Config {
-    /// A warning if a folder's limit would overlook the objects of an earlier data folder.
+    /// Warns if an archive has `folder_bytes_max` but `site.name` is not set. A new data folder
+    /// would get a new site name, and the limit would then miss the earlier objects.
     pub(super) fn unnamed_archive(&self) -> Option<String> {
         let mut archives = self.uplinks.iter().filter_map(UplinkConfig::archive);
         let has_limit = archives.any(|it| it.archive.folder_bytes_max > 0);
@@ -203,9 +208,11 @@ impl Config {
         self.remedy_for_central_acks().is_none()
     }
 
-    /// The change that the ack level `central` needs, if any. That level is read off a mark, so the
-    /// uplink must never pass a record: only `central` begins with the oldest one and runs beside
-    /// every version, and only with `hold` does a full store keep records for it.
+    /// Returns the configuration change that the ack level `central` needs, if any.
+    ///
+    /// That level is derived from the uplink's forwarded position, so the uplink must never skip a
+    /// record. Only the uplink named `central` starts at the oldest record and runs whatever
+    /// version the other gateways have, and only with `hold` does a full log retain records for it.
     pub(super) fn remedy_for_central_acks(&self) -> Option<String> {
         let Some(first) = self.uplinks.first().filter(|one| one.kafka().is_some()) else {
             return Some("name the cluster in central.bootstrap".into());

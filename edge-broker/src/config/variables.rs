@@ -1,7 +1,8 @@
-//! Variables of the environment as keys: `EDGE_BROKER_CENTRAL__BOOTSTRAP` is `central.bootstrap`.
+//! Maps environment variables to configuration keys. For example, `EDGE_BROKER_CENTRAL__BOOTSTRAP`
+//! sets `central.bootstrap`.
 //!
-//! Pure. A name without `__` is never a key, because Kubernetes and Docker make names such as
-//! `EDGE_BROKER_PORT` out of the name of a service.
+//! A name without `__` is never a key, because Kubernetes and Docker derive variables such as
+//! `EDGE_BROKER_PORT` from the name of a service. This module does no I/O.
 
 #[cfg(test)]
 mod tests;
@@ -21,7 +22,7 @@ use super::sources::Overrides;
 use super::uplinks::UPSTREAM;
 use crate::cli::{ServeArgs, VARIABLE_PREFIX};
 
-/// Stands for the dot.
+/// Replaces the dots of a key in a variable's name.
 const DOT: &str = "__";
 
 /// The variables of a process that are meant for the configuration.
@@ -30,9 +31,9 @@ pub struct Variables<'a> {
     known: Vec<Variable<'a>>,
     /// The key that names the server of the first uplink, if a variable or `--uplink` gives it.
     pub server: Option<&'static str>,
-    /// Names with `__` that are no key.
+    /// Errors for names that contain `__` but match no key.
     pub problems: Vec<Problem>,
-    /// Names that would be a key if they had `__` in them.
+    /// Warnings for names that would match a key if they used `__` instead of `_`.
     pub warnings: Vec<String>,
 }
 
@@ -44,7 +45,7 @@ struct Variable<'a> {
     value: &'a OsStr,
 }
 
-/// The variable of a key.
+/// Returns the name of the variable that sets a key.
 pub fn name_of(section: &str, key: &str) -> String {
     let name = format!("{section}.{key}").replace('.', DOT);
     format!("{VARIABLE_PREFIX}{}", name.to_ascii_uppercase())
@@ -59,7 +60,7 @@ static NAMES: LazyLock<BTreeMap<String, (&str, &str)>> = LazyLock::new(|| {
 });
 
 impl<'a> Variables<'a> {
-    /// Sorts the variables that a command was started with.
+    /// Classifies the environment variables that the command was started with.
     pub fn of(args: &'a ServeArgs) -> Variables<'a> {
         let mut sorted = Variables::default();
         for (name, value) in &args.variables {
@@ -87,20 +88,21 @@ impl<'a> Variables<'a> {
         self.text(section, key).is_some()
     }
 
-    /// The value of a key that takes a text.
+    /// Returns the unquoted value of the variable for a key, if it is set.
     pub fn text(&self, section: &str, key: &str) -> Option<&'a str> {
         let mut known = self.known.iter();
         let found = known.find(|it| it.section == section && it.key == key)?;
         found.value.to_str().map(unquoted)
     }
 
-    /// Lays the variables over the values of the file, and adds their mistakes to its problems.
+    /// Applies the variables on top of the file's values, and adds any errors to
+    /// `checked.problems`.
     pub fn overlay(&self, checked: &mut Checked, overrides: &mut Overrides) {
         checked.problems.extend_from_slice(&self.problems);
         for variable in &self.known {
             match self.set(variable, &mut checked.values) {
                 Ok(path) => {
-                    // It counts as given, and has no line.
+                    // Line 0 marks the key as set explicitly, but not in the file.
                     checked.lines.insert(path.clone(), 0);
                     let variable = variable.name.to_owned();
                     overrides.insert(path, SettingSource::Variable { variable });
@@ -131,7 +133,7 @@ impl<'a> Variables<'a> {
         Ok(format!("{path}.{}", key.name))
     }
 
-    /// The sections of the first uplink, which is added if the file has none.
+    /// Returns the schema of the first uplink, creating the uplink if the file has none.
     fn first_uplink(
         &self,
         variable: &Variable<'_>,
@@ -152,8 +154,8 @@ impl<'a> Variables<'a> {
         })
     }
 
-    /// Chooses between a listener's address and its socket. The variable for one wins over the
-    /// file's other.
+    /// Chooses between the first MQTT listener's address and its socket. If a variable sets one of
+    /// them, the file's value for the other is ignored.
     fn choose_place(&self, checked: &mut Checked, overrides: &mut Overrides) {
         const LISTENER: &str = "mqtt.listener";
         match (self.has(LISTENER, "address"), self.has(LISTENER, "socket")) {
@@ -175,7 +177,7 @@ impl<'a> Variables<'a> {
 }
 
 impl Variable<'_> {
-    /// The value, if the key allows it.
+    /// Parses the value and validates it against `key`.
     fn checked(&self, key: &Key) -> Result<Value, Box<Problem>> {
         let Some(text) = self.value.to_str() else {
             return Err(self.problem("is not in UTF-8", "set it in that encoding".into()));
@@ -211,7 +213,8 @@ impl Variable<'_> {
     }
 }
 
-/// The table of a section with its path; of a list, the first one. It is made where it is missing.
+/// Returns a section's table and its path, creating the table if it is missing. For a repeated
+/// section, this is the first table.
 fn first_table<'t>(
     values: &'t mut Table,
     schema: Schema,
@@ -240,13 +243,13 @@ fn first_table<'t>(
     }
 }
 
-/// `docker run --env-file` passes quotation marks on, and a shell does not.
+/// Strips surrounding quotes, which `docker run --env-file` leaves in the value, unlike a shell.
 fn unquoted(text: &str) -> &str {
     let inner = |quote| text.strip_prefix(quote)?.strip_suffix(quote);
     inner('"').or_else(|| inner('\'')).unwrap_or(text)
 }
 
-/// Reads a value as the file would have it, or else in the short form of its kind.
+/// Parses a value as TOML or in the short form for its kind, such as a comma-separated list.
 fn parse(kind: Kind, text: &str) -> Value {
     let as_toml = |text: &str| text.trim().parse::<Value>().ok();
     let items = || text.split(',').map(str::trim).filter(|it| !it.is_empty());
@@ -268,8 +271,9 @@ fn parse(kind: Kind, text: &str) -> Value {
     }
 }
 
-/// Whether Kubernetes or a Docker link made the variable. Such a name has `__` if the service has
-/// `--` in its name, or if Docker passes on the variables of a linked gateway behind `ENV_`.
+/// Whether Kubernetes or a Docker link created the variable. Such a name contains `__` if the
+/// service has `--` in its name, or if Docker passes on a linked gateway's variables with an `ENV_`
+/// prefix.
 fn is_of_a_link(name: &str, value: &OsStr) -> bool {
     let is_url = |scheme: &&str| value.as_encoded_bytes().starts_with(scheme.as_bytes());
     let mut ports = name.split("_PORT_").skip(1);

@@ -1,8 +1,9 @@
-//! The clients that a listener of Mosquitto lets in, and whether this gateway can keep to that.
+//! Determines which clients a Mosquitto listener admits, and whether this gateway can enforce the
+//! same rules.
 //!
-//! The import never grants more than the file did. A line that restricts access in a way that has
-//! no counterpart here, or that cannot be understood, is a blocker: its listener stays closed
-//! until a person has decided. Pure.
+//! The import never grants more access than the original file. A line is a blocker if it cannot be
+//! understood, or if it restricts access in a way that has no counterpart here. Its listener stays
+//! closed until the operator has reviewed it. This module does no I/O.
 
 use door::Anonymous;
 
@@ -19,20 +20,20 @@ pub type Blocker<'l> = (&'l Line, &'static str);
 pub struct Access<'l> {
     /// Whether clients without a user name may connect.
     pub anonymous: Anonymous,
-    /// The line that says so.
+    /// The line that determines `anonymous`, if any.
     pub anonymous_line: Option<&'l Line>,
-    /// The line that names the file with passwords, if clients are asked for them.
+    /// The line that names the password file, if clients log in with passwords.
     pub passwords: Option<&'l Line>,
-    /// The line that names the file with rights.
+    /// The line that names the ACL file.
     pub rights: Option<&'l Line>,
     /// Whether every client needs a certificate.
     pub needs_certificate: bool,
-    /// The listener is open if there is none.
+    /// The lines that keep the listener closed.
     pub blockers: Vec<Blocker<'l>>,
 }
 
 impl<'l> Access<'l> {
-    /// The rules that follow from the lines of a listener and those of the whole broker.
+    /// Derives the rules from a listener's own options and the broker-wide ones.
     pub fn of(listener: &'l Listener, scopes: &'l Scopes) -> Access<'l> {
         let lines = || scopes.general.lines.iter().chain(&listener.lines);
         let anonymous_line = lines().rfind(|line| ANONYMOUS.contains(&line.key.as_str()));
@@ -61,7 +62,7 @@ impl<'l> Access<'l> {
         self.blockers.is_empty()
     }
 
-    /// Whether it lets a client in by any user name, without a password.
+    /// Whether the listener accepts any user name without a password.
     pub fn takes_any_name(&self) -> bool {
         self.anonymous != Anonymous::No && !self.needs_certificate && self.passwords.is_none()
     }
@@ -70,7 +71,8 @@ impl<'l> Access<'l> {
         self.blockers.extend(line.map(|line| (line, remedy)));
     }
 
-    /// The one file of a kind. An option replaces those before it, while plugins add up.
+    /// Returns the line that names the password or ACL file, and closes the listener if several
+    /// files apply. Only the last `option` line counts, but each `of_plugin` line adds a file.
     fn file(
         &mut self,
         lines: impl Iterator<Item = &'l Line> + Clone,
@@ -156,7 +158,7 @@ const TEXTS: [&str; 9] = [
     plugins::PASSWORD_FILE,
 ];
 
-/// The blocker that a line is by itself, whatever the others say.
+/// Checks whether a line is a blocker regardless of the other lines.
 fn blocker(line: &Line) -> Option<Blocker<'_>> {
     let (key, word) = (line.key.as_str(), line.word());
     let remedy = match key {
@@ -184,7 +186,7 @@ fn blocker(line: &Line) -> Option<Blocker<'_>> {
     Some((line, remedy))
 }
 
-/// Whether a line `accept_protocol_versions` has this version.
+/// Whether an `accept_protocol_versions` line lists `version`.
 pub fn accepts(line: &Line, version: &str) -> bool {
     let versions = line.value.split('#').next().unwrap_or_default();
     versions.split([',', ' ', '\t']).any(|word| word == version)

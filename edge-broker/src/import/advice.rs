@@ -1,10 +1,10 @@
-//! Options of Mosquitto that become no setting here, and what to do about each.
+//! Classifies Mosquitto's options, and holds the advice for those that have no equivalent setting.
 
 use host::nearest::nearest;
 
 use super::source::Line;
 
-/// Options that become settings, or that close a listener where they cannot.
+/// Options that are translated to settings, or that close their listener if that is not possible.
 pub const TAKEN: &[&str] = &[
     "accept_protocol_versions",
     "acl_file",
@@ -37,7 +37,7 @@ pub const TAKEN: &[&str] = &[
     "websockets_origin",
 ];
 
-/// Options that came with Mosquitto 2.1, and that people who use it for access are likely to have.
+/// Options introduced in Mosquitto 2.1 that are likely to appear in its access configuration.
 const OF_2_1: [&str; 7] = [
     "accept_protocol_versions",
     "global_*",
@@ -48,17 +48,18 @@ const OF_2_1: [&str; 7] = [
     "websockets_origin",
 ];
 
-/// Whether a line shows that its configuration is one of Mosquitto 2.1.
+/// Whether a line shows that the configuration was written for Mosquitto 2.1.
 pub fn is_of_2_1(line: &Line) -> bool {
     is_among(&OF_2_1, &line.key)
 }
 
-/// Parts of a name that suggest an option about access.
+/// Substrings of an option's name that suggest that it controls access.
 const OF_ACCESS: &str = "\
 access acl allow anon auth bind cert client crl deny key listen login origin pass pattern permi \
 plugin port proxy psk requir secur ssl tls topic user verif";
 
-/// Whether an option with a word about access in its name is one that is understood here.
+/// Whether the import knows an option. Only options whose names suggest access control need to be
+/// covered.
 pub fn is_known(option: &str) -> bool {
     is_among(TAKEN, option)
         || option == "persistent_client_expiration"
@@ -66,8 +67,9 @@ pub fn is_known(option: &str) -> bool {
         || NEEDLESS.iter().any(|(name, _)| names(name, option))
 }
 
-/// Whether an unknown option may be about access: by a word in its name, as a slip of the pen, or
-/// because it is no name at all, as in a file of another encoding.
+/// Whether an unknown option may control access. It may if its name contains a related word, looks
+/// like a typo of an access option, or has invalid characters, as in a file with the wrong
+/// encoding.
 pub fn may_be_about_access(option: &str) -> bool {
     let is_plain = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'.');
     !option.bytes().all(is_plain)
@@ -75,7 +77,7 @@ pub fn may_be_about_access(option: &str) -> bool {
         || nearest(option, TAKEN.iter().copied().chain(["include_dir"])).is_some()
 }
 
-/// Options of a bridge to another broker. They belong to the line `connection` above them.
+/// Options of a bridge to another broker. They belong to the preceding `connection` line.
 pub const OF_BRIDGES: [&str; 18] = [
     "address*",
     "bridge_*",
@@ -97,7 +99,7 @@ pub const OF_BRIDGES: [&str; 18] = [
     "username",
 ];
 
-/// Defaults that differ.
+/// Notes on the defaults that differ from Mosquitto's.
 pub const DIFFERENCES: &[&str] = &[
     "Packets have up to 2 MB here and in 2.1, and 256 MB in 2.0: mqtt.packet_bytes_max.",
     "A pattern grants nothing by a user name or client id that begins with $.",
@@ -105,12 +107,12 @@ pub const DIFFERENCES: &[&str] = &[
     "Sessions end after a week without their client, there never: mqtt.session_expiry_s_max.",
 ];
 
-/// The remark about a configuration that lets anybody on this machine use every topic.
+/// The note if the Kafka door stays on, because Mosquitto let every local client use every topic.
 pub const KAFKA_OPEN: &str = "\
 Programs on this machine can also read, write and delete topics as Kafka clients, at
 localhost:9092. To turn that off, set address = \"\" in [[kafka.listener]].";
 
-/// The remark about every other configuration.
+/// The note if the Kafka door is turned off.
 pub const KAFKA_OFF: &str = "\
 The door for Kafka clients is off, because it would grant more than Mosquitto did. To open it to
 users, set address = \"localhost:9092\" in [[kafka.listener]].";
@@ -120,36 +122,37 @@ pub const ALL_CLOSED: &str = "\
 Every listener is closed, so localhost:1883 stands in for them and lets nobody in. Remove it when
 you open one of them.";
 
-/// The first sentence about a line that closes a listener.
+/// The opening sentence of the note on a line that closes a listener.
 pub const CLOSES: &str = "Every listener that this line applies to is closed.";
 
-/// Remedy for an option of a listener that stands where there is none.
+/// The remedy for a listener option with no `listener` line before it.
 pub const ORPHAN: &str = "\
 This line belongs to no `listener`, since none stands above it in its own file, and it is left out.
 Move it below its listener and import again.";
 
-/// Remedy for a limit whose value is no number.
+/// The remedy for a limit whose value is not a number.
 pub const NO_NUMBER: &str = "\
 This needs a whole number from 0 on, without a unit, and is left out. Correct it and import again.";
 
-/// How everything that is stored comes along; the command follows.
+/// Explains how to import Mosquitto's database. The command is printed after this text.
 pub const STORED: &str = "\
 Retained messages, sessions and what waits for clients come along with this command, once
 mosquitto is stopped and the gateway runs. `--help` says how no client comes before them. --data
 names the data folder that the gateway prints when it starts.";
 
-/// An option that needs somebody.
+/// An unsupported option, which needs the operator's attention.
 pub struct Missing {
-    /// The option's name; `*` at the end stands for any letters.
+    /// The option's name. A trailing `*` matches any suffix.
     pub key: &'static str,
-    /// With this value it says what holds here, too.
+    /// The value that matches the gateway's behaviour and so needs no remedy, or empty if there is
+    /// none.
     pub same: &'static str,
     /// The remedy.
     pub remedy: &'static str,
 }
 
 impl Missing {
-    /// Whether a line with this option says what holds here, too.
+    /// Whether the line's value matches the gateway's behaviour.
     pub fn is_same(&self, line: &Line) -> bool {
         let is_flag = line
             .flag()
@@ -311,12 +314,12 @@ pub const NEEDLESS: &[(&str, &str)] = &[
     ("websockets_log_level", LOGGED),
 ];
 
-/// Whether a list has a name that means this option.
+/// Whether any pattern in `list` matches `option`.
 pub fn is_among(list: &[&str], option: &str) -> bool {
     list.iter().any(|name| names(name, option))
 }
 
-/// Whether a name in these lists means this option.
+/// Whether the pattern `name` matches `option`. A trailing `*` matches any suffix.
 pub fn names(name: &str, option: &str) -> bool {
     match name.strip_suffix('*') {
         Some(begin) => option.starts_with(begin),

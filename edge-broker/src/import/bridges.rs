@@ -1,7 +1,7 @@
-//! The `connection` blocks of Mosquitto as `[[uplink]]` sections.
+//! Translates Mosquitto's `connection` blocks to `[[uplink]]` sections.
 //!
-//! An uplink is written as a comment if it would trust more than the bridge did, or if the gateway
-//! would refuse it. A password is never printed: it goes to a file of its own.
+//! An uplink is commented out if it would be less secure than the bridge, or if the gateway would
+//! reject it. Passwords are never printed, but are saved to separate files.
 
 mod block;
 mod remarks;
@@ -20,20 +20,20 @@ use crate::config::{Config, Source};
 /// The facts about this machine that a bridge depends on.
 #[derive(Default)]
 pub struct Machine {
-    /// Mosquitto makes the client id of a bridge from it.
+    /// The host name, from which Mosquitto derives a bridge's default client id.
     pub host_name: String,
-    /// The folder for the files with passwords, as an absolute path.
+    /// The absolute path of the folder for password files.
     pub secrets: PathBuf,
 }
 
-/// Options whose value is that of a key of `[uplink.tls]`.
+/// Options that map directly to a key of `[uplink.tls]`.
 const TLS_KEYS: [(&str, &str); 3] = [
     ("bridge_certfile", "cert_file"),
     ("bridge_keyfile", "key_file"),
     ("bridge_alpn", "alpn"),
 ];
 
-/// The folders in which systems keep the authorities that they trust.
+/// The usual locations of the system's trusted CA certificates.
 const SYSTEM_AUTHORITIES: [&str; 2] = ["/etc/ssl/certs", "/etc/pki/tls/certs"];
 
 /// The longest name that an uplink gets, without the number that makes it unique.
@@ -45,7 +45,7 @@ pub fn take(draft: &mut Draft, lines: &[Line], machine: &Machine) {
     for line in strays {
         draft.report_unsupported(line, remarks::STRAY);
     }
-    // The name `central` belongs to the section of that name.
+    // The name `central` is reserved for the `[central]` section.
     let mut names = vec!["central".to_owned()];
     for block in &blocks {
         let name = free_name(block.head.word(), &names);
@@ -72,7 +72,7 @@ pub fn take(draft: &mut Draft, lines: &[Line], machine: &Machine) {
     }
 }
 
-/// A name for the uplink, which is also fit for a file, and which no other uplink has.
+/// Derives a unique uplink name that is also safe to use in a file name.
 fn free_name(wanted: &str, taken: &[String]) -> String {
     let words = wanted.split(|c: char| !c.is_ascii_alphanumeric());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
@@ -90,7 +90,7 @@ fn free_name(wanted: &str, taken: &[String]) -> String {
     name
 }
 
-/// One block while it is translated.
+/// The state of translating one `connection` block.
 struct Bridge<'b> {
     block: &'b Block<'b>,
     draft: &'b mut Draft,
@@ -139,7 +139,7 @@ impl Bridge<'_> {
         let block = self.block;
         let line = block.line("bridge_protocol_version");
         let plain = block.says("try_private", false);
-        // No hosted service documents that it treats a bridge differently.
+        // No hosted service documents support for `try_private`, so assume that they echo messages.
         let gets_echoes = block.has_echoes() && (plain.is_some() || block.profile().is_some());
         let version = match line.map_or("mqttv311", Line::word) {
             _ if block.profile() == Some(block::AZURE_IOT_HUB) => "3.1.1",
@@ -164,7 +164,8 @@ impl Bridge<'_> {
 
     fn take_numbers(&mut self, all: &[Line]) {
         let block = self.block;
-        // The services refuse other values, and Mosquitto takes 5 s for anything less.
+        // Hosted services reject values outside this range, and Mosquitto raises anything below 5 s
+        // to 5 s.
         let keep_alive_s = match block.profile() {
             Some(_) => (30, 1160),
             None => (5, u16::MAX.into()),
@@ -188,7 +189,7 @@ impl Bridge<'_> {
                 Err(_) => self.draft.report_unsupported(line, remarks::NO_NUMBER),
             }
         }
-        // People lower this option of the whole broker for the sake of the broker upstream.
+        // This broker-wide option is usually lowered to suit the upstream broker.
         let line = all.iter().rfind(|line| line.key == "max_inflight_messages");
         if let Some(count @ 1..20_u16) = line.and_then(|line| line.word().parse().ok()) {
             self.keys.add("in_flight_max", count.to_string(), line);
@@ -215,7 +216,7 @@ impl Bridge<'_> {
         }
     }
 
-    /// Adds the sections below the keys, and decides whether the uplink is on.
+    /// Adds the TLS and topic subsections, and decides whether the uplink is enabled.
     fn finish(self) {
         let (block, draft) = (self.block, self.draft);
         let mut sections = vec![("[[uplink]]", self.keys)];
@@ -235,7 +236,8 @@ impl Bridge<'_> {
         }
         uplink.is_off = !blockers.is_empty();
         if let Some((_, keys)) = uplink.sections.first_mut().filter(|_| uplink.is_off) {
-            // It is turned on later, and would then skip the imported queue of its bridge.
+            // An uplink that is enabled later would otherwise skip the messages imported from its
+            // bridge's queue.
             keys.add("start", quoted("oldest"), None);
         }
         draft.uplinks.push(uplink);
@@ -275,7 +277,8 @@ fn refusal(uplink: &Uplink) -> Option<String> {
     let refused = Config::from_text(&uplink.text(), &Source::BuiltIn, &ServeArgs::default())
         .and_then(Config::without_mistakes);
     let problems = refused.err()?.problems.into_iter();
-    // A default of another section, such as the data folder, may fail on this machine too.
+    // Ignore errors in other sections, whose defaults, such as the data folder, may be invalid on
+    // this machine.
     let problems = problems.filter(|problem| problem.key.starts_with("uplink"));
     let reasons: Vec<String> = problems.map(|problem| problem.message).collect();
     (!reasons.is_empty()).then(|| reasons.join("\n"))

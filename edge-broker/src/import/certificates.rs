@@ -1,7 +1,8 @@
-//! The TLS of listeners and bridges, which depends on what their files hold.
+//! Derives the TLS settings of listeners and bridges from the contents of their certificate files.
 //!
-//! OpenSSL accepts certificates of X.509 version 1, and completes its own chain from the
-//! authorities that it is given. The gateway has keys for both, which are set here.
+//! OpenSSL accepts X.509 version 1 certificates, and completes its own chain from the configured
+//! CAs. The gateway does so only with `legacy_certificates` and `chain_file`, which this module
+//! sets where needed.
 
 use std::fs;
 use std::path::Path;
@@ -13,7 +14,7 @@ use super::draft::{Draft, Section, quoted};
 use super::listeners::Listener;
 use super::source::Line;
 
-/// No more files of a folder are looked at.
+/// The maximum number of entries that are examined in one folder.
 const NEIGHBOURS_MAX: usize = 1000;
 
 /// The lines that name the files of one listener or bridge.
@@ -26,7 +27,8 @@ pub struct Files<'l> {
     pub authorities: Option<&'l Line>,
 }
 
-/// Adds the keys of a listener that follow from its certificates, and names what needs somebody.
+/// Adds the settings that a listener's certificates require, and reports anything that needs the
+/// operator's attention.
 pub fn of_listener(draft: &mut Draft, section: &mut Section, listener: &Listener) {
     let Some(own) = listener.line("certfile") else {
         return;
@@ -64,7 +66,8 @@ fn issuers<'l>(own: &Line, places: [Option<&'l Line>; 2]) -> Option<&'l Line> {
 }
 
 impl Files<'_> {
-    /// Sets `legacy_certificates` if it is needed, or else says `unseen`. Names unusable files.
+    /// Sets `legacy_certificates` if a version 1 certificate is found, and otherwise adds the note
+    /// `unseen`. Also reports unusable files.
     pub fn take(&self, draft: &mut Draft, section: &mut Section, unseen: &str) {
         if let Some(line) = self.authorities {
             match self.version_1(&line.value) {
@@ -91,8 +94,8 @@ impl Files<'_> {
         }
     }
 
-    /// A file which shows that certificates of version 1 are made here. Those of the other side
-    /// often still lie where they were made, beside the authority.
+    /// Finds a file that shows that version 1 certificates are in use. Neighbouring files are
+    /// searched too, because peers' certificates are often left next to the CA that issued them.
     fn version_1(&self, authorities: &str) -> Option<String> {
         let own = self.own.map(|line| line.value.as_str());
         if let Some(own) = own.filter(|own| read(own).iter().any(|one| is_version_1(one))) {
@@ -100,7 +103,8 @@ impl Files<'_> {
         }
         let trusted = read(authorities);
         let is_telling = |one: &CertificateDer| {
-            // Bundles of public authorities have had roots of version 1.
+            // Ignore the roots in a bundle, because public CA bundles have included version 1
+            // roots.
             let is_public = trusted.len() > 1 && is_issued_by(one, one);
             is_version_1(one) && !is_public && trusted.iter().any(|by| is_issued_by(one, by))
         };
@@ -119,7 +123,7 @@ fn read(path: &str) -> Vec<CertificateDer<'static>> {
     door::certificates(path, "").unwrap_or_default()
 }
 
-/// The certificate files in the folder of a file, or in a folder.
+/// Lists the certificate files in `path` if it is a folder, and otherwise those next to it.
 fn neighbours(path: &str) -> Vec<String> {
     let path = Path::new(".").join(path);
     let entries = path
@@ -141,7 +145,7 @@ It is not needed where all have version 3, and brokers have subject alternative 
 const CLIENTS_UNSEEN: &str = "\
 Client certificates of X.509 version 1, as `openssl x509 -req` makes them, are refused. None was
 seen here. If clients have them, set legacy_certificates = true in their listener.";
-/// The remark about a bridge with authorities of its own.
+/// The note for a bridge that uses a private CA.
 pub const BROKER_UNSEEN: &str = "\
 A broker whose certificate is X.509 version 1, or has only a common name, needs
 legacy_certificates = true in [uplink.tls]. `edge-broker central check` shows whether it does.";

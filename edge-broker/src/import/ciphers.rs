@@ -1,8 +1,10 @@
-//! Compares a cipher list of OpenSSL with the suites that the gateway speaks. Pure.
+//! Compares an OpenSSL cipher list with the suites that the gateway supports. This module does no
+//! I/O.
 
 use super::source::Line;
 
-/// The suites of TLS 1.2, each by its name and by the other words of OpenSSL that select it.
+/// The supported TLS 1.2 suites. Each entry is a suite's name, followed by the OpenSSL keywords
+/// that select it.
 const SUITES: [&str; 6] = [
     "ECDHE-ECDSA-AES128-GCM-SHA256 ECDSA aECDSA AES AESGCM AES128",
     "ECDHE-ECDSA-AES256-GCM-SHA384 ECDSA aECDSA AES AESGCM AES256",
@@ -12,7 +14,7 @@ const SUITES: [&str; 6] = [
     "ECDHE-RSA-CHACHA20-POLY1305 aRSA CHACHA20",
 ];
 
-/// The words that select all of those.
+/// The OpenSSL keywords that select all of `SUITES`.
 const ALL: &str = "ALL DEFAULT HIGH TLSv1.2 ECDH ECDHE EECDH kECDHE kEECDH";
 
 const SUITES_1_3: [&str; 3] = [
@@ -21,7 +23,8 @@ const SUITES_1_3: [&str; 3] = [
     "TLS_CHACHA20_POLY1305_SHA256",
 ];
 
-/// The remedy for a list that leaves none of the gateway's suites, or that asks for others.
+/// Returns advice if a cipher list excludes all of the gateway's suites, or includes unsupported
+/// ones.
 pub fn remedy(line: &Line) -> Option<String> {
     let (option, peer) = match line.key.strip_prefix("bridge_") {
         Some(option) => (option, "A broker that has no others cannot be reached"),
@@ -53,13 +56,14 @@ pub fn remedy(line: &Line) -> Option<String> {
     ))
 }
 
-/// Whether a term such as `ECDHE+AESGCM` stands for a suite.
+/// Whether a term such as `ECDHE+AESGCM` selects `suite`.
 fn selects(term: &str, suite: &str) -> bool {
     let is_its = |word| suite.split(' ').chain(ALL.split(' ')).any(|it| it == word);
     term.split('+').all(is_its)
 }
 
-/// Whether a suite is in a list, where `-` removes it until it is named again, and `!` for good.
+/// Whether a cipher list enables `suite`. `-` removes a suite until it is added again, and `!`
+/// removes it permanently.
 fn allows(terms: &[&str], suite: &str) -> bool {
     let mut is_allowed = false;
     for term in terms {

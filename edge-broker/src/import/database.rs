@@ -1,5 +1,5 @@
-//! The file in which Mosquitto keeps messages and sessions, taken apart: versions 5 and 6, which
-//! Mosquitto 1.6 and 2 write. Pure.
+//! Parses `mosquitto.db`, in which Mosquitto persists messages and sessions. It supports format
+//! versions 5 and 6, which Mosquitto 1.6 and 2 write. This module does no I/O.
 //!
 //! ```text
 //! 15 bytes that name it    checksum, always 0    version
@@ -8,7 +8,7 @@
 //! Numbers of up to four bytes begin with the highest one. Those of eight bytes, ids of messages
 //! and times, are as the machine had them: little-endian on ARM and x86.
 //!
-//! Texts stay slices of the file, so no length in it sets memory aside.
+//! Strings borrow from the file, so a corrupt length cannot cause an allocation.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,15 +16,15 @@ use std::fmt;
 /// Everything in the file that a gateway can use.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Database<'f> {
-    /// Mosquitto wrote the database when it stopped, not while it ran.
+    /// Whether Mosquitto wrote the database at shutdown, rather than while running.
     pub is_final: bool,
-    /// By their ids, which grow with each message.
+    /// The stored messages by id. Ids increase with each message.
     pub messages: BTreeMap<u64, Message<'f>>,
-    /// Clients that may come back.
+    /// The clients with persistent sessions.
     pub clients: Vec<Client<'f>>,
-    /// Filters of those clients.
+    /// The subscriptions of those clients.
     pub subscriptions: Vec<Subscription<'f>>,
-    /// Messages on their way from or to those clients.
+    /// The queued and in-flight messages of those clients.
     pub in_flight: Vec<InFlight<'f>>,
     /// Ids of retained messages.
     pub retained: Vec<u64>,
@@ -41,11 +41,12 @@ pub struct Message<'f> {
     pub qos: u8,
     /// The message was published with the retain flag.
     pub retain: bool,
-    /// As a PUBLISH of MQTT 5 has them, their length first. An empty value means none.
+    /// The properties, encoded as in an MQTT 5 PUBLISH with their length first. Empty if there are
+    /// none.
     pub properties: &'f [u8],
     /// The id of the client that published it.
     pub sender: &'f str,
-    /// The second since 1970 in which it expires. 0 means never.
+    /// The Unix time in seconds at which the message expires, or 0 if it never does.
     pub expires_s: i64,
 }
 
@@ -56,7 +57,7 @@ pub struct Client<'f> {
     pub id: &'f str,
     /// How many seconds the session outlives the client's connection. `u32::MAX` means forever.
     pub expiry_s: u32,
-    /// The second since 1970 in which its session ends. 0 means not known, or never.
+    /// The Unix time in seconds at which the session expires, or 0 if that is unknown or never.
     pub ends_s: i64,
     /// The client is the local end of one of Mosquitto's own bridges, with the default id.
     pub is_bridge: bool,
@@ -69,13 +70,14 @@ pub struct Subscription<'f> {
     pub client: &'f str,
     /// The filter.
     pub filter: &'f str,
-    /// As in SUBSCRIBE (MQTT 5 §3.8.3.1).
+    /// The subscription options byte, as in SUBSCRIBE (MQTT 5 §3.8.3.1).
     pub options: u8,
     /// The subscription's identifier. 0 means none.
     pub id: u32,
 }
 
-/// A message that a client has not got, or that came from it at QoS 2 and is not released.
+/// A message that has not yet been delivered to a client, or a QoS 2 message from a client that has
+/// not yet been released.
 #[derive(Debug, PartialEq, Eq)]
 pub struct InFlight<'f> {
     /// The id of the client.
@@ -84,20 +86,20 @@ pub struct InFlight<'f> {
     pub message: u64,
     /// Packet id. 0 means that it was not sent yet.
     pub pkid: u16,
-    /// As the client gets it.
+    /// The QoS of the delivery to the client.
     pub qos: u8,
     /// The message came from the client.
     pub is_incoming: bool,
 }
 
-/// The reason why a file is not read.
+/// The reason why a file cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unreadable {
     /// The file does not begin like a Mosquitto file.
     Foreign,
-    /// The file's format has another version.
+    /// The file has an unsupported format version.
     Version(u32),
-    /// Something is longer than its place, or no text, at this byte.
+    /// The field at this byte offset extends past the end of its chunk, or is not valid UTF-8.
     Damaged(usize),
 }
 
@@ -116,7 +118,7 @@ impl fmt::Display for Unreadable {
 }
 
 impl Unreadable {
-    /// A way out.
+    /// Returns advice on how to get a readable file.
     pub fn remedy(&self) -> &'static str {
         match self {
             Unreadable::Foreign => "name the file mosquitto.db in its persistence_location",
@@ -157,14 +159,14 @@ pub fn read(file: &[u8]) -> Result<Database<'_>, Unreadable> {
             4 => database.retained.push(part.u64()?),
             5 => database.subscriptions.push(part.subscription()?),
             6 => database.clients.push(part.client(version)?),
-            // Mosquitto itself goes on after a kind that it does not know.
+            // Skip unknown kinds of chunk, as Mosquitto does.
             _ => {}
         }
     }
     Ok(database)
 }
 
-/// A place in the file. `file` ends where the part ends that is read.
+/// A read cursor. `file` is cut off at the end of the chunk being read.
 struct Walk<'f> {
     file: &'f [u8],
     at: usize,
@@ -210,7 +212,7 @@ impl<'f> Walk<'f> {
         text.map_err(|_| Unreadable::Damaged(at))
     }
 
-    /// The next part and its kind.
+    /// Returns the kind of the next chunk and a cursor over its content.
     fn part(&mut self) -> Result<(u32, Walk<'f>), Unreadable> {
         let (kind, length) = (self.u32()?, self.u32()?);
         let at = self.at;
@@ -219,8 +221,8 @@ impl<'f> Walk<'f> {
         Ok((kind, Walk { file, at }))
     }
 
-    /// Goes on with the last bytes of the part. Numbers before them can be followed by a gap, whose
-    /// size depends on the machine.
+    /// Skips to the last `bytes` bytes of the chunk, past any platform-dependent padding after the
+    /// numeric fields.
     fn skip_to_last(&mut self, bytes: usize) -> Result<(), Unreadable> {
         let last = self.file.len().checked_sub(bytes);
         let last = last.filter(|last| *last >= self.at);
@@ -294,7 +296,8 @@ impl<'f> Walk<'f> {
             id,
             expiry_s,
             ends_s,
-            // A bridge came by no listener. Versions that store no port give it no expiry.
+            // A bridge has port 0, because it uses no listener. Version 5 stores no port, but gives
+            // a bridge an expiry of 0.
             is_bridge: id.starts_with("local.") && port.map_or(expiry_s == 0, |port| port == 0),
         })
     }

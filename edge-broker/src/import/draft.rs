@@ -1,4 +1,5 @@
-//! A configuration being built: settings with the lines that they come from, and remarks.
+//! Builds the TOML output of an import: the settings, each with its source line, and remarks for
+//! the operator.
 
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -13,20 +14,20 @@ use super::source::Line;
 #[derive(Default)]
 pub struct Section {
     settings: Vec<Setting>,
-    /// The section is written as a comment, for a person to open.
+    /// Whether the section is commented out, for the operator to enable.
     pub is_closed: bool,
 }
 
 struct Setting {
     key: &'static str,
-    /// As TOML.
+    /// The value in TOML syntax.
     value: String,
-    /// The line that it comes from.
+    /// The location of the source line, or empty if there is none.
     place: String,
 }
 
 impl Section {
-    /// Sets a key; a later line replaces an earlier one, as in the file that it comes from.
+    /// Sets a key. A later value replaces an earlier one, as in Mosquitto's configuration.
     pub fn add(&mut self, key: &'static str, value: String, line: Option<&Line>) {
         self.settings.retain(|other| other.key != key);
         self.settings.push(Setting {
@@ -50,9 +51,9 @@ impl Section {
 
 /// One `[[uplink]]` and the sections that belong to it.
 pub struct Uplink {
-    /// Each with its header.
+    /// The sections, each with its TOML header.
     pub sections: Vec<(&'static str, Section)>,
-    /// The uplink is written as a comment, for a person to turn on.
+    /// Whether the uplink is commented out, for the operator to enable.
     pub is_off: bool,
 }
 
@@ -82,38 +83,38 @@ pub struct Password {
     pub text: String,
 }
 
-/// Sections, and what is to be said about lines that became no setting.
+/// The generated sections, and remarks on the lines that were not translated to settings.
 #[derive(Default)]
 pub struct Draft {
-    /// `[mqtt]`, `[memory]`, `[log]`; those without settings are left out.
+    /// Single sections such as `[mqtt]`, `[memory]` and `[log]`, if they have any settings.
     pub sections: Vec<(&'static str, Section)>,
     /// `[[mqtt.listener]]`
     pub listeners: Vec<Section>,
-    /// `[[kafka.listener]]`, where the default one would grant too much.
+    /// `[[kafka.listener]]`, if the default listener would grant too much access.
     pub kafka: Option<Section>,
-    /// One for each bridge.
+    /// One uplink for each bridge.
     pub uplinks: Vec<Uplink>,
     /// The passwords that the uplinks need.
     pub passwords: Vec<Password>,
-    /// Lines that need somebody, each with what to do.
+    /// Lines that need the operator's attention, each with advice.
     pub missing: Vec<Remark>,
-    /// Lines that need nothing here.
+    /// Lines that the gateway does not need.
     pub needless: Vec<Remark>,
-    /// Sentences about all that no line says.
+    /// General notes on how the gateway differs from Mosquitto.
     pub differences: Vec<String>,
 }
 
-/// Options that the same is to be said about.
+/// A remark and the options that it applies to.
 #[derive(Serialize)]
 pub struct Remark {
-    /// Each with its place.
+    /// The options, each prefixed with its location.
     #[serde(rename = "lines")]
     options: Vec<String>,
     text: String,
 }
 
 impl Draft {
-    /// The section of this name.
+    /// Returns the named section, creating it if necessary.
     pub fn section(&mut self, name: &'static str) -> &mut Section {
         let known = self.sections.iter();
         let at = known.take_while(|(other, _)| *other != name).count();
@@ -123,17 +124,17 @@ impl Draft {
         &mut self.sections[at].1
     }
 
-    /// Says what to do about a line.
+    /// Reports a line that needs the operator's attention, with advice.
     pub fn report_unsupported(&mut self, line: &Line, remedy: &str) {
         remark(&mut self.missing, line, remedy);
     }
 
-    /// Says why a line is needless.
+    /// Reports a line that the gateway does not need, with the reason.
     pub fn spare(&mut self, line: &Line, why: &str) {
         remark(&mut self.needless, line, why);
     }
 
-    /// The file.
+    /// Renders the configuration file, with `head` as its opening comment.
     pub fn text(&self, head: &str) -> String {
         let mut text = format!("# {}\n", escape(head));
         for (name, settings) in &self.sections {
@@ -214,7 +215,7 @@ fn write_comment(text: &mut String, indent: &str, lines: &str) {
     }
 }
 
-/// Options, and below them what to do.
+/// Writes remarks as comments, each with its options first and its advice below.
 fn write_remarks(text: &mut String, head: &str, remarks: &[Remark]) {
     if remarks.is_empty() {
         return;

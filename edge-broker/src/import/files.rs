@@ -1,5 +1,5 @@
-//! The files with users and rights: where the configuration names them, and whether this gateway
-//! understands them and may read them.
+//! Imports the paths of Mosquitto's password and ACL files, and checks that the gateway can read
+//! and parse those files.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -14,16 +14,16 @@ use super::source::Line;
 const PASSWORD_FILE: &str = "password_file";
 const ACL_FILE: &str = "acl_file";
 
-/// The files that all listeners share. They stand in `[mqtt]`, and every other one stands at the
-/// listeners that have it.
+/// The files that all listeners share, which are set in `[mqtt]`. Other files are set on the
+/// individual listeners.
 pub struct Common<'l> {
     passwords: Option<&'l Line>,
     rights: Option<&'l Line>,
 }
 
 impl<'l> Common<'l> {
-    /// Writes them into `[mqtt]`, and says what there is to say about all files. `is_2_1`: the
-    /// configuration has options that only Mosquitto 2.1 knows.
+    /// Adds the shared files to `[mqtt]`, and reports any problems with all files. `is_2_1` means
+    /// that the configuration has options that only Mosquitto 2.1 knows.
     pub fn take(draft: &mut Draft, accesses: &[Access<'l>], is_2_1: bool) -> Common<'l> {
         let asked = accesses.iter().filter(|one| !one.needs_certificate);
         let common = Common {
@@ -45,14 +45,14 @@ impl<'l> Common<'l> {
         common
     }
 
-    /// Gives a listener the files that are its own.
+    /// Adds the files that are not shared to a listener's section.
     pub fn complete(&self, draft: &mut Draft, section: &mut Section, access: &Access) {
         for (key, own, common) in [
             (PASSWORD_FILE, access.passwords, self.passwords),
             (ACL_FILE, access.rights, self.rights),
         ] {
             if let Some(line) = own.filter(|_| common.is_none()) {
-                // At a listener, `none` is no path.
+                // In a listener's section, a plain `none` would mean no file.
                 let folder = if line.value == "none" { "./" } else { "" };
                 section.add(key, quoted(&[folder, &line.value].concat()), Some(line));
             }
@@ -64,7 +64,8 @@ impl<'l> Common<'l> {
     }
 }
 
-/// The file of one kind, if all these listeners have the same one, and one of them is open.
+/// Returns the file that `file` selects, if it is the same for all these listeners and at least one
+/// of them is open.
 fn shared<'a, 'l: 'a>(
     mut accesses: impl Iterator<Item = &'a Access<'l>> + Clone,
     file: fn(&Access<'l>) -> Option<&'l Line>,
@@ -75,11 +76,11 @@ fn shared<'a, 'l: 'a>(
 }
 
 fn take_rights(draft: &mut Draft, line: &Line, is_2_1: bool) {
-    // Mosquitto tells its clients nothing, and they may rely on that.
+    // Mosquitto denies access silently, and its clients may rely on that.
     (draft.section("mqtt")).add("not_permitted", quoted("ignore"), Some(line));
     let text = look(draft, line, about_rights);
     let rules = text.and_then(|text| AccessFile::read(&text).ok());
-    // A file that cannot be used yet may have such patterns, too.
+    // If the file cannot be parsed, assume that it has patterns with `%c` or `%u`.
     if !is_2_1 && rules.as_ref().is_none_or(grants_by_names) {
         (draft.section("mqtt")).add("acl_slashes_in_names", "true".into(), Some(line));
         draft.report_unsupported(line, SLASHES);
@@ -95,7 +96,8 @@ fn has_name(filter: &str) -> bool {
     filter.contains("%c") || filter.contains("%u")
 }
 
-/// Notes the remedies for all that would differ with the file that a line names. Gives its text.
+/// Checks the file that `line` names and reports any problems, including those that `about` finds
+/// in its content. Returns the content if it is readable.
 fn look(draft: &mut Draft, line: &Line, about: fn(&str) -> Vec<String>) -> Option<String> {
     let (path, mut remedies) = (&line.value, Vec::new());
     if path.starts_with("/etc/mosquitto/") {
@@ -140,13 +142,14 @@ fn told(verb: &str, mistakes: Vec<Mistake>) -> impl Iterator<Item = String> {
     mistakes.map(move |Mistake { line, what }| format!("{verb} its line {line}: {what}."))
 }
 
-/// There a `topic` that allows wins over a `pattern` that denies, here a denial always wins.
+/// Warns about each `pattern deny` that overlaps an allowing `topic` line. In Mosquitto the `topic`
+/// line wins, but in the gateway a denial always does.
 fn overruled(file: &AccessFile) -> Vec<String> {
     let users = file.users.values().chain([&file.anonymous]);
     let allowed = users.flat_map(|rules| rules.publish.iter().chain(&rules.subscribe));
     let allowed: Vec<&String> = allowed.collect();
     let overrules = |denied: &&String| {
-        // A name may stand for several levels.
+        // `%c` or `%u` may expand to several topic levels.
         let mut levels: Vec<&str> = denied.split('/').take_while(|it| !has_name(it)).collect();
         levels.extend(has_name(denied).then_some("#"));
         let any = levels.join("/");

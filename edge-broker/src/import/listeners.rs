@@ -1,4 +1,4 @@
-//! A listener of Mosquitto as `[[mqtt.listener]]`.
+//! Translates a Mosquitto listener to a `[[mqtt.listener]]` section.
 
 use super::access::Access;
 use super::draft::{Section, quoted};
@@ -7,9 +7,9 @@ use super::source::Line;
 /// A listener with its own options.
 #[derive(Default)]
 pub struct Listener {
-    /// In the order of the file.
+    /// The listener's options, in file order.
     pub lines: Vec<Line>,
-    /// A line that one version of Mosquitto gives to this listener, and another one does not.
+    /// A line that applies to this listener in some versions of Mosquitto, but not in others.
     pub ambiguous: Option<Line>,
 }
 
@@ -22,23 +22,23 @@ impl Listener {
         }
     }
 
-    /// The last line of an option: it replaces those before.
+    /// Returns the last line that sets an option, which overrides any earlier ones.
     pub fn line(&self, key: &str) -> Option<&Line> {
         self.lines.iter().rfind(|line| line.key == key)
     }
 
-    /// The last line of an option, if it says true.
+    /// Returns the last line that sets an option, if its value is true.
     pub fn flag(&self, key: &str) -> Option<&Line> {
         self.line(key).filter(|line| line.flag() == Some(true))
     }
 
-    /// The line that says where it listens.
+    /// Returns the line that sets the listener's port or address.
     pub fn opened(&self) -> Option<&Line> {
         let mut keys = ["listener", "port", "bind_address"].into_iter();
         keys.find_map(|key| self.line(key))
     }
 
-    /// Returns the listener's settings. `is_local` says that only this machine connects.
+    /// Returns the listener's settings. With `is_local`, it binds only to localhost.
     pub fn section(&self, access: &Access, is_local: bool) -> Section {
         let mut section = Section::default();
         let (key, place) = self.place(is_local);
@@ -66,7 +66,8 @@ impl Listener {
         self.port_and_host().0 == "0"
     }
 
-    /// The line that has it listen on every IPv6 address and on no IPv4 address.
+    /// Returns the line that makes the listener bind all IPv6 addresses but no IPv4 address, if
+    /// any.
     pub fn ipv6_only(&self) -> Option<&Line> {
         match self.port_and_host() {
             (_, "::" | "[::]" | "::0") => self.opened(),
@@ -87,7 +88,7 @@ impl Listener {
         }
     }
 
-    /// The key that says where it listens, and its value.
+    /// Returns the key for the listener's endpoint, `address` or `socket`, and its value.
     fn place(&self, is_local: bool) -> (&'static str, String) {
         let (port, host) = self.port_and_host();
         let host = match (host, self.line("socket_domain").map(Line::word)) {

@@ -1,4 +1,4 @@
-//! Configurations of other brokers, and what they stored, told in the words of this one.
+//! Translates Mosquitto's configuration and database for this gateway.
 //!
 //! ```text
 //!  mosquitto.conf ─▶ source: lines and includes ─▶ scopes: the lines of each listener
@@ -39,22 +39,24 @@ use draft::{Draft, Remark};
 pub use stored::{Stored, Waiting, stored};
 pub use summary::{Kind, Summary};
 
-/// A configuration that was made from one of Mosquitto. It is the answer of `--json`, too.
+/// A configuration translated from Mosquitto's. This is also the output of `--json`.
 #[derive(Serialize)]
 pub struct Imported {
     /// The file, as TOML.
     #[serde(rename = "configuration")]
     pub text: String,
-    /// The number of listeners that are closed in it, because they would grant more than before.
+    /// The number of listeners that are commented out, because they would grant more access than in
+    /// Mosquitto.
     #[serde(rename = "listeners_closed")]
     pub closed: usize,
-    /// The number of bridges whose uplinks are off in it.
+    /// The number of bridges whose uplinks are commented out.
     #[serde(rename = "uplinks_off")]
     pub bridges_off: usize,
-    /// The files with passwords that it names, which have yet to be written.
+    /// The password files that the configuration refers to. The caller must write them.
     #[serde(rename = "password_files")]
     pub passwords: Vec<Password>,
     differences: Vec<String>,
+    /// The lines that need the operator's attention.
     need_you: Vec<Remark>,
     not_needed: Vec<Remark>,
 }
@@ -69,7 +71,8 @@ pub struct Folders<'a> {
     pub names_data: bool,
 }
 
-/// The configuration that serves the clients of a Mosquitto with this file, and nobody else.
+/// Translates a Mosquitto configuration file. The result admits no client that Mosquitto would
+/// refuse.
 pub fn mosquitto(file: &Path, folders: &Folders<'_>) -> io::Result<Imported> {
     let lines = source::read(file)?;
     let version = env!("CARGO_PKG_VERSION");
@@ -91,7 +94,7 @@ pub fn mosquitto(file: &Path, folders: &Folders<'_>) -> io::Result<Imported> {
     })
 }
 
-/// Names the data folder, and says how the database comes into it.
+/// Sets `storage.dir` if necessary, and adds a note on how to import Mosquitto's database.
 fn take_data(draft: &mut Draft, database: Option<PathBuf>, folders: &Folders<'_>) {
     if folders.names_data {
         let dir = draft::quoted(&folders.data.to_string_lossy());
@@ -102,13 +105,13 @@ fn take_data(draft: &mut Draft, database: Option<PathBuf>, folders: &Folders<'_>
     draft.differences.extend(told);
 }
 
-/// The arguments that bring a database into the gateway of a data folder, as a shell takes them.
+/// Returns the shell-quoted arguments that import the database `file` into the gateway at `data`.
 pub fn database_command(file: &Path, data: &Path) -> String {
     let [file, data] = [file, data].map(shell_word);
     format!("import mosquitto-db {file} --data {data}")
 }
 
-/// A path as a shell takes it, on one line.
+/// Quotes a path for the shell, with control characters escaped.
 pub fn shell_word(path: &Path) -> String {
     let word = door::escape(&path.to_string_lossy()).into_owned();
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-".contains(letter);

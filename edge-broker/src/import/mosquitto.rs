@@ -1,5 +1,5 @@
-//! The meaning of each option of Mosquitto in the words of this gateway. Pure, but for a look at
-//! the files with users and rights.
+//! Translates Mosquitto's options to the gateway's settings. The only I/O is reading the password,
+//! ACL and certificate files.
 
 use std::path::{Path, PathBuf};
 
@@ -16,7 +16,7 @@ use super::scopes::Scopes;
 use super::source::Line;
 use super::{certificates, ciphers};
 
-/// The configuration that does the same, or less where it cannot do the same.
+/// Builds an equivalent configuration, or a more restrictive one where there is no equivalent.
 pub fn translate(lines: &[Line], machine: &Machine) -> Draft {
     let mut draft = Draft::default();
     let differences = DIFFERENCES.iter().map(ToString::to_string);
@@ -64,7 +64,7 @@ fn take_listeners(draft: &mut Draft, scopes: &Scopes, accesses: &[Access], files
     }
 }
 
-/// The Kafka door stays open to this machine only where anybody here could use every topic.
+/// Turns off the Kafka door, unless Mosquitto let any local client use every topic.
 fn take_kafka_door(draft: &mut Draft, scopes: &Scopes, accesses: &[Access]) {
     let open = || (scopes.listeners.iter().zip(accesses)).filter(|(_, access)| access.is_open());
     let takes_anybody = open().any(|(listener, access)| {
@@ -96,7 +96,8 @@ pub fn database(lines: &[Line]) -> Option<PathBuf> {
     Some(folder.join(value("persistence_file").unwrap_or("mosquitto.db")))
 }
 
-/// Mosquitto counts clients for each listener, the gateway for all together.
+/// Translates `max_connections`. Mosquitto limits each listener and the gateway limits the total,
+/// so the limits are added up if every listener has one.
 fn limit_connections(draft: &mut Draft, listeners: &[Listener]) {
     let limits = listeners
         .iter()
@@ -121,7 +122,8 @@ fn limit_connections(draft: &mut Draft, listeners: &[Listener]) {
     }
 }
 
-/// Numbers that have another name here. 0 means no limit there, but for the first.
+/// Numeric options and their keys in `[mqtt]`. In Mosquitto, 0 means no limit, except for
+/// `sys_interval`.
 const NUMBERS: [(&str, &str); 5] = [
     ("sys_interval", "sys_interval_s"),
     ("max_keepalive", "keep_alive_s_max"),
@@ -130,6 +132,7 @@ const NUMBERS: [(&str, &str); 5] = [
     ("max_queued_messages", "session_messages_max"),
 ];
 
+/// Translates a broker-wide option.
 fn take_general(draft: &mut Draft, line: &Line) {
     const LIMITS: [&str; 3] = [
         "message_size_limit",
@@ -158,7 +161,7 @@ fn take_general(draft: &mut Draft, line: &Line) {
     }
 }
 
-/// Limits that mean something a little different here.
+/// Translates the limits whose meaning differs slightly in the gateway.
 fn take_limit(draft: &mut Draft, line: &Line, number: i64) {
     let in_flight = i64::from(bridge::MqttConfig::default().in_flight_max);
     match (line.key.as_str(), number) {
@@ -179,7 +182,8 @@ fn take_limit(draft: &mut Draft, line: &Line, number: i64) {
     }
 }
 
-/// The gateway limits whole packets, so the topic and the properties get some room, too.
+/// Translates `message_size_limit`. The gateway limits whole packets, so 1 KiB is added for the
+/// topic and properties.
 fn take_payload_limit(draft: &mut Draft, line: &Line, payload_bytes: i64) {
     draft.number("packet_bytes_max", payload_bytes.saturating_add(1024), line);
     draft.differences.push(format!(
@@ -190,7 +194,7 @@ fn take_payload_limit(draft: &mut Draft, line: &Line, payload_bytes: i64) {
 }
 
 impl Draft {
-    /// Sets a key of `[mqtt]` to the nearest value that it may have.
+    /// Sets a key of `[mqtt]`, clamping the value to the allowed range.
     fn number(&mut self, key: &'static str, value: i64, line: &Line) {
         let row = bridge::MqttConfig::KEYS.iter().find(|row| row.name == key);
         let value = match row.map(|row| row.kind) {
@@ -198,7 +202,7 @@ impl Draft {
             _ => value,
         };
         let mqtt = self.section("mqtt");
-        // Two options limit the size of a packet, and both hold.
+        // Two options limit the packet size, so the lower value applies.
         let other = mqtt.get(key).filter(|_| key == "packet_bytes_max");
         if other
             .and_then(|it| it.parse().ok())
@@ -209,7 +213,7 @@ impl Draft {
     }
 }
 
-/// `14d` in seconds; `m` is a month.
+/// Converts a duration such as `14d` to seconds. The unit `m` is a month.
 fn seconds(time: &str) -> Option<i64> {
     let (number, unit) = time.split_at_checked(time.len().checked_sub(1)?)?;
     let days = match unit {
@@ -224,7 +228,8 @@ fn seconds(time: &str) -> Option<i64> {
     number.parse::<i64>().ok()?.checked_mul(days * 86_400)
 }
 
-/// Types of lines are summed up there; here a level has all that are more important.
+/// Translates `log_type`. Mosquitto enables each type separately, but a log level includes all more
+/// severe ones, so the most verbose type sets the level.
 fn take_log_type(draft: &mut Draft, line: &Line) {
     const LEVELS: [&str; 5] = ["off", "error", "warn", "info", "debug"];
     let level = match line.word() {
@@ -243,7 +248,7 @@ fn take_log_type(draft: &mut Draft, line: &Line) {
     }
 }
 
-/// An option that becomes no setting.
+/// Adds the remark, if any, for an option that is not translated to a setting.
 fn remark(draft: &mut Draft, line: &Line) {
     if line.key == "accept_protocol_versions" && !access::accepts(line, "3") {
         return draft.report_unsupported(line, access::MQTT_VERSIONS);

@@ -1,33 +1,35 @@
-//! Mosquitto's plugins. Two of them read the usual files with users and rights; what any other
-//! one allows cannot be known here.
+//! Interprets Mosquitto's plugin options. The password-file and ACL-file plugins can be imported,
+//! but the access rules of any other plugin are unknown.
 
 use std::path::Path;
 
 use super::source::Line;
 
-/// The option that names the file of the plugin for passwords.
+/// The option that names the password-file plugin's file.
 pub const PASSWORD_FILE: &str = "plugin_opt_password_file";
-/// The option that names the file of the plugin for rights.
+/// The option that names the ACL-file plugin's file.
 pub const ACL_FILE: &str = "plugin_opt_acl_file";
 
-/// Options that put a plugin to work.
+/// Options that activate a plugin.
 pub const USES: [&str; 4] = ["plugin", "auth_plugin", "global_plugin", "plugin_use"];
 
-/// Plugins of Mosquitto's own that have no say about access.
+/// Mosquitto's own plugins that do not affect access control.
 const HARMLESS: [&str; 2] = ["mosquitto_persist_sqlite", "mosquitto_sparkplug_aware"];
 
-/// Whether a line only describes a plugin. Such lines are never printed: they may hold passwords.
+/// Whether a line loads or configures a plugin without activating it. Such lines are never printed,
+/// because they may contain passwords.
 pub fn is_description(line: &Line) -> bool {
     line.key == "plugin_load" || option_name(line).is_some()
 }
 
-/// Whether a line uses a plugin that may decide about access in a way of its own.
+/// Whether a line activates a plugin that may apply its own access control.
 pub fn is_foreign(line: &Line) -> bool {
     USES.contains(&line.key.as_str()) && !HARMLESS.contains(&library(line))
 }
 
-/// The meaning of the line at `at`, which uses a plugin: the option with its file if it is one of
-/// the two known plugins, and else a line that uses it.
+/// Resolves the line at index `at`, which activates a plugin. For the password-file and ACL-file
+/// plugins, returns the option that names the file. For others, returns the line that activates or
+/// loads the plugin.
 pub fn resolve(lines: &[Line], at: usize) -> Line {
     let used = &lines[at];
     let is_named = |line: &Line| line.key == "plugin_load" && line.word() == used.word();

@@ -1,4 +1,5 @@
-//! The listener that each line of a Mosquitto configuration belongs to. Pure.
+//! Determines which listener each line of a Mosquitto configuration belongs to. This module does no
+//! I/O.
 //!
 //! An option of a listener belongs to the `listener` above it in the same file. Without one it
 //! belongs to the default listener, which `port` and `bind_address` describe. If the configuration
@@ -47,7 +48,7 @@ const OF_LISTENERS: &[&str] = &[
     "websockets_origin",
 ];
 
-/// Options that belong to a listener where `per_listener_settings` is true.
+/// Options that belong to a listener if `per_listener_settings` is true.
 const OF_SECURITY: &[&str] = &[
     "acl_file",
     "allow_anonymous",
@@ -56,21 +57,21 @@ const OF_SECURITY: &[&str] = &[
     "plugin",
 ];
 
-/// The lines of a configuration, by what they belong to.
+/// The lines of a configuration, grouped by scope.
 #[derive(Default)]
 pub struct Scopes {
     /// Options of the whole broker.
     pub general: Listener,
     /// The listeners that Mosquitto opens.
     pub listeners: Vec<Listener>,
-    /// Options of the default listener, where that is not opened.
+    /// Options that would belong to the default listener, if Mosquitto does not open that listener.
     pub orphans: Vec<Line>,
     /// Whether only this machine can connect.
     pub is_local: bool,
 }
 
 impl Scopes {
-    /// Sorts the lines. Those that describe a bridge or a plugin are left out.
+    /// Groups the lines by scope, omitting those that configure a bridge or a plugin.
     pub fn of(lines: &[Line]) -> Scopes {
         let is_on = |line: &Line| line.key == "per_listener_settings" && line.flag() == Some(true);
         let per_listener = lines.iter().any(is_on);
@@ -112,7 +113,8 @@ impl Scopes {
             opened.is_some_and(|opened| opened.file == line.file)
         };
         let at = self.listeners.iter().rposition(is_above).unwrap_or(0);
-        // After a `port` below a `listener`, 2.1 goes on with the default listener; 2.0 does not.
+        // If a `port` follows a `listener`, Mosquitto 2.1 applies later options to the default
+        // listener, but 2.0 does not.
         let number = self.listeners[at].line("listener").map(|line| line.number);
         let is_between = |other: &Line| {
             other.file == line.file && number.is_some_and(|number| number < other.number)

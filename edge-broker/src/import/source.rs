@@ -1,27 +1,28 @@
-//! The lines of a `mosquitto.conf` and of the files that it includes, in the order in which they
-//! count.
+//! Reads the lines of a `mosquitto.conf` and its included files, in the order in which Mosquitto
+//! applies them.
 
 use std::path::Path;
 use std::{fs, io};
 
-/// An option and where it stands.
+/// An option with its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// `mosquitto.conf:12`
+    /// The location, such as `mosquitto.conf:12`.
     pub place: String,
-    /// The file that it stands in: 0 is the main one, and the included ones follow.
+    /// The index of the line's file. The main file is 0, and included files are numbered from 1.
     pub file: usize,
     /// The line's number in that file.
     pub number: usize,
     /// Name of the option.
     pub key: String,
-    /// Everything after it.
+    /// The rest of the line after the name.
     pub value: String,
 }
 
 impl Line {
-    /// The first word of the value. Of numbers, flags and choices Mosquitto reads no more, so a
-    /// comment may follow them, and a number even without a space. A path is the whole value.
+    /// The first word of the value, which is all that Mosquitto reads of a number, flag or choice.
+    /// A comment may follow it, and after a number needs no space. For a path, use the whole value
+    /// instead.
     pub fn word(&self) -> &str {
         let word = self.value.split_ascii_whitespace().next().unwrap_or("");
         let before = word.split('#').next();
@@ -35,7 +36,7 @@ impl Line {
         word.filter(|word| !word.starts_with('#')).unwrap_or("")
     }
 
-    /// The value as true or false; none if Mosquitto takes it for neither.
+    /// Parses the value as a boolean, or returns `None` if Mosquitto would reject it.
     pub fn flag(&self) -> Option<bool> {
         match self.word() {
             "true" | "1" => Some(true),
@@ -44,8 +45,8 @@ impl Line {
         }
     }
 
-    /// The line as it may be printed: without a password, even where its option is misspelt, and
-    /// without the lines that a lone carriage return has joined to it.
+    /// Returns the line in a form that is safe to print. Passwords are removed even if their option
+    /// is misspelt, and so is everything after a lone carriage return.
     pub fn shown(&self) -> String {
         let whole = format!("{} {}", self.key, self.value);
         let first = whole.split('\r').next().unwrap_or_default();
@@ -72,7 +73,7 @@ impl Line {
     }
 }
 
-/// Reads the file; folders are included where the line stands that names them.
+/// Reads a file, replacing each `include_dir` line with the lines of the files in that folder.
 pub fn read(file: &Path) -> io::Result<Vec<Line>> {
     let mut lines = Vec::new();
     let mut included_count = 0;
@@ -107,21 +108,21 @@ fn lines_of(file: &Path) -> io::Result<Vec<Line>> {
 
 const UTF_16: &str = "it is in UTF-16, which Mosquitto does not read either; save it as UTF-8";
 
-/// Mosquitto takes a remark behind a path for a part of it, and then does not find the file. Unless
-/// there is a file of that whole name, the path is taken as it was meant.
+/// Strips a trailing comment from a path, unless a file with the full name exists. Mosquitto would
+/// treat the comment as part of the path and fail to find the file.
 fn drop_remark(line: &mut Line) {
     let ends = ["file", "path", "_dir", "_location"];
     let is_path = ends.iter().any(|end| line.key.ends_with(end)) && line.key != "persistence_file";
     let marks = [" #", "\t#"].into_iter();
     let remark = marks.filter_map(|mark| line.value.find(mark)).min();
-    // A carriage return may hide further lines, and has to be seen.
+    // Keep a value with a carriage return, which may hide further lines and must be reported.
     let is_remark = is_path && !line.value.contains('\r') && !Path::new(&line.value).exists();
     if let Some(at) = remark.filter(|_| is_remark) {
         line.value = line.value[..at].trim_ascii_end().to_owned();
     }
 }
 
-/// The options of one text.
+/// Parses the options in `text`. `name` is the file name to use in their locations.
 pub fn parse(name: &str, text: &str) -> Vec<Line> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let lines = (1..).zip(text.lines().map(str::trim_ascii));
@@ -141,7 +142,8 @@ pub fn parse(name: &str, text: &str) -> Vec<Line> {
     lines.map(line).collect()
 }
 
-/// In Mosquitto's order, letter by letter: `00.conf A2.conf a1.conf B.conf _.conf`.
+/// Lists a folder's `.conf` files in the order in which Mosquitto reads them, such as
+/// `00.conf A2.conf a1.conf B.conf _.conf`.
 fn files_in(folder: &Path) -> io::Result<Vec<std::path::PathBuf>> {
     let entries = fs::read_dir(folder).map_err(|error| named(folder, &error))?;
     let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();

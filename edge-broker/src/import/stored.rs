@@ -1,4 +1,5 @@
-//! The database of a Mosquitto in the words of this gateway. Pure: the time is an argument.
+//! Converts a Mosquitto database to the gateway's messages and sessions. This module does no I/O,
+//! and takes the current time as an argument. In-flight messages are imported as follows:
 //!
 //! ```text
 //! on its way to a client       it waits for that client alone
@@ -16,29 +17,29 @@ use edge_site::state::{ClientSession, Subscribed};
 use super::database::{Client, Database, InFlight, Message, Subscription};
 use super::summary::{Kind, Summary};
 
-/// Everything that can come over, in the order in which it has to come.
+/// Everything that can be imported. The fields must be imported in this order.
 #[derive(Debug, Default)]
 pub struct Stored {
     /// Retained messages.
     pub retained: Vec<StoredMessage>,
     /// Sessions.
     pub sessions: Vec<StoredSession>,
-    /// Messages that clients have not got, the oldest first.
+    /// The undelivered messages, oldest first.
     pub waiting: Vec<Waiting>,
 }
 
-/// A message that waits.
+/// An undelivered message.
 #[derive(Debug)]
 pub struct Waiting {
-    /// The message; `only_for` has the clients on whose sessions it depends.
+    /// The message. Its `only_for` lists the clients whose sessions refer to it.
     pub message: StoredMessage,
-    /// One of them published it, and it is for everybody.
+    /// Whether one of those clients published the message, so that it goes to all subscribers.
     pub is_for_all: bool,
 }
 
 const EXPIRED: &str = "its time is over";
 
-/// Finds what can come over at this second since 1970; the summary has the rest.
+/// Selects what can be imported at the Unix time `now_s`, and records the rest in `summary`.
 pub fn stored(database: &Database, now_s: i64, summary: &mut Summary) -> Stored {
     Stored {
         retained: retained(database, now_s, summary),
@@ -47,7 +48,7 @@ pub fn stored(database: &Database, now_s: i64, summary: &mut Summary) -> Stored 
     }
 }
 
-/// The message as it goes to the gateway. `None` means that it has expired.
+/// Converts a message for the gateway, or returns `None` if it has expired.
 fn message(from: &Message, now_s: i64) -> Option<StoredMessage> {
     let expiry_s = match from.expires_s {
         0 => None,
@@ -74,7 +75,7 @@ fn retained(database: &Database, now_s: i64, summary: &mut Summary) -> Vec<Store
     let messages = &database.messages;
     let found = database.retained.iter().filter_map(|id| messages.get(id));
     let mut by_topic: BTreeMap<&str, &Message> = found.map(|one| (one.topic, one)).collect();
-    // They would have been retained as soon as their clients had released them.
+    // Apply unreleased QoS 2 messages too, because Mosquitto would have retained them on PUBREL.
     for one in ordered(database).filter(|one| one.is_incoming) {
         match messages.get(&one.message).filter(|message| message.retain) {
             Some(clears) if clears.payload.is_empty() => drop(by_topic.remove(clears.topic)),
@@ -107,8 +108,9 @@ fn sessions(database: &Database, now_s: i64, summary: &mut Summary) -> Vec<Store
             None => summary.leave_out(Kind::Session, client.id, EXPIRED),
         }
     }
-    // The uplink sends what was queued for a bridge. Its session only shows that this has come
-    // over. With its filters it would queue messages for a client that never returns.
+    // A bridge's session is imported only to record that its queue, which the uplink sends, has
+    // been imported. Its subscriptions are dropped, because they would queue messages for a client
+    // that never returns.
     let bridges = database.clients.iter().filter(|client| client.is_bridge);
     let bridges: Vec<&str> = bridges.map(|client| client.id).collect();
     let subscriptions = database.subscriptions.iter();
@@ -138,7 +140,7 @@ fn subscribed(one: &Subscription) -> Subscribed {
     }
 }
 
-/// Seconds that a session still has without its client. `None` means that it is over.
+/// Returns a session's remaining lifetime in seconds, or `None` if it has expired.
 fn expiry_s(client: &Client, now_s: i64) -> Option<u32> {
     // Mosquitto 2.0.11 stores the session of a bridge with an expiry of 0, and still keeps it.
     if client.is_bridge {
@@ -158,7 +160,7 @@ fn waiting(database: &Database, now_s: i64, summary: &mut Summary) -> Vec<Waitin
     }
     let mut waiting: BTreeMap<u64, Waiting> = BTreeMap::new();
     for one in ordered(database) {
-        // Mosquitto leaves out some of its own figures.
+        // Mosquitto does not store some of its own `$SYS` messages.
         let Some(from) = database.messages.get(&one.message) else {
             continue;
         };
@@ -180,7 +182,8 @@ fn waiting(database: &Database, now_s: i64, summary: &mut Summary) -> Vec<Waitin
     waiting.into_values().collect()
 }
 
-/// Whether the client would get it here.
+/// Checks that the gateway would deliver an in-flight message. The error is the reason why it would
+/// not.
 fn is_due(one: &InFlight, message: &Message, filters: &[&str]) -> Result<(), &'static str> {
     let topic = message.topic.as_bytes();
     let matches = |filter: &&str| {

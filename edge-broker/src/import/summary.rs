@@ -1,38 +1,38 @@
-//! The account of what came over from another broker, and of what did not.
+//! Counts what was imported from another broker, and what was skipped.
 
 use admin::api::TakenOver;
 use host::table::{cell, counted};
 use serde::Serialize;
 
-/// Things that can come over.
+/// The kinds of items that can be imported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
-    /// The last message of a topic.
+    /// A retained message.
     Retained,
-    /// Session of a client that may come back.
+    /// A persistent session.
     Session,
-    /// A message that a client has not got.
+    /// An undelivered message.
     Waiting,
 }
 
-/// Counts of what came over, and the rest by cause.
+/// The numbers of imported items, and of skipped items by cause.
 #[derive(Debug, Default, Serialize)]
 pub struct Summary {
-    /// Retained messages that came over.
+    /// The number of retained messages imported.
     pub retained: u64,
-    /// Sessions that came over.
+    /// The number of sessions imported.
     pub sessions: u64,
-    /// Messages that came over for clients that they waited for.
+    /// The number of undelivered messages imported.
     pub waiting: u64,
-    /// Everything else.
+    /// The items that were skipped.
     pub left_out: Vec<LeftOut>,
 }
 
-/// Things that did not come over for one cause.
+/// Items of one kind that were skipped for the same reason.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct LeftOut {
-    /// The kind of thing.
+    /// The kind of the items.
     pub kind: Kind,
     /// The cause.
     pub why: String,
@@ -54,7 +54,7 @@ impl Kind {
 }
 
 impl Summary {
-    /// Counts something by its outcome; `name` is its topic or client id.
+    /// Counts an item by its outcome. `name` is its topic or client id.
     pub fn note(&mut self, kind: Kind, name: &str, outcome: &TakenOver) {
         let why = match outcome {
             TakenOver::Done => {
@@ -72,7 +72,7 @@ impl Summary {
         self.leave_out(kind, name, why);
     }
 
-    /// Counts something that does not come over.
+    /// Counts a skipped item.
     pub fn leave_out(&mut self, kind: Kind, name: &str, why: &str) {
         let mut known = self.left_out.iter_mut();
         match known.find(|one| one.kind == kind && one.why == why) {
@@ -96,7 +96,7 @@ impl Summary {
         );
         for one in &self.left_out {
             let counted = one.kind.counted(one.count);
-            // Whole, but on one line: it may name a filter of the file.
+            // The reason may quote a filter from the file, so it is escaped, but not truncated.
             let why = door::escape(&one.why);
             let example = cell(&one.example);
             text += &format!("left out: {counted} ({example}): {why}\n");

@@ -1,6 +1,7 @@
-//! Decides when routes, `central.include` and `central.exclude` change the topics that exist.
+//! Decides when routes, `central.include` and `central.exclude` are applied to existing topics.
 //!
-//! Topics belong to the whole site, and a file to one gateway, which may have been forgotten.
+//! Topics are shared by the whole site, but each gateway has its own file, which the operator may
+//! have forgotten to update.
 //!
 //! | | a single gateway | a site |
 //! |---|---|---|
@@ -18,7 +19,9 @@ use smol::Task;
 
 use crate::config::{Config, TOPIC_SECTIONS};
 
-/// Follows a reload from `before`, or a start with it. The MQTT door has done its own part.
+/// Applies the forwarding rules after a reload or a start, and again whenever the site's files come
+/// to agree. `before` is the previous configuration, or the current one at a start. The MQTT door
+/// has already applied the routes.
 pub fn follow(app: Arc<App>, before: &Config) -> Task<()> {
     let rules = rules_of(&app, before).filter(|_| has_peers(&app));
     let changes = app.kafka.apply_forward_rules(rules.map(|it| it.1));
@@ -28,7 +31,8 @@ pub fn follow(app: Arc<App>, before: &Config) -> Task<()> {
     })
 }
 
-/// Takes back the changes of a trial, which a restart in a site would leave until the files agree.
+/// Reverts the topic changes of a trial. After a restart in a site, they would otherwise remain
+/// until all files agree.
 pub async fn undo(app: &App, tried: &Config) {
     if let Some((routes, rules)) = rules_of(app, tried).filter(|_| has_peers(app)) {
         app.bridge.apply_routes(Some(routes)).await;
@@ -47,7 +51,7 @@ fn rules_of(app: &App, config: &Config) -> Option<(Arc<Routes>, ForwardRules)> {
     Some((routes, rules))
 }
 
-/// Applies the file each time that this gateway comes to lead a site whose files agree.
+/// Applies the file whenever it becomes true that this gateway leads and all gateways' files agree.
 async fn apply_when_agreed(app: &App) {
     let until = |wanted: bool| async move {
         loop {
@@ -62,7 +66,8 @@ async fn apply_when_agreed(app: &App) {
     }
     loop {
         until(true).await;
-        // The tasks end with the agreement, in case they still wait for a leader then.
+        // Dropping the tasks cancels them if they are still waiting for a leader when the agreement
+        // ends.
         let _routes = background::spawn(app.bridge.apply_routes(None));
         let _rules = app.kafka.apply_forward_rules(None);
         until(false).await;

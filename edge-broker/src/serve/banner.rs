@@ -1,4 +1,5 @@
-//! The lines that `serve` prints at its start: the addresses to type, and who may use them.
+//! The banner that `serve` prints at start-up, with the addresses to connect to and who may use
+//! them.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -21,11 +22,12 @@ use crate::container;
 
 /// Prints one line to stderr.
 pub fn print(line: &str) {
-    // A closed stderr leaves nobody to tell.
+    // If stderr is closed, there is nowhere to report the error.
     let _ = writeln!(std::io::stderr(), "{}", door::escape(line));
 }
 
-/// `--json`: the doors as one line on stdout, for programs that start a gateway.
+/// Prints the doors' addresses to stdout as one line of JSON, for programs that start a gateway
+/// with `--json`.
 pub fn print_json(doors: &Doors) {
     if let Ok(line) = serde_json::to_string(doors) {
         let mut out = std::io::stdout();
@@ -39,7 +41,7 @@ pub fn row(name: &str, text: &str) {
     print(&format!("{name:<10} {text}"));
 }
 
-/// Prints a row with a note, which gets a line of its own where 80 columns are too few.
+/// Prints a row with a note. The note moves to its own line if the row would exceed 80 columns.
 fn noted_row(name: &str, text: &str, note: &str) {
     if name.len().max(10) + text.len() + note.len() + 4 <= 80 {
         return row(name, &format!("{text}   {note}"));
@@ -85,7 +87,8 @@ pub fn print_log(opened: &OpenReport) {
     row("log", &format!("opened in {time}, {slices}, end {end}"));
 }
 
-/// This comes before the addresses, because the start may still fail.
+/// Prints any damage found while opening the log. It is printed before the addresses, because the
+/// start may still fail.
 pub fn print_damage(opened: &OpenReport, status: &SiteStatus) {
     if opened.last_index > 0 && !opened.clean {
         row("storage", "recovered after a crash or a power cut");
@@ -108,7 +111,8 @@ pub fn print_damage(opened: &OpenReport, status: &SiteStatus) {
     }
 }
 
-/// A new id is a new start for whoever knew this gateway by the old one.
+/// Returns a warning if the gateway's node id has changed, because others then see it as a new
+/// gateway.
 fn new_identity(opened: &OpenReport) -> Option<String> {
     let why = match opened.previous_store_id? {
         0 => "the file `identity` was missing or damaged".to_owned(),
@@ -121,11 +125,11 @@ fn new_identity(opened: &OpenReport) -> Option<String> {
     ))
 }
 
-/// The filesystem takes no writes; or the log cannot be applied, and then nobody knows what is in
-/// it and what waits for central.
+/// The alarm raised if the filesystem is read-only or the log cannot be applied. In the latter
+/// case, the log's contents and the uplinks' backlog are unknown.
 const READ_ONLY: &str = AlarmCode::StorageReadOnly.as_str();
 
-/// Clients that may connect at a door.
+/// Describes which clients may connect to a listener.
 fn who_may(
     address: Option<SocketAddr>,
     tls: Option<&Arc<Tls>>,
@@ -148,7 +152,8 @@ fn who_may(
     }
 }
 
-/// A URL or an address as a client types it. A wildcard follows in brackets.
+/// Formats a bound URL or address for use by a client. A wildcard address is replaced with a
+/// reachable host, and shown in brackets after it.
 fn to_type(url: &str) -> String {
     let (scheme, bound) = url.split_at(url.find("://").map_or(0, |at| at + 3));
     match bound.parse::<SocketAddr>() {
@@ -166,7 +171,7 @@ fn to_type(url: &str) -> String {
 }
 
 pub fn print_doors(config: &Config, app: &App, doors: &Doors, is_verbose: bool) {
-    // `localhost` is two addresses, and one is enough to type.
+    // `localhost` binds both loopback addresses, so show only the IPv4 one.
     let is_shown = |address: SocketAddr, all: &[String]| {
         let twin = SocketAddr::from((Ipv4Addr::LOCALHOST, address.port())).to_string();
         is_verbose || !(address.is_ipv6() && address.ip().is_loopback() && all.contains(&twin))
@@ -226,14 +231,14 @@ pub fn print_doors(config: &Config, app: &App, doors: &Doors, is_verbose: bool) 
     }
 }
 
-/// Says how to let other machines in, while none can connect.
+/// Prints how to let other machines connect, if they cannot yet.
 pub fn print_next_step(config: &Config, app: &App) {
     let mut doors = app.bridge.open_doors();
     doors.retain(|it| it.address.is_some_and(|at| !at.ip().is_loopback()));
     let needs_user = doors
         .iter()
         .any(|it| it.anonymous != Anonymous::Yes && it.client_certificate.is_none());
-    // A container has no terminal of its own.
+    // In a container, the suggested command must be run through `docker exec`.
     let exec = container::exec_prefix().map(|words| words + " ");
     let unread = config.source.unread_file();
     if let Some(file) = unread.as_ref().map(|it| it.display()) {
@@ -262,7 +267,7 @@ pub async fn print_uplinks(config: &Config, app: &App) {
     }
     let report = app.report().await;
     let stopped = report.alarms.iter().any(|alarm| alarm.code == READ_ONLY);
-    // On a read-only filesystem the log is applied all the same.
+    // If only the filesystem is read-only, the log is still applied and the backlog is known.
     let unknown = stopped && !app.site.status().await.read_only;
     for (uplink, shown) in config.uplinks.iter().zip(&report.uplinks) {
         let backlog = match shown.waiting {
@@ -277,16 +282,17 @@ pub async fn print_uplinks(config: &Config, app: &App) {
         let servers = shown.addresses.join(", ");
         let guarantee = uplink.guarantee();
         noted_row(&name, &servers, &format!("{guarantee}, {backlog}"));
-        // On a link that is down no connection comes as far as saying it.
+        // Check the files now, because while the link is down no connection attempt gets far enough
+        // to report them.
         for problem in uplink.check_files() {
             log::warn!("{}; {}", problem.message, problem.hint());
         }
     }
 }
 
-/// Each client is a file; too few is known now rather than when the gateway is full.
+/// Warns at start-up if the file descriptor limit is too low for `connections_max` clients.
 pub fn warn_about_files(files: Option<u64>, connections_max: u64) {
-    /// Slices, sockets of the forwarder and the doors.
+    /// The descriptors reserved for slices, uplink connections and listeners.
     const OTHERS: u64 = 200;
     if let Some(files) = files.filter(|files| *files < connections_max + OTHERS) {
         log::warn!(

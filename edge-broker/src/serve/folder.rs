@@ -15,11 +15,11 @@ use rustix::fs::Access;
 use crate::config::{Config, Disk, site_config, wear_budget};
 use crate::container;
 
-/// With this variable the program acts as an earlier version, for trials of an update. A number
-/// says how many format levels earlier.
+/// An environment variable that makes the program act as an earlier version, for testing upgrades.
+/// Its value is the number of format levels to go back.
 const ONE_LEVEL_LESS: &str = "EDGE_BROKER_ONE_LEVEL_LESS";
 
-/// Completes a restore that a power cut has interrupted, or removes what it has left.
+/// Completes a restore that a power cut has interrupted, or removes its leftovers.
 pub fn finish_restore(data: &Path) -> Result<(), Failure> {
     let is_restored = backup::finish_restore(data).map_err(|error| {
         let data = data.display();
@@ -34,7 +34,7 @@ pub fn finish_restore(data: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A gateway that joined a site has its log beside its own: now they change places.
+/// Completes a join by swapping the gateway's own log with the copy of the site's log.
 pub fn finish_joining(data: &Path) -> Result<(), Failure> {
     let joined = swap::finish(data).map_err(|error| {
         let text = format!(
@@ -49,7 +49,8 @@ pub fn finish_joining(data: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The folder by its whole name, made for this user alone: other programs find the socket in it.
+/// Creates the data folder, accessible only to this user. Returns its canonical path, which other
+/// programs can use to find the socket in it.
 pub fn create(dir: &Path) -> Result<PathBuf, Failure> {
     let made = fs::DirBuilder::new()
         .recursive(true)
@@ -63,9 +64,9 @@ pub fn create(dir: &Path) -> Result<PathBuf, Failure> {
     })
 }
 
-/// The remedy for a folder that systemd may be keeping from the gateway: the unit of the package
-/// makes all but the service's own folders read-only, and hides those of users. In a container, the
-/// folder that was mounted often belongs to root.
+/// Returns a hint if a sandbox may be denying access to `dir`. The packaged systemd unit hides home
+/// folders and makes everything but the service's own folders read-only. In a container, the
+/// mounted folder often belongs to root.
 fn sandbox_fix(dir: &Path) -> Option<String> {
     if let Some(fix) = container::owner_fix(dir) {
         return Some(fix);
@@ -88,13 +89,13 @@ fn with_sandbox_fix(failure: Failure, dir: &Path) -> Failure {
     sandbox_fix(dir).into_iter().fold(failure, Failure::fix)
 }
 
-/// The data folder while it is ours and its log is not open yet.
+/// A locked data folder whose log has not been opened yet.
 pub struct Folder {
     disk: SledDisk,
     pub site: SiteConfig,
-    /// A line about the folder's space.
+    /// A description of the storage limit, for the banner.
     pub room: String,
-    /// Bytes that commits may write a day, in words.
+    /// A description of the daily write budget.
     pub wear_budget: String,
     pub memory_budget: String,
 }
@@ -116,7 +117,8 @@ impl Folder {
         let disk = SledDisk::open(dir, &site.store);
         let disk =
             disk.map_err(|error| open_failure(dir, &edge_log::OpenError::from(error).into()))?;
-        // A log that cannot be written is still served, and its alarm suspects the card.
+        // A read-only log is still served, but its alarm blames the disk, so log the likelier
+        // cause.
         if let Some(fix) = sandbox_fix(dir) {
             log::warn!("the data folder cannot be written; {fix}");
         }
@@ -129,7 +131,7 @@ impl Folder {
         })
     }
 
-    /// Opens the log, and reports how it was found.
+    /// Opens the log, and reports the state in which it was found.
     pub fn open(self) -> Result<(Site, OpenReport), Failure> {
         let dir = self.disk.dir().to_owned();
         let opened = Site::open_folder(self.disk, self.site);
@@ -137,7 +139,8 @@ impl Folder {
     }
 }
 
-/// How much is stored at most: chosen by itself, it stands in no file.
+/// Describes the storage limit. If it was chosen automatically, it appears in no configuration
+/// file.
 fn room(config: &Config, store: &StoreConfig, filesystem_bytes: u64) -> String {
     let why = match config.storage.bytes_max {
         Some(_) => "storage.bytes_max".to_owned(),

@@ -1,4 +1,5 @@
-//! Chooses the configuration that a gateway starts with, and keeps `last-good.toml` for that.
+//! Chooses the configuration that a gateway starts with, and maintains the fallback copy
+//! `last-good.toml`.
 //!
 //! | The file | runs |
 //! |---|---|
@@ -8,12 +9,12 @@
 //! | adds a mistake that prevents no start, with `--last-good` | the same, if it can |
 //! | any other | the file |
 //!
-//! A missing file of an uplink is no reason to go back, because messages would then go to a server
-//! that the operator has replaced. Neither is a missing file of users or rights.
+//! A missing file for an uplink does not cause a fallback, because messages would then go to a
+//! server that the operator has replaced. Nor does a missing password or ACL file.
 //!
-//! The data folder is found by `--data`, by its variable, or by the line `dir` of `[storage]`,
-//! whatever else is wrong. In case that very line is wrong, the gateway notes the folder in
-//! `data-folder.json` in the default data folder, if that exists.
+//! Even with an invalid file, the data folder is found from `--data`, its environment variable or
+//! the `dir` line of `[storage]`. In case that line itself breaks, the gateway records the folder
+//! in `data-folder.json` in the default data folder, if that exists.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -28,18 +29,18 @@ use crate::config::{Config, Refused, Rejection, Source, Texts, data_dir_in};
 
 const FILE: &str = "last-good.toml";
 
-/// The configuration of a start.
+/// The configuration chosen at start-up.
 pub struct Choice {
     pub config: Config,
     /// The file that a reload reads.
     pub source: Source,
-    /// The reason why that file does not run.
+    /// Why `source` was rejected, if `config` is a fallback.
     pub rejected: Option<Rejection>,
-    /// The trial that is the reason.
+    /// The unconfirmed trial that caused the rejection, if any.
     pub trial: Option<Trial>,
 }
 
-/// Reads the file, and goes back to an earlier configuration where it has to.
+/// Reads the configuration file, and falls back to an earlier configuration if necessary.
 pub fn choose(args: &ServeArgs) -> Result<Choice, Failure> {
     let source = Source::find(args.common.config.as_deref());
     let file = load(&source, args);
@@ -77,7 +78,7 @@ pub fn choose(args: &ServeArgs) -> Result<Choice, Failure> {
     })
 }
 
-/// The configuration of earlier texts, on the data folder of this start.
+/// Rebuilds an earlier configuration from `texts`, with the current data folder.
 fn earlier(texts: Texts, source: &Source, data: &Path, args: &ServeArgs) -> Option<Config> {
     let source = source_of(&texts, source, data);
     let mut config = Config::from_texts(texts, &source, args).ok()?;
@@ -85,14 +86,14 @@ fn earlier(texts: Texts, source: &Source, data: &Path, args: &ServeArgs) -> Opti
     Some(config)
 }
 
-/// The last good configuration, if it is another one than that which runs.
+/// Returns the last good configuration if it differs from the running one.
 pub fn previous(running: &Config, args: &ServeArgs) -> Option<Config> {
     let text = fs::read_to_string(running.storage.dir.join(FILE)).ok();
     let text = text.filter(|text| *text != running.texts.file)?;
     Config::from_text(&text, &running.source, args).ok()
 }
 
-/// The text of a wrong file, and its data folder.
+/// Returns the text and the data folder of an invalid configuration file.
 fn despite_mistakes(source: &Source, args: &ServeArgs) -> (String, PathBuf) {
     let text = source.path().filter(|it| it.is_file());
     let text = text
@@ -103,7 +104,7 @@ fn despite_mistakes(source: &Source, args: &ServeArgs) -> (String, PathBuf) {
     (text, data)
 }
 
-/// The file whose lines an earlier configuration has.
+/// Returns the file that `texts` came from, which is `last-good.toml` for a fallback.
 pub fn source_of(texts: &Texts, file: &Source, data: &Path) -> Source {
     match texts.rejected {
         Some(_) => Source::File(data.join(FILE)),
@@ -111,6 +112,8 @@ pub fn source_of(texts: &Texts, file: &Source, data: &Path) -> Source {
     }
 }
 
+/// Chooses between the file and the last good copy. If it chooses the copy, it also returns why the
+/// file was rejected.
 fn file_or_copy(
     file: Result<Config, Rejection>,
     copy: Option<Config>,
@@ -149,7 +152,8 @@ fn obstacle(config: &Config) -> Option<Rejection> {
     (!problems.is_empty()).then(|| Refused { problems }.into())
 }
 
-/// The refusal of an empty file. It is valid TOML, but an editor or a power cut may have left it.
+/// The error for an empty file. Such a file is valid TOML, but may have been truncated by an editor
+/// or a power cut.
 pub fn is_empty(source: &Source) -> Failure {
     let fix = "write it again; for the defaults, a comment in it is enough";
     Failure::new(Exit::CONFIG, format!("{source} is empty")).fix(fix)
@@ -169,8 +173,8 @@ fn load(source: &Source, args: &ServeArgs) -> Result<Config, Rejection> {
     Ok(config)
 }
 
-/// Keeps the text of a configuration that has run for long enough, unless it stands in for a
-/// rejected file or one of its listeners has no certificate.
+/// Saves a configuration as the last good one, unless it is itself a fallback or one of its
+/// listeners has an unusable certificate.
 pub fn save(config: &Config) {
     let (data, text) = (&config.storage.dir, &config.texts.file);
     let is_there = fs::read_to_string(data.join(FILE)).is_ok_and(|copy| copy == *text);

@@ -14,7 +14,7 @@ use super::last_good;
 use crate::cli::ServeArgs;
 use crate::config::Config;
 
-/// Does some work on the log, and closes it again.
+/// Opens an existing log, runs `work` on it and closes it.
 pub fn with_log<T>(
     config: &Config,
     work: impl AsyncFnOnce(&Site) -> Result<T, Failure>,
@@ -56,7 +56,7 @@ fn with_any_log<T>(
 
 /// Reads the log without changing a byte of the folder, which may be read-only.
 ///
-/// No configuration is needed. That of another machine could not make retention delete anything.
+/// No configuration is loaded, so the retention settings of another machine cannot delete anything.
 pub fn read_log<T>(
     dir: &Path,
     work: impl AsyncFnOnce(&Site) -> Result<T, Failure>,
@@ -84,7 +84,7 @@ fn work_and_stop<T>(site: &Site, work: impl AsyncFnOnce(&Site) -> T) -> T {
     })
 }
 
-/// Opening an empty folder would create a log.
+/// Fails if the folder has no log, because opening it would create one.
 fn check_has_log(dir: &Path) -> Result<(), Failure> {
     if let Err(error) = fs::metadata(dir.join("identity")) {
         return Err(Failure::io(format!(
@@ -126,7 +126,7 @@ fn hand_back(dir: &Path) -> io::Result<()> {
                 left.push(entry?.path());
             }
         }
-        // A file with a second name may be one from elsewhere.
+        // Skip hard links, which may refer to a file outside the data folder.
         if found.uid() == 0 && (found.is_dir() || found.nlink() == 1) {
             lchown(&path, Some(owner.uid()), Some(owner.gid()))?;
         }

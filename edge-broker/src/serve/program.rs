@@ -1,4 +1,5 @@
-//! Gives the admin server the facts that only this package knows: settings, and the examination.
+//! Implements `Program`, through which the admin server gets the running settings and the results
+//! of `doctor`.
 
 use admin::Program;
 use admin::api::Setting;

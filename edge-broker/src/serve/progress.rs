@@ -1,10 +1,10 @@
-//! How far each uplink has the log, noted outside of a data folder that takes no writes.
+//! Records each uplink's progress outside the data folder while the log is read-only.
 //!
-//! Progress of an uplink is part of the log. Where the log cannot be written, each new start
-//! would send everything again that waited when the card failed: with a service manager that
-//! restarts the gateway, and a link that is paid by the byte, that is dear. So meanwhile it stands
-//! outside, in a folder that outlives the process. A reboot empties that folder, and then those
-//! records are sent once more. The note:
+//! An uplink's progress is normally stored in the log. If the log cannot be written, every restart
+//! would resend the whole backlog from when the disk failed. That is expensive on a metered link if
+//! a service manager keeps restarting the gateway. The progress is therefore written to a note in a
+//! runtime folder that outlives the process. A reboot clears that folder, and the records are then
+//! sent once more. The note has this format:
 //!
 //! ```text
 //! store 1311768467294899695
@@ -25,30 +25,32 @@ use host::runtime_file::RuntimeFile;
 use smol::Timer;
 use smol::future::Boxed;
 
-/// A process that is killed forgets at most this much.
+/// The interval between writes of the note, and so the most progress that a killed process loses.
 const INTERVAL_S: u32 = 2;
 
-/// A log that can be written again has taken the progress over after about a second.
+/// How long to wait for the log to apply the restored progress. A log that is writable again takes
+/// about a second.
 const TAKEN_MAX: Duration = Duration::from_secs(3);
 
-/// The marks of each uplink, by its name.
+/// The forwarded offset of each partition, by uplink name.
 type Progress = BTreeMap<String, Vec<(TopicPartition, i64)>>;
 
-/// The note for one data folder.
+/// The progress file for one data folder.
 #[derive(Debug, Clone)]
 pub struct Note {
     file: RuntimeFile,
 }
 
 impl Note {
-    /// The place follows from the folder's absolute path.
+    /// Returns the note for a data folder. Its location is derived from the folder's absolute path.
     pub fn of(data: &Path) -> Note {
         Note {
             file: RuntimeFile::own(data, "progress"),
         }
     }
 
-    /// Gives the site what an earlier process noted. Returns once its marks say so.
+    /// Restores the progress that an earlier process recorded. Returns once the cursors reflect it,
+    /// or after `TAKEN_MAX`.
     pub async fn recall(&self, site: &Site) {
         let status = site.status().await;
         let texts = self.file.read();
@@ -69,12 +71,12 @@ impl Note {
             Timer::after(Duration::from_millis(20)).await;
         }
         if !status.read_only {
-            // It is in the log now.
+            // The progress is stored in the log now.
             self.file.remove();
         }
     }
 
-    /// Recalls the note, and keeps it up to date from then on.
+    /// Restores the recorded progress, and starts the task that keeps the note up to date.
     pub async fn start(self, site: &Site) -> NoteWriter {
         self.recall(site).await;
         let task = site.spawn("note of progress", self.clone().keep(site.clone()));
@@ -85,18 +87,18 @@ impl Note {
         }
     }
 
-    /// Notes progress again and again, for as long as the log cannot.
+    /// Saves the progress periodically while the log is read-only.
     async fn keep(self, site: Site) {
         loop {
             door::tick::after(INTERVAL_S).await;
-            // The admin server asks for the status every second.
+            // This cached flag is recent, because the admin server polls the status every second.
             if site.was_read_only() {
                 self.save(&site).await;
             }
         }
     }
 
-    /// Notes progress where the log cannot.
+    /// Writes the current progress to the note, if the log is read-only.
     pub async fn save(&self, site: &Site) {
         let status = site.status().await;
         if !status.read_only {
@@ -131,7 +133,7 @@ impl Part for NoteWriter {
     }
 }
 
-/// Whether a cursor has come as far as these marks.
+/// Whether a cursor has reached all offsets in `noted`.
 fn shows(cursor: &Cursor, noted: &[(TopicPartition, i64)]) -> bool {
     noted.iter().all(|&(tp, offset)| {
         let marks = cursor.marks(tp);
@@ -163,7 +165,8 @@ fn text_of(store_id: u64, progress: &Progress) -> String {
     text
 }
 
-/// Reads a text, if it is about this store: the offsets of another one mean other records.
+/// Parses a note. A note from another store is ignored, because its offsets refer to different
+/// records.
 fn parse(text: &str, store_id: u64) -> Option<Progress> {
     let (mut progress, mut current) = (Progress::new(), CENTRAL);
     for line in text.strip_prefix(&format!("store {store_id}\n"))?.lines() {

@@ -1,7 +1,8 @@
-//! Reloads and trials of a running gateway, by the command `reload` or by SIGHUP.
+//! Reloads the configuration of a running gateway on the `reload` command or SIGHUP, and manages
+//! trials. A trial is a reload that is rolled back unless it is confirmed in time.
 //!
-//! A reload reads the file, checks it, and has `switch` prepare all parts. Only then does it
-//! commit. The keys that need a restart keep the values that run.
+//! A reload reads and validates the file, and prepares all components through `switch`, before it
+//! commits anything. Keys that need a restart keep their running values.
 
 mod notes;
 mod status;
@@ -25,10 +26,10 @@ use super::trial::{Trial, Undo, not_kept};
 use super::{last_good, topics};
 use crate::config::{Config, Refused, Rejection, note_data_dir};
 
-/// A configuration that has run for so long is a good one.
+/// How long a configuration must run before it is saved as the last good one.
 const GOOD_AFTER: Duration = Duration::from_secs(60);
 
-/// Tests shorten that time by this variable, in milliseconds.
+/// The environment variable with which tests shorten `GOOD_AFTER`, in milliseconds.
 const GOOD_AFTER_VARIABLE: &str = "EDGE_BROKER_GOOD_AFTER_MS";
 
 /// Carries out reloads.
@@ -37,14 +38,15 @@ pub struct Reloader {
     parts: Parts,
     status: Arc<StatusPart>,
     state: State,
-    /// The time at which the configuration that runs becomes the last good one.
+    /// When the running configuration becomes the last good one.
     good_at: Option<Instant>,
-    /// Removes the traces of the last trial from the log.
+    /// The task that reverts the last trial's changes to the log.
     undoing: Option<Task<()>>,
 }
 
 impl Reloader {
-    /// Takes over from the start. A trial that the last process left has gone back with it.
+    /// Creates the reloader after start-up, and completes the rollback of any trial that the
+    /// previous process left unconfirmed.
     pub fn new(gateway: Gateway, status: Arc<StatusPart>, parts: Parts) -> Reloader {
         let mut reloader = Reloader {
             state: status.state(),
@@ -58,7 +60,8 @@ impl Reloader {
         if args.last_good && args.common.data.is_none() {
             note_data_dir(&state.source, &state.running.storage.dir);
         }
-        // The copy may be older than the last run, so it is no reason to change a topic.
+        // Only warn and do not change topics, because `last-good.toml` may be older than the last
+        // run.
         if let Some(old) = last_good::previous(&state.running, args) {
             let changes = topics::changes(&reloader.gateway.app.site, &old, &state.running, false);
             changes.notes.iter().for_each(|note| log::warn!("{note}"));
@@ -75,7 +78,8 @@ impl Reloader {
         self.state.trial_ends.or(self.good_at)
     }
 
-    /// Goes back from a trial, or else keeps the configuration as the last good one.
+    /// Rolls back the expired trial if there is one, and otherwise saves the configuration as the
+    /// last good one.
     pub async fn handle_deadline(&mut self) {
         if self.state.trial_ends.is_none() {
             self.good_at = None;
@@ -93,7 +97,7 @@ impl Reloader {
         self.finish(Outcome::Reverted);
     }
 
-    /// Does what a command or SIGHUP asks for.
+    /// Handles a request from the `reload` command or SIGHUP.
     pub async fn handle(&mut self, ask: ReloadRequest) -> Reloaded {
         let mut answer = Reloaded::default();
         let done = match ask {
@@ -101,7 +105,8 @@ impl Reloader {
             _ => self.reload(ask, &mut answer).await,
         };
         if matches!(ask, ReloadRequest::Apply | ReloadRequest::Try(_)) {
-            // Certificates and the files of users are read again, whatever the file says.
+            // Certificates and password and ACL files are reread even if the configuration is
+            // unchanged or rejected.
             self.parts.reload().await;
             match &done {
                 Ok(_) => self.state.rejected = None,
@@ -156,13 +161,14 @@ impl Reloader {
         }
         self.state.source = fresh.source;
         Box::pin(self.switch(prepared, new, &answer.changes)).await;
-        // The time of a trial begins when its settings run.
+        // A new trial's timer starts only once its settings are in effect.
         let is_new = trial_ends != self.state.trial_ends;
         self.state.trial_ends = trial_ends.map(|at| if is_new { at + now.elapsed() } else { at });
         Ok(outcome)
     }
 
-    /// Checks a file against the gateway that runs, and gives the answer its changes and notes.
+    /// Validates a new configuration against the running gateway and prepares the switch. Fills in
+    /// the changes and notes of `answer`.
     fn prepare(
         &self,
         fresh: &Config,
@@ -198,7 +204,7 @@ impl Reloader {
     async fn switch(&mut self, prepared: Prepared, new: Config, changes: &[KeyChange]) {
         let old = self.state.running.clone();
         self.gateway.commit(prepared, &old, &new).await;
-        // It is logged by the old levels or by the new ones, whichever let it through.
+        // Log the line once, provided that either the old or the new log level allows it.
         let (line, is_logged) = (
             notes::log_line(&new, changes),
             log::log_enabled!(log::Level::Info),
@@ -214,7 +220,8 @@ impl Reloader {
         self.state.set_running(new, changes);
     }
 
-    /// Makes the way back durable. A further change during a trial becomes a part of it.
+    /// Durably records what is needed to roll back. A further reload during a trial becomes part of
+    /// that trial.
     async fn record_trial(&mut self, new: &Config, changes: &[KeyChange]) -> Result<(), Failure> {
         let state = &self.state;
         let is_new = |it: &&KeyChange| it.needs_restart && !state.pending.contains(&it.key);
@@ -275,7 +282,7 @@ impl Reloader {
         Ok(())
     }
 
-    /// Records that the trial has gone back, and removes its traces from the log.
+    /// Marks the trial as rolled back, and starts reverting its changes to the log.
     fn end_trial(&mut self) {
         self.state.trial_ends = None;
         let Some(trial) = &mut self.state.trial else {
@@ -295,7 +302,8 @@ impl Reloader {
         }
     }
 
-    /// Another file runs, so the record of a trial that went back is of no use any more.
+    /// Deletes the record of a rolled-back trial, which is obsolete once a different file is
+    /// running.
     fn forget_trial(&mut self) {
         self.state.trial = None;
         let data = &self.state.running.storage.dir;

@@ -1,6 +1,6 @@
-//! Starts the program anew in its own process: same id, same flags, same terminal.
+//! Restarts the program with `exec`, keeping its process id, arguments and terminal.
 //!
-//! Nobody who watches the gateway sees it end: neither systemd nor a shell.
+//! Neither systemd nor a shell sees the gateway exit.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -10,7 +10,7 @@ use host::failure::{Exit, Failure};
 /// Does not return, unless the program cannot be started.
 pub fn restart() -> Failure {
     let program = std::env::current_exe().ok().filter(|path| path.exists());
-    // An update may have removed the file; the kernel still has it.
+    // An upgrade may have deleted the binary, but it is still reachable through `/proc`.
     let program = program.unwrap_or_else(|| "/proc/self/exe".into());
     let error = Command::new(&program)
         .args(std::env::args_os().skip(1))

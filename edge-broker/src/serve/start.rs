@@ -28,7 +28,7 @@ use super::reload::StatusPart;
 use super::switch::Gateway;
 use crate::config::{Config, Source};
 
-/// Starts everything, and lets the admin server answer.
+/// Starts all parts of the gateway, and then makes them available to the admin server.
 pub async fn start(
     status: &Arc<StatusPart>,
     signals: &Signals,
@@ -162,7 +162,7 @@ fn mqtt_failure(config: &Config, error: &bridge::StartError) -> Failure {
     }
 }
 
-/// Carries QoS 0 messages between the clients of this gateway and those of others.
+/// Relays QoS 0 messages between this gateway's clients and those of the other gateways.
 fn carry_live(membership: &Membership, bridge: &Arc<Bridge>) {
     let receiver = Arc::downgrade(bridge);
     bridge.speak_live_by(membership.carry_live(Box::new(move |message| {

@@ -1,4 +1,4 @@
-//! Moves all parts of a running gateway to another configuration.
+//! Switches all parts of a running gateway to a new configuration.
 //!
 //! ```text
 //! prepare: read files, open ports ─▶ commit: uplinks stop ─▶ log ─▶ doors ─▶ uplinks start
@@ -28,18 +28,21 @@ use super::topic_changes::TopicChanges;
 use super::{agreement, topics};
 use crate::config::{Config, Disk, Rejection, site_config, wear_budget};
 
-/// A reload waits this long for the topics of its routes. Later ones come with their first message.
+/// How long a reload waits for its routes' topics to be set up. Any that are still missing are
+/// created by their first message.
 const TOPICS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The parts that follow a reload.
+/// The parts of a running gateway that a reload reconfigures.
 pub struct Gateway {
     pub app: Arc<App>,
     admin: Arc<Admin>,
-    /// The task may wait for a leader, and must not apply its rules after newer ones.
+    /// Applies the forwarding rules, which may have to wait for a leader. Each reload replaces and
+    /// so cancels the task, so that old rules cannot overwrite newer ones.
     forward_rules: Task<()>,
 }
 
-/// A configuration whose files are read and whose ports are open. Dropped, it changes nothing.
+/// A configuration whose files have been read and whose ports are bound. Dropping it leaves the
+/// gateway unchanged.
 pub struct Prepared {
     users: Option<PreparedUsers>,
     bridge: PreparedBridge,
@@ -48,18 +51,18 @@ pub struct Prepared {
     admin: Option<admin::Prepared>,
     pub store: SiteConfig,
     wear_budget: String,
-    /// The site would get a referee, or lose it. That is left to a restart, because its gateways
-    /// may be in the middle of deciding who goes on alone.
+    /// Whether the site would gain or lose a referee. That needs a restart, because the gateways
+    /// may be in the middle of deciding which one continues alone.
     pub changes_referee: bool,
-    /// These changes are empty on the way back from a trial, which has its own record of the
-    /// topics.
+    /// The changes to existing topics. This is empty for the rollback of a trial, which keeps its
+    /// own record of the topics.
     pub topics: TopicChanges,
-    /// The listeners that cannot be opened. A commit goes on without them.
+    /// The listeners that cannot be opened. A commit proceeds without them.
     pub failures: Vec<Rejection>,
 }
 
 impl Gateway {
-    /// Takes the parts that have just started.
+    /// Wraps the parts that have just started.
     pub fn new(app: Arc<App>, admin: Arc<Admin>, config: &Config) -> Gateway {
         let forward_rules = agreement::follow(app.clone(), config);
         Gateway {
@@ -74,7 +77,7 @@ impl Gateway {
         agreement::has_peers(&self.app)
     }
 
-    /// Prepares the move from `old` to `new`.
+    /// Prepares the switch from `old` to `new`.
     pub fn prepare(&self, old: &Config, new: &Config) -> Result<Prepared, Rejection> {
         let app = &self.app;
         let bridge = app.bridge.prepare(&new.bridge);
@@ -96,6 +99,7 @@ impl Gateway {
         let changes_referee =
             self.has_peers() && store.referee != app.site.current_config().referee;
         store.selections = Some(selections(new, TrialPhase::Off));
+        // Keep the running referee setting until the next restart.
         store.referee ^= changes_referee;
         let mqtt = &new.bridge.mqtt;
         Ok(Prepared {
@@ -112,7 +116,7 @@ impl Gateway {
         })
     }
 
-    /// Moves from `old` to `new`, as it was prepared last.
+    /// Switches from `old` to `new`. `prepared` must come from the most recent call to `prepare`.
     pub async fn commit(&mut self, prepared: Prepared, old: &Config, new: &Config) {
         let app = self.app.clone();
         // An MQTT uplink tells its broker the size of the largest packet when it connects.
@@ -152,7 +156,7 @@ impl Gateway {
         app.announce_reload().await;
     }
 
-    /// Tells the log that the configuration on trial stays.
+    /// Notifies the log that the configuration on trial has been confirmed.
     pub async fn keep_trial(&self, config: &Config) {
         let mut store = SiteConfig::clone(&self.app.site.current_config());
         store.selections = Some(selections(config, TrialPhase::Kept));
@@ -161,7 +165,7 @@ impl Gateway {
         }
     }
 
-    /// Gives the admin server the facts about the configuration that runs now.
+    /// Publishes the details of the running configuration to the admin server.
     pub fn publish(&self, config: &Config, wear_budget: String) {
         let app = &self.app;
         let (mqtt, kafka) = (app.bridge.addresses(), app.kafka.listeners());
@@ -186,8 +190,8 @@ impl Gateway {
     }
 }
 
-/// Switches on the thread of the connections, so that none of them sees the new files of users
-/// together with the old listeners.
+/// Switches the users and the MQTT door on the thread that serves the connections, so that no
+/// connection sees the new password and ACL files together with the old listeners.
 async fn switch_mqtt(app: Arc<App>, users: Option<PreparedUsers>, bridge: PreparedBridge) {
     let switch = async move {
         users.into_iter().for_each(|users| app.users.commit(users));
@@ -196,7 +200,8 @@ async fn switch_mqtt(app: Arc<App>, users: Option<PreparedUsers>, bridge: Prepar
     background::spawn(switch).await;
 }
 
-/// The reason why a listener of a configuration cannot be opened, with the line that names it.
+/// Builds the rejection for a listener that cannot be opened, located at the line that sets its
+/// address.
 pub fn cannot_open(config: &Config, endpoint: &Endpoint, error: &BindError) -> Rejection {
     let (door, settings) = (error.key.split('.').next(), config.settings());
     let names_it = |it: &&admin::api::Setting| {

@@ -1,6 +1,7 @@
-//! The words of the gateway to systemd: it is ready, it lives, it stops.
+//! Sends readiness, watchdog and shutdown notifications to systemd.
 //!
-//! Says nothing where no unit of `Type=notify` started the program. Called by `serve`.
+//! `serve` calls these functions. They do nothing unless a unit with `Type=notify` started the
+//! program.
 
 use std::env;
 use std::os::unix::net::UnixDatagram;
@@ -14,14 +15,13 @@ pub fn notify(state: &str) {
         return;
     };
     if let Ok(socket) = UnixDatagram::unbound() {
-        // systemd then waits for its own timeout, and says so.
+        // If this fails, systemd times out and reports that itself.
         let _ = socket.send_to(state.as_bytes(), Path::new(&path));
     }
 }
 
-/// Tells the watchdog every second that the gateway lives, but only while the threads of the site
-/// and of the doors turn. When one hangs for longer than `WatchdogSec=`, systemd starts the gateway
-/// anew.
+/// Pings the watchdog every second, as long as the site thread and the door thread are responsive.
+/// If one hangs for longer than `WatchdogSec=`, systemd restarts the gateway.
 pub async fn feed_watchdog(site: Site) {
     if env::var_os("WATCHDOG_USEC").is_none() {
         return;

@@ -1,7 +1,9 @@
-//! Decides what becomes of the settings of existing topics when the file changes. Pure.
+//! Decides how the settings of existing topics change when the configuration changes. This module
+//! does no I/O.
 //!
-//! Those settings are stored in the log, so they outlive the keys that gave them. The MQTT door
-//! sets what a route says of a topic that it names. Everything else is decided here.
+//! Topic settings are stored in the log, so they outlive the keys that set them. The MQTT door
+//! applies a route's settings to the topic that the route names explicitly. All other cases are
+//! decided here.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +12,10 @@ use routes::Routes;
 
 use crate::config::Config;
 
-/// This many settings are named, and the others only counted.
+/// The maximum number of notes on individual settings. Further ones are only counted.
 const NOTES_MAX: usize = 20;
 
-/// New values of a topic's settings. One without a value goes back to its default.
+/// New values for a topic's settings. `None` resets a setting to its default.
 pub type Settings = BTreeMap<String, Option<String>>;
 
 /// The part of a configuration that gives topics their settings.
@@ -23,17 +25,20 @@ pub struct TopicPolicy {
     pub partitions: u32,
 }
 
-/// The consequences of other routes.
+/// The effects of changed routes on existing topics.
 #[derive(Default)]
 pub struct TopicChanges {
-    /// The topics and settings that go back to their defaults, because a route lost the key.
+    /// The topics and settings to reset to their defaults, because the key was removed from a
+    /// route.
     pub resets: Vec<(String, &'static str)>,
-    /// A sentence for each of those, and for each setting that stays although the file changed.
+    /// A message for each reset, and for each setting that keeps its value although the file
+    /// changed.
     pub notes: Vec<String>,
 }
 
 impl TopicPolicy {
-    /// None if the routes are wrong, which those of a checked file are not.
+    /// Extracts the policy. Returns `None` if the routes are invalid, which cannot happen for a
+    /// validated configuration.
     pub fn of(config: &Config, site_name: &str) -> Option<TopicPolicy> {
         let site = SiteConfig::of(&config.storage, &config.topics, &config.memory);
         Some(TopicPolicy {
@@ -43,7 +48,7 @@ impl TopicPolicy {
         })
     }
 
-    /// The settings that routes give a topic; none if no route leads to it.
+    /// Returns the settings that routes give a topic, or `None` if no route leads to it.
     fn of_routes(&self, topic: &str) -> Option<BTreeMap<String, String>> {
         match self.routes.settings_of(topic) {
             Some(_) => Some(self.routes.values_of(topic)),
@@ -51,10 +56,11 @@ impl TopicPolicy {
         }
     }
 
-    /// Compares the topics with what has changed since `old`.
+    /// Determines how the changes since `old` affect the existing topics.
     ///
-    /// A topic without a route keeps its settings, or deleting a route would send its local
-    /// messages away. So does one that only fits a template, since anybody may have created it.
+    /// A topic that no longer has a route keeps its settings, because deleting a route could
+    /// otherwise start forwarding local messages. A topic that only matches a route's name template
+    /// also keeps them, because anybody may have created it.
     pub fn changes_since(
         &self,
         old: &TopicPolicy,
@@ -103,7 +109,8 @@ impl TopicPolicy {
         changes
     }
 
-    /// The changes that make a topic which `tried` has created into one of this configuration.
+    /// Returns the changes that give a topic created under `tried` the settings that this policy
+    /// would have given it.
     pub fn take_over(&self, topic: &Topic, tried: &TopicPolicy) -> Settings {
         let of_trial = tried.of_routes(&topic.name).unwrap_or_default();
         let own = self.of_routes(&topic.name);
@@ -123,13 +130,13 @@ impl TopicPolicy {
 
     fn created_with(&self, settings: &BTreeMap<String, String>) -> TopicConfig {
         let mut config = self.defaults.clone();
-        // The values of routes were checked with their file.
+        // The routes' values were validated when the file was loaded.
         let _ = config.set_all(settings);
         config
     }
 }
 
-/// The value that a setting of a topic has while nobody sets it.
+/// Returns the value that a topic's setting would have after a reset to its default.
 pub fn after_reset(topic: &Topic, setting: &TopicSetting, defaults: &TopicConfig) -> String {
     let mut config = topic.config.clone();
     // A default is always a valid value.

@@ -8,7 +8,7 @@ use edge_site::{Refused, Site, TopicError};
 use super::topic_changes::{Settings, TopicChanges, TopicPolicy};
 use crate::config::Config;
 
-/// The consequences of the move from `old` to `new` for the topics that the site has now.
+/// Returns the effects that switching from `old` to `new` has on the site's current topics.
 pub fn changes(site: &Site, old: &Config, new: &Config, may_reset: bool) -> TopicChanges {
     match [old, new].map(|config| TopicPolicy::of(config, &site.name())) {
         [Some(old), Some(new)] => new.changes_since(&old, &site.topics(), may_reset),
@@ -16,7 +16,7 @@ pub fn changes(site: &Site, old: &Config, new: &Config, may_reset: bool) -> Topi
     }
 }
 
-/// Takes settings back to their defaults.
+/// Resets topic settings to their defaults.
 pub async fn reset(app: Arc<App>, resets: Vec<(String, &'static str)>) {
     for (topic, setting) in resets {
         let mut settings = Settings::new();
@@ -25,7 +25,8 @@ pub async fn reset(app: Arc<App>, resets: Vec<(String, &'static str)>) {
     }
 }
 
-/// Changes the settings of a topic that no route decides. A later reload may add such a route.
+/// Changes a topic's settings, retrying until there is a leader. Settings that a route controls are
+/// skipped. That is checked on each attempt, because a reload may add a route in the meantime.
 pub async fn configure(app: &App, topic: &str, mut settings: Settings) {
     loop {
         settings.retain(|setting, _| app.bridge.route_setting(topic, setting).is_none());

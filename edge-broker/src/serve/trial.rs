@@ -1,13 +1,15 @@
-//! A configuration on trial, as the file `trial.json` in the data folder records it.
+//! Records a configuration trial (`reload --try`) in `trial.json` in the data folder, so that it
+//! can be rolled back.
 //!
-//! The record is durable before the gateway switches, so a start after a power cut goes back, too.
-//! It stays when the trial has gone back, because the configuration file still has the settings
-//! that failed, and neither a restart nor the SIGHUP of logrotate may apply them.
+//! The record is durable before the gateway switches, so a start after a power cut also rolls back.
+//! It remains after the rollback, because the configuration file still has the failed settings, and
+//! neither a restart nor logrotate's SIGHUP may apply them.
 //!
-//! A further reload becomes a part of the trial. Going back restores the topic settings that routes
-//! changed, forgets the uplinks that were added, and sends what an uplink skipped. A topic that was
-//! created meanwhile gets the settings of the earlier file, except those set by hand. It keeps its
-//! partitions, and the settings of its route if the earlier file has none for it.
+//! A further reload becomes part of the trial. A rollback restores the topic settings that routes
+//! changed, forgets the uplinks that were added, and sends the messages that an uplink skipped. A
+//! topic created during the trial gets the settings of the earlier file, except for those set by
+//! hand. It keeps its partition count, and also its route's settings if the earlier file has no
+//! route for it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -28,7 +30,7 @@ use crate::config::{Cause, Config, Rejection, Source, Texts};
 
 const FILE: &str = "trial.json";
 
-/// The record keeps the newest so many files of one trial.
+/// The maximum number of file versions recorded for one trial. The oldest are dropped.
 const FILES_MAX: usize = 16;
 
 /// The record of a trial.
@@ -43,18 +45,20 @@ pub struct Trial {
     pub undo: Undo,
 }
 
-/// The traces of a trial in the log, which the earlier configuration would not remove.
+/// A trial's changes to the log, which restoring the earlier configuration would not revert.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Undo {
     /// The settings of topics before routes changed them.
     topics: BTreeMap<String, Settings>,
-    /// The topics that were there when the trial began, in the order of their names.
+    /// The sorted names of the topics that existed when the trial began.
     #[serde(default)]
     older_topics: Vec<String>,
-    /// The texts of the files on trial, which gave all newer topics their settings.
+    /// The texts of the files on trial, newest first. Topics created during the trial got their
+    /// settings from these.
     #[serde(default)]
     files: Vec<String>,
-    /// The uplinks that were added. The log would go on keeping messages for them.
+    /// The uplinks and rules that the trial added. Unless they are forgotten, the log retains
+    /// messages for them.
     uplinks: Vec<String>,
 }
 
@@ -88,7 +92,7 @@ fn cannot(what: &str, data: &Path, error: &io::Error) -> Failure {
         .fix("a trial needs a data folder that takes writes; see edge-broker status")
 }
 
-/// The reason why a file whose trial went back does not run.
+/// Returns the rejection for a file whose trial was rolled back.
 pub fn not_kept(source: &Source) -> Rejection {
     let text = format!("{source} was on trial, and was not kept");
     let again = "edge-broker reload --try 5m, and then edge-broker reload --keep";
@@ -100,7 +104,8 @@ pub fn not_kept(source: &Source) -> Rejection {
 }
 
 impl Undo {
-    /// Notes what a configuration is about to change in the log. Earlier notes stay.
+    /// Records what `config` is about to change in the log, without overwriting values recorded
+    /// earlier.
     pub async fn note(&mut self, config: &Config, site: &Site) {
         if self.files.is_empty() {
             self.older_topics = site.topics().iter().map(|it| it.name.to_string()).collect();
@@ -119,7 +124,8 @@ impl Undo {
         self.uplinks.extend(names.filter(is_new));
     }
 
-    /// A setting that nobody had set is noted without a value, so it follows its default again.
+    /// Records the current topic settings that `routes` will override. One that was not set
+    /// explicitly is recorded as `None`, so that a rollback resets it to its default.
     fn note_settings(&mut self, routes: &Routes, site: &Site) {
         let config = site.current_config();
         for topic in site.topics().iter() {
@@ -142,7 +148,7 @@ impl Undo {
         self.files.iter().filter_map(config).collect()
     }
 
-    /// Gives the topics that a file on trial has created the settings of the one from before.
+    /// Gives the topics created under `tried` the settings of `before`.
     async fn take_over_topics(&self, app: &App, before: &Config, tried: &Config) {
         let policies = [before, tried].map(|config| TopicPolicy::of(config, &app.site.name()));
         let [Some(before), Some(tried)] = policies else {
@@ -161,7 +167,7 @@ impl Undo {
         }
     }
 
-    /// Removes the traces, and logs those that stay. It waits for a leader.
+    /// Reverts the trial's changes, and logs a warning for those that remain. Waits for a leader.
     pub async fn run(self, app: Arc<App>, before: Arc<Config>, tried: Vec<Config>) {
         let site = &app.site;
         for (name, settings) in &self.topics {
@@ -176,7 +182,7 @@ impl Undo {
             changes.notes.iter().for_each(|note| log::warn!("{note}"));
         }
         for name in &self.uplinks {
-            // One that stays in the log raises an alarm, which says what to do.
+            // A cursor that cannot be removed raises an alarm, which explains what to do.
             let _ = site.forget_cursor(name).await;
         }
     }

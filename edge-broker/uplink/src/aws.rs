@@ -1,34 +1,34 @@
-//! Access keys of AWS, and Signature Version 4. Pure.
+//! Parses AWS access keys and signs requests with Signature Version 4. This module does no I/O.
 
 use data_encoding::HEXLOWER;
 use ring::{digest, hmac};
 use serde_json::Value;
 use time::OffsetDateTime;
 
-/// The name of the signature.
+/// The name of the signing algorithm.
 pub const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
 /// One set of access keys.
 #[derive(Default)]
 pub struct Keys {
-    /// The id, which is no secret.
+    /// The access key id, which is not secret.
     pub id: String,
     secret: String,
-    /// Temporary keys have one; otherwise it is empty.
+    /// The session token of temporary credentials, or empty for permanent ones.
     pub session_token: String,
 }
 
 /// Signs requests to one service at one moment.
 pub struct Signature {
-    /// The moment, as in `20260102T030405Z`.
+    /// The signing time, such as `20260102T030405Z`.
     pub time: String,
-    /// The day, the region and the service.
+    /// The credential scope, which consists of the date, the region and the service.
     pub scope: String,
     key: Vec<u8>,
 }
 
 impl Signature {
-    /// Derives the key for that day, region and service.
+    /// Derives the signing key for the day of `now_s`, the region and the service.
     pub fn new(keys: &Keys, region: &str, service: &str, now_s: i64) -> Result<Signature, String> {
         let time = stamp(now_s).ok_or("the clock shows no date")?;
         let scope = [&time[..8], region, service, "aws4_request"];
@@ -40,7 +40,7 @@ impl Signature {
         })
     }
 
-    /// The signature of a request in its canonical form, in hexadecimal digits.
+    /// Signs a canonical request, and returns the signature in hex.
     pub fn of(&self, request: &str) -> String {
         let digest = HEXLOWER.encode(&sha256(request.as_bytes()));
         let text = format!("{ALGORITHM}\n{}\n{}\n{digest}", self.time, self.scope);
@@ -72,7 +72,8 @@ impl Keys {
         Ok(keys)
     }
 
-    /// Each service has another name for the object around the keys, so all objects are read.
+    /// Searches all nested objects for the keys, because each AWS service wraps them in a
+    /// differently named object.
     fn read_object(&mut self, json: &Value) {
         for (name, value) in json.as_object().into_iter().flatten() {
             match value.as_str() {
@@ -89,7 +90,7 @@ impl Keys {
                 section = name.strip_prefix("profile ").unwrap_or(name).trim();
             } else if let Some((name, value)) = line.split_once('=').filter(|_| section == profile)
             {
-                // No key has a space, so whatever follows one is a comment.
+                // Keys contain no spaces, so anything after a space is a comment.
                 let value = value.split_whitespace().next().unwrap_or_default();
                 self.set(name.trim_start_matches("export "), value);
             }

@@ -1,6 +1,7 @@
-//! The result of `central check` for one uplink: its steps, and the guarantee that follows.
+//! The result of `central check` for one uplink: the steps that were tried, and the resulting
+//! delivery guarantee.
 //!
-//! Plain data. Each kind of uplink tries its own steps and fills this in.
+//! These types only hold data. Each kind of uplink runs its own steps and fills them in.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,7 @@ use crate::{Cause, ConnectError, Dialer, Label, Stage};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
-    /// Nothing is in the way.
+    /// The step found no problem.
     Ok,
     /// Messages can be sent, but with a limit that the user should know.
     Warning,
@@ -18,7 +19,7 @@ pub enum Outcome {
     Failed,
 }
 
-/// One thing that was tried.
+/// One step of a check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Step {
@@ -48,7 +49,7 @@ impl Step {
         Self::new(Outcome::Ok, name, detail)
     }
 
-    /// A step that found a limit.
+    /// Creates a step that succeeded with a limitation.
     pub fn warning(name: impl Into<String>, detail: impl Into<String>) -> Self {
         Self::new(Outcome::Warning, name, detail)
     }
@@ -58,7 +59,7 @@ impl Step {
         Self::new(Outcome::Failed, name, detail)
     }
 
-    /// A step that failed with a connection, and the remedy for that.
+    /// Creates a failed step from a connection error, including its remedies.
     pub fn of_error(name: impl Into<String>, error: &ConnectError, label: &Label) -> Self {
         let problem = error.problem(label);
         Self {
@@ -81,7 +82,7 @@ impl Step {
 pub struct Check {
     /// The steps, in the order in which they were tried.
     pub steps: Vec<Step>,
-    /// The promise for messages, such as `exactly-once`; none if nothing can be sent.
+    /// The delivery guarantee, such as `exactly-once`, or `None` if nothing can be sent.
     pub guarantee: Option<String>,
 }
 
@@ -96,8 +97,8 @@ impl Check {
         self.steps.iter().all(|it| it.outcome != Outcome::Failed)
     }
 
-    /// Adds the steps of one connection, up to the one that failed: the name and TCP or else the
-    /// proxy, TLS, and the login. `login` tells how that was accepted, as in `as anna`.
+    /// Adds the steps of a connection attempt, up to the one that failed: DNS and TCP (or the
+    /// proxy), TLS and login. `login` describes the accepted login, such as `as anna`.
     pub fn push_dial(
         &mut self,
         dialer: &Dialer,
@@ -124,7 +125,7 @@ impl Check {
     }
 }
 
-/// The steps that end with a connection to the server.
+/// Returns the successful steps that establish a TCP connection, directly or through the proxy.
 fn reached(dialer: &Dialer, host: &str, port: u16) -> [Option<Step>; 2] {
     match dialer.proxy() {
         None => [
@@ -138,7 +139,8 @@ fn reached(dialer: &Dialer, host: &str, port: u16) -> [Option<Step>; 2] {
     }
 }
 
-/// The number of steps that a connection has passed when it fails at a stage, and the next one.
+/// For a failure at `stage`, returns the number of steps that succeeded and the name of the step
+/// that failed.
 fn place(stage: Stage) -> (usize, &'static str) {
     match stage {
         Stage::Dns => (0, "name"),

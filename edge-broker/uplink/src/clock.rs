@@ -1,17 +1,19 @@
 //! Compares this gateway's clock with that of an uplink's server.
 //!
-//! Kafka answers each status record with the time at which it has appended it. Unless a time
-//! service vouches for the machine's clock, that time decides:
+//! Kafka's response to each status record includes its log append time. Unless a time service has
+//! synchronised the machine's clock, the gateway uses that time as follows:
 //!
 //! | the machine's clock is | the gateway |
 //! |---|---|
 //! | behind central's | goes by central's date, see [`door::date`], and its stamps are corrected |
 //! | ahead of it | judges commands by central's date; no stamp is ever made older for that |
 //!
-//! After a start and after a step of the clock, records and commands wait for one comparison.
+//! After a start or a clock step, forwarded records and incoming commands wait until the clocks
+//! have been compared.
 //!
-//! That wait is 15 s at most, and a clock counts as behind from 5 s on. Without such a central,
-//! the `Date` of InfluxDB's responses takes its place. An MQTT broker tells no time.
+//! They wait for at most 15 s, and the clock counts as behind if it lags by more than 5 s. If there
+//! is no central that reports its time, the `Date` header of InfluxDB's responses is used instead.
+//! MQTT brokers do not report their time.
 
 use std::ops::RangeInclusive;
 use std::sync::Mutex;
@@ -20,75 +22,81 @@ use std::time::Duration;
 use door::date::{self, AGREED_MS};
 use door::{Broadcast, lock, within};
 
-/// A smaller difference is left alone.
+/// The clock difference above which the server's time is used.
 const CORRECTED_MS: i64 = 5_000;
-/// A clock that has moved by more than this against the steady one has jumped.
+/// The wall clock counts as stepped if it has moved by more than this relative to the steady
+/// (monotonic) clock.
 const CLOCK_STEP_MS: i64 = 2_000;
-/// Records and commands wait at most so long for a comparison.
+/// The maximum time that records and commands wait for a comparison.
 const WAIT_MS_MAX: i64 = 15_000;
-/// A producer whose clock is ahead causes one comparison in this time.
+/// The minimum interval between comparisons triggered by timestamps from the future.
 const ASK_AGAIN_MS: i64 = 60_000;
-/// Meanwhile they ask this often whether a time service has confirmed the clock.
+/// How often a task that waits for a comparison checks whether a time service has synchronised the
+/// clock.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// A command from the future keeps the alarm raised for so long.
+/// How long the alarm stays raised after a command dated in the future.
 const DOUBT_MS: i64 = 900_000;
-/// Records wait at most so long until the log has taken note of a corrected date.
+/// The maximum time that records wait for the log to record a clock correction.
 const CORRECTIONS_TIMEOUT: Duration = Duration::from_secs(5);
-/// The site looks at the clock again after so long, and takes a change of this size for a clock
-/// step.
+/// The interval at which the site checks the clock. It is also the threshold above which the site
+/// treats a change as a clock step.
 const SITE_POLL_MS: u64 = 1000;
 
-/// The date less the steady clock. It changes when the date jumps.
+/// Returns wall-clock time minus steady time, which changes only when the date jumps.
 pub fn offset_ms() -> i64 {
     door::wall_ms() - date::steady_ms()
 }
 
 /// Returns whether the date has jumped since [`offset_ms`] was `before_ms`. If so, it first waits
-/// until the log has the corrections that follow from that.
+/// until the resulting timestamp corrections are in the log.
 pub async fn await_corrections(site: &edge_site::Site, before_ms: i64) -> bool {
     let has_jumped = offset_ms().abs_diff(before_ms) > SITE_POLL_MS;
     if has_jumped {
         smol::Timer::after(Duration::from_millis(SITE_POLL_MS)).await;
-        // The first call has the site look at the clock, and its note goes with the next frame.
+        // The empty request makes the site check the clock, and the flush commits the frame with
+        // its correction.
         let _ = site.ask(|_| ()).await;
         within(CORRECTIONS_TIMEOUT, site.flush()).await;
     }
     has_jumped
 }
 
-/// The clock of one uplink's server, as far as it is known.
+/// An estimate of the clock of one uplink's server.
 pub struct ServerClock {
     /// Whether a time service says that the machine's clock is right.
     is_synced: fn() -> bool,
-    /// Whether the clock is central's, by which the whole gateway may go.
+    /// Whether this is central's clock, which the whole gateway may follow.
     is_central: bool,
-    /// Whether anybody asks the server, so that waiting has a point.
+    /// Whether the uplink queries the server's time at all. If it does not, nothing waits for a
+    /// comparison.
     is_asked: bool,
     state: Mutex<Comparison>,
     answers: Broadcast,
 }
 
-/// A sign that this gateway's clock is wrong, or else the other one.
+/// Evidence that either this gateway's clock or the remote one is wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Skew {
-    /// The server's clock is ahead of the machine's by so much, or behind it.
+    /// The server's clock is this many milliseconds ahead of the machine's, or behind it if
+    /// negative.
     Server(i64),
-    /// The server shows no time, and a command was dated so far in the future.
+    /// The server does not report its time, and a command was dated this many milliseconds in the
+    /// future.
     Command(i64),
 }
 
-/// The dates by which a command is judged.
+/// The current time according to both clocks, used to check a command's age.
 #[derive(Debug, Clone, Copy)]
 pub struct Dates {
-    /// This gateway's.
+    /// The gateway's time.
     pub own_ms: i64,
-    /// The server's, if it differs and no time service confirms the own one.
+    /// The server's time, if it differs and no time service has synchronised the gateway's clock.
     pub server_ms: Option<i64>,
-    /// Whether a time service or the server has told the date.
+    /// Whether the time is known from a time service or from the server.
     pub is_known: bool,
 }
 
-/// The steady clock, and what the machine's clock showed when that showed 0.
+/// A reading of the steady clock, and the offset of the machine's wall clock from it.
 #[derive(Debug, Clone, Copy)]
 struct Now {
     steady_ms: i64,
@@ -104,37 +112,44 @@ impl Now {
         }
     }
 
-    /// Whether the machine's clock has run evenly since then.
+    /// Whether the machine's clock has run without a step since `then`. False if `then` is `None`.
     fn continues(self, then: Option<Now>) -> bool {
         then.is_some_and(|then| (self.offset_ms - then.offset_ms).abs() <= CLOCK_STEP_MS)
     }
 }
 
-/// The decisions. Pure.
+/// The state of the clock comparison. It does no I/O, and is given the current time.
 #[derive(Debug, Default)]
 struct Comparison {
-    /// The dates that the server can have had when the steady clock showed 0.
+    /// The possible range of the server clock's offset from the steady clock. Its width is the
+    /// round-trip time.
     shown: Option<RangeInclusive<i64>>,
+    /// When `shown` was measured.
     shown_at: Option<Now>,
+    /// When the server's time was last requested.
     asked_at: Option<Now>,
-    /// When the last wait ended, with an answer or without.
+    /// When the last wait for a comparison ended, whether or not the server responded.
     settled_at: Option<Now>,
+    /// The steady time at which the current wait began.
     awaited_since_ms: Option<i64>,
-    /// When a timestamp from the future has last caused a comparison.
+    /// The steady time at which a timestamp from the future last triggered a comparison.
     asked_again_ms: Option<i64>,
-    /// The last command from the future, and how far ahead it was.
+    /// When the last command dated in the future arrived, and by how many milliseconds it was
+    /// ahead.
     doubt: Option<(Now, i64)>,
 }
 
 impl Comparison {
-    /// How far the server is at least ahead of a clock with this offset; below 0, behind.
+    /// Returns the minimum amount by which the server is ahead of a clock with `offset_ms`. The
+    /// result is negative if the server is behind.
     fn lead_ms(&self, offset_ms: i64) -> Option<i64> {
         let shown = self.shown.as_ref()?;
         Some(offset_ms.clamp(*shown.start(), *shown.end()) - offset_ms)
     }
 
-    /// The offset to go by, in the place of the machine's. One that is in use stays while it can be
-    /// true, because each change is a clock step.
+    /// Returns the offset to use instead of the machine's, if the machine's clock is behind. The
+    /// current one, `followed_ms`, is retained while it is plausible, because every change is a
+    /// clock step.
     fn to_follow(&self, now: Now, followed_ms: Option<i64>) -> Option<i64> {
         let lead_ms = self
             .lead_ms(now.offset_ms)
@@ -157,14 +172,15 @@ impl Comparison {
         false
     }
 
-    /// The comparison with an earlier clock is gone, even if the machine returns to that clock.
+    /// Records a measurement of the server's clock. A comparison from before a clock step is
+    /// discarded, so that it does not count again if the clock steps back.
     fn handle_time(&mut self, now: Now, shown: RangeInclusive<i64>) {
         (self.shown, self.shown_at) = (Some(shown), Some(now));
         self.settled_at.take_if(|at| !now.continues(Some(*at)));
     }
 
-    /// An answer counts only if the machine's clock was the same when it was asked for, when its
-    /// time was taken, and now. Otherwise the server is asked again.
+    /// Completes the comparison, provided that the machine's clock has not stepped between the
+    /// request, the measurement and now. Otherwise the server is queried again.
     fn handle_answer(&mut self, now: Now) {
         let Some(asked_at) = self.asked_at else {
             return;
@@ -194,13 +210,14 @@ impl Comparison {
             let stands = now.continues(Some(at)) && now.steady_ms - at.steady_ms < DOUBT_MS;
             return stands.then_some(Skew::Command(ahead_ms));
         };
-        // The steady clock stands still while a machine sleeps, so a step forward may be right.
+        // The steady clock stops while the machine is suspended, so a forward step since the
+        // measurement may be correct.
         let is_ahead = lead_ms < -AGREED_MS && now.continues(self.shown_at);
         (is_ahead || lead_ms > AGREED_MS).then_some(Skew::Server(lead_ms))
     }
 }
 
-/// A clock that nobody asks for, beside a machine's clock that is believed.
+/// The default never queries the server, and trusts the machine's clock.
 impl Default for ServerClock {
     fn default() -> Self {
         ServerClock::new(|| true, false, false)
@@ -208,7 +225,7 @@ impl Default for ServerClock {
 }
 
 impl ServerClock {
-    /// Knows nothing yet.
+    /// Creates a clock with no measurement yet.
     pub fn new(is_synced: fn() -> bool, is_central: bool, is_asked: bool) -> ServerClock {
         ServerClock {
             is_synced,
@@ -219,18 +236,20 @@ impl ServerClock {
         }
     }
 
-    /// Whether the server is to be asked now: somebody waits, or the machine's clock has jumped.
+    /// Whether the server's time should be requested now, because a task is waiting for it or the
+    /// machine's clock has stepped.
     pub fn is_due(&self) -> bool {
         let state = lock(&self.state);
         state.awaited_since_ms.is_some() || !Now::read().continues(state.asked_at)
     }
 
-    /// Notes that the server is being asked.
+    /// Records that the server's time is being requested.
     pub fn handle_request(&self) {
         lock(&self.state).asked_at = Some(Now::read());
     }
 
-    /// Takes a date that the server has had between the steady clock's `sent_ms` and now.
+    /// Records that the server's clock read `server_ms` at some point between the steady time
+    /// `sent_ms` and now.
     pub fn handle_time(&self, server_ms: i64, sent_ms: i64) {
         let (now, is_synced) = (Now::read(), (self.is_synced)());
         let mut state = lock(&self.state);
@@ -243,24 +262,26 @@ impl ServerClock {
         }
     }
 
-    /// Ends the wait, because the server has answered the request, with a time or without.
+    /// Wakes the waiting tasks once the server has responded, whether or not it reported its time.
     pub fn handle_answer(&self) {
         lock(&self.state).handle_answer(Now::read());
         self.answers.notify();
     }
 
-    /// Takes a timestamp of somebody else. One from the future is a reason to ask the server again,
-    /// because both clocks of a virtual machine stand still while its host sleeps.
+    /// Checks a timestamp from another machine. One in the future triggers a new comparison,
+    /// because both the wall clock and the steady clock of a virtual machine stop while its host is
+    /// suspended.
     pub fn handle_stamp(&self, stamp_ms: i64) {
         lock(&self.state).handle_stamp(Now::read(), stamp_ms);
     }
 
-    /// Notes that a command was dated so far in the future.
+    /// Records that a command was dated `ahead_ms` in the future.
     pub fn handle_future_command(&self, ahead_ms: i64) {
         lock(&self.state).doubt = Some((Now::read(), ahead_ms));
     }
 
-    /// Waits until the clocks have been compared, if that is needed and can be had.
+    /// Waits until the clocks have been compared, for at most `WAIT_MS_MAX`. Returns immediately if
+    /// a comparison is unnecessary or impossible.
     pub async fn compared(&self) {
         loop {
             let answered = self.answers.next();
@@ -279,7 +300,7 @@ impl ServerClock {
         !self.is_asked || Now::read().continues(lock(&self.state).settled_at)
     }
 
-    /// The dates now.
+    /// Returns the current time according to the gateway and the server.
     pub fn dates(&self) -> Dates {
         let (now, own_ms, is_synced) = (Now::read(), door::wall_ms(), (self.is_synced)());
         let state = lock(&self.state);

@@ -1,6 +1,7 @@
-//! The ends of the certificates and tokens in an uplink's files, known without a connection.
+//! Reads the expiry times of the certificates and tokens in an uplink's files, without connecting.
 //!
-//! A connection outlives its certificate, so the end would otherwise show only at the next outage.
+//! An open connection outlives its certificate, so an expiry would otherwise go unnoticed until the
+//! next reconnect.
 
 use std::time::UNIX_EPOCH;
 
@@ -9,32 +10,33 @@ use time::{Date, Month};
 
 use crate::token;
 
-/// A certificate raises an alarm so long before its end.
+/// How long before its expiry a certificate raises an alarm.
 pub const CERTIFICATE_NOTICE_MS: i64 = 30 * 86_400_000;
-/// A token raises it in this last part of its life, because one that is renewed lives only hours.
+/// A token raises an alarm in the last tenth of its lifetime. A fixed period would not suit tokens
+/// that are renewed every few hours.
 const TOKEN_NOTICE_PART: i64 = 10;
 
-/// A file whose content is valid until a known moment.
+/// A credential file with a known expiry time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Credential {
     /// The key that names the file, within the uplink's table.
     pub key: &'static str,
     /// The file.
     pub path: String,
-    /// The end of its validity, in milliseconds since 1970.
+    /// The expiry time, in milliseconds since the Unix epoch.
     pub end_ms: i64,
-    /// How long before that it raises an alarm.
+    /// How long before `end_ms` the alarm is raised.
     pub notice_ms: i64,
 }
 
-/// Each of these reads a file, and blocks for that. They give none if it cannot be used.
+/// These constructors block while they read the file, and return `None` if it is unusable.
 impl Credential {
-    /// A certificate with its issuers, which ends with the first of them that does.
+    /// Reads a certificate chain, which expires as soon as any of its certificates does.
     pub fn of_chain(key: &'static str, path: &str) -> Option<Credential> {
         Some(Self::of_certificate(key, path, ends_s(key, path)?.min()?))
     }
 
-    /// Authorities, which end with the last of them.
+    /// Reads a CA bundle, which expires once all of its certificates have.
     pub fn of_authorities(key: &'static str, path: &str) -> Option<Credential> {
         Some(Self::of_certificate(key, path, ends_s(key, path)?.max()?))
     }
@@ -48,7 +50,8 @@ impl Credential {
         }
     }
 
-    /// A secret that names its end. Its life began when the file was written.
+    /// Reads a secret that contains its own expiry time. Its lifetime is counted from the file's
+    /// modification time.
     pub fn of_secret(key: &'static str, path: &str) -> Option<Credential> {
         let text = (!path.is_empty()).then(|| door::read_secret(path))?.ok()?;
         let end_ms = secret_end_s(&text)?.saturating_mul(1000);
@@ -69,7 +72,8 @@ fn ends_s(key: &str, path: &str) -> Option<impl Iterator<Item = u64>> {
     Some(all.ok()?.into_iter().filter_map(|it| door::not_after(&it)))
 }
 
-/// The end of a JSON Web Token, of a shared access signature, or of temporary keys of AWS.
+/// Extracts the expiry time of a JSON Web Token, a shared access signature or temporary AWS
+/// credentials.
 fn secret_end_s(text: &str) -> Option<i64> {
     let of_signature = || {
         let (_, fields) = text.split_once("SharedAccessSignature ")?;

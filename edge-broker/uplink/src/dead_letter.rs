@@ -1,9 +1,9 @@
-//! Records that an uplink's server refuses for themselves, kept in the local topic `_dead_letter`.
+//! Stores records that an uplink's server rejects individually in the local topic `_dead_letter`.
 //!
-//! Each keeps key, value, headers and timestamp, and gets `edge-error`, `edge-src` and
-//! `edge-uplink`. Written at level `disk` before the uplink moves past the record. What is larger
-//! than the topic takes goes without its value, and says so: a letter that cannot be written would
-//! hold up its partition.
+//! A dead letter keeps the record's key, value, headers and timestamp, and gains the headers
+//! `edge-error`, `edge-src` and `edge-uplink`. It is written at level `disk` before the uplink
+//! moves past the record. A letter that cannot be written would block its partition, so one that is
+//! too large is stored without its value, and `edge-error` notes that.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,17 +20,20 @@ use crate::Label;
 const TOPIC: &str = edge_site::LETTERS;
 /// The header that says why the server refused a letter.
 pub const ERROR_HEADER: &str = headers::text(headers::ERROR);
-/// The header with `site/topic/partition/offset`, also of records under `central.source_headers`.
+/// The header with `site/topic/partition/offset`. With `central.source_headers`, forwarded records
+/// carry it too.
 pub const SOURCE_HEADER: &str = headers::text(headers::SOURCE);
-/// The header with the name of the uplink. Letters of older versions lack it, and are `central`'s.
+/// The header with the name of the uplink. Letters written by older versions lack it, and belong to
+/// `central`.
 pub const UPLINK_HEADER: &str = headers::text(headers::UPLINK);
-/// Size of its largest record: as much as any topic may have, because all of them end here.
+/// The topic's `max.message.bytes`. It is the largest allowed value, because records from any topic
+/// can end up here.
 const LETTER_BYTES_MAX: u32 = *MESSAGE_BYTES.end();
-/// Bytes of one append.
+/// The maximum total size of the letters that are batched into one append.
 const APPEND_BYTES_MAX: usize = 512 << 10;
 
-/// Appends the records at these offsets, each with its reason; an error says why not all are on
-/// disk. `source` is `site/topic`.
+/// Writes a dead letter for each offset and reason in `letters`. `source` is `site/topic`. After an
+/// error, some letters may not be on disk.
 pub async fn write(
     site: &Site,
     label: &Label,
@@ -75,21 +78,23 @@ pub async fn write(
     }
 }
 
-/// The topic, with room for letters; what an operator has set stays.
+/// Returns the dead-letter topic, creating it or raising its default size limit if necessary. A
+/// limit set by the operator is not changed.
 async fn target(site: &Site) -> Result<Arc<Topic>, String> {
     let key = "max.message.bytes".to_owned();
     let room = BTreeMap::from([(key, LETTER_BYTES_MAX.to_string())]);
     let topic = site.ensure_topic_with(TOPIC, &room).await;
     let topic = topic.map_err(|e| e.to_string())?;
-    // An older version made it with the default.
+    // Older versions created the topic with the default limit.
     if topic.config.max_message_bytes != TopicConfig::default().max_message_bytes {
         return Ok(topic);
     }
     Ok(site.alter_topic(TOPIC, None, &room).await.unwrap_or(topic))
 }
 
-/// Place and reason of a letter, as `s/mqtt/0/17: INVALID_RECORD`; none where it is gone. An
-/// uplink other than `central` is named, as in `s/mqtt/0/17 for aws: too large`.
+/// Describes the origin and reason of a letter, such as `s/mqtt/0/17: INVALID_RECORD`, or returns
+/// `None` if it no longer exists. An uplink other than `central` is named, as in
+/// `s/mqtt/0/17 for aws: too large`.
 pub async fn letter_at(site: &Site, tp: TopicPartition, offset: i64) -> Option<String> {
     let found = records_from(site, tp, offset).await.ok()?;
     let (_, letter) = found.records.into_iter().find(|(at, _)| *at == offset)?;
@@ -108,8 +113,9 @@ pub async fn letter_at(site: &Site, tp: TopicPartition, offset: i64) -> Option<S
 
 struct Found {
     records: Vec<(i64, Record)>,
+    /// The last offset that this lookup covers.
     last: i64,
-    /// The batch itself: the letter of what cannot be read as a record.
+    /// The raw batch, which serves as the letter for any record that cannot be decoded.
     raw: Option<Record>,
 }
 
@@ -138,7 +144,7 @@ async fn records_from(site: &Site, tp: TopicPartition, offset: i64) -> Result<Fo
     Ok(Found { records, last, raw })
 }
 
-/// Records that can be read, and the batch as it is where some cannot.
+/// Returns the records that can be decoded, and also the raw batch if some cannot.
 fn readable(batch: &RecordBatch) -> (Vec<(i64, Record)>, Option<Record>) {
     let Ok(items) = batch.records(DECOMPRESSED_BYTES_MAX) else {
         return (Vec::new(), Some(raw(batch)));
@@ -148,7 +154,7 @@ fn readable(batch: &RecordBatch) -> (Vec<(i64, Record)>, Option<Record>) {
     (records, (!whole).then(|| raw(batch)))
 }
 
-/// Without its bytes where they would not fit into an append.
+/// Wraps a batch's raw bytes in a record. The bytes are omitted if they exceed `APPEND_BYTES_MAX`.
 fn raw(batch: &RecordBatch) -> Record {
     let bytes = batch.bytes();
     Record {
@@ -159,6 +165,8 @@ fn raw(batch: &RecordBatch) -> Record {
     }
 }
 
+/// Adds the dead-letter headers to a record. To fit `bytes_max`, it drops the value first, and then
+/// the key and the original headers.
 fn letter(record: Record, label: &Label, place: &str, reason: &str, bytes_max: usize) -> Record {
     let labelled = |mut record: Record, reason: &str| {
         let headers = [

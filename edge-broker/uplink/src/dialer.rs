@@ -1,7 +1,7 @@
-//! Opens a connection to an uplink's server: the name, the socket, a proxy, and TLS.
+//! Opens a connection to an uplink's server, handling DNS, TCP, an optional proxy and TLS.
 //!
-//! Each stage fails with its own [`Stage`], so that a person knows where to look. The protocol and
-//! the login are left to the caller.
+//! Errors name the [`Stage`] that failed, to help with diagnosis. The application protocol and the
+//! login are left to the caller.
 
 mod proxy;
 mod tls;
@@ -23,10 +23,10 @@ use crate::{
     timeout::stalled, url::Server,
 };
 
-/// For a name and a socket, and for a TLS handshake in which nothing moves.
+/// The timeout for DNS resolution, for a TCP connect and for a stalled TLS handshake.
 const STAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// For a proxy, which has to resolve a name and to connect before it answers.
+/// The timeout for a proxy, which has to resolve the name and connect before it responds.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A stream with or without TLS.
@@ -42,16 +42,16 @@ pub struct Dialer {
     meter: Arc<Meter>,
 }
 
-/// A connection on which nothing has been said yet.
+/// A new connection on which no application data has been sent.
 #[non_exhaustive]
 pub struct Dialed {
-    /// The bytes in both directions.
+    /// The byte stream.
     pub stream: Box<dyn Stream>,
-    /// The counters that show whether bytes still move.
+    /// The traffic counters, used to detect a stalled connection.
     pub traffic: Arc<Traffic>,
-    /// `host:port`, for messages.
+    /// `host:port`, for error messages.
     pub address: String,
-    /// Nobody on a network can read it: it has TLS, or it leads to this machine.
+    /// Whether the connection is safe from eavesdropping, because it uses TLS or loopback.
     pub is_private: bool,
 }
 
@@ -59,7 +59,7 @@ pub struct Dialed {
 type Opened = (Metered, Arc<Traffic>, SocketAddr);
 
 impl Dialer {
-    /// A dialer whose connections all count on `meter`.
+    /// Creates a dialer that counts the traffic of all its connections in `meter`.
     pub fn new(label: Label, tls: Option<TlsOptions>, meter: Arc<Meter>) -> Self {
         let tls = tls.map(|options| tls::Tls::new(label.clone(), tls::CA_FILE, options));
         Self {
@@ -76,7 +76,8 @@ impl Dialer {
         Self { proxy, ..self }
     }
 
-    /// A dialer for another server on the same link, whose authorities `ca_key` names.
+    /// Returns a dialer with the same proxy and meter but other TLS options, for a different
+    /// server. `ca_key` is the setting that names its CA file.
     pub(crate) fn with_tls(&self, ca_key: &'static str, tls: Option<TlsOptions>) -> Self {
         Self {
             label: self.label.clone(),
@@ -86,7 +87,7 @@ impl Dialer {
         }
     }
 
-    /// The uplink that it belongs to.
+    /// The uplink that this dialer belongs to.
     pub fn label(&self) -> &Label {
         &self.label
     }
@@ -181,7 +182,7 @@ impl Dialer {
 
     /// Reads the password or key in the file that `key` names, without its final line break.
     ///
-    /// Reads the secret. This happens for each connection, so that a new secret needs no restart.
+    /// The file is read for each connection, so that a new secret needs no restart.
     pub async fn read_secret(
         &self,
         key: &str,
@@ -213,10 +214,10 @@ async fn connect(addresses: &[SocketAddr]) -> Result<(TcpStream, SocketAddr), St
     Err(last)
 }
 
-/// Small requests leave at once; a peer that goes away while nothing is asked is noticed.
+/// Disables Nagle's algorithm, and enables keepalive to detect a dead peer on an idle connection.
 ///
-/// There is no `TCP_USER_TIMEOUT`: behind a modem or tunnel that takes little at a time it ends
-/// connections whose bytes go on leaving. A caller waits for answers with [`stalled`].
+/// `TCP_USER_TIMEOUT` is not set, because over a slow modem or tunnel it closes connections that
+/// are still making progress. Callers detect missing responses with [`stalled`] instead.
 fn tune(stream: &TcpStream) {
     use rustix::net::sockopt;
     let _ = stream.set_nodelay(true);

@@ -1,6 +1,6 @@
-//! Why an uplink's server cannot be used: one variant for each stage, each with a hint.
+//! Connection errors of an uplink, classified by the stage that failed, with a hint for each.
 //!
-//! An answer about one topic or record is no error of the connection, but a state of that topic
+//! An error that concerns a single topic or record is reported as the state of that topic instead
 //! (see [`crate::TopicStatus`]).
 
 mod cause;
@@ -18,55 +18,55 @@ const QUOTE_BYTES_MAX: usize = 400;
 /// The remedy for any file of an uplink that cannot be used.
 pub(crate) const REPAIR_FILE: &str = "repair the named file; it is read again at the next try";
 
-/// How far a connection came.
+/// The stage at which a connection failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Stage {
-    /// The name has no address.
+    /// The host name could not be resolved.
     Dns,
-    /// No TCP connection.
+    /// The TCP connection could not be established.
     Tcp,
-    /// No TLS session: protocol, or a certificate nobody trusted.
+    /// The TLS handshake failed, because of a protocol error or an untrusted certificate.
     Tls,
     /// The certificate is for another name.
     TlsName,
     /// The certificate is not valid now.
     TlsDate,
-    /// Our own certificate, key or authority file.
+    /// The gateway's own certificate, key or CA file is unusable.
     LocalFile,
-    /// Our own password file.
+    /// The gateway's password file is unusable.
     PasswordFile,
     /// Authentication failed.
     Sasl,
-    /// The server answers, and cannot give what forwarding needs.
+    /// The server responded, but refused something that forwarding needs.
     Refused,
-    /// The other side does not speak the protocol as we do.
+    /// The server does not speak the expected protocol or version.
     Protocol,
     /// The connection broke while a request was in flight.
     Broken,
     /// A request got no answer in time.
     Request,
-    /// The forwarder itself ended by an error.
+    /// The forwarder itself stopped because of an internal error.
     Program,
 }
 
-/// Why the server cannot be used just now.
+/// The reason why the server is currently unusable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConnectError {
     /// The stage that failed.
     pub stage: Stage,
-    /// The cause, if it has another remedy than its stage.
+    /// A more specific cause, if the stage's usual hint does not apply.
     pub cause: Option<Cause>,
     /// `host:port`.
     pub address: String,
-    /// The cause in words.
+    /// A human-readable description of the error.
     pub reason: String,
-    /// The cluster named the address, by `advertised.listeners`; it need not be in the
-    /// configuration.
+    /// Whether the address came from the cluster's `advertised.listeners`, so that it may not
+    /// appear in the configuration.
     pub advertised: bool,
 }
 
 impl Stage {
-    /// The remedy for an error there, with the keys of this uplink.
+    /// Returns the default hint for an error at this stage, using the uplink's key names.
     fn hint(self, label: &Label) -> String {
         let own = label.key("");
         let address = label.address_key();
@@ -128,7 +128,7 @@ impl Stage {
         })
     }
 
-    /// The remedy where it differs for an MQTT broker.
+    /// Returns the hint for an MQTT broker, if it differs from the default.
     fn hint_mqtt(self, label: &Label) -> Option<String> {
         let own = label.key("");
         let address = label.address_key();
@@ -150,7 +150,7 @@ impl Stage {
         })
     }
 
-    /// The remedy where it differs for an HTTP server.
+    /// Returns the hint for an HTTP server, if it differs from the default.
     fn hint_http(self, label: &Label) -> Option<String> {
         let own = label.key("");
         let address = label.address_key();
@@ -167,7 +167,7 @@ impl Stage {
         })
     }
 
-    /// The alarm an error there belongs to.
+    /// The alarm that an error at this stage raises.
     pub(crate) fn alarm(self) -> AlarmCode {
         match self {
             Stage::Tls | Stage::TlsName | Stage::TlsDate | Stage::LocalFile => {
@@ -211,7 +211,7 @@ impl ConnectError {
         self.hint_for(&Label::central())
     }
 
-    /// The remedy, with the keys of this uplink and for its kind of server.
+    /// Returns the remedy, adapted to the uplink's key names and protocol.
     pub fn hint_for(&self, label: &Label) -> String {
         let special = match self.cause {
             Some(cause) => Some(cause.hint(label)),
@@ -232,7 +232,7 @@ impl ConnectError {
         )
     }
 
-    /// Whether the error may pass without anybody doing something.
+    /// Whether the error may clear without intervention.
     pub(crate) fn is_transient(&self) -> bool {
         match self.stage {
             Stage::Tcp => matches!(self.cause, None | Some(Cause::ProxyUnreachable)),
@@ -240,7 +240,8 @@ impl ConnectError {
         }
     }
 
-    /// There was no connection: next to nothing was sent, and nothing there needs a person.
+    /// Whether the attempt failed before a TCP connection was established. Such an attempt costs
+    /// almost no traffic, and needs no intervention at the server.
     pub fn is_early(&self) -> bool {
         matches!(self.stage, Stage::Dns | Stage::Tcp)
     }
@@ -250,7 +251,7 @@ impl ConnectError {
         self.stage.alarm().as_str()
     }
 
-    /// The end of a request: its connection broke, or nothing came in time.
+    /// Converts the I/O error of a request, such as a broken connection or a timeout.
     pub fn of_io(address: &str, error: &io::Error) -> Self {
         let stage = match error.kind() {
             // With TLS 1.3, a server refuses our certificate only after the handshake.
@@ -264,7 +265,7 @@ impl ConnectError {
         }
     }
 
-    /// The address, the stage and the cause, in the words of this uplink's protocol.
+    /// Formats the address, stage and reason, using the terms of the uplink's protocol.
     pub fn describe(&self, label: &Label) -> String {
         let what = match self.stage {
             Stage::Dns => "name not resolved",
@@ -295,14 +296,14 @@ impl fmt::Display for ConnectError {
 
 impl std::error::Error for ConnectError {}
 
-/// The words of another program, on one line and of a length that suits an alarm.
+/// Escapes and truncates a message from another program, so that it fits on one line of an alarm.
 pub fn quote(text: &str) -> String {
     let end = text.floor_char_boundary(QUOTE_BYTES_MAX);
     let cut = if end < text.len() { "…" } else { "" };
     format!("{}{cut}", door::escape(&text[..end]))
 }
 
-/// An IO error without the operating system's number, and without the names of rustls.
+/// Formats an I/O error for users, without the OS error number or rustls's internal names.
 pub fn plain_message(error: &io::Error) -> String {
     if let Some(error) = tls_error(error) {
         return words::describe(error);

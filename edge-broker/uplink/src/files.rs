@@ -1,7 +1,7 @@
-//! The files that an uplink names, looked at without a connection.
+//! Checks the files that an uplink's configuration names, without connecting.
 //!
-//! They are read at each connection; but on a link that is down nobody gets so far, and who set
-//! the gateway up has left before the message comes.
+//! Each connection reads these files, but no attempt gets that far while the link is down. Without
+//! this check, an error could go unnoticed until after the installer has left.
 
 use door::read_secret;
 
@@ -19,22 +19,23 @@ const CENTRAL_KEYS: [&str; 5] = [
 /// A file that cannot be used as it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileProblem {
-    /// The alarm that it will be once central is reached.
+    /// The alarm that the problem will raise once the server is reachable.
     pub alarm_code: &'static str,
-    /// The key that names it: in full for `[central]`, and within its table for an `[[uplink]]`.
+    /// The key that names the file: in full for `[central]`, and relative to its table for an
+    /// `[[uplink]]`.
     pub key: &'static str,
-    /// Key, what is wrong, and the file.
+    /// A message with the key, the error and the file's path.
     pub message: String,
 }
 
 impl FileProblem {
-    /// The remedy, which is that of the same problem at a connection.
+    /// The remedy, which is the same as when a connection runs into the problem.
     pub fn hint(&self) -> &'static str {
         crate::error::REPAIR_FILE
     }
 }
 
-/// Everything that is wrong with the files of TLS; reads them, and blocks for it.
+/// Checks the TLS files and returns all problems. Blocks while it reads them.
 pub fn check_tls_files(label: &Label, tls: &TlsOptions) -> Vec<FileProblem> {
     let told = |(name, message): (&str, String)| {
         let mut keys = CENTRAL_KEYS.into_iter();
@@ -49,7 +50,7 @@ pub fn check_tls_files(label: &Label, tls: &TlsOptions) -> Vec<FileProblem> {
     tls.faults(label).into_iter().filter_map(told).collect()
 }
 
-/// The problem of a file that holds a password or a shared key; reads it, and blocks for it.
+/// Checks a file that holds a password or a shared key. Blocks while it reads the file.
 pub fn check_secret_file(label: &Label, key: &'static str, path: &str) -> Option<FileProblem> {
     let why = (!path.is_empty()).then(|| read_secret(path))?.err()?;
     let message = format!("{}: {why}", label.key(key));

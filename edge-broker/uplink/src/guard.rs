@@ -1,4 +1,4 @@
-//! Keeps a panic in an uplink from ending the gateway, because devices can do without the uplink.
+//! Catches panics in an uplink, so that the gateway keeps serving its devices.
 
 use std::{panic::AssertUnwindSafe, sync::OnceLock};
 
@@ -13,7 +13,8 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Runs a task. After a panic it never resolves, so that nobody takes the work for done.
+    /// Runs a task. If it panics, the future never resolves, so that callers do not mistake the
+    /// work for complete.
     pub async fn run(&self, name: &str, work: impl Future<Output = ()>) {
         if AssertUnwindSafe(work).catch_unwind().await.is_err() {
             let why = format!("the {name} ended by an error of its own");

@@ -1,7 +1,8 @@
-//! A client of one HTTP/1.1 server, with one request in flight. It follows no redirect.
+//! An HTTP/1.1 client for a single server, with one request in flight. It does not follow
+//! redirects.
 //!
-//! A request may take as long as its bytes move. The connection is kept for the next request, and
-//! is closed by dropping the request or the client.
+//! A request times out only if its transfer stalls. The connection is reused for the next request,
+//! and is closed if the request's future or the client is dropped.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -24,30 +25,32 @@ use crate::timeout::{stalled, transit_ms};
 use crate::url::Url;
 use crate::{ConnectError, Dialer, Stage, Traffic};
 
-/// A router may forget a connection that is idle for longer, and tell neither end.
+/// How long an idle connection is reused. After that, a router may have silently dropped it.
 const IDLE_MAX: Duration = Duration::from_secs(50);
-/// A body is handed over in pieces of this size, and the head of a response has at most two.
+/// The chunk size for request bodies. The headers of a response are limited to twice this size.
 const PIECE_BYTES: usize = 16 << 10;
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
-/// The body of a response that is not needed gets this long.
+/// How long to wait for a response body that the caller does not need.
 const OPTIONAL_BODY_TIMEOUT: Duration = Duration::from_secs(2);
-/// TLS's notice of closing, and the FIN. A server that has closed first never acknowledges them.
+/// The allowance for TLS `close_notify` and the FIN, which a server that has closed first never
+/// acknowledges.
 const CLOSE_BYTES_MAX: u64 = 32;
-/// A body that has not left when its response comes is checked this often.
+/// How often to check whether the request body has been delivered, if the response arrives first.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 type Body = StreamBody<Pin<Box<dyn Stream<Item = Result<Frame<Bytes>, Infallible>> + Send>>>;
 
-/// The client.
+/// An HTTP client that holds at most one connection.
 pub struct Client {
     dialer: Dialer,
     url: Url,
     timeout: Duration,
-    /// The limit for the bodies of requests. 0 means none.
+    /// The rate limit for request bodies, or 0 for none.
     pub bytes_per_s_max: u64,
-    /// The time at which that limit lets the next body begin.
+    /// When the rate limit allows the next body to start.
     free_at: Instant,
-    /// Requests that timed out lately. Each makes it expect a slower link behind a proxy.
+    /// The number of recent timeouts. Each one extends the next timeout, in case a proxy hides a
+    /// slow link.
     timeouts: u32,
     connection: Option<Connection>,
 }
@@ -56,23 +59,24 @@ struct Connection {
     sender: SendRequest<Body>,
     traffic: Arc<Traffic>,
     used_at: Instant,
-    /// The task moves the bytes, and dropping it closes the socket.
+    /// The task that drives the connection. Dropping it closes the socket.
     task: Task<()>,
 }
 
 /// A request. The client adds `Host`, `User-Agent` and `Content-Length`.
 pub struct Request {
-    /// Such as `POST`.
+    /// The HTTP method, such as `POST`.
     pub method: &'static str,
-    /// Encoded, and with its query.
+    /// The percent-encoded path, including the query.
     pub path: String,
-    /// A later one replaces an earlier one of the same name.
+    /// The headers. A later one replaces an earlier one of the same name.
     pub headers: Vec<(String, String)>,
     /// The body.
     pub body: Bytes,
-    /// No more of the response's body is read.
+    /// The maximum number of bytes to read from the response body.
     pub response_bytes_max: usize,
-    /// If not, a response counts even if its body is cut or does not end.
+    /// Whether the response body is required. If not, a response is accepted even if its body is
+    /// truncated or never ends.
     pub needs_response_body: bool,
 }
 
@@ -82,7 +86,7 @@ pub struct Response {
     headers: HeaderMap,
     /// The body, as far as it was read.
     pub body: Vec<u8>,
-    /// Whether that is all of it.
+    /// Whether `body` is complete.
     pub is_whole: bool,
 }
 
@@ -91,9 +95,9 @@ pub struct Response {
 pub struct Unanswered {
     /// The cause.
     pub error: ConnectError,
-    /// Whether there was a connection for it.
+    /// Whether the client was connected and began to send the request.
     pub has_begun: bool,
-    /// Whether the server may have all of it, or may yet get it.
+    /// Whether the server may have received the whole request, or may still receive it.
     pub may_arrive: bool,
 }
 
@@ -136,12 +140,12 @@ impl Response {
         self.status.as_u16()
     }
 
-    /// Whether that is one of 2xx.
+    /// Whether the status is 2xx.
     pub fn is_success(&self) -> bool {
         self.status.is_success()
     }
 
-    /// The status in words, such as `404 Not Found`.
+    /// The status code with its reason phrase, such as `404 Not Found`.
     pub fn status_line(&self) -> String {
         let reason = self.status.canonical_reason().unwrap_or_default();
         format!("{} {reason}", self.status()).trim_end().into()
@@ -162,7 +166,7 @@ impl Response {
         date_s(self.header("date")?)
     }
 
-    /// The wait that the server asks for. A date counts by the server's own clock.
+    /// The `Retry-After` delay in seconds. A date is taken relative to the server's `Date` header.
     pub fn retry_after_s(&self) -> Option<u64> {
         let text = self.header("retry-after")?.trim();
         let until = || (date_s(text)? - self.date_s()?).try_into().ok();
@@ -170,13 +174,13 @@ impl Response {
     }
 }
 
-/// Whether a request can have such a header.
+/// Whether `name` and `value` form a valid HTTP header.
 pub fn is_valid_header(name: &str, value: &str) -> bool {
     HeaderName::try_from(name).is_ok() && HeaderValue::try_from(value).is_ok()
 }
 
 impl Client {
-    /// A client that gives a request up when nothing has moved for `timeout`.
+    /// Creates a client that aborts a request once no bytes have been transferred for `timeout`.
     pub fn new(dialer: Dialer, url: Url, timeout: Duration) -> Client {
         Client {
             dialer,
@@ -194,7 +198,7 @@ impl Client {
         &self.dialer
     }
 
-    /// Opens a connection for the next request, unless it has one.
+    /// Opens a connection for the next request, unless an idle one is available.
     pub fn connect(&mut self) -> BoxFuture<'_, Result<(), ConnectError>> {
         Box::pin(async move {
             self.connection = Some(match self.idle_connection() {
@@ -205,8 +209,8 @@ impl Client {
         })
     }
 
-    /// Sends a request. It may arrive twice, because a server may close a connection that was
-    /// kept just as the request comes, and the request then gets a new one.
+    /// Sends a request. If the server closes a reused connection just as the request is sent, the
+    /// request is retried on a new one, and so may arrive twice.
     pub fn send<'a>(
         &'a mut self,
         request: &'a Request,
@@ -254,7 +258,7 @@ impl Client {
             sender,
             traffic: dialed.traffic,
             used_at: Instant::now(),
-            // Its errors show in the response.
+            // Connection errors are reported through the response future.
             task: background::spawn(async move { drop(connection.await) }),
         })
     }
@@ -299,7 +303,8 @@ impl Client {
         })
     }
 
-    /// `is_taken` is set once the last piece of the body has been handed over.
+    /// Sends the request and reads the response. `is_taken` is set once the last chunk of the body
+    /// has been passed to hyper.
     async fn ask(
         &self,
         connection: &mut Connection,
@@ -329,7 +334,8 @@ impl Client {
         ) {
             response.is_whole = false;
         }
-        // A server may say 200 before it reads the body.
+        // A server may respond with 200 before it has read the body, so wait until the body is
+        // delivered.
         let moved_after = moved_before + request.body.len() as u64;
         let has_left = || {
             let traffic = &connection.traffic;
@@ -377,13 +383,13 @@ impl Client {
     }
 }
 
-/// The time that so many bytes take at a rate; none without a limit.
+/// Returns the time needed to send `bytes` at the rate limit, or zero if there is no limit.
 fn time_for(bytes: usize, bytes_per_s_max: u64) -> Duration {
     let us = (bytes as u64 * 1_000_000).checked_div(bytes_per_s_max);
     Duration::from_micros(us.unwrap_or(0))
 }
 
-/// A body in pieces, each of which comes when the rate allows it.
+/// Streams a body in chunks, paced to the rate limit.
 fn pieces(body: Bytes, bytes_per_s_max: u64, is_taken: Arc<AtomicBool>) -> Body {
     let piece_bytes = match bytes_per_s_max {
         0 => PIECE_BYTES,

@@ -1,4 +1,4 @@
-//! The name and the protocol of an uplink, so that a message names the key that is to be changed.
+//! The name and protocol of an uplink, from which error messages derive its configuration keys.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// The kind of its cursor, whose name is also the key for its server in an `[[uplink]]`.
+    /// The kind of the uplink's cursor. The kind's name is also the server key in an `[[uplink]]`.
     pub fn cursor_kind(self) -> CursorKind {
         match self {
             Protocol::Kafka => CursorKind::Kafka,

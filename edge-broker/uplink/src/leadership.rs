@@ -2,18 +2,18 @@
 
 use edge_site::Site;
 
-/// Resolves once this gateway leads the site, and at once if it does already. Safe to drop.
+/// Resolves when this gateway becomes the leader, or immediately if it already is. Cancel-safe.
 pub async fn gained(site: &Site) {
     until(site, true).await;
 }
 
-/// Resolves once this gateway does not lead the site. Safe to drop.
+/// Resolves as soon as this gateway is not the leader. Cancel-safe.
 pub async fn lost(site: &Site) {
     until(site, false).await;
 }
 
 async fn until(site: &Site, is_here: bool) {
-    // The watch comes first, so that no change between the look and the wait is missed.
+    // Create the watch first, so that a change between the check and the wait is not missed.
     let mut watch = site.watch_lead();
     while site.lead().is_here != is_here {
         watch.changed().await;

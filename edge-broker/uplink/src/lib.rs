@@ -1,7 +1,7 @@
 //! Internal to edge-broker: the parts that all kinds of uplinks share.
 //!
-//! An uplink sends the site's log to a server elsewhere. Each kind has a core and a protocol of its
-//! own, in `cloud-sync`, `bridge` and `sinks`. This package has what lies around them:
+//! An uplink sends the site's log to a remote server. Each kind has its own state machine and
+//! protocol code, in `cloud-sync`, `bridge` or `sinks`. This package provides the supporting code:
 //!
 //! | job | start at |
 //! |---|---|
@@ -64,5 +64,5 @@ pub use crate::{
 /// Milliseconds on the monotonic clock.
 pub type Ms = u64;
 
-/// The header of a command from central and of its receipt, with the id of the command.
+/// The header that carries the id of a command from central, in both the command and its receipt.
 pub const COMMAND_HEADER: &str = edge_site::headers::text(edge_site::headers::COMMAND);

@@ -1,7 +1,8 @@
-//! Bytes on the sockets of an uplink, as the operator of the link would count them.
+//! Counts the bytes on an uplink's sockets, to approximate what the network provider bills.
 //!
-//! Counted on the TCP socket, so after TLS; headers of TCP and IP are not included. The site's log
-//! keeps the sum over restarts. `kill -9` forgets at most the last ten minutes of an idle link.
+//! The count includes TLS overhead, but not TCP and IP headers. The total is stored in the site's
+//! log, so it survives restarts. `kill -9` loses at most the last ten minutes of traffic on an idle
+//! link.
 
 mod month;
 
@@ -34,17 +35,17 @@ pub struct Meter {
     reported: Mutex<Reported>,
 }
 
-/// Bytes that the site has been told.
+/// The byte counts that have already been reported to the site.
 #[derive(Debug, Default, Clone, Copy)]
 struct Reported {
-    /// The month as the site has it.
+    /// The current month's usage, as recorded by the site.
     month: LinkMonth,
     sent: u64,
     received: u64,
 }
 
 impl Meter {
-    /// Goes on with the month that the site remembers.
+    /// Resumes counting from the monthly usage stored by the site.
     pub fn resume(&self, month: LinkMonth) {
         self.reported().month = month;
     }
@@ -58,9 +59,9 @@ impl Meter {
         (of(&self.sent), of(&self.received))
     }
 
-    /// A snapshot.
+    /// Returns the current totals, and the usage for the month.
     pub fn status(&self, wall_ms: i64) -> LinkStatus {
-        // Locked first: the totals are then at least what was kept.
+        // Read `reported` first, so that the totals cannot be smaller than it.
         let reported = *self.reported();
         let (sent_bytes, received_bytes) = self.totals();
         let (sent, received) = (
@@ -79,7 +80,7 @@ impl Meter {
         }
     }
 
-    /// Bytes moved since the last call, for the site; none if none did.
+    /// Returns the traffic since the last call for the site to record, or `None` if there was none.
     pub fn take(&self, wall_ms: i64) -> Option<LinkUse> {
         let mut reported = self.reported();
         let (sent, received) = self.totals();
@@ -93,7 +94,7 @@ impl Meter {
     }
 }
 
-/// A TCP stream that counts, in total and for itself.
+/// A TCP stream that counts its bytes, both in the shared `Meter` and in its own `Traffic`.
 #[derive(Debug)]
 pub(crate) struct Metered {
     stream: TcpStream,
@@ -101,7 +102,7 @@ pub(crate) struct Metered {
     traffic: Arc<Traffic>,
 }
 
-/// Bytes of one connection: they say whether it is worth waiting for.
+/// The byte counters of one connection, used to detect whether it has stalled.
 #[derive(Debug)]
 pub struct Traffic {
     stream: TcpStream,
@@ -128,23 +129,23 @@ impl Metered {
 }
 
 impl Traffic {
-    /// Bytes that the other side's TCP has acknowledged, and those that came from it.
+    /// The number of bytes that the peer's TCP has acknowledged, plus the number received.
     ///
-    /// What was written is not yet on its way: of 180 kB in the socket, 64 kbit/s carry the last
-    /// after 22 s.
+    /// Bytes that are only in the socket buffer do not count, because 180 kB take 22 s to drain at
+    /// 64 kbit/s.
     pub fn moved_bytes(&self) -> u64 {
         let moved = self.written.load(Ordering::Relaxed) + self.received.load(Ordering::Relaxed);
         moved.saturating_sub(self.unacknowledged_bytes())
     }
 
-    /// The other side has announced that it will read nothing for so long, as a Kafka broker does
-    /// to enforce a quota. Timeouts count from the end of that.
+    /// Records that the peer will not read for `time`, as a Kafka broker announces when it enforces
+    /// a quota. Timeouts start only after that period.
     pub fn expect_silence(&self, time: Duration) {
         let mut until = door::lock(&self.silent_until);
         *until = (*until).max(Instant::now() + time);
     }
 
-    /// The silence that was expected is over.
+    /// Ends the period set by `expect_silence` early.
     pub(crate) fn end_silence(&self) {
         *door::lock(&self.silent_until) = Instant::now();
     }
@@ -153,22 +154,22 @@ impl Traffic {
         *door::lock(&self.silent_until)
     }
 
-    /// Sets whether bytes that have not left are discarded when the socket is closed, also by a
-    /// kill. Otherwise the kernel goes on sending them, possibly for minutes.
+    /// Sets whether unsent bytes are discarded when the socket is closed, including when the
+    /// process is killed. Otherwise the kernel keeps sending them, possibly for minutes.
     pub fn set_discard_at_close(&self, discards: bool) {
         let linger = discards.then_some(Duration::ZERO);
         let _ = rustix::net::sockopt::set_socket_linger(&self.stream, linger);
     }
 
-    /// Everything that was written has left.
+    /// Whether the peer's TCP has acknowledged everything that was written.
     pub fn has_left(&self) -> bool {
         self.unacknowledged_bytes() == 0
     }
 
     pub(crate) fn unacknowledged_bytes(&self) -> u64 {
         let mut bytes: libc::c_int = 0;
-        // SAFETY: it writes one integer into the one it is given; the socket is open as long as
-        // `self`. Nothing safe offers this call.
+        // SAFETY: `TIOCOUTQ` writes one `c_int` through the pointer, and the socket stays open as
+        // long as `self` lives. No safe wrapper offers this call.
         #[allow(unsafe_code)]
         let result = unsafe { libc::ioctl(self.stream.as_raw_fd(), libc::TIOCOUTQ, &mut bytes) };
         if result < 0 { 0 } else { bytes.max(0) as u64 }

@@ -1,7 +1,8 @@
-//! How many bytes may be on the way to a broker: what the link carries in four seconds.
+//! Limits the bytes in flight to a broker to what the link can carry in four seconds.
 //!
-//! More would only lie in sockets and modems, in front of an alarm of another connection; less
-//! would let a far link run empty. Nobody tells the rate of a link, so each answer does:
+//! A larger window would only queue data in sockets and modems, delaying urgent messages on other
+//! connections. A smaller one would leave a high-latency link idle. The link's rate is not known in
+//! advance, so it is estimated from each response:
 //!
 //! ```text
 //! 64 kbit/s   16 kB were on the way, 2.1 s   window 32 kB    requests of  8 to  16 kB
@@ -9,13 +10,13 @@
 //! LAN         16 kB were on the way, 2 ms    the configured maximum
 //! ```
 //!
-//! Pure arithmetic. The caller knows what is on the way, and how long it took.
+//! This module does no I/O. The caller tracks the bytes in flight and measures the time.
 
 use crate::Ms;
 
-/// How long the link may take for all that is on the way.
+/// The target time for the link to carry one full window.
 pub const WINDOW_MS: Ms = 4_000;
-/// Before anything is known: 4 s of 64 kbit/s.
+/// The initial window, which is 4 s at 64 kbit/s.
 const WINDOW_BYTES_START: usize = 32 << 10;
 const WINDOW_BYTES_MIN: usize = 8 << 10;
 
@@ -35,40 +36,42 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// A new connection begins carefully: its way may be another one.
+    /// Caps the window at its initial size for a new connection, which may take a different network
+    /// path.
     pub fn restart(&mut self) {
         self.window_bytes = self.window_bytes.min(WINDOW_BYTES_START);
     }
 
-    /// Halves the window, because a connection ended before it had carried all that was on the way.
+    /// Halves the window, after a connection has ended with data still in flight.
     pub fn slow_down(&mut self) {
         self.window_bytes = (self.window_bytes / 2).max(WINDOW_BYTES_MIN);
     }
 
-    /// Bytes that may be on the way together.
+    /// The maximum number of bytes in flight.
     pub fn window_bytes(&self) -> usize {
         self.window_bytes
     }
 
-    /// How long the link takes for so many bytes, as far as that is known.
+    /// Estimates how long the link takes to carry `bytes`.
     pub fn way_ms(&self, bytes: usize) -> Ms {
         bytes as Ms * WINDOW_MS / self.window_bytes as Ms
     }
 
-    /// Bytes of one request at most, unless it is a single record.
+    /// The maximum size of a request, unless it holds only a single record.
     pub fn request_bytes_max(&self) -> usize {
         self.window_bytes.div_ceil(2)
     }
 
-    /// Bytes of one batch to aim at: compression decides what comes out.
+    /// The target size of a batch. The actual size depends on compression.
     pub fn batch_bytes(&self) -> usize {
         self.window_bytes / 4
     }
 
-    /// Learns from an answer: so many bytes were on the way when its request had been sent, and
-    /// all of them took `way_ms`.
+    /// Updates the window from a response. `bytes` were in flight once its request had been sent,
+    /// and they took `way_ms` to deliver.
     ///
-    /// A quick answer says what the link carries at least, a slow one what it carries at most.
+    /// A fast response gives a lower bound for the link's rate, and a slow one gives an upper
+    /// bound.
     pub fn learn(&mut self, bytes: usize, way_ms: Ms, window_bytes_max: usize) {
         let carried = (bytes as u64).saturating_mul(WINDOW_MS) / way_ms.max(1);
         let carried = usize::try_from(carried).unwrap_or(usize::MAX);

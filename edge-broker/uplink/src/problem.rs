@@ -1,18 +1,18 @@
-//! A problem of an uplink, on its way to an alarm, a step of `central check`, or a command's error.
+//! The description of an uplink's problem, shared by alarms, `central check` and command errors.
 
 use alarm_codes::AlarmCode;
 
-/// Something that keeps an uplink from doing its work. Code decides by the cause and the subject,
-/// and the sentences are only shown.
+/// Something that keeps an uplink from working. Code should branch only on `cause` and `subject`,
+/// because the other fields are for display.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     /// The kind of the problem, which is also the alarm that it raises in a running gateway.
     pub cause: AlarmCode,
     /// The topic that it concerns. It is empty for a problem of the whole uplink.
     pub subject: String,
-    /// The fault, with its values.
+    /// A description of the problem, including the relevant values.
     pub message: String,
-    /// The ways to remove it.
+    /// Suggested fixes.
     pub remedies: Vec<String>,
 }
 

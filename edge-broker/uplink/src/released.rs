@@ -1,22 +1,23 @@
-//! The error of a connection as `cloud-sync` and `bridge` have released it.
+//! The connection error type in the released APIs of `cloud-sync` and `bridge`.
 //!
-//! All its fields are public, so it cannot get the cause that [`crate::ConnectError`] has.
+//! All its fields are public, so adding the `cause` field of [`crate::ConnectError`] would be a
+//! breaking change.
 
 use std::{fmt, io, sync::OnceLock};
 
 use crate::{Label, Stage};
 
-/// Why the server cannot be used just now.
+/// The reason why the server is currently unusable.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConnectError {
     /// The stage that failed.
     pub stage: Stage,
     /// `host:port`.
     pub address: String,
-    /// The cause in words.
+    /// A human-readable description of the error.
     pub reason: String,
-    /// The cluster named the address, by `advertised.listeners`; it need not be in the
-    /// configuration.
+    /// Whether the address came from the cluster's `advertised.listeners`, so that it may not
+    /// appear in the configuration.
     pub advertised: bool,
 }
 
@@ -44,7 +45,7 @@ impl ConnectError {
         crate::ConnectError::new(stage, address, reason).into()
     }
 
-    /// The end of a request: its connection broke, or nothing came in time.
+    /// Converts the I/O error of a request, such as a broken connection or a timeout.
     pub fn of_io(address: &str, error: &io::Error) -> Self {
         crate::ConnectError::of_io(address, error).into()
     }
@@ -56,14 +57,14 @@ impl ConnectError {
 
     /// The remedy for the uplink `central`.
     pub fn hint(&self) -> &'static str {
-        // The text has to outlive the error, so each one is made once and kept.
+        // The result must be `'static`, so each possible hint is built once and cached.
         const COUNT: usize = 2 * (Stage::Program as usize + 1);
         static HINTS: [OnceLock<String>; COUNT] = [const { OnceLock::new() }; COUNT];
         let slot = &HINTS[2 * self.stage as usize + usize::from(self.advertised)];
         slot.get_or_init(|| self.internal().hint())
     }
 
-    /// The remedy, with the keys of this uplink and for its kind of server.
+    /// Returns the remedy, adapted to the uplink's key names and protocol.
     pub fn hint_for(&self, label: &Label) -> String {
         self.internal().hint_for(label)
     }
@@ -78,7 +79,7 @@ impl ConnectError {
         self.internal().alarm_code()
     }
 
-    /// The address, the stage and the cause, in the words of this uplink's protocol.
+    /// Formats the address, stage and reason, using the terms of the uplink's protocol.
     pub fn describe(&self, label: &Label) -> String {
         self.internal().describe(label)
     }

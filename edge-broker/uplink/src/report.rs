@@ -12,14 +12,14 @@ pub struct Report {
     pub status: CentralStatus,
     /// Whether records that are sent now arrive exactly once. If not, `status.guarantee` holds.
     pub exactly_once: bool,
-    /// Records that were sent again without proof that the server lacked them.
+    /// The number of records that were resent although the server may already have had them.
     pub perhaps_twice: u64,
     /// Alarms beyond those that follow from `status`.
     pub alarms: Vec<Alarm>,
     /// The topics that wait because the server refuses their next messages.
     #[doc(hidden)]
     pub blocked: Vec<String>,
-    /// Facts that are no faults, and that `status` shows with the uplink.
+    /// Informational notes that `status` shows with the uplink.
     pub notes: Vec<String>,
 }
 
@@ -42,13 +42,13 @@ impl Report {
     }
 }
 
-/// An alarm that stands as long as the reports name it.
+/// An alarm that stays active for as long as the uplink's reports include it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Alarm {
     /// The code, such as `central.quota`.
     pub code: &'static str,
-    /// The cause, with its values.
+    /// A description of the cause, including the relevant values.
     pub message: String,
     /// The remedy.
     pub hint: String,

@@ -1,15 +1,16 @@
-//! The part of each kind of uplink in sending records behind its cursor again.
+//! The interface that each kind of uplink implements to resend records that its cursor has already
+//! passed.
 //!
-//! The job that selects the records and stores its progress is the same for all kinds, and is in
-//! the package `admin`. It runs at the leader, beside live forwarding, and has one chunk in flight.
+//! The job that selects the records and stores its progress is shared by all kinds, and is in the
+//! `admin` package. It runs on the leader alongside live forwarding, with one chunk in flight.
 
 use std::{ops::Range, pin::Pin, sync::Arc, sync::Mutex};
 
 use edge_site::{Record, RecordBatch, Topic, TopicPartition};
 use smol::channel::{Receiver, Sender, bounded};
 
-/// The answer of a [`Resender`]. An error says why there is none now, and the job asks again after
-/// a backoff. The job may drop the future at any time, and then drops the resender, too.
+/// The future returned by a [`Resender`]. After an error, the job retries with backoff. The job may
+/// drop the future at any time, and then drops the resender too.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send + 'a>>;
 
 /// A committed record that the uplink's cursor has passed.
@@ -21,7 +22,7 @@ pub struct Stored {
     pub record: Record,
     /// The record's timestamp as it is stored.
     pub stored_ms: i64,
-    /// The batch that holds it, or none if only the copy in `_dead_letter` is left.
+    /// The batch that holds the record, or `None` if only the copy in `_dead_letter` is left.
     pub batch: Option<RecordBatch>,
 }
 
@@ -39,29 +40,29 @@ pub struct Chunk {
 /// The result for one record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// The server has acknowledged it.
+    /// The server has acknowledged the record.
     Delivered,
     /// The record was left out, because it would replace a newer value.
     Superseded,
-    /// Live forwarding would leave it out as well, for example because it has expired.
+    /// Live forwarding would also skip the record, for example because it has expired.
     Skipped,
-    /// The server rejects this very record, for this reason.
+    /// The server rejects this particular record, for the given reason.
     Refused(String),
 }
 
 /// Whether a record that is sent again can replace another one at the server.
 #[derive(Debug, Clone, Default)]
 pub struct Compaction {
-    /// The topic is known to be compacted, here or there.
+    /// Whether the topic is known to be compacted, locally or on the server.
     pub is_on: bool,
     /// The reason why a newer value at the server cannot be ruled out, with the remedy.
     pub doubt: Option<String>,
 }
 
-/// Sends records again through one uplink. It is cheap to make, and connects when it has to.
+/// Resends records through one uplink. It is cheap to create, and connects on demand.
 pub trait Resender: Send + Sync {
-    /// Sends the records as live forwarding would, and returns the outcomes of the first ones, at
-    /// least one. The others come again. It moves no cursor, and writes no dead letter.
+    /// Sends the records as live forwarding would, and returns the outcomes for a non-empty prefix
+    /// of them. The job passes the rest in again. This moves no cursor and writes no dead letters.
     fn send<'a>(&'a mut self, chunk: &'a Chunk) -> Answer<'a, Vec<Outcome>>;
 
     /// Whether the last request of `send` got no answer, and could still be stored after live
@@ -78,8 +79,8 @@ pub trait Resender: Send + Sync {
         })))
     }
 
-    /// The server's offsets of a partition, from its first record that is not older than `since_ms`
-    /// to its end. There are none at a server that has no log.
+    /// Returns the server's offset range for a partition, from its first record that is not older
+    /// than `since_ms` to its end. The range is empty if the server has no log.
     fn offsets_there<'a>(
         &'a mut self,
         _topic: &'a Topic,
@@ -89,7 +90,7 @@ pub trait Resender: Send + Sync {
         Box::pin(std::future::ready(Ok(0..0)))
     }
 
-    /// The server's next batches from one of those offsets on.
+    /// Fetches batches from the server, starting at an offset in the range from `offsets_there`.
     fn fetch<'a>(
         &'a mut self,
         _topic: &'a Topic,
@@ -104,8 +105,9 @@ pub trait Resender: Send + Sync {
         false
     }
 
-    /// The ascending local offsets that count as delivered and that the server lacks, from the
-    /// first record that is not older than `since_ms`. None if the server cannot be read back.
+    /// Returns, in ascending order, the local offsets that count as delivered but are missing from
+    /// the server. The search starts at the first record that is not older than `since_ms`. Returns
+    /// `None` if the server cannot be read back.
     fn missing(
         &mut self,
         _tp: TopicPartition,
@@ -114,11 +116,11 @@ pub trait Resender: Send + Sync {
         None
     }
 
-    /// The gate that live forwarding passes.
+    /// Returns the gate with which the job pauses live forwarding.
     fn gate(&self) -> Gate;
 
-    /// The local MQTT topic of a record, whatever the uplink's filters are. None if no filter
-    /// could make the uplink send it.
+    /// Returns a record's local MQTT topic regardless of the uplink's filters, or `None` if no
+    /// filter could make the uplink send the record.
     fn mqtt_topic(&self, _topic: &Topic, _stored: &Stored) -> Option<Vec<u8>> {
         None
     }
@@ -126,8 +128,9 @@ pub trait Resender: Send + Sync {
 
 /// Keeps new records of a compacted partition from overtaking older ones that are sent again.
 ///
-/// Live forwarding passes the gate after each read. So once the gate is closed, all records that
-/// can reach the server before it opens are in the log, where the job looks for newer values.
+/// Live forwarding calls `pass` after each read. Any record that reaches the server while the gate
+/// is closed was therefore already in the log when it closed, so the job finds it when it checks
+/// for newer values.
 #[derive(Debug, Clone, Default)]
 pub struct Gate(Arc<Mutex<Option<Closure>>>);
 
@@ -141,14 +144,14 @@ pub struct ClosedGate {
 }
 
 impl Gate {
-    /// Closes the gate for one partition. It is closed for one at a time.
+    /// Closes the gate for one partition. Only one partition can be paused at a time.
     pub fn close(&self, tp: TopicPartition) -> ClosedGate {
         let (opens, opened) = bounded(1);
         *door::lock(&self.0) = Some((tp, opened));
         ClosedGate { _opens: opens }
     }
 
-    /// Waits until records of a partition that were just read may be sent. Safe to drop.
+    /// Waits until the records just read from a partition may be sent. Cancel-safe.
     pub async fn pass(&self, tp: TopicPartition) {
         let closure = door::lock(&self.0).clone();
         if let Some((_, opened)) = closure.filter(|(closed, _)| *closed == tp) {

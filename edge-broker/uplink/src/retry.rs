@@ -1,18 +1,23 @@
-//! How long to wait before a connection is tried again.
+//! Computes the backoff between connection attempts.
 //!
-//! A try that ends before there is a TCP connection costs about a hundred bytes, and its success is
-//! how the return of central is noticed: it is repeated every 5 s at least. So an outage costs
-//! about 30 bytes a second for each configured address. One that came further costs
-//! kilobytes of TLS and login, and somebody has to repair something: it may wait longer. The two
-//! are counted apart, so that an hour of refused connections does not make the first failure behind
-//! it wait, and a lost packet does not speed up a wrong password.
+//! An attempt that fails *early*, before a TCP connection exists, costs about a hundred bytes.
+//! Retrying is the only way to notice that the server is back, so it is repeated at least every 5
+//! s. An outage then costs about 30 bytes a second for each configured address.
+//!
+//! An attempt that fails *late* costs kilobytes for TLS and login, and usually needs a manual fix,
+//! so its backoff may be longer.
+//!
+//! The two kinds are counted separately, so that an hour of refused connections does not lengthen
+//! the wait after the first late failure, and a lost packet does not speed up retries with a wrong
+//! password.
 
 use crate::Ms;
 
-/// The longest wait after an early end is this part of `retry_ms_max`: 5 s of the default 30.
+/// `retry_ms_max` is divided by this to give the longest wait after an early failure, which is 5 s
+/// for the default of 30 s.
 const EARLY_PART: Ms = 6;
 
-/// Tries in a row that failed, of one connection.
+/// The numbers of consecutive early and late failures of one connection.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Tries {
     early: u32,
@@ -20,7 +25,7 @@ pub struct Tries {
 }
 
 impl Tries {
-    /// One more failed.
+    /// Records a failed attempt.
     pub fn failed(&mut self, early: bool) {
         let count = if early {
             &mut self.early
@@ -30,18 +35,18 @@ impl Tries {
         *count = count.saturating_add(1);
     }
 
-    /// Whether a try has failed.
+    /// Whether any attempt has failed.
     pub fn any(&self) -> bool {
         self.early > 0 || self.late > 0
     }
 
-    /// Whether all that is known is that nobody answers.
+    /// Whether there have been failures, and all of them were early.
     pub fn only_early(&self) -> bool {
         self.early > 0 && self.late == 0
     }
 }
 
-/// Waits that double with each failure, with jitter that is repeatable from a seed.
+/// Exponential backoff, with jitter that is deterministic for a given seed.
 #[derive(Debug, Default)]
 pub struct Backoff {
     ms_min: Ms,
@@ -50,7 +55,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// Waits from `retry_ms_min` to `retry_ms_max`.
+    /// Creates a backoff that grows from `ms_min` to `ms_max`.
     pub fn new(ms_min: Ms, ms_max: Ms, seed: u64) -> Self {
         Self {
             ms_min,
@@ -59,7 +64,7 @@ impl Backoff {
         }
     }
 
-    /// The wait after so many failures in a row.
+    /// Returns the delay after `failures` consecutive failures.
     pub fn wait(&mut self, failures: u32) -> Ms {
         self.wait_within(failures, self.ms_max)
     }
@@ -70,22 +75,25 @@ impl Backoff {
         wait / 2 + self.random_below(wait / 2 + 1)
     }
 
-    /// The wait after so many failures in a row, without jitter.
+    /// Returns the delay after `failures` consecutive failures, without jitter.
     pub fn doubled(ms_min: Ms, ms_max: Ms, failures: u32) -> Ms {
         (ms_min << failures.saturating_sub(1).min(20)).min(ms_max)
     }
 
-    /// The wait that keeps the repeats of so many refused bytes at 22 MB a day, or 29 with jitter.
+    /// Returns the delay that limits retries of a rejected request of `bytes` to 22 MB a day, or 29
+    /// MB with jitter.
     pub fn for_bytes(bytes: usize) -> Ms {
         bytes as Ms * 4
     }
 
-    /// The longest wait for a fault of this age, so that data flows soon after its repair.
+    /// Returns the maximum delay for a fault that has lasted `age_ms`, so that forwarding resumes
+    /// soon after it is fixed.
     pub fn for_age(age_ms: Ms) -> Ms {
         (age_ms / 10).max(60_000)
     }
 
-    /// The wait after a connection that failed, `early` if that was before there was a socket.
+    /// Returns the delay after a failed attempt. `early` means that no TCP connection was
+    /// established.
     pub fn wait_after(&mut self, tries: Tries, early: bool) -> Ms {
         if early {
             self.wait_within(tries.early, (self.ms_max / EARLY_PART).max(self.ms_min))

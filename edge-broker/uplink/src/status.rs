@@ -1,29 +1,30 @@
-//! Figures about an uplink, for `edge-broker status` and the metrics.
+//! The status of an uplink, for `edge-broker status` and the metrics.
 //!
-//! A snapshot, copied out; nothing here is live. Times are milliseconds on the monotonic clock
-//! of this process where they end in `_mono_ms`, and durations otherwise.
+//! These types are snapshots and do not update. Fields ending in `_mono_ms` are instants on this
+//! process's monotonic clock. Other times are durations unless stated otherwise.
 
 use edge_site::state::INCARNATION_JUMP;
 use serde::{Deserialize, Serialize};
 
 use crate::{ConnectError, Label, Stage};
 
-/// Everything there is to say about forwarding at one moment.
+/// A snapshot of an uplink's forwarding state.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct CentralStatus {
-    /// False without bootstrap addresses: nothing is forwarded and nothing is wrong.
+    /// Whether there are bootstrap addresses. Without them nothing is forwarded, which is not an
+    /// error.
     pub configured: bool,
-    /// A broker answers. With `failure` beside it, not everything goes.
+    /// Whether any broker responds. If `failure` is also set, forwarding works only in part.
     pub reachable: bool,
-    /// How long everything has gone, or something has not.
+    /// How long forwarding has been in its current state, either working or failing.
     pub since_ms: u64,
-    /// The reason why something does not go.
+    /// The reason why some or all records cannot be forwarded.
     pub failure: Option<Failure>,
-    /// Milliseconds until the next try, while something fails.
+    /// The time until the next attempt, if there is a failure.
     pub next_try_ms: Option<u64>,
-    /// The promise for records sent now.
+    /// The delivery guarantee for records that are sent now.
     pub guarantee: Guarantee,
-    /// Central refuses the stamps of this gateway's clock.
+    /// Set while central rejects this gateway's timestamps.
     pub clock: Option<ClockRefusal>,
     /// Every forwarded topic, by local name.
     pub topics: Vec<TopicStatus>,
@@ -40,22 +41,22 @@ pub struct CentralStatus {
 }
 
 settings::choice! {
-    /// The promise of forwarding.
+    /// The delivery guarantee of forwarding.
     #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
     pub enum Guarantee {
-        /// Nothing is lost; a crash of the gateway may repeat the newest records.
+        /// No records are lost, but a gateway crash may duplicate the most recent ones.
         #[default]
         AtLeastOnce = "at-least-once",
-        /// The same, but the cluster refuses idempotent producers: a lost answer repeats records
-        /// too.
+        /// Like `AtLeastOnce`, but a lost response also duplicates records, because the cluster
+        /// refuses idempotent producers.
         AtLeastOnceWithoutIdempotence = "at-least-once-without-idempotence",
     }
 }
 
-/// One failure on the way to central.
+/// A failure to reach or use the uplink's server.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Failure {
-    /// How far it came.
+    /// The stage at which the connection failed.
     pub stage: Stage,
     /// The cause, with the address.
     pub message: String,
@@ -63,12 +64,12 @@ pub struct Failure {
     pub hint: String,
     /// The alarm it raises.
     pub code: &'static str,
-    /// Failures since it last worked.
+    /// The number of failed attempts since the last success.
     pub tries: u64,
 }
 
 impl Failure {
-    /// The failure of an uplink after so many tries.
+    /// Creates a failure from the latest error and the number of failed attempts.
     pub fn new(error: &ConnectError, tries: u64, label: &Label) -> Self {
         let mut problem = error.problem(label);
         if error.is_transient() {
@@ -84,35 +85,37 @@ impl Failure {
     }
 }
 
-/// By central's clock the one here is wrong: records wait.
+/// Central rejects records because the gateway's clock disagrees with its own, so they are held
+/// back.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClockRefusal {
-    /// For how long that has been so.
+    /// How long central has been rejecting the timestamps.
     pub since_ms: u64,
-    /// The earliest and the latest stamp that central took when it refused last, where it said so.
+    /// The earliest and latest timestamps that central would accept, if its last rejection stated
+    /// them.
     pub taken_ms: Option<(i64, i64)>,
 }
 
 /// One forwarded topic.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicStatus {
-    /// Its local name.
+    /// The topic's local name.
     pub topic: String,
-    /// Its name in the central cluster.
+    /// The topic's name in the central cluster.
     pub central_topic: String,
-    /// Its state.
+    /// The forwarding state.
     pub state: TopicState,
-    /// Why it is parked or waits, in words, with the remedy.
+    /// Why the topic is parked or waiting, with the remedy.
     pub reason: Option<String>,
-    /// How long it has been parked.
+    /// How long the topic has been parked.
     pub parked_ms: Option<u64>,
-    /// Until a parked topic is tried again by itself.
+    /// The time until a parked topic is retried automatically.
     pub retry_in_ms: Option<u64>,
-    /// Committed here, not yet acknowledged there.
+    /// The number of records that are committed locally but not yet acknowledged by central.
     pub waiting_records: u64,
-    /// Acknowledged by central since start.
+    /// The number of records that central has acknowledged since the start.
     pub forwarded_records: u64,
-    /// Per partition: the next offset to be acknowledged.
+    /// Each partition, with the next offset to be acknowledged.
     pub forwarded: Vec<(u32, i64)>,
 }
 
@@ -120,44 +123,46 @@ settings::choice! {
     /// State of one topic.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
     pub enum TopicState {
-        /// Nothing waits.
+        /// There are no records to send.
         Idle = "idle",
-        /// Records wait for the link, their linger or their turn.
+        /// Records are waiting for the link, for their linger time or for other topics.
         Waiting = "waiting",
-        /// Records are on their way.
+        /// Records are in flight.
         Sending = "sending",
-        /// Some cannot go now: a broker, a leader or replicas are missing. Tried again within
-        /// seconds.
+        /// Some records cannot be sent, because a broker, a leader or replicas are unavailable.
+        /// They are retried within seconds.
         HeldUp = "held-up",
-        /// Refused by central; tried again later, others go on.
+        /// Central rejects the topic. It is retried later, and other topics are not affected.
         Parked = "parked",
     }
 }
 
-/// Bytes on the sockets to central, after TLS.
+/// The traffic on the uplink's sockets, including TLS overhead.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkStatus {
-    /// Sent since start.
+    /// Bytes sent since the start.
     pub sent_bytes: u64,
-    /// Received since start.
+    /// Bytes received since the start.
     pub received_bytes: u64,
-    /// Sent and received in this calendar month (UTC), over restarts.
+    /// Bytes sent and received in this calendar month (UTC), across restarts.
     pub month_bytes: u64,
-    /// The month's total at the rate seen so far; none while the clock is not right.
+    /// The projected total for the month, or `None` during the first day of counting or while the
+    /// clock is wrong.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub month_projected_bytes: Option<u64>,
-    /// `central.link_gb_per_month_max` in bytes; none without a budget.
+    /// `central.link_gb_per_month_max` in bytes, or `None` if there is no budget.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub month_bytes_max: Option<u64>,
 }
 
-/// Whether the jump of a restore or a loss lies between two offsets.
+/// Whether the range between two offsets includes the large jump that follows a restore or a data
+/// loss.
 pub fn is_jump(from: i64, to: i64) -> bool {
     to - from >= INCARNATION_JUMP / 2
 }
 
-/// The records that a partition has at most from an uplink's mark to its end. The jump of the
-/// offsets after a restore or a loss does not count.
+/// Returns an upper bound for the number of records between an uplink's position `mark` and the
+/// partition's `end`. Offset jumps after a restore or a data loss are not counted.
 pub fn records_between(mark: i64, end: i64) -> u64 {
     ((end - mark).max(0) % INCARNATION_JUMP) as u64
 }

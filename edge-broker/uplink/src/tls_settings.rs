@@ -1,7 +1,7 @@
-//! The rows of `[uplink.tls]` that are the same for every kind of uplink.
+//! The `[uplink.tls]` settings that all kinds of uplink share.
 
-/// `settings!` with these rows. Those that speak of the server are the caller's: `server_name`,
-/// `pinned_cert_file` and `legacy_certificates`.
+/// Wraps `settings!` and adds the shared TLS settings. The caller declares those whose descriptions
+/// depend on the kind of server: `server_name`, `pinned_cert_file` and `legacy_certificates`.
 #[macro_export]
 macro_rules! tls_settings {
     ($(#[$doc:meta])* pub struct $name:ident $({ $($first:tt)* })? with files { $($own:tt)* }) => {

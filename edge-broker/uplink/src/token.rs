@@ -1,11 +1,12 @@
-//! Bearer tokens for a login by OAUTHBEARER, from one of four sources.
+//! Obtains bearer tokens for SASL OAUTHBEARER from a token server, an Amazon MSK signature, a file
+//! or a command.
 //!
-//! All connections of an uplink share one token, which is renewed after four fifths of its life. A
-//! file is read and a signature is made for each connection, because neither costs anything.
+//! All connections of an uplink share one token, which is renewed after four fifths of its
+//! lifetime. Tokens from a file or a signature are cheap to obtain, so they are not reused.
 //!
-//! A token's life is `expires_in`, else what the token itself says, else a minute. If a renewal
-//! fails, the old token serves until it ends. A command has 30 seconds and may print 64 KiB.
-//! Neither a secret nor a token leaves the machine without TLS.
+//! The lifetime comes from `expires_in` or the token's own claims, and defaults to a minute. If a
+//! renewal fails, the old token is used until it expires. A command may run for 30 seconds and
+//! print 64 KiB. Secrets and tokens never leave the machine without TLS.
 
 mod command;
 pub mod msk;
@@ -36,7 +37,7 @@ pub enum TokenSource {
     Server(ClientCredentials),
     /// A signature for Amazon MSK.
     Msk(msk::Signer),
-    /// A file that somebody else keeps current.
+    /// A file that another program keeps up to date.
     File(String),
     /// A program and its arguments.
     Command(Vec<String>),
@@ -45,7 +46,7 @@ pub enum TokenSource {
 /// The tokens of one uplink.
 pub struct Tokens {
     source: TokenSource,
-    /// Locked while a token is fetched, so that the connections to all brokers ask only once.
+    /// Locked while a token is fetched, so that concurrent connections share one request.
     cached: Mutex<Option<CachedToken>>,
 }
 
@@ -56,13 +57,14 @@ struct CachedToken {
 }
 
 impl Tokens {
-    /// Asks nobody yet.
+    /// Creates an empty cache. The first token is fetched on demand.
     pub fn new(source: TokenSource) -> Self {
         let cached = Mutex::new(None);
         Self { source, cached }
     }
 
-    /// A token for the connection to `address`. A token server is reached as `dialer` would.
+    /// Returns a token for the connection to `address`. Requests to a token server use the proxy
+    /// and meter of `dialer`.
     pub async fn get(&self, dialer: &Dialer, address: &str) -> Result<String, ConnectError> {
         let mut cached = self.cached.lock().await;
         let asked_at = Instant::now();
@@ -101,7 +103,7 @@ impl Tokens {
             .take_if(|cached| cached.text == token);
     }
 
-    /// An error says from where there is no token, and why.
+    /// Fetches a new token. The error names the source and the reason.
     async fn fetch(&self, dialer: &Dialer) -> Result<Token, String> {
         let from = |key| move |why| format!("from {}: {why}", dialer.label().key(key));
         match &self.source {
@@ -132,7 +134,7 @@ impl fmt::Debug for Tokens {
     }
 }
 
-/// The end of a JSON Web Token in a file, in seconds since 1970.
+/// Returns the expiry time of the JSON Web Token in `text`, in Unix seconds.
 pub(crate) fn end_s(text: &str) -> Option<i64> {
     Token::parse(text, 0).ok()?.end_s()
 }

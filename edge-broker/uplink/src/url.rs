@@ -1,32 +1,32 @@
-//! The parts of a URL, and percent-encoding. Pure.
+//! URL parsing and percent-encoding.
 
 use std::fmt::{self, Write};
 
 /// The URL of a server or of a proxy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Url {
-    /// In small letters.
+    /// The scheme, in lower case.
     pub scheme: String,
-    /// Decoded; empty if there is none.
+    /// The percent-decoded user name, or empty if there is none.
     pub user: String,
     /// The host and the port.
     pub server: Server,
-    /// With its query; at least `/`.
+    /// The path and query. It always starts with `/`.
     pub path: String,
 }
 
-/// A host and a port, shown as they stand in a URL.
+/// A host and a port. `Display` formats them as in a URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Server {
-    /// A name or an address.
+    /// A host name or an IP address.
     pub host: String,
-    /// The port, also if the URL leaves it out.
+    /// The port, or the scheme's default if the URL omits it.
     pub port: u16,
 }
 
 impl Url {
-    /// Reads a URL with one of these schemes, each with its default port. An error is the rest of a
-    /// sentence about the key. It never quotes the text, which may have a password in it.
+    /// Parses a URL. `schemes` lists the allowed schemes with their default ports. An error message
+    /// is phrased to follow the key's name, and never quotes the URL, which may contain a password.
     pub fn parse(text: &str, schemes: &[(&str, u16)], example: &str) -> Result<Url, String> {
         let wrong = |what: &str| format!("{what}: write it as in {example:?}");
         let split = text.trim().split_once("://");
@@ -68,7 +68,7 @@ impl Url {
         self.scheme == "https"
     }
 
-    /// The value of the header `Host`, which leaves out the usual port.
+    /// The value of the `Host` header, which omits the default port.
     pub fn host_header(&self) -> String {
         let usual_port = if self.is_https() { ":443" } else { ":80" };
         let server = self.server.to_string();
@@ -104,7 +104,7 @@ pub fn percent_encode(text: &[u8]) -> String {
     encoded
 }
 
-/// Undoes [`percent_encode`]. Bytes that are no UTF-8 are replaced.
+/// Reverses [`percent_encode`]. Invalid UTF-8 is replaced.
 pub fn percent_decode(mut text: &[u8]) -> String {
     let mut decoded = Vec::with_capacity(text.len());
     while let Some((first, rest)) = text.split_first() {

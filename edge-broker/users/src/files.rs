@@ -1,9 +1,9 @@
-//! The files with users and rights that `[mqtt]` and its listeners name, read again when they
-//! change.
+//! Loads the password and ACL files that `[mqtt]` and its listeners name, and reloads them when
+//! they change.
 //!
-//! A file that cannot be used changes nothing: its users and rules of before go on. Where there are
-//! none, at the start, nobody logs in or has rights by it. The gateway itself starts all the same:
-//! it may stand where nobody comes by for weeks.
+//! If a file becomes unusable, its previous users and rules stay in effect. If it is unusable at
+//! start-up, it grants no logins or rights. The gateway still starts, because it may be unattended
+//! for weeks.
 
 mod file;
 mod normal_form;
@@ -15,33 +15,33 @@ use door::rights::Realm;
 
 use self::file::{Contents, File, Passwords};
 
-/// All files. One that several listeners name is read once.
+/// All password and ACL files. A file that several listeners name is read only once.
 pub(super) struct Files {
     pub(super) mqtt: MqttConfig,
     passwords: Vec<File<Passwords>>,
     access: Vec<File<AccessFile>>,
 }
 
-/// A user that stands in a password file.
+/// A user from a password file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileUser {
     /// The user's name.
     pub name: String,
     /// The first setting that names the file.
     pub key: String,
-    /// The realm of the first listener at which it can log in.
+    /// The realm of the first listener at which the user can log in.
     pub realm: Realm,
 }
 
-/// Reads the files as a gateway does at its start. Gives the setting and the mistake of each one
-/// that would raise an alarm.
+/// Reads the files as a gateway does at start-up. Returns the setting and error message for each
+/// file that would raise an alarm.
 pub fn check_files(mqtt: &MqttConfig) -> Vec<(String, String)> {
     let mut files = Files::of(mqtt);
     files.read_changed();
     files.problems()
 }
 
-/// Things in the files that are valid, and probably not what their author meant.
+/// Returns warnings about entries that are valid but probably not what their author meant.
 pub fn doubts(mqtt: &MqttConfig) -> Vec<String> {
     let mut files = Files::of(mqtt);
     files.read_changed();
@@ -79,17 +79,18 @@ impl Files {
         add(&mut self.access, section, access);
     }
 
+    /// Whether the configuration names any file.
     pub(super) fn are_named(&self) -> bool {
         !self.passwords.is_empty() || !self.access.is_empty()
     }
 
-    /// The next check reads them as if they were new.
+    /// Makes the next check reread all files, even if they are unchanged.
     pub(super) fn forget(&mut self) {
         self.passwords.iter_mut().for_each(File::forget);
         self.access.iter_mut().for_each(File::forget);
     }
 
-    /// The setting and the mistake of each file that has one.
+    /// Returns the setting and error message for each file that has an error.
     pub(super) fn problems(&self) -> Vec<(String, String)> {
         let of_passwords = self.passwords.iter().filter_map(File::problem);
         let of_access = self.access.iter().filter_map(File::problem);
@@ -113,16 +114,17 @@ impl Files {
         users
     }
 
-    /// Takes over those that changed. Blocks.
+    /// Rereads the files that have changed, and updates `accounts`. Blocks.
     pub(super) fn read(&mut self, accounts: &Accounts) {
-        // Without any file, the accounts still have to learn the realms.
+        // Publish even if there are no files, because the accounts need the listeners' realms.
         if !self.read_changed() && self.are_named() {
             return;
         }
         self.publish(accounts);
     }
 
-    /// Takes the place of `before`. A file that cannot be used now keeps what was read of it there.
+    /// Prepares to replace `before`. A file that is unusable now inherits its contents from
+    /// `before`.
     pub(super) fn succeed(&mut self, before: &Files) {
         for file in &mut self.passwords {
             file.inherit(find(&before.passwords, &file.path));
@@ -132,7 +134,7 @@ impl Files {
         }
     }
 
-    /// Gives the accounts the contents of the files.
+    /// Updates `accounts` with the contents of the files.
     pub(super) fn publish(&self, accounts: &Accounts) {
         let mqtt = &self.mqtt;
         let common = self.contents([&mqtt.password_file, &mqtt.acl_file]);
@@ -149,14 +151,15 @@ impl Files {
         });
     }
 
-    /// True if any of them was read.
+    /// Rereads the files that have changed, and returns whether there were any.
     pub(super) fn read_changed(&mut self) -> bool {
         let passwords = self.passwords.iter_mut().map(File::read_if_changed);
         let access = self.access.iter_mut().map(File::read_if_changed);
         passwords.chain(access).filter(|is_read| *is_read).count() > 0
     }
 
-    /// An empty file stands in for one that has never been read.
+    /// Returns the contents of a password file and an ACL file. One that has never been read
+    /// successfully counts as empty.
     fn contents(&self, [passwords, access]: [&str; 2]) -> accounts::Files {
         let (passwords, access) = (find(&self.passwords, passwords), find(&self.access, access));
         let mut files = accounts::Files::default();
@@ -167,7 +170,8 @@ impl Files {
         files
     }
 
-    /// Whether its access file has rules for users whom no file and no certificate can prove.
+    /// Whether the listener's ACL file has per-user rules, although the listener has no password
+    /// file or client CA to authenticate those users.
     fn cannot_tell_users_at(&self, listener: &ListenerConfig) -> bool {
         let [passwords, access] = self.mqtt.files_of(listener);
         let rules = find(&self.access, access).and_then(|file| file.contents.as_ref());

@@ -30,8 +30,8 @@ pub use table::Table;
 pub const USERS: &str = "_users";
 /// The topic of the log that holds groups.
 const GROUPS: &str = "_groups";
-/// The topic of the log that holds quotas. They are apart from the accounts, so that setting one
-/// changes no right, and so that a gateway of an older version still reads every account.
+/// The topic of the log that holds quotas. They are stored separately from the accounts, so that
+/// setting one changes no rights, and so that an older gateway can still read every account.
 const QUOTAS: &str = "_edge_quotas";
 
 /// Users, groups and files, and the accounts that follow from them.
@@ -51,7 +51,7 @@ pub struct Users {
     follower: Mutex<Option<smol::Task<()>>>,
 }
 
-/// The files that new settings name, read and not yet in use.
+/// The password and ACL files of a new configuration, loaded but not yet in use.
 pub struct PreparedUsers(Files);
 
 impl PreparedUsers {
@@ -127,7 +127,8 @@ impl Users {
         Ok(())
     }
 
-    /// Stores new values of the quota with this `Holder::key`. They apply once this returns.
+    /// Applies `change` to the quota identified by `key`, which comes from `Holder::key`. The new
+    /// values are in effect when this returns.
     pub async fn set_quota(&self, key: String, change: QuotaChange) -> Result<(), String> {
         if change.is_empty() {
             return Ok(());
@@ -148,11 +149,12 @@ impl Users {
         self.refresh().await.map_err(unread)
     }
 
-    /// Follows log and files, for as long as the gateway runs.
+    /// Polls the log and the files for changes, for as long as the gateway runs.
     async fn follow(self: Arc<Self>) {
         loop {
             door::tick::next().await;
-            // A damaged log repairs itself within seconds. The error is logged at the start.
+            // Ignore errors, because a damaged log repairs itself within seconds. `open` logs them
+            // at start-up.
             let _ = self.refresh().await;
             if lock(&self.files).are_named() {
                 self.clone().read_files().await;

@@ -1,7 +1,9 @@
-//! A small table that every gateway of the site has: rows by name, kept in a topic of their own.
+//! A small key-value table that is stored in a topic, and so is replicated to every gateway of the
+//! site.
 //!
-//! The topic is internal: it is compacted, and goes to no door and not to central. The key of a
-//! record is the name of a row, its value the row as JSON. So a table of devices holds this:
+//! The topic is internal and compacted, and is neither served to clients nor forwarded. A record's
+//! key is the name of a row, and its value is the row as JSON. For example, the table of devices
+//! holds:
 //!
 //! ```text
 //! press-7   {"key": "9f2c…", "allow": ["dev/press-7/#"], "added_ms": 1799000000000}
@@ -19,16 +21,18 @@ use edge_site::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Bytes of one read.
+/// The maximum number of bytes per read from the log.
 const READ_BYTES: usize = 1 << 20;
 
-/// The rows, as far as the log was read.
+/// A table, with an in-memory copy of the rows read from the log so far.
 pub struct Table<V> {
     site: Site,
     topic: &'static str,
-    /// Never held while the log is read: thousands of devices ask at once.
+    /// The cached rows. The lock is never held during a read from the log, because thousands of
+    /// devices may query the table at once.
     known: Mutex<Known<V>>,
-    /// Makes the row that stands in for one that cannot be read; without it there is none.
+    /// Creates the substitute for a row that cannot be parsed. If this is `None`, such a row is
+    /// removed.
     stand_in: Option<fn() -> V>,
 }
 
@@ -37,12 +41,12 @@ pub type Rows<V> = Arc<BTreeMap<String, Arc<V>>>;
 
 struct Known<V> {
     rows: Rows<V>,
-    /// The first offset that was not read.
+    /// The next offset to read.
     next: i64,
 }
 
 impl<V: Serialize + DeserializeOwned> Table<V> {
-    /// The table in that topic. Reads nothing yet.
+    /// Creates a table backed by `topic`. The rows are read on first use.
     pub fn new(site: Site, topic: &'static str) -> Table<V> {
         let rows = Rows::default();
         Table {
@@ -60,25 +64,25 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
         self
     }
 
-    /// All rows, as the log has them now. Usually this checks only one number.
+    /// Returns all current rows. If nothing has changed, this only compares one offset.
     pub async fn all(&self) -> Result<Rows<V>, ReadError> {
         self.refresh().await?;
         Ok(lock(&self.known).rows.clone())
     }
 
-    /// One row.
+    /// Returns the current row with the given name.
     pub async fn get(&self, name: &str) -> Result<Option<Arc<V>>, ReadError> {
         self.refresh().await?;
         Ok(lock(&self.known).rows.get(name).cloned())
     }
 
-    /// Adds a row or replaces it; stored when it returns.
+    /// Inserts or replaces a row. The change is on disk when this returns.
     pub async fn set(&self, name: &str, row: &V) -> Result<(), TopicError> {
         let value = serde_json::to_vec(row).unwrap_or_default();
         self.store(name, Some(value.into())).await
     }
 
-    /// Takes a row out; stored when it returns.
+    /// Removes a row. The change is on disk when this returns.
     pub async fn remove(&self, name: &str) -> Result<(), TopicError> {
         self.store(name, None).await
     }
@@ -97,7 +101,7 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
         Ok(())
     }
 
-    /// Reads what came since the last time.
+    /// Reads the records committed since the last refresh.
     async fn refresh(&self) -> Result<(), ReadError> {
         let Some(topic) = self.site.topics().get(self.topic).cloned() else {
             return Ok(());
@@ -107,13 +111,14 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
             if from >= end {
                 return Ok(());
             }
-            // A row that is passed over may have taken rights away.
+            // Fail on damage instead of skipping it, because the lost record may have revoked
+            // rights.
             let reader = self
                 .site
                 .partition_reader(topic.partition(0), OnDamage::Fail);
             let read = reader.uncommitted().read(from..end, READ_BYTES).await;
             let mut known = lock(&self.known);
-            // Somebody else may have been faster.
+            // Another task may have applied these records in the meantime.
             if known.next == from {
                 self.take(&mut known, &read?);
             }
@@ -126,7 +131,7 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
     }
 
     fn take(&self, known: &mut Known<V>, piece: &Piece) {
-        // A reader that was given the rows keeps them as they were.
+        // Copy on write, so that earlier callers of `all` keep their snapshot.
         let (topic, rows) = (self.topic, Arc::make_mut(&mut known.rows));
         piece.each_record(&mut |record| {
             let Some(name) = record.key.and_then(|key| std::str::from_utf8(key).ok()) else {
@@ -135,7 +140,8 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
             match record.value.map(serde_json::from_slice::<V>) {
                 Some(Ok(row)) => drop(rows.insert(name.to_owned(), Arc::new(row))),
                 Some(Err(error)) => {
-                    // It may take rights away, so those of before do not go on.
+                    // The unreadable row may revoke rights, so the previous version must not stay
+                    // in effect.
                     log::warn!("{name} of {topic} cannot be read and does not count: {error}");
                     match self.stand_in {
                         Some(stand_in) => rows.insert(name.to_owned(), Arc::new(stand_in())),

@@ -1,10 +1,10 @@
-//! Commands for C programs, by a callback or on request.
+//! The C API for receiving commands, either through a callback or by polling.
 
 use core::ffi::c_int;
 
 use super::{Fixed, Line};
 
-/// `fw_message` of the header.
+/// `fw_message` in the C header.
 #[repr(C)]
 pub struct Message {
     topic: *const u8,
@@ -24,10 +24,12 @@ impl Fixed {
     }
 }
 
-/// Gives the waiting command to the line's callback, if there are both.
+/// Passes the pending command, if any, to the line's callback, if one is set.
 ///
 /// # Safety
-/// As for `fw_drive`. The callback may use the client, so the caller holds no reference to it.
+///
+/// The requirements of `fw_drive` apply. The caller must not hold a reference to the client,
+/// because the callback may use it.
 pub unsafe fn call_back(client: *mut Fixed, line: &Line) {
     // SAFETY: as above.
     unsafe {
@@ -44,7 +46,7 @@ pub unsafe fn call_back(client: *mut Fixed, line: &Line) {
     }
 }
 
-/// Shows the command that waits.
+/// Writes the pending command to `command`, and returns whether there is one.
 ///
 /// # Safety
 /// `client` comes from `fw_init`, and `command` can be written.
@@ -55,7 +57,7 @@ pub unsafe extern "C" fn fw_command(client: *const Fixed, command: *mut Message)
     written.is_some().into()
 }
 
-/// Confirms the command after its work.
+/// Confirms the pending command after the firmware has carried it out.
 ///
 /// # Safety
 /// `client` comes from `fw_init`.
@@ -65,7 +67,7 @@ pub unsafe extern "C" fn fw_command_done(client: *mut Fixed) {
     unsafe { &mut (*client).client }.command_done();
 }
 
-/// Confirms the command before its work.
+/// Confirms the pending command before the firmware carries it out.
 ///
 /// # Safety
 /// `client` comes from `fw_init`.
@@ -75,7 +77,7 @@ pub unsafe extern "C" fn fw_confirm_command(client: *mut Fixed) {
     unsafe { &mut (*client).client }.confirm_command();
 }
 
-/// Whether the gateway has answered that.
+/// Whether the gateway has acknowledged the confirmation sent by `fw_confirm_command`.
 ///
 /// # Safety
 /// `client` comes from `fw_init`.

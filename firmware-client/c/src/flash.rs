@@ -1,6 +1,7 @@
-//! The outbox in flash for C programs, whose driver is three callbacks.
+//! The flash outbox for C programs, which supply the flash driver as three callbacks.
 //!
-//! `embedded-storage` wants the units of a chip as constants, so they are fixed at the build.
+//! `embedded-storage` needs the chip's write and erase sizes as constants, so they are set at build
+//! time.
 
 use core::ffi::{c_char, c_int, c_void};
 
@@ -21,7 +22,7 @@ const fn bytes_or(digits: Option<&str>, default: usize) -> usize {
     }
 }
 
-/// `fw_flash` of the header.
+/// `fw_flash` in the C header.
 #[derive(Clone, Copy)]
 #[repr(C)]
 pub struct Chip {
@@ -35,7 +36,8 @@ pub struct Chip {
 }
 
 impl Chip {
-    /// Whether the units of this build suit it, and it has two sectors.
+    /// Whether the chip is compatible with this build's write and erase sizes, and has at least two
+    /// sectors.
     fn fits(&self) -> bool {
         WRITE_BYTES.is_multiple_of(self.write_size as usize)
             && ERASE_BYTES.is_multiple_of(self.erase_size as usize)
@@ -139,10 +141,12 @@ impl Outbox for Store {
     }
 }
 
-/// Makes a client with an outbox in flash.
+/// Initialises a client with an outbox in flash.
 ///
 /// # Safety
-/// As for `fw_init`, and the callbacks of `flash` keep to the header.
+///
+/// The requirements of `fw_init` apply, and the callbacks of `flash` must behave as the C header
+/// specifies.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn fw_init_flash(
     client: *mut Fixed,

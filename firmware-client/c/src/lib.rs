@@ -1,6 +1,7 @@
 //! The device client for C programs. `firmware_client.h` explains each function.
 //!
-//! Everything that is unsafe about C stays in this package: it believes pointers, and nothing else.
+//! All unsafe code for the C API is in this package. It trusts the caller's pointers, but no other
+//! arguments.
 
 #![cfg_attr(target_os = "none", no_std)]
 
@@ -23,18 +24,18 @@ type Store = Ram<1024>;
 /// Size of `fw_client` in the header.
 const CLIENT_BYTES: usize = 2304;
 
-/// A client of fixed size in memory that the C program gives.
+/// A fixed-size client in memory that the C program provides.
 pub struct Fixed {
     client: Client<'static, Store>,
-    /// Messages that were refused for ever.
+    /// The number of messages that the gateway has permanently refused.
     refused: u32,
     /// Why the session was denied, as a code from the C header, or 0 if it was not.
     denied: u8,
 }
 
 impl Fixed {
-    /// Feeds the client one byte at a time. A frame causes at most one refusal, which is thus
-    /// counted before another event can hide it.
+    /// Feeds the client one byte at a time. A frame causes at most one refusal, so each is counted
+    /// before later events can push it out of the event queue.
     fn receive(&mut self, bytes: &[u8], now_ms: u64) {
         for byte in bytes {
             self.client.receive(slice::from_ref(byte), now_ms);
@@ -70,19 +71,21 @@ pub struct Line {
     command: Option<extern "C" fn(*mut c_void, *const u8, usize, *const u8, usize)>,
 }
 
-/// Text that lives as long as the program.
+/// Converts a C string to a `&'static str`, or returns `None` if it is not UTF-8.
 ///
 /// # Safety
-/// `text` ends with a zero and is never changed.
+///
+/// `text` must be NUL-terminated, and must stay valid and unchanged for the rest of the program.
 unsafe fn text(text: *const c_char) -> Option<&'static str> {
     // SAFETY: as above.
     unsafe { CStr::from_ptr(text) }.to_str().ok()
 }
 
-/// Makes a client.
+/// Initialises a client with an outbox in RAM.
 ///
 /// # Safety
-/// `client` has room for `fw_client`; `key` has 16 bytes, `random` 8.
+///
+/// `client` must point to memory for an `fw_client`, `key` to 16 bytes and `random` to 8 bytes.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn fw_init(
     client: *mut Fixed,
@@ -97,7 +100,7 @@ pub unsafe extern "C" fn fw_init(
     unsafe { init(client, name, key, random, outbox) }
 }
 
-/// Makes a client with this outbox.
+/// Initialises a client with the given outbox.
 ///
 /// # Safety
 /// As for `fw_init`.
@@ -122,7 +125,7 @@ unsafe fn init(
     0
 }
 
-/// Sets the address on a line with many devices.
+/// Sets the device's address on a shared bus.
 ///
 /// # Safety
 /// `client` comes from `fw_init`.
@@ -136,7 +139,7 @@ pub unsafe extern "C" fn fw_set_address(client: *mut Fixed, address: c_int) -> c
     0
 }
 
-/// Refuses sessions that are not sealed.
+/// Makes the client refuse sessions that are not sealed (encrypted).
 ///
 /// # Safety
 /// `client` comes from `fw_init`.
@@ -159,7 +162,7 @@ pub unsafe extern "C" fn fw_topic(client: *mut Fixed, name: *const c_char) -> c_
         .map_or(FULL, |topic| topic.id().into())
 }
 
-/// Asks for commands.
+/// Subscribes to the commands that match a topic filter.
 ///
 /// # Safety
 /// `client` comes from `fw_init`.
@@ -206,10 +209,12 @@ pub unsafe extern "C" fn fw_publish(
     }
 }
 
-/// Moves bytes and hands over commands.
+/// Exchanges bytes with the line, and passes any command to its callback.
 ///
 /// # Safety
-/// `client` comes from `fw_init`, and the callbacks of `line` keep to the header.
+///
+/// `client` must come from `fw_init`, and the callbacks of `line` must behave as the C header
+/// specifies.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn fw_drive(client: *mut Fixed, line: *const Line, now_ms: u64) -> c_int {
     // SAFETY: as above.
@@ -262,7 +267,7 @@ pub unsafe extern "C" fn fw_is_empty(client: *mut Fixed) -> c_int {
     unsafe { &mut (*client).client }.is_empty().into()
 }
 
-/// Messages that were refused.
+/// Returns the number of messages that the gateway has permanently refused.
 ///
 /// # Safety
 /// `client` comes from `fw_init`.
@@ -272,7 +277,7 @@ pub unsafe extern "C" fn fw_refused(client: *const Fixed) -> u32 {
     unsafe { &*client }.refused
 }
 
-/// Reason why there is no session.
+/// Returns the code for why the session was denied, or 0 if it was not.
 ///
 /// # Safety
 /// `client` comes from `fw_init`.
@@ -282,7 +287,8 @@ pub unsafe extern "C" fn fw_denied(client: *const Fixed) -> c_int {
     unsafe { &*client }.denied.into()
 }
 
-/// Moment of the next `fw_drive`.
+/// Returns the time at which `fw_drive` should next be called, or `u64::MAX` if nothing is
+/// scheduled.
 ///
 /// # Safety
 /// `client` comes from `fw_init`.
@@ -294,7 +300,7 @@ pub unsafe extern "C" fn fw_next_wakeup(client: *mut Fixed, now_ms: u64) -> u64 
         .unwrap_or(u64::MAX)
 }
 
-/// Nothing in the client panics; the linker wants a handler nevertheless.
+/// The client never panics, but a `no_std` build requires a handler.
 #[cfg(target_os = "none")]
 #[panic_handler]
 fn panic(_: &core::panic::PanicInfo<'_>) -> ! {

@@ -1,10 +1,10 @@
-//! The functions for a device that sleeps.
+//! The C API for devices that sleep between sessions.
 
 use core::ffi::c_int;
 
 use super::Fixed;
 
-/// Hangs up as soon as the gateway has everything.
+/// Closes the session as soon as the gateway has all messages.
 ///
 /// # Safety
 /// `client` comes from `fw_init`.
@@ -14,7 +14,7 @@ pub unsafe extern "C" fn fw_finish(client: *mut Fixed) {
     unsafe { &mut (*client).client }.finish();
 }
 
-/// Whether the client has hung up.
+/// Whether the session has closed after `fw_finish`, so that the device may sleep.
 ///
 /// # Safety
 /// `client` comes from `fw_init`.
@@ -34,7 +34,7 @@ pub unsafe extern "C" fn fw_wait_for_commands(client: *mut Fixed, quiet_ms: u16)
     unsafe { &mut (*client).client }.wait_for_commands(quiet_ms);
 }
 
-/// Saves a round trip after a reset.
+/// Declares that the `random` bytes are truly random, which saves a round trip after a reset.
 ///
 /// # Safety
 /// `client` comes from `fw_init`.
@@ -44,7 +44,7 @@ pub unsafe extern "C" fn fw_trust_random(client: *mut Fixed) {
     unsafe { &mut (*client).client }.trust_random();
 }
 
-/// Keeps the ages of messages over a reset.
+/// Preserves the ages of queued messages across a reset.
 ///
 /// # Safety
 /// `client` comes from `fw_init`.
@@ -57,6 +57,6 @@ pub unsafe extern "C" fn fw_keep_ages(client: *mut Fixed) {
             core::ptr::write(outbox, core::ptr::read(outbox).keep_ages(true));
         }
     }
-    // An outbox in RAM begins anew with `fw_init`, so its messages always have their ages.
+    // `fw_init` empties an outbox in RAM, so the ages of its messages are always known.
     let _ = client;
 }

@@ -1,5 +1,5 @@
-//! The smallest program that uses the whole client, to measure it and to prove that nothing in it
-//! can panic. It is linked, never run.
+//! A minimal program that uses the whole client, to measure its size and to prove that it cannot
+//! panic. It is linked, but never run.
 
 #![no_std]
 #![no_main]
@@ -12,7 +12,8 @@ use core::sync::atomic::AtomicU8;
 use embedded_io::{ErrorType, Read, ReadReady, Write};
 use firmware_client::{Client, Device, Level};
 
-/// Registers that the compiler knows nothing about.
+/// A fake hardware register. Volatile access to it stops the compiler from optimising the client
+/// away.
 const REGISTER: *mut u32 = 0x4000_0000 as *mut u32;
 
 fn read() -> u32 {
@@ -30,7 +31,7 @@ type Outbox = firmware_client::Ram<1024>;
 #[cfg(feature = "flash")]
 type Outbox = firmware_client::outbox::Flash<flash::Chip>;
 
-/// A flash driver that is no more than the register.
+/// A stub flash driver that only reads and writes the register.
 #[cfg(feature = "flash")]
 mod flash {
     use core::convert::Infallible;
@@ -74,7 +75,7 @@ mod flash {
     }
 }
 
-/// As large as a client, so that its size can be read from the program.
+/// A symbol with the size of a client, so that the size can be read from the binary.
 #[used]
 #[unsafe(no_mangle)]
 static CLIENT: [AtomicU8; size_of::<Client<'_, Outbox>>()] =
@@ -113,7 +114,7 @@ impl Write for Uart {
     }
 }
 
-/// Entry of the program.
+/// The program's entry point.
 #[unsafe(no_mangle)]
 pub extern "C" fn _start() -> ! {
     let mut random = [0; 8];
@@ -162,9 +163,9 @@ pub extern "C" fn _start() -> ! {
 #[panic_handler]
 fn panic(_: &PanicInfo<'_>) -> ! {
     unsafe extern "C" {
-        /// There is no such function: the linker names whoever can panic.
+        /// This function is deliberately undefined, so linking fails if any code can panic.
         fn a_panic_can_be_reached() -> !;
     }
-    // SAFETY: never linked.
+    // SAFETY: a program that contains this call fails to link, so it never runs.
     unsafe { a_panic_can_be_reached() }
 }

@@ -1,18 +1,20 @@
-//! The two buffers of the client: bytes that came and bytes that leave.
+//! The client's receive and transmit buffers.
 
 use crate::wire::cobs::{Cobs, Step};
 use crate::wire::link::Link;
 use crate::wire::{Frame, shift};
 
-/// Decoder with its buffer. A command that waits stands in front; frames that come meanwhile use
-/// the rest.
+/// The receive buffer and its COBS decoder. A pending command occupies the front of the buffer, and
+/// further frames are decoded into the rest.
 #[repr(C)]
 pub(super) struct Inbox<const N: usize> {
-    /// End of the command that waits.
+    /// The end of the pending command, or 0 if there is none.
     kept: usize,
-    /// End of the frame that is coming.
+    /// The end of the frame being received.
     end: usize,
+    /// Whether the current frame has overflowed the buffer and is being discarded.
     is_lost: bool,
+    /// The number of damaged frames received.
     pub(super) damaged: u32,
     cobs: Cobs,
     bytes: [u8; N],
@@ -31,7 +33,7 @@ impl<const N: usize> Inbox<N> {
         }
     }
 
-    /// Takes a byte of the line. True: `frame` has a whole frame.
+    /// Decodes one received byte. Returns true if it completes a frame, which `frame` then returns.
     pub(super) fn push(&mut self, byte: u8) -> bool {
         if self.is_lost && byte != 0 {
             return false;
@@ -55,33 +57,33 @@ impl<const N: usize> Inbox<N> {
         }
     }
 
-    /// The frame that just came.
+    /// The frame that was just received.
     pub(super) fn frame(&mut self) -> &mut [u8] {
         self.bytes.get_mut(self.kept..self.end).unwrap_or_default()
     }
 
-    /// Makes room for the next frame.
+    /// Discards the current frame, ready for the next one.
     pub(super) fn next(&mut self, is_damaged: bool) {
         self.end = self.kept;
         self.is_lost = false;
         self.damaged += u32::from(is_damaged);
     }
 
-    /// Keeps this part of the frame that just came: a command.
+    /// Retains bytes `from..to` of the current frame as the pending command.
     pub(super) fn keep(&mut self, from: usize, to: usize) {
         shift(self.frame().get_mut(..to).unwrap_or_default(), from);
         self.kept += to - from;
         self.end = self.kept;
     }
 
-    /// The command that waits.
+    /// The pending command, if any.
     pub(super) fn waiting(&self) -> Option<&[u8]> {
         self.bytes
             .get(..self.kept)
             .filter(|bytes| !bytes.is_empty())
     }
 
-    /// Frees the place of the command. The frame that is half there moves to the front.
+    /// Discards the pending command, and moves any partly received frame to the front.
     pub(super) fn release(&mut self) {
         let kept = self.kept;
         shift(self.bytes.get_mut(..self.end).unwrap_or_default(), kept);
@@ -89,17 +91,17 @@ impl<const N: usize> Inbox<N> {
         self.kept = 0;
     }
 
-    /// Forgets the frame that is half there.
+    /// Discards any partly received frame.
     pub(super) fn restart(&mut self) {
         self.cobs = Cobs::default();
         self.next(false);
     }
 }
 
-/// One burst: encoded frames on their way to the line, as many as fit.
+/// The transmit buffer, which holds one burst of as many encoded frames as fit.
 ///
-/// The first byte stays zero and is sent in front of them. It ends whatever else was on the line,
-/// such as debug text or a frame that was cut short, which would otherwise spoil the first frame.
+/// The first byte is always zero, the frame delimiter. It terminates anything else that was on the
+/// line, such as debug text or a truncated frame, which would otherwise corrupt the first frame.
 #[repr(C)]
 pub(super) struct Outgoing<const N: usize> {
     end: usize,
@@ -125,12 +127,13 @@ impl<const N: usize> Outgoing<N> {
     }
 
     pub(super) fn clear(&mut self) {
-        // The zero is not due before there is a frame.
+        // Skip the leading zero until there is a frame to send.
         self.end = 1;
         self.sent = 1;
     }
 
-    /// Begins a frame after the others.
+    /// Starts a new frame at the end of the buffer. `is_inside` marks a frame that belongs to a
+    /// session, unlike HELLO.
     pub(super) fn begin(&mut self, link: &Link, is_inside: bool) -> Frame<'_> {
         link.begin(
             self.bytes.get_mut(self.end..).unwrap_or_default(),
@@ -138,7 +141,8 @@ impl<const N: usize> Outgoing<N> {
         )
     }
 
-    /// Keeps the frame of this length. False: it did not fit.
+    /// Commits a frame of `len` bytes. Returns false if `len` is `None`, which means that it did
+    /// not fit.
     pub(super) fn end(&mut self, len: Option<usize>) -> bool {
         if let Some(len) = len {
             self.end += len;

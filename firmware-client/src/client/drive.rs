@@ -1,4 +1,5 @@
-//! Moving bytes between the client and a line, blocking or async.
+//! Transfers bytes between the client and a line, such as a UART or a TCP connection, with blocking
+//! or async I/O.
 
 use core::fmt;
 use core::future::{Future, poll_fn};
@@ -10,21 +11,21 @@ use embedded_io::{Read, ReadReady, Write, WriteReady};
 use super::Client;
 use crate::outbox::Outbox;
 
-/// Time that `next_wakeup` gives a line which `drive_async` had to wait for. The largest frame
-/// takes 4.3 s at 9,600 baud.
+/// The delay that `next_wakeup` allows after a write in `drive_async` has stalled. The largest
+/// frame takes 4.3 s at 9,600 baud.
 pub(super) const STALL_MS: u64 = 5000;
 
-/// An error of the line. The client loses no message by it.
+/// An I/O error on the line. It never causes the client to lose a message.
 ///
-/// A connection is of no more use after it: connect again, then call `Client::connect`. A UART
-/// reports noise in this way, as a framing error or an overrun. Just go on driving it: the frame
-/// that was hit is sent again.
+/// If the line is a connection, reconnect and then call `Client::connect`. A UART reports noise
+/// this way, as a framing error or an overrun. In that case keep calling `drive`, and the damaged
+/// frame is retransmitted.
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LineError<E> {
-    /// The other end closed it.
+    /// The other end closed the connection.
     Closed,
-    /// The driver says so.
+    /// The driver returned an error.
     Driver(E),
 }
 
@@ -46,12 +47,12 @@ impl<E: fmt::Display> fmt::Display for LineError<E> {
 impl<E: core::error::Error> core::error::Error for LineError<E> {}
 
 impl<O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'_, O, FRAME, TOPICS> {
-    /// Takes the bytes that came and sends what is due.
+    /// Reads the available bytes and sends any frames that are due.
     ///
-    /// Call it when bytes came, after `publish`, and at `next_wakeup`. It never waits for bytes to
-    /// come, but the line's `write` may wait for room; [`Client::try_drive`] avoids that, too.
-    /// Neither calls `flush`, which on TCP waits for the other end. Call it yourself if your line
-    /// holds bytes back, and before the device sleeps.
+    /// Call this when bytes arrive, after `publish`, and at `next_wakeup`. It never blocks on
+    /// reading, but the line's `write` may block if its buffer is full. [`Client::try_drive`]
+    /// avoids that too. Neither calls `flush`, which on TCP waits for the other end. Flush the line
+    /// yourself if it buffers writes, and before the device sleeps.
     pub fn drive<L>(&mut self, line: &mut L, now_ms: u64) -> Result<(), LineError<L::Error>>
     where
         L: Read + ReadReady + Write,
@@ -59,9 +60,10 @@ impl<O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'_, O, FRAME, TO
         self.exchange(line, now_ms, |_| Ok(true))
     }
 
-    /// Like [`Client::drive`], but it never waits: it writes only while the line has room.
+    /// Like [`Client::drive`], but never blocks, because it writes only while the line is ready.
     ///
-    /// The rest follows with the next call, and until then `next_wakeup` says "now".
+    /// Any remaining bytes are sent by the next call. Until then, `next_wakeup` returns the current
+    /// time.
     pub fn try_drive<L>(&mut self, line: &mut L, now_ms: u64) -> Result<(), LineError<L::Error>>
     where
         L: Read + ReadReady + Write + WriteReady,
@@ -79,7 +81,7 @@ impl<O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'_, O, FRAME, TO
         if matches!(read, Err(LineError::Closed)) {
             return read;
         }
-        // A UART that reports noise at every call can still send.
+        // Write even after a read error, because a UART that keeps reporting noise can still send.
         loop {
             let bytes = self.transmit(now_ms);
             if bytes.is_empty() {
@@ -113,12 +115,13 @@ impl<O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'_, O, FRAME, TO
         Ok(())
     }
 
-    /// Sends what is due, then waits for bytes. It returns when `timer` ends at the latest, also
-    /// if the line takes nothing.
+    /// Sends any frames that are due, and then waits for incoming bytes. Returns at the latest when
+    /// `timer` fires, even if the write is blocked.
     ///
-    /// `clock` tells the milliseconds; let the timer end at `next_wakeup`, or earlier for work of
-    /// your own. The timer drops the line's `read`, `write` or `flush` midway, and so does dropping
-    /// this future. If the line loses or doubles bytes by that, their frame is sent again.
+    /// `clock` returns the time in milliseconds. Set the timer to `next_wakeup`, or earlier if you
+    /// have other work. When the timer fires or this future is dropped, the line's `read`, `write`
+    /// or `flush` is cancelled. If that loses or duplicates bytes, the affected frame is
+    /// retransmitted.
     pub async fn drive_async<L, T>(
         &mut self,
         line: &mut L,
@@ -133,7 +136,8 @@ impl<O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'_, O, FRAME, TO
         let was_stalled = self.session.is_stalled;
         let sent = first(self.write_to(line, &clock), timer.as_mut()).await;
         self.session.is_stalled = sent.is_none() && !self.outgoing.unsent().is_empty();
-        // After a stall the timer is too long for the answers to what has just been sent.
+        // After a stall, the timer is based on `STALL_MS`, which is too long to wait for responses
+        // to what was just sent.
         let may_wait = sent.transpose()?.is_some() && !was_stalled;
         let rest_of_timer = async {
             if may_wait {
@@ -157,7 +161,8 @@ impl<O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'_, O, FRAME, TO
     ) -> Result<(), L::Error> {
         self.session.now_ms = clock();
         if self.session.is_stalled && self.is_open() && self.session.until_lost() == 0 {
-            // The session is over, and `transmit` begins a new one only when nothing waits.
+            // The session has timed out, and `transmit` starts a new one only once the buffer is
+            // empty.
             self.outgoing.clear();
         }
         loop {
@@ -174,7 +179,7 @@ impl<O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'_, O, FRAME, TO
     }
 }
 
-/// Output of `work`, or nothing if the timer ends first.
+/// Returns the output of `work`, or `None` if `timer` fires first.
 async fn first<W: Future>(work: W, timer: impl Future<Output = ()>) -> Option<W::Output> {
     let (mut work, mut timer) = (pin!(work), pin!(timer));
     poll_fn(|context| {

@@ -1,4 +1,7 @@
-//! HELLO, CHALLENGE, PROOF, WELCOME.
+//! The client's side of the handshake, in which both ends prove that they know the device's key.
+//!
+//! The client sends HELLO and receives CHALLENGE. It then sends PROOF and receives WELCOME.
+//! `PROTOCOL.md` describes the packets.
 
 use super::buffers::Outgoing;
 use super::session::{REPEATS_MAX, Session, Stage, WINDOW_MAX};
@@ -10,14 +13,14 @@ use crate::wire::down::{Denial, Welcome};
 use crate::wire::up::{Hello, PROOF_HEAD, RetainedRequest};
 use crate::wire::{Level, VERSION};
 
-/// Most bytes around the filters in PROOF, on the line and with the zero in front.
+/// The maximum encoded size of a PROOF frame without its filters, including the leading zero.
 pub(super) const PROOF_BYTES: usize = 51;
 
-/// Numbers that are closer than this cannot be confused by their low bytes.
+/// Message numbers that differ by less than this can be told apart by their low byte.
 const EARLY_SPAN_MAX: u32 = 128;
 
 impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
-    /// Begins a new session with a nonce that was never used.
+    /// Starts a new session with a fresh nonce.
     pub(super) fn begin(&mut self) {
         self.attempts = self.attempts.wrapping_add(1);
         let pieces = [&self.random[..], &self.attempts.to_le_bytes()];
@@ -33,7 +36,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.rewind(self.marks.base);
     }
 
-    /// Begins to send anew from this number, as if nothing had been said in this session.
+    /// Restarts sending at `number`, as if nothing had been sent in this session.
     fn rewind(&mut self, number: Number) {
         self.skipping_to = None;
         self.marks.cursor = number;
@@ -43,7 +46,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             .for_each(|topic| topic.is_named = false);
     }
 
-    /// Says HELLO if it is due.
+    /// Writes HELLO if it is due.
     pub(super) fn fill_hello<const N: usize>(&mut self, out: &mut Outgoing<N>) {
         if self.until(self.timers.repeat_at) > 0 {
             return;
@@ -58,8 +61,8 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         hello.write(&mut frame);
         let len = self.link.finish(frame, false);
         out.end(len);
-        // From the first one on, even if the answer is to a repeat: too long is safe, too short is
-        // not.
+        // Time the round trip from the first HELLO, even if the response is to a retransmission. An
+        // overestimate is safe, but an underestimate is not.
         self.timers.timed.get_or_insert((0, self.now()));
         self.be_patient();
         self.timers.repeats = self.timers.repeats.saturating_add(1);
@@ -74,7 +77,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         }
     }
 
-    /// Believes the gateway if it proves the key.
+    /// Verifies that the gateway knows the key, and moves on to PROOF if it does.
     pub(super) fn handle_challenge(&mut self, is_sealed: bool, nonce: [u8; 8], proof: &[u8; 16]) {
         if self.stage != Stage::Hello {
             return;
@@ -82,7 +85,8 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.gateway_nonce = nonce;
         let expected = self.greeting().prove_gateway(&self.device.key, is_sealed);
         if !is_equal(&expected.proof, proof) {
-            // An answer to an older HELLO is no reason for doubt, nor is this news twice.
+            // The challenge may be a response to an older HELLO, so report a wrong key only after a
+            // retransmission, and only once.
             if self.timers.repeats > 1 && !core::mem::replace(&mut self.is_doubted, true) {
                 self.tell(Event::Denied(Denial::Unknown));
             }
@@ -93,7 +97,8 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         }
         self.outbox.note_start();
         if self.is_known {
-            // Messages go with PROOF, and must keep their numbers after a reset before WELCOME.
+            // Messages are sent with PROOF, so they must keep their numbers if the device resets
+            // before WELCOME.
             self.outbox.note_known();
         }
         self.note_round_trip();
@@ -104,7 +109,8 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.timers.heard_at = self.now();
     }
 
-    /// Makes the keys of a sealed session. False: the ends do not agree on sealing.
+    /// Derives the keys if the session is sealed. Returns false if the two ends disagree about
+    /// sealing.
     #[cfg(feature = "seal")]
     fn seal(&mut self, is_sealed: bool) -> bool {
         let key = &self.device.key;
@@ -118,7 +124,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         !is_sealed
     }
 
-    /// Says PROOF if it is due, and the first messages with it.
+    /// Writes PROOF if it is due, followed by the first messages.
     pub(super) fn fill_proof<const N: usize>(&mut self, out: &mut Outgoing<N>) {
         if self.until(self.timers.repeat_at) == 0 {
             if self.timers.repeats > REPEATS_MAX {
@@ -134,8 +140,9 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.fill_messages(out);
     }
 
-    /// Whether messages may go with PROOF. The gateway waits for some number between the lowest
-    /// one here and the highest one ever sent, and reads their low bytes as the nearest to that.
+    /// Whether messages may be sent with PROOF. They carry only the low byte of their number, which
+    /// the gateway resolves relative to the number that it expects. That number lies between the
+    /// lowest one in the outbox and the highest one ever sent, so this range must be small.
     pub(super) fn may_send_early(&mut self) -> bool {
         self.is_known && self.marks.ever_sent_to < self.lowest(0) + EARLY_SPAN_MAX
     }
@@ -163,7 +170,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         out.end(len);
     }
 
-    /// Goes on from the number that the gateway waits for.
+    /// Opens the session, and resumes from the message number that the gateway expects.
     pub(super) fn handle_welcome(&mut self, welcome: &Welcome) {
         if self.stage != Stage::Proof {
             return;
@@ -194,22 +201,22 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     fn go_on_from(&mut self, next: Number) {
         let ever_sent_to = self.marks.ever_sent_to;
         if next > ever_sent_to {
-            // Another run used this boot value, and the gateway has its messages. Ours were never
-            // sent; they get new numbers.
+            // An earlier run used the same `boot` value, and the gateway has its messages under
+            // these numbers. Ours have not been sent yet, so renumber them.
             self.outbox.renumber(ever_sent_to, next - ever_sent_to);
             self.marks.ever_sent_to = next;
         }
         self.release_below(next, Level::Disk, false);
         self.marks.base = next;
         self.marks.stored = 0;
-        // The gateway threw away what came with the proof if it waits for something older.
+        // If the gateway expects an older message, it has discarded those sent with PROOF.
         if next < self.marks.early_from || next > self.marks.sent_to {
             self.rewind(next);
         }
         self.advance();
     }
 
-    /// Notes the time, if the gateway knows it.
+    /// Records the gateway's time. 0 means that the gateway does not know it.
     pub(super) fn note_time(&mut self, time_ms: u64) {
         if time_ms > 0 {
             self.time_at_zero = Some(time_ms.wrapping_sub(self.now_ms));

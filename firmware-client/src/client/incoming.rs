@@ -1,4 +1,5 @@
-//! Packets of the gateway, once their frame is checked.
+//! Validates the frames that the client receives, and handles the gateway's packets in them.
+//! `PROTOCOL.md` describes the packets.
 
 use super::buffers::Inbox;
 use super::session::{Session, Stage, Turn};
@@ -9,7 +10,7 @@ use crate::wire::link::Opened;
 use crate::wire::{Down, Level};
 
 impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
-    /// Takes the frame that just came.
+    /// Handles the frame that was just received.
     pub(super) fn handle_frame<const N: usize>(&mut self, inbox: &mut Inbox<N>) {
         let is_waiting = inbox.waiting().is_some();
         let frame = inbox.frame();
@@ -20,7 +21,8 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         };
         let packet = Down::parse(frame.get(from..to).unwrap_or_default());
         match packet {
-            // Ids grow. A lower one is an old frame that came late.
+            // Command ids increase, so only an id above `received` is new. A new command is dropped
+            // while another is pending, and the gateway retransmits it.
             Some(Down::Command { id, .. }) if id > self.received && is_waiting => {}
             Some(Down::Command { id, .. }) if id > self.received && self.is_open() => {
                 self.has_command = true;
@@ -73,6 +75,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     }
 
     fn handle_ack(&mut self, ack: &Ack) {
+        // An ACK for no messages is the response to SKIP.
         if ack.count == 0 {
             return self.handle_skipped(ack.from);
         }
@@ -97,14 +100,14 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.be_patient();
     }
 
-    /// Frees a message that came as far as it can.
+    /// Removes a message that has reached its final level from the outbox, and reports that.
     pub(super) fn release(&mut self, number: Number, level: Level) {
         self.outbox.free(number);
         self.tell(Event::Reached(number, level));
     }
 
-    /// Frees all messages below `to`, which reached `level`. Those for the central cluster stay
-    /// until that was the last level.
+    /// Releases all messages below `to`, which have reached `level`. Those published at
+    /// `Level::Central` are released only if `is_last` says that no higher level will follow.
     pub(super) fn release_below(&mut self, to: Number, level: Level, is_last: bool) {
         let mut at = 0;
         while let Some(entry) = self.outbox.find(at).filter(|entry| entry.number < to) {
@@ -115,14 +118,14 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         }
     }
 
-    /// Goes on after numbers that will never come, now that the gateway knows it.
+    /// Resumes sending after a gap in the message numbers, once the gateway has acknowledged SKIP.
     fn handle_skipped(&mut self, low: u8) {
         if let Some(to) = self.skipping_to.take_if(|to| *to as u8 == low) {
             self.marks.sent_to = to;
         }
     }
 
-    /// Sends again from this number, but only once in a round trip.
+    /// Retransmits from the number that the gateway requests, at most once per round trip.
     fn handle_want(&mut self, low: u8) {
         let Some(entry) = self.in_flight(low) else {
             return;

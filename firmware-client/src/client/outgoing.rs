@@ -1,4 +1,5 @@
-//! Filling the buffer that goes to the line.
+//! Decides which packets the client sends next, and writes them to the transmit buffer.
+//! `PROTOCOL.md` describes the packets.
 
 use super::buffers::Outgoing;
 use super::session::{REPEATS_MAX, Session, Stage, Turn};
@@ -8,21 +9,23 @@ use crate::wire::AGE_UNKNOWN;
 use crate::wire::down::Refusal;
 use crate::wire::up::{BYE_HEAD, PING_HEAD, PublishHead, over_head, write_got, write_skip};
 
-/// Most bytes around topic, key and payload of a message, with the zero in front of the burst, and
-/// without what COBS adds each 254 bytes.
+/// The maximum overhead of a PUBLISH frame beyond its topic, key and payload. It includes the
+/// burst's leading zero, but not the byte that COBS adds per 254 bytes.
 pub(super) const PUBLISH_BYTES: usize = 26;
 
-/// Time after WELCOME in which the firmware may still register the topic of a waiting message.
+/// How long after WELCOME the firmware may still register the topic of a queued message.
 const REGISTER_MS: u32 = 30_000;
 
-/// Time for which BYE waits for `command_done`.
+/// How long BYE is delayed to wait for `command_done`.
 const COMMAND_MS: u32 = 1000;
 
 impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
-    /// Fills the buffer with everything that is due. On a line with many devices: in its turn.
+    /// Fills the buffer with all packets that are due. On a shared bus, it does so only during this
+    /// device's turn.
     pub(super) fn fill<const N: usize>(&mut self, out: &mut Outgoing<N>) {
         if self.attempts == 0 {
-            // Not only in its turn: until then, an outbox in flash would seem to be empty.
+            // Load the outbox without waiting for a turn, because a flash outbox appears empty
+            // until then.
             self.wake();
         }
         if self.link.address.is_none() || self.turn == Turn::Fresh {
@@ -48,7 +51,8 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         }
     }
 
-    /// Sends again what is not answered, and begins a new session if nothing helps.
+    /// Retransmits unacknowledged messages after a timeout, and starts a new session if the gateway
+    /// stays silent.
     fn check_silence(&mut self) {
         if self.has_unanswered() && self.until(self.timers.repeat_at) == 0 {
             self.timers.repeats = self.timers.repeats.saturating_add(1);
@@ -74,7 +78,8 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             self.owes_got = false;
             self.timers.command_at = self.now();
             if core::mem::take(&mut self.is_confirming) {
-                // GOT has no answer. PROOF names the command, too, and WELCOME answers that.
+                // GOT is not acknowledged, so start a new session. Its PROOF also carries the
+                // command's id, and WELCOME acknowledges that.
                 return self.begin();
             }
         }
@@ -88,7 +93,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         }
     }
 
-    /// Says a packet that is one byte.
+    /// Writes a one-byte packet, and returns whether it fitted.
     fn say<const N: usize>(&mut self, out: &mut Outgoing<N>, head: u8, is_inside: bool) -> bool {
         let mut frame = out.begin(&self.link, is_inside);
         frame.byte(head);
@@ -96,7 +101,8 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         out.end(len)
     }
 
-    /// Milliseconds until BYE, or `u32::MAX` while more than time is missing.
+    /// Returns the milliseconds until BYE is due, or `u32::MAX` if `finish` has not been called or
+    /// messages are unacknowledged.
     fn until_bye(&self) -> u32 {
         let is_done = self.marks.base == self.outbox.next_number();
         if !self.is_finishing || !is_done {
@@ -106,7 +112,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         (u32::from(self.linger_ms) + work_ms).saturating_sub(self.since(self.timers.command_at))
     }
 
-    /// Adds messages as long as window and buffer have room.
+    /// Writes messages until the send window or the buffer is full.
     pub(super) fn fill_messages<const N: usize>(&mut self, out: &mut Outgoing<N>) {
         while let Some(entry) = self.sendable() {
             if !self.has_topic(&entry) {
@@ -137,7 +143,8 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         usize::from(entry.topic) < self.topics.len()
     }
 
-    /// Gives up a message that earlier firmware queued and this one cannot send. SKIP follows.
+    /// Drops a message that earlier firmware queued and this firmware cannot send. SKIP later
+    /// reports the gap to the gateway.
     fn refuse(&mut self, number: Number, reason: Refusal) {
         self.outbox.free(number);
         self.tell(Event::Refused(number, reason));
@@ -146,7 +153,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.advance();
     }
 
-    /// The next message, if the window has room for it.
+    /// Returns the next message to send, if the window allows it.
     fn sendable(&mut self) -> Option<Entry> {
         if !self.is_open() && !self.may_send_early() {
             return None;
@@ -202,7 +209,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         }
     }
 
-    /// Milliseconds until there is something to do without new bytes.
+    /// Returns the milliseconds until the client next has work to do if no bytes arrive.
     pub(super) fn until_wakeup(&mut self) -> Option<u32> {
         let is_due = match self.stage {
             _ if self.link.address.is_some() => return (self.turn != Turn::No).then_some(0),

@@ -1,4 +1,4 @@
-//! State of the client between two calls, and its timers.
+//! The client's session state and timers. `PROTOCOL.md` describes the packets.
 //!
 //! ```text
 //!  Idle ─ publish, connect ─▶ Hello ─ CHALLENGE ─▶ Proof ─ WELCOME ─▶ Open ─ BYE ─▶ Idle
@@ -6,8 +6,8 @@
 //!                               └───────────────────┴───────────────────┘
 //! ```
 //!
-//! Inside, a moment is the low 32 bits of the milliseconds: that halves the code for timers, and
-//! no timer runs longer than a few minutes.
+//! Times are stored as the low 32 bits of the millisecond clock, which halves the size of the timer
+//! code. That is enough, because no timer runs for more than a few minutes.
 
 use heapless::{Deque, Vec};
 
@@ -18,93 +18,100 @@ use crate::wire::FILTERS_MAX;
 use crate::wire::link::Link;
 use crate::wire::up::RetainedRequest;
 
-/// Most messages that this client has in flight.
+/// The maximum number of messages that this client has in flight.
 pub(super) const WINDOW_MAX: u8 = 32;
-/// Messages that go with the proof, before the gateway says its window.
+/// The send window for messages sent with PROOF, before the gateway has announced its own.
 const WINDOW_FIRST: u8 = 8;
-/// Silent repeats before a new session begins.
+/// The number of unanswered retransmissions after which a new session starts.
 pub(super) const REPEATS_MAX: u8 = 3;
 const REPEAT_MS_MIN: u32 = 100;
 const REPEAT_MS_MAX: u32 = 30_000;
 const HELLO_MS_MIN: u32 = 1000;
-/// Longer answers were lost, or the gateway was off.
+/// The cap on a round-trip sample. A longer one means that a packet was lost or the gateway was
+/// down.
 const ROUND_TRIP_MS_MAX: u32 = 4000;
 
 /// Low 32 bits of a time in milliseconds.
 pub(super) type Moment = u32;
 
-/// Step of the conversation.
+/// The stage of the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// Nothing to say.
+    /// There is no session and nothing to send.
     Idle,
     /// HELLO is due at `repeat_at`.
     Hello,
     /// PROOF is due at `repeat_at`.
     Proof,
-    /// Messages flow.
+    /// The handshake is complete.
     Open,
 }
 
 /// A registered topic.
 pub(super) struct KnownTopic<'a> {
     pub(super) name: &'a str,
-    /// Whether the gateway heard the name in this session.
+    /// Whether the name has been sent to the gateway in this session.
     pub(super) is_named: bool,
 }
 
-/// Turn of a device on a line with many.
+/// Whether this device may transmit on a shared bus.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Turn {
-    /// Another one speaks.
+    /// It is not this device's turn.
     No,
-    /// The gateway just gave it.
+    /// The gateway has just polled this device.
     Fresh,
-    /// One buffer was said; OVER follows.
+    /// The device has sent one buffer, and ends its turn with OVER next.
     Spoken,
 }
 
-/// Marks among the numbers.
+/// The positions of the send window within the sequence of message numbers.
 ///
-/// Example: 5 and 6 wait for their acknowledgement, 7 is queued: `base` is 5, `cursor` and
+/// For example, if 5 and 6 are unacknowledged and 7 is queued, `base` is 5, and `cursor` and
 /// `sent_to` are 7.
 pub(super) struct Marks {
     /// Lowest number that is not acknowledged.
     pub(super) base: Number,
-    /// Bit `n`: `base + n` is acknowledged but still in the outbox, waiting for a better level.
+    /// Bit `n` is set if message `base + n` is acknowledged, but stays in the outbox until it
+    /// reaches a higher level.
     pub(super) stored: u32,
     /// Number that is sent next.
     pub(super) cursor: Number,
-    /// End of the numbers that were sent in this session.
+    /// One past the highest number sent in this session.
     pub(super) sent_to: Number,
-    /// End of the numbers that were ever sent under this boot value.
+    /// One past the highest number ever sent with this `boot` value.
     pub(super) ever_sent_to: Number,
-    /// Start of what went with the proof.
+    /// The first number sent together with PROOF.
     pub(super) early_from: Number,
 }
 
-/// Moments and counts that decide when something is said again.
+/// The timestamps and counters that control retransmission and keep-alive.
 pub(super) struct Timers {
-    /// HELLO, PROOF or messages without an answer are due again.
+    /// When an unanswered HELLO, PROOF or message is next retransmitted.
     pub(super) repeat_at: Moment,
+    /// The number of consecutive retries, which determines the backoff.
     pub(super) repeats: u8,
-    /// Repeats since the gateway was heard.
+    /// The number of retransmissions since the last packet from the gateway.
     pub(super) silent: u8,
     pub(super) round_trip_ms: u32,
-    /// A number and the moment when it was sent for the first time.
+    /// The message being timed to measure the round trip, and when it was first sent.
     pub(super) timed: Option<(Number, Moment)>,
     pub(super) opened_at: Moment,
-    /// The last WELCOME, new command or GOT.
+    /// The time of the last WELCOME, new command or GOT.
     pub(super) command_at: Moment,
+    /// When the last packet from the gateway arrived.
     pub(super) heard_at: Moment,
+    /// When the last WELCOME or PONG arrived.
     pub(super) news_at: Moment,
     pub(super) ping_at: Moment,
-    /// Last number that WANT brought back, and when.
+    /// The last number that WANT caused to be retransmitted, and when.
     pub(super) wanted: (Number, Moment),
 }
 
-/// The outbox is last, and so are other large fields: a small offset takes half the code of a large
-/// one.
+/// The client's protocol state.
+///
+/// The outbox and other large fields come last, because accessing a field at a small offset takes
+/// half as much code.
 #[repr(C)]
 pub(super) struct Session<'a, O, const TOPICS: usize> {
     pub(super) now_ms: u64,
@@ -112,38 +119,41 @@ pub(super) struct Session<'a, O, const TOPICS: usize> {
     pub(super) turn: Turn,
     pub(super) window: u8,
     pub(super) is_finishing: bool,
-    /// Whether a gateway welcomed this boot value before, so that no other run can have used it.
+    /// Whether a gateway has accepted this `boot` value before, which shows that no other run has
+    /// used it.
     pub(super) is_known: bool,
-    /// Whether the application heard that the gateway has another key.
+    /// Whether a key mismatch has already been reported to the application in this handshake.
     pub(super) is_doubted: bool,
-    /// Whether GOT is due.
+    /// Whether GOT, the confirmation of a command, still has to be sent.
     pub(super) owes_got: bool,
     /// Whether a command waits for the application.
     pub(super) has_command: bool,
-    /// Whether a new session follows GOT.
+    /// Whether to start a new session after GOT, for `confirm_command`.
     pub(super) is_confirming: bool,
     pub(super) retained: Option<RetainedRequest>,
-    /// Time for which BYE waits for a further command.
+    /// How long BYE is delayed to wait for a further command.
     pub(super) linger_ms: u16,
-    /// Whether the timer of `drive_async` ended before the line took all bytes.
+    /// Whether the timer of `drive_async` fired before all bytes were written.
     pub(super) is_stalled: bool,
     #[cfg(feature = "seal")]
     pub(super) is_sealed_only: bool,
     pub(super) marks: Marks,
     pub(super) timers: Timers,
-    /// Last command that was carried out.
+    /// The id of the last command that was carried out.
     pub(super) received: u32,
-    /// End of the numbers that SKIP named, until the gateway answers.
+    /// The end of the range in the last SKIP, until the gateway acknowledges it.
     pub(super) skipping_to: Option<Number>,
+    /// The number of sessions started. It is 0 until the outbox has been loaded.
     pub(super) attempts: u32,
     pub(super) keep_alive_ms: u32,
 
     pub(super) link: Link,
     pub(super) nonce: [u8; 8],
     pub(super) gateway_nonce: [u8; 8],
+    /// The random value that identifies this sequence of message numbers.
     pub(super) boot: [u8; 8],
     pub(super) random: [u8; 8],
-    /// Time of day at 0 of the device's clock.
+    /// The Unix time in milliseconds at which the device's clock read 0.
     pub(super) time_at_zero: Option<u64>,
     pub(super) device: Device<'a>,
     pub(super) events: Deque<Event, 4>,
@@ -220,12 +230,13 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
         }
     }
 
-    /// Goes on with what the outbox kept. Not a part of `new`, which is constant, so that a client
-    /// can be a static.
+    /// Restores the state that the outbox has persisted. This is separate from `new`, which is
+    /// `const` so that a client can be a static.
     fn start(&mut self) {
         let kept = self.outbox.start(self.random);
         if let Some(starts) = self.outbox.starts() {
-            // Nonces follow from `random`, which a poor generator repeats after a reset.
+            // Mix in the start counter, because nonces are derived from `random`, which a poor
+            // generator repeats after a reset.
             let pieces = [b"start", &self.random[..], &starts.to_le_bytes()];
             let [a, b, c, d, e, f, g, h, ..] = hmac(&self.device.key, &pieces);
             self.random = [a, b, c, d, e, f, g, h];
@@ -254,13 +265,13 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
         self.now().wrapping_sub(moment)
     }
 
-    /// Milliseconds until a moment, 0 if it is over.
+    /// Returns the milliseconds until `moment`, or 0 if it has passed.
     pub(super) fn until(&self, moment: Moment) -> u32 {
         let left = moment.wrapping_sub(self.now());
         if left > u32::MAX / 2 { 0 } else { left }
     }
 
-    /// Begins a session if there is none, because there is something to say.
+    /// Starts a session if there is none. The first call also loads the outbox.
     pub(super) fn wake(&mut self) {
         if self.attempts == 0 {
             self.start();
@@ -279,16 +290,16 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
         self.wake();
     }
 
-    /// Tells the application; the oldest news make room.
+    /// Queues an event for the application, dropping the oldest one if the queue is full.
     pub(super) fn tell(&mut self, event: Event) {
         if self.events.is_full() {
             self.events.pop_front();
         }
-        // There is room now.
+        // This cannot fail, because the queue is no longer full.
         let _ = self.events.push_back(event);
     }
 
-    /// Waits for an answer: four round trips, doubled with each silent one.
+    /// Restarts the retransmission timer. The timeout is four round trips, doubled for each retry.
     pub(super) fn be_patient(&mut self) {
         let is_hello = self.stage == Stage::Hello;
         let least = if is_hello {
@@ -296,14 +307,14 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
         } else {
             REPEAT_MS_MIN
         };
-        // At most 30,000 * 4 * 256, which fits.
+        // This is at most 30,000 * 4 * 256, so it cannot overflow.
         let timeout = (self.timers.round_trip_ms * 4).max(least) << self.timers.repeats.min(8);
         self.timers.repeat_at = self.now().wrapping_add(timeout.min(REPEAT_MS_MAX));
     }
 
-    /// Learns from an answer how long a round trip takes. It counts from the first time that the
-    /// message was sent, and a longer one counts more: a gateway that is busy must not get
-    /// everything again because of that.
+    /// Updates the round-trip estimate when a response arrives. The sample is measured from the
+    /// first transmission, and the estimate rises faster than it falls, so that a busy gateway is
+    /// not flooded with retransmissions.
     pub(super) fn note_round_trip(&mut self) {
         if let Some((_, sent_at)) = self.timers.timed.take() {
             let took = self.since(sent_at).clamp(1, ROUND_TRIP_MS_MAX);
@@ -316,13 +327,14 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
         }
     }
 
-    /// Lowest message from `from` on, or the next number if there is none.
+    /// Returns the lowest queued message number from `from` on, or the next unused number if there
+    /// is none.
     pub(super) fn lowest(&mut self, from: Number) -> Number {
         let next = self.outbox.next_number();
         self.outbox.find(from).map_or(next, |entry| entry.number)
     }
 
-    /// Moves `base` over everything that is acknowledged or gone.
+    /// Advances `base` past all messages that are acknowledged or no longer in the outbox.
     pub(super) fn advance(&mut self) {
         loop {
             let lowest = self.lowest(self.marks.base);
@@ -339,18 +351,18 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
         let by = to.saturating_sub(self.marks.base);
         self.marks.stored = self.marks.stored.checked_shr(by).unwrap_or_default();
         self.marks.base = to;
-        // Nobody answers it any more.
+        // Stop timing a message below `base`, because it gets no further acknowledgement.
         self.timers.timed.take_if(|(number, _)| *number < to);
     }
 
-    /// Message in flight with this low byte.
+    /// Finds the message in flight whose number has this low byte.
     pub(super) fn in_flight(&mut self, low: u8) -> Option<Entry> {
         let number = self.marks.base + u32::from(low.wrapping_sub(self.marks.base as u8));
         let entry = self.outbox.find(number)?;
         (entry.number == number && number < self.marks.sent_to).then_some(entry)
     }
 
-    /// Whether a message was acknowledged and waits in the outbox for a better level.
+    /// Whether a message is acknowledged, but stays in the outbox until it reaches a higher level.
     pub(super) fn is_stored(&self, number: Number) -> bool {
         let bit = number.wrapping_sub(self.marks.base);
         self.marks
@@ -359,12 +371,13 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
             .is_some_and(|bits| bits & 1 != 0)
     }
 
-    /// Whether an answer is due.
+    /// Whether a message or SKIP is awaiting its acknowledgement.
     pub(super) fn has_unanswered(&self) -> bool {
         self.marks.base < self.marks.sent_to || self.skipping_to.is_some()
     }
 
-    /// Milliseconds until PING: after silence, or to ask how far the central cluster is.
+    /// Returns the milliseconds until the next PING. It serves as a keep-alive, and polls for the
+    /// progress of messages that wait for central.
     pub(super) fn until_ping(&mut self) -> u32 {
         let is_waiting = self.lowest(0) < self.marks.base || self.marks.stored != 0;
         let since = self.since(if is_waiting {

@@ -1,7 +1,7 @@
 //! Typed payloads: any `serde` value, in the format of postcard.
 //!
-//! The payload holds the fields in their order, without names or types. Both ends therefore need
-//! the same definition, and bytes of another type are noticed only if they do not fit it.
+//! The payload holds the fields in order, without names or types. Both ends therefore need the same
+//! definition, and a type mismatch is detected only if the bytes fail to decode.
 
 use core::fmt;
 

@@ -1,6 +1,7 @@
-//! The gateway's half of HELLO, CHALLENGE, PROOF, WELCOME.
+//! The gateway's side of the handshake (HELLO, CHALLENGE, PROOF and WELCOME), as described in
+//! `PROTOCOL.md`.
 //!
-//! An older session of the connection goes on until the new one is proved.
+//! An existing session on the connection stays open until the device has authenticated the new one.
 
 use std::string::String;
 use std::vec::Vec;
@@ -18,25 +19,25 @@ use crate::wire::{
     FILTER_BYTES_MAX, FILTERS_MAX, FRAME_BYTES_MAX, NAME_BYTES_MAX, NUMBER_MAX, VERSION, WINDOW_MAX,
 };
 
-/// A device that is ahead of the log gets this time to say SKIP, because its next session might
-/// begin with the same numbers.
+/// How long a device whose numbers are ahead of the log has to send SKIP. Restarting its session at
+/// once might only produce the same numbers again.
 const SKIP_WAIT_MS: u64 = 10_000;
 
-/// A session that is not open yet.
+/// A handshake in progress.
 pub(super) struct Attempt {
     name: String,
     boot: [u8; 8],
     device_nonce: [u8; 8],
     gateway_nonce: [u8; 8],
-    /// Key, once the door gave it.
+    /// The device's key, once the door has supplied it.
     key: Option<Key>,
     pub(super) link: Link,
     proved: Option<ProofFields>,
 }
 
-/// Fields of a PROOF that was right.
+/// The fields of a verified PROOF.
 pub(super) struct ProofFields {
-    /// Number of the first message that came with it.
+    /// The number of the first message sent together with PROOF.
     from: u64,
     pub(super) first: u64,
     pub(super) received: u32,
@@ -45,8 +46,9 @@ pub(super) struct ProofFields {
 }
 
 impl ProofFields {
-    /// If a message that was sent with PROOF could be taken for number `next` by its low byte, the
-    /// time after which the device is told to begin a new session.
+    /// Checks whether a message sent with PROOF could be mistaken for number `next`, because their
+    /// low bytes are equal. If so, returns how long to wait before making the device start a new
+    /// session.
     pub(super) fn ambiguity_ms(&self, next: u64) -> Option<u64> {
         let distance = next.wrapping_sub(self.from);
         let is_ambiguous = distance > u8::MAX.into() && (distance as u8) < WINDOW_MAX;
@@ -55,7 +57,7 @@ impl ProofFields {
 }
 
 impl Attempt {
-    /// Whether this is the same HELLO again.
+    /// Whether `hello` is a retransmission of the HELLO that started this attempt.
     fn is_begun_by(&self, hello: &Hello<'_>) -> bool {
         let ours = (&self.device_nonce, &self.boot, self.name.as_str());
         ours == (&hello.nonce, &hello.boot, hello.name)
@@ -72,7 +74,8 @@ impl Attempt {
 }
 
 impl Session {
-    /// The device's request for retained messages, between `Output::Opened` and its answer.
+    /// Returns the device's request for retained messages. It is available from `Output::Opened`
+    /// until the door responds.
     #[doc(hidden)]
     pub fn retained_request(&self) -> Option<RetainedRequest> {
         self.attempt.as_ref()?.proved.as_ref()?.retained
@@ -96,7 +99,7 @@ impl Session {
         });
         let attempt = self.attempt.as_mut();
         if let Some(attempt) = attempt.filter(|attempt| attempt.is_begun_by(hello)) {
-            // The door may have another key by now.
+            // Request the key again, because it may have changed.
             attempt.key = None;
             return;
         }
@@ -156,8 +159,9 @@ impl Session {
 
     /// Repeats WELCOME for a device that has not received it.
     ///
-    /// If messages came since, it may be another run of a device whose random values are always the
-    /// same, and late bytes made it believe in the old session. Then it has to begin anew.
+    /// If messages have arrived since, the device must start a new session instead. It may have
+    /// been reset with the same random values, and mistaken delayed bytes of the old session for
+    /// its own.
     fn welcome_again(&mut self) {
         match &self.open {
             Some(open) if open.is_untouched() => {
@@ -184,20 +188,22 @@ impl Session {
         self.open = Some(open);
         let early = proved.from..=proved.from.saturating_add(WINDOW_MAX.into());
         if !early.contains(&next) {
-            // The low bytes of what came with the proof would name other numbers.
+            // Discard the messages sent with PROOF, because their low bytes would resolve to the
+            // wrong numbers.
             self.held.clear();
         }
         self.say(&Down::Welcome(welcome));
         if !self.rules.has_central {
-            // Messages of earlier sessions wait for nothing.
+            // There is no central to wait for, so release the messages of earlier sessions.
             self.handle_central(next);
         }
-        // The door passes in what waits now: the device may have carried this one out.
+        // The device may already have carried out the pending command. The door submits whichever
+        // one is due now.
         self.command = None;
     }
 }
 
-/// Fields and filters of PROOF, if they are in order.
+/// Parses the fields and filters of PROOF, or returns `None` if they are invalid.
 fn read(bytes: &[u8]) -> Option<(ProofFields, Vec<String>)> {
     let mut fields = Reader::new(bytes);
     let mut proved = ProofFields {

@@ -1,11 +1,11 @@
-//! One line with many devices, such as RS-485: one of them speaks at a time.
+//! Polls the devices on a shared bus such as RS-485, so that only one transmits at a time.
 //!
 //! ```text
 //!  gateway: frames for 7, POLL 7 ─▶          frames for 8, POLL 8 ─▶
 //!  device 7:                     ─▶ frames, OVER
 //! ```
 //!
-//! A device that does not answer is asked less often, so that it does not slow the others down.
+//! A device that does not respond is polled less often, so that it does not slow the others down.
 
 mod turn_ends;
 
@@ -16,13 +16,14 @@ use super::{Counters, Output, Rules, Session};
 use crate::hash::hmac;
 use crate::wire::Down;
 
-/// Rounds that a silent device is left out, at most.
+/// The maximum number of rounds for which a silent device is skipped.
 const SKIPPED_MAX: u32 = 32;
 
-/// Bytes of a turn in which a device says nothing but OVER.
+/// The size of a turn in which a device sends only OVER.
 const OVER_BYTES: usize = 9;
 
-/// A tick that is so late shows that the gateway was busy, and may not have read the answer.
+/// If a tick is at least this late, the gateway was busy and may not have read the response in
+/// time.
 const STALL_MS: u64 = 10;
 
 /// Settings of a line.
@@ -30,11 +31,11 @@ const STALL_MS: u64 = 10;
 pub struct LineRules {
     /// Settings of each device's session.
     pub rules: Rules,
-    /// Bits in a second: a turn is longer where bytes take longer.
+    /// The bit rate, used to allow for transmission time in each turn.
     pub baud: u32,
     /// Time in which a device has to begin its answer.
     pub answer_ms: u64,
-    /// Pause after a round in which nobody had anything to say.
+    /// The pause after a round in which no device had anything to send.
     pub idle_ms: u64,
 }
 
@@ -53,13 +54,13 @@ impl Default for LineRules {
 pub struct Line {
     rules: LineRules,
     devices: Vec<Slot>,
-    /// Device that speaks, and when its turn ends at the latest.
+    /// The index of the device whose turn it is, and the deadline of that turn.
     turn: Option<(usize, u64)>,
-    /// Device that is asked next.
+    /// The index of the next device to poll.
     next: usize,
-    /// Moment before which nobody is asked.
+    /// No device is polled before this time.
     pause_to: u64,
-    /// Whether somebody said something in this round.
+    /// Whether any device has sent data in this round.
     is_busy: bool,
     out: Vec<u8>,
     turn_ends: TurnEnds,
@@ -70,15 +71,17 @@ pub struct Line {
 struct Slot {
     address: u8,
     session: Session,
-    /// Rounds that the device is left out from now on, and how many it will be next time.
+    /// The number of rounds still to skip before the device is polled again.
     skip: u32,
+    /// The current backoff in rounds, which roughly doubles with each missed turn.
     skipped: u32,
     /// Whether the last turn of the device ended without OVER.
     has_timed_out: bool,
 }
 
 impl Line {
-    /// A line with devices at these addresses. `nonce` are 8 random bytes, never used again.
+    /// Creates a line with devices at `addresses`. `nonce` must be 8 random bytes that are never
+    /// reused.
     pub fn new(rules: LineRules, addresses: &[u8], nonce: [u8; 8], now_ms: u64) -> Self {
         let slot = |address: &u8| {
             let [a, b, c, d, e, f, g, h, ..] = hmac(&nonce, &[&[*address]]);
@@ -113,7 +116,7 @@ impl Line {
             .map(|slot| &mut slot.session)
     }
 
-    /// Takes bytes from the line. They belong to the device that has the turn.
+    /// Processes bytes received from the line, attributing them to the device whose turn it is.
     pub fn handle_bytes(&mut self, now_ms: u64, bytes: &[u8]) {
         for address in bytes.iter().filter_map(|byte| self.turn_ends.push(*byte)) {
             let mut devices = self.devices.iter();
@@ -133,7 +136,7 @@ impl Line {
         self.handle_tick(now_ms);
     }
 
-    /// Ends a turn that is over, and begins the next one.
+    /// Ends the current turn after OVER or a timeout, and starts the next one.
     pub fn handle_tick(&mut self, now_ms: u64) {
         for slot in &mut self.devices {
             slot.session.handle_tick(now_ms);
@@ -170,7 +173,7 @@ impl Line {
             slot.has_timed_out = false;
             slot.session.say(&Down::Poll);
             let mut bytes = slot.session.take_bytes();
-            // A zero ends whatever else the devices have heard on the line.
+            // A leading zero terminates any partial frame that the devices have received.
             bytes.insert(0, 0);
             self.turn = Some((at, now_ms + self.turn_ms(bytes.len())));
             self.out.extend_from_slice(&bytes);
@@ -185,12 +188,14 @@ impl Line {
         self.is_busy = false;
     }
 
-    /// The time for so many bytes of the gateway, at ten bits each, and for the answer to begin.
+    /// Returns the time to send `len` bytes at ten bits each, plus the time allowed for the
+    /// response to start.
     fn turn_ms(&self, len: usize) -> u64 {
         len as u64 * 10_000 / u64::from(self.rules.baud.max(1)) + 1 + self.rules.answer_ms
     }
 
-    /// Like `take_bytes`, for a door that may have been busy since the tick: the turn begins now.
+    /// Like `take_bytes`, but restarts the turn's timer at `now_ms`, in case the door has been busy
+    /// since the tick.
     #[doc(hidden)]
     pub fn take_bytes_at(&mut self, now_ms: u64) -> Vec<u8> {
         if let Some((at, _)) = self.turn.filter(|_| !self.out.is_empty()) {
@@ -210,18 +215,18 @@ impl Line {
         self.turn.map_or(self.pause_to, |(_, end)| end)
     }
 
-    /// The next thing to do, and for which device.
+    /// Returns the next output for the door to handle, with the address of its device.
     pub fn poll_output(&mut self) -> Option<(u8, Output)> {
         let output = |slot: &mut Slot| Some((slot.address, slot.session.poll_output()?));
         self.devices.iter_mut().find_map(output)
     }
 
-    /// Sums of each session.
+    /// Returns the counters of each session.
     pub fn counters(&self) -> impl Iterator<Item = Counters> {
         self.devices.iter().map(|slot| slot.session.counters())
     }
 
-    /// Bytes for the line.
+    /// Takes the bytes to write to the line.
     pub fn take_bytes(&mut self) -> Vec<u8> {
         core::mem::take(&mut self.out)
     }

@@ -1,4 +1,5 @@
-//! An open session: numbers in order, topics by their ids, and what is acknowledged.
+//! The gateway's state for an open device session. It enforces message order, maps topic ids to
+//! names and decides when to acknowledge. `PROTOCOL.md` describes the packets.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,39 +12,43 @@ use crate::wire::link::Link;
 use crate::wire::up::Publish;
 use crate::wire::{AGE_UNKNOWN, Level, NUMBER_MAX, TOPIC_UNNAMED, nearest};
 
-/// Topics that a session remembers. The oldest is forgotten; WANT then brings its name again.
+/// The number of topic names that a session remembers. The oldest is evicted, and if it is needed
+/// again, WANT makes the device resend the message with the name.
 const TOPICS_MAX: usize = 64;
 const TOPIC_BYTES_MAX: usize = 200;
-/// Refused numbers that a session remembers, for repeats.
+/// The number of refusals that a session remembers, so that it can repeat them for retransmissions.
 const REFUSED_MAX: usize = 64;
-/// Time between two WANT for the same number.
+/// The minimum interval between WANT packets for the same message number.
 const WANT_MS: u64 = 50;
 
 pub(super) struct Open {
     pub(super) link: Link,
     pub(super) heard_at: u64,
     pub(super) frame_bytes_max: usize,
-    /// Last command that the device had carried out at the start.
+    /// The id of the last command that the device had carried out when the session opened.
     pub(super) received: u32,
-    /// Set if messages from before WELCOME cannot be told from later ones. The session then takes
-    /// none, and answers them with WHO from this moment on.
+    /// Set if messages sent before WELCOME cannot be distinguished from later ones. The session
+    /// then accepts no messages, and from this time on responds to them with WHO to force a new
+    /// handshake.
     pub(super) restart_at: Option<u64>,
     welcome: Welcome,
     opened_at: u64,
-    /// Number that comes next.
+    /// The next expected message number.
     expected: u64,
     topics: VecDeque<(u8, Arc<str>)>,
-    /// Messages without an answer, in order.
+    /// The accepted but unacknowledged messages, in order, each with its requested level.
     taken: VecDeque<(u64, Level)>,
     refused: VecDeque<(u64, Refusal)>,
-    /// Ends of what is in memory, on the disk, and at the site.
+    /// For the levels `Memory`, `Disk` and `Site`, the number below which all messages have reached
+    /// that level.
     reached: [u64; 3],
-    /// End of what will reach no better level.
+    /// Messages below this number will not reach a higher level.
     final_to: u64,
+    /// Messages below this number have reached central.
     central: u64,
-    /// End of the messages that wait for the central cluster.
+    /// One past the highest message that requested the level `Central`.
     central_asked_to: u64,
-    /// Moment of the last WANT, and its number.
+    /// The time of the last WANT, and the message number that it requested.
     wanted: Option<(u64, u64)>,
     rules: Rules,
 }
@@ -51,13 +56,13 @@ pub(super) struct Open {
 /// Outcome of one PUBLISH.
 pub(super) enum Taken {
     New(Message),
-    /// The message came before; this is its answer.
+    /// The message is a duplicate, and this is the response to repeat.
     Answered(Down<'static>),
-    /// The message came before and is not stored yet.
+    /// The message is a duplicate of one that cannot be acknowledged yet.
     Pending,
-    /// Something before the message is missing, or the name of its topic.
+    /// An earlier message is missing, or the topic's name is unknown.
     Gap,
-    /// The device ignores the window.
+    /// The device has exceeded the window.
     TooMany,
 }
 
@@ -91,7 +96,7 @@ impl Open {
         }
     }
 
-    /// The best level that there is.
+    /// The level at which messages published for central are complete.
     fn last_level(&self) -> Level {
         match self.rules.has_central {
             true => Level::Central,
@@ -113,7 +118,7 @@ impl Open {
         }
     }
 
-    /// Whether no message came in this session.
+    /// Whether no message has been received in this session.
     pub(super) fn is_untouched(&self) -> bool {
         self.expected == self.welcome.next
     }
@@ -158,7 +163,7 @@ impl Open {
         })
     }
 
-    /// Name of the topic, which is remembered if it came with this message.
+    /// Returns the name of the message's topic, and remembers it if the message includes it.
     fn topic(&mut self, publish: &Publish<'_>) -> Option<Arc<str>> {
         let id = publish.topic;
         let known = self.topics.iter().position(|(known, _)| *known == id);
@@ -202,7 +207,8 @@ impl Open {
         }
     }
 
-    /// Level that a message reached and whether it is the last one, if that is an answer.
+    /// If a message that requested `level` can be acknowledged, returns the level that it has
+    /// reached and whether that is final.
     fn answer(&self, number: u64, level: Level) -> Option<(Level, bool)> {
         if number < self.central {
             return Some((self.last_level(), true));
@@ -211,7 +217,7 @@ impl Open {
         let best = levels
             .into_iter()
             .find(|level| number < self.reached[*level as usize])?;
-        // Without a second gateway the disk is the best that there is.
+        // Without a second gateway, `Site` cannot be reached, so `Disk` is final.
         let is_site_missing = level == Level::Site && best == Level::Disk && !self.rules.has_site;
         let is_final = number < self.final_to || is_site_missing;
         let is_on_its_way = level == Level::Central && best >= Level::Disk;
@@ -229,7 +235,7 @@ impl Open {
         }
     }
 
-    /// Acknowledgements that became possible, neighbours together.
+    /// Returns the acknowledgements that are now due, merging consecutive ones.
     pub(super) fn settle(&mut self) -> Vec<Ack> {
         let mut acks: Vec<Ack> = Vec::new();
         let mut left = VecDeque::new();
@@ -257,7 +263,7 @@ impl Open {
         acks
     }
 
-    /// Notes how far the central cluster is, and returns the news if the device waits for them.
+    /// Records central's progress, and returns a PONG if the device is waiting for it.
     pub(super) fn note_central(&mut self, to: u64, now_ms: u64) -> Option<Pong> {
         let is_news = to > self.central && self.central < self.central_asked_to;
         self.central = to.max(self.central);
@@ -272,18 +278,20 @@ impl Open {
         self.refused.push_back((number, reason));
     }
 
-    /// Leaves out numbers that the device has no more. False: something before them is missing.
+    /// Skips the numbers `from..to`, which the device no longer has. Returns false if an earlier
+    /// message is still missing or `to` is out of range.
     pub(super) fn skip(&mut self, from: u64, to: u64) -> bool {
         let is_possible = from <= self.expected && to <= NUMBER_MAX;
         if is_possible {
             self.expected = to.max(self.expected);
-            // The device has heard WELCOME, so all earlier messages have passed.
+            // SKIP shows that the device has received WELCOME, so no message from before it is
+            // still in transit.
             self.restart_at = None;
         }
         is_possible
     }
 
-    /// The number to ask for, but not too often.
+    /// Returns the number to request with WANT, or `None` if it was requested too recently.
     pub(super) fn want(&mut self, now_ms: u64) -> Option<u64> {
         let is_known = |(at, number)| number == self.expected && now_ms < at + WANT_MS;
         if self.wanted.is_some_and(is_known) {

@@ -1,4 +1,5 @@
-//! From bytes to packets, and to the part of the session that each one concerns.
+//! Decodes the bytes from a device into packets, and dispatches them to the handshake or the open
+//! session.
 
 use std::format;
 use std::string::String;
@@ -11,9 +12,10 @@ use crate::wire::link::{Link, Opened};
 use crate::wire::up::{Publish, Up};
 use crate::wire::{FRAME_BYTES_MAX, Level};
 
-/// Bytes that wait while the door is asked something. More are dropped and come again.
+/// The maximum number of bytes buffered while waiting for the door. The excess is dropped, and the
+/// device retransmits it.
 const HELD_BYTES_MAX: usize = 8 * 1024;
-/// Time between two WHO.
+/// The minimum interval between WHO packets.
 const WHO_MS: u64 = 200;
 
 impl Session {
@@ -22,7 +24,7 @@ impl Session {
         self.held.extend_from_slice(&bytes[..room.min(bytes.len())]);
     }
 
-    /// Takes the bytes that came while the door was asked.
+    /// Processes the bytes that were buffered while waiting for the door.
     pub(super) fn resume(&mut self) {
         let held = core::mem::take(&mut self.held);
         self.handle_bytes(self.now_ms, &held);
@@ -73,15 +75,15 @@ impl Session {
         self.hear(|| format!("a damaged frame, length {len}"));
     }
 
-    /// Tells whoever watches the session.
+    /// Emits a trace of received data, if `watch` is on.
     fn hear(&mut self, text: impl FnOnce() -> String) {
         if self.is_watched {
             self.outputs.push_back(Output::Heard(text()));
         }
     }
 
-    /// Checks a frame by the session that begins, and by the one that is open. True: it is of the
-    /// first.
+    /// Verifies a frame against the handshake in progress, and then against the open session. The
+    /// flag is true if it belongs to the handshake.
     fn open_frame(&mut self, frame: &mut Vec<u8>) -> (Opened, bool) {
         let mut link = Link::new(self.address);
         let attempt = self.attempt.as_mut().map(|attempt| &mut attempt.link);
@@ -105,6 +107,7 @@ impl Session {
         }
     }
 
+    /// Sends WHO, which makes the device start a new handshake.
     pub(super) fn ask_who(&mut self) {
         if self.who_at.is_none_or(|at| self.now_ms >= at + WHO_MS) {
             self.who_at = Some(self.now_ms);
@@ -115,11 +118,12 @@ impl Session {
     fn handle(&mut self, packet: &Up<'_>, is_new: bool) {
         match packet {
             Up::Hello(hello) => return self.handle_hello(hello),
-            // A late one of the session before.
+            // Ignore a delayed PROOF from the previous session.
             Up::Proof(_) if self.attempt.is_some() && !is_new => return,
             Up::Proof(proof) => return self.handle_proof(proof),
             Up::Over { .. } => self.is_over = true,
-            // The new session is not proved, and the one before must not have its messages.
+            // The new session is not authenticated yet, and its messages must not reach the
+            // previous one.
             _ if is_new => return,
             _ => {}
         }
@@ -182,7 +186,7 @@ impl Session {
         }
     }
 
-    /// Says which number the session waits for.
+    /// Sends WANT with the next expected message number.
     fn want(&mut self) {
         let want = self.open.as_mut().and_then(|open| open.want(self.now_ms));
         if let Some(number) = want {

@@ -1,25 +1,25 @@
-//! Outbox in flash: messages outlive a reset and a power cut.
+//! An outbox in flash, whose messages survive a reset or a power cut.
 //!
-//! The sectors are a ring, written in order, so that all of them wear equally. Each begins with
-//! START, which repeats everything that has to outlive the others:
+//! The sectors form a ring and are written in order, so that they wear evenly. Each begins with a
+//! START record, which repeats the metadata that must survive when older sectors are erased:
 //!
 //! ```text
 //!  | START 7, message 40, message 41, META | START 8, message 42, erased … | START 6, … |
 //!                                                             end ┘          └ tail
 //! ```
 //!
-//! META holds the lowest number that waits. It is written when the outbox first runs empty after a
-//! start, which is when a device goes to sleep, and otherwise only now and then. After a reset some
-//! acknowledged messages can therefore be there again, and the gateway's WELCOME frees them. A
-//! record that a power cut tore has a wrong checksum; the rest of its sector is not used until it
-//! is erased.
+//! A META record updates that metadata, which includes the lowest pending message number. It is
+//! written when the outbox first becomes empty after a start, which is when a device goes to sleep,
+//! and otherwise only occasionally. Some acknowledged messages can therefore reappear after a
+//! reset, until the gateway's WELCOME frees them. A record torn by a power cut fails its checksum,
+//! and the rest of its sector is not used until it is erased.
 //!
-//! The count of starts makes the nonces of each start differ. START and META hold it in the place
-//! of a message's time, and each message behind them adds one. So a start that queues a message
-//! writes nothing more, and another one writes a META only once a gateway has answered it.
+//! A start counter makes the nonces of each start unique. START and META store it in their `time`
+//! field, and each message after them implicitly adds one. A start that queues a message therefore
+//! needs no extra write. Any other start writes a META, but only once a gateway has responded.
 //!
-//! The crate `sequential-storage` was looked at: its queue is async and forgets messages only in
-//! order, while this outbox answers at once and frees in any order.
+//! The `sequential-storage` crate is unsuitable, because its queue is async and frees messages only
+//! in order. This outbox is synchronous and frees them in any order.
 
 use embedded_storage::nor_flash::NorFlash;
 
@@ -27,60 +27,65 @@ use super::{Entry, Full, Kept, Outbox};
 use crate::wire::Level;
 use crate::wire::crc::crc32c;
 
-/// Bytes in front of each record: length, flags, topic, number, time, checksum.
+/// The size of a record's header: length, flags, topic, number, time and checksum.
 const HEAD: usize = 2 + 1 + 1 + 4 + 4 + 4;
-/// Fewest and most bytes that are read and written at once.
+/// The smallest unit for reads and writes.
 const CHUNK_MIN: usize = 32;
+/// The largest supported unit for reads and writes.
 const CHUNK_MAX: usize = 512;
-/// Bytes of START and META: boot value, last command, shift, first number, whether it is known,
-/// and the next number. That is inverted, so that the padding of a record of 0.5 reads as 0.
+/// The payload size of START and META: boot value, last command, `shift`, `first`, `is_known` and
+/// `next`. `next` is stored inverted, so that the `0xff` padding in a record from version 0.5 reads
+/// as 0.
 const META_BYTES: usize = 8 + 4 + 4 + 4 + 1 + 4;
 
 const KEY_FLAG: u8 = 4;
 const META: u8 = 0x40;
 const START: u8 = 0x80;
 
-/// Messages in a flash driver of the crate `embedded-storage`.
+/// An outbox that stores messages through an `embedded-storage` flash driver.
 ///
-/// The outbox uses the whole of `F`, which has at least two sectors. `WORDS * 32` messages can
-/// wait; each word takes 4 bytes of RAM. One sector stays free for notes, so that a full outbox can
-/// still note commands: 60 in 4 KiB. Later ones would run again after a reset.
+/// The outbox uses all of `F`, which must have at least two sectors. It holds up to `WORDS * 32`
+/// messages, and each word takes 4 bytes of RAM. One sector is reserved for metadata, so that a
+/// full outbox can still record completed commands: 60 with 4 KiB sectors. Any further commands
+/// would be repeated after a reset.
 ///
-/// The outbox also counts starts, so that nonces differ even if `random` repeats. A full outbox
-/// uses up to half of the sector for notes for that, 31 starts in 4 KiB; then only `random` makes
-/// them differ until messages are acknowledged.
+/// The outbox also counts starts, so that nonces differ even if `random` repeats. When it is full,
+/// it uses up to half of the reserved sector for that, which is 31 starts with 4 KiB sectors. After
+/// that, the nonces depend on `random` alone until messages are acknowledged.
 ///
-/// The driver gets buffers in RAM that are aligned to 32 bytes, and may read and write in units of
-/// up to 512 bytes. With a unit above 32 bytes, each record takes whole units, so fewer notes fit
-/// than said above, and a sector is as many erase blocks as hold eight units.
+/// The driver gets buffers in RAM that are aligned to 32 bytes, and its read and write units may be
+/// up to 512 bytes. Each record takes whole units, so with a unit above 32 bytes the counts above
+/// are lower. A sector then consists of as many erase blocks as are needed to hold eight units.
 pub struct Flash<F, const WORDS: usize = 8> {
     flash: F,
     kept: Kept,
     /// Difference between the numbers that the gateway sees and those in the flash.
     shift: u32,
-    /// Number of the newest sector.
+    /// The sequence number of the newest sector.
     sequence: u32,
-    /// Start of the newest sector.
+    /// The address of the newest sector.
     newest: u32,
-    /// Place of the next record, in the newest sector or just after it.
+    /// The address for the next record, in the newest sector or at its end.
     end: u32,
-    /// Place from which on the waiting messages stand.
+    /// The address at which the pending messages begin.
     tail: u32,
-    /// Lowest number that waits, and the next one, as in the flash.
+    /// The lowest pending message number, as stored in flash (without `shift`).
     first: u32,
+    /// The next message number, as stored in flash.
     next: u32,
-    /// First number of this run: the time of those before means nothing.
+    /// The first message number since the last reset. The timestamps of earlier messages are
+    /// invalid unless `keeps_ages` is set.
     run_from: u32,
     keeps_ages: bool,
-    /// The count of starts that the next start would find.
+    /// The value of the start counter that the next start would read.
     starts: u32,
-    /// Whether that is another count than this start found.
+    /// Whether the stored counter has advanced since this start.
     is_counted: bool,
-    /// Whether META is due when the outbox runs empty.
+    /// Whether to write META when the outbox becomes empty.
     owes_meta: bool,
-    /// Bit `number % (WORDS * 32)`: the message is free.
+    /// A bitmap of freed messages, indexed by `number % (WORDS * 32)`.
     freed: [u32; WORDS],
-    /// Numbers that were found lately, and their places.
+    /// The numbers and addresses of the most recently found messages, to speed up searches.
     hints: [(u32, u32); 2],
 }
 
@@ -105,18 +110,19 @@ impl Record {
 struct Aligned<const N: usize>([u8; N]);
 
 impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
-    /// Bytes that are read and written at once. Each record begins at a multiple of it.
+    /// The unit for reads and writes. Records are aligned to it.
     const CHUNK: usize = CHUNK_MIN
         .next_multiple_of(F::WRITE_SIZE)
         .next_multiple_of(F::READ_SIZE);
 
-    /// Bytes that are erased at once.
+    /// The size of a sector, which is the unit for erasing.
     const SECTOR: u32 = match Self::CHUNK {
         CHUNK_MIN => F::ERASE_SIZE as u32,
         chunk => (8 * chunk).next_multiple_of(F::ERASE_SIZE) as u32,
     };
 
-    /// An outbox that begins with what the flash has. Nothing is read before the first use.
+    /// Creates an outbox that resumes from the contents of `flash`. Nothing is read before the
+    /// first use.
     ///
     /// **The outbox erases all of `flash` in turn, beginning with sector 0.** Most drivers span the
     /// whole chip, your program included, so pass a partition.
@@ -156,15 +162,15 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         }
     }
 
-    /// Keeps the ages of messages over a reset. Only for firmware whose `now_ms` went on meanwhile,
-    /// such as that of a clock with a battery, and for less than 49 days.
+    /// Preserves the ages of messages across a reset. Use this only if `now_ms` keeps running
+    /// during a reset, as with a battery-backed clock, and messages wait for less than 49 days.
     #[must_use]
     pub const fn keep_ages(mut self, is_on: bool) -> Self {
         self.keeps_ages = is_on;
         self
     }
 
-    /// Gives the driver back.
+    /// Consumes the outbox and returns the driver.
     pub fn into_inner(self) -> F {
         self.flash
     }
@@ -173,7 +179,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         (self.flash.capacity() / Self::SECTOR as usize) as u32
     }
 
-    /// Start of the sector of this place.
+    /// Returns the start of the sector that contains `at`.
     fn sector(at: u32) -> u32 {
         at - at % Self::SECTOR
     }
@@ -187,12 +193,13 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         }
     }
 
-    /// Bytes that a record takes.
+    /// Returns the size in flash of a record with `len` bytes of payload.
     fn size(len: usize) -> u32 {
         (HEAD + len).next_multiple_of(Self::CHUNK) as u32
     }
 
-    /// Lends `work` a chunk. Only a driver with large units pays for a large one on the stack.
+    /// Calls `work` with an aligned buffer of one chunk. The large stack buffer is used only for
+    /// drivers with large units.
     fn with_chunk(work: impl FnOnce(&mut [u8]) -> Option<()>) -> Option<()> {
         if const { Self::CHUNK == CHUNK_MIN } {
             work(&mut Aligned([0; CHUNK_MIN]).0)
@@ -201,7 +208,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         }
     }
 
-    /// Hands all bytes from `at` on to `take`, in pieces.
+    /// Reads `len` bytes at `at`, and passes them to `take` one chunk at a time.
     fn read_all(&mut self, at: u32, len: usize, mut take: impl FnMut(&[u8])) -> Option<()> {
         Self::with_chunk(|chunk| {
             let mut done = 0;
@@ -214,7 +221,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         })
     }
 
-    /// Fills `into` from the record at this place, without its first `skip` bytes.
+    /// Fills `into` from the record at `at`, skipping its first `skip` bytes.
     fn read_into(&mut self, at: u32, mut skip: usize, into: &mut [u8]) -> Option<()> {
         let len = skip + into.len();
         let mut places = into.iter_mut();
@@ -224,7 +231,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         })
     }
 
-    /// The record at this place, if it is whole.
+    /// Reads the record at `at`, if it is intact.
     fn record(&mut self, at: u32) -> Option<Record> {
         let mut head = [0; HEAD];
         self.read_into(at, 0, &mut head)?;
@@ -251,7 +258,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         (crc == word(&head, 12)).then_some(record)
     }
 
-    /// The first whole record from this place on.
+    /// Returns the first intact record at or after `at`.
     fn walk(&mut self, mut at: u32) -> Option<Record> {
         loop {
             let is_newest = Self::sector(at) == self.newest;
@@ -266,7 +273,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         }
     }
 
-    /// The first whole record after this one.
+    /// Returns the first intact record after `record`.
     fn walk_on(&mut self, record: &Record) -> Option<Record> {
         let behind = record.at + Self::size(record.len);
         if behind < Self::sector(record.at) + Self::SECTOR {
@@ -331,15 +338,17 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         )
     }
 
-    /// Appends META, if the flash takes it.
+    /// Appends a META record if there is space. Errors are ignored.
     fn store_meta(&mut self) {
         if self.make_room(META_BYTES, 0).is_ok() {
             let _ = self.write_meta(META, 0);
         }
     }
 
-    /// Stores that messages were freed, if they would take much of the outbox after a reset: a
-    /// sector, or an eighth of its numbers. `first` and `tail` are the values from before.
+    /// Persists that messages were freed, so that few of them reappear after a reset. META is
+    /// written when `tail` enters another sector, when `first` passes another eighth of the
+    /// capacity, or when the outbox becomes empty with `owes_meta` set. The arguments are the
+    /// previous values.
     fn store_progress(&mut self, first: u32, tail: u32) {
         let step = Self::most() / 8;
         let is_much =
@@ -351,7 +360,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         }
     }
 
-    /// Takes over what START or META says.
+    /// Loads the metadata from a START or META record.
     fn read_meta(&mut self, record: &Record) {
         self.starts = record.time;
         let bytes = &mut [0; META_BYTES];
@@ -370,7 +379,8 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         self.next = self.next.max(!word(bytes, 21));
     }
 
-    /// Makes room for a record, in the next sector if need be. `and_free` more sectors stay free.
+    /// Ensures that there is space for a record, starting a new sector if necessary. `and_free`
+    /// further sectors must remain free.
     fn make_room(&mut self, len: usize, and_free: u32) -> Result<(), Full> {
         let size = Self::SECTOR;
         let fits = self.end + Self::size(len) <= self.newest + size;
@@ -380,7 +390,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         let is_empty = self.first == self.next;
         let tail = Self::sector(self.tail);
         let free = if is_empty {
-            // The newest one, too, if the record goes to the next.
+            // If the record starts a new sector, the current one is free too.
             self.sectors() - u32::from(fits)
         } else if tail == self.newest {
             self.sectors() - 1
@@ -402,7 +412,8 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         Ok(())
     }
 
-    /// Makes room to count a start. Half of the sector for notes is left to commands.
+    /// Ensures that there is space to record a start. Half of the reserved sector is left for
+    /// commands.
     fn make_room_for_start(&mut self) -> bool {
         self.make_room(META_BYTES, 1).is_ok()
             || self.make_room(META_BYTES, 0).is_ok() && self.end - self.newest < Self::SECTOR / 2
@@ -415,13 +426,13 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         let begun = self.write_meta(START, self.sequence + 1);
         match begun {
             Ok(()) => self.sequence += 1,
-            // The next try takes this sector again: the one behind it may have the only START.
+            // Retry the same sector next time, because the one after it may hold the only START.
             Err(Full) => (self.newest, self.end) = (before, before + Self::SECTOR),
         }
         begun
     }
 
-    /// Moves `first` and `tail` to the first message that waits.
+    /// Moves `first` and `tail` to the first pending message.
     fn move_tail(&mut self) {
         (self.first, self.tail) = match self.search(self.first) {
             Some(record) => (record.number, record.at),
@@ -429,7 +440,8 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         };
     }
 
-    /// Finds the newest sector, and the oldest one that belongs to it.
+    /// Finds and loads the newest sector. Returns the address of the oldest one in an unbroken
+    /// sequence with it, or `None` if there is no valid sector.
     fn find_ends(&mut self) -> Option<u32> {
         let size = Self::SECTOR;
         let mut newest: Option<Record> = None;
@@ -460,7 +472,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         Some(oldest.at)
     }
 
-    /// Reads the log from its oldest sector on.
+    /// Restores the state by reading all records, starting at the oldest sector.
     fn replay(&mut self, oldest: u32) {
         let mut end = self.newest;
         let mut record = self.walk(oldest);
@@ -476,7 +488,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         }
         self.next = self.next.max(self.first);
         self.run_from = self.next;
-        // A torn record may stand after the last one; then the sector is full.
+        // If a torn record follows the last intact one, the sector is treated as full.
         let (mut is_erased, left) = (true, self.end.saturating_sub(end) as usize);
         let read = self.read_all(end, left, |bytes| {
             is_erased &= bytes.iter().all(|b| *b == 0xff)
@@ -489,6 +501,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         self.move_tail();
     }
 
+    /// The maximum number of messages in the outbox.
     fn most() -> u32 {
         WORDS as u32 * 32
     }
@@ -502,7 +515,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             .is_some_and(|word| *word >> (number & 31) & 1 != 0)
     }
 
-    /// Lowest message from `number` on that waits.
+    /// Returns the lowest pending message from `number` on.
     fn search(&mut self, number: u32) -> Option<Record> {
         let number = number.max(self.first);
         if number >= self.next {
@@ -529,7 +542,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     }
 }
 
-/// Four bytes as a number.
+/// Reads a little-endian `u32` at offset `at`.
 fn word(bytes: &[u8], at: usize) -> u32 {
     let word = bytes.get(at..).and_then(<[u8]>::first_chunk);
     word.map_or(0, |word| u32::from_le_bytes(*word))
@@ -542,7 +555,7 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
             Some(oldest) => self.replay(oldest),
             None => {
                 self.kept.boot = random;
-                // If it fails, the first `push` tries again, and says so.
+                // If this fails, the first `push` retries and reports the error.
                 let _ = self.begin_sector(0);
             }
         }
@@ -558,7 +571,7 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
         if self.next - self.first >= Self::most() {
             return Err(Full);
         }
-        // A sector waits for notes about the gateway and about commands.
+        // Reserve one sector for META records.
         self.make_room(len, 1)?;
         let flags = entry.level.bits() | if entry.has_key { KEY_FLAG } else { 0 };
         let time = entry.queued_ms.unwrap_or_default();
@@ -613,13 +626,13 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
             }
         }
         self.store_progress(first, tail);
-        // A full outbox may have had no room to count this start.
+        // The outbox may have been too full to record this start earlier.
         self.note_start();
     }
 
     fn renumber(&mut self, from: u32, by: u32) {
         if self.search(from.saturating_sub(self.shift)).is_some() {
-            // None of them was ever sent, so all get new numbers.
+            // None of the pending messages has ever been sent, so all can be renumbered.
             self.shift = self.shift.wrapping_add(by);
             self.store_meta();
         } else if self.first == self.next {

@@ -1,22 +1,24 @@
-//! Outbox in memory: `BYTES` bytes, of which each message takes its own and 12.
+//! An outbox in `BYTES` bytes of RAM. Each message has 12 bytes of overhead.
 
 use super::{Entry, Full, Kept, Outbox};
 use crate::wire::Level;
 
-/// Bytes in front of each message: length, number, time, topic, flags.
+/// The size of a message's header: length, number, time, topic and flags.
 const HEAD: usize = 2 + 4 + 4 + 1 + 1;
 const KEY_FLAG: u8 = 4;
 
-/// Messages one after the other. A freed one gives its room back at once, wherever it stood.
+/// An outbox that stores messages contiguously in RAM. Freeing any message reclaims its space
+/// immediately.
 ///
-/// A device whose memory survives its sleep may keep the whole outbox: `start` then goes on with
-/// the messages and the boot value that are in it.
+/// A device that retains its memory during sleep can reuse the outbox. `start` then resumes with
+/// its messages and boot value.
 #[derive(Clone)]
 #[repr(C)]
 pub struct Ram<const BYTES: usize> {
     used: usize,
     next: u32,
-    /// First number of this run: the clock may have begun anew since the others were queued.
+    /// The first message number since the last `start`. The clock may have been reset since earlier
+    /// messages were queued.
     run_from: u32,
     keeps_ages: bool,
     kept: Option<Kept>,
@@ -36,20 +38,20 @@ impl<const BYTES: usize> Ram<BYTES> {
         }
     }
 
-    /// Keeps the ages of messages over a reset. Only for firmware whose `now_ms` went on meanwhile,
-    /// such as that of a clock with a battery, and for less than 49 days.
+    /// Preserves the ages of messages across a reset. Use this only if `now_ms` keeps running
+    /// during a reset, as with a battery-backed clock, and messages wait for less than 49 days.
     #[must_use]
     pub const fn keep_ages(mut self, is_on: bool) -> Self {
         self.keeps_ages = is_on;
         self
     }
 
-    /// Bytes in front of the message at this place, if there is one.
+    /// Returns the header of the message at offset `at`, if there is one.
     fn head(&self, at: usize) -> Option<&[u8; HEAD]> {
         self.bytes.get(at..self.used)?.first_chunk()
     }
 
-    /// Place of the lowest message from `number` on, and the place after it.
+    /// Returns the start and end offsets of the lowest message from `number` on.
     fn search(&self, number: u32) -> Option<(usize, usize)> {
         let mut at = 0;
         loop {

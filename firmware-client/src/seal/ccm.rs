@@ -1,27 +1,29 @@
-//! AES-CCM (RFC 3610) with a nonce of 13 bytes and a tag of 8, in place.
+//! In-place AES-CCM (RFC 3610) with a 13-byte nonce and an 8-byte tag.
 //!
-//! The block cipher is that of the crate `aes`. The crate `ccm` is the judge in the tests; it does
-//! the same for all sizes, which takes more room than a small device has.
+//! The block cipher comes from the `aes` crate. The generic `ccm` crate is too large for a small
+//! device, so it is used only as a reference in the tests.
 
 use aes::Aes128Enc;
 use aes::cipher::{BlockCipherEncrypt, KeyInit};
 
 use super::TAG_BYTES;
 
-/// Tag with additional data, 8 bytes long, and two bytes for the length of the message.
+/// The flags of the first MAC block: additional data is present, the tag has 8 bytes and the length
+/// field has 2.
 const MAC_FLAGS: u8 = 0x40 | 3 << 3 | 1;
 const COUNTER_FLAGS: u8 = 1;
 
 type Tag = [u8; TAG_BYTES];
 
-/// Encrypts `message` and returns its tag. `aad` is not empty.
+/// Encrypts `message` and returns its tag. `aad` must not be empty.
 pub(super) fn seal(key: &[u8; 16], nonce: &[u8; 13], aad: &[u8], message: &mut [u8]) -> Tag {
     let cipher = Aes128Enc::new(&(*key).into());
     let tag = mac(&cipher, nonce, aad, message);
     crypt(&cipher, nonce, message, tag)
 }
 
-/// Decrypts `message` and says whether it is genuine. If not, it is worth nothing.
+/// Decrypts `message` and returns whether it is authentic. If it is not, the result must be
+/// discarded.
 pub(super) fn open(
     key: &[u8; 16],
     nonce: &[u8; 13],
@@ -82,7 +84,7 @@ fn mac(cipher: &Aes128Enc, nonce: &[u8; 13], aad: &[u8], message: &[u8]) -> Tag 
     tag
 }
 
-/// Mixes the key stream into message and tag.
+/// XORs the key stream into `message` and `tag`, which both encrypts and decrypts.
 fn crypt(cipher: &Aes128Enc, nonce: &[u8; 13], message: &mut [u8], mut tag: Tag) -> Tag {
     let stream = block(cipher, COUNTER_FLAGS, nonce, 0);
     tag.iter_mut()

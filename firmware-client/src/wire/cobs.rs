@@ -1,31 +1,32 @@
-//! Consistent overhead byte stuffing: frames without a zero inside, so that a zero ends each one.
+//! Consistent overhead byte stuffing (COBS), which removes all zeros from a frame so that a zero
+//! can delimit it.
 //!
-//! `11 22 00 33` becomes `03 11 22 02 33`, and a `00` behind it ends the frame.
+//! `11 22 00 33` becomes `03 11 22 02 33`, followed by the `00` that ends the frame.
 
 /// Decoder that is fed byte by byte and holds no bytes itself.
 #[derive(Clone, Copy, Default)]
 pub struct Cobs {
-    /// Bytes that are left of this block.
+    /// The number of bytes remaining in the current block.
     left: u8,
-    /// Whether a zero stands between this block and the next.
+    /// Whether a zero is to be emitted between this block and the next.
     is_zero_next: bool,
 }
 
-/// Answer of the decoder to one byte.
+/// The result of decoding one byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The byte only said how long the next block is.
+    /// The byte was a block length, and produced no output.
     Nothing,
     /// One byte of the frame.
     Byte(u8),
-    /// The frame is complete, or there was none between two zeros.
+    /// The frame is complete. It is empty if two zeros were adjacent.
     End,
-    /// A zero came too early: bytes are missing.
+    /// A zero arrived in the middle of a block, so bytes are missing.
     Broken,
 }
 
 impl Cobs {
-    /// Begins with a new frame.
+    /// Creates a decoder at the start of a frame.
     pub const fn new() -> Self {
         Self {
             left: 0,
@@ -33,7 +34,7 @@ impl Cobs {
         }
     }
 
-    /// Takes the next byte of the line. After `End` and `Broken` a new frame begins.
+    /// Decodes the next byte. After `End` or `Broken`, a new frame begins.
     pub fn push(&mut self, byte: u8) -> Step {
         if byte == 0 {
             let is_whole = self.left == 0;
@@ -55,15 +56,16 @@ impl Cobs {
     }
 }
 
-/// Bytes to leave free before a frame that `encode` is to encode in place.
+/// Returns how many bytes to leave free before a frame of up to `room` bytes, so that `encode` can
+/// work in place.
 pub fn gap(room: usize) -> usize {
     1 + room / 254
 }
 
 /// Encodes `bytes[from..to]` to the front of `bytes`, with the zero at the end.
 ///
-/// Returns the length, or nothing if it does not fit. `from` has to be at least `gap(to - from)`,
-/// so that no byte is overwritten before it is read.
+/// Returns the encoded length, or `None` if it does not fit. `from` must be at least
+/// `gap(to - from)`, so that no byte is overwritten before it is read.
 pub fn encode(bytes: &mut [u8], from: usize, to: usize) -> Option<usize> {
     let (mut block, mut out, mut len) = (0, 1, 1u8);
     for at in from..to {

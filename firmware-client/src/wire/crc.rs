@@ -1,9 +1,10 @@
-//! CRC-32C (Castagnoli), four bits at a time: 64 bytes of table instead of 1,024.
+//! CRC-32C (Castagnoli), computed four bits at a time so that the table takes 64 bytes instead of
+//! 1,024.
 
 const TABLE: [u32; 16] = table();
 
-/// Checksum of `bytes`, continued from `start`. A frame outside a session starts at 0, one of a
-/// session at the session's salt.
+/// Computes the checksum of `bytes` with the initial value `start`, which is 0 outside a session
+/// and the session's salt inside one.
 pub fn crc32c(start: u32, bytes: &[u8]) -> u32 {
     let mut crc = !start;
     for byte in bytes {

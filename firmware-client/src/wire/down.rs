@@ -18,25 +18,25 @@ const DENIED: u8 = 10;
 
 const FINAL_FLAG: u8 = 4;
 
-/// Everything that a gateway says.
+/// A packet from the gateway to a device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Down<'a> {
     /// Answers HELLO, and proves that the gateway has the device's key.
     Challenge {
-        /// Whether everything is sealed from here on.
+        /// Whether the rest of the session is sealed (encrypted).
         is_sealed: bool,
-        /// Random value of this session.
+        /// The gateway's nonce for this session.
         nonce: [u8; 8],
-        /// Proof of the key.
+        /// The HMAC that proves knowledge of the key.
         proof: [u8; 16],
     },
     /// The session is open.
     Welcome(Welcome),
-    /// These numbers reached a level.
+    /// Acknowledges a range of messages.
     Ack(Ack),
-    /// A message is refused for ever; its number is used up.
+    /// A message is permanently refused. Its number is not reused.
     Refused {
-        /// Low byte of its number.
+        /// The low byte of the message's number.
         number: u8,
         /// Reason, see `Refusal`.
         reason: Refusal,
@@ -47,71 +47,71 @@ pub enum Down<'a> {
         id: u32,
         /// The command's topic, in UTF-8.
         topic: &'a [u8],
-        /// Everything that is left.
+        /// The payload, which takes the rest of the packet.
         payload: &'a [u8],
     },
-    /// A sign of life, and news.
+    /// The response to PING. It is also sent when messages have reached central.
     Pong(Pong),
-    /// The gateway knows no session of this device.
+    /// The gateway has no session for this device, which must send HELLO.
     Who,
-    /// Gives the turn to a device on a line with many.
+    /// Gives a device its turn to transmit on a shared bus.
     Poll,
-    /// The gateway waits for this number; something before what came was lost.
+    /// Requests retransmission from the message whose number has this low byte.
     Want(u8),
-    /// The session is not possible. A hint only: nobody has proved anything.
+    /// The session is denied. This is only a hint, because the packet is not authenticated.
     Denied(Denial),
 }
 
 /// Fields of WELCOME.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Welcome {
-    /// Filters that the device may not have, one bit for each.
+    /// A bit mask of the filters that the device may not subscribe to.
     pub refused_filters: u8,
-    /// Lowest number that the gateway has not.
+    /// The lowest message number that the gateway does not have.
     pub next: u64,
-    /// Milliseconds since 1970, 0 if the gateway does not know them.
+    /// The Unix time in milliseconds, or 0 if the gateway does not know it.
     pub time_ms: u64,
-    /// Messages that may be in flight at once.
+    /// The maximum number of messages in flight.
     pub window: u8,
-    /// Largest frame that the gateway takes, before COBS.
+    /// The largest frame that the gateway accepts, before COBS encoding.
     pub frame_bytes_max: u16,
 }
 
 /// Fields of ACK: the numbers `from .. from + count` reached `level`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ack {
-    /// Level that they reached.
+    /// The level that the messages have reached.
     pub level: Level,
-    /// Whether no better level will come.
+    /// Whether the messages will reach no higher level.
     pub is_final: bool,
     /// Low byte of the first number.
     pub from: u8,
-    /// How many numbers.
+    /// The number of messages acknowledged. It is 0 in the response to SKIP.
     pub count: u8,
 }
 
 /// Fields of PONG.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pong {
-    /// Milliseconds since 1970, 0 if the gateway does not know them.
+    /// The Unix time in milliseconds, or 0 if the gateway does not know it.
     pub time_ms: u64,
-    /// Every message below this number reached the last level that there is.
+    /// All messages below this number have reached `level`.
     pub central: u64,
-    /// The last level: `central`, or `disk` at a gateway that has no central cluster.
+    /// The final level, which is `central`, or `disk` if the gateway has no central cluster.
     pub level: Level,
 }
 
-/// Reason for refusing a message for ever.
+/// The reason why a message is permanently refused.
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// The device may not write to this topic.
     NotPermitted = 1,
-    /// The message is larger than the topic takes.
+    /// The message exceeds the topic's size limit.
     TooLarge = 2,
-    /// No topic can have this name.
+    /// The topic name is invalid.
     BadTopic = 3,
-    /// The store refuses it.
+    /// The gateway cannot store the message.
     Store = 4,
 }
 
@@ -119,13 +119,13 @@ pub enum Refusal {
 #[cfg_attr(feature = "defmt", derive(defmt::Format))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Denial {
-    /// The name is not known, or the key is another one.
+    /// The device's name is unknown, or its key is wrong.
     Unknown = 1,
     /// The gateway does not speak this version.
     Version = 2,
-    /// The gateway wants sealed frames.
+    /// The gateway and the device disagree about sealing.
     NotSealed = 3,
-    /// Try later.
+    /// The gateway is busy, and the device should retry later.
     Busy = 4,
 }
 
@@ -212,7 +212,7 @@ impl<'a> Down<'a> {
         }
     }
 
-    /// Packet in a body, or nothing if it is none of this version.
+    /// Parses a frame's body. Returns `None` if it is not a valid packet of this protocol version.
     pub fn parse(body: &'a [u8]) -> Option<Self> {
         let mut fields = Reader::new(body);
         let head = fields.byte();

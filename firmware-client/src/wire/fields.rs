@@ -1,18 +1,20 @@
-//! Fields of a packet in postcard's form, read without a panic and in a few hundred bytes of code.
+//! Reads packet fields in postcard's encoding. The reader cannot panic, and takes only a few
+//! hundred bytes of code.
 //!
-//! Numbers are LEB128: seven bits in a byte, the lowest first, and the high bit says that more
-//! follow; 300 is `ac 02`. Strings and byte strings have their length in front. The crate
-//! `postcard` itself does the same and is the judge in the tests; in firmware it takes 6 kB more.
+//! Numbers are LEB128, with seven bits per byte, least significant first, and the high bit set if
+//! more follow. For example, 300 is `ac 02`. Strings and byte strings are prefixed with their
+//! length. The `postcard` crate would add 6 kB to the firmware, so here it serves only as a
+//! reference in the tests.
 
-/// Reads fields from the front of a packet. After a field that is not there, all are empty, and
-/// `is_whole` is false.
+/// Reads the fields of a packet in order. A missing or invalid field reads as empty or zero, and
+/// makes `is_whole` return false.
 pub struct Reader<'a> {
     rest: &'a [u8],
     is_broken: bool,
 }
 
 impl<'a> Reader<'a> {
-    /// Begins with the first field.
+    /// Creates a reader at the start of `bytes`.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self {
             rest: bytes,
@@ -45,7 +47,7 @@ impl<'a> Reader<'a> {
         to.iter_mut().for_each(|byte| *byte = self.byte());
     }
 
-    /// One byte. Not inlined: it is called from everywhere.
+    /// Reads one byte. It has many callers, so inlining it would increase the code size.
     #[inline(never)]
     pub fn byte(&mut self) -> u8 {
         self.bytes(1).first().copied().unwrap_or_default()
@@ -68,25 +70,25 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Bytes with their length in front.
+    /// Reads a length-prefixed byte string.
     pub fn counted(&mut self) -> &'a [u8] {
         let len = self.number();
         self.bytes(usize::try_from(len).unwrap_or(usize::MAX))
     }
 
-    /// A string.
+    /// Reads a length-prefixed UTF-8 string.
     pub fn text(&mut self) -> &'a str {
         let text = core::str::from_utf8(self.counted());
         self.is_broken |= text.is_err();
         text.unwrap_or_default()
     }
 
-    /// Everything that is left.
+    /// Reads all remaining bytes.
     pub fn rest(&mut self) -> &'a [u8] {
         core::mem::take(&mut self.rest)
     }
 
-    /// Whether all fields were there.
+    /// Whether all fields read so far were present and valid.
     pub fn is_whole(&self) -> bool {
         !self.is_broken
     }

@@ -1,8 +1,7 @@
-//! One frame: written into the place from which it is sent, and checked where it was received.
+//! Builds frames directly in the transmit buffer, and verifies them in the receive buffer.
 //!
-//! A frame of a session starts its checksum at the session's salt. A device that is plugged into
-//! the line of another one therefore cannot be taken for it, and late bytes of an old session
-//! cannot be taken for new ones.
+//! Inside a session, the checksum is seeded with the session's salt. This rejects frames from a
+//! device that was plugged into another one's line, and delayed frames from an old session.
 
 use super::cobs;
 use super::crc::crc32c;
@@ -10,16 +9,17 @@ use super::crc::crc32c;
 /// Bytes of the checksum at the end of a frame.
 pub const CHECK_BYTES: usize = 4;
 
-/// A frame that is being written. If something does not fit, `finish` returns nothing.
+/// A frame that is being written. If it overflows the buffer, `finish` returns `None`.
 pub struct Frame<'b> {
     bytes: &'b mut [u8],
+    /// The start of the unencoded frame, after the gap that COBS needs.
     from: usize,
-    /// End of what was written; beyond `bytes` if it does not fit.
+    /// The write position. It is past the end of `bytes` after an overflow.
     end: usize,
 }
 
 impl<'b> Frame<'b> {
-    /// Begins a frame that will stand at the front of `bytes`.
+    /// Starts a frame. Once finished, it occupies the front of `bytes`.
     pub fn new(bytes: &'b mut [u8], address: Option<u8>) -> Self {
         let from = cobs::gap(bytes.len());
         let mut frame = Self {
@@ -33,7 +33,7 @@ impl<'b> Frame<'b> {
         frame
     }
 
-    /// Adds a byte. Not inlined: it is called from everywhere.
+    /// Adds a byte. It has many callers, so inlining it would increase the code size.
     #[inline(never)]
     pub fn byte(&mut self, byte: u8) {
         if let Some(place) = self.bytes.get_mut(self.end) {
@@ -54,7 +54,7 @@ impl<'b> Frame<'b> {
         self
     }
 
-    /// Adds a number: seven bits in each byte, the lowest first.
+    /// Adds a number in LEB128 encoding.
     pub fn number(&mut self, mut number: u64) {
         while number > 127 {
             self.byte(number as u8 | 128);
@@ -63,13 +63,13 @@ impl<'b> Frame<'b> {
         self.byte(number as u8);
     }
 
-    /// Adds bytes, or a string, with their length in front.
+    /// Adds a length-prefixed byte string.
     pub fn counted(&mut self, bytes: &[u8]) {
         self.number(bytes.len() as u64);
         self.raw(bytes);
     }
 
-    /// Place of the next byte, for `written`.
+    /// The current write position, for use with `written`.
     pub fn position(&self) -> usize {
         self.end
     }
@@ -79,7 +79,8 @@ impl<'b> Frame<'b> {
         self.bytes.get(position..self.end).unwrap_or_default()
     }
 
-    /// Lets `write` add bytes; it returns how many, or nothing if they do not fit.
+    /// Calls `write` with the free space. It must return the number of bytes written, or `None` if
+    /// they do not fit.
     pub fn fill(&mut self, write: impl FnOnce(&mut [u8]) -> Option<usize>) {
         let len = self.bytes.get_mut(self.end..).and_then(write);
         self.end = self.end.saturating_add(len.unwrap_or(usize::MAX));
@@ -97,7 +98,7 @@ impl<'b> Frame<'b> {
         cobs::encode(self.bytes, self.from, self.end)
     }
 
-    /// Adds the checksum and encodes the frame. Returns its bytes on the line.
+    /// Adds the checksum and encodes the frame. Returns its encoded length.
     pub fn finish(mut self, salt: u32) -> Option<usize> {
         let crc = crc32c(salt, self.bytes.get(self.from..self.end)?);
         self.raw(&crc.to_le_bytes());
@@ -105,7 +106,7 @@ impl<'b> Frame<'b> {
     }
 }
 
-/// A received frame without its checksum, if that is right.
+/// Verifies a received frame's checksum, and returns the frame without it.
 pub fn checked(frame: &[u8], salt: u32) -> Option<&[u8]> {
     let (body, check) = frame.split_last_chunk::<CHECK_BYTES>()?;
     (crc32c(salt, body) == u32::from_le_bytes(*check)).then_some(body)

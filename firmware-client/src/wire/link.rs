@@ -1,19 +1,19 @@
-//! The two ends' common way from a packet to a frame and back.
+//! Wraps packets in frames and unwraps them, for both the device and the gateway.
 //!
-//! Outside a session a frame has a checksum that starts at 0. Inside, the checksum starts at the
-//! session's salt, or the frame is sealed.
+//! Outside a session, a frame's checksum is seeded with 0. Inside one, it is seeded with the
+//! session's salt, or the frame is sealed (encrypted) instead.
 
 use super::Frame;
 use super::frame::{CHECK_BYTES, checked};
 #[cfg(feature = "seal")]
 use crate::seal::{HEAD_BYTES, SEALED_HEAD, Sealer, TAG_BYTES};
 
-/// Address and check of one device's frames.
+/// The state needed to address and verify one device's frames.
 #[derive(Clone, Default)]
 pub struct Link {
-    /// Address, on a line with many devices.
+    /// The device's address on a shared bus.
     pub address: Option<u8>,
-    /// Start of the checksums inside the session.
+    /// The seed for the checksums inside the session.
     pub salt: u32,
     /// Keys, if the session is sealed.
     #[cfg(feature = "seal")]
@@ -25,14 +25,14 @@ pub struct Link {
 pub enum Opened {
     /// The frame is for another device.
     Foreign,
-    /// The frame is damaged, or of another session.
+    /// The frame is damaged, or belongs to another session.
     Damaged,
-    /// The packet is in these bytes of the frame.
+    /// The frame is valid, and its packet lies between these two offsets.
     Packet(usize, usize),
 }
 
 impl Link {
-    /// Frames outside a session.
+    /// Creates a link with no session yet.
     pub const fn new(address: Option<u8>) -> Self {
         Self {
             address,
@@ -42,7 +42,7 @@ impl Link {
         }
     }
 
-    /// Begins a frame at the front of `room`.
+    /// Starts a frame at the front of `room`. `is_inside` means that it belongs to the session.
     pub fn begin<'b>(&self, room: &'b mut [u8], is_inside: bool) -> Frame<'b> {
         let frame = Frame::new(room, self.address);
         #[cfg(feature = "seal")]
@@ -53,7 +53,7 @@ impl Link {
         frame
     }
 
-    /// Ends a frame. Returns its length on the line, or nothing if it did not fit.
+    /// Finishes a frame. Returns its encoded length, or `None` if it did not fit.
     pub fn finish(&mut self, frame: Frame<'_>, is_inside: bool) -> Option<usize> {
         #[cfg(feature = "seal")]
         if let Some(sealer) = self.sealer.as_mut().filter(|_| is_inside) {
@@ -63,7 +63,8 @@ impl Link {
         frame.finish(if is_inside { self.salt } else { 0 })
     }
 
-    /// Checks a frame. `is_outside` says by the head byte whether it belongs to no session.
+    /// Verifies a frame, and decrypts it if it is sealed. `is_outside` decides from the head byte
+    /// whether the packet is sent outside a session.
     pub fn open(&mut self, frame: &mut [u8], is_outside: fn(u8) -> bool) -> Opened {
         let from = usize::from(self.address.is_some());
         if self.address.is_some() && frame.first().copied() != self.address {

@@ -3,20 +3,22 @@
 use super::fields::Reader;
 use super::{Frame, Level};
 
-/// Head byte of PROOF, which the device writes itself: the proof covers what stands before it.
+/// The head byte of PROOF. The client writes this packet field by field, because the proof covers
+/// the preceding bytes.
 pub const PROOF_HEAD: u8 = PROOF << 4;
-/// All of PING.
+/// The single byte of a PING packet.
 pub const PING_HEAD: u8 = PING << 4;
-/// All of BYE.
+/// The single byte of a BYE packet.
 pub const BYE_HEAD: u8 = BYE << 4;
 
 /// The optional last field of PROOF, by which a device asks for retained messages.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetainedRequest {
-    /// The device has started, and needs all of them.
+    /// The device has just started, and needs all retained messages.
     All = 1,
-    /// The device has asked in an earlier session, and needs those that it has not confirmed.
+    /// The device made the request in an earlier session, and needs only the messages that it has
+    /// not confirmed.
     Rest = 2,
 }
 
@@ -32,7 +34,7 @@ const SKIP: u8 = 8;
 const KEY_FLAG: u8 = 4;
 const NAME_FLAG: u8 = 8;
 
-/// Everything that a device says.
+/// A packet from a device to the gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Up<'a> {
     /// Begins a session.
@@ -43,16 +45,17 @@ pub enum Up<'a> {
     Publish(Publish<'a>),
     /// The command with this id was carried out.
     Got(u32),
-    /// Asks for a sign of life.
+    /// A keep-alive, which the gateway answers with PONG.
     Ping,
-    /// Ends the device's turn on a line with many devices.
+    /// Ends the device's turn on a shared bus.
     Over {
-        /// Whether the device would have said more.
+        /// Whether the device has more to send.
         is_more: bool,
     },
     /// Ends the session.
     Bye,
-    /// These numbers will never come: their messages were acknowledged and then lost there.
+    /// The device no longer has these messages, because the gateway acknowledged and then lost
+    /// them, or because the firmware could not send them.
     Skip {
         /// The first of the skipped numbers.
         from: u64,
@@ -61,14 +64,14 @@ pub enum Up<'a> {
     },
 }
 
-/// Fields of HELLO. Nothing else may be here: PROOF covers exactly these.
+/// The fields of HELLO. No others may be added, because the proofs cover exactly these.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hello<'a> {
     /// Version of the protocol.
     pub version: u8,
-    /// Random value under which the device numbers its messages.
+    /// The random value that identifies the device's sequence of message numbers.
     pub boot: [u8; 8],
-    /// Random value of this session.
+    /// The device's nonce for this session.
     pub nonce: [u8; 8],
     /// Name of the device.
     pub name: &'a str,
@@ -77,9 +80,9 @@ pub struct Hello<'a> {
 /// Fields of PROOF.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Proof<'a> {
-    /// Everything before the proof, which covers it. `PROTOCOL.md` lists the fields.
+    /// The encoded fields that the proof covers. `PROTOCOL.md` lists them.
     pub said: &'a [u8],
-    /// Proof of the key.
+    /// The HMAC that proves knowledge of the key.
     pub proof: [u8; 16],
 }
 
@@ -88,28 +91,29 @@ pub struct Proof<'a> {
 pub struct Publish<'a> {
     /// Level that the device asks for.
     pub level: Level,
-    /// Low byte of the number.
+    /// The low byte of the message's number.
     pub number: u8,
     /// Id of the topic.
     pub topic: u8,
-    /// Name of the topic, when it is used for the first time and in repeats.
+    /// The topic's name, included at its first use in a session and in retransmissions.
     pub name: Option<&'a str>,
-    /// Age in tenths of a second, when it was sent.
+    /// The message's age when it was sent, in tenths of a second.
     pub age: u32,
     /// Key, if there is one.
     pub key: Option<&'a [u8]>,
-    /// Everything that is left.
+    /// The payload, which takes the rest of the packet.
     pub payload: &'a [u8],
 }
 
-/// PUBLISH without key and payload, which the device copies from its outbox as they are.
+/// The fields of PUBLISH before the key and payload. The device copies those two directly from its
+/// outbox.
 #[derive(Clone, Copy)]
 pub struct PublishHead<'a> {
     /// Level that the device asks for.
     pub level: Level,
     /// Whether the outbox has a key in front of the payload.
     pub has_key: bool,
-    /// Low byte of the number.
+    /// The low byte of the message's number.
     pub number: u8,
     /// Id of the topic.
     pub topic: u8,
@@ -158,7 +162,7 @@ impl<'a> Up<'a> {
         }
     }
 
-    /// Packet in a body, or nothing if it is none of this version.
+    /// Parses a frame's body. Returns `None` if it is not a valid packet of this protocol version.
     pub fn parse(body: &'a [u8]) -> Option<Self> {
         let mut fields = Reader::new(body);
         let head = fields.byte();
@@ -255,7 +259,7 @@ pub fn write_skip(frame: &mut Frame<'_>, from: u64, to: u64) {
     frame.number(to);
 }
 
-/// All of OVER.
+/// Returns the single byte of an OVER packet.
 pub fn over_head(is_more: bool) -> u8 {
     OVER << 4 | u8::from(is_more)
 }

@@ -1,8 +1,8 @@
-//! A message as a row of CSV (RFC 4180), both ways. Pure.
+//! Converts messages to and from rows of CSV (RFC 4180). This module does no I/O.
 //!
-//! CSV has only text, so a column of its own says whether a key or a value is `text`, `hex` or
-//! `null`. A text that a spreadsheet would take for a formula gets an apostrophe in front. So does
-//! such a text behind apostrophes of its own, which makes the change reversible.
+//! CSV holds only text, so separate columns state whether the key and the value are `text`, `hex`
+//! or `null`. Text that a spreadsheet would evaluate as a formula is prefixed with an apostrophe. A
+//! formula that already starts with apostrophes gets one more, so that the escaping is reversible.
 
 use std::borrow::Cow;
 
@@ -19,14 +19,15 @@ use super::rows::{MESSAGE_BYTES_MAX, Mistake, Row, add_mqtt_topic, whole};
 use super::time::{DATED_MS, Times};
 use crate::cli::export::TimeUnit;
 
-/// The first line. The value is not the last column, so a file that is cut within it is noticed.
+/// The header row. The value is not the last column, so that a file truncated in the middle of a
+/// value is detected.
 pub const HEADING: &str =
     "time,topic,partition,offset,mqtt_topic,key,value,key_encoding,value_encoding,headers\r\n";
 
-/// The byte order mark, without which Excel does not take a file for UTF-8.
+/// The byte order mark, which Excel needs to recognise a file as UTF-8.
 pub const BOM: &[u8] = "\u{feff}".as_bytes();
 
-/// The row of a message, with its line end.
+/// Formats a message as a row, including the line ending.
 pub fn row(message: &Message) -> String {
     let time = match message.timestamp_ms {
         ms if DATED_MS.contains(&ms) => show_time(ms),
@@ -60,7 +61,8 @@ pub fn row(message: &Message) -> String {
     cells + "\r\n"
 }
 
-/// The cell of a key or a value, and its encoding. `0x` keeps a spreadsheet from seeing a number.
+/// Returns the cell for a key or a value, and the name of its encoding. The `0x` prefix stops a
+/// spreadsheet from reading hex digits as a number.
 fn encoded(blob: Option<&Blob>) -> (Cow<'_, str>, &'static str) {
     match blob {
         None => ("".into(), "null"),
@@ -70,6 +72,7 @@ fn encoded(blob: Option<&Blob>) -> (Cow<'_, str>, &'static str) {
     }
 }
 
+/// Prefixes text that looks like a formula with an apostrophe.
 fn guarded(text: &str) -> Cow<'_, str> {
     match is_formula(text) {
         true => format!("'{text}").into(),
@@ -77,12 +80,13 @@ fn guarded(text: &str) -> Cow<'_, str> {
     }
 }
 
+/// Removes the apostrophe that `guarded` added, if any.
 fn unguarded(cell: &str) -> &str {
     let text = cell.strip_prefix('\'');
     text.filter(|text| is_formula(text)).unwrap_or(cell)
 }
 
-/// Whether a spreadsheet may compute the text, if its apostrophes are left aside.
+/// Whether a spreadsheet may evaluate the text as a formula, ignoring leading apostrophes.
 fn is_formula(text: &str) -> bool {
     const SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
     let text = text.trim_start_matches('\'');
@@ -104,7 +108,8 @@ fn quoted(cell: &str) -> Cow<'_, str> {
 pub(super) struct Columns(Vec<String>, Vec<bool>);
 
 impl Columns {
-    /// The columns, if these cells are a heading. `Value Encoding` counts as `value_encoding`.
+    /// Parses a header row, or returns `None` if it lacks a time or a value column. Names are
+    /// normalised, so `Value Encoding` counts as `value_encoding`.
     pub fn of(cells: &[String]) -> Option<Columns> {
         let name = |cell: &String| {
             let words: Vec<&str> = cell
@@ -133,7 +138,7 @@ impl Columns {
         self.0.get(1).is_none_or(|name| name != "topic")
     }
 
-    /// The names that mean nothing here, or a mistake if a known one is there twice.
+    /// Returns the unrecognised column names. Fails if a known name appears twice.
     pub fn unknown(&self) -> Result<Vec<String>, Mistake> {
         let is_known = |name: &str| {
             name == "timestamp_ms" || HEADING.trim_end().split(',').any(|known| known == name)
@@ -145,7 +150,7 @@ impl Columns {
         }
     }
 
-    /// Whether the cells are the heading once more, as in files that were joined.
+    /// Whether `cells` repeats the header row, as happens in concatenated files.
     pub fn is_repeated_by(&self, cells: &[String]) -> bool {
         let is_short = cells.iter().all(|cell| cell.len() < 100);
         is_short
@@ -153,13 +158,14 @@ impl Columns {
             && Columns::of(cells).is_some_and(|it| it.0 == self.0)
     }
 
-    /// The message of a row.
+    /// Parses a row into a message.
     pub fn read(&self, cells: &[String], unit: Option<TimeUnit>) -> Result<Row, Mistake> {
         self.check_count(cells)?;
         self.check_sizes(cells)?;
         let cell = |name: &str| {
             let at = self.0.iter().position(|it| it == name)?;
-            // A spreadsheet takes the space after a comma into the cell, and into its heading.
+            // A spreadsheet treats a space after a comma as part of the cell. Strip it if the
+            // column's name was padded in the same way.
             let unpadded = cells[at].strip_prefix(' ').filter(|_| self.1[at]);
             Some(unpadded.unwrap_or(&cells[at]))
         };
@@ -181,7 +187,8 @@ impl Columns {
         };
         if let Some(topic) = cell("mqtt_topic").filter(|topic| !topic.is_empty()) {
             let topic = unguarded(topic);
-            // In a row that lists its headers, a route may have made the MQTT topic of the key.
+            // The export may have derived the MQTT topic from the key, using a route. In that case
+            // the row lists all of its headers, and none must be added.
             let is_of_key =
                 word("headers").is_some() && record.key.as_deref() == Some(topic.as_bytes());
             if !is_of_key || record.headers.iter().any(|it| it.key == TOPIC_HEADER) {
@@ -220,7 +227,8 @@ impl Columns {
         Ok(())
     }
 
-    /// Spreadsheets add empty columns at the end, so only those may be more or fewer.
+    /// Checks that a row has as many cells as the header row. Empty trailing columns are ignored,
+    /// because spreadsheets add them.
     fn check_count(&self, cells: &[String]) -> Result<(), Mistake> {
         let count = self.0.iter().rposition(|name| !name.is_empty());
         let count = count.map_or(0, |last| last + 1);
@@ -241,7 +249,7 @@ impl Columns {
     }
 }
 
-/// Without an encoding a cell is text, and an empty key is none.
+/// Decodes a key or value cell. Without an encoding, the cell is text and an empty key is null.
 fn decoded(name: &str, cell: &str, encoding: Option<&str>) -> Result<Option<Vec<u8>>, Mistake> {
     match encoding.map(str::to_lowercase).as_deref() {
         None if cell.is_empty() && name == "key" => Ok(None),

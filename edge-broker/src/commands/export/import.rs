@@ -1,8 +1,9 @@
 //! `import messages`: checks a whole file, and then stores the messages that the gateway lacks.
 //!
-//! A file is known by a hash of its messages, so it stays the same file in the other format or with
-//! other line ends. The gateway counts how many messages of it all runs have stored. After a whole
-//! run that is a multiple of their number, and `--again` goes on counting from there.
+//! A file is identified by a hash of its messages, so converting it between CSV and JSON or
+//! changing its line endings does not make it a new file. The gateway counts the messages stored
+//! from each file across all runs. After a complete run, the count is a multiple of the number of
+//! messages in the file, and `--again` continues counting from there.
 
 use std::fs::File;
 use std::hash::Hasher;
@@ -27,16 +28,16 @@ use super::rows::{MESSAGE_BYTES_MAX, Mistake, Row, Rows};
 use crate::cli::export::ImportMessagesArgs;
 use crate::commands::progress::Progress;
 
-/// One request has at most so many bytes of messages, or a single larger one.
+/// The maximum total size of the messages in one request. A larger message is sent on its own.
 const PART_BYTES_MAX: usize = 512 << 10;
 
 /// The topic of all MQTT messages at a gateway without routes.
 const MQTT: &str = "mqtt";
 
-/// A file names at most so many topics.
+/// The maximum number of topics in one file.
 const TOPICS_MAX: usize = 10_000;
 
-/// The progress is updated once in so many messages.
+/// The number of messages between progress updates.
 const PROGRESS_STEP: u64 = 1000;
 
 /// The result of a run.
@@ -52,6 +53,7 @@ struct Summary {
     first_ms: Option<i64>,
     last_ms: Option<i64>,
     topics: Vec<String>,
+    /// The topics that this run has created, or would create.
     created: Vec<String>,
     dry_run: bool,
 }
@@ -138,7 +140,7 @@ impl Import<'_> {
         })
     }
 
-    /// Reads the whole file, and finds what it needs of the gateway.
+    /// Validates the whole file and collects its requirements for the gateway's topics.
     fn check(&self) -> Result<(Prepare, Summary), Failure> {
         let (mut file, mut summary) = (Prepare::default(), Summary::default());
         let mut messages = self.messages()?;
@@ -167,6 +169,7 @@ impl Import<'_> {
         Ok((file, summary))
     }
 
+    /// Warns about the parts of the file that the import ignores.
     fn say_left_aside(&self, messages: &Messages<'_>) {
         let rows = &messages.rows;
         if messages.unnamed > 0 {
@@ -187,7 +190,7 @@ impl Import<'_> {
         }
     }
 
-    /// Reads the file again, and sends one part after the other.
+    /// Reads the file again and sends its messages in parts of up to `PART_BYTES_MAX`.
     fn store(&self, part: &mut Store, summary: &Summary, digest: u64) -> Result<(), Failure> {
         let (mut messages, mut bytes) = (self.messages()?, 0);
         while messages.count < summary.messages
@@ -222,7 +225,7 @@ impl Import<'_> {
     }
 }
 
-/// A message with its place in the file and in the log.
+/// A message with its line number in the file and its destination in the log.
 struct Found {
     line: u64,
     topic: String,
@@ -230,16 +233,18 @@ struct Found {
     record: Record,
 }
 
-/// The messages of a file from its beginning, and the hash of those that were read.
+/// Reads the messages of a file from the start, hashing them as it goes.
 struct Messages<'a> {
     args: &'a ImportMessagesArgs,
     /// Whether the gateway stores any MQTT messages outside of [`MQTT`].
     has_routes: bool,
     rows: Rows<BufReader<&'a File>>,
     digest: SipHasher13,
+    /// A scratch buffer for the bytes to hash.
     bytes: Vec<u8>,
     count: u64,
-    /// The messages whose own topic `--topic` has replaced, although it may name a sensor.
+    /// The number of messages that lost their original topic, which may name a sensor, because
+    /// `--topic` replaced it and they already have a key.
     unnamed: u64,
 }
 
@@ -249,7 +254,8 @@ impl Messages<'_> {
             return Ok(None);
         };
         let found = self.place(line, row).map_err(|mistake| mistake.at(line))?;
-        // These bytes name a file in the log, so they have to stay the same in every version.
+        // The hash of these bytes identifies the file in the log, so their format must not change
+        // between versions.
         self.bytes.clear();
         self.bytes.extend(found.topic.bytes().chain([0]));
         self.bytes.extend(found.record.timestamp_ms.to_le_bytes());
@@ -259,8 +265,9 @@ impl Messages<'_> {
         Ok(Some(found))
     }
 
-    /// Keeps the topic of a row that `--topic` replaces, unless it was a topic of a log. In the
-    /// file of a data logger, it is the only name of the sensor.
+    /// Preserves a topic name that `--topic` replaces, as the MQTT topic or the key of the message.
+    /// In a data logger's file, that name is all that identifies the sensor. The topic of a row
+    /// that was exported from a log is not preserved.
     fn keep_name(&mut self, row: &mut Row) -> Result<(), Mistake> {
         match &row.topic {
             Some(_) if self.args.topic.is_none() || row.topic == self.args.topic => {}
@@ -273,6 +280,7 @@ impl Messages<'_> {
         Ok(())
     }
 
+    /// Determines the destination topic and partition of a row, and checks its size.
     fn place(&mut self, line: u64, mut row: Row) -> Result<Found, Mistake> {
         self.keep_name(&mut row)?;
         if !self.has_routes && row.topic.as_ref().is_some_and(|name| name.contains('/')) {

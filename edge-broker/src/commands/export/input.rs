@@ -1,7 +1,7 @@
-//! Opens the input of an import as a file of UTF-8 that can be read twice.
+//! Opens the input of an import as a UTF-8 file that can be read twice.
 //!
-//! A pipe is copied to a file without a name first. So is gzip, and so is UTF-16, which Windows
-//! PowerShell writes for `>`.
+//! Piped input, gzip and UTF-16 are first copied to an unnamed temporary file. Windows PowerShell
+//! writes UTF-16 when output is redirected with `>`.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Write};
@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use flate2::bufread::MultiGzDecoder;
 use host::failure::Failure;
 
-/// The first bytes of files that are packed, and the way to their content.
+/// The magic bytes of unsupported compressed formats, each with a hint on how to unpack it.
 const PACKED: [(&[u8], &str); 2] = [
     (
         b"\x28\xb5\x2f\xfd",
@@ -24,10 +24,11 @@ const PACKED: [(&[u8], &str); 2] = [
     ),
 ];
 
-/// Makes a unit of UTF-16 of its two bytes.
+/// Converts two bytes into a UTF-16 code unit.
 type Unit = fn([u8; 2]) -> u16;
 
-/// Opens a file, or standard input for `-`. A copy goes to `$TMPDIR`, or else to the data folder.
+/// Opens a file, or standard input for `-`. If a temporary copy is needed, it is created in
+/// `$TMPDIR`, or in the data folder if that is not set.
 pub fn open(path: &Path, data: &Path) -> Result<File, Failure> {
     let unreadable = |error| Failure::io(format!("cannot read {}: {error}", path.display()));
     if path.is_dir() {
@@ -65,7 +66,8 @@ pub fn open(path: &Path, data: &Path) -> Result<File, Failure> {
     }
 }
 
-/// The way to read UTF-16, if a file begins like that.
+/// Detects UTF-16 from the first bytes of a file and returns the decoder for its byte order. Fails
+/// for the formats in `PACKED`.
 fn unit_of(first: &[u8], path: &Path) -> Result<Option<Unit>, Failure> {
     if let Some((_, fix)) = PACKED.iter().find(|(magic, _)| first.starts_with(magic)) {
         let text = format!("this file is packed, and no text: {}", path.display());
@@ -78,7 +80,8 @@ fn unit_of(first: &[u8], path: &Path) -> Result<Option<Unit>, Failure> {
     })
 }
 
-/// `wrong` makes the failure for an input that is not what it seemed.
+/// Copies the input to a temporary file as UTF-8. `wrong` builds the failure for input that cannot
+/// be decoded.
 fn copied(
     from: impl BufRead,
     unit: Option<Unit>,

@@ -1,6 +1,7 @@
-//! Reads a message from a line of JSON, and names the field that is wrong. Pure.
+//! Parses a message from a line of JSON, with errors that name the invalid field. This module does
+//! no I/O.
 //!
-//! The line is one of `export` or of an archive, of `kcat -J` or of `mosquitto_sub -F %j`.
+//! The line may come from `export`, an archive, `kcat -J` or `mosquitto_sub -F %j`.
 
 use std::borrow::Cow;
 
@@ -16,7 +17,7 @@ use crate::cli::export::TimeUnit;
 const BYTES: &str = r#"it takes a string, null, or pairs of digits as in {"hex":"00ff"}"#;
 const PAIRS: &str = r#"it takes a list of pairs, such as [["unit","bar"]]"#;
 
-/// A line has at most so many fields.
+/// The maximum number of fields in a line.
 const FIELDS_MAX: usize = 16_384;
 
 /// The properties of MQTT 5 as mosquitto_sub names them, and the headers that store them.
@@ -28,7 +29,7 @@ const PROPERTIES: [(&str, &str); 5] = [
     ("message-expiry-interval", "mqtt.expiry_s"),
 ];
 
-/// The message of a line, and the first names of its fields that mean nothing here.
+/// Parses a line. Returns its message and the names of up to `UNKNOWN_MAX` unrecognised fields.
 pub fn read(line: &[u8], unit: Option<TimeUnit>) -> Result<(Row, Vec<String>), Mistake> {
     let mut fields = Fields::of(line)?;
     let is_of_log = fields.take("offset").is_some();
@@ -68,7 +69,7 @@ impl<'t> Fields<'t> {
         self.0.iter().any(|field| field.0 == name)
     }
 
-    /// Of several fields with one name, the last one counts.
+    /// Removes a field and returns its value. If the name is repeated, the last value wins.
     fn take(&mut self, name: &str) -> Option<Span<'t>> {
         let value = self.0.iter().rfind(|field| field.0 == name)?.1;
         self.0.retain(|field| field.0 != name);
@@ -84,7 +85,7 @@ impl<'t> Fields<'t> {
         self.take(name).ok_or_else(missing)
     }
 
-    /// Whether the field that names the encoding of another one says `hex`.
+    /// Whether the field `{of}_encoding` is `hex`.
     fn is_hex(&mut self, of: &str) -> Result<bool, Mistake> {
         let name = format!("{of}_encoding");
         let value = self.or_null(&name);
@@ -120,7 +121,8 @@ impl<'t> Fields<'t> {
 }
 
 fn of_export(fields: &mut Fields<'_>, times: Times) -> Result<Row, Mistake> {
-    // An export has this field where a route has made the MQTT topic.
+    // An export includes this field if it derived the MQTT topic from a route. The field is not
+    // part of the stored record.
     if times.is_of_log {
         fields.ignore(&["mqtt_topic"]);
     }
@@ -137,7 +139,8 @@ fn of_export(fields: &mut Fields<'_>, times: Times) -> Result<Row, Mistake> {
     fields.row(record)
 }
 
-/// The bytes of a field, whose string is bare digits if a flat line says so.
+/// Decodes a key, value or header. `is_hex` means that the line's encoding field declares the
+/// string to be bare hex digits.
 fn encoded(field: &str, value: Span<'_>, is_hex: bool) -> Result<Option<Vec<u8>>, Mistake> {
     match is_hex && value != Span::NULL {
         true => of_digits(field, value, value).map(Some),
@@ -145,7 +148,7 @@ fn encoded(field: &str, value: Span<'_>, is_hex: bool) -> Result<Option<Vec<u8>>
     }
 }
 
-/// kcat lists the names and the values of headers in turn.
+/// Parses a line of `kcat -J`, which lists headers as alternating names and values.
 fn of_kcat(fields: &mut Fields<'_>, times: Times) -> Result<Row, Mistake> {
     fields.ignore(&["tstype", "broker"]);
     let mut headers = Headers::default();
@@ -179,7 +182,8 @@ fn of_mosquitto_sub(fields: &mut Fields<'_>) -> Result<Row, Mistake> {
     Ok(row)
 }
 
-/// `%j` ends a payload at its first zero byte, and `%J` writes its JSON anew.
+/// Reads the payload, and rejects one that mosquitto_sub may have altered: `%j` truncates a payload
+/// at its first zero byte, and `%J` reformats JSON.
 fn mqtt_payload(fields: &mut Fields<'_>) -> Result<Vec<u8>, Mistake> {
     let value = fields.or_null("payload");
     if !value.is_string() && value != Span::NULL && hex_digits(value).is_none() {
@@ -249,7 +253,7 @@ fn not_json(error: &serde_json::Error) -> Mistake {
     }
 }
 
-/// The headers of one message, which are refused as soon as they pass a limit.
+/// Collects the headers of one message, and fails as soon as they exceed a limit.
 #[derive(Default)]
 struct Headers {
     list: Vec<Header>,
@@ -269,7 +273,7 @@ impl Headers {
         check_headers(&self.list)
     }
 
-    /// Adds those of an object, or of a list with names and values in turn.
+    /// Adds the headers from an object, or from a list of alternating names and values.
     fn add_pairs(&mut self, field: &str, pairs: Span<'_>) -> Result<(), Mistake> {
         for (name, value) in pairs.pairs() {
             self.add(
@@ -285,9 +289,9 @@ impl Headers {
     }
 }
 
-/// The headers in a cell of CSV.
+/// Parses the JSON list of headers in a CSV cell.
 pub fn headers_of_cell(cell: &str) -> Result<Vec<Header>, Mistake> {
-    // The check of the syntax takes a byte for each open bracket.
+    // The syntax check allocates a byte for each open bracket.
     if cell.matches(['[', '{']).count() > 2 * MESSAGE_BYTES_MAX {
         return Err(Mistake::too_large("headers"));
     }
@@ -316,7 +320,7 @@ fn only_pair(value: Span<'_>) -> Option<(Span<'_>, Span<'_>)> {
     pair.filter(|_| items.next().is_none())
 }
 
-/// Like [`bytes`], but it refuses half a surrogate pair, which stands for no bytes of UTF-8.
+/// Like [`bytes`], but rejects an unpaired surrogate, which has no UTF-8 encoding.
 fn text_or_hex(field: &str, value: Span<'_>) -> Result<Option<Vec<u8>>, Mistake> {
     match bytes(field, value)? {
         Some(text) if value.is_string() && str::from_utf8(&text).is_err() => {
@@ -326,7 +330,8 @@ fn text_or_hex(field: &str, value: Span<'_>) -> Result<Option<Vec<u8>>, Mistake>
     }
 }
 
-/// A number or an object is refused, because its bytes would depend on who wrote the JSON.
+/// Decodes a string, null or `{"hex": …}`. Numbers and other objects are rejected, because their
+/// bytes would depend on the program that wrote the JSON.
 fn bytes(field: &str, value: Span<'_>) -> Result<Option<Vec<u8>>, Mistake> {
     match hex_digits(value) {
         Some(digits) => of_digits(field, digits, value).map(Some),
@@ -335,7 +340,7 @@ fn bytes(field: &str, value: Span<'_>) -> Result<Option<Vec<u8>>, Mistake> {
     }
 }
 
-/// The bytes of a string that is, or is part of, the value of a field.
+/// Returns the bytes of `string`, which is all or part of `value`. Errors quote `value`.
 fn content(
     field: &str,
     string: Span<'_>,

@@ -1,7 +1,8 @@
 //! Reads the messages of a file one by one, whether it is JSON lines or CSV.
 //!
-//! It takes files as editors and spreadsheets save them: with any line ends, byte order marks,
-//! empty rows, another separator, or a title above the heading. Memory is one row.
+//! It accepts files as editors and spreadsheets save them: with any line endings, byte order marks,
+//! empty rows, another separator, or a title above the header row. Only one row is held in memory
+//! at a time.
 
 use std::collections::BTreeSet;
 use std::io::{self, BufRead};
@@ -15,31 +16,31 @@ use super::csv::{BOM, Columns};
 use super::json;
 use crate::cli::export::TimeUnit;
 
-/// The largest message that any topic takes.
+/// The largest message size that a topic can be configured to accept.
 pub const MESSAGE_BYTES_MAX: usize = *MESSAGE_BYTES.end() as usize;
 
-/// The readers of the log refuse a record with more headers.
+/// The maximum number of headers. The log's readers reject a record with more.
 const HEADERS_MAX: usize = 10_000;
 
-/// The cells of a row, which are as many as Excel has.
+/// The maximum number of cells in a row, which matches Excel's limit.
 const CELLS_MAX: usize = 16_384;
 
-/// A longer line is no heading.
+/// The maximum length of the header row.
 const HEADING_BYTES_MAX: usize = 1 << 20;
 
 /// The longest row: a message of 8 MiB can take six times as much in JSON.
 const ROW_BYTES_MAX: usize = 64 << 20;
 
-/// The heading of CSV is looked for in so many lines.
+/// The number of non-blank lines that are searched for the CSV header row.
 const TITLE_LINES_MAX: u64 = 20;
 
 /// The maximum number of unknown names that are reported.
 pub const UNKNOWN_MAX: usize = 10;
 
-/// The part of a wrong value that an error shows, in characters.
+/// The maximum number of characters of an invalid value that an error quotes.
 const SHOWN_MAX: usize = 60;
 
-/// A message as a file has it.
+/// A message as read from a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
     pub topic: Option<String>,
@@ -48,7 +49,8 @@ pub struct Row {
 }
 
 impl Row {
-    /// Takes its topic for an MQTT topic. As by the default route, that is also a missing key.
+    /// Reinterprets the row's topic as an MQTT topic. If the record has no key, the MQTT topic also
+    /// becomes its key, as with the default route.
     pub fn take_mqtt_topic(&mut self) -> Result<(), Mistake> {
         if let Some(topic) = self.topic.take() {
             add_mqtt_topic(&mut self.record, "topic", &topic)?;
@@ -58,7 +60,7 @@ impl Row {
     }
 }
 
-/// A field with the MQTT topic repeats a header, or stands for it.
+/// Adds the MQTT topic header to a record. If the header already exists, it must match `topic`.
 pub fn add_mqtt_topic(record: &mut Record, field: &str, topic: &str) -> Result<(), Mistake> {
     match record.headers.iter().find(|it| it.key == TOPIC_HEADER) {
         Some(header) if header.value.as_deref() == Some(topic.as_bytes()) => Ok(()),
@@ -82,7 +84,7 @@ pub fn check_headers(headers: &[Header]) -> Result<(), Mistake> {
     }
 }
 
-/// A line as text.
+/// Validates a line as UTF-8.
 pub fn utf8(line: &[u8]) -> Result<&str, Mistake> {
     str::from_utf8(line).map_err(|error| {
         let text = "this is not UTF-8; save the file as UTF-8, in Excel as \"CSV UTF-8\"";
@@ -108,18 +110,18 @@ impl Mistake {
         }
     }
 
-    /// A field makes its message larger than any topic takes.
+    /// Creates the mistake for a field that makes its message too large for any topic.
     pub fn too_large(field: &str) -> Mistake {
         Mistake::new(field, "a message has at most 8 MiB")
     }
 
-    /// The failure of a command that met it in this line.
+    /// Converts the mistake into a command failure that includes the line number.
     pub fn at(self, line: u64) -> Failure {
         Failure::refused(format!("line {line}, {}", self.0))
     }
 }
 
-/// A whole number, also as pandas writes it when its column has a gap: `3.0`.
+/// Parses an integer. Also accepts `3.0`, which pandas writes if the column has missing values.
 pub fn whole<T: std::str::FromStr>(text: &str) -> Option<T> {
     let (number, fraction) = text.split_once('.').unwrap_or((text, ""));
     let is_whole = fraction.bytes().all(|digit| digit == b'0');
@@ -145,11 +147,11 @@ struct Parser {
 pub struct Rows<R> {
     lines: Lines<R>,
     unit: Option<TimeUnit>,
-    /// None before the first line.
+    /// `None` until the format has been detected.
     format: Option<Format>,
-    /// The columns and fields that were left aside.
+    /// The names of the unrecognised columns and fields, which were ignored.
     pub unknown: BTreeSet<String>,
-    /// The lines above the heading that were left aside.
+    /// The number of lines that were ignored above the header row.
     pub title_lines: u64,
 }
 
@@ -254,14 +256,14 @@ fn no_heading() -> Failure {
 /// The lines of a file, which end with LF, CR LF or CR.
 struct Lines<R> {
     reader: R,
-    /// The current line with its end. The JSON of other programs need not be UTF-8.
+    /// The current line, including its line ending. JSON from other programs may be invalid UTF-8.
     text: Vec<u8>,
     number: u64,
 }
 
 impl<R: BufRead> Lines<R> {
-    /// Moves to the next line that is not blank. Files that were joined have a byte order mark at
-    /// each beginning, and some editors end a file with Ctrl-Z.
+    /// Moves to the next line that is not blank. Skips byte order marks, which can occur in the
+    /// middle of concatenated files, and the Ctrl-Z with which some editors end a file.
     fn advance_to_text(&mut self) -> Result<bool, Failure> {
         while self.advance()? {
             if self.text.starts_with(BOM) {
@@ -317,7 +319,8 @@ impl<R: BufRead> Lines<R> {
         second.is_some_and(|cell| cell.starts_with(b" "))
     }
 
-    /// The cells of the row that begins in the current line. One in quotes may have more lines.
+    /// Reads the cells of the row that begins in the current line. A quoted cell may span several
+    /// lines.
     fn cells(&mut self, parser: &mut Parser) -> Result<Vec<String>, Failure> {
         let (first, mut cells, mut bytes) = (self.number, vec![Vec::new()], 0);
         while !self.split(parser, &mut cells)? {
@@ -362,7 +365,8 @@ impl<R: BufRead> Lines<R> {
     }
 }
 
-/// Grows a buffer by an eighth, since twice the longest row would not fit a small machine.
+/// Appends to a buffer, growing it by an eighth at a time. Doubling it for the longest row would
+/// use too much memory on a small machine.
 fn append(buffer: &mut Vec<u8>, bytes: &[u8]) {
     if buffer.capacity() - buffer.len() < bytes.len() {
         buffer.reserve_exact(bytes.len().max(buffer.len() / 8));
@@ -370,7 +374,7 @@ fn append(buffer: &mut Vec<u8>, bytes: &[u8]) {
     buffer.extend_from_slice(bytes);
 }
 
-/// The cells were cut from UTF-8 at ASCII characters, so they are UTF-8.
+/// Converts cells to strings. They were split from UTF-8 at ASCII characters, so they are valid.
 fn texts(cells: Vec<Vec<u8>>) -> Vec<String> {
     let text = |cell| String::from_utf8(cell).unwrap_or_default();
     cells.into_iter().map(text).collect()

@@ -1,7 +1,8 @@
-//! A JSON value as a span of its line. Pure.
+//! Represents a JSON value as a borrowed span of the input line. This module does no I/O.
 //!
-//! A tree of values can take eighty times the bytes of its text, and a span takes none. It also
-//! keeps repeated names and strings that are not UTF-8, which kcat and mosquitto_sub both write.
+//! A parsed tree can need eighty times as much memory as its text, whereas a span allocates
+//! nothing. A span also preserves repeated names and strings that are not UTF-8, which kcat and
+//! mosquitto_sub both write.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -10,7 +11,7 @@ use serde::Deserializer as _;
 use serde::de::{IgnoredAny, Visitor};
 use serde_json::Deserializer;
 
-/// The bytes of a value that [`Span::text`] returns at most.
+/// The maximum number of bytes of a value that [`Span::text`] returns.
 const TEXT_BYTES_MAX: usize = 300;
 
 /// The text of one valid value, without space around it.
@@ -37,7 +38,7 @@ impl<'t> Span<'t> {
         self.0.starts_with(b"\"")
     }
 
-    /// The items of a list, or the names and values of an object in turn.
+    /// Returns the items of a list, or the alternating names and values of an object.
     pub fn items(self) -> impl Iterator<Item = Span<'t>> {
         let mut rest = match self.0 {
             [b'[' | b'{', inner @ .., _] => inner,
@@ -57,7 +58,8 @@ impl<'t> Span<'t> {
         std::iter::from_fn(move || items.next().zip(items.next()))
     }
 
-    /// The bytes of a string. None for another value, and for more bytes than `bytes_max`.
+    /// Returns the unescaped bytes of a string, or `None` if the value is not a string or is longer
+    /// than `bytes_max`.
     pub fn string(self, bytes_max: usize) -> Option<Cow<'t, [u8]>> {
         let inner = self.0.strip_prefix(b"\"")?.strip_suffix(b"\"")?;
         if inner.len() > bytes_max && decoded_bytes_min(inner) > bytes_max {
@@ -83,7 +85,7 @@ impl<'t> Span<'t> {
     }
 }
 
-/// The length of a string if each of its escapes stands for one byte.
+/// Returns a lower bound for the unescaped length of a string, counting each escape as one byte.
 fn decoded_bytes_min(mut rest: &[u8]) -> usize {
     let mut count = 0;
     while let [b'\\', b'u', _, _, _, _, next @ ..] | [b'\\', _, next @ ..] | [_, next @ ..] = rest {

@@ -1,4 +1,5 @@
-//! Reads the time of a message in a file. The unit of a number is never guessed. Pure.
+//! Parses the timestamps in an imported file. The unit of a number is never guessed. This module
+//! does no I/O.
 
 use std::ops::Range;
 
@@ -7,23 +8,24 @@ use host::times::parse_date;
 use super::rows::{Mistake, whole};
 use crate::cli::export::TimeUnit;
 
-/// The times of the years 0 to 9999. CSV has others as milliseconds.
+/// The Unix timestamps of the years 0 to 9999. CSV shows these as dates, and all others as
+/// milliseconds.
 pub const DATED_MS: Range<i64> = -62_167_219_200_000..253_402_300_800_000;
 
-/// The times of the years 2000 to 2099, by which a mistake suggests a unit.
+/// The Unix timestamps of the years 2000 to 2099, used to suggest a unit in error messages.
 const LIKELY_MS: Range<i64> = 946_684_800_000..4_102_444_800_000;
 
-/// The knowledge about the times of one row.
+/// The context needed to parse the timestamp of one row.
 #[derive(Clone, Copy)]
 pub struct Times {
-    /// `--time-unit`
+    /// The value of `--time-unit`.
     pub unit: Option<TimeUnit>,
     /// The row has an offset, so it comes from a log, where a timestamp can be any number.
     pub is_of_log: bool,
 }
 
 impl Times {
-    /// Reads a field that has milliseconds, unless the flag says otherwise.
+    /// Parses a numeric field, which is in milliseconds unless `--time-unit` is given.
     pub fn of_number(self, field: &str, text: &str) -> Result<i64, Mistake> {
         let found = match self.unit {
             Some(unit) => scaled(text, unit),
@@ -33,7 +35,8 @@ impl Times {
         found.ok_or_else(|| wrong(field, needed, text))
     }
 
-    /// Reads a field that has a date. A number there could also be the days of a spreadsheet.
+    /// Parses a date field. A number could be a spreadsheet's day count, so it is accepted only
+    /// with `--time-unit`, or if it is an exported timestamp outside `DATED_MS`.
     pub fn of_date(self, field: &str, text: &str) -> Result<i64, Mistake> {
         let number = || match self.unit {
             Some(unit) => scaled(text, unit),
@@ -45,7 +48,7 @@ impl Times {
     }
 }
 
-/// The milliseconds of a number, which may have a fraction. Smaller parts are cut off.
+/// Converts a decimal number in `unit` to milliseconds, truncating fractions of a millisecond.
 fn scaled(text: &str, unit: TimeUnit) -> Option<i64> {
     let (number, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
     if !fraction.bytes().all(|digit| digit.is_ascii_digit()) {

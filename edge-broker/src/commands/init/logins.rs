@@ -1,4 +1,5 @@
-//! The two users of `init`. A user that exists keeps its password and its rights.
+//! Creates the device user and the dashboard user for `init`. An existing user keeps its password
+//! and rights.
 
 use admin::api::{AddUser, Change, Password, UserInfo, path};
 use admin::client::Gateway;
@@ -11,14 +12,15 @@ use users::{Table, USERS};
 use crate::config::Config;
 use crate::serve::offline;
 
-/// The default user of devices, and the user of the dashboard.
+/// The default user name for devices.
 pub const DEVICES: &str = "sensor";
+/// The user name for the dashboard.
 pub const ADMIN: &str = "admin";
 
-/// The ways to get what `init` gives, at a gateway that is already set up.
+/// A hint on how to add users and a certificate to a gateway that is already set up.
 pub const BY_HAND: &str = "to extend it, see edge-broker user add and edge-broker certificate";
 
-/// A member of a site shares its name, its users and its uplinks with the others.
+/// Fails if the site has several gateways, because they share their site name, users and uplinks.
 pub fn check_single(gateways: usize) -> Result<(), Failure> {
     match gateways {
         0 | 1 => Ok(()),
@@ -36,7 +38,8 @@ pub fn check_name(name: &str) -> Result<(), Failure> {
         .fix("use up to 64 letters, digits, '.', '_' and '-'; admin is for the dashboard"))
 }
 
-/// Adds the user of devices and that of the dashboard, and returns the passwords that are new.
+/// Adds the device user and the dashboard user. Returns their passwords in that order, with `None`
+/// for a user that already exists.
 pub fn add(
     gateway: Option<&Gateway>,
     config: Config,
@@ -61,6 +64,7 @@ pub fn add(
     })
 }
 
+/// Adds a user through a running gateway, and returns the password if the user is new.
 fn at_gateway(gateway: &Gateway, name: &str, user: User) -> Result<Option<String>, Failure> {
     let known: Vec<UserInfo> = gateway.ask(path::USERS, &())?;
     if known.iter().any(|it| it.name == name) {
@@ -79,6 +83,8 @@ fn at_gateway(gateway: &Gateway, name: &str, user: User) -> Result<Option<String
     Ok(added.password)
 }
 
+/// Adds a user directly to the log of a stopped gateway, and returns the password if the user is
+/// new.
 async fn in_log(
     table: &Table<User>,
     name: &str,

@@ -10,7 +10,8 @@ use crate::cli::init::InitArgs;
 use crate::config::{FIRST_CONFIG, SYSTEM_FILE};
 use crate::import::shell_word;
 
-/// An interrupted run may have stored a user without showing its password.
+/// The note shown if a user already exists. An interrupted run may have stored a user without
+/// showing its password.
 const KEPT: &str = "\
 Existing users keep their passwords and rights. To replace a lost password,
 start the gateway and run: edge-broker user password NAME
@@ -54,7 +55,7 @@ pub fn configuration(args: &InitArgs, data: &Path) -> String {
     text
 }
 
-/// The result. A user that already existed has no password here.
+/// The result of `init`. A password is `None` if its user already existed.
 #[derive(Serialize)]
 pub struct Summary<'a> {
     pub config_file: PathBuf,

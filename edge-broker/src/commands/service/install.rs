@@ -1,4 +1,4 @@
-//! `service --install`: writes the files that are missing, and has systemd start the gateway.
+//! `service --install`: writes the missing files and starts the gateway through systemd.
 
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io;
@@ -23,13 +23,14 @@ pub struct Installed {
     program: PathBuf,
     unit_file: &'static str,
     config_file: &'static str,
-    /// The files that were there before with other contents.
+    /// The files that already existed with different contents, and were left unchanged.
     kept: Vec<&'static str>,
-    /// The data folders of a `serve` that root, or the user who called sudo, has run before.
+    /// The data folders left by earlier runs of `serve`, as root or as the user who called sudo.
     earlier_data: Vec<PathBuf>,
 }
 
-/// Installs a unit that runs `program`, which is this program or becomes a copy of it.
+/// Installs a unit that runs `program`. If that is not `own`, the running binary, `own` is copied
+/// there first.
 pub fn install(own: &Path, program: &Path, unit: &str) -> Result<Installed, Failure> {
     check_machine(own, program)?;
     let earlier_data = earlier_data();
@@ -54,7 +55,7 @@ pub fn install(own: &Path, program: &Path, unit: &str) -> Result<Installed, Fail
     }
     systemctl("daemon-reload")?;
     systemctl("enable edge-broker")?;
-    // systemctl does not sync the link that starts the service after a power cut.
+    // systemctl does not sync the symlink that enables the service, so a power cut could lose it.
     let _ = File::open(UNIT_FILE).map(rustix::fs::syncfs);
     systemctl("restart edge-broker")?;
     Ok(Installed {
@@ -113,7 +114,8 @@ fn is_in_use(data: &Path) -> bool {
     lock.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
-/// Sets the modes itself, because the program's umask would lock the service's user out.
+/// Replaces a file durably. The permissions are set explicitly, because this program's umask would
+/// deny access to the service's user.
 pub fn write(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     if let Some(folder) = path.parent().filter(|it| !it.exists()) {
         fs::create_dir(folder)?;

@@ -1,4 +1,5 @@
-//! Tells what `site join` means for clients: their logins before it, and their TLS after it.
+//! Warns about the effects of `site join` on clients: about their logins before the join, and about
+//! TLS afterwards.
 
 use admin::api::{JoinSite, JoinWarning, path};
 use admin::client::Gateway;
@@ -12,10 +13,11 @@ use crate::commands::tell;
 use crate::examination::absolute;
 use crate::import::shell_word;
 
-/// Warns of the logins that the join changes. Returns false if a person declines it.
+/// Warns about the logins that the join would change. Returns false if the user then declines to
+/// join.
 pub fn confirm_join(gateway: &Gateway, order: &JoinSite, args: &JoinArgs) -> Result<bool, Failure> {
     let warnings: Vec<JoinWarning> = match gateway.ask(path::PREVIEW_JOIN, order) {
-        // An older gateway refuses the path by its name.
+        // An older gateway does not know this endpoint, and names the path in its error.
         Err(failure) if failure.message.ends_with(path::PREVIEW_JOIN) => vec![JoinWarning {
             text: "the running gateway is older than this command, and cannot check logins".into(),
             fix: "restart it first, so that the join protects the site's users".into(),
@@ -29,7 +31,8 @@ pub fn confirm_join(gateway: &Gateway, order: &JoinSite, args: &JoinArgs) -> Res
     Ok(!asks || confirm("join anyway?")?)
 }
 
-/// Gives the steps to a common authority, if this gateway has one and serves clients over TLS.
+/// Explains how to share one CA between the gateways, if this gateway has its own CA and serves
+/// clients over TLS.
 pub fn advise_on_tls(report: &Report, common: &Common) {
     let Ok(folder) = common.data_folder().map(|data| absolute(&data.join("tls"))) else {
         return;

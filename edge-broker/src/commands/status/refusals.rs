@@ -1,4 +1,4 @@
-//! The refusals to MQTT clients in `status`: how many there were, and why.
+//! Formats the part of `status` that shows how often and why MQTT clients were refused.
 
 use std::cmp::Reverse;
 
@@ -9,7 +9,7 @@ use host::units::show_count;
 
 use super::{VERDICT_INDENT, WIDTH};
 
-/// `1 connection, 12 messages`, or `0`.
+/// Formats the refusal counts, such as `1 connection, 12 messages`, or `0` if there are none.
 pub(super) fn counts(devices: &Devices) -> String {
     let counts = [
         (devices.counts.connections_refused, "connection"),
@@ -27,8 +27,8 @@ pub(super) fn counts(devices: &Devices) -> String {
     }
 }
 
-/// The lines `denied` for logins and rights, and `limits` for settings and for ids that two devices
-/// share. The most frequent reason comes first.
+/// Lists the reasons for refusals, most frequent first. `denied` covers logins and rights, and
+/// `limits` covers configured limits and client id conflicts.
 pub(super) fn lines(devices: &Devices) -> Vec<(&'static str, String)> {
     let mut reached: Vec<_> = devices.limits.iter().collect();
     reached.sort_by_key(|one| Reverse(one.count));
@@ -46,7 +46,8 @@ pub(super) fn lines(devices: &Devices) -> Vec<(&'static str, String)> {
     [wrapped("denied", &denied), wrapped("limits", &limits)].concat()
 }
 
-/// The words for a refusal that no setting decided. Its key is the remedy that the log names.
+/// Describes a refusal caused by a login or by rights, or returns `None` for one caused by a
+/// setting. For the former, `key` is the remedy that is logged with the refusal.
 fn denial(key: &str) -> Option<&'static str> {
     let known = [
         (Why::WrongPassword.decided_by(), "wrong password"),

@@ -1,4 +1,4 @@
-//! The findings of `verify` as text for people. Pure.
+//! Formats the findings of `verify` as human-readable text. This module does no I/O.
 
 use admin::verify::{Verification, VerifiedUplink};
 use cloud_sync::verify::{Counts, PartitionReport, Problem, Runs};
@@ -6,7 +6,7 @@ use door::escape;
 use host::table::counted;
 use host::units::{show_count, show_time};
 
-/// The findings of each uplink. Its last line has the counts.
+/// Formats the findings for all uplinks. The section for each uplink ends with a line of counts.
 pub fn findings(done: &Verification) -> String {
     let unreadable = |name| format!("{name}: not verified, as its server cannot be read back");
     let mut lines: Vec<String> = done.not_readable.iter().map(unreadable).collect();
@@ -100,7 +100,8 @@ fn of_partition(report: &PartitionReport) -> Vec<String> {
     lines
 }
 
-/// The offsets of so many records: `offset 7`, `offsets 7-9, 12 and more`.
+/// Formats offset ranges, such as `offset 7` or `offsets 7-9, 12 and more`. "and more" is added if
+/// the ranges cover fewer than `records` records.
 fn offsets(runs: &Runs, records: u64) -> String {
     let range = |&(first, last): &(i64, i64)| match first == last {
         true => first.to_string(),
@@ -117,7 +118,7 @@ fn offsets(runs: &Runs, records: u64) -> String {
     format!("{noun} {}{more}", ranges.join(", "))
 }
 
-/// The command that prints the first message that is missing or there twice.
+/// Suggests a command that prints the first missing or duplicated message.
 fn tail_command(report: &PartitionReport) -> Option<String> {
     let PartitionReport {
         topic,
@@ -132,8 +133,8 @@ fn tail_command(report: &PartitionReport) -> Option<String> {
     ))
 }
 
-/// The command that sends the missing messages again. It names the period by its first moment,
-/// because an age would mean a later one by the time it is run.
+/// Suggests a command that resends the missing messages. It uses an absolute start time, because a
+/// relative one would have moved by the time the command is run.
 fn resend_command(uplink: &VerifiedUplink, since_ms: i64) -> Option<String> {
     let partitions = uplink.verified.partitions.iter();
     let mut lacking = partitions.filter(|it| it.findings.counts.missing > 0);
@@ -149,7 +150,7 @@ fn resend_command(uplink: &VerifiedUplink, since_ms: i64) -> Option<String> {
     ))
 }
 
-/// The limits of what the counts prove.
+/// Returns caveats about records whose origin is uncertain.
 fn notes(partitions: &[PartitionReport]) -> Vec<String> {
     let sum = |count: fn(&Counts) -> u64| -> u64 {
         partitions.iter().map(|it| count(&it.findings.counts)).sum()
@@ -179,7 +180,7 @@ fn notes(partitions: &[PartitionReport]) -> Vec<String> {
     notes.chain(has_doubt.then(|| remedy.to_owned())).collect()
 }
 
-/// The four counts that are always shown, and those of the others that are not 0.
+/// Formats the counts. The first four are always shown, and the others only if they are not 0.
 fn summary(counts: &Counts) -> String {
     let all = [
         ("once", counts.once),

@@ -1,7 +1,7 @@
-//! The traces that editors, web pages and habits from other formats leave in a file of TOML, each
-//! with its remedy. Pure.
+//! Recognises common errors in a TOML file and suggests fixes. They come from editors, from copying
+//! off web pages and from habits of other formats. This module does no I/O.
 
-/// The text of a file, or why it has none.
+/// Decodes a file as UTF-8. The error names the likely encoding.
 pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
     if bytes.contains(&0) {
         return Err("it is in UTF-16, as PowerShell writes it, or is not text".to_owned());
@@ -13,7 +13,7 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
     })
 }
 
-/// The remedy for a line that is no TOML, if its cause is a common one.
+/// Suggests a fix for a line of invalid TOML, if the cause is a common one.
 pub fn remedy(line: &str) -> Option<String> {
     let line = line.trim_ascii();
     let is_invisible = |letter: &char| {

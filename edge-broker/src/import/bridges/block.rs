@@ -1,4 +1,5 @@
-//! The lines of one `connection`, and what they mean to Mosquitto. Pure.
+//! Groups the lines of a `connection` block, and interprets them as Mosquitto does. This module
+//! does no I/O.
 
 use std::cmp::Reverse;
 
@@ -9,7 +10,7 @@ use crate::import::source::Line;
 /// The profile of Azure IoT Hub, which speaks only MQTT 3.1.1.
 pub const AZURE_IOT_HUB: &str = "azure-iot-hub";
 
-/// Older names of options, and the present ones.
+/// Deprecated option names, each with its current name.
 const ALIASES: [(&str, &str); 4] = [
     ("addresses", "address"),
     ("clientid", "remote_clientid"),
@@ -17,23 +18,23 @@ const ALIASES: [(&str, &str); 4] = [
     ("username", "remote_username"),
 ];
 
-/// A line `connection` and the options of bridges below it in the same file.
+/// A `connection` line and the bridge options that follow it in the same file.
 pub struct Block<'l> {
-    /// The line `connection`.
+    /// The `connection` line.
     pub head: &'l Line,
     /// The block's options.
     pub lines: Vec<&'l Line>,
-    /// The lines `topic` among them that can be understood.
+    /// The block's valid `topic` lines, parsed.
     pub topics: Vec<Topic<'l>>,
 }
 
-/// The present name of the option in a line.
+/// Returns the name of a line's option, with a deprecated name replaced by the current one.
 pub fn option(line: &Line) -> &str {
     let alias = ALIASES.iter().find(|(old, _)| *old == line.key);
     alias.map_or(&line.key, |(_, name)| name)
 }
 
-/// Whether a line `address` has a login, which Mosquitto does not take there either.
+/// Whether an `address` line contains credentials, which Mosquitto does not accept there either.
 pub fn has_login(line: &Line) -> bool {
     words_of(line).any(|word| word.contains('@'))
 }
@@ -44,7 +45,8 @@ fn words_of(line: &Line) -> impl Iterator<Item = &str> {
 }
 
 impl<'l> Block<'l> {
-    /// The blocks, and the options of bridges that follow one but stand in another file.
+    /// Splits the lines into blocks. Also returns the stray bridge options, which follow a
+    /// `connection` line only in another file.
     pub fn all(lines: &'l [Line]) -> (Vec<Block<'l>>, Vec<&'l Line>) {
         let (mut blocks, mut strays) = (Vec::<Block>::new(), Vec::new());
         for line in lines {
@@ -71,7 +73,7 @@ impl<'l> Block<'l> {
         }
     }
 
-    /// The last line of an option, by its present name.
+    /// Returns the last line that sets an option, given the option's current name.
     pub fn line(&self, name: &str) -> Option<&'l Line> {
         let mut lines = self.lines.iter().copied();
         lines.rfind(|line| option(line) == name && !line.value.is_empty())
@@ -82,8 +84,8 @@ impl<'l> Block<'l> {
         self.line(name).filter(|line| line.flag() == Some(value))
     }
 
-    /// The client id at the other broker. The manual of Mosquitto gives the default as
-    /// `name.hostname`, but the program has the host first.
+    /// The client id at the remote broker. Mosquitto's manual gives the default as `name.hostname`,
+    /// but the implementation uses `hostname.name`.
     pub fn client_id(&self, host_name: &str) -> String {
         match self.line("remote_clientid") {
             Some(line) => line.value.clone(),
@@ -91,8 +93,8 @@ impl<'l> Block<'l> {
         }
     }
 
-    /// Whether the bridge uses TLS. A certificate of its own is not enough for that, nor is the
-    /// port 8883.
+    /// Whether the bridge uses TLS. Neither a client certificate nor port 8883 is enough to enable
+    /// it.
     pub fn has_tls(&self) -> bool {
         let options = ["bridge_cafile", "bridge_capath", "bridge_psk"];
         options.iter().any(|name| self.line(name).is_some())
@@ -101,13 +103,13 @@ impl<'l> Block<'l> {
 
     /// The host and the port of each address. The port is 1883 by default, also with TLS.
     fn addresses(&self) -> impl Iterator<Item = (&'l str, &'l str)> {
-        // A password may have spaces, so no word of such a line may be printed.
+        // A password may contain spaces, so no part of a line with credentials is safe to print.
         let line = self.line("address").filter(|line| !has_login(line));
         let words = line.into_iter().flat_map(words_of);
         words.map(|word| word.rsplit_once(':').unwrap_or((word, "1883")))
     }
 
-    /// The addresses as the key `mqtt` takes them.
+    /// Returns the addresses as URLs for the uplink's `mqtt` key.
     pub fn urls(&self) -> Vec<String> {
         let scheme = if self.has_tls() { "mqtts" } else { "mqtt" };
         let url = |(host, port): (&str, &str)| match host.contains(':') && !host.starts_with('[') {
@@ -128,18 +130,19 @@ impl<'l> Block<'l> {
         }
     }
 
-    /// The topics that go out, in the order in which they decide.
+    /// The outgoing topics, in order of precedence.
     pub fn outs(&self) -> Vec<&Topic<'l>> {
         self.ordered(|topic| topic.goes_out)
     }
 
-    /// The topics that come in, in the order in which they decide.
+    /// The incoming topics, in order of precedence.
     pub fn ins(&self) -> Vec<&Topic<'l>> {
         self.ordered(|topic| topic.comes_in)
     }
 
-    /// An uplink takes the first line that matches. Mosquitto takes the first one with a prefix,
-    /// wherever it stands. Among the others, the higher QoS comes first, so that none is lowered.
+    /// Orders the topics so that an uplink, which uses the first match, behaves like Mosquitto.
+    /// Lines with a prefix come first, because Mosquitto prefers them wherever they appear. The
+    /// others are sorted by descending QoS, so that no message is downgraded.
     fn ordered(&self, is_wanted: fn(&Topic) -> bool) -> Vec<&Topic<'l>> {
         let mut topics: Vec<_> = self.topics.iter().filter(|it| is_wanted(it)).collect();
         topics.sort_by_key(|it| (!it.has_prefix()).then_some(Reverse(it.qos.min(1))));
@@ -151,7 +154,7 @@ impl<'l> Block<'l> {
         overlap(&self.outs(), &self.ins(), Topic::remote_filter)
     }
 
-    /// Whether the bridge sends on what another bridge brings in.
+    /// Whether this bridge forwards messages that `other` receives.
     pub fn relays_from(&self, other: &Block) -> bool {
         self.head != other.head && overlap(&self.outs(), &other.ins(), Topic::local_filter)
     }

@@ -1,4 +1,5 @@
-//! The options of a bridge that are not taken over as they are, and what to do about each. Pure.
+//! Reports the bridge options that cannot be imported as they are, with advice for each. This
+//! module does no I/O.
 
 use super::block::{Block, has_login, option};
 use super::topics::Topic;
@@ -7,7 +8,7 @@ use crate::import::ciphers;
 use crate::import::draft::Draft;
 use crate::import::source::Line;
 
-/// Options that become keys, with nothing more to say.
+/// Options that are translated to keys and need no remark.
 const TAKEN: &[&str] = &[
     "address",
     "bridge_cafile",
@@ -43,7 +44,7 @@ pub fn blockers<'l>(block: &Block<'l>) -> Vec<(&'l Line, String)> {
     let found = [
         (lacks_address.then_some(block.head), NO_ADDRESS),
         (login, LOGIN),
-        // An uplink without lines would send every message.
+        // An uplink without `out` or `in` entries would send every message.
         (block.topics.is_empty().then_some(block.head), NO_TOPIC),
         (block.line("bridge_psk"), PSK),
         (block.says("bridge_require_ocsp", true), OCSP),
@@ -53,7 +54,7 @@ pub fn blockers<'l>(block: &Block<'l>) -> Vec<(&'l Line, String)> {
     found.into_iter().filter_map(told).collect()
 }
 
-/// Names each line of the block that needs somebody, or that is not needed.
+/// Reports each line of the block that is unsupported or unnecessary.
 pub fn add(draft: &mut Draft, block: &Block) {
     for line in &block.lines {
         if let Some(remedy) = ciphers::remedy(line) {
@@ -103,18 +104,18 @@ fn topic_remedy(topic: Option<&Topic>) -> Option<&'static str> {
     }
 }
 
-/// The remark about every configuration with a bridge.
+/// The note on queued messages, shown whenever there is a bridge.
 pub const BACKLOG: &str = "\
 While an uplink is down, its messages wait in the log, also those at QoS 0, whatever cleansession
 and max_queued_messages say. Remove `qos = 0` from a line that must lose nothing in flight.";
 
-/// The remark about every configuration with a bridge, too.
+/// The note on client ids, shown whenever there is a bridge.
 pub const CLIENT_ID: &str = "\
 An uplink has the client id of its bridge, so that the session at the other broker goes on. Stop
 Mosquitto before the gateway starts, or each will close the other's connection. Without
 remote_clientid, the id has the name of this machine: give every site a client_id of its own.";
 
-/// The first sentence about a line that keeps an uplink off.
+/// The opening sentence of the note on a line that keeps an uplink off.
 pub const TURNS_OFF: &str = "The uplink of this bridge is off.";
 
 /// Remedy for an option of a bridge that has no `connection` above it.

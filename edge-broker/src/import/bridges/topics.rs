@@ -1,9 +1,11 @@
-//! The line `topic PATTERN [[out | in | both] [QOS [LOCAL_PREFIX [REMOTE_PREFIX]]]]`. Pure.
+//! Parses a bridge's `topic` lines. This module does no I/O.
+//!
+//! The syntax is `topic PATTERN [[out | in | both] [QOS [LOCAL_PREFIX [REMOTE_PREFIX]]]]`.
 
 use crate::import::draft::{Section, quoted};
 use crate::import::source::Line;
 
-/// One such line. An empty pattern stands for the one topic that each prefix names.
+/// A parsed `topic` line. If the pattern is empty, each prefix is a complete topic name.
 pub struct Topic<'l> {
     /// The line itself.
     pub line: &'l Line,
@@ -12,9 +14,9 @@ pub struct Topic<'l> {
     pub goes_out: bool,
     /// The direction is `in` or `both`.
     pub comes_in: bool,
-    /// From 0 to 2.
+    /// The QoS, from 0 to 2.
     pub qos: u8,
-    /// A word that is no number stands in the place of the QoS. Mosquitto takes it for 0.
+    /// The QoS argument is not a number. Mosquitto treats that as 0.
     pub lacks_qos: bool,
     local_prefix: &'l str,
     remote_prefix: &'l str,
@@ -86,7 +88,8 @@ impl<'l> Topic<'l> {
     }
 }
 
-/// The pattern and the rest. Newer versions of Mosquitto take a pattern with spaces in quotes.
+/// Splits the pattern from the rest of the value. Newer versions of Mosquitto accept a quoted
+/// pattern that contains spaces.
 fn split_pattern(value: &str) -> Option<(&str, &str)> {
     let in_quotes = value.strip_prefix('"').and_then(|it| it.split_once('"'));
     let in_quotes = in_quotes.filter(|(pattern, _)| pattern.contains(' '));
@@ -94,7 +97,7 @@ fn split_pattern(value: &str) -> Option<(&str, &str)> {
     (!value.is_empty()).then(|| in_quotes.unwrap_or(first_word))
 }
 
-/// Mosquitto writes an empty pattern or prefix as two quotes.
+/// Maps `""`, Mosquitto's notation for an empty pattern or prefix, to an empty string.
 fn unless_empty(word: &str) -> &str {
     if word == "\"\"" { "" } else { word }
 }

@@ -1,4 +1,5 @@
-//! The words about a reload: its line in the log, and the consequences that its keys do not show.
+//! Describes a reload: its log message, and notes on consequences that are not obvious from the
+//! changed keys.
 
 use std::path::Path;
 
@@ -10,7 +11,7 @@ use host::units::show_bytes;
 use crate::config::Config;
 use crate::serve::switch::{Gateway, Prepared};
 
-/// The notes about the move from `old` to `new`.
+/// Returns the notes for a change from `old` to `new`.
 pub(super) fn of(
     gateway: &Gateway,
     prepared: &Prepared,
@@ -65,7 +66,7 @@ fn named<'c>(config: &'c Config, name: &str) -> Option<&'c UplinkConfig> {
     config.uplinks.iter().find(|it| it.name() == name)
 }
 
-/// The first message of an uplink that is new, or that has another server.
+/// Describes where an uplink starts sending, if it is new or its server has changed.
 fn of_uplink(uplink: &UplinkConfig, old: &Config) -> Option<String> {
     let (name, servers) = (uplink.name(), uplink.addresses().join(", "));
     let first = match named(old, name) {
@@ -91,7 +92,8 @@ fn of_removed_uplink(uplink: &UplinkConfig, has_peers: bool) -> String {
     }
 }
 
-/// With `site.referee = "auto"`, the referee comes and goes with central.
+/// Reports an implicit change of referee. With `site.referee = "auto"`, adding or removing central
+/// also adds or removes the referee.
 pub(super) fn referee_change(prepared: &Prepared) -> Option<KeyChange> {
     let name = |has_one| if has_one { "central" } else { "none" };
     prepared.changes_referee.then(|| KeyChange {
@@ -102,7 +104,7 @@ pub(super) fn referee_change(prepared: &Prepared) -> Option<KeyChange> {
     })
 }
 
-/// The line in the log, for those who sent SIGHUP.
+/// Formats the log message for a reload, which is the only feedback after a SIGHUP.
 pub(super) fn log_line(config: &Config, changes: &[KeyChange]) -> String {
     let keys = |words: &str, needs_restart: bool| {
         let changes = changes

@@ -1,4 +1,5 @@
-//! The configuration in the report: whether the file is the one that runs, and the two alarms.
+//! Reports the state of the configuration: whether the file matches the running settings, and the
+//! alarms `config.rejected` and `config.pending`.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -24,9 +25,9 @@ pub(super) struct State {
     pub running: Arc<Config>,
     /// The keys that wait for a restart.
     pub pending: Vec<String>,
-    /// The rejection stands from a refusal to the next reload that is not refused.
+    /// Set when the file is rejected, and cleared by the next successful reload.
     pub rejected: Option<Rejected>,
-    /// The trial that runs, or that went back and whose file has not been replaced.
+    /// The active trial, or a rolled-back one whose file has not been replaced yet.
     pub trial: Option<Trial>,
     pub trial_ends: Option<Instant>,
     pub last: Option<LastReload>,
@@ -35,25 +36,26 @@ pub(super) struct State {
 /// The alarm `config.rejected`.
 #[derive(Clone)]
 pub(super) struct Rejected {
-    /// The alarm quotes no value, since a report can be had without a login.
+    /// The alarm. It quotes no values, because reports are available without a login.
     alarm: Alarm,
-    /// The rejection's message for commands.
+    /// The detailed message, which commands show instead of the alarm's.
     explained: String,
 }
 
-/// Adds that state to each report.
+/// Holds the configuration's `State`, and adds it to each status report.
 pub struct StatusPart {
     pub args: ServeArgs,
     state: Live<State>,
-    /// The last comparison of the file with what runs, and what it was made for.
+    /// The cached result of `is_current`, with the versions that it was computed for.
     compared: Mutex<Option<(Seen, bool)>>,
 }
 
-/// The version of the state, and the stamp of the file.
+/// The version of the state and the modification stamp of the file.
 type Seen = (u64, Option<Stamp>);
 
 impl State {
-    /// Reads the file again. One that is gone or empty is not taken for the defaults.
+    /// Reads the file again. A file that has been deleted or emptied is an error, rather than a
+    /// reset to the defaults.
     pub fn read_file(&self, args: &ServeArgs) -> Result<Config, Rejection> {
         let source = self.source_now();
         // A pipe can be read only once.
@@ -69,7 +71,8 @@ impl State {
         Ok(Config::from_text(&text, &source, args)?)
     }
 
-    /// The machine may have got a file since the gateway started without one.
+    /// Returns the file to read. If the gateway started without one, it may have been created
+    /// since.
     fn source_now(&self) -> Source {
         match &self.source {
             Source::BuiltIn => Source::find(None),
@@ -77,7 +80,7 @@ impl State {
         }
     }
 
-    /// Notes the configuration that runs from now on, and the changes that have led to it.
+    /// Sets the running configuration, and records which of the `changes` await a restart.
     pub fn set_running(&mut self, config: Config, changes: &[KeyChange]) {
         let pending = changes.iter().filter(|change| change.needs_restart);
         self.pending = pending.map(|change| change.key.clone()).collect();
@@ -117,7 +120,7 @@ impl State {
 }
 
 impl StatusPart {
-    /// Begins with the configuration of the start.
+    /// Creates the state from the configuration chosen at start-up.
     pub fn new(args: &ServeArgs, choice: Choice) -> StatusPart {
         let mut state = State {
             source: choice.source,
@@ -139,18 +142,18 @@ impl StatusPart {
         }
     }
 
-    /// The configuration that runs.
+    /// The running configuration.
     pub fn running(&self) -> Arc<Config> {
         self.state.get().running.clone()
     }
 
-    /// Records that a trial of the last process is over. So a changed file runs at the next start,
-    /// even if this one fails.
+    /// Marks any trial left by the previous process as over, so that the next start uses an edited
+    /// file even if this start fails.
     pub fn close_trial(&self) {
         let state = self.state.get();
         if let Some(mut trial) = state.trial.clone() {
             trial.is_over = true;
-            // The reloader writes it again, and then logs a failure.
+            // Ignore errors, because the reloader writes the record again and logs them.
             let _ = trial.write(&state.running.storage.dir);
         }
     }
@@ -160,13 +163,15 @@ impl StatusPart {
         self.state.get().source.clone()
     }
 
-    /// A function that reads the file as a reload would, for a thread that may hang.
+    /// Returns a closure that reads the file as a reload would. It can run on another thread, in
+    /// case the read hangs.
     pub fn reader(&self) -> impl FnOnce() -> (Source, Result<Config, Rejection>) + Send + use<> {
         let (state, args) = (self.state(), self.args.clone());
         move || (state.source_now(), state.read_file(&args))
     }
 
-    /// Puts the words about the mistake into the alarm of a report, and into its verdict.
+    /// Replaces the redacted rejection message with the detailed one, in a report's alarms and
+    /// verdict.
     pub fn explain_rejection(&self, report: &mut Report) {
         let state = self.state.get();
         let Some(Rejected { alarm, explained }) = &state.rejected else {
@@ -186,7 +191,7 @@ impl StatusPart {
         self.state.set(state);
     }
 
-    /// Whether the file has the settings that run. It is read only after it has changed.
+    /// Whether the file matches the running settings. The result is cached until either changes.
     fn is_current(&self) -> bool {
         let (version, state) = (self.state.version(), self.state.get());
         let source = state.source_now();

@@ -15,13 +15,13 @@ use crate::{Cause, plain_message, quote};
 const SCHEMES: [(&str, u16); 3] = [("http", 80), ("socks5", 1080), ("socks5h", 1080)];
 const EXAMPLE: &str = "http://proxy.example.com:3128";
 
-/// The longest head of a response to CONNECT.
+/// The maximum size of the status line and headers of a response to CONNECT.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
 const SOCKS_VERSION: u8 = 5;
 const SOCKS_NO_LOGIN: u8 = 0;
 const SOCKS_PASSWORD: u8 = 2;
-/// The replies from 1 on.
+/// The messages for the SOCKS5 reply codes 1 to 8.
 const SOCKS_REFUSALS: [&str; 8] = [
     "it has failed",
     "its rules do not allow it",
@@ -40,10 +40,10 @@ pub struct Proxy {
     pub(super) password_file: String,
 }
 
-/// Why there is no tunnel.
+/// The reason why a tunnel could not be opened.
 pub(super) struct Refusal {
     pub cause: Cause,
-    /// The rest of a sentence about the proxy.
+    /// The message, phrased to follow "the proxy HOST:PORT".
     pub words: String,
 }
 
@@ -76,11 +76,11 @@ impl From<io::Error> for Refusal {
 }
 
 impl Proxy {
-    /// The key of its password within the uplink's table.
+    /// The key of the proxy's password file within the uplink's table.
     pub const PASSWORD_FILE: &str = "proxy_password_file";
 
-    /// Reads the keys `proxy` and `proxy_password_file`. An error has the key that is wrong, and
-    /// the rest of a sentence about it.
+    /// Parses the keys `proxy` and `proxy_password_file`. An error consists of the invalid key and
+    /// a message that is phrased to follow its name.
     pub fn of(url: &str, password_file: &str) -> Result<Option<Proxy>, (&'static str, String)> {
         let parsed = (!url.is_empty()).then(|| Url::parse(url, &SCHEMES, EXAMPLE));
         let url = parsed.transpose().map_err(|why| ("proxy", why))?;
@@ -107,7 +107,8 @@ impl Proxy {
         target: &Server,
         password: &str,
     ) -> Result<(), Refusal> {
-        // A cluster advertises whatever it likes, and the name becomes a part of the request.
+        // The host name may come from a cluster's metadata, so validate it before it goes into the
+        // request.
         if !target.host.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(Refusal::denied("the name is not a host name"));
         }
@@ -133,7 +134,7 @@ async fn http_connect(
         request += &format!("Proxy-Authorization: Basic {encoded}\r\n");
     }
     stream.write_all((request + "\r\n").as_bytes()).await?;
-    // Whatever follows the head belongs to the server, so not one byte more is read.
+    // Read one byte at a time, because anything after the headers comes from the target server.
     let mut head = Vec::new();
     while !head.ends_with(b"\n\r\n") && !head.ends_with(b"\n\n") {
         head.extend(read::<1>(stream).await?);
@@ -208,7 +209,7 @@ async fn socks_connect(stream: &mut dyn Stream, target: &Server) -> Result<(), R
             SOCKS_REFUSALS.get(at).unwrap_or(&"it gives no reason"),
         ));
     }
-    // The proxy's own address and port follow, which nobody needs.
+    // Skip the proxy's bound address and port.
     let length = match kind {
         1 => 4,
         4 => 16,
@@ -217,7 +218,7 @@ async fn socks_connect(stream: &mut dyn Stream, target: &Server) -> Result<(), R
     Ok(stream.read_exact(&mut vec![0; length + 2]).await?)
 }
 
-/// A text behind its length in one byte.
+/// Prefixes `text` with its length as one byte. Returns `None` if it is too long.
 fn counted(text: &str) -> Option<Vec<u8>> {
     Some([&[u8::try_from(text.len()).ok()?], text.as_bytes()].concat())
 }

@@ -1,4 +1,5 @@
-//! TLS by rustls with ring: whom we trust, who we are, and which part of a handshake failed.
+//! Client TLS for uplinks, using rustls with ring. It loads the trusted CAs and the client
+//! certificate, and classifies handshake errors.
 //!
 //! Files are read again when they change, so that renewed certificates need no restart.
 
@@ -17,10 +18,10 @@ use rustls_pki_types::{CertificateDer, ServerName};
 
 use crate::{ConnectError, Label, Stage, meter::Metered, plain_message};
 
-/// The key that names the authorities of an uplink's own server.
+/// The key that names the CA file for an uplink's main server.
 pub(super) const CA_FILE: &str = "tls.ca_file";
 
-/// The TLS settings of an uplink. An empty text is a key that is not set.
+/// The TLS settings of an uplink. An empty string means that the key is not set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TlsOptions {
     /// The authorities to trust, instead of those of the system.
@@ -33,22 +34,24 @@ pub struct TlsOptions {
     pub server_name: String,
     /// The application protocols to offer.
     pub alpn: Vec<String>,
-    /// Certificates whose keys alone identify the server, instead of any authority.
+    /// A file of certificates whose public keys identify the server, instead of a CA.
     pub pinned_cert_file: String,
     /// Whether the server's certificate may be of version 1, or have only a common name.
     pub legacy_certificates: bool,
-    /// The oldest version that the server may use.
+    /// The minimum TLS version.
     pub version_min: TlsVersion,
 }
 
-/// Keys of `[tls]` whose files cannot be used, each with a sentence that names it.
+/// The keys of `[tls]` whose files are unusable, each with an error message.
 type Faults = Vec<(&'static str, String)>;
 
-/// The judge of servers, and the certificates from which our own chain is completed.
+/// The verifier for server certificates, and the CA certificates used to complete the client's own
+/// chain.
 type Servers = (Arc<dyn ServerCertVerifier>, Vec<CertificateDer<'static>>);
 
 impl TlsOptions {
-    /// A key of `[tls]` that does not fit the others, and the rest of a sentence about it.
+    /// Returns a key of `[tls]` that conflicts with the others, and a message that is phrased to
+    /// follow its name.
     pub fn contradiction(&self) -> Option<(&'static str, &'static str)> {
         let (is_pinned, has_own) = (!self.pinned_cert_file.is_empty(), !self.ca_file.is_empty());
         if is_pinned && (has_own || self.legacy_certificates) {
@@ -59,7 +62,7 @@ impl TlsOptions {
         (self.legacy_certificates && !has_own).then_some(("legacy_certificates", why))
     }
 
-    /// The problems of the files that it names, as a connection would find them.
+    /// Loads the configured files as a connection would, and returns their problems.
     pub(crate) fn faults(&self, label: &Label) -> Faults {
         let names_one = !self.ca_file.is_empty() || !self.pinned_cert_file.is_empty();
         let servers = names_one
@@ -95,15 +98,15 @@ impl TlsOptions {
     }
 }
 
-/// TLS as configured.
+/// Performs TLS handshakes with an uplink's settings.
 #[derive(Debug, Clone)]
 pub(super) struct Tls {
     label: Label,
     /// The key that `config.ca_file` comes from.
     ca_key: &'static str,
     config: TlsOptions,
-    /// The newest settings and the stamps of the files they were made from. Kept, because it also
-    /// holds session tickets: a resumed handshake costs a fraction of the bytes.
+    /// The most recent `ClientConfig`, with the stamps of the files that it was built from. It is
+    /// reused because it holds the session tickets, and a resumed handshake needs far fewer bytes.
     cached: Arc<Cached>,
 }
 
@@ -119,7 +122,7 @@ impl Tls {
         }
     }
 
-    /// Shakes hands; an error names the stage that failed.
+    /// Performs the TLS handshake. An error names the stage that failed.
     pub async fn handshake(
         &self,
         host: &str,
@@ -154,7 +157,7 @@ impl Tls {
     }
 }
 
-/// Which stage an error of the handshake belongs to, and what it says.
+/// Maps a handshake error to its stage and a message.
 fn explain(label: &Label, error: &io::Error) -> (Stage, String) {
     let why = match (tls_error(error), error.kind()) {
         (Some(error @ rustls::Error::InvalidCertificate(reason)), _) => {

@@ -1,33 +1,35 @@
-//! The causes of a failed connection that have a remedy of their own.
+//! Causes of connection failures that need a more specific hint than their stage gives.
 //!
-//! [`Stage`](super::Stage) is released and cannot get a variant. So a proxy fails at the stage
-//! `Tcp` and a token at the stage `Sasl`, and the cause tells them from other failures there.
+//! [`Stage`](super::Stage) is part of a released API and cannot gain variants. Proxy errors
+//! therefore use the stage `Tcp` and token errors use `Sasl`, and the cause distinguishes them from
+//! other errors at those stages.
 
 use door::pki::words::Fault;
 
 use super::REPAIR_FILE;
 use crate::Label;
 
-/// A cause that the remedy of its stage does not fit.
+/// A cause for which the hint of its stage would be misleading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
     /// A name that ends in `.local` has no address.
     MulticastDns,
     /// The proxy cannot be reached, or is not of the configured kind.
     ProxyUnreachable,
-    /// The proxy wants another user or password.
+    /// The proxy rejected the user name or password.
     ProxyLogin,
-    /// The proxy cannot reach the server, or may not.
+    /// The proxy cannot reach the server, or is not allowed to.
     ProxyDenies,
-    /// The token server gives no token.
+    /// The token server did not return a token.
     TokenServer,
-    /// The command gives no token.
+    /// The token command did not return a token.
     TokenCommand,
     /// The file with the token, or with the keys for it, cannot be used.
     TokenFile,
-    /// The cluster does not take the token.
+    /// The cluster rejected the token.
     TokenRefused,
-    /// The handshake failed in a way that another authority or another name would not fix.
+    /// The TLS handshake failed for a reason that the usual hints about the CA and server name do
+    /// not cover.
     Tls(Fault),
 }
 
@@ -46,7 +48,7 @@ impl Cause {
         )
     }
 
-    /// The remedy, with the keys of this uplink.
+    /// Returns the remedy, using the uplink's key names.
     pub(super) fn hint(self, label: &Label) -> String {
         let own = label.key("");
         match self {

@@ -1,16 +1,16 @@
-//! The calendar month of the link: which one it is, and what it will come to.
+//! Assigns an uplink's traffic to calendar months, and projects the total for the current month.
 //!
-//! Pure; times are milliseconds since 1970, months are UTC as a bill's are.
+//! Times are Unix milliseconds, and months are in UTC, as on a bill. This module does no I/O.
 
 use edge_site::{LinkMonth, LinkUse};
 use time::UtcDateTime;
 
 const DAY_MS: i64 = 86_400_000;
-/// A rate seen for less than this counts as if it had taken so long: a backlog after an outage is
-/// no habit.
+/// The minimum period over which traffic is averaged, so that a backlog sent after an outage does
+/// not inflate the projection.
 const SEEN_MS_MIN: i64 = 3 * DAY_MS;
 
-/// A month and where we are in it.
+/// A calendar month and the time left in it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Calendar {
     /// Months since March of year 0.
@@ -28,7 +28,7 @@ fn calendar(wall_ms: i64) -> Calendar {
     }
 }
 
-/// Bytes at a time, in the month they belong to.
+/// Creates a usage entry for the month that contains `wall_ms`.
 pub(super) fn used(wall_ms: i64, sent_bytes: u64, received_bytes: u64) -> LinkUse {
     LinkUse {
         month: calendar(wall_ms).month,
@@ -38,8 +38,8 @@ pub(super) fn used(wall_ms: i64, sent_bytes: u64, received_bytes: u64) -> LinkUs
     }
 }
 
-/// The sum of the month at the rate seen so far. It is 0 during the first day of counting, which
-/// says too little, and if the clock is of another month.
+/// Projects the month's total from the average rate so far. Returns 0 during the first day of
+/// counting, when there is too little data, and if `wall_ms` is in another month.
 pub(super) fn projected_bytes(month: &LinkMonth, wall_ms: i64) -> u64 {
     let calendar = calendar(wall_ms);
     if calendar.month != month.month || wall_ms - month.began_ms < DAY_MS {

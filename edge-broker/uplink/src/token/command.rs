@@ -10,10 +10,10 @@ use smol::process::{Command, Stdio};
 use super::response::BYTES_MAX;
 use crate::{plain_message, quote};
 
-/// A program that takes longer is ended.
+/// The time after which the program is killed.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Ends a program that has not ended by itself, with all that it has started.
+/// Kills the program's process group when dropped, unless the program has already exited.
 struct Group(Option<Pid>);
 
 impl Drop for Group {
@@ -56,7 +56,8 @@ pub(super) async fn output(words: &[String], timeout: Duration) -> Result<String
     }
 }
 
-/// Reads one byte more than is allowed, and then closes the pipe.
+/// Reads up to one byte more than `BYTES_MAX`, so that excess output can be detected, and closes
+/// the pipe.
 async fn text(pipe: Option<impl AsyncRead + Unpin>) -> String {
     let mut bytes = Vec::new();
     if let Some(pipe) = pipe {

@@ -1,4 +1,5 @@
-//! The token of Amazon MSK: a URL that is signed with Signature Version 4, in base64url. Pure.
+//! Creates Amazon MSK tokens. A token is a URL signed with Signature Version 4 and encoded as
+//! base64url. This module does no I/O.
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 
@@ -11,9 +12,9 @@ const LIFE_S: u32 = 900;
 /// Signs with the access keys in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Signer {
-    /// The file.
+    /// The path of the AWS credentials file.
     pub credentials_file: String,
-    /// The section of that file.
+    /// The profile to use from that file.
     pub profile: String,
     /// The region of the cluster.
     pub region: String,
@@ -27,7 +28,8 @@ pub fn region_of(host: &str) -> Option<&str> {
 }
 
 impl Signer {
-    /// The token at `now_s` for the keys in `credentials`, which is the text of the file.
+    /// Creates a token that is valid from `now_s`. `credentials` is the content of the credentials
+    /// file.
     pub fn sign(&self, credentials: &str, now_s: i64) -> Result<String, String> {
         let keys = Keys::parse(credentials, &self.profile)?;
         let signature = Signature::new(&keys, &self.region, SERVICE, now_s)?;

@@ -19,11 +19,11 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientCredentials {
     url: Url,
-    /// The authorities of the server; empty for those of the system.
+    /// The CA file for the token server, or empty to use the system's CAs.
     pub ca_file: String,
-    /// The name of the client.
+    /// The OAuth client id.
     pub client_id: String,
-    /// The file with its secret.
+    /// The file that holds the client secret.
     pub secret_file: String,
     /// The scopes to ask for, with spaces between them.
     pub scope: String,
@@ -32,7 +32,8 @@ pub struct ClientCredentials {
 }
 
 impl ClientCredentials {
-    /// A client without a name yet. An error is the rest of a sentence about the key `token_url`.
+    /// Creates a client with only its URL set. An error message is phrased to follow the key name
+    /// `token_url`.
     pub fn new(url: &str, has_proxy: bool) -> Result<Self, String> {
         let url = Url::of_http(url, EXAMPLE)?;
         if url.scheme == "http" && (has_proxy || !door::is_loopback(&url.server.host)) {
@@ -63,7 +64,8 @@ impl ClientCredentials {
         self.exchange(client, secret.trim()).await.map_err(from)
     }
 
-    /// Every server must take the secret in a header, but some take it only in the body.
+    /// Requests a token, first with the secret in a header and then with it in the body. RFC 6749
+    /// requires servers to accept the header, but some do not.
     async fn exchange(&self, mut client: Client, secret: &str) -> Result<Token, String> {
         let mut refusals = Vec::new();
         for is_in_body in [false, true] {
@@ -112,7 +114,7 @@ impl ClientCredentials {
     }
 }
 
-/// The status and the server's reason. Some servers repeat the secret in it.
+/// Formats an error response. The secret is redacted, because some servers echo it.
 fn refusal(response: &Response, secret: &str) -> String {
     let json: Value = serde_json::from_str(&response.text()).unwrap_or_default();
     let fields = ["error", "error_description", "errorSummary", "message"].into_iter();

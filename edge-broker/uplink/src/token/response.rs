@@ -1,31 +1,32 @@
-//! Finds a token and its life in what a server, a command or a file gives. Pure.
+//! Extracts a token and its lifetime from a server's response, a command's output or a file. This
+//! module does no I/O.
 
 use std::time::Duration;
 
 use data_encoding::BASE64URL_NOPAD;
 use serde_json::Value;
 
-/// The most that is read from a token server or a command.
+/// The maximum number of bytes read from a token server or a command.
 pub(super) const BYTES_MAX: usize = 64 << 10;
 
-/// The life of a token that does not tell its own.
+/// The lifetime assumed for a token that does not state one.
 const LIFE_UNKNOWN: Duration = Duration::from_secs(60);
 const LIFE_MAX_S: f64 = 86_400.0;
 
 pub(super) struct Token {
     pub text: String,
-    /// For how long it may be used from now on.
+    /// The token's remaining lifetime.
     pub life: Duration,
 }
 
 impl Token {
-    /// A token that serves one connection.
+    /// Creates a token that is used for only one connection.
     pub fn once(text: String) -> Token {
         let life = Duration::ZERO;
         Token { text, life }
     }
 
-    /// The end that it claims, in seconds since 1970.
+    /// The token's `exp` claim, in Unix seconds.
     pub fn end_s(&self) -> Option<i64> {
         number(&claims(&self.text)?["exp"]).map(|end_s| end_s as i64)
     }
@@ -54,8 +55,8 @@ impl Token {
     }
 }
 
-/// The rest of the life of a JSON Web Token. A clock that is behind cannot prolong it beyond the
-/// time between its issue and its end.
+/// Returns the remaining lifetime of a JSON Web Token. It is capped at `exp - iat`, in case the
+/// local clock is behind.
 fn claimed_life_s(token: &str, now_ms: i64) -> Option<f64> {
     let claims = claims(token)?;
     let now_s = (now_ms as f64 / 1000.0).max(number(&claims["iat"]).unwrap_or(0.0));
@@ -67,7 +68,7 @@ fn claims(token: &str) -> Option<Value> {
     serde_json::from_slice(&BASE64URL_NOPAD.decode(claims.as_bytes()).ok()?).ok()
 }
 
-/// Some servers write numbers as text.
+/// Reads a JSON number, which some servers send as a string.
 fn number(value: &Value) -> Option<f64> {
     let number = value.as_f64().or_else(|| value.as_str()?.parse().ok());
     number.filter(|number| number.is_finite())

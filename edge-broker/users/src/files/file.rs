@@ -1,4 +1,4 @@
-//! One file with users or with rights, as it was when it could last be used.
+//! Watches one password or ACL file, and holds its last usable contents.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,29 +10,29 @@ use door::Stamp;
 use door::mosquitto::{AccessFile, Mistake, doubt_passwords, read_passwords};
 use door::passwords::Stored;
 
-/// A larger file is none that people wrote: 100,000 users take 13 MB.
+/// The maximum file size. Real files are much smaller: 100,000 users take 13 MB.
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
-/// Doubts about further lines of one file are not told.
+/// The maximum number of warnings reported for one file.
 const DOUBTS_MAX: usize = 10;
 
 /// The users of a password file.
 pub(super) type Passwords = BTreeMap<String, Stored>;
 
-/// A kind of file.
+/// The parsed contents of a password or ACL file.
 pub(super) trait Contents: Sized {
     /// The key that names such a file.
     const KEY: &str;
-    /// The bits of its mode that let others do more with it than is good.
+    /// The permission bits that give other users too much access to such a file.
     const TOO_OPEN: u32;
 
-    /// All that can be used of a text, and its mistakes.
+    /// Parses a file, and returns whatever is usable along with the errors.
     fn parse(text: &str) -> (Option<Self>, Vec<Mistake>);
 
-    /// Lines that are valid, and probably not meant as they are read.
+    /// Returns warnings about lines that are valid but probably not what their author meant.
     fn doubts(text: &str) -> Vec<Mistake>;
 
-    /// Returns the file's state for the log.
+    /// Describes the contents for a log message.
     fn summary(&self) -> String;
 }
 
@@ -74,16 +74,16 @@ impl Contents for AccessFile {
     }
 }
 
-/// A file that is looked at for changes.
+/// A file that is polled for changes.
 pub(super) struct File<T> {
-    /// The first setting that names it.
+    /// The first setting that names the file.
     pub(super) key: String,
     pub(super) path: String,
-    /// `None` until it could be used once.
+    /// The last usable contents, or `None` if there have never been any.
     pub(super) contents: Option<Arc<T>>,
     /// Whether the file has contents, and no line is missing from them.
     pub(super) is_whole: bool,
-    /// Each begins with the setting, the path and the line.
+    /// Warnings about the contents. Each begins with the setting, the path and the line number.
     pub(super) doubts: Vec<String>,
     /// The file's stamp when it was read. `Some(None)` means that the file did not exist.
     read: Option<Option<Stamp>>,
@@ -106,12 +106,12 @@ impl<T: Contents> File<T> {
         }
     }
 
-    /// The next check reads it as if it were new.
+    /// Makes the next check reread the file, even if it is unchanged.
     pub(super) fn forget(&mut self) {
         self.read = None;
     }
 
-    /// Takes over the contents of its predecessor, unless it has its own.
+    /// Takes over the contents of `before` if this file has none.
     pub(super) fn inherit(&mut self, before: Option<&File<T>>) {
         if let Some(before) = before.filter(|_| self.contents.is_none()) {
             (self.contents, self.is_whole) = (before.contents.clone(), before.is_whole);
@@ -143,7 +143,8 @@ impl<T: Contents> File<T> {
         true
     }
 
-    /// Uses what it can of a text. Gives the first mistake, and how many follow.
+    /// Parses `text` and stores whatever is usable. Returns a message with the first error and the
+    /// number of further ones.
     fn take(&mut self, text: &str) -> Option<String> {
         let (contents, mistakes) = T::parse(text);
         if let Some(contents) = contents {
@@ -162,12 +163,12 @@ impl<T: Contents> File<T> {
         Some(format!(":{}: {}{more}", first.line, first.what))
     }
 
-    /// Setting and path.
+    /// The setting and the path, which identify the file in messages.
     fn name(&self) -> String {
         format!("{} {}", self.key, self.path)
     }
 
-    /// Says that others may do more with it than is good.
+    /// Logs a warning if the file's permissions are too open.
     fn warn_of_mode(&self) {
         let mode = fs::metadata(&self.path).map_or(0, |found| found.permissions().mode() & 0o777);
         if mode & T::TOO_OPEN != 0 {
@@ -191,6 +192,6 @@ fn read(path: &str) -> io::Result<String> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(io::Error::other("it is larger than 32 MiB"));
     }
-    // A name that is no UTF-8 cannot be that of an MQTT client.
+    // Lossy decoding is enough, because an MQTT user name is always valid UTF-8.
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

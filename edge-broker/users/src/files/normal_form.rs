@@ -1,6 +1,7 @@
-//! The meaning of the password files and ACL files as text, for comparing gateways. Pure.
+//! Converts the password and ACL files to a canonical text form, so that gateways can compare them.
+//! This module does no I/O.
 //!
-//! Paths, comments and the order of lines do not count, and no hash is included.
+//! Paths, comments, the order of lines and password hashes do not affect the result.
 
 use std::collections::BTreeSet;
 

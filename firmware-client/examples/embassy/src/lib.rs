@@ -1,4 +1,4 @@
-//! A device on embassy: one task that publishes over TCP and obeys commands.
+//! An example device for embassy, with one task that publishes over TCP and handles commands.
 //!
 //! Spawn `device` with the stack of your network driver and 8 bytes of your random generator.
 
@@ -20,7 +20,8 @@ const MEASURE_MS: u64 = 1000;
 /// longer than the client's keep-alive of 30 s.
 const SOCKET_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// Runs for ever; a broken connection is made again, and the device measures meanwhile.
+/// Runs the device for ever. It reconnects if the connection breaks, and keeps measuring in the
+/// meantime.
 pub async fn device(stack: Stack<'_>, random: [u8; 8]) {
     let device = Device {
         name: "press-7",
@@ -62,7 +63,7 @@ struct Sensor {
 }
 
 impl Sensor {
-    /// Measures if it is time.
+    /// Publishes a measurement if one is due.
     fn measure(&mut self) {
         let (topic, now) = (self.temperature, now_ms());
         if now >= self.measure_at {
@@ -72,7 +73,7 @@ impl Sensor {
         }
     }
 
-    /// Waits for `work`, and goes on measuring into the outbox.
+    /// Waits for `work`, and keeps queueing measurements in the meantime.
     async fn measure_during<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = pin!(work);
         loop {
@@ -84,7 +85,8 @@ impl Sensor {
         }
     }
 
-    /// Measures, then waits for bytes or for the next thing to do. False: the line broke.
+    /// Measures, and then waits for incoming bytes or the next deadline. Returns false if the
+    /// connection has broken.
     async fn turn(&mut self, socket: &mut TcpSocket<'_>) -> bool {
         self.measure();
         let wakeup = self.client.next_wakeup(now_ms()).unwrap_or(u64::MAX);

@@ -1,10 +1,12 @@
-//! Finds OVER in the bytes of a line, whichever device has the turn.
+//! Detects OVER, the packet with which a device ends its turn on a shared bus, even if it arrives
+//! during another device's turn.
 
 use crate::wire::Up;
 use crate::wire::cobs::{Cobs, Step};
 use crate::wire::frame::{CHECK_BYTES, checked};
 
-/// A decoder for frames as short as OVER: address, head and checksum.
+/// A decoder for frames no longer than OVER, which consists of an address, a head byte and a
+/// checksum.
 #[derive(Default)]
 pub(super) struct TurnEnds {
     cobs: Cobs,
@@ -13,7 +15,7 @@ pub(super) struct TurnEnds {
 }
 
 impl TurnEnds {
-    /// Takes a byte. If it completes OVER, returns the address of the device.
+    /// Decodes one byte. If it completes an OVER frame, returns the sender's address.
     pub(super) fn push(&mut self, byte: u8) -> Option<u8> {
         match self.cobs.push(byte) {
             Step::Nothing => None,
