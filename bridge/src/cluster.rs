@@ -9,8 +9,8 @@
 //!                                            log has decided about its claim
 //! A is silent for long                    ─▶ the leader takes all sessions of A, and sends wills
 //! ```
-//! `claim` is the part of a gateway that a client comes to. `reconcile` compares the sessions in
-//! memory with the log, and is the only place where one is dropped because it has moved.
+//! `claim` runs on the gateway that a client connects to. `reconcile` compares the sessions in
+//! memory with the log, and is the only place where a session is dropped because it has moved.
 
 mod absence;
 mod claim;

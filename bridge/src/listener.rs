@@ -4,8 +4,8 @@
 //!  accept ─▶ gate ─▶ permit ─▶ layers ─▶ CONNECT ─▶ admitted ─▶ Connection
 //!           limits   before the CONNECT, all under one deadline
 //! ```
-//! Sockets that have not said CONNECT yet are few: beyond `pre_auth_max` the next ones wait in the
-//! queue of the system, and silent ones are closed. They hold no read buffer.
+//! At most `pre_auth_max` sockets may be waiting to send CONNECT, and they hold no read buffer.
+//! Beyond that, new connections wait in the kernel's accept queue, and silent sockets are closed.
 
 mod bind;
 mod gate;

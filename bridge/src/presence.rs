@@ -4,8 +4,8 @@
 //! connections ─▶ table ◀── retained messages, as the log has them
 //!                  └─▶ publish::presence ─▶ log
 //! ```
-//! An "online" is its own will. It names its gateway, which owes the "offline" for it, also after
-//! a power cut. If that gateway is gone, the leader owes it.
+//! An "online" message also serves as a will. It names its gateway, which must later publish the
+//! "offline", even after a power cut. If that gateway has failed, the leader does so.
 //!
 //! When the topic changes or presence is turned off, each gateway clears the messages that it has
 //! published. If a `firmware-client` device moves to another gateway and soon disconnects from it,

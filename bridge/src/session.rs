@@ -5,7 +5,8 @@
 //! ```
 //! Everything that must survive a power cut is in the log, as changes of `edge_site::state`, and
 //! the client is answered once they are stored. The log positions of all sessions are written
-//! together once a second: most clients have nothing queued, and share one mark.
+//! together once a second. Most clients have nothing queued and share a single position, called the
+//! mark.
 //!
 //! After a restart, `recovery` finds the queued messages of each session.
 

@@ -5,8 +5,8 @@
 //!                      ▲                            ├────▶ no answer ─▶ CONNACK, QoS 2 held back
 //!                      └── another one was faster ◀─┘
 //! ```
-//! So the last messages of the older connection come before the first ones of the newer, as with
-//! two connections at one gateway.
+//! The handover ensures that the old connection's last messages precede the new connection's first
+//! ones, as they would on a single gateway.
 //!
 //! A claim succeeds only if its gateway has seen the previous claim. This lets the leader discard
 //! the QoS 2 records and wills of older connections.

@@ -5,8 +5,8 @@
 //! otherwise, with a connection                it is closed, and its will waits for the client
 //! otherwise, without one                      the copy is dropped, and loaded anew if it is ours
 //! ```
-//! Each round first waits until the log has all that this gateway has said. That takes one request,
-//! however many clients have come while the gateway was cut off.
+//! Each round first waits until the log contains everything that this gateway has submitted. That
+//! takes one request, however many clients connected while the gateway was cut off.
 //!
 //! MQTT 5 clients are disconnected with 0x89 (server busy). If the gateway fails while it holds
 //! back a clean session's will for the client to reconnect, that will is published only after the

@@ -5,8 +5,8 @@
 //! log      subscribed  unsubscribed  the packet id is free  it has a message  the id is free
 //! answer   SUBACK      UNSUBACK      PUBCOMP                PUBREL
 //! ```
-//! After a power cut the gateway knows what it answered. A session that ends with its connection
-//! has no such changes, and is answered at once.
+//! Every acknowledged change therefore survives a power cut. A session that ends with its
+//! connection has no such changes, and is answered at once.
 
 use bytes::Bytes;
 use edge_site::state::{ClientChange, RetainedBy, Subscribed};

@@ -4,8 +4,8 @@
 //! Session        filters, ids at QoS 2, messages in flight, will     plain values, may be kept
 //! Protocol       aliases, bytes to send, keep-alive, limits          ends with the socket
 //! ```
-//! Most sessions end with their connection. A *persistent* one waits for its client, and is in the
-//! log of the site, too: `SessionStore` has it until the client comes back, also after a power cut.
+//! Most sessions end with their connection. A *persistent* one is also stored in the site's log,
+//! and `SessionStore` holds it until the client reconnects, even after a power cut.
 //!
 //! Each message in flight keeps its position in the log. In a persistent session the packet id is
 //! derived from that position, so a message has the same id after a power cut, and a client that

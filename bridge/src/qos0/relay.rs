@@ -4,9 +4,9 @@
 //! at A   ON  (QoS 1) ─▶ log, frame 812 ─▶ subscribers at A and B
 //!        OFF (QoS 0) ─▶ "behind 812" ──▶ at B it waits until frame 812 is delivered
 //! ```
-//! Nothing here has to arrive: what a slow link does not take is dropped and counted. Retained
-//! messages are states, which must not get lost on the way: they come by the log, a second later at
-//! most, and so do large ones, unless their route does not store them.
+//! Relaying is best-effort, and messages that a slow link cannot take are dropped and counted.
+//! Retained messages must not be lost, so they travel through the log and arrive at most a second
+//! later. So do large messages, unless their route does not store them.
 //!
 //! The embedding program transports the bytes. They consist of a frame index, followed by the
 //! message as a single-record batch in the log's format.

@@ -5,8 +5,9 @@
 //!              a was behind them     the mark       the start     the live dispatcher
 //! read for     a                     everybody
 //! ```
-//! One walk serves all who shared the mark, a second one those who were further behind. A client
-//! that comes before its walk is over reads the log for itself.
+//! One scan of the log serves all sessions that shared the gateway's common position, the mark. A
+//! second scan serves those that lagged further behind. A client that connects before its scan has
+//! finished reads the log itself.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;

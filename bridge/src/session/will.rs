@@ -4,9 +4,9 @@
 //! CONNECT with a will ─▶ record      DISCONNECT, or the will is sent ─▶ record deleted
 //! power cut ─▶ start ─▶ two minutes ─▶ clients that did not come back: their wills are sent
 //! ```
-//! Otherwise a device that died in the power cut would be "online" for ever: its state is a
-//! retained message that only its will corrects. Clients come back one by one after a power cut, so
-//! they have some time. One that comes back under a new client id cancels its old will (`returns`).
+//! Otherwise a device that died in the power cut would stay "online" for ever, because only its
+//! will corrects its retained status. Clients reconnect gradually after a power cut, so they get a
+//! grace period. A client that returns under a new client id cancels its old will (see `returns`).
 //!
 //! In a site of several gateways, each is responsible for the wills of its own clients, and the
 //! record names that gateway. If it fails, `cluster` fetches its wills from this module.

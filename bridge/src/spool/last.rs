@@ -6,9 +6,10 @@
 //! log                    open   closed       `open` came through another gateway
 //! subscriber   closed    open   closed
 //! ```
-//! Subscribers skip the messages in the log that they have had from the spool. They get the last
-//! one of an overtaken topic again, so that they end on the same message as the log. QoS 0 must not
-//! come twice, so there the message that overtakes is left out, if it has QoS 0 as well.
+//! Subscribers skip the messages in the log that they already received from the spool. If a topic
+//! was overtaken, its last spooled message is delivered again, so that subscribers end on the same
+//! message as the log. A QoS 0 message must not be repeated, so the overtaking message is skipped
+//! instead if it also has QoS 0.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;

@@ -10,9 +10,9 @@
 //! b orders    7  8      13               a and b get their shares up to 13, and order again
 //! c orders                   40   41     c waits for the next walk
 //! ```
-//! A share is only a read ahead: the session's position moves when it takes messages out of it.
-//! Whatever is unusual about a frame ends the walk, and its sessions read that frame themselves:
-//! an error, a gap, the commit of a transaction, or more messages than may be in memory.
+//! A share is only a read-ahead. The session's position moves when it takes messages from the
+//! share. A walk ends at a frame with an error, a gap, a transaction commit or more messages than
+//! fit in memory, and the sessions read that frame themselves.
 
 use std::collections::{BinaryHeap, VecDeque};
 use std::sync::Arc;

@@ -5,9 +5,8 @@
 //!           QoS 2   sent ── PUBREC ──▶ received ── PUBREL ──▶ released ── PUBCOMP ──▶ over
 //! log                                  delivered                          finished
 //! ```
-//! Once a client has its PUBREL it forgets the packet id, and takes the message for a new one if it
-//! comes again. So a persistent session says in the log that the client received it, before PUBREL
-//! leaves.
+//! After a PUBREL, the client forgets the packet id and would treat a resent message as new. So a
+//! persistent session records the client's receipt in the log before the PUBREL is sent.
 //!
 //! After a restart, the PUBREL is resent unless the log has recorded the PUBCOMP. Until then, no
 //! other message may use the packet id, because that PUBREL would release the wrong message, which

@@ -5,8 +5,9 @@
 //! before the power cut   nodered-3f2a connects, and its will is "down"
 //! after it               nodered-91c4 connects as the same user, and its will is "down"
 //! ```
-//! The old will would overwrite the status of the new connection, so the new id cancels it. Many
-//! devices may have equal wills. So an id cancels only one, and an id from before cancels none.
+//! The old will would overwrite the status of the new connection, so the new id cancels it. Since
+//! many devices may have identical wills, each new id cancels only one, and an id that was known
+//! before the failure cancels none.
 //!
 //! Offsets refer to the topic `_wills`. The same connection may be reported more than once.
 
