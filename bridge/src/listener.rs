@@ -39,7 +39,7 @@ pub(crate) use self::bind::bind;
 pub(crate) use self::gate::Gate;
 use self::login::log_in;
 pub(crate) use self::peer::Peer;
-use self::session::Placed;
+use self::session::Accepted;
 use crate::codec::packet::{ConnAck, Connect, Limit, Reason, Reply, Version, Violation};
 use crate::codec::{ConnectRefusal, decode_connect, encode_for, frame_bytes, refuse_unread};
 use crate::connection::{Connection, Origin, Transport, read_some};
@@ -272,7 +272,7 @@ impl<S: Transport> PendingConnection<S> {
     async fn welcome(mut self, admitted: Admitted) -> Option<Box<Connection<S>>> {
         let (hub, connect) = (self.hub.clone(), &admitted.connect);
         match self.find_slot(&hub, &admitted).await {
-            Ok(placed) => Some(self.begin(admitted, placed).await),
+            Ok(accepted) => Some(self.begin(admitted, accepted).await),
             Err(NoSlot::GaveWay) => {
                 let client_id = name(&admitted.client_id);
                 log::debug!("client {client_id} connected again meanwhile, or gave up");
@@ -291,7 +291,7 @@ impl<S: Transport> PendingConnection<S> {
         &mut self,
         hub: &'h Hub,
         admitted: &Admitted,
-    ) -> Result<Placed<'h>, NoSlot> {
+    ) -> Result<Accepted<'h>, NoSlot> {
         let (connect, client_id) = (&admitted.connect, &admitted.client_id);
         let (sessions, mqtt) = (&hub.sessions, &hub.config.get().mqtt);
         let who = Identity::of(&admitted.access);
@@ -304,15 +304,15 @@ impl<S: Transport> PendingConnection<S> {
         if !sessions.admit(client_id, expiry_s, connect.will.as_ref()) {
             return Err(NoSlot::Full(no_memory()));
         }
-        let mut placed = self.open_session(hub, admitted, other.is_some()).await?;
-        let opened = &mut placed.found.opened;
+        let mut accepted = self.open_session(hub, admitted, other.is_some()).await?;
+        let opened = &mut accepted.found.opened;
         opened.session.taken_from = taken_from.filter(|_| opened.is_present);
         if expiry_s > 0 {
             sessions
                 .note_owner(client_id, &who, &ownership, mqtt.bind_sessions_to_users)
                 .await;
         }
-        Ok(placed)
+        Ok(accepted)
     }
 
     /// Handles a client id whose session belongs to another user. Returns that user's rights, or
@@ -341,12 +341,12 @@ impl<S: Transport> PendingConnection<S> {
         Ok(Box::new(rights.unwrap_or_default()))
     }
 
-    async fn begin(self, admitted: Admitted, placed: Placed<'_>) -> Box<Connection<S>> {
+    async fn begin(self, admitted: Admitted, accepted: Accepted<'_>) -> Box<Connection<S>> {
         let (hub, connect, client_id) = (self.hub, admitted.connect, admitted.client_id);
-        let (registered, found) = (placed.registered, placed.found);
+        let (registered, found) = (accepted.registered, accepted.found);
         log::debug!("client {} connected from {}", name(&client_id), self.peer);
         // Sending the will of an earlier session deletes the stored one.
-        let is_will_stored = placed.has_will && found.will.is_none();
+        let is_will_stored = accepted.has_will && found.will.is_none();
         if let Some(will) = found.will {
             send_will(&hub, will, &client_id).await;
         }
@@ -359,7 +359,7 @@ impl<S: Transport> PendingConnection<S> {
             false => hub.wills.keep(&client_id, connect.will.as_ref()).await,
         }
         hub.clients.welcome(&registered, &found.mailbox);
-        drop(placed.locked);
+        drop(accepted.locked);
         let mut opened = found.opened;
         opened.session.access = Some(admitted.access);
         let is_nameless = connect.client_id.is_empty();
@@ -372,7 +372,7 @@ impl<S: Transport> PendingConnection<S> {
             listener,
             is_local,
             is_nameless,
-            quota: placed.quota,
+            quota: accepted.quota,
         });
         Connection::new(
             hub, stream, protocol, registered, mailbox, &received, origin,

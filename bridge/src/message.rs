@@ -494,10 +494,10 @@ impl<'r> MqttRecord<'r> {
 const SHARED_BYTES: usize = 4 << 10;
 
 /// Converts records with the same topic, sender and proposal to messages. Each is paired with its
-/// position, mapped through `place`.
+/// position, mapped through `map_position`.
 pub(crate) fn messages_of<P>(
     records: &[(LogPosition, MqttRecord)],
-    place: impl Fn(LogPosition) -> P,
+    map_position: impl Fn(LogPosition) -> P,
 ) -> Vec<(P, Arc<Message>)> {
     let mut left: usize = records.iter().map(|(_, record)| record.bytes).sum();
     let mut copies = Copies::sized(0);
@@ -519,7 +519,7 @@ pub(crate) fn messages_of<P>(
         debug_assert_eq!(message.as_deref(), found.message().as_ref());
         follows_plain = message.is_some() && found.is_plain();
         if let Some(message) = message {
-            messages.push((place(*at), message));
+            messages.push((map_position(*at), message));
         }
     }
     messages

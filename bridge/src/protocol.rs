@@ -296,19 +296,22 @@ impl Protocol {
             let what = "topic alias is larger than announced";
             return Err(Violation::new(Reason::TOPIC_ALIAS_INVALID, what));
         }
-        let place = usize::from(alias) - 1;
+        let alias_index = usize::from(alias) - 1;
         if publish.topic.is_empty() {
-            let known = self.aliases.get(place).filter(|topic| !topic.is_empty());
+            let known = self
+                .aliases
+                .get(alias_index)
+                .filter(|topic| !topic.is_empty());
             let unknown = || Violation::protocol("topic alias is not set");
             publish.topic = known.ok_or_else(unknown)?.clone();
         } else {
-            if self.aliases.len() <= place {
-                self.aliases.resize(place + 1, Bytes::new());
+            if self.aliases.len() <= alias_index {
+                self.aliases.resize(alias_index + 1, Bytes::new());
             }
             // Copy the topic, because a slice would keep the whole read buffer alive.
             let topic = Bytes::copy_from_slice(&publish.topic);
             self.alias_bytes += topic.len();
-            let before = std::mem::replace(&mut self.aliases[place], topic);
+            let before = std::mem::replace(&mut self.aliases[alias_index], topic);
             self.alias_bytes -= before.len();
         }
         if **properties == Default::default() {

@@ -80,7 +80,7 @@ impl Client {
             let refused = |code| CallError::Refused(ApiKey::Metadata, ErrorCode(code));
             let (at, partition) = locate(&self.metadata, topic, index).map_err(refused)?;
             let connection = match self.idle.iter().position(|it| it.0 == at) {
-                Some(place) => self.idle.remove(place).1,
+                Some(idle_index) => self.idle.remove(idle_index).1,
                 None => (self.dialer.dial(&at.0, at.1).await).map_err(ConnectError::advertised)?,
             };
             Ok(Leader {

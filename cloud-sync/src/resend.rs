@@ -87,8 +87,13 @@ impl KafkaResender {
             let batch = self.build(chunk, count).await;
             let answer = self.produce(&topic, chunk.partition, batch, bytes).await;
             let answer = answer.map_err(|error| self.explain(&name, error))?;
-            let place = (&*name, chunk.partition);
-            match (self.batching).handle_answer(&answer, count, place, self.shared.dialer.label()) {
+            let destination = (&*name, chunk.partition);
+            match (self.batching).handle_answer(
+                &answer,
+                count,
+                destination,
+                self.shared.dialer.label(),
+            ) {
                 Ok(outcomes) if outcomes.is_empty() => {}
                 Ok(outcomes) => return Ok(outcomes),
                 Err(why) => {

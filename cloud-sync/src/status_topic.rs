@@ -97,9 +97,9 @@ impl StatusTopic {
                 Some(connected) => connected,
                 None => self.topic.connect().await?,
             };
-            let place = (&*partition.topic, partition.index);
+            let destination = (&*partition.topic, partition.index);
             let sent_ms = door::date::steady_ms();
-            match producer::append(&mut leader, None, place, batch.clone()).await {
+            match producer::append(&mut leader, None, destination, batch.clone()).await {
                 Ok(appended_ms) => {
                     if let Some(appended_ms) = appended_ms {
                         self.clock.handle_time(appended_ms, sent_ms);

@@ -40,8 +40,8 @@ impl Hash {
     }
 
     fn add(&mut self, byte: u8) {
-        if let Some(place) = self.block.get_mut((self.len & 63) as usize) {
-            *place = byte;
+        if let Some(slot) = self.block.get_mut((self.len & 63) as usize) {
+            *slot = byte;
         }
         self.len += 1;
         if self.len & 63 == 0 {

@@ -85,9 +85,9 @@ pub fn nearest(expected: u64, low: u8) -> Option<u64> {
 pub(crate) fn shift(bytes: &mut [u8], from: usize) {
     for at in from..bytes.len() {
         if let Some(byte) = bytes.get(at).copied()
-            && let Some(place) = bytes.get_mut(at - from)
+            && let Some(slot) = bytes.get_mut(at - from)
         {
-            *place = byte;
+            *slot = byte;
         }
     }
 }

@@ -450,7 +450,7 @@ impl Batch {
             append: self.number(protocol),
             item: self.request.items.len(),
             apart,
-            place: is_told.then(|| (target.topic.name.clone(), target.partition.partition)),
+            destination: is_told.then(|| (target.topic.name.clone(), target.partition.partition)),
         };
         if target.ack > AckLevel::Disk {
             let goal = self.sent.goal.get_or_insert_with(|| hub.site.goal().into());

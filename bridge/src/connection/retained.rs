@@ -189,8 +189,8 @@ impl RetainedStream {
             asked.after = page.rest_after;
             self.topic_bytes = page.topic_bytes;
             self.wanted = page.found.into_iter().map(Wanted::new).collect();
-            let by_place = |wanted: &Wanted| wanted.offset.unwrap_or(i64::MAX);
-            self.wanted.make_contiguous().sort_by_key(by_place);
+            let by_offset = |wanted: &Wanted| wanted.offset.unwrap_or(i64::MAX);
+            self.wanted.make_contiguous().sort_by_key(by_offset);
         }
         self.current = Some(asked);
         true
@@ -201,8 +201,8 @@ impl RetainedStream {
     /// older state.
     fn take_first(&mut self, hub: &Hub) -> Option<Delivery> {
         let (asked, first) = (self.current.as_ref()?, self.wanted.front_mut()?);
-        let place = hub.retained.index().find(&first.topic, asked.moment);
-        let message = match (place, first.message.clone()) {
+        let location = hub.retained.index().find(&first.topic, asked.moment);
+        let message = match (location, first.message.clone()) {
             (Some(_), Some(message)) | (Some(Source::Memory(message)), None) => Some(message),
             (Some(Source::Logged(offset)), None) => {
                 first.offset = Some(offset);
@@ -217,9 +217,9 @@ impl RetainedStream {
             }
             (None, _) => None,
         };
-        let place = first.offset.zip(hub.retained.index().log);
-        let place = place.map(|(offset, topic)| place_of(topic, offset));
-        let delivery = message.and_then(|message| asked.delivery(message, place));
+        let location = first.offset.zip(hub.retained.index().log);
+        let location = location.map(|(offset, topic)| position_of(topic, offset));
+        let delivery = message.and_then(|message| asked.delivery(message, location));
         self.pop();
         delivery
     }
@@ -237,8 +237,8 @@ impl RetainedStream {
         let (Some(asked), Some(first)) = (&self.current, self.wanted.front()) else {
             return;
         };
-        let place = hub.retained.index().find(&first.topic, asked.moment);
-        if first.message.is_some() || place != first.offset.map(Source::Logged) {
+        let location = hub.retained.index().find(&first.topic, asked.moment);
+        if first.message.is_some() || location != first.offset.map(Source::Logged) {
             return;
         }
         if hub.monitor.may_say(b"", "retained unreadable") {
@@ -255,11 +255,11 @@ impl RetainedStream {
         let (Some(asked), Some(first)) = (&self.current, self.wanted.front_mut()) else {
             return;
         };
-        let place = hub.retained.index().find(&first.topic, asked.moment);
+        let location = hub.retained.index().find(&first.topic, asked.moment);
         if let Some(message) = message {
             self.message_bytes += message.bytes();
             (first.message, first.offset) = (Some(message), None);
-        } else if place == Some(Source::Spooled(proposal)) {
+        } else if location == Some(Source::Spooled(proposal)) {
             if hub.monitor.may_say(b"", "retained unreadable") {
                 log::warn!("a retained message cannot be read from the spool");
             }
@@ -303,7 +303,7 @@ impl RetainedStream {
 
 impl Lookup {
     /// Builds the delivery, or returns `None` if No Local excludes the client's own message.
-    fn delivery(&self, message: Arc<Message>, place: Option<LogPosition>) -> Option<Delivery> {
+    fn delivery(&self, message: Arc<Message>, location: Option<LogPosition>) -> Option<Delivery> {
         let filter = &self.subscription.filter;
         let is_own = message.client_id == self.client_id;
         (!filter.no_local || !is_own).then(|| Delivery {
@@ -311,7 +311,7 @@ impl Lookup {
             message,
             retain: true,
             subscription_ids: self.subscription.subscription_id.into_iter().collect(),
-            position: place,
+            position: location,
             ..Delivery::default()
         })
     }
@@ -323,7 +323,7 @@ fn read_spooled(hub: &Hub, proposal: u64, topic: Bytes) -> Reading {
 }
 
 /// The position of a retained message; it has no frame.
-fn place_of(topic: TopicId, offset: i64) -> LogPosition {
+fn position_of(topic: TopicId, offset: i64) -> LogPosition {
     LogPosition {
         frame: 0,
         partition: TopicPartition {

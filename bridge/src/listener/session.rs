@@ -26,7 +26,7 @@ const HUNG_UP_POLL: Duration = Duration::from_millis(50);
 const PREDECESSORS_WAIT: Duration = Duration::from_secs(4);
 
 /// A client with its slot and its session.
-pub(super) struct Placed<'h> {
+pub(super) struct Accepted<'h> {
     pub(super) registered: Registered,
     pub(super) found: Found,
     pub(super) quota: QuotaLease,
@@ -83,7 +83,7 @@ impl<S: Transport> PendingConnection<S> {
         hub: &'h Hub,
         admitted: &Admitted,
         is_taken: bool,
-    ) -> Result<Placed<'h>, NoSlot> {
+    ) -> Result<Accepted<'h>, NoSlot> {
         let (connect, client_id) = (&admitted.connect, &admitted.client_id);
         let quota = lease_quota(hub, admitted).await.map_err(NoSlot::Full)?;
         let footprint = footprint(&admitted.access, &self.layers);
@@ -102,7 +102,7 @@ impl<S: Transport> PendingConnection<S> {
         let found = hub.sessions.open(client_id, asked).await;
         let mut found = found.ok_or_else(still_in_use)?;
         claimed.inspect(|claimed| claimed.apply(hub, &mut found.opened.session));
-        Ok(Placed {
+        Ok(Accepted {
             registered,
             found,
             quota,

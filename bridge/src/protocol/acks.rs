@@ -32,7 +32,7 @@ pub(crate) struct Queued {
     /// An earlier append that holds the retained record, if that was submitted separately.
     pub(crate) apart: Option<u64>,
     /// The topic and partition, if the acknowledgement is to report them.
-    pub(crate) place: Option<(Arc<str>, u32)>,
+    pub(crate) destination: Option<(Arc<str>, u32)>,
 }
 
 /// The answer to a publish.
@@ -202,7 +202,7 @@ impl Protocol {
         }) = line.front()
             && queued.append == *first_append
             && queued.apart.is_none()
-            && queued.place.is_none()
+            && queued.destination.is_none()
         {
             put_plain_puback(*pkid, &mut self.transmit);
             line.pop_front();
@@ -305,7 +305,7 @@ impl Queued {
 
     /// The `edge-*` user properties that report where the message is stored.
     fn texts(&self, appended: &Appended) -> Vec<(String, String)> {
-        let Some((topic, partition)) = &self.place else {
+        let Some((topic, partition)) = &self.destination else {
             return Vec::new();
         };
         let mut texts = vec![

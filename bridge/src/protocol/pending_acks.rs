@@ -124,8 +124,8 @@ impl Protocol {
             return self.complete_delivery(pkid);
         }
         match self.session.outbox.receive(pkid) {
-            Receipt::Note(place) if self.is_persistent() => {
-                let delivered = ClientChange::Delivered(place, pkid);
+            Receipt::Note(position) if self.is_persistent() => {
+                let delivered = ClientChange::Delivered(position, pkid);
                 return Step::Change(vec![delivered], PendingAck::PubRel(pkid));
             }
             Receipt::Note(_) | Receipt::Release => self.release(pkid),

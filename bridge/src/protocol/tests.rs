@@ -252,7 +252,7 @@ fn an_acknowledgement_is_not_larger_than_the_client_takes() {
         let append = protocol.open_append();
         protocol.handle_packet(0, publish(1, 1));
         let told = Queued {
-            place: Some(("mqtt".into(), 0)),
+            destination: Some(("mqtt".into(), 0)),
             ..queued(append)
         };
         protocol.handle_queued(1, QoS::AtLeastOnce, told);

@@ -40,9 +40,9 @@ pub(crate) fn refuse_together(outcome: &mut Result<Appended, Refused>, log: Opti
     for retained in refused.clone() {
         if Some(retained.partition.topic) == log
             && let Some(item) = retained.item.checked_sub(1)
-            && let Err(place) = refused.binary_search_by_key(&item, |one| one.item)
+            && let Err(insert_at) = refused.binary_search_by_key(&item, |one| one.item)
         {
-            refused.insert(place, RefusedRecord { item, ..retained });
+            refused.insert(insert_at, RefusedRecord { item, ..retained });
         }
     }
 }

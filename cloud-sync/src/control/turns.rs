@@ -59,13 +59,13 @@ impl Turns {
 
     /// Moves a broker to the front after a successful request.
     pub fn handle_success(&mut self, at: &Address) {
-        self.first = self.place(at);
+        self.first = self.index(at);
     }
 
     /// Moves the next broker to the front after a connection has failed. Retrying a broker that
     /// hangs would cost a second timeout.
     pub fn handle_failure(&mut self, at: &Address) {
-        self.first = self.place(at) + 1;
+        self.first = self.index(at) + 1;
     }
 
     /// All addresses, in the order in which they are tried.
@@ -104,9 +104,9 @@ impl Turns {
         list
     }
 
-    fn place(&self, at: &Address) -> usize {
-        let place = self.everybody().iter().position(|address| address == at);
-        place.unwrap_or(self.first)
+    fn index(&self, at: &Address) -> usize {
+        let index = self.everybody().iter().position(|address| address == at);
+        index.unwrap_or(self.first)
     }
 
     fn is_silent(&self, at: &Address) -> bool {

@@ -73,36 +73,36 @@ pub(super) fn say(label: &Label, note: &Note) {
 }
 
 /// Like `say`, but for the notes about records of one partition.
-fn say_of_partition(label: &Label, place: &str, note: &PartitionNote) {
+fn say_of_partition(label: &Label, partition: &str, note: &PartitionNote) {
     match note {
         PartitionNote::Found(offsets) => log::info!(
-            "{place}: offsets {} to {} were found at {} and are not sent again",
+            "{partition}: offsets {} to {} were found at {} and are not sent again",
             offsets.start,
             offsets.end - 1,
             label.name()
         ),
         PartitionNote::Unchecked(offsets) => log::warn!(
-            "{place}: offsets {} to {} are sent again without a check, because {} \
+            "{partition}: offsets {} to {} are sent again without a check, because {} \
              cannot be read; grant the user Read on the topic",
             offsets.start,
             offsets.end - 1,
             label.name()
         ),
-        PartitionNote::Unreadable(reason) => log::warn!("{place} cannot be read: {reason}"),
+        PartitionNote::Unreadable(reason) => log::warn!("{partition} cannot be read: {reason}"),
         PartitionNote::Rewound(reason) => {
-            log::info!("{place} begins a new sequence: {reason}");
+            log::info!("{partition} begins a new sequence: {reason}");
         }
         PartitionNote::Undecodable(range) => log::warn!(
-            "{place}: records {} to {} cannot be decoded: {}",
+            "{partition}: records {} to {} cannot be decoded: {}",
             range.from,
             range.next - 1,
             range.reason
         ),
         PartitionNote::LettersWait(reason) => {
-            log::warn!("{place}: _dead_letter cannot be written: {reason}")
+            log::warn!("{partition}: _dead_letter cannot be written: {reason}")
         }
         PartitionNote::Rejected(offset, reason) => {
-            log::warn!("{place}@{offset} is refused by central: {reason}");
+            log::warn!("{partition}@{offset} is refused by central: {reason}");
         }
         // The driver logs these records when it counts them.
         PartitionNote::PerhapsTwice(_) => {}

@@ -25,21 +25,27 @@ pub(super) struct Counted {
 #[derive(Debug)]
 struct Newest {
     at: Ms,
-    place: String,
+    partition_name: String,
     records: PerhapsTwice,
 }
 
 impl Counted {
-    /// Counts possible duplicates in the partition named `place`. A run with the same cause logs
+    /// Counts possible duplicates in the partition named `partition_name`. A run with the same cause logs
     /// only one warning.
-    pub fn add(&mut self, label: &Label, place: String, mut records: PerhapsTwice, now: Ms) {
+    pub fn add(
+        &mut self,
+        label: &Label,
+        partition_name: String,
+        mut records: PerhapsTwice,
+        now: Ms,
+    ) {
         self.records += records.records;
         let level = match records.continues {
             true => log::Level::Debug,
             false => log::Level::Warn,
         };
         let (text, remedy) = (
-            describe(label, &place, &records),
+            describe(label, &partition_name, &records),
             remedy(label, records.cause),
         );
         let lasts = match records.cause {
@@ -50,13 +56,15 @@ impl Counted {
         };
         log::log!(level, "{text}{lasts}; {remedy}");
         let before = self.newest.take();
-        if let Some(before) = before.filter(|one| records.continues && one.place == place) {
+        if let Some(before) =
+            before.filter(|one| records.continues && one.partition_name == partition_name)
+        {
             records.offsets.start = before.records.offsets.start;
             records.records += before.records.records;
         }
         self.newest = Some(Newest {
             at: now,
-            place,
+            partition_name,
             records,
         });
     }
@@ -64,7 +72,7 @@ impl Counted {
     pub fn alarm(&self, label: &Label, now: Ms) -> Option<Alarm> {
         let newest = self.newest.as_ref();
         let newest = newest.filter(|one| now.saturating_sub(one.at) < ALARM_MS)?;
-        let text = describe(label, &newest.place, &newest.records);
+        let text = describe(label, &newest.partition_name, &newest.records);
         Some(Alarm::new(
             AlarmCode::CentralPerhapsTwice,
             format!("{text} ({} since the start)", self.records),
@@ -73,10 +81,10 @@ impl Counted {
     }
 }
 
-fn describe(label: &Label, place: &str, records: &PerhapsTwice) -> String {
+fn describe(label: &Label, partition_name: &str, records: &PerhapsTwice) -> String {
     let plural = if records.records == 1 { "" } else { "s" };
     format!(
-        "{}, so {} record{plural} of {place} at offsets {} to {} may arrive twice at {}",
+        "{}, so {} record{plural} of {partition_name} at offsets {} to {} may arrive twice at {}",
         reason(records.cause),
         records.records,
         records.offsets.start,

@@ -92,8 +92,13 @@ impl Driver {
                 continues: end.replace(offsets.end) == Some(offsets.start),
                 offsets,
             };
-            let place = format!("{}[{}]", topic.name, tp.partition);
-            door::lock(&shared.perhaps_twice).add(&shared.label, place, records, shared.now());
+            let partition_name = format!("{}[{}]", topic.name, tp.partition);
+            door::lock(&shared.perhaps_twice).add(
+                &shared.label,
+                partition_name,
+                records,
+                shared.now(),
+            );
         }
     }
 

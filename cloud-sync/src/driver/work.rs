@@ -64,8 +64,8 @@ impl Driver {
         let (label, now) = (&self.shared.label, self.shared.now());
         match note {
             Note::Partition(topic, partition, PartitionNote::PerhapsTwice(records)) => {
-                let place = format!("{topic}[{partition}]");
-                door::lock(&self.shared.perhaps_twice).add(label, place, records, now);
+                let partition_name = format!("{topic}[{partition}]");
+                door::lock(&self.shared.perhaps_twice).add(label, partition_name, records, now);
             }
             note => say(label, &note),
         }

@@ -15,8 +15,8 @@ pub(crate) const ID_HEADER: &str = edge_site::headers::text(edge_site::headers::
 /// Appends both headers to a record whose timestamp is not corrected yet. `source` is `site/topic`.
 pub(crate) fn add_source(record: &mut Record, source: &str, tp: TopicPartition, offset: i64) {
     let id = record_id(tp, offset, record);
-    let place = format!("{source}/{}/{offset}", tp.partition);
-    for (key, value) in [(ID_HEADER, id), (SOURCE_HEADER, place)] {
+    let position = format!("{source}/{}/{offset}", tp.partition);
+    for (key, value) in [(ID_HEADER, id), (SOURCE_HEADER, position)] {
         record.headers.push(Header {
             key: key.into(),
             value: Some(value.into()),

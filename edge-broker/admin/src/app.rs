@@ -294,11 +294,11 @@ async fn collect(app: &App) -> Report {
 fn add_site(app: &App, site: &SiteStatus, rates: &Rates, report: &mut Report) {
     report.alarms.extend(app.drift_alarm(report.time_ms));
     peers::add_own(report);
-    for (place, member) in site.members.iter().enumerate() {
+    for (index, member) in site.members.iter().enumerate() {
         if member.is_self {
             report.spool_in_per_s = member.spools.then(|| rates.spool_in_per_s());
         } else if let Some((message, age)) = app.membership.status_of(member.id) {
-            peers::add(report, place, &message, age.as_millis() as i64);
+            peers::add(report, index, &message, age.as_millis() as i64);
         }
     }
 }

@@ -150,10 +150,10 @@ fn own_topic(name: &str) -> Refused {
 fn decided_by_route(app: &App, topic: &str, setting: &str, said: &RouteSetting) -> Refused {
     let RouteSetting { key, filter, value } = said;
     let text = format!("{setting} of {topic} is decided by the configuration: {key} = {value}");
-    let place = format!("the route with filter {filter:?} in {}", app.facts.config);
+    let location = format!("the route with filter {filter:?} in {}", app.facts.config);
     Refused::conflict(text)
         .fix(format!(
-            "change it there, then run edge-broker reload: {place}"
+            "change it there, then run edge-broker reload: {location}"
         ))
         .fix("or remove that key there: after a reload, edge-broker topic set can change it")
 }

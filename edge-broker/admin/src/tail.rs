@@ -375,8 +375,8 @@ impl Cursor {
 
     fn line(&self, view: &View<'_>) -> Line {
         let record = &view.record;
-        let place = (self.partition.partition, record.offset);
-        Line::new(&self.topic, place, record.timestamp_ms, record.parts()).viewed(view)
+        let location = (self.partition.partition, record.offset);
+        Line::new(&self.topic, location, record.timestamp_ms, record.parts()).viewed(view)
     }
 }
 

@@ -88,10 +88,11 @@ impl Output {
     /// Syncs the backup, and renames it to its final name.
     pub fn finish(mut self) -> Result<(), Failure> {
         let name = self.name();
-        self.place().map_err(|error| Output::failure(&name, &error))
+        self.install()
+            .map_err(|error| Output::failure(&name, &error))
     }
 
-    fn place(&mut self) -> io::Result<()> {
+    fn install(&mut self) -> io::Result<()> {
         if self.unsynced_bytes.is_some() {
             self.file.sync_all()?;
         }

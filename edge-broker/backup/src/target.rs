@@ -134,10 +134,11 @@ impl Target {
 
     /// Syncs all files, sets their owner, and moves them into the data folder.
     pub fn commit(mut self) -> Result<(), Failure> {
-        self.place().map_err(|error| unusable(&self.folder, &error))
+        self.install()
+            .map_err(|error| unusable(&self.folder, &error))
     }
 
-    fn place(&mut self) -> io::Result<()> {
+    fn install(&mut self) -> io::Result<()> {
         let mut left = vec![self.partial.clone()];
         while let Some(path) = left.pop() {
             if fs::symlink_metadata(&path)?.is_dir() {

@@ -21,10 +21,10 @@ impl Stamp {
     /// Returns the file's stamp, or `None` if the file cannot be found.
     pub fn of(path: &str) -> Option<Stamp> {
         let found = fs::metadata(path).ok()?;
-        let (place, size) = (found.ino().cast_signed(), found.len().cast_signed());
+        let (inode, size) = (found.ino().cast_signed(), found.len().cast_signed());
         let (written_s, written_ns) = (found.mtime(), found.mtime_nsec());
         let (changed_s, changed_ns) = (found.ctime(), found.ctime_nsec());
-        let all = [place, size, written_s, written_ns, changed_s, changed_ns];
+        let all = [inode, size, written_s, written_ns, changed_s, changed_ns];
         Some(Stamp(all))
     }
 }

@@ -191,9 +191,9 @@ fn labels(state: &State, group: Option<&str>, tp: Option<TopicPartition>) -> Str
             .replace('\n', r"\n");
         format!("consumergroup=\"{id}\"")
     });
-    let place = tp.and_then(|tp| {
+    let partition_labels = tp.and_then(|tp| {
         let name = &state.topics.get(&tp.topic)?.name;
         Some(format!("topic=\"{name}\",partition=\"{}\"", tp.partition))
     });
-    Vec::from_iter(group.into_iter().chain(place)).join(",")
+    Vec::from_iter(group.into_iter().chain(partition_labels)).join(",")
 }

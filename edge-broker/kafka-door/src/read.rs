@@ -24,7 +24,7 @@ pub(crate) struct Query {
 pub(crate) struct Position {
     pub index: i32,
     /// The partition, if it exists and may be read.
-    pub place: Result<TopicPartition, ErrorCode>,
+    pub topic_partition: Result<TopicPartition, ErrorCode>,
     pub offset: i64,
     pub bytes_max: usize,
 }
@@ -55,7 +55,9 @@ impl Query {
             let limit = options.bytes_max.saturating_sub(bytes).min(one.bytes_max);
             // The first batch of a response is returned regardless of its size (KIP-74).
             let limit = memory.as_ref().map_or((0, false), |_| (limit, bytes == 0));
-            let (mut read, is_full) = options.partition(door, one.place, one.offset, limit).await;
+            let (mut read, is_full) = options
+                .partition(door, one.topic_partition, one.offset, limit)
+                .await;
             let served = read.bytes();
             bytes += served;
             counted_bytes =
@@ -76,7 +78,7 @@ impl Query {
         let topics = door.site.topics();
         let readable = self.positions.iter().filter_map(|one| {
             let has_records = |tp: &_| self.options.has_records(door, *tp, one.offset);
-            let topic = topics.by_id(one.place.ok().filter(has_records)?.topic);
+            let topic = topics.by_id(one.topic_partition.ok().filter(has_records)?.topic);
             let batch_bytes = topic.map_or(0, |topic| topic.config.max_message_bytes as usize);
             Some((one.bytes_max, batch_bytes))
         });

@@ -49,8 +49,8 @@ impl Lanes {
 
     /// Replaces the links, and returns the previous ones.
     pub fn set(&self, open: Option<Open>) -> Option<Arc<Links>> {
-        let mut place = lock(&self.open);
-        std::mem::replace(&mut *place, open).map(|(links, _)| links)
+        let mut slot = lock(&self.open);
+        std::mem::replace(&mut *slot, open).map(|(links, _)| links)
     }
 
     /// Sends a message for the core, on the core's thread. The message is dropped if there is no

@@ -180,10 +180,10 @@ impl Port {
                 let _ = call.retry();
                 continue;
             }
-            let (place, take) = (open.clone(), take.clone());
+            let (permit, take) = (open.clone(), take.clone());
             let answer = async move {
                 let caller = within(HANDSHAKE_LIMIT, shake_hands(call)).await;
-                drop(place);
+                drop(permit);
                 if let Some(Some(caller)) = caller {
                     take(caller).await;
                 }

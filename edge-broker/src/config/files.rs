@@ -118,10 +118,10 @@ impl Config {
         let mut faults = Vec::new();
         let kafka = kafka.map(|(at, one)| one.tls_files(at));
         for files in mqtt.chain(kafka).chain(self.admin.tls_files()) {
-            let placed = |(key, message)| (format!("{}.{key}", files.section), message);
+            let located = |(key, message)| (format!("{}.{key}", files.section), message);
             match files.check() {
                 Ok(not_after) => warnings.extend(not_after.and_then(|end| expired(&files, end))),
-                Err(found) => faults.extend(found.into_iter().map(placed)),
+                Err(found) => faults.extend(found.into_iter().map(located)),
             }
         }
         faults

@@ -20,7 +20,7 @@ pub(super) fn bands(table: &Table) -> Vec<String> {
 
 impl Config {
     pub(super) fn rule_problems(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
-        let placed = |(position, problem): (usize, rules::Problem)| {
+        let located = |(position, problem): (usize, rules::Problem)| {
             let (section, key) = (format!("rule[{position}]"), problem.key);
             let path = format!("{section}.{key}");
             let line = [&path, &section]
@@ -35,7 +35,7 @@ impl Config {
         };
         rules::problems(&self.rules)
             .into_iter()
-            .map(placed)
+            .map(located)
             .collect()
     }
 }

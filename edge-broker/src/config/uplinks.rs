@@ -107,8 +107,8 @@ pub(super) fn problems(
         found.extend(of_name(uplink, &names).map(|reason| ("name".into(), reason)));
         found.extend(of_topics(&uplink.settings.topics).map(|reason| ("topics".into(), reason)));
         names.push(uplink.name());
-        let placed = |(key, reason): (String, String)| placed(*position, &key, &reason, locator);
-        problems.extend(found.into_iter().map(placed));
+        let located = |(key, reason): (String, String)| located(*position, &key, &reason, locator);
+        problems.extend(found.into_iter().map(located));
     }
     problems
 }
@@ -151,7 +151,7 @@ fn of_section(
     for (mistakes, is_tolerated) in [(refused, false), (others, true)] {
         problems.extend(mistakes.iter().map(|(key, reason)| Problem {
             is_tolerated,
-            ..placed(position, key, reason, locator)
+            ..located(position, key, reason, locator)
         }));
     }
     problems
@@ -176,7 +176,7 @@ fn of_name(uplink: &UplinkConfig, earlier: &[&str]) -> Option<String> {
 
 /// Creates a problem at the line of its key, or of the nearest enclosing section if the key is not
 /// in the file.
-fn placed(position: usize, key: &str, reason: &str, locator: &KeyLocator<'_>) -> Problem {
+fn located(position: usize, key: &str, reason: &str, locator: &KeyLocator<'_>) -> Problem {
     let path = format!("uplink[{position}].{key}");
     if locator.flagged_uplink == Some(position) && key == "mqtt" {
         return Problem::at("--uplink", 0, &path, format!("the address {reason}"));

@@ -110,7 +110,7 @@ impl<'a> Variables<'a> {
                 Err(problem) => checked.problems.push(*problem),
             }
         }
-        self.choose_place(checked, overrides);
+        self.choose_address_or_socket(checked, overrides);
         checked.values = with_defaults(SECTIONS, std::mem::take(&mut checked.values));
         let uplinks = checked.values.get_mut(UPLINK);
         let first = uplinks.and_then(|list| list.get_mut(0)?.as_table_mut());
@@ -156,7 +156,7 @@ impl<'a> Variables<'a> {
 
     /// Chooses between the first MQTT listener's address and its socket. If a variable sets one of
     /// them, the file's value for the other is ignored.
-    fn choose_place(&self, checked: &mut Checked, overrides: &mut Overrides) {
+    fn choose_address_or_socket(&self, checked: &mut Checked, overrides: &mut Overrides) {
         const LISTENER: &str = "mqtt.listener";
         match (self.has(LISTENER, "address"), self.has(LISTENER, "socket")) {
             (false, true) => {

@@ -167,7 +167,7 @@ fn blocker(line: &Line) -> Option<Blocker<'_>> {
         _ if FLAGS.contains(&key) && line.flag().is_none() => NO_FLAG,
         _ if TEXTS.contains(&key) && line.value.is_empty() => NO_VALUE,
         _ if plugins::is_foreign(line) => PLUGINS,
-        "listener" | "port" if !line.names_a_place() => NO_PORT,
+        "listener" | "port" if !line.is_valid_endpoint() => NO_PORT,
         "protocol" if !["mqtt", "websockets"].contains(&word) => NO_MQTT,
         "socket_domain" if !["ipv4", "ipv6"].contains(&word) => NO_DOMAIN,
         "tls_version" if !TLS_VERSIONS.contains(&word) => TLS_VERSION,

@@ -64,7 +64,7 @@ impl Line {
     }
 
     /// Whether the value of a `listener` or a `port` is a port, or 0 and the path of a socket.
-    pub fn names_a_place(&self) -> bool {
+    pub fn is_valid_endpoint(&self) -> bool {
         match self.word() {
             "0" => self.key == "listener" && !self.second_word().is_empty(),
             // 2.1 reads a number that begins with 0 as octal, and 2.0 as decimal.

@@ -117,7 +117,7 @@ impl Check {
         let (passed, name) = match error {
             None => (steps.len(), ""),
             Some(error) if error.cause.is_some_and(Cause::is_of_proxy) => (0, "proxy"),
-            Some(error) => place(error.stage),
+            Some(error) => failed_step(error.stage),
         };
         self.steps.extend(steps.into_iter().take(passed).flatten());
         self.steps
@@ -141,7 +141,7 @@ fn reached(dialer: &Dialer, host: &str, port: u16) -> [Option<Step>; 2] {
 
 /// For a failure at `stage`, returns the number of steps that succeeded and the name of the step
 /// that failed.
-fn place(stage: Stage) -> (usize, &'static str) {
+fn failed_step(stage: Stage) -> (usize, &'static str) {
     match stage {
         Stage::Dns => (0, "name"),
         Stage::Tcp => (1, "TCP"),

@@ -59,8 +59,8 @@ pub async fn write(
             let Some(record) = record else {
                 continue; // gone by retention meanwhile: the ledger has it
             };
-            let place = format!("{source}/{}/{offset}", tp.partition);
-            let record = letter(record.clone(), label, &place, reason, bytes_max);
+            let origin = format!("{source}/{}/{offset}", tp.partition);
+            let record = letter(record.clone(), label, &origin, reason, bytes_max);
             let size = record.bytes();
             if bytes + size > APPEND_BYTES_MAX && !waiting.is_empty() {
                 append(site, std::mem::take(&mut waiting)).await?;
@@ -167,11 +167,11 @@ fn raw(batch: &RecordBatch) -> Record {
 
 /// Adds the dead-letter headers to a record. To fit `bytes_max`, it drops the value first, and then
 /// the key and the original headers.
-fn letter(record: Record, label: &Label, place: &str, reason: &str, bytes_max: usize) -> Record {
+fn letter(record: Record, label: &Label, origin: &str, reason: &str, bytes_max: usize) -> Record {
     let labelled = |mut record: Record, reason: &str| {
         let headers = [
             (ERROR_HEADER, reason),
-            (SOURCE_HEADER, place),
+            (SOURCE_HEADER, origin),
             (UPLINK_HEADER, label.name()),
         ];
         record.headers.extend(headers.map(|(key, value)| Header {

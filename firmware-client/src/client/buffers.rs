@@ -49,8 +49,8 @@ impl<const N: usize> Inbox<N> {
 
     fn add(&mut self, byte: u8) {
         match self.bytes.get_mut(self.end) {
-            Some(place) => {
-                *place = byte;
+            Some(slot) => {
+                *slot = byte;
                 self.end += 1;
             }
             None => self.is_lost = true,

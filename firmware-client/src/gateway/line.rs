@@ -110,8 +110,8 @@ impl Line {
 
     /// Session of the device at this address.
     pub fn session(&mut self, address: u8) -> Option<&mut Session> {
-        let mut places = self.devices.iter_mut();
-        places
+        let mut slots = self.devices.iter_mut();
+        slots
             .find(|slot| slot.address == address)
             .map(|slot| &mut slot.session)
     }

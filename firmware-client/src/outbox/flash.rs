@@ -224,10 +224,10 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     /// Fills `into` from the record at `at`, skipping its first `skip` bytes.
     fn read_into(&mut self, at: u32, mut skip: usize, into: &mut [u8]) -> Option<()> {
         let len = skip + into.len();
-        let mut places = into.iter_mut();
+        let mut slots = into.iter_mut();
         self.read_all(at, len, |bytes| {
             let bytes = bytes.iter().skip(core::mem::take(&mut skip));
-            bytes.zip(&mut places).for_each(|(from, to)| *to = *from);
+            bytes.zip(&mut slots).for_each(|(from, to)| *to = *from);
         })
     }
 

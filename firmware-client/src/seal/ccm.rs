@@ -66,8 +66,8 @@ fn mac(cipher: &Aes128Enc, nonce: &[u8; 13], aad: &[u8], message: &[u8]) -> Tag 
     let aad_len = (aad.len() as u16).to_be_bytes();
     for (bytes, is_end) in [(&aad_len[..], false), (aad, true), (message, true)] {
         for byte in bytes {
-            if let Some(place) = state.get_mut(used) {
-                *place ^= byte;
+            if let Some(slot) = state.get_mut(used) {
+                *slot ^= byte;
             }
             used += 1;
             if used == 16 {

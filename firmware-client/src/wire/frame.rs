@@ -36,8 +36,8 @@ impl<'b> Frame<'b> {
     /// Adds a byte. It has many callers, so inlining it would increase the code size.
     #[inline(never)]
     pub fn byte(&mut self, byte: u8) {
-        if let Some(place) = self.bytes.get_mut(self.end) {
-            *place = byte;
+        if let Some(slot) = self.bytes.get_mut(self.end) {
+            *slot = byte;
         }
         self.end += 1;
     }

@@ -313,7 +313,7 @@ impl Outbox {
 
     /// The shared subscription's delivery attempt for the message with this packet id.
     pub(crate) fn attempt_of(&self, pkid: u16) -> Option<&Attempt> {
-        let lease = self.line[self.place_of(pkid)?].lease.as_ref()?;
+        let lease = self.line[self.index_of(pkid)?].lease.as_ref()?;
         lease.attempt.as_deref()
     }
 
@@ -341,7 +341,7 @@ impl Outbox {
     /// Sends the message at index `at` of `line`, if its packet id is free.
     fn send_at(&mut self, at: usize, position: LogPosition) -> Sending {
         let Sent { pkid, qos, .. } = self.line[at];
-        let other = self.place_of(pkid).filter(|other| *other != at);
+        let other = self.index_of(pkid).filter(|other| *other != at);
         if self.is_on_hold && (qos == QoS::ExactlyOnce || other.is_some()) {
             return Sending::Later;
         }
@@ -407,7 +407,7 @@ impl Outbox {
     }
 
     /// The index in `line` of the message that was sent with this packet id.
-    fn place_of(&self, pkid: u16) -> Option<usize> {
+    fn index_of(&self, pkid: u16) -> Option<usize> {
         let is_it = |one: &Sent| one.pkid == pkid && one.stage != Stage::Held;
         self.line.iter().position(is_it)
     }
@@ -450,7 +450,7 @@ impl Outbox {
             return;
         }
         let is_open = |at: &usize| self.line[*at].stage < Stage::Released;
-        let Some(at) = self.place_of(pkid).filter(is_open) else {
+        let Some(at) = self.index_of(pkid).filter(is_open) else {
             return;
         };
         self.overtake(at);
@@ -494,7 +494,7 @@ impl Outbox {
 
     /// PUBREC: the client has a message at QoS 2.
     pub(crate) fn receive(&mut self, pkid: u16) -> Receipt {
-        let Some(at) = self.place_of(pkid) else {
+        let Some(at) = self.index_of(pkid) else {
             return match self.is_behind {
                 true => Receipt::Wait,
                 false => Receipt::Unknown,
@@ -518,7 +518,7 @@ impl Outbox {
 
     /// Releases a message for its PUBREL, once the log says that the client has it.
     pub(crate) fn release(&mut self, pkid: u16) {
-        if let Some(at) = self.place_of(pkid) {
+        if let Some(at) = self.index_of(pkid) {
             let sent = &mut self.line[at];
             sent.stage = Stage::Released;
             let retained = sent.position.take().filter(|at| at.frame == 0);
@@ -529,7 +529,7 @@ impl Outbox {
     /// Handles a PUBCOMP. Returns whether the log must record it before the packet id is free.
     pub(crate) fn finish(&mut self, pkid: u16) -> bool {
         let is_released = |at: &usize| self.line[*at].stage == Stage::Released;
-        let Some(at) = self.place_of(pkid).filter(is_released) else {
+        let Some(at) = self.index_of(pkid).filter(is_released) else {
             return false;
         };
         self.overtake(at);
@@ -571,8 +571,11 @@ impl Outbox {
     /// unacknowledged messages.
     pub(crate) fn progress(&self) -> Progress {
         let open = self.line.iter().filter(|sent| sent.stage < Stage::Received);
-        let places = open.filter_map(|sent| sent.position);
-        Progress::new(self.next, places.filter(|at| at.frame > 0).collect())
+        let open_positions = open.filter_map(|sent| sent.position);
+        Progress::new(
+            self.next,
+            open_positions.filter(|at| at.frame > 0).collect(),
+        )
     }
 
     /// Marks the messages in flight to be sent again on the next connection.

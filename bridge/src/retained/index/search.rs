@@ -48,8 +48,8 @@ fn next_possible(filter: &[u8], topic: &[u8]) -> Option<Vec<u8>> {
             Some(own) if own == level || own == b"+" => at += level.len() + 1,
             Some(own) => {
                 // Other levels with the same prefix, such as `a-1`, sort between `a` and `a/…`.
-                let places = [[parent, own].concat(), [parent, own, b"/"].concat()];
-                let next = places.into_iter().find(|place| **place > *topic);
+                let jump_keys = [[parent, own].concat(), [parent, own, b"/"].concat()];
+                let next = jump_keys.into_iter().find(|key| **key > *topic);
                 return next.or_else(|| Some(after_children(parent)));
             }
             None => return Some(after_children(parent)),

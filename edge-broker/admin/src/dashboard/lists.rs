@@ -226,10 +226,10 @@ pub fn settings(mut all: Vec<Setting>, ask: &PageRequest) -> Value {
 pub fn routes(settings: Vec<Setting>, ask: &PageRequest) -> Value {
     let mut routes = BTreeMap::<usize, Value>::new();
     for Setting { key, value, .. } in settings {
-        let place = key
+        let route_key = key
             .strip_prefix("route[")
             .and_then(|it| it.split_once("]."));
-        if let Some((Ok(number), name)) = place.map(|(number, name)| (number.parse(), name)) {
+        if let Some((Ok(number), name)) = route_key.map(|(number, name)| (number.parse(), name)) {
             routes.entry(number).or_default()[name] = value;
         }
     }

@@ -267,8 +267,9 @@ impl Part {
                 (self.next, self.seen) = (offset + 1, self.seen + 1);
                 let view = viewer.view(record);
                 if ask.wants(&view, ask.topic.is_some()) {
-                    let (place, ms) = ((self.tp.partition, offset), record.timestamp_ms);
-                    let message = Message::exact(&self.topic, place, ms, record.parts(), Blob::new);
+                    let (position, ms) = ((self.tp.partition, offset), record.timestamp_ms);
+                    let message =
+                        Message::exact(&self.topic, position, ms, record.parts(), Blob::new);
                     write_line(out, &message.viewed(&view));
                 } else if view.rule().is_some() && ask.wants(&view, true) {
                     self.outputs += 1;

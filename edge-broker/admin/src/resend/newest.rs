@@ -143,8 +143,8 @@ impl Newest {
             .last()
             .filter(|it| it.key == SOURCE_HEADER);
         let offset = header.and_then(|it| {
-            let place = str::from_utf8(it.value.as_ref()?).ok()?;
-            place.strip_prefix(source)?.parse::<i64>().ok()
+            let source_header = str::from_utf8(it.value.as_ref()?).ok()?;
+            source_header.strip_prefix(source)?.parse::<i64>().ok()
         });
         own.is_replaced = hash != own.hash
             && there.record.timestamp_ms > own.timestamp_ms

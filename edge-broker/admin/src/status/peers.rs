@@ -75,12 +75,12 @@ fn is_of_site(code: &str) -> bool {
         || code == AlarmCode::ClockRefused.as_str()
 }
 
-/// Merges the status message of the member at index `place` in `report.members`. The message
+/// Merges the status message of the member at index `member_index` in `report.members`. The message
 /// arrived `age_ms` ago.
-pub fn add(report: &mut Report, place: usize, message: &[u8], age_ms: i64) {
+pub fn add(report: &mut Report, member_index: usize, message: &[u8], age_ms: i64) {
     let (Ok(other), Some(member)) = (
         serde_json::from_slice::<Report>(message),
-        report.members.get_mut(place),
+        report.members.get_mut(member_index),
     ) else {
         return;
     };

@@ -162,10 +162,10 @@ impl Names {
             .entry(first_word(name).to_owned())
             .or_default();
         let order = |known: &(String, String)| (name.len(), name).cmp(&(known.0.len(), &*known.0));
-        if let Err(place) = all.binary_search_by(order) {
+        if let Err(index) = all.binary_search_by(order) {
             let count = self.counts.entry(kind).or_default();
             *count += 1;
-            all.insert(place, (name.to_owned(), format!("{kind}-{count}")));
+            all.insert(index, (name.to_owned(), format!("{kind}-{count}")));
         }
     }
 

@@ -115,10 +115,10 @@ impl Secrets {
 /// Finds the start of the value in `LOCATION: KEY … "VALUE"`. Any location matches, because the
 /// journal can mention a file that no longer exists.
 fn quoted_value(text: &str) -> Option<usize> {
-    let after_place = text.match_indices(": ").map(|(at, _)| at + 2);
+    let after_location = text.match_indices(": ").map(|(at, _)| at + 2);
     let key = [0]
         .into_iter()
-        .chain(after_place)
+        .chain(after_location)
         .find(|at| key_length(&text[*at..]) > 0)?;
     let mut words = text[key..].match_indices(' ').map(|(at, _)| key + at + 1);
     words.find(|at| text[*at..].starts_with(['"', '\'', '[', '{']))

@@ -44,8 +44,10 @@ impl ReadAhead {
         let mut read = pending.task.await?;
         let has_records = read.found.iter().any(|one| !one.batches.is_empty());
         let mut all = query.positions.iter().zip(&mut read.found);
-        let holds =
-            all.all(|(at, found)| at.place.is_ok_and(|tp| found.renew(door, tp, at.offset)));
+        let holds = all.all(|(at, found)| {
+            at.topic_partition
+                .is_ok_and(|tp| found.renew(door, tp, at.offset))
+        });
         (has_records && holds).then_some(read)
     }
 
@@ -58,7 +60,7 @@ impl ReadAhead {
         let next = following(query, found);
         // Records of an archive are in memory already.
         let is_in_log = |at: &Position| {
-            let marks = at.place.and_then(|tp| door.marks(tp));
+            let marks = at.topic_partition.and_then(|tp| door.marks(tp));
             marks.is_ok_and(|marks| marks.start <= at.offset)
         };
         let may = !door.answers.is_tight() && next.positions.iter().all(is_in_log);

@@ -127,12 +127,12 @@ impl ReadOptions {
     pub async fn partition(
         &self,
         door: &Door,
-        place: Result<TopicPartition, ErrorCode>,
+        topic_partition: Result<TopicPartition, ErrorCode>,
         offset: i64,
         limit: Limit,
     ) -> (Found, bool) {
         let read = async {
-            let tp = place?;
+            let tp = topic_partition?;
             let local = self.read(door, tp, offset, limit).await;
             let Some(reader) = door.history.reader() else {
                 return local;

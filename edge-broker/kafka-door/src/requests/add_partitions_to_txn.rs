@@ -16,16 +16,16 @@ pub async fn answer(
     version: i16,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
-    let mut places = Vec::new();
+    let mut lookups = Vec::new();
     for asked in &request.v3_and_below_topics {
         let topic = client.topic(&asked.name, Action::Write);
-        places.extend(asked.partitions.iter().map(|at| partition(&topic, *at)));
+        lookups.extend(asked.partitions.iter().map(|at| partition(&topic, *at)));
     }
-    let added = match places.iter().copied().collect() {
+    let added = match lookups.iter().copied().collect() {
         Ok(partitions) => add(client, version, &request, partitions).await,
         Err(_) => Err(ErrorCode::OPERATION_NOT_ATTEMPTED),
     };
-    let mut codes = places.into_iter().map(|place| code(&place.and(added)));
+    let mut codes = lookups.into_iter().map(|lookup| code(&lookup.and(added)));
     let topics = request.v3_and_below_topics.into_iter().map(|asked| {
         let partitions = asked
             .partitions

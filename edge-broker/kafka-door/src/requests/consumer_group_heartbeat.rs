@@ -127,8 +127,8 @@ fn owned(request: &Request) -> Option<Partitions> {
 async fn reserve(client: &mut Client, request: &Request) {
     let known = known(client, request, |member| member.bytes("")).await;
     let named = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
-    let places = 2 * named + client.site().topics().len();
-    let bytes = known + places * PLACE_BYTES;
+    let entries = 2 * named + client.site().topics().len();
+    let bytes = known + entries * PLACE_BYTES;
     client.reserve(bytes, SMALL_BYTES_MAX).await;
 }
 

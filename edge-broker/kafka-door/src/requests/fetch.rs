@@ -275,9 +275,9 @@ async fn poll(
 
 fn query(client: &Client, options: &ReadOptions, resolved: &Resolved) -> Query {
     let wanted = client.consumer.session.wanted.iter().zip(resolved);
-    let positions = wanted.map(|(one, place)| Position {
+    let positions = wanted.map(|(one, topic_partition)| Position {
         index: one.key.index,
-        place: *place,
+        topic_partition: *topic_partition,
         offset: one.offset,
         bytes_max: one.bytes_max,
     });

@@ -10,14 +10,14 @@ use super::Client;
 use crate::client::rights::{Action, partition};
 
 pub async fn answer(client: &Client, _: i16, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
-    let mut places = Vec::new();
+    let mut lookups = Vec::new();
     for asked in &request.topics {
         let topic = client.topic(&asked.name, Action::Read);
         let indexes = asked.partitions.iter().map(|one| one.partition_index);
-        places
+        lookups
             .extend(indexes.map(|at| partition(&topic, at).map(|tp| (tp, asked.name.to_string()))));
     }
-    let call = GroupCall::Forget(places.iter().flatten().cloned().collect());
+    let call = GroupCall::Forget(lookups.iter().flatten().cloned().collect());
     let mut told = match client
         .call_group::<Vec<ErrorCode>>(&request.group_id, call)
         .await
@@ -25,8 +25,8 @@ pub async fn answer(client: &Client, _: i16, request: OffsetDeleteRequest) -> Of
         Ok(codes) => codes.into_iter(),
         Err(code) => return OffsetDeleteResponse::default().with_error_code(code.0),
     };
-    let code_of = |place: Result<_, ErrorCode>| place.err().or_else(|| told.next());
-    let mut codes = places.into_iter().filter_map(code_of);
+    let code_of = |lookup: Result<_, ErrorCode>| lookup.err().or_else(|| told.next());
+    let mut codes = lookups.into_iter().filter_map(code_of);
     let topics = request.topics.into_iter().map(|asked| {
         let partitions = asked.partitions.iter().zip(&mut codes).map(|(one, code)| {
             let partition = OffsetDeleteResponsePartition::default().with_error_code(code.0);

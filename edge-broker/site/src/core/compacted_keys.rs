@@ -184,7 +184,7 @@ impl Keys {
     /// Adds the keys of a read, which must follow all earlier reads of its partition.
     pub fn add(&mut self, read: ReadKeys) {
         for hash in read.hashes {
-            let (word, bits) = self.place(hash);
+            let (word, bits) = self.filter_bits(hash);
             self.filter[word] |= bits;
             self.samples.remove(&hash);
         }
@@ -193,12 +193,12 @@ impl Keys {
 
     /// Whether a partition has or once had this key. False positives are possible.
     pub fn has(&self, tp: TopicPartition, key: &[u8]) -> bool {
-        let (word, bits) = self.place(self.sampler.hash(tp, Ok(key)));
+        let (word, bits) = self.filter_bits(self.sampler.hash(tp, Ok(key)));
         self.filter[word] & bits == bits
     }
 
     /// Returns the index of the filter word for a hash, and the mask of its bits in that word.
-    fn place(&self, hash: u64) -> (usize, u64) {
+    fn filter_bits(&self, hash: u64) -> (usize, u64) {
         let bits = (0..5).fold(0, |bits, at| bits | (1 << ((hash >> (6 * at)) & 63)));
         (((hash >> 30) % self.filter.len() as u64) as usize, bits)
     }

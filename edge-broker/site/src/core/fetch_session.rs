@@ -87,11 +87,13 @@ impl<K: Ord + Clone> FetchSession<K> {
     }
 
     fn update(&mut self, changed: Vec<Wanted<K>>, forgotten: &[K]) {
-        let places = self.wanted.iter().enumerate();
-        let mut places: BTreeMap<K, usize> =
-            places.map(|(at, w)| (w.key.clone(), at)).collect_tree();
+        let positions = self.wanted.iter().enumerate();
+        let mut positions: BTreeMap<K, usize> =
+            positions.map(|(at, w)| (w.key.clone(), at)).collect_tree();
         for new in changed {
-            let at = *places.entry(new.key.clone()).or_insert(self.wanted.len());
+            let at = *positions
+                .entry(new.key.clone())
+                .or_insert(self.wanted.len());
             match self.wanted.get_mut(at) {
                 Some(known) => (known.offset, known.bytes_max) = (new.offset, new.bytes_max),
                 None => self.wanted.push(new),
@@ -99,9 +101,9 @@ impl<K: Ord + Clone> FetchSession<K> {
         }
         if !forgotten.is_empty() {
             for key in forgotten {
-                places.remove(key);
+                positions.remove(key);
             }
-            self.wanted.retain(|one| places.contains_key(&one.key));
+            self.wanted.retain(|one| positions.contains_key(&one.key));
         }
     }
 

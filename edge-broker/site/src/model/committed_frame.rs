@@ -71,17 +71,17 @@ impl CommittedFrame {
         from: LogPosition,
         mut wants: impl FnMut(TopicPartition) -> bool,
     ) -> Vec<(LogPosition, &RecordBatch)> {
-        let place = |partition, offset| LogPosition {
+        let position = |partition, offset| LogPosition {
             frame: self.index,
             partition,
             offset,
         };
         let batches = self.batches.iter();
-        let wanted = batches.filter(|(tp, _)| place(*tp, i64::MAX) >= from && wants(*tp));
-        let first = wanted.map(|(tp, batch)| (place(*tp, 0).max(from), batch));
+        let wanted = batches.filter(|(tp, _)| position(*tp, i64::MAX) >= from && wants(*tp));
+        let first = wanted.map(|(tp, batch)| (position(*tp, 0).max(from), batch));
         let mut first: Vec<_> = first.collect();
         // The batches of one partition are in the order of their offsets already.
-        first.sort_by_key(|(place, _)| place.partition);
+        first.sort_by_key(|(position, _)| position.partition);
         first
     }
 }

@@ -398,7 +398,7 @@ impl Control {
                 },
             ) => {
                 *to = *further;
-                join_places(places, more);
+                merge_positions(places, more);
             }
             (
                 Control::Reached { id, reached },
@@ -509,7 +509,7 @@ pub struct UnknownControl {
 }
 
 /// Merges `more` into `places`, keeping the latest position of each client.
-fn join_places(places: &mut Vec<(String, Option<u64>)>, more: &[(String, Option<u64>)]) {
+fn merge_positions(places: &mut Vec<(String, Option<u64>)>, more: &[(String, Option<u64>)]) {
     places.extend_from_slice(more);
     places.reverse();
     places.sort_by(|(one, _), (other, _)| one.cmp(other));

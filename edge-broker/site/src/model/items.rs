@@ -164,11 +164,14 @@ impl Items {
         })
     }
 
-    /// Moves each record to the partition that `place` returns for its current partition and its
+    /// Moves each record to the partition that `partition_for` returns for its current partition and its
     /// parts.
-    pub(crate) fn move_to(&mut self, place: impl Fn(TopicPartition, &[u8]) -> TopicPartition) {
+    pub(crate) fn move_to(
+        &mut self,
+        partition_for: impl Fn(TopicPartition, &[u8]) -> TopicPartition,
+    ) {
         for item in &mut self.records {
-            item.partition = place(item.partition, &self.parts[item.from..item.to]);
+            item.partition = partition_for(item.partition, &self.parts[item.from..item.to]);
         }
     }
 

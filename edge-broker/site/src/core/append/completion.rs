@@ -205,15 +205,15 @@ fn outcome(
             None => offsets.give(partition, records),
             Some(Why::Repeated(offset)) => offset,
             Some(why) => {
-                let item = place_among(&refused, number);
+                let item = sender_index(&refused, number);
                 let why = why.refusal().unwrap_or(Refused::Unknown);
                 gone.push(RefusedRecord::of(item, partition, why));
                 -1
             }
         });
     }
-    let places = refused.iter().map(|one| one.item);
-    places.for_each(|place| found.insert(place.min(found.len()), -1));
+    let positions = refused.iter().map(|one| one.item);
+    positions.for_each(|position| found.insert(position.min(found.len()), -1));
     refused.extend(gone);
     appended(found, refused)
 }
@@ -232,7 +232,7 @@ fn appended(offsets: Vec<i64>, mut refused: Vec<RefusedRecord>) -> Result<Append
 }
 
 /// Converts a record's index to the sender's numbering, which includes refused records.
-fn place_among(refused: &[RefusedRecord], mut number: usize) -> usize {
+fn sender_index(refused: &[RefusedRecord], mut number: usize) -> usize {
     for one in refused {
         number += usize::from(one.item <= number);
     }

@@ -159,7 +159,7 @@ impl<T> SiteCore<T> {
             error.to_string(),
             error.fix(),
         );
-        if error.costs_place() {
+        if error.requires_rejoin() {
             self.out.push(Output::Lacks(Lack::Place));
         }
         self.replica.halted = Some(error);

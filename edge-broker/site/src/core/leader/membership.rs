@@ -50,7 +50,7 @@ impl<T> Leader<T> {
         let mut known = members.iter();
         let itself = known.find(|(_, known)| known.key == member.key);
         let itself = itself.map(|(id, _)| *id);
-        self.check_place(&member.name, itself, replica)?;
+        self.check_name_and_count(&member.name, itself, replica)?;
         let joins = self.change_member(id, Some((Role::Learner, member)), consensus)?;
         // A gateway that rejoins with a new store has its old store id removed in the same frame.
         if let Some(itself) = itself
@@ -63,7 +63,7 @@ impl<T> Leader<T> {
 
     /// Refuses a name that is taken, or a sixth gateway. `itself` is the joining gateway's previous
     /// id, if it is rejoining.
-    fn check_place(
+    fn check_name_and_count(
         &self,
         name: &str,
         itself: Option<u64>,

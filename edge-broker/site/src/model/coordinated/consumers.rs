@@ -166,8 +166,8 @@ impl Consumer {
         let names: usize = names.map(|name| PLACE_BYTES + name.len()).sum();
         let instance = self.instance.as_ref().map_or(0, String::len);
         let texts = 3 * id.len() + instance + self.subscription.pattern.len();
-        let places = self.topics.len() + self.held.len() + self.revoking.len();
-        MEMBER_BYTES + texts + names + PLACE_BYTES * places
+        let table_entries = self.topics.len() + self.held.len() + self.revoking.len();
+        MEMBER_BYTES + texts + names + PLACE_BYTES * table_entries
     }
 }
 

@@ -73,7 +73,7 @@ fn set_bytes<T>(set: &BTreeSet<T>) -> usize {
     tree_bytes::<T>(set.len())
 }
 
-fn places_bytes<K, V>(map: &BTreeMap<K, V>) -> usize {
+fn map_nodes_bytes<K, V>(map: &BTreeMap<K, V>) -> usize {
     tree_bytes::<(K, V)>(map.len())
 }
 
@@ -83,7 +83,7 @@ fn text_bytes(text: &str) -> usize {
 
 fn offsets_bytes(offsets: &Offsets) -> usize {
     let metadata = offsets.values().map(|one| text_bytes(&one.metadata));
-    places_bytes(offsets) + metadata.sum::<usize>()
+    map_nodes_bytes(offsets) + metadata.sum::<usize>()
 }
 
 impl GroupState {
@@ -133,9 +133,9 @@ impl Consumer {
                 .iter()
                 .chain(&self.instance)
                 .chain([&self.client_id, &self.host, pattern]);
-        let places =
-            places_bytes(&self.topics) + places_bytes(&self.held) + set_bytes(&self.revoking);
-        set_bytes(names) + places + texts.map(|text| text_bytes(text)).sum::<usize>()
+        let tables =
+            map_nodes_bytes(&self.topics) + map_nodes_bytes(&self.held) + set_bytes(&self.revoking);
+        set_bytes(names) + tables + texts.map(|text| text_bytes(text)).sum::<usize>()
     }
 }
 

@@ -59,18 +59,18 @@ impl Proposal {
     /// Moves the records of each provisional topic to the real one, choosing partitions by key.
     pub(crate) fn bind(&mut self, real: &BTreeMap<TopicId, Arc<Topic>>) {
         self.notes.retain(|note| !is_description(note));
-        let place = |tp: TopicPartition, parts: &[u8]| {
+        let real_partition = |tp: TopicPartition, parts: &[u8]| {
             let key = key_and_value(parts).and_then(|[key, _]| key);
             real.get(&tp.topic).map_or(tp, |topic| {
                 topic.partition(partition_for_key(key.unwrap_or_default(), topic.partitions))
             })
         };
         for request in &mut self.requests {
-            request.items.move_to(place);
-            let places: Vec<TopicPartition> = request.partitions().copied().collect();
+            request.items.move_to(real_partition);
+            let item_partitions: Vec<TopicPartition> = request.partitions().copied().collect();
             for change in &mut request.changes {
                 if let Control::Numbered { partitions, .. } = &mut change.entry
-                    && let Some(tp) = change.item.and_then(|item| places.get(item))
+                    && let Some(tp) = change.item.and_then(|item| item_partitions.get(item))
                 {
                     *partitions = vec![*tp];
                 }

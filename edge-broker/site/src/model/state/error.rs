@@ -43,7 +43,7 @@ pub enum ApplyError {
 
 impl ApplyError {
     /// Whether the store no longer belongs to its site, so that the gateway has to join again.
-    pub(crate) fn costs_place(&self) -> bool {
+    pub(crate) fn requires_rejoin(&self) -> bool {
         matches!(self, ApplyError::WentBack { .. } | ApplyError::Overruled)
     }
 
