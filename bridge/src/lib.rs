@@ -210,7 +210,7 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
     let shared = own();
     let check_groups = async move { shared.sessions.check_idle_groups().await };
     vec![
-        hub.spawn("bridge's housekeeping", keep_house(own())),
+        hub.spawn("bridge's housekeeping", run_housekeeping(own())),
         hub.spawn("delivery of messages that waited", release),
         hub.spawn("upkeep of retained messages", maintain),
         hub.spawn("counting of waiting messages", look_back(own(), committed)),
@@ -258,12 +258,12 @@ async fn prepare_topics(hub: Arc<Hub>, before: Option<Arc<Routes>>) {
 /// Counts the backlog of clients that were lagging far behind.
 async fn look_back(hub: Arc<Hub>, committed: u64) {
     hub.sessions.look_further_back(committed).await;
-    hub.sessions.keep_counts().await;
+    hub.sessions.run_counts().await;
 }
 
 /// Once a second, records shed messages in the ledger, publishes delayed wills that are due, and
 /// expires sessions.
-async fn keep_house(hub: Arc<Hub>) {
+async fn run_housekeeping(hub: Arc<Hub>) {
     let accounts = &hub.accounts;
     let mut version = accounts.version();
     let mut absent = cluster::Absent::default();

@@ -200,8 +200,8 @@ impl SessionStore {
         // one.
         let is_logged = asked.expiry_s > 0 || found.opened.is_present || self.are_shared();
         if is_logged && !asked.is_claimed {
-            let kept = ClientChange::Kept(asked.expiry_s);
-            self.site.note_client(&string(client_id), kept);
+            let set_expiry = ClientChange::Kept(asked.expiry_s);
+            self.site.note_client(&string(client_id), set_expiry);
         }
         Some(found)
     }

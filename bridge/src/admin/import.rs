@@ -95,9 +95,9 @@ impl Bridge {
     ) -> Vec<TakenOver> {
         let hub = &self.hub;
         // Import the sessions concurrently, so that the writes are batched.
-        let adopting = sessions.into_iter().map(|(client, kept)| {
+        let adopting = sessions.into_iter().map(|(client, imported)| {
             let hub = hub.clone();
-            door::spawn(async move { session(&hub, client, kept).await })
+            door::spawn(async move { session(&hub, client, imported).await })
         });
         let adopting: Vec<_> = adopting.collect();
         let mut outcomes = Vec::with_capacity(adopting.len());
@@ -187,18 +187,18 @@ fn check_levels(hub: &Hub, topic: &[u8]) -> Result<(), String> {
     }
 }
 
-async fn session(hub: &Hub, client: String, mut kept: ClientSession) -> TakenOver {
-    kept.expiry_s = kept
+async fn session(hub: &Hub, client: String, mut imported: ClientSession) -> TakenOver {
+    imported.expiry_s = imported
         .expiry_s
         .min(hub.config.get().mqtt.session_expiry_s_max);
-    if let Err(why) = check(hub, &client, &kept) {
+    if let Err(why) = check(hub, &client, &imported) {
         return TakenOver::Refused(why);
     }
     let client_id = Bytes::from(client);
     if hub.clients.is_connected(&client_id) {
         return TakenOver::Known;
     }
-    match hub.sessions.adopt(&client_id, kept).await {
+    match hub.sessions.adopt(&client_id, imported).await {
         None => TakenOver::Known,
         Some(Ok(())) => TakenOver::Done,
         Some(Err(refused)) => TakenOver::Refused(refused.to_string()),
@@ -206,24 +206,24 @@ async fn session(hub: &Hub, client: String, mut kept: ClientSession) -> TakenOve
 }
 
 /// Checks an imported session against the limits that apply to clients.
-fn check(hub: &Hub, client: &str, kept: &ClientSession) -> Result<(), String> {
+fn check(hub: &Hub, client: &str, imported: &ClientSession) -> Result<(), String> {
     if client.is_empty() || client.len() > CLIENT_ID_BYTES_MAX || is_group(client) {
         return Err(format!("a client id has 1 to {CLIENT_ID_BYTES_MAX} bytes"));
     }
-    if kept.expiry_s == 0 {
+    if imported.expiry_s == 0 {
         return Err("mqtt.session_expiry_s_max lets it end at once".to_owned());
     }
     if hub.sessions.are_full() {
         return Err("mqtt.sessions_max allows no more sessions".to_owned());
     }
     let (limits, mut bytes) = (Limits::of(&hub.config.get().mqtt), 0);
-    for (count, filter) in (1..).zip(kept.subscriptions.keys()) {
+    for (count, filter) in (1..).zip(imported.subscriptions.keys()) {
         bytes += filter.len();
         let checked = check_filter(filter)
             .and_then(|()| limits.check_filter(filter.as_bytes(), count, bytes));
         checked.map_err(|violation| format!("{violation}: {filter}"))?;
     }
-    if !hub.sessions.admit_stored(client.as_bytes(), kept) {
+    if !hub.sessions.admit_stored(client.as_bytes(), imported) {
         return Err("memory.bytes_max allows no more sessions".to_owned());
     }
     Ok(())

@@ -66,7 +66,7 @@ impl<T, F: Fn(&T, &T) -> Ordering> TopN<T, F> {
     fn cut(&mut self) {
         self.rows.sort_unstable_by(&self.compare);
         self.bytes = 0;
-        let kept = self.rows.iter().take(self.count_max).take_while(|row| {
+        let fitting = self.rows.iter().take(self.count_max).take_while(|row| {
             let has_capacity = self.bytes < TEXT_BYTES_MAX;
             self.bytes += if has_capacity {
                 (self.bytes_of)(row)
@@ -75,7 +75,7 @@ impl<T, F: Fn(&T, &T) -> Ordering> TopN<T, F> {
             };
             has_capacity
         });
-        let count = kept.count();
+        let count = fitting.count();
         if let Some(row) = self.rows.drain(count..).next() {
             self.first_left_out = Some(row);
         }

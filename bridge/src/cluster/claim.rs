@@ -164,15 +164,15 @@ impl Arrival<'_> {
     /// together means that a leader that knows of the connection can always send its will.
     fn append_request(&self, view: &View, start: SessionStart) -> (AppendRequest, bool) {
         let (seen, expiry_s) = (view.seen, self.expiry_s);
-        let kept = || ClientChange::Kept(expiry_s);
+        let set_expiry = || ClientChange::Kept(expiry_s);
         let changes = match start {
             _ if view.has_epochs => vec![ClientChange::Claimed {
                 seen,
                 expiry_s,
                 start,
             }],
-            SessionStart::Clean => vec![kept(), ClientChange::Ended, kept()],
-            _ => vec![kept()],
+            SessionStart::Clean => vec![set_expiry(), ClientChange::Ended, set_expiry()],
+            _ => vec![set_expiry()],
         };
         let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
         let client = String::from_utf8_lossy(self.client_id);

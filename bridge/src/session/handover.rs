@@ -234,14 +234,14 @@ impl SessionStore {
 
     /// Returns the changes that move the sessions of a gateway that is gone.
     async fn adoptions(&self, gone: u64) -> Vec<(String, Vec<ClientChange>)> {
-        let kept_ms = self.limits.expiry_s_max() * 1000;
+        let expiry_ms_max = self.limits.expiry_s_max() * 1000;
         let found = self.site.ask(move |state| {
             let mark = state.clients.mark_of(gone);
             let theirs = state.clients.iter().filter(|(_, one)| one.gateway == gone);
             // A group may stay without an owner for as long as one of its members may return.
             let theirs = theirs.filter(|(client, one)| {
                 let since = one.away_since.unwrap_or(state.applied_index);
-                gone != 0 || !is_group(client) || state.ages.ran_since_ms(since) > kept_ms
+                gone != 0 || !is_group(client) || state.ages.ran_since_ms(since) > expiry_ms_max
             });
             let words = theirs.map(|(client, one)| {
                 let position = one.place.unwrap_or(mark);

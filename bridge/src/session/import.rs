@@ -37,12 +37,12 @@ impl SessionStore {
     pub(crate) async fn adopt(
         &self,
         client_id: &Bytes,
-        mut kept: ClientSession,
+        mut imported: ClientSession,
     ) -> Option<Result<(), Refused>> {
         let mut reservation = self.reserve(client_id)?;
         let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
         let client = string(client_id);
-        let changes = changes(&kept).into_iter();
+        let changes = changes(&imported).into_iter();
         request.changes = changes
             .map(|change| Change::client(None, &client, change))
             .collect();
@@ -51,10 +51,10 @@ impl SessionStore {
             return Some(Err(refused));
         }
         let committed = self.site.committed_index();
-        for subscribed in kept.subscriptions.values_mut() {
+        for subscribed in imported.subscriptions.values_mut() {
             subscribed.since = committed;
         }
-        self.restore(client_id.clone(), &(kept, 0), Basis::Held(0), committed);
+        self.restore(client_id.clone(), &(imported, 0), Basis::Held(0), committed);
         reservation.is_stored = true;
         self.site.note_client(&client, ClientChange::Left);
         Some(Ok(()))
@@ -80,12 +80,16 @@ impl SessionStore {
 }
 
 /// The changes that create this session from scratch.
-fn changes(kept: &ClientSession) -> Vec<ClientChange> {
-    let begins = [ClientChange::Kept(kept.expiry_s)];
-    let subscriptions = kept.subscriptions.iter();
+fn changes(imported: &ClientSession) -> Vec<ClientChange> {
+    let begins = [ClientChange::Kept(imported.expiry_s)];
+    let subscriptions = imported.subscriptions.iter();
     let subscribed =
         subscriptions.map(|(filter, one)| ClientChange::Subscribed(filter.clone(), *one));
-    let received = kept.unreleased.iter().copied().map(ClientChange::Received);
+    let received = imported
+        .unreleased
+        .iter()
+        .copied()
+        .map(ClientChange::Received);
     begins
         .into_iter()
         .chain(subscribed)

@@ -58,10 +58,10 @@ impl Away {
     fn state(&self, now_ms: i64) -> SessionState {
         let away_ms = (now_ms - self.since_ms).unsigned_abs();
         let expiry_ms = u64::from(self.session.expiry_s) * 1000;
-        let is_kept_for_good = self.session.expiry_s == u32::MAX;
+        let never_expires = self.session.expiry_s == u32::MAX;
         SessionState::Away {
             away_ms,
-            ends_in_ms: (!is_kept_for_good).then_some(expiry_ms.saturating_sub(away_ms)),
+            ends_in_ms: (!never_expires).then_some(expiry_ms.saturating_sub(away_ms)),
         }
     }
 }

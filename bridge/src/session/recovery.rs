@@ -131,18 +131,24 @@ impl SessionStore {
     }
 
     /// The first frame that may have a queued message for a session.
-    fn first_frame(&self, kept: &ClientSession) -> u64 {
+    fn first_frame(&self, persistent: &ClientSession) -> u64 {
         // Frames from before the session's first subscription have no messages for it.
-        let since = kept.subscriptions.values().map(|one| one.since + 1).min();
-        let from = kept.place.unwrap_or(self.mark.load(Ordering::Relaxed));
+        let since = persistent
+            .subscriptions
+            .values()
+            .map(|one| one.since + 1)
+            .min();
+        let from = persistent
+            .place
+            .unwrap_or(self.mark.load(Ordering::Relaxed));
         from.max(since.unwrap_or(u64::MAX))
     }
 
     /// The last frame from which the client of a session may have got a message.
-    fn sent_until(&self, kept: &ClientSession) -> u64 {
+    fn sent_until(&self, persistent: &ClientSession) -> u64 {
         let opened = self.site.open_report();
         let newest = self.site.committed_index().max(opened.last_index);
-        match kept.away_since {
+        match persistent.away_since {
             Some(left) if opened.clean => left,
             // A crash may have kept the log from learning that the client had come back.
             Some(left) => left.max(opened.last_index),
@@ -165,29 +171,31 @@ impl SessionStore {
         basis: Basis,
         committed: u64,
     ) -> Known {
-        let (kept, away_ms) = fetched;
+        let (persistent, away_ms) = fetched;
         let mailbox = self.mailbox(client_id);
         // Start a backlog first, so that it records every frame dispatched once a subscription
         // exists.
         mailbox.restore(Backlog::default());
-        let mut session = Session::new(client_id.clone(), kept.expiry_s);
-        for (filter, subscribed) in &kept.subscriptions {
+        let mut session = Session::new(client_id.clone(), persistent.expiry_s);
+        for (filter, subscribed) in &persistent.subscriptions {
             let (one, since) = (subscription(filter, subscribed), subscribed.since);
             let asked = subscribed.wants_retained.map(|asked| asked.frame);
             self.add_subscription(&mailbox, &mut session, one, since, asked);
         }
         self.continue_cursor(&mailbox, session.filters());
-        restore_qos_2(&mut session, kept);
-        session.outbox.expect_repeats_until(self.sent_until(kept));
+        restore_qos_2(&mut session, persistent);
+        session
+            .outbox
+            .expect_repeats_until(self.sent_until(persistent));
         let dispatching = || self.subscriptions.dispatching().max(committed);
-        mailbox.look_back(self.first_frame(kept), dispatching);
+        mailbox.look_back(self.first_frame(persistent), dispatching);
         session.shrink();
         let since_ms = self.monitor.now_ms() as i64 - *away_ms as i64;
         Known {
             away: Some(self.hold_away(session, since_ms)),
-            floor: kept.place.filter(|_| self.are_shared()).unwrap_or(0),
+            floor: persistent.place.filter(|_| self.are_shared()).unwrap_or(0),
             basis,
-            ..Known::new(mailbox, kept.place)
+            ..Known::new(mailbox, persistent.place)
         }
     }
 
@@ -295,9 +303,13 @@ impl SessionStore {
 }
 
 /// Restores the unfinished QoS 2 exchanges in both directions.
-fn restore_qos_2(session: &mut Session, kept: &ClientSession) {
-    session.marks = (kept.unreleased.iter().map(|pkid| (*pkid, Mark::Stored))).collect();
-    let (delivered, unfinished) = (kept.delivered.iter(), kept.unfinished.iter());
+fn restore_qos_2(session: &mut Session, persistent: &ClientSession) {
+    session.marks = (persistent
+        .unreleased
+        .iter()
+        .map(|pkid| (*pkid, Mark::Stored)))
+    .collect();
+    let (delivered, unfinished) = (persistent.delivered.iter(), persistent.unfinished.iter());
     let outbox = &mut session.outbox;
     outbox.restore(delivered.copied(), unfinished.copied());
 }
@@ -307,8 +319,8 @@ fn restore_qos_2(session: &mut Session, kept: &ClientSession) {
 fn groups_of(clients: &Clients) -> StoredGroups {
     let mut groups = StoredGroups::new();
     let sessions = clients.iter().map(|(_, session)| session);
-    let kept = sessions.filter(|one| one.gateway == 0 && one.expiry_s > 0);
-    for (filter, subscribed) in kept.flat_map(|one| &one.subscriptions) {
+    let persistent = sessions.filter(|one| one.gateway == 0 && one.expiry_s > 0);
+    for (filter, subscribed) in persistent.flat_map(|one| &one.subscriptions) {
         if filter.starts_with("$share/") {
             let name = shared::client_id(filter.as_bytes());
             let known = clients.get(&String::from_utf8_lossy(&name));

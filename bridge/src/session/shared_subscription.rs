@@ -81,8 +81,8 @@ impl SessionStore {
         }
         self.serve(&group, begins, position);
         // This session stores only the group's position. Its filter is derived from its members.
-        let kept = ClientChange::Kept(u32::MAX);
-        self.site.note_client(&string(&client_id), kept);
+        let set_expiry = ClientChange::Kept(u32::MAX);
+        self.site.note_client(&string(&client_id), set_expiry);
         group
     }
 

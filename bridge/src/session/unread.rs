@@ -383,7 +383,7 @@ impl SessionStore {
     }
 
     /// Runs the counts as they become due. Never returns.
-    pub(crate) async fn keep_counts(&self) {
+    pub(crate) async fn run_counts(&self) {
         let mut search_at = Instant::now();
         loop {
             if Instant::now() >= search_at {

@@ -294,7 +294,7 @@ impl Driver {
             Output::Dropped(cause, topic, count) => {
                 shared.cursor.count_dropped(cause, topic, count)
             }
-            Output::Checkpoint(checkpoint) => shared.keep(&checkpoint),
+            Output::Checkpoint(checkpoint) => shared.store_checkpoint(&checkpoint),
         }
     }
 

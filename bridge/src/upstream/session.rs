@@ -382,9 +382,10 @@ impl Session {
             ..Checkpoint::default()
         };
         let served = old_lines.unwrap_or(&self.served);
-        let (kept, filters) = (&self.checkpoint, &self.subscriptions.known);
-        if (checkpoint.flags(), served, filters) != (kept.flags(), &kept.served, &kept.filters)
-            || self.newest.clearings.all != kept.clearings
+        let (stored, filters) = (&self.checkpoint, &self.subscriptions.known);
+        if (checkpoint.flags(), served, filters)
+            != (stored.flags(), &stored.served, &stored.filters)
+            || self.newest.clearings.all != stored.clearings
         {
             checkpoint.clearings.clone_from(&self.newest.clearings.all);
             checkpoint.served.clone_from(served);

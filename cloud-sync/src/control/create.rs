@@ -93,23 +93,23 @@ async fn without_refused(
 ) -> Result<Vec<CreatableTopic>, ConnectError> {
     loop {
         let mut trials = Vec::new();
-        for (topic, kept) in topics.iter().filter(|it| it.0.configs.len() > it.1) {
+        for (topic, accepted) in topics.iter().filter(|it| it.0.configs.len() > it.1) {
             let mut trial = topic.clone();
-            trial.configs.truncate(kept + 1);
+            trial.configs.truncate(accepted + 1);
             trials.push(trial);
         }
         if trials.is_empty() {
             return Ok(topics.into_iter().map(|it| it.0).collect());
         }
         let answers = answers_in(call(to, version, trials, true).await?);
-        for (topic, kept) in topics.iter_mut().filter(|it| it.0.configs.len() > it.1) {
+        for (topic, accepted) in topics.iter_mut().filter(|it| it.0.configs.len() > it.1) {
             let Some(answer) = refusal(&answers, topic) else {
-                *kept += 1;
+                *accepted += 1;
                 continue;
             };
             log::warn!(
                 "central refuses the setting {} for {}: {} ({}); the cluster's default applies",
-                topic.configs.remove(*kept).name.as_str(),
+                topic.configs.remove(*accepted).name.as_str(),
                 answer.name,
                 ErrorCode(answer.error_code),
                 answer.error_message.as_deref().unwrap_or("no reason given"),

@@ -94,10 +94,12 @@ impl Topic {
             .expiring
             .as_ref()
             .filter(|it| now - it.last < ALARM_MS)?;
-        let (central, kept) = (self.central_name(), span(it.retention_ms));
+        let (central, retention_text) = (self.central_name(), span(it.retention_ms));
         let setting = match it.is_told {
-            true => format!("its retention.ms is {kept}"),
-            false => format!("it does not tell its retention.ms, which is {kept} by default"),
+            true => format!("its retention.ms is {retention_text}"),
+            false => {
+                format!("it does not tell its retention.ms, which is {retention_text} by default")
+            }
         };
         let (records, age, (partition, offset)) = (it.records, span(it.age_ms_max), it.first);
         let plural = if records == 1 { "" } else { "s" };

@@ -104,7 +104,7 @@ impl Verifier {
     pub fn new(site: &Site, uplinks: &[UplinkConfig], ask: VerifyRequest) -> Result<Self, Failure> {
         let mut uplinks = choose(uplinks, ask.uplink.as_deref())?;
         if let Some(topic) = &ask.topic {
-            keep_those_that_take(site, &mut uplinks, topic)?;
+            retain_forwarding(site, &mut uplinks, topic)?;
         }
         if let Some(first) = uplinks.first()
             && uplinks
@@ -234,7 +234,7 @@ impl Verifier {
 }
 
 /// Retains only the uplinks that forward the topic `name`. Fails if there are none.
-fn keep_those_that_take(
+fn retain_forwarding(
     site: &Site,
     uplinks: &mut Vec<UplinkConfig>,
     name: &str,

@@ -62,7 +62,7 @@ pub use self::settings::{KafkaListener, KafkaSettings};
 const NODE: i32 = 1;
 
 /// Memory for the partitions of fetch sessions and long polls, of all clients together.
-const KEPT_BYTES_MAX: usize = 16 << 20;
+const SESSION_BYTES_MAX: usize = 16 << 20;
 
 /// The total number of partitions beyond which clients can create no topics or partitions.
 const PARTITIONS_MAX: usize = 10_000;
@@ -153,7 +153,7 @@ pub fn start(config: KafkaConfig, site: &Site, history: Arc<History>) -> Kafka {
         history,
         requests: Budget::new(half),
         answers: Budget::new(half),
-        kept: Budget::kept(KEPT_BYTES_MAX, site),
+        kept: Budget::kept(SESSION_BYTES_MAX, site),
         creating: Budget::new(PARTITIONS_MAX),
         pending: PendingConnections::default(),
         brokers: Brokers::default(),

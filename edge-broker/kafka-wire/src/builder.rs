@@ -138,7 +138,7 @@ impl BatchBuilder {
     /// Forgets the records pushed so far and keeps the buffers.
     pub fn clear(&mut self) {
         self.records.clear();
-        self.records.shrink_to(BUFFER_BYTES_KEPT);
+        self.records.shrink_to(BUFFER_BYTES_RETAINED);
         self.count = 0;
         self.max_timestamp_ms = i64::MIN;
         self.mark();
@@ -236,7 +236,7 @@ impl fmt::Debug for BatchBuilder {
 const BATCH_BYTES_MAX: usize = i32::MAX as usize - 4096;
 /// The buffer capacity that a builder retains between batches, which matches the size of a log
 /// frame.
-const BUFFER_BYTES_KEPT: usize = 1 << 20;
+const BUFFER_BYTES_RETAINED: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests;

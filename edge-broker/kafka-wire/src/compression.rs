@@ -93,7 +93,7 @@ pub(crate) fn compress<R>(
         let compressed = compressor.compress(codec, from);
         let pays = !compressed.is_empty() && compressed.len() < from.len();
         let result = then(pays.then_some(compressed));
-        compressor.buffer.shrink_to(BUFFER_BYTES_KEPT);
+        compressor.buffer.shrink_to(BUFFER_BYTES_RETAINED);
         result
     })
 }
@@ -208,7 +208,7 @@ impl Refused {
 const COMPRESS_BYTES_MIN: usize = 64;
 /// The buffer capacity that a thread retains between batches, so that one huge batch does not pin
 /// its memory forever.
-const BUFFER_BYTES_KEPT: usize = 1 << 20;
+const BUFFER_BYTES_RETAINED: usize = 1 << 20;
 
 #[cfg(test)]
 mod tests;

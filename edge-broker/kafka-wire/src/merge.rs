@@ -217,7 +217,7 @@ fn payload<'a>(
         return Ok(payload);
     }
     buffer.clear();
-    buffer.shrink_to(BUFFER_BYTES_KEPT);
+    buffer.shrink_to(BUFFER_BYTES_RETAINED);
     compression::decompress(codec, payload, buffer, bytes_max)?;
     Ok(buffer)
 }
@@ -226,7 +226,7 @@ fn payload<'a>(
 /// it saves.
 const LARGE_SHARE: usize = 4;
 /// The buffer capacity that a merger retains between batches.
-const BUFFER_BYTES_KEPT: usize = 2 << 20;
+const BUFFER_BYTES_RETAINED: usize = 2 << 20;
 
 #[cfg(test)]
 mod tests;

@@ -18,7 +18,7 @@ const FOLDER: &str = "checkpoint";
 const MAGIC: [u8; 8] = *b"edgeckp1";
 const HEAD_BYTES: usize = 8 + 8 + 8 + 8;
 /// How many files are retained: both copies of the newest checkpoint, and one older file.
-const KEPT: usize = 3;
+const FILES_MAX: usize = 3;
 
 fn name(index: u64) -> String {
     format!("{FOLDER}/{index:020}")
@@ -148,7 +148,7 @@ pub fn copy<D: Disk>(disk: &D, checkpoint: &Checkpoint) -> Result<(), DiskError>
 
 fn remove_old<D: Disk>(disk: &D) -> Result<(), DiskError> {
     let names = names(disk)?;
-    let mut old = names.iter().skip(KEPT);
+    let mut old = names.iter().skip(FILES_MAX);
     old.try_for_each(|name| disk.remove_file(name))
 }
 

@@ -4,7 +4,7 @@
 //! It does no I/O.
 
 /// How many durations the window holds.
-const KEPT: usize = 1024;
+const SAMPLES_MAX: usize = 1024;
 
 /// The newest durations, in microseconds.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ impl Durations {
             Some(old) => *old = us,
             None => self.us.push(us),
         }
-        self.next = (self.next + 1) % KEPT;
+        self.next = (self.next + 1) % SAMPLES_MAX;
     }
 
     /// Computes the percentiles. This scans the whole window, so call it for a status report rather
@@ -50,14 +50,14 @@ impl Durations {
 
 #[cfg(test)]
 mod tests {
-    use super::{Durations, KEPT, Percentiles};
+    use super::{Durations, Percentiles, SAMPLES_MAX};
 
     #[test]
     fn percentiles_are_of_the_newest() {
         let mut durations = Durations::default();
         assert_eq!(durations.percentiles(), Percentiles::default());
         (0..5_000).for_each(|_| durations.add(1 << 40));
-        (0..KEPT as u64).for_each(|us| durations.add(us));
+        (0..SAMPLES_MAX as u64).for_each(|us| durations.add(us));
         let of_the_newest = Percentiles {
             p50_us: 511,
             p99_us: 1012,

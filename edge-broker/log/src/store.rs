@@ -312,7 +312,7 @@ impl<D: Disk> Store<D> {
         let disk = &self.shared.disk;
         let compacting = self.is_compacting();
         let catalog = self.shared.catalog();
-        let (kept, held) = (self.kept_numbers(&catalog), &self.upkeep.held);
+        let (protected, held) = (self.protected_numbers(&catalog), &self.upkeep.held);
         Usage {
             bytes_used: self.space.bytes_used(),
             bytes_max: self.config.bytes_max,
@@ -321,7 +321,7 @@ impl<D: Disk> Store<D> {
             free_bytes: disk.free_bytes(),
             filesystem_full: self.space.filesystem_full(),
             ballast: self.space.has_ballast(),
-            slices: catalog.infos(|entry| !kept.contains(&entry.number) && !held.hides(entry)),
+            slices: catalog.infos(|entry| !protected.contains(&entry.number) && !held.hides(entry)),
             device_bytes_written: disk.device_bytes(),
             entry_bytes_written: self.stats.entry_bytes_written,
             syncs: self.stats.syncs,

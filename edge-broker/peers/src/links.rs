@@ -180,7 +180,7 @@ impl Links {
                     entry.member.set_addresses(peer.addresses);
                     entry
                 }
-                replaced => self.keep(&peer, replaced.map(|entry| entry.task)),
+                replaced => self.spawn_peer_task(&peer, replaced.map(|entry| entry.task)),
             };
             members.insert(entry.member.store_id, entry);
         }
@@ -221,7 +221,7 @@ impl Links {
 
     /// Spawns the task that maintains the link to `peer`. It first cancels `before`, the peer's
     /// previous task.
-    fn keep(&self, peer: &Peer, before: Option<Task<()>>) -> PeerTask {
+    fn spawn_peer_task(&self, peer: &Peer, before: Option<Task<()>>) -> PeerTask {
         let member = Arc::new(Member::new(peer));
         let (calls, called) = bounded(1);
         let (own, entry) = (self.own.clone(), member.clone());

@@ -130,9 +130,9 @@ impl<T> SiteCore<T> {
             self.appender.has_queued() || self.leader.as_ref().is_some_and(Leader::has_controls);
         let writes = self.disk.is_writing()
             || self.disk.has_queued_entries() && self.replica.halted.is_none();
-        let kept = !self.is_alone() && self.appender.is_kept();
+        let persisted = !self.is_alone() && self.appender.is_persisted();
         let settled =
-            kept || self.appender.uncommitted().is_empty() && self.proposer.in_flight().0 == 0;
+            persisted || self.appender.uncommitted().is_empty() && self.proposer.in_flight().0 == 0;
         let commits = waits || writes || !settled;
         // On a read-only filesystem, outstanding commits would never finish.
         (!commits || self.is_read_only())

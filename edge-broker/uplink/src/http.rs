@@ -202,7 +202,7 @@ impl Client {
     pub fn connect(&mut self) -> BoxFuture<'_, Result<(), ConnectError>> {
         Box::pin(async move {
             self.connection = Some(match self.idle_connection() {
-                Some(kept) => kept,
+                Some(idle) => idle,
                 None => self.dial().await?,
             });
             Ok(())
@@ -220,9 +220,9 @@ impl Client {
                 Timer::at(self.free_at).await;
             }
             let mut may_arrive = false;
-            if let Some(kept) = self.idle_connection() {
+            if let Some(idle) = self.idle_connection() {
                 let begun = Instant::now();
-                match self.exchange(kept, request).await {
+                match self.exchange(idle, request).await {
                     Err(it) if it.error.stage == Stage::Broken && begun.elapsed().as_secs() < 1 => {
                         may_arrive = it.may_arrive;
                     }
@@ -243,8 +243,8 @@ impl Client {
     }
 
     fn idle_connection(&mut self) -> Option<Connection> {
-        let kept = self.connection.take();
-        kept.filter(|it| !it.task.is_finished() && it.used_at.elapsed() < IDLE_MAX)
+        let idle = self.connection.take();
+        idle.filter(|it| !it.task.is_finished() && it.used_at.elapsed() < IDLE_MAX)
     }
 
     async fn dial(&self) -> Result<Connection, ConnectError> {

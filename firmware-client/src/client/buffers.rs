@@ -9,7 +9,7 @@ use crate::wire::{Frame, shift};
 #[repr(C)]
 pub(super) struct Inbox<const N: usize> {
     /// The end of the pending command, or 0 if there is none.
-    kept: usize,
+    command_end: usize,
     /// The end of the frame being received.
     end: usize,
     /// Whether the current frame has overflowed the buffer and is being discarded.
@@ -25,7 +25,7 @@ impl<const N: usize> Inbox<N> {
         let cobs = Cobs::new();
         Self {
             bytes: [0; N],
-            kept: 0,
+            command_end: 0,
             end: 0,
             is_lost: false,
             damaged: 0,
@@ -41,7 +41,7 @@ impl<const N: usize> Inbox<N> {
         match self.cobs.push(byte) {
             Step::Nothing => {}
             Step::Byte(byte) => self.add(byte),
-            Step::End if !self.is_lost => return self.end > self.kept,
+            Step::End if !self.is_lost => return self.end > self.command_end,
             Step::End | Step::Broken => self.next(true),
         }
         false
@@ -59,12 +59,14 @@ impl<const N: usize> Inbox<N> {
 
     /// The frame that was just received.
     pub(super) fn frame(&mut self) -> &mut [u8] {
-        self.bytes.get_mut(self.kept..self.end).unwrap_or_default()
+        self.bytes
+            .get_mut(self.command_end..self.end)
+            .unwrap_or_default()
     }
 
     /// Discards the current frame, ready for the next one.
     pub(super) fn next(&mut self, is_damaged: bool) {
-        self.end = self.kept;
+        self.end = self.command_end;
         self.is_lost = false;
         self.damaged += u32::from(is_damaged);
     }
@@ -72,23 +74,26 @@ impl<const N: usize> Inbox<N> {
     /// Retains bytes `from..to` of the current frame as the pending command.
     pub(super) fn keep(&mut self, from: usize, to: usize) {
         shift(self.frame().get_mut(..to).unwrap_or_default(), from);
-        self.kept += to - from;
-        self.end = self.kept;
+        self.command_end += to - from;
+        self.end = self.command_end;
     }
 
     /// The pending command, if any.
     pub(super) fn waiting(&self) -> Option<&[u8]> {
         self.bytes
-            .get(..self.kept)
+            .get(..self.command_end)
             .filter(|bytes| !bytes.is_empty())
     }
 
     /// Discards the pending command, and moves any partly received frame to the front.
     pub(super) fn release(&mut self) {
-        let kept = self.kept;
-        shift(self.bytes.get_mut(..self.end).unwrap_or_default(), kept);
-        self.end = self.end.saturating_sub(kept);
-        self.kept = 0;
+        let command_end = self.command_end;
+        shift(
+            self.bytes.get_mut(..self.end).unwrap_or_default(),
+            command_end,
+        );
+        self.end = self.end.saturating_sub(command_end);
+        self.command_end = 0;
     }
 
     /// Discards any partly received frame.

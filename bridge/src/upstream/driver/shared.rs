@@ -180,7 +180,7 @@ impl Shared {
 
     /// Stores a checkpoint with the cursor. If that fails, the next start uses an older one. At
     /// worst it then resends the retained messages needlessly, or omits a resend.
-    pub(super) fn keep(&self, checkpoint: &Checkpoint) {
+    pub(super) fn store_checkpoint(&self, checkpoint: &Checkpoint) {
         let plan = PartitionPlan::new(Vec::new(), checkpoint.encode());
         let plans = vec![(PartitionPlan::OF_CURSOR, Some(plan))];
         drop(

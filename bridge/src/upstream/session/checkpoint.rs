@@ -3,7 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::clearings::Clearing;
-use super::persistence::Keeps;
+use super::persistence::SessionSupport;
 use crate::upstream::mapping::Line;
 use crate::upstream::settings::Settings;
 
@@ -26,7 +26,7 @@ pub(in crate::upstream) struct Checkpoint {
     pub(super) is_unanswered: bool,
     /// The retained messages are due because the log has dropped a part of the backlog.
     pub(super) has_gap: bool,
-    pub(super) keeps: Keeps,
+    pub(super) keeps: SessionSupport,
     pub(super) served: Served,
     /// The filters that the session may be subscribed to.
     pub(super) filters: Vec<Bytes>,
@@ -120,10 +120,10 @@ impl Checkpoint {
             .filter(|text| !text.is_empty());
         let served = (flags & HAS_SERVED != 0).then(|| texts.next()).flatten();
         let keeps = [
-            Keeps::Unknown,
-            Keeps::Sessions,
-            Keeps::InDoubt,
-            Keeps::Nothing,
+            SessionSupport::Unknown,
+            SessionSupport::Sessions,
+            SessionSupport::InDoubt,
+            SessionSupport::Nothing,
         ];
         Checkpoint {
             is_retained_due: flags & 1 != 0,

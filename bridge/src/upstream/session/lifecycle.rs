@@ -6,7 +6,7 @@ use uplink::{ConnectError, Ms, Stage};
 use super::Session;
 use super::connection::{Connection, End, Phase};
 use super::keep_alive::KeepAlive;
-use super::persistence::{Finding, Keeps, Unanswered};
+use super::persistence::{Finding, SessionSupport, Unanswered};
 use super::reconnect::Loss;
 use super::replay::Queue;
 use super::retained::RetainedSet;
@@ -204,7 +204,7 @@ impl Session {
             return;
         }
         connection.phase = Phase::Ready;
-        if self.persistence.keeps == Keeps::InDoubt {
+        if self.persistence.keeps == SessionSupport::InDoubt {
             // Reconnect to find out whether the broker stores sessions (see `persistence`).
             self.persistence.is_checking = true;
             return connection.drain(now + DRAIN_MS);

@@ -10,7 +10,7 @@ use crate::upstream::settings::Dialect;
 /// Whether the broker stores sessions, as far as is known. The discriminants are stored in the
 /// checkpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Keeps {
+pub(super) enum SessionSupport {
     #[default]
     Unknown = 0,
     Sessions = 1,
@@ -29,7 +29,7 @@ pub(super) enum Finding {
 
 #[derive(Default)]
 pub(super) struct Persistence {
-    pub(super) keeps: Keeps,
+    pub(super) keeps: SessionSupport,
     /// The broker has accepted a persistent session.
     pub(super) had_session: bool,
     /// The uplink has just ended a connection to check whether its session survives.
@@ -74,14 +74,16 @@ impl Persistence {
         let was_checking = std::mem::take(&mut self.is_checking);
         let is_expected = std::mem::replace(&mut self.had_session, !is_clean) && !is_clean;
         let (keeps, finding) = match (is_present, self.keeps) {
-            (true, Keeps::InDoubt) => (Keeps::Sessions, Finding::Lost),
-            (true, Keeps::Nothing) => (Keeps::Sessions, Finding::New),
-            (true, _) => (Keeps::Sessions, Finding::Unchanged),
-            (false, _) if !is_expected => (Keeps::Unknown, Finding::New),
-            (false, Keeps::Sessions) => (Keeps::Unknown, Finding::Lost),
-            (false, Keeps::InDoubt) if was_checking => (Keeps::Nothing, Finding::Unchanged),
-            (false, Keeps::Nothing) => (Keeps::Nothing, Finding::Unchanged),
-            (false, _) => (Keeps::InDoubt, Finding::Unchanged),
+            (true, SessionSupport::InDoubt) => (SessionSupport::Sessions, Finding::Lost),
+            (true, SessionSupport::Nothing) => (SessionSupport::Sessions, Finding::New),
+            (true, _) => (SessionSupport::Sessions, Finding::Unchanged),
+            (false, _) if !is_expected => (SessionSupport::Unknown, Finding::New),
+            (false, SessionSupport::Sessions) => (SessionSupport::Unknown, Finding::Lost),
+            (false, SessionSupport::InDoubt) if was_checking => {
+                (SessionSupport::Nothing, Finding::Unchanged)
+            }
+            (false, SessionSupport::Nothing) => (SessionSupport::Nothing, Finding::Unchanged),
+            (false, _) => (SessionSupport::InDoubt, Finding::Unchanged),
         };
         self.keeps = keeps;
         finding

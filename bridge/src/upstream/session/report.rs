@@ -4,7 +4,7 @@ use alarm_codes::AlarmCode;
 use uplink::{Alarm, CentralStatus, Ms, Report, TopicState, TopicStatus};
 
 use super::Session;
-use super::persistence::Keeps;
+use super::persistence::SessionSupport;
 use super::topic::Topic;
 use crate::codec::client::explain;
 use crate::codec::packet::Version;
@@ -200,7 +200,8 @@ impl Session {
         }
         let key = self.settings.label.key("session_expiry_s");
         let granted_s = self.granted_expiry_s.filter(|it| *it < asked_s);
-        let granted_s = granted_s.or((self.persistence.keeps == Keeps::Nothing).then_some(0))?;
+        let granted_s =
+            granted_s.or((self.persistence.keeps == SessionSupport::Nothing).then_some(0))?;
         Some(format!(
             "the broker keeps the session for {granted_s} s, although {key} is {asked_s}; a longer \
              outage loses the messages for the in lines"

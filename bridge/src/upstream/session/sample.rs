@@ -65,14 +65,14 @@ impl Session {
         if received.retain && self.connection.as_ref().is_some_and(|it| it.awaits_sample) {
             sample.tries = 0;
             // The broker may have got a newer value, whose PUBACK was lost.
-            let is_kept = sample.payload == received.payload || self.window.repeats(received);
-            self.end_sampling(is_kept, now);
+            let is_retained = sample.payload == received.payload || self.window.repeats(received);
+            self.end_sampling(is_retained, now);
         }
         true
     }
 
-    pub(super) fn end_sampling(&mut self, is_kept: bool, now: Ms) {
-        if !is_kept {
+    pub(super) fn end_sampling(&mut self, is_retained: bool, now: Ms) {
+        if !is_retained {
             self.begin_retained_pass();
         }
         self.subscribe(now);

@@ -228,10 +228,10 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
             at = self.read_some(lane, at, &mut window).await;
             self.rest().await;
         }
-        let last_kept = window.found.front();
-        let last_kept = last_kept.filter(|_| window.found.len() == window.found_max);
-        lane.span.next = last_kept.map_or(window.start, |it| it.offset);
-        let reached_ms = last_kept.map(|it| it.timestamp_ms).or(window.oldest_ms);
+        let oldest_match = window.found.front();
+        let oldest_match = oldest_match.filter(|_| window.found.len() == window.found_max);
+        lane.span.next = oldest_match.map_or(window.start, |it| it.offset);
+        let reached_ms = oldest_match.map(|it| it.timestamp_ms).or(window.oldest_ms);
         lane.reached_ms = reached_ms.or(lane.reached_ms);
         lane.stride.handle_window(window.bytes);
         lane.found = window.found;

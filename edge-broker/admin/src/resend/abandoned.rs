@@ -101,7 +101,7 @@ pub fn alarms(site: &Site, bridge: &Bridge, state: &ResendState, now_ms: i64) ->
         let Some((topic, count)) = topics.by_id(one.topic).zip(one.count) else {
             continue;
         };
-        if one.cause == Cause::NotForwarded && is_kept_by_hand(bridge, topic) {
+        if one.cause == Cause::NotForwarded && is_explicitly_local(bridge, topic) {
             continue;
         }
         match sums.iter_mut().find(|sum| sum.0.uplink == one.uplink) {
@@ -131,7 +131,7 @@ pub fn alarms(site: &Site, bridge: &Bridge, state: &ResendState, now_ms: i64) ->
 }
 
 /// Whether an operator has turned off forwarding on this topic directly, which needs no alarm.
-fn is_kept_by_hand(bridge: &Bridge, topic: &Topic) -> bool {
+fn is_explicitly_local(bridge: &Bridge, topic: &Topic) -> bool {
     topic.config.is_given(FORWARD) && bridge.route_setting(&topic.name, FORWARD).is_none()
 }
 

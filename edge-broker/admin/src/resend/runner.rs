@@ -227,7 +227,7 @@ impl Runner {
             false => self.send(&chunk).await?,
         };
         self.gate = None;
-        self.keep_refused(&chunk, &outcomes).await?;
+        self.write_dead_letters(&chunk, &outcomes).await?;
         let unanswered = chunk.records.len() - outcomes.len();
         let rest = self.source.items.split_off(outcomes.len());
         let answered = std::mem::replace(&mut self.source.items, rest);
@@ -329,7 +329,7 @@ impl Runner {
     /// Writes dead letters for rejected records, but only in modes that send records for the first
     /// time. In other modes a record may already have a dead letter, and each run would add
     /// another.
-    async fn keep_refused(&self, chunk: &Chunk, outcomes: &[Outcome]) -> Result<(), String> {
+    async fn write_dead_letters(&self, chunk: &Chunk, outcomes: &[Outcome]) -> Result<(), String> {
         let mut letters = Vec::new();
         for (stored, outcome) in chunk.records.iter().zip(outcomes) {
             if let Outcome::Refused(reason) = outcome {

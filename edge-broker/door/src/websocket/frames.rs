@@ -68,7 +68,7 @@ impl Frames {
     /// After a protocol error or the peer's Close frame, [`closed`](Self::closed) returns the close
     /// code.
     pub fn read(&mut self, bytes: &mut [u8]) -> Result<usize, &'static str> {
-        let (mut at, mut kept) = (0, 0);
+        let (mut at, mut payload_bytes) = (0, 0);
         while at < bytes.len() && self.closed.is_none() {
             if !self.in_payload {
                 self.read_head(bytes[at])?;
@@ -84,8 +84,8 @@ impl Frames {
                 match self.kind() {
                     PING | PONG | CLOSE => self.control.extend_from_slice(&bytes[part]),
                     _ => {
-                        bytes.copy_within(part.clone(), kept);
-                        kept += part.len();
+                        bytes.copy_within(part.clone(), payload_bytes);
+                        payload_bytes += part.len();
                     }
                 }
             }
@@ -93,7 +93,7 @@ impl Frames {
                 self.end_frame();
             }
         }
-        Ok(kept)
+        Ok(payload_bytes)
     }
 
     /// The newest ping that is not answered. Older ones need no answer (§5.5.3).

@@ -20,7 +20,7 @@ use crate::Door;
 const BYTES_MIN: usize = 512 << 10;
 
 /// Prefetched records are dropped if they are not requested within this time.
-const KEPT_MAX: Duration = Duration::from_millis(250);
+const UNCLAIMED_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The prediction of a consumer's next query, and its prefetched result.
 #[derive(Default)]
@@ -88,7 +88,9 @@ fn start(door: Arc<Door>, query: Query) -> Pending {
     let signal = asked.clone();
     let task = background::spawn(async move {
         let read = query.read(&door).await;
-        within(KEPT_MAX, signal.given()).await.map(|()| read)
+        within(UNCLAIMED_TIMEOUT, signal.given())
+            .await
+            .map(|()| read)
     });
     Pending { asked, task }
 }

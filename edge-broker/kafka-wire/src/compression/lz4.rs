@@ -8,7 +8,7 @@ use lz4_flex::block::{
     get_maximum_output_size,
 };
 
-use super::{BUFFER_BYTES_KEPT, Refused, make_room};
+use super::{BUFFER_BYTES_RETAINED, Refused, make_room};
 
 const MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
 const SKIPPABLE_MAGIC: u32 = 0x184d_2a50;
@@ -101,7 +101,7 @@ impl Decoder {
         {
             rest = frame(from, to, bytes_end, &mut self.block);
         }
-        if self.block.len() > BUFFER_BYTES_KEPT {
+        if self.block.len() > BUFFER_BYTES_RETAINED {
             self.block = Vec::new();
         }
         rest.map(drop)

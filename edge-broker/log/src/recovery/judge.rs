@@ -188,8 +188,8 @@ pub fn take_tail<D: Disk>(
             accepted, scanned, ..
         } = &mut piece.content
         {
-            let kept = accepted.partition_point(|sequence| *sequence <= durable);
-            for sequence in accepted.drain(kept..) {
+            let durable_count = accepted.partition_point(|sequence| *sequence <= durable);
+            for sequence in accepted.drain(durable_count..) {
                 let read = scanned.read_patiently(disk, piece.number, sequence);
                 match DiskError::unless_denied(read)? {
                     Ok(found) if lost.is_none() => tail.push(found),

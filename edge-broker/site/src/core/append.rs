@@ -91,7 +91,7 @@ impl<T> Appender<T> {
     }
 
     /// Whether every proposal is in the log or in the spool.
-    pub fn is_kept(&self) -> bool {
+    pub fn is_persisted(&self) -> bool {
         self.uncommitted.unspooled().next().is_none()
     }
 

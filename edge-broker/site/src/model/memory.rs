@@ -44,7 +44,7 @@ const FORWARDER_BYTES_MAX: usize = 8 << 20;
 
 /// New client state is refused once client state and connections use this percentage of the doors'
 /// share.
-const KEPT_PERCENT: usize = 75;
+const CLIENT_STATE_PERCENT: usize = 75;
 /// New connections are refused once client state and connections use this percentage of the doors'
 /// share.
 const CONNECTED_PERCENT: usize = 85;
@@ -123,7 +123,7 @@ impl MemoryShares {
 
     /// The limit for long-lived client state, such as sessions and subscriptions.
     pub fn kept_bytes_max(&self) -> usize {
-        self.doors / 100 * KEPT_PERCENT
+        self.doors / 100 * CLIENT_STATE_PERCENT
     }
 }
 

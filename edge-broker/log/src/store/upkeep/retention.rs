@@ -62,9 +62,9 @@ impl<D: Disk> Store<D> {
 
     /// Slices that may be removed or rewritten, plus those that only a snapshot holds.
     pub(super) fn unneeded_numbers(&self, catalog: &Catalog) -> BTreeSet<u64> {
-        let kept = self.kept_numbers(catalog);
+        let protected = self.protected_numbers(catalog);
         let mut free = self.spare_numbers(catalog);
-        free.retain(|number| !kept.contains(number));
+        free.retain(|number| !protected.contains(number));
         free
     }
 
@@ -164,7 +164,7 @@ impl<D: Disk> Store<D> {
     /// - the newest ones that fit into Raft's window, unless a sweep has released them,
     /// - those that a restart would need if the newest checkpoint file were lost,
     /// - unsealed slices, and the very newest one.
-    pub(crate) fn kept_numbers(&self, catalog: &Catalog) -> BTreeSet<u64> {
+    pub(crate) fn protected_numbers(&self, catalog: &Catalog) -> BTreeSet<u64> {
         // A log that an import is about to replace feeds no follower, and its space is needed.
         let window = match catalog.imported.by {
             0 => self.window_bytes(),
@@ -177,18 +177,18 @@ impl<D: Disk> Store<D> {
             _ => 0,
         };
         let mut bytes = 0;
-        let mut kept = BTreeSet::new();
+        let mut protected = BTreeSet::new();
         for entry in catalog.slices().rev() {
             if bytes + entry.file_bytes <= window && entry.last_index() >= needed_from
                 || entry.last_index() > self.covered_index
                 || !entry.sealed()
-                || kept.is_empty()
+                || protected.is_empty()
             {
-                kept.insert(entry.number);
+                protected.insert(entry.number);
             }
             bytes += entry.file_bytes;
         }
-        kept
+        protected
     }
 }
 

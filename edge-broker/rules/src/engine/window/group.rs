@@ -10,7 +10,7 @@ use crate::expr::{Aggregate, Row, Select, Value};
 
 /// The size limit for the JSON values of a group's `first` and `last` aggregates, divided equally
 /// among them.
-const KEPT_BYTES_MAX: usize = 256 << 10;
+const VALUE_BYTES_MAX: usize = 256 << 10;
 
 /// The longest key of a group. With a longer one, its state might not fit into a frame.
 const KEY_BYTES_MAX: usize = 256 << 10;
@@ -76,7 +76,7 @@ impl Addition {
             .collect();
         let fits = totals
             .iter()
-            .all(|it| it.kept.len() * keeping <= KEPT_BYTES_MAX);
+            .all(|it| it.kept.len() * keeping <= VALUE_BYTES_MAX);
         (fits && key.len() <= KEY_BYTES_MAX).then_some(Addition(totals))
     }
 }

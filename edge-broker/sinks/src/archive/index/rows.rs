@@ -328,7 +328,7 @@ impl Rows {
         rows_max: usize,
     ) -> (Vec<Entry>, Vec<Expired>) {
         let (mut entries, mut expired) = (Vec::new(), Vec::new());
-        let expires_before = self.written_of_first_kept(rows_max);
+        let expires_before = self.expiry_cutoff(rows_max);
         for (uplink, Uplink { partitions, .. }) in &self.uplinks {
             for (&tp, Partition { rows, gone_below }) in partitions {
                 let old = rows.iter().filter(|row| row.written < expires_before);
@@ -353,7 +353,7 @@ impl Rows {
 
     /// Returns the cut-off that enforces `rows_max`: rows last written before this offset of the
     /// index topic expire.
-    fn written_of_first_kept(&self, rows_max: usize) -> i64 {
+    fn expiry_cutoff(&self, rows_max: usize) -> i64 {
         if self.count < rows_max {
             return 0;
         }

@@ -162,10 +162,10 @@ impl Consensus {
     }
 
     /// Whether this stopping gateway ignores further entries and proposals from `other`. Under load
-    /// it would otherwise never become idle. `is_kept` means that its own proposals are all in the
+    /// it would otherwise never become idle. `is_persisted` means that its own proposals are all in the
     /// log or the spool.
-    pub fn has_left(&self, other: u64, is_kept: bool) -> bool {
-        self.transfer.is_over && is_kept && !self.is_stopping(other)
+    pub fn has_left(&self, other: u64, is_persisted: bool) -> bool {
+        self.transfer.is_over && is_persisted && !self.is_stopping(other)
     }
 
     /// Returns a gateway's stop notice, unless it has expired or that gateway has restarted.

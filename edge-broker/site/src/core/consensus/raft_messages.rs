@@ -21,12 +21,12 @@ impl Consensus {
     pub fn step<T>(
         &mut self,
         message: Message,
-        is_kept: bool,
+        is_persisted: bool,
         replica: &Replica,
         disk: &Disk,
         out: &mut Outbox<T>,
     ) -> bool {
-        if !self.is_safe(&message, is_kept) {
+        if !self.is_safe(&message, is_persisted) {
             return false;
         }
         let heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
@@ -103,7 +103,7 @@ impl Consensus {
 
     /// Whether a message is safe to pass to the raft crate, which would panic on some and forward
     /// others.
-    fn is_safe(&self, message: &Message, is_kept: bool) -> bool {
+    fn is_safe(&self, message: &Message, is_persisted: bool) -> bool {
         let Some(raw) = &self.raw else { return false };
         let log = &raw.raft.raft_log;
         match message.get_msg_type() {
@@ -112,7 +112,7 @@ impl Consensus {
             MessageType::MsgHeartbeat => message.commit <= log.last_index(),
             MessageType::MsgTimeoutNow => !self.is_stopping(self.id),
             MessageType::MsgAppend if self.catch_up.stands_still() => false,
-            MessageType::MsgAppend if self.has_left(message.from, is_kept) => false,
+            MessageType::MsgAppend if self.has_left(message.from, is_persisted) => false,
             MessageType::MsgAppend => {
                 let conflicts = |e: &eraftpb::Entry| {
                     e.index <= log.committed && log.term(e.index).is_ok_and(|term| term != e.term)

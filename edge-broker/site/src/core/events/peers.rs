@@ -28,7 +28,7 @@ impl<T> SiteCore<T> {
             PeerMessage::Stopping { boot_count, leaves } => {
                 consensus.handle_stopping(from, boot_count, leaves, replica);
             }
-            PeerMessage::HandIn { .. } if consensus.has_left(from, appender.is_kept()) => {}
+            PeerMessage::HandIn { .. } if consensus.has_left(from, appender.is_persisted()) => {}
             PeerMessage::HandIn { .. } if !leads && !consensus.is_elected() => {}
             PeerMessage::HandIn { after, parcel } => {
                 let leader = self.leader.get_or_insert_with(Leader::new);
@@ -59,7 +59,13 @@ impl<T> SiteCore<T> {
         }
         if let Some(error) = consensus.check_heartbeat(&message) {
             self.halt(error, now);
-        } else if consensus.step(message, self.appender.is_kept(), replica, &self.disk, out) {
+        } else if consensus.step(
+            message,
+            self.appender.is_persisted(),
+            replica,
+            &self.disk,
+            out,
+        ) {
             self.advance(now);
         }
     }

@@ -45,7 +45,7 @@ pub(crate) fn candidates(state: &State, now: Moment, forwarding: bool) -> Vec<Ex
     let candidate = |(partition, retention_ms)| {
         let index = state.ages.newest_older_than(retention_ms, now)?;
         let offset = state.partition(partition)?.start;
-        (offset < first_kept(state, partition, now, forwarding)).then_some(Expired {
+        (offset < first_protected_offset(state, partition, now, forwarding)).then_some(Expired {
             partition,
             index,
             offset,
@@ -60,7 +60,9 @@ pub(crate) fn plan(state: &State, now: Moment, forwarding: bool, found: &[Expire
     let moved = |one: &Expired| {
         let tp = one.partition;
         let retention_ms = state.topics.get(&tp.topic)?.config.expires_after_ms()?;
-        let start = one.offset.min(first_kept(state, tp, now, forwarding));
+        let start = one
+            .offset
+            .min(first_protected_offset(state, tp, now, forwarding));
         let start = state.cursors().boundary_below(tp, start);
         let is_old = state.ages.age_ms(one.index, now) > retention_ms;
         let loss = loss_by_expiry(state, tp, forwarding);
@@ -73,7 +75,7 @@ pub(crate) fn plan(state: &State, now: Moment, forwarding: bool, found: &[Expire
 }
 
 /// The first offset that stays whatever its age.
-fn first_kept(state: &State, tp: TopicPartition, now: Moment, forwarding: bool) -> i64 {
+fn first_protected_offset(state: &State, tp: TopicPartition, now: Moment, forwarding: bool) -> i64 {
     let held_from = state.delivery(tp, forwarding).held_from;
     let spared = state.first_spared(tp, forwarding, state.ages.ran_ms(now));
     let firsts = held_from.into_iter().chain(spared);

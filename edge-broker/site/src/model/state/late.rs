@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use crate::model::topics::RETENTION_MS_DEFAULT;
 
 /// How long a record stays after its delivery.
-const KEPT_MS: u64 = 86_400_000;
+const GRACE_MS: u64 = 86_400_000;
 
 /// A record is late if it has waited this long. The margin of a day is there because its wait is
 /// only known roughly.
-pub(super) const LATE_MS: i64 = RETENTION_MS_DEFAULT - 2 * KEPT_MS as i64;
+pub(super) const LATE_MS: i64 = RETENTION_MS_DEFAULT - 2 * GRACE_MS as i64;
 
 /// Deliveries within a period of this length share an entry, so a partition has at most 25 entries.
 const PERIOD_MS: u64 = 3_600_000;
@@ -34,8 +34,8 @@ struct LateDelivery {
 }
 
 impl LateDelivery {
-    fn is_kept(&self, ran_ms: u64) -> bool {
-        ran_ms < self.ran_ms + KEPT_MS
+    fn is_in_grace(&self, ran_ms: u64) -> bool {
+        ran_ms < self.ran_ms + GRACE_MS
     }
 }
 
@@ -43,7 +43,7 @@ impl LateDeliveries {
     /// Adds a late delivery that began at the offset `from`, at the running time `ran_ms`.
     pub fn note(&mut self, tp: TopicPartition, from: i64, ran_ms: u64) {
         let all = self.0.entry(tp).or_default();
-        all.retain(|one| one.is_kept(ran_ms));
+        all.retain(|one| one.is_in_grace(ran_ms));
         let last = all.pop_if(|last| last.ran_ms / PERIOD_MS == ran_ms / PERIOD_MS);
         let from = last.map_or(from, |last| last.from.min(from));
         all.push(LateDelivery { from, ran_ms });
@@ -51,7 +51,11 @@ impl LateDeliveries {
 
     /// The first offset of a partition that was delivered late within the last day.
     pub fn first_kept(&self, tp: TopicPartition, ran_ms: u64) -> Option<i64> {
-        let kept = self.0.get(&tp)?.iter().filter(|one| one.is_kept(ran_ms));
+        let kept = self
+            .0
+            .get(&tp)?
+            .iter()
+            .filter(|one| one.is_in_grace(ran_ms));
         kept.map(|one| one.from).min()
     }
 

@@ -76,7 +76,7 @@ const fn text(
 }
 
 /// Defines a setting that is accepted for compatibility and has no effect.
-const fn kept(name: &'static str, values: Values, default: &'static str) -> TopicSetting {
+const fn without_effect(name: &'static str, values: Values, default: &'static str) -> TopicSetting {
     text(name, values, default, NO_EFFECT)
 }
 
@@ -116,29 +116,29 @@ pub const TOPIC_SETTINGS: &[TopicSetting] = {
             "above 1, acks=all waits for a second gateway, if the site has one"),
         text("compression.type", Choice(CODECS), "producer",
             "kept and shown; batches are always stored as their producer compressed them"),
-        kept("compression.gzip.level", Int(-1, 9), "-1"),
-        kept("compression.lz4.level", Int(1, 17), "9"),
-        kept("compression.zstd.level", Int(-131_072, 22), "3"),
+        without_effect("compression.gzip.level", Int(-1, 9), "-1"),
+        without_effect("compression.lz4.level", Int(1, 17), "9"),
+        without_effect("compression.zstd.level", Int(-131_072, 22), "3"),
         text("flush.messages", Long(1), NEVER,
             "kept and shown; each record is synced before it is acknowledged"),
-        kept("flush.ms", Long(0), NEVER),
-        kept("file.delete.delay.ms", Long(0), "60000"),
-        kept("follower.replication.throttled.replicas", List, ""),
-        kept("leader.replication.throttled.replicas", List, ""),
-        kept("index.interval.bytes", Int(0, ANY), "4096"),
-        kept("local.retention.bytes", Long(-2), "-2"),
-        kept("local.retention.ms", Long(-2), "-2"),
-        kept("message.downconversion.enable", Bool, "false"),
-        kept("message.timestamp.difference.max.ms", Long(0), NEVER),
-        kept("min.cleanable.dirty.ratio", Ratio, "0.5"),
-        kept("preallocate", Bool, "false"),
-        kept("remote.log.copy.disable", Bool, "false"),
-        kept("remote.log.delete.on.disable", Bool, "false"),
-        kept("remote.storage.enable", Bool, "false"),
-        kept("segment.bytes", Int(14, ANY), "16777216"),
-        kept("segment.index.bytes", Int(4, ANY), "10485760"),
-        kept("segment.jitter.ms", Long(0), "0"),
-        kept("unclean.leader.election.enable", Bool, "false"),
+        without_effect("flush.ms", Long(0), NEVER),
+        without_effect("file.delete.delay.ms", Long(0), "60000"),
+        without_effect("follower.replication.throttled.replicas", List, ""),
+        without_effect("leader.replication.throttled.replicas", List, ""),
+        without_effect("index.interval.bytes", Int(0, ANY), "4096"),
+        without_effect("local.retention.bytes", Long(-2), "-2"),
+        without_effect("local.retention.ms", Long(-2), "-2"),
+        without_effect("message.downconversion.enable", Bool, "false"),
+        without_effect("message.timestamp.difference.max.ms", Long(0), NEVER),
+        without_effect("min.cleanable.dirty.ratio", Ratio, "0.5"),
+        without_effect("preallocate", Bool, "false"),
+        without_effect("remote.log.copy.disable", Bool, "false"),
+        without_effect("remote.log.delete.on.disable", Bool, "false"),
+        without_effect("remote.storage.enable", Bool, "false"),
+        without_effect("segment.bytes", Int(14, ANY), "16777216"),
+        without_effect("segment.index.bytes", Int(4, ANY), "10485760"),
+        without_effect("segment.jitter.ms", Long(0), "0"),
+        without_effect("unclean.leader.election.enable", Bool, "false"),
     ]
 };
 

@@ -18,19 +18,19 @@ impl Site {
     async fn find_piece(&self, request: CopyRequest) -> Option<CopyAnswer> {
         let (shared, id) = (self.shared(), self.shared().open.store_id);
         // Serve one piece at a time across all requesters.
-        let mut kept = shared.copied.lock().await;
+        let mut cached = shared.copied.lock().await;
         shared.inbox.post(crate::shell::inbox::Event::CopyServed);
         match request {
             CopyRequest::Checkpoint { index, from_byte } => {
                 if index == 0 {
                     let asked = self.ask(move |state| checkpoint(state, id));
-                    *kept = asked.await.ok()?;
+                    *cached = asked.await.ok()?;
                 }
-                let found = kept.as_ref();
+                let found = cached.as_ref();
                 let found = found.filter(|found| index == 0 || found.index == index)?;
                 let answer = piece_of(found, from_byte);
                 if from_byte as usize + PIECE_BYTES >= found.data.len() {
-                    *kept = None;
+                    *cached = None;
                 }
                 Some(answer)
             }

@@ -63,10 +63,10 @@ pub const NAME_FILE: &str = "site-name";
 /// The node id that a single gateway had before it first lost data and got a new id. It remains the
 /// site's name, because upstream topics are named after it.
 pub(super) fn former_name(disk: &impl Disk, state: &State, opened: &OpenReport) -> Option<String> {
-    let kept = disk.read_file(NAME_FILE, 64).ok().flatten();
+    let saved_name = disk.read_file(NAME_FILE, 64).ok().flatten();
     let is_id = |it: &Vec<u8>| !it.is_empty() && it.iter().all(u8::is_ascii_alphanumeric);
-    if let Some(kept) = kept.filter(is_id) {
-        return String::from_utf8(kept).ok();
+    if let Some(saved_name) = saved_name.filter(is_id) {
+        return String::from_utf8(saved_name).ok();
     }
     let mut ids = [state.incarnation]
         .into_iter()
