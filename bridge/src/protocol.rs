@@ -106,7 +106,7 @@ pub(crate) struct Protocol {
     ready: Vec<Step>,
     pings_answered_ahead: u32,
     refusals: Refusals,
-    room: Quota,
+    budget: Quota,
     transmit: BytesMut,
 }
 

@@ -209,7 +209,7 @@ impl SessionStore {
     fn open_new(&self, client_id: &Bytes, asked: SessionRequest, will: Option<Will>) -> Found {
         let mailbox = self.mailbox(client_id);
         if asked.expiry_s > 0 {
-            self.make_room();
+            self.evict_if_full();
             // The previous session's position may have been recorded after the claim, so overwrite
             // it.
             let position = asked.is_claimed.then_some(NOT_AS_IN_THE_LOG);
@@ -336,7 +336,7 @@ impl SessionStore {
     }
 
     /// Evicts the session that has been offline longest, if `mqtt.sessions_max` is reached.
-    fn make_room(&self) {
+    fn evict_if_full(&self) {
         let longest = {
             let known = lock(&self.known);
             if known.len() < self.limits.count_max() {

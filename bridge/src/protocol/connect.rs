@@ -208,7 +208,7 @@ impl Protocol {
             ready: Vec::new(),
             pings_answered_ahead: 0,
             refusals: Refusals::default(),
-            room: Quota::default(),
+            budget: Quota::default(),
             transmit,
         };
         protocol.resume();

@@ -37,12 +37,12 @@ impl Default for Quota {
 impl Protocol {
     /// Sets how many more bytes the gateway may hold.
     pub(crate) fn set_free_bytes(&mut self, bytes: usize) {
-        self.room.bytes = bytes;
+        self.budget.bytes = bytes;
     }
 
     /// The in-flight window, which shrinks while the memory budget is exhausted.
     pub(super) fn effective_window(&self) -> usize {
-        match self.room.bytes {
+        match self.budget.bytes {
             0 => self.window.min(WINDOW_MIN),
             _ => self.window,
         }
@@ -50,7 +50,7 @@ impl Protocol {
 
     /// Whether the session has memory for the packet id of another incoming QoS 2 message.
     pub(super) fn can_remember_mark(&self) -> bool {
-        self.room.bytes > 0 || self.session.unreleased() < UNRELEASED_MIN
+        self.budget.bytes > 0 || self.session.unreleased() < UNRELEASED_MIN
     }
 
     /// Adds the memory of a new pending acknowledgement and its changes to `owed_bytes`.
@@ -64,14 +64,14 @@ impl Protocol {
             PendingAck::UnsubAck(_, _, removed) => removed.iter().map(|one| bytes(one)).sum(),
             _ => 0,
         };
-        self.room.owed_bytes = self.owed_bytes() + added;
+        self.budget.owed_bytes = self.owed_bytes() + added;
     }
 
     /// Memory of the changes of subscriptions that wait for the log.
     pub(crate) fn owed_bytes(&self) -> usize {
         match self.pending_acks.is_empty() {
             true => 0,
-            false => self.room.owed_bytes,
+            false => self.budget.owed_bytes,
         }
     }
 

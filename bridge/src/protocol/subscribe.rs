@@ -90,13 +90,13 @@ impl Protocol {
             return Err(violation.reason);
         }
         let cost = self.session.cost_of(&filter.filter);
-        let Some(room) = self.room.bytes.checked_sub(cost) else {
+        let Some(budget) = self.budget.bytes.checked_sub(cost) else {
             let what = "a subscription is refused, the gateway has no memory for it";
             let limit = Limit::of(MEMORY_BYTES_MAX);
             self.refusals.add(what, &filter.filter, Some(limit));
             return Err(Reason::QUOTA_EXCEEDED);
         };
-        self.room.bytes = room;
+        self.budget.bytes = budget;
         Ok(())
     }
 

@@ -162,7 +162,7 @@ struct Waiting {
 const QUEUE_BYTES_MAX: usize = 256 << 10;
 /// The extra space that shedding frees. Shedding scans the whole queue, so it frees enough for
 /// several messages.
-const ROOM_BYTES: usize = QUEUE_BYTES_MAX / 4;
+const SHED_EXTRA_BYTES: usize = QUEUE_BYTES_MAX / 4;
 /// A mailbox with more than this many bytes of QoS 0 messages is crowded.
 const CROWDED_BYTES: usize = QUEUE_BYTES_MAX / 2;
 /// The most bytes to put into a mailbox at once. They fit into any mailbox that is not crowded.
@@ -295,7 +295,7 @@ impl Mailbox {
             if self.all_bytes.bytes() + delivery.bytes() > self.mailboxes_bytes_max() {
                 self.all_bytes.note_refusal("a message at QoS 0");
             }
-            shed.extend(contents.make_room_for(&delivery));
+            shed.extend(contents.shed_for(&delivery));
             match self.has_capacity_for(&delivery, contents) {
                 true => contents.add(behind, delivery),
                 false => shed.push(delivery),
@@ -687,8 +687,8 @@ impl Contents {
     /// Sheds live QoS 0 messages to free space for `delivery`, and returns them. Messages
     /// superseded by a later one with the same sender and topic are shed first, then the others. In
     /// both cases the oldest go first.
-    fn make_room_for(&mut self, delivery: &Delivery) -> Vec<Delivery> {
-        let left_bytes_max = (QUEUE_BYTES_MAX - ROOM_BYTES).saturating_sub(delivery.bytes());
+    fn shed_for(&mut self, delivery: &Delivery) -> Vec<Delivery> {
+        let left_bytes_max = (QUEUE_BYTES_MAX - SHED_EXTRA_BYTES).saturating_sub(delivery.bytes());
         let (queued_bytes, sheds_large) = (*self.bytes_of(delivery), is_large(delivery));
         let excess_bytes = queued_bytes.saturating_sub(left_bytes_max);
         // If the shared budget is full rather than this mailbox, shed a quarter of the queued

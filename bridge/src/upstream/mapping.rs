@@ -252,10 +252,10 @@ impl Mapping {
 
     fn add_site(&self, publish: &mut Publish) {
         let user = &mut publish.properties.get_or_insert_default().user;
-        let is_room = |sites: &Bytes| sites.len() + self.site.len() < usize::from(u16::MAX);
+        let has_space = |sites: &Bytes| sites.len() + self.site.len() < usize::from(u16::MAX);
         match user
             .iter_mut()
-            .find(|(name, sites)| name == VIA && is_room(sites))
+            .find(|(name, sites)| name == VIA && has_space(sites))
         {
             Some((_, sites)) => *sites = [sites, &b","[..], &self.site].concat().into(),
             None => user.push((Bytes::from_static(VIA), self.site.clone())),

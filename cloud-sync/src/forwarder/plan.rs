@@ -224,10 +224,10 @@ impl Partition {
     pub fn next_to_plan(&self) -> Option<usize> {
         // Without idempotence a crash puts the whole plan in doubt, so it is kept short.
         let may_add = self.identity.is_some() && !self.is_inherited;
-        let room = if may_add { REMEMBERED_BATCHES } else { 1 };
+        let capacity = if may_add { REMEMBERED_BATCHES } else { 1 };
         let is_calm =
             self.rewind.is_none() && self.letters.is_none() && self.continuity.is_checked();
-        if !is_calm || !self.proof.has_position() || self.planned_batches() >= room {
+        if !is_calm || !self.proof.has_position() || self.planned_batches() >= capacity {
             return None;
         }
         let is_new = |held: &Held| held.is_open() && held.planned == Planned::No;

@@ -250,12 +250,12 @@ impl Forwarder {
             return false;
         };
         let wait_until = link.drain_at.max(link.throttled_until);
-        let room = link.has_capacity(self.settings.in_flight_max);
+        let has_free_slot = link.has_capacity(self.settings.in_flight_max);
         if wait_until > now {
             self.wake(wait_until);
             return false;
         }
-        if !room {
+        if !has_free_slot {
             return false;
         }
         match self.tokens_at(now) {

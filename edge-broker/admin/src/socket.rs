@@ -119,7 +119,7 @@ fn make(data: &Path, setting: &str) -> Result<Option<(PathBuf, OwnedFd)>, Failur
         "auto" => inside(data),
         path => PathBuf::from(path),
     };
-    make_room(&path, setting)?;
+    remove_stale_socket(&path, setting)?;
     let error = match listen(&path) {
         Ok(listening) => return Ok(Some((path, listening))),
         Err(error) => error,
@@ -131,7 +131,7 @@ fn make(data: &Path, setting: &str) -> Result<Option<(PathBuf, OwnedFd)>, Failur
     }
     let outside = RuntimeFile::own(data, "sock");
     let made = outside.paths().iter().find_map(|path| {
-        make_room(path, setting).ok()?;
+        remove_stale_socket(path, setting).ok()?;
         Some((path.clone(), listen(path).ok()?))
     });
     if made.is_none() {
@@ -146,7 +146,7 @@ fn make(data: &Path, setting: &str) -> Result<Option<(PathBuf, OwnedFd)>, Failur
 
 /// Removes a stale socket left by an earlier gateway, and nothing else. A typo in `admin.socket`
 /// must not delete a file or another program's socket.
-fn make_room(path: &Path, setting: &str) -> Result<(), Failure> {
+fn remove_stale_socket(path: &Path, setting: &str) -> Result<(), Failure> {
     let what = match fs::symlink_metadata(path) {
         Ok(found) if !found.file_type().is_socket() => "exists and is not a socket",
         Ok(_) if UnixStream::connect(path).is_ok() => "is the socket of a running program",

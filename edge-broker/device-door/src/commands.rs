@@ -401,22 +401,22 @@ impl Commands {
             // The shared scan reaches this frame next.
             return true;
         }
-        let mut has_room = true;
+        let mut fits = true;
         let topics = self.site.topics();
         self.walk(frame, from, |place, message| {
             if topics.by_id(place.partition.topic).is_none() {
                 self.count_deleted(mailboxes.of(name), place, message);
                 return true;
             }
-            has_room = mailboxes.put_for(name, place, message);
-            has_room
+            fits = mailboxes.put_for(name, place, message);
+            fits
         });
         self.count_too_large(&mut mailboxes);
-        if let Some(one) = mailboxes.of(name).filter(|_| has_room && !is_midway) {
+        if let Some(one) = mailboxes.of(name).filter(|_| fits && !is_midway) {
             // If the read is cancelled, the next one resumes here.
             one.behind = Some(LogPosition::start_of(frame.index + 1));
         }
-        has_room
+        fits
     }
 
     /// Records that a device executed its oldest command, and waits until that is stored.

@@ -203,9 +203,9 @@ fn sequence_alone(bytes: &[u8]) -> Option<&[u8]> {
 
 fn as_sequence(content: &[u8]) -> Option<Vec<u8>> {
     // The tag and the length take six bytes at most.
-    let mut room = vec![0; content.len() + 6];
+    let mut buffer = vec![0; content.len() + 6];
     let sequence = AnyRef::new(Tag::Sequence, content).ok()?;
-    Some(sequence.encode_to_slice(&mut room).ok()?.to_vec())
+    Some(sequence.encode_to_slice(&mut buffer).ok()?.to_vec())
 }
 
 /// Decodes a name that is safe to display and log: non-empty UTF-8 without control characters.

@@ -148,11 +148,14 @@ impl Lists {
 /// departures are each guaranteed half.
 pub fn keep_newest<T>(list: &mut Vec<T>, is_refusal: impl Fn(&T) -> bool) {
     let refusals = list.iter().filter(|one| is_refusal(one)).count();
-    let room = |others: usize| DEPARTURES_MAX - others.min(DEPARTURES_MAX / 2);
-    let mut room = [room(refusals), room(list.len() - refusals)];
+    let remaining = |others: usize| DEPARTURES_MAX - others.min(DEPARTURES_MAX / 2);
+    let mut remaining = [remaining(refusals), remaining(list.len() - refusals)];
     list.retain(|one| {
-        let room = &mut room[usize::from(is_refusal(one))];
-        room.checked_sub(1).map(|less| *room = less).is_some()
+        let remaining = &mut remaining[usize::from(is_refusal(one))];
+        remaining
+            .checked_sub(1)
+            .map(|less| *remaining = less)
+            .is_some()
     });
 }
 

@@ -172,10 +172,10 @@ pub async fn accept<L, S, P>(
     accept_when(std::future::ready, listener, take, serve).await;
 }
 
-/// Like `accept`, but awaits `room` before each connection. Meanwhile, connections wait in the
+/// Like `accept`, but awaits `wait_for_capacity` before each connection. Meanwhile, connections wait in the
 /// kernel's backlog.
 pub async fn accept_when<L, S, P, R: Future<Output = ()>>(
-    room: impl Fn(()) -> R,
+    wait_for_capacity: impl Fn(()) -> R,
     listener: Async<L>,
     take: fn(&L) -> io::Result<(S, P)>,
     mut serve: impl FnMut(Stream, P),
@@ -183,7 +183,7 @@ pub async fn accept_when<L, S, P, R: Future<Output = ()>>(
     Stream: TryFrom<S, Error = io::Error>,
 {
     loop {
-        room(()).await;
+        wait_for_capacity(()).await;
         let taken = listener.read_with(take).await;
         match taken.and_then(|(socket, peer)| Ok((Stream::try_from(socket)?, peer))) {
             Ok((stream, peer)) => serve(stream, peer),

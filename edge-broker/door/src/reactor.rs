@@ -191,11 +191,11 @@ impl Reactor {
         let wakers = self.with(data.u64() as usize, |socket| {
             let is_unusual = flags.intersects(UNUSUAL);
             let has_news = is_unusual || flags.contains(EventFlags::IN);
-            let has_room = is_unusual || flags.contains(EventFlags::OUT);
+            let is_writable = is_unusual || flags.contains(EventFlags::OUT);
             socket.is_unusual |= is_unusual;
             socket.has_news |= has_news;
             let reader = socket.reader.take_if(|_| has_news);
-            [reader, socket.writer.take_if(|_| has_room)]
+            [reader, socket.writer.take_if(|_| is_writable)]
         });
         wakers.into_iter().flatten().for_each(Waker::wake);
     }

@@ -181,7 +181,7 @@ impl Decompressor {
 }
 
 /// Reserves capacity for `more` bytes. The capacity doubles as usual, but not beyond `bytes_end`.
-fn make_room(to: &mut Vec<u8>, more: usize, bytes_end: usize) {
+fn reserve_within(to: &mut Vec<u8>, more: usize, bytes_end: usize) {
     let needed = to.len() + more;
     if needed > to.capacity() {
         let doubled = to.capacity().saturating_mul(2).min(bytes_end);

@@ -259,7 +259,7 @@ impl Links {
     pub async fn ready(&self, to: u64, lane: Lane) {
         let member = (self.members.lock().get(&to)).map(|entry| entry.member.clone());
         if let Some(member) = member {
-            member.queue(lane).room().await;
+            member.queue(lane).wait_for_capacity().await;
         }
     }
 

@@ -103,11 +103,11 @@ impl Queue {
     }
 
     /// Waits until `push` would succeed, or the link has ended. This is cancel-safe.
-    pub async fn room(&self) {
-        poll_fn(|cx| self.poll_room(cx)).await;
+    pub async fn wait_for_capacity(&self) {
+        poll_fn(|cx| self.poll_capacity(cx)).await;
     }
 
-    fn poll_room(&self, cx: &Context<'_>) -> Poll<()> {
+    fn poll_capacity(&self, cx: &Context<'_>) -> Poll<()> {
         let mut state = self.state();
         if !state.is_open || state.bytes < self.bytes_max {
             return Poll::Ready(());
@@ -142,11 +142,11 @@ mod tests {
         let pushed = [1, 2, 3].map(|_| queue.push(message.clone()));
         assert_eq!(pushed, [true, true, false]);
         block_on(async {
-            assert!(poll_once(queue.room()).await.is_none());
+            assert!(poll_once(queue.wait_for_capacity()).await.is_none());
             let taken = queue.take().await;
             assert_eq!((taken.len(), queue.push(message.clone())), (2, false));
             queue.wrote(&taken);
-            assert!(poll_once(queue.room()).await.is_some());
+            assert!(poll_once(queue.wait_for_capacity()).await.is_some());
             assert!(queue.push(message.clone()));
         });
     }
@@ -165,7 +165,7 @@ mod tests {
         queue.reset(true);
         assert!(queue.push(Bytes::from_static(b"x")));
         block_on(async {
-            zip(queue.room(), async { queue.reset(false) }).await;
+            zip(queue.wait_for_capacity(), async { queue.reset(false) }).await;
             assert!(!queue.push(Bytes::new()));
             assert!(poll_once(queue.take()).await.is_none());
         });

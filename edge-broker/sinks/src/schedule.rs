@@ -298,8 +298,8 @@ impl Schedule {
     pub fn handle_storage(&mut self, storage: &StorageStatus) -> u64 {
         let step = storage.bytes_max / 256;
         // The space for new records excludes the reserve and the records that cannot be deleted.
-        let room = (storage.bytes_max / 4 * 3).saturating_sub(storage.bytes_kept);
-        self.growth_max = (room / 6).max(step);
+        let free_bytes = (storage.bytes_max / 4 * 3).saturating_sub(storage.bytes_kept);
+        self.growth_max = (free_bytes / 6).max(step);
         step
     }
 

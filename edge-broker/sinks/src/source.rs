@@ -82,12 +82,12 @@ impl Source {
             let is_small = piece.read_bytes <= INLINE_BYTES_MAX && bytes_max < READ_BYTES_MAX;
             let work = move || {
                 let mut batches = piece.batches.iter();
-                let has_room = batches.all(|it| decoder.encode(it, &mut part, &mut encoder));
+                let has_capacity = batches.all(|it| decoder.encode(it, &mut part, &mut encoder));
                 // Skip any gap at the end of the read. The ledger has already counted its records.
-                if has_room {
+                if has_capacity {
                     part.next = piece.offsets.end;
                 }
-                (encoder, part, !has_room)
+                (encoder, part, !has_capacity)
             };
             (encoder, part, is_full) = match is_small {
                 true => work(),
@@ -132,8 +132,8 @@ impl Source {
                 to: stored.offset + 1,
                 end_at: None,
             });
-            let has_room = decoder.encode(&batch, &mut part, encoder);
-            has_room.then_some(match part.records {
+            let has_capacity = decoder.encode(&batch, &mut part, encoder);
+            has_capacity.then_some(match part.records {
                 0 => Pushed::WithoutFields,
                 _ => Pushed::Taken(part.bytes),
             })

@@ -84,7 +84,7 @@ pub fn restore(args: &RestoreArgs) -> Result<ExitCode, Failure> {
     target.commit()?;
     drop(progress);
     let config = restored_config(&restored, &args.common);
-    warn_about_room(&restored, config.as_ref());
+    warn_if_too_large(&restored, config.as_ref());
     let place = Source::find(args.common.config.as_deref());
     let next = |it: &Restored| text::restored(it, config.as_ref(), &place);
     args.common.answer(&restored, next)
@@ -257,7 +257,7 @@ fn restored_config(restored: &Restored, common: &Common) -> Option<Config> {
 
 /// Warns if the backup nearly fills the log. On a smaller card the default limit is lower, and the
 /// first start would delete messages.
-fn warn_about_room(restored: &Restored, config: Option<&Config>) {
+fn warn_if_too_large(restored: &Restored, config: Option<&Config>) {
     let limit = config.map(|it| site_config(it, &disk(&restored.data)).store.bytes_max);
     if let Some(limit) = limit.filter(|limit| restored.backup.summary.bytes > limit / 4 * 3) {
         tell(&text::too_large(restored.backup.summary.bytes, limit));

@@ -94,7 +94,7 @@ pub struct Folder {
     disk: SledDisk,
     pub site: SiteConfig,
     /// A description of the storage limit, for the banner.
-    pub room: String,
+    pub space_budget: String,
     /// A description of the daily write budget.
     pub wear_budget: String,
     pub memory_budget: String,
@@ -113,7 +113,7 @@ impl Folder {
         let memory_budget = config.fit_memory(&mut site, machine::memory_limit());
         let less = std::env::var(ONE_LEVEL_LESS).map_or(0, |levels| levels.parse().unwrap_or(1));
         site.level.0 = site.level.0.saturating_sub(less).max(1);
-        let room = room(config, &site.store, bytes);
+        let space_budget = space_budget(config, &site.store, bytes);
         let disk = SledDisk::open(dir, &site.store);
         let disk =
             disk.map_err(|error| open_failure(dir, &edge_log::OpenError::from(error).into()))?;
@@ -125,7 +125,7 @@ impl Folder {
         Ok(Folder {
             disk,
             site,
-            room,
+            space_budget,
             wear_budget,
             memory_budget,
         })
@@ -141,7 +141,7 @@ impl Folder {
 
 /// Describes the storage limit. If it was chosen automatically, it appears in no configuration
 /// file.
-fn room(config: &Config, store: &StoreConfig, filesystem_bytes: u64) -> String {
+fn space_budget(config: &Config, store: &StoreConfig, filesystem_bytes: u64) -> String {
     let why = match config.storage.bytes_max {
         Some(_) => "storage.bytes_max".to_owned(),
         None => format!("chosen for a disk of {}", show_bytes(filesystem_bytes)),

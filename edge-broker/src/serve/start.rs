@@ -80,7 +80,7 @@ pub fn selections(config: &Config, trial: TrialPhase) -> Selections {
 /// The lines of the banner about disk space, wear and memory.
 fn budget_lines(folder: &Folder) -> [(&'static str, String); 3] {
     [
-        ("space", folder.room.clone()),
+        ("space", folder.space_budget.clone()),
         ("wear", folder.wear_budget.clone()),
         ("memory", folder.memory_budget.clone()),
     ]

@@ -82,14 +82,17 @@ pub async fn write(
 /// limit set by the operator is not changed.
 async fn target(site: &Site) -> Result<Arc<Topic>, String> {
     let key = "max.message.bytes".to_owned();
-    let room = BTreeMap::from([(key, LETTER_BYTES_MAX.to_string())]);
-    let topic = site.ensure_topic_with(TOPIC, &room).await;
+    let size_limit = BTreeMap::from([(key, LETTER_BYTES_MAX.to_string())]);
+    let topic = site.ensure_topic_with(TOPIC, &size_limit).await;
     let topic = topic.map_err(|e| e.to_string())?;
     // Older versions created the topic with the default limit.
     if topic.config.max_message_bytes != TopicConfig::default().max_message_bytes {
         return Ok(topic);
     }
-    Ok(site.alter_topic(TOPIC, None, &room).await.unwrap_or(topic))
+    Ok(site
+        .alter_topic(TOPIC, None, &size_limit)
+        .await
+        .unwrap_or(topic))
 }
 
 /// Describes the origin and reason of a letter, such as `s/mqtt/0/17: INVALID_RECORD`, or returns

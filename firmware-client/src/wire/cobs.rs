@@ -56,10 +56,10 @@ impl Cobs {
     }
 }
 
-/// Returns how many bytes to leave free before a frame of up to `room` bytes, so that `encode` can
+/// Returns how many bytes to leave free before a frame of up to `frame_bytes` bytes, so that `encode` can
 /// work in place.
-pub fn gap(room: usize) -> usize {
-    1 + room / 254
+pub fn gap(frame_bytes: usize) -> usize {
+    1 + frame_bytes / 254
 }
 
 /// Encodes `bytes[from..to]` to the front of `bytes`, with the zero at the end.

@@ -42,9 +42,9 @@ impl Link {
         }
     }
 
-    /// Starts a frame at the front of `room`. `is_inside` means that it belongs to the session.
-    pub fn begin<'b>(&self, room: &'b mut [u8], is_inside: bool) -> Frame<'b> {
-        let frame = Frame::new(room, self.address);
+    /// Starts a frame at the front of `buffer`. `is_inside` means that it belongs to the session.
+    pub fn begin<'b>(&self, buffer: &'b mut [u8], is_inside: bool) -> Frame<'b> {
+        let frame = Frame::new(buffer, self.address);
         #[cfg(feature = "seal")]
         if let Some(sealer) = self.sealer.as_ref().filter(|_| is_inside) {
             return frame.with(&sealer.head());

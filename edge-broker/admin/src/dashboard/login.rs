@@ -121,7 +121,7 @@ impl Logins {
         }
         log::info!("dashboard: {visitor} at {from} logs in");
         let (secret, mut tokens) = (draw()?, lock(&self.tokens));
-        tokens.make_room(LOGINS_PER_USER_MAX, |other| other.user() == visitor.user());
+        tokens.evict_if_full(LOGINS_PER_USER_MAX, |other| other.user() == visitor.user());
         tokens.insert(self.now_ms(), secret, visitor);
         Ok(json!({ "token": BASE64URL_NOPAD.encode(&secret) }))
     }

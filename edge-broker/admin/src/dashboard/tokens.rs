@@ -36,7 +36,7 @@ impl<T> Tokens<T> {
 
     /// Adds an entry. In a full table it replaces the oldest.
     pub fn insert(&mut self, now_ms: u64, secret: Secret, value: T) {
-        self.make_room(self.count_max, |_| true);
+        self.evict_if_full(self.count_max, |_| true);
         let end_ms = now_ms + self.lifetime_ms;
         self.entries.push_back(Entry {
             secret,
@@ -46,7 +46,7 @@ impl<T> Tokens<T> {
     }
 
     /// Removes the oldest entry that matches `is_of_kind`, if at least `count_max` entries match.
-    pub fn make_room(&mut self, count_max: usize, is_of_kind: impl Fn(&T) -> bool) {
+    pub fn evict_if_full(&mut self, count_max: usize, is_of_kind: impl Fn(&T) -> bool) {
         let entries = self.entries.iter().enumerate();
         let mut of_kind = entries.filter(|(_, entry)| is_of_kind(&entry.value));
         if let Some((oldest, _)) = of_kind.next()
@@ -98,7 +98,7 @@ mod tests {
         };
         tokens.insert(0, [0; 24], "anna");
         for number in 1..10 {
-            tokens.make_room(2, |user| *user == "ben");
+            tokens.evict_if_full(2, |user| *user == "ben");
             tokens.insert(0, [number; 24], "ben");
         }
         assert_eq!(held(&tokens), [0, 8, 9]);

@@ -73,8 +73,9 @@ impl Table {
         let Some(value) = value else {
             return drop(self.0.remove(key));
         };
-        let has_room = self.0.len() < GATEWAYS_MAX || self.0.contains_key(key);
-        let value = Some(value).filter(|it| has_room && it.len() + key.len() <= RECORD_BYTES_MAX);
+        let has_capacity = self.0.len() < GATEWAYS_MAX || self.0.contains_key(key);
+        let value =
+            Some(value).filter(|it| has_capacity && it.len() + key.len() <= RECORD_BYTES_MAX);
         let Some(Ok(record)) = value.map(serde_json::from_slice::<StatusRecord>) else {
             return log::debug!("a status record is left out: {}", uplink::quote(key));
         };

@@ -98,9 +98,9 @@ fn disk(at: &Snapshot<'_>, up_s: u64) -> Disk {
     let (site, rates, facts) = (at.site, at.rates, at.facts);
     let (bytes, free_bytes) = machine::filesystem(&facts.data).unwrap_or_default();
     let storage = &site.storage;
-    let room = storage.bytes_max.saturating_sub(storage.bytes_kept);
+    let quota_left = storage.bytes_max.saturating_sub(storage.bytes_kept);
     let may_go = storage.bytes_used.saturating_sub(storage.bytes_kept);
-    let free_room = free_bytes.saturating_sub(storage.free_bytes_min) + may_go;
+    let disk_left = free_bytes.saturating_sub(storage.free_bytes_min) + may_go;
     let per_day = (site.wear.gb_per_day * 1e9) as u64;
     Disk {
         free_bytes,
@@ -112,7 +112,7 @@ fn disk(at: &Snapshot<'_>, up_s: u64) -> Disk {
         written_bytes_per_day_max: (site.wear.gb_per_day_max * 1e9) as u64,
         wear_budget: at.current.wear_budget.clone(),
         wear_left_bytes: site.wear.left_bytes,
-        room_s: rates.room_s(room.min(free_room)),
+        room_s: rates.room_s(quota_left.min(disk_left)),
         retention_s: None,
     }
 }

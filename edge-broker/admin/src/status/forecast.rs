@@ -23,17 +23,17 @@ pub fn words(disk: &Disk) -> Option<String> {
             "retention deletes unsent messages {}",
             when(retention_s.saturating_mul(1000))
         )),
-        None => room(disk),
+        None => space_text(disk),
     }
 }
 
 /// Returns the forecast for free space alone.
-pub fn room(disk: &Disk) -> Option<String> {
-    let room = match disk.room_s? {
+pub fn space_text(disk: &Disk) -> Option<String> {
+    let space_text = match disk.room_s? {
         YEAR_S.. => "over a year".to_owned(),
         room_s => show_age(room_s * 1000),
     };
-    Some(format!("space for {room} at this rate"))
+    Some(format!("space for {space_text} at this rate"))
 }
 
 /// The alarm for an uplink whose backlog will begin to lose messages within a day. If the retention
@@ -44,9 +44,10 @@ pub fn alarm(cursor: &CursorStatus, disk: &Disk, now_ms: i64) -> Option<Alarm> {
     let expiry = cursor.expiry.as_ref();
     let expiry = expiry.filter(|it| it.left_ms <= NOTICE_MS.min(it.retention_ms / 2));
     let is_backlog = cursor.hold && now_ms - cursor.waiting_since_ms? >= BACKLOG_MS_MIN;
-    let room_ms = disk.room_s.map(|room_s| room_s.saturating_mul(1000));
-    let room_ms = room_ms.filter(|room_ms| is_backlog && *room_ms <= NOTICE_MS);
-    let (message, fix) = match expiry.filter(|it| room_ms.is_none_or(|ms| it.left_ms <= ms)) {
+    let until_full_ms = disk.room_s.map(|room_s| room_s.saturating_mul(1000));
+    let until_full_ms =
+        until_full_ms.filter(|until_full_ms| is_backlog && *until_full_ms <= NOTICE_MS);
+    let (message, fix) = match expiry.filter(|it| until_full_ms.is_none_or(|ms| it.left_ms <= ms)) {
         Some(expiry) => (
             format!(
                 "retention will delete messages of the topic {} {}, before {name} has received \
@@ -62,7 +63,7 @@ pub fn alarm(cursor: &CursorStatus, disk: &Disk, now_ms: i64) -> Option<Alarm> {
         None => (
             format!(
                 "the log is filling up with the backlog of {name}, and will be full {}",
-                when(room_ms?)
+                when(until_full_ms?)
             ),
             "let the uplink catch up, or raise storage.bytes_max".to_owned(),
         ),
@@ -93,8 +94,8 @@ mod tests {
         let retention = "retention deletes unsent messages in 2 min";
         assert_eq!(told(Some(180), Some(120)).unwrap(), retention);
         assert_eq!(told(None, Some(120)).unwrap(), retention);
-        let room = told(Some(60), Some(120)).unwrap();
-        assert_eq!(room, "space for 1 min at this rate");
+        let space_text = told(Some(60), Some(120)).unwrap();
+        assert_eq!(space_text, "space for 1 min at this rate");
         assert!(told(Some(u64::MAX), None).unwrap().contains("over a year"));
         assert_eq!(told(None, None), None);
     }

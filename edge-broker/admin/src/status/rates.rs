@@ -105,15 +105,15 @@ impl Rates {
         self.per_s(appended)
     }
 
-    /// The seconds until `room_bytes` are used up. `None` if there is no growth, or too little
+    /// The seconds until `available_bytes` are used up. `None` if there is no growth, or too little
     /// history.
-    pub fn room_s(&self, room_bytes: u64) -> Option<u64> {
+    pub fn room_s(&self, available_bytes: u64) -> Option<u64> {
         let ((first_at, first), (last_at, last)) = (self.growth.front()?, self.growth.back()?);
         let (span_ms, grown) = (last_at - first_at, last.checked_sub(*first)?);
         if span_ms < GROWTH_SPAN_MS_MIN || grown == 0 {
             return None;
         }
-        let seconds = u128::from(room_bytes) * u128::from(span_ms) / u128::from(grown) / 1000;
+        let seconds = u128::from(available_bytes) * u128::from(span_ms) / u128::from(grown) / 1000;
         u64::try_from(seconds).ok()
     }
 

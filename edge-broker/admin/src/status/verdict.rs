@@ -72,8 +72,8 @@ fn trouble_elsewhere(report: &Report) -> Option<String> {
 
 /// The verdict text for a problem that does not stop messages from being stored.
 fn served(report: &Report, worst: &Alarm) -> String {
-    let room = forecast::room(&report.disk)
-        .map(|room| format!(" There is {room}."))
+    let space_text = forecast::space_text(&report.disk)
+        .map(|space_text| format!(" There is {space_text}."))
         .unwrap_or_default();
     let next_try = (report.uplinks.iter())
         .find(|one| one.name == worst.uplink)
@@ -81,7 +81,7 @@ fn served(report: &Report, worst: &Alarm) -> String {
         .map(|ms| format!(" Next try in {}.", whole_seconds(ms)))
         .unwrap_or_default();
     format!(
-        "{} {}.{room}{next_try}",
+        "{} {}.{space_text}{next_try}",
         full_stop(&worst.text()),
         devices(report)
     )

@@ -14,7 +14,7 @@ use crate::subject::{State, Subject};
 use crate::user::{ENTER, READ, User, WRITE, user_name};
 
 const FOLDER: &str = "data folder";
-const ROOM: &str = "room";
+const SPACE: &str = "room";
 
 /// The most files whose permissions are checked.
 const FILES_MAX: usize = 20_000;
@@ -30,7 +30,7 @@ pub fn check(subject: &Subject, nearest: &Path) -> Vec<Line> {
         _ => judge_folder(&subject.data, &Folder::read(subject, nearest, &user), &user),
     };
     let space = Space::read(subject, nearest).map(|space| judge_space(&space, nearest));
-    let unknown = || Line::skipped(ROOM, "the filesystem does not report its size");
+    let unknown = || Line::skipped(SPACE, "the filesystem does not report its size");
     vec![owner, space.unwrap_or_else(unknown)]
 }
 
@@ -197,7 +197,7 @@ impl Space {
 }
 
 /// The remedy for a full filesystem. `flag` tells `du` what to count.
-fn make_room(folder: &Path, flag: &str) -> String {
+fn cleanup_advice(folder: &Path, flag: &str) -> String {
     let folder = quoted(folder.display());
     let top = format!("\"$(df --output=target {folder} | tail -n 1)\"");
     format!("delete other files; the largest: sudo du -x {flag} -d 2 {top}")
@@ -205,27 +205,30 @@ fn make_room(folder: &Path, flag: &str) -> String {
 
 fn judge_space(space: &Space, folder: &Path) -> Line {
     let (free, all) = (show_bytes(space.free_bytes), show_bytes(space.bytes));
-    let (figures, fix) = (format!("{free} of {all} are free"), make_room(folder, "-h"));
+    let (figures, fix) = (
+        format!("{free} of {all} are free"),
+        cleanup_advice(folder, "-h"),
+    );
     let usable = space.free_bytes.saturating_sub(space.free_bytes_min);
     let growth = space.growth_bytes.filter(|growth| *growth > usable);
     if space.is_out_of_files {
         let detail = "the filesystem is full: it has no inode left";
-        Line::fail(ROOM, detail, make_room(folder, "--inodes"))
+        Line::fail(SPACE, detail, cleanup_advice(folder, "--inodes"))
     } else if usable == 0 {
         let kept = show_bytes(space.free_bytes_min);
         let detail = format!("the filesystem is full: {figures}, storage.free_bytes_min is {kept}");
-        Line::fail(ROOM, detail, fix)
+        Line::fail(SPACE, detail, fix)
     } else if let Some(room_s) = space.room_s.filter(|room_s| *room_s < SPACE_S_MIN) {
         let detail = format!("at this rate it is full in {}", show_age(room_s * 1000));
         let fix = "let the uplinks catch up, or raise storage.bytes_max";
-        Line::warn(ROOM, detail, fix)
+        Line::warn(SPACE, detail, fix)
     } else if let Some(growth) = growth {
         let detail = format!("{figures}, and the log may grow by {}", show_bytes(growth));
-        Line::warn(ROOM, detail, format!("lower storage.bytes_max, or {fix}"))
+        Line::warn(SPACE, detail, format!("lower storage.bytes_max, or {fix}"))
     } else if usable < space.free_bytes_min {
-        Line::warn(ROOM, format!("only {figures}"), fix)
+        Line::warn(SPACE, format!("only {figures}"), fix)
     } else {
-        Line::ok(ROOM, figures)
+        Line::ok(SPACE, figures)
     }
 }
 

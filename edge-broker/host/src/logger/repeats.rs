@@ -54,12 +54,12 @@ impl Repeats {
             (*said, *left_out) = (now, 0);
             return verdict;
         }
-        self.make_room();
+        self.evict_if_full();
         self.said.insert(id, (now, 0));
         Verdict::Say { left_out: 0 }
     }
 
-    fn make_room(&mut self) {
+    fn evict_if_full(&mut self) {
         if self.said.len() < REMEMBERED_MAX {
             return;
         }

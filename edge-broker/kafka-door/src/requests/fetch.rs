@@ -98,13 +98,13 @@ impl Consumer {
             return Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
         }
         let bytes = names.map(|name| WANTED_BYTES + name.as_deref().map_or(0, str::len));
-        let has_room = self
+        let fits = self
             .kept
             .try_set(bytes.sum::<usize>().saturating_sub(OWN_BYTES));
-        if !has_room {
+        if !fits {
             self.session.close();
         }
-        Ok(has_room)
+        Ok(fits)
     }
 }
 

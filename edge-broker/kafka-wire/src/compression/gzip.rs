@@ -45,11 +45,11 @@ pub(super) fn decompress(from: &[u8], to: &mut Vec<u8>, bytes_max: usize) -> Res
         // member, and members may be tiny.
         if filled == to.len() {
             // Double the size, up to the limit plus one byte for detecting that it is exceeded.
-            let room = filled
+            let growth = filled
                 .max(CHUNK_BYTES)
                 .min((bytes_max - filled).saturating_add(1));
-            to.reserve_exact(room);
-            to.resize(filled + room, 0);
+            to.reserve_exact(growth);
+            to.resize(filled + growth, 0);
         }
         let read = decoder.read(&mut to[filled..]).map_err(Refused::damaged)?;
         filled += read;

@@ -8,7 +8,7 @@ use lz4_flex::block::{
     get_maximum_output_size,
 };
 
-use super::{BUFFER_BYTES_RETAINED, Refused, make_room};
+use super::{BUFFER_BYTES_RETAINED, Refused, reserve_within};
 
 const MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
 const SKIPPABLE_MAGIC: u32 = 0x184d_2a50;
@@ -127,11 +127,11 @@ fn frame<'a>(
             break;
         }
         let block = take(&mut from, (length & !STORED_BIT) as usize)?;
-        let room = bytes_end - to.len();
+        let available = bytes_end - to.len();
         if length & STORED_BIT == 0 {
-            header.unpack(block, buffer, to, frame_start, room)?;
-        } else if block.len() <= room {
-            make_room(to, block.len(), bytes_end);
+            header.unpack(block, buffer, to, frame_start, available)?;
+        } else if block.len() <= available {
+            reserve_within(to, block.len(), bytes_end);
             to.extend_from_slice(block);
         } else {
             return Err(Refused::TooLarge);
@@ -192,22 +192,22 @@ impl FrameHeader {
         buffer: &mut Vec<u8>,
         to: &mut Vec<u8>,
         frame_start: usize,
-        room: usize,
+        available: usize,
     ) -> Result<(), Refused> {
         // A block byte yields at most 255 bytes, so a short block cannot claim a large buffer.
         let expected = self.block_bytes_max.min(block.len().saturating_mul(255));
-        let bytes = expected.min(room);
+        let bytes = expected.min(available);
         if buffer.len() < bytes {
             buffer.resize(bytes, 0);
         }
         let window = &to[frame_start.max(to.len().saturating_sub(WINDOW_BYTES))..];
         match decompress_into_with_dict(block, &mut buffer[..bytes], window) {
             Ok(written) => {
-                make_room(to, written, to.len() + room);
+                reserve_within(to, written, to.len() + available);
                 to.extend_from_slice(&buffer[..written]);
                 Ok(())
             }
-            Err(DecompressError::OutputTooSmall { .. }) if expected > room => {
+            Err(DecompressError::OutputTooSmall { .. }) if expected > available => {
                 Err(Refused::TooLarge)
             }
             Err(error) => Err(Refused::damaged(error)),

@@ -3,7 +3,7 @@
 
 use snap::raw::{Decoder, Encoder, decompress_len, max_compress_len};
 
-use super::{Refused, make_room};
+use super::{Refused, reserve_within};
 
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const VERSION: [u8; 8] = [0, 0, 0, 1, 0, 0, 0, 1];
@@ -75,7 +75,7 @@ fn block(from: &[u8], to: &mut Vec<u8>, bytes_max: usize) -> Result<(), Refused>
         return Err(Refused::TooLarge);
     }
     let start = to.len();
-    make_room(to, length, start.saturating_add(bytes_max));
+    reserve_within(to, length, start.saturating_add(bytes_max));
     to.resize(start + length, 0);
     let written = Decoder::new()
         .decompress(from, &mut to[start..])

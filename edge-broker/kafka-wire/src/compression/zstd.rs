@@ -74,29 +74,29 @@ impl Decoder {
         if stated.is_some_and(|stated| stated > bytes_max as u64) {
             return Err(Refused::TooLarge);
         }
-        let mut room = from
+        let mut buffer_bytes = from
             .len()
             .saturating_mul(RATIO_EXPECTED)
-            .max(ROOM_BYTES_MIN);
+            .max(BUFFER_BYTES_MIN);
         if let Some(stated) = stated {
-            room = room.min(stated as usize);
+            buffer_bytes = buffer_bytes.min(stated as usize);
         }
         loop {
-            room = room.min(bytes_max);
+            buffer_bytes = buffer_bytes.min(bytes_max);
             // zstd writes from the start of a vector, up to its capacity.
             to.clear();
-            if to.capacity() < room {
+            if to.capacity() < buffer_bytes {
                 *to = Vec::new(); // growing would hold the old room and the new one at once
             }
-            to.reserve_exact(room);
+            to.reserve_exact(buffer_bytes);
             match self.0.decompress_to_buffer(from, to) {
                 Ok(_) if to.len() > bytes_max => return Err(Refused::TooLarge),
                 Ok(_) => return Ok(()),
                 Err(error) if !error.to_string().contains("too small") => {
                     return Err(Refused::damaged(error));
                 }
-                Err(_) if room == bytes_max => return Err(Refused::TooLarge),
-                Err(_) => room = room.saturating_mul(4),
+                Err(_) if buffer_bytes == bytes_max => return Err(Refused::TooLarge),
+                Err(_) => buffer_bytes = buffer_bytes.saturating_mul(4),
             }
         }
     }
@@ -105,7 +105,7 @@ impl Decoder {
 /// The compression ratio assumed for the initial buffer. Most batches stay below it, so one attempt
 /// is enough.
 const RATIO_EXPECTED: usize = 32;
-const ROOM_BYTES_MIN: usize = 4096;
+const BUFFER_BYTES_MIN: usize = 4096;
 
 #[cfg(test)]
 mod tests {

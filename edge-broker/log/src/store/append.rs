@@ -146,7 +146,7 @@ impl<D: Disk> Store<D> {
             Err(error) => error,
         };
         self.give_up_active(&first);
-        self.make_room_after(&first);
+        self.free_ballast_if_full(&first);
         if first == DiskError::ReadOnly {
             return Err(self.refused(&first));
         }
@@ -179,7 +179,7 @@ impl<D: Disk> Store<D> {
             DiskError::Denied { remedy, .. } => Some(remedy.clone()),
             _ => None,
         };
-        self.make_room_after(error);
+        self.free_ballast_if_full(error);
         // Any other error means that the filesystem is no longer read-only.
         self.read_only = *error == DiskError::ReadOnly;
         match error {
@@ -199,7 +199,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// Deletes the ballast if the filesystem is full, so that the retry has free space.
-    pub(crate) fn make_room_after(&mut self, error: &DiskError) {
+    pub(crate) fn free_ballast_if_full(&mut self, error: &DiskError) {
         if *error == DiskError::Full {
             self.space.give_up_ballast(&self.shared.disk);
         }

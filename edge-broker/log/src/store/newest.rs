@@ -63,7 +63,7 @@ impl<D: Disk> Store<D> {
             && let Err(error) = self.write_to_engine(&[])
         {
             self.give_up_active(&error);
-            self.make_room_after(&error);
+            self.free_ballast_if_full(&error);
         }
     }
 

@@ -168,7 +168,7 @@ impl<D: Disk> Store<D> {
         match done {
             Ok(()) => drop(self.upkeep.pauses.remove(&kind)),
             Err(error) => {
-                self.make_room_after(error);
+                self.free_ballast_if_full(error);
                 let wait_ms = self.upkeep.failed(kind, now_ms);
                 log::error!("{what}, next try in {wait_ms} ms: {error}");
             }

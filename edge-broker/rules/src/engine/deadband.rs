@@ -26,7 +26,7 @@ pub enum Verdict {
     /// The message has none of the fields.
     WithoutFields,
     /// The key is new, and `keys_max` keys are already tracked.
-    WithoutRoom,
+    OverLimit,
 }
 
 /// How the current fields relate to those that were last written for a key.
@@ -139,7 +139,7 @@ impl Deadband {
             return Verdict::Unchanged;
         }
         if !self.write(key, row.timestamp_ms, step, steps) {
-            return Verdict::WithoutRoom;
+            return Verdict::OverLimit;
         }
         if let Some(input) = self.recovering
             && self.passed.remove(&input).is_some()
@@ -167,7 +167,7 @@ impl Deadband {
 
     /// Notes the current fields as written. Returns false for a key beyond `keys_max`.
     pub fn write(&mut self, key: KeyHash, now_ms: i64, step: &mut Step, steps: &mut Steps) -> bool {
-        let fits = self.last.contains_key(&key) || self.make_room(now_ms, steps);
+        let fits = self.last.contains_key(&key) || self.has_capacity_after_evicting(now_ms, steps);
         if fits {
             let new = self.current(now_ms);
             step.remember(key, Some(new.encode()));
@@ -256,7 +256,7 @@ impl Deadband {
     /// Returns whether another key fits. If the table is full, this first evicts the keys whose
     /// heartbeat is due, because their next message is written anyway. That happens at most once
     /// per heartbeat interval.
-    fn make_room(&mut self, now_ms: i64, steps: &mut Steps) -> bool {
+    fn has_capacity_after_evicting(&mut self, now_ms: i64, steps: &mut Steps) -> bool {
         let is_due = self
             .swept_ms
             .is_none_or(|it| it.abs_diff(now_ms) >= self.heartbeat_ms);

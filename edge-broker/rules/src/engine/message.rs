@@ -127,7 +127,7 @@ impl Message<'_> {
                 None => self.write(&row, self.payload_of(&row)),
             },
             Verdict::WithoutFields => self.pass_unread(input),
-            Verdict::WithoutRoom => {
+            Verdict::OverLimit => {
                 self.step.counts.without_room = 1;
                 self.write(&row, self.payload_of(&row));
             }
@@ -154,7 +154,7 @@ impl Message<'_> {
             },
         ) {
             true => Verdict::Unchanged,
-            false => Verdict::WithoutRoom,
+            false => Verdict::OverLimit,
         }
     }
 

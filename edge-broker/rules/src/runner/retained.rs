@@ -68,10 +68,10 @@ impl Copies {
         });
         let mut request = request(tp, copies);
         let bytes_max = bytes_max(site);
-        let has_room = known.is_some_and(|(_, bytes)| bytes <= bytes_max);
-        request.relaxed = has_room;
+        let is_within_limit = known.is_some_and(|(_, bytes)| bytes <= bytes_max);
+        request.relaxed = is_within_limit;
         let ticket = site.append(request).await?;
-        if has_room {
+        if is_within_limit {
             let stored = async { report(ticket.await.err().map(|it| it.to_string())) };
             background::spawn(stored).detach();
         } else {

@@ -137,7 +137,7 @@ impl Disk {
     }
 
     fn put(&mut self, name: &Name, body: &[u8]) -> io::Result<()> {
-        (self.limit).make_room(&self.root, &name.site, body.len() as u64)?;
+        (self.limit).ensure_space(&self.root, &name.site, body.len() as u64)?;
         let (path, like) = (self.root.join(name.path()), self.root.metadata()?);
         // Other users read the archive, so files and folders get the group and mode of its root.
         // Errors are ignored, because FAT supports neither.

@@ -327,8 +327,8 @@ fn batches_of(file: &FileName, body: &[u8]) -> Result<Vec<RecordBatch>, String> 
     let (mut batches, mut base) = (Vec::new(), file.from);
     object::read(file, body, &mut |line| {
         let follows = line.offset == base + builder.len() as i64;
-        let has_room = builder.bytes_estimate() + line.record.bytes() <= BATCH_BYTES_MAX;
-        if !(builder.is_empty() || follows && has_room) {
+        let has_capacity = builder.bytes_estimate() + line.record.bytes() <= BATCH_BYTES_MAX;
+        if !(builder.is_empty() || follows && has_capacity) {
             batches.push(builder.build(base, -1));
         }
         if builder.is_empty() {

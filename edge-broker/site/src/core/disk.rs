@@ -48,7 +48,7 @@ pub struct Disk {
     first_report: Option<(u64, u64)>,
     bytes_since_report: u64,
     report_wanted: bool,
-    room: SpaceWait,
+    space_wait: SpaceWait,
     /// The smallest limit of another member's log, if that is below this store's.
     peer_bytes_max: Option<u64>,
     /// When the deletion of records was last planned to free space on another gateway.
@@ -170,7 +170,7 @@ impl Disk {
         // A lazy write needs no timer while another write is in flight.
         let lazy = writes.queued.lazy_since_ms.filter(|_| !self.is_writing());
         let lazy = lazy.map(|since| since + LAZY_MS);
-        let times = [lazy, writes.retry_at_ms, self.room.check_at_ms];
+        let times = [lazy, writes.retry_at_ms, self.space_wait.check_at_ms];
         times.into_iter().flatten().min()
     }
 }

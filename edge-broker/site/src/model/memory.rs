@@ -400,9 +400,9 @@ impl Memory {
     /// Whether the doors should take in as little as they can. While the queue is nearly full that
     /// begins early, because whatever they read would only wait in their buffers.
     pub fn wants_backpressure(&self) -> bool {
-        let (bytes, room) = (self.doors.bytes(), self.doors.bytes_max());
+        let (bytes, capacity) = (self.doors.bytes(), self.doors.bytes_max());
         let is_queue_full = || self.queue.bytes() >= self.queue.bytes_max() / 4 * 3;
-        bytes >= room / 8 && (bytes >= room / 2 || is_queue_full())
+        bytes >= capacity / 8 && (bytes >= capacity / 2 || is_queue_full())
     }
 
     /// The measure that the doors should take. It depends only on their buffers, because the other

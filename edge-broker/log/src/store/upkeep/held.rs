@@ -54,8 +54,8 @@ impl<D: Disk> Store<D> {
         let since_ms = self.upkeep.held.short_since_ms.unwrap_or(now_ms);
         let short_since_ms = (left < wanted).then_some(since_ms);
         let has_time = short_since_ms.is_none_or(|since| now_ms < since + SHORT_MS_MAX);
-        let is_making_room = left < wanted && has_time;
-        let mut frames = self.shared.holds.enforce(!is_making_room);
+        let is_freeing_space = left < wanted && has_time;
+        let mut frames = self.shared.holds.enforce(!is_freeing_space);
         if left < wanted / 2 || self.space.filesystem_full() {
             frames.clear();
         }

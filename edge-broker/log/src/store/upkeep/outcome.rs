@@ -145,7 +145,7 @@ impl<D: Disk> Store<D> {
 
     fn note_failed(&mut self, job: &Job, error: &DiskError) {
         log::warn!("{} failed and is tried again: {error}", job.what());
-        self.make_room_after(error);
+        self.free_ballast_if_full(error);
         let now_ms = self.shared.disk.now_ms();
         match job {
             Job::Remove { number, .. } | Job::Quarantine { number } => {

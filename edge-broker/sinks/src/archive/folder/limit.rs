@@ -34,7 +34,7 @@ impl Limit {
     }
 
     /// Frees space, if necessary, for an object of `wanted` bytes.
-    pub fn make_room(&mut self, root: &Path, site: &str, wanted: u64) -> io::Result<()> {
+    pub fn ensure_space(&mut self, root: &Path, site: &str, wanted: u64) -> io::Result<()> {
         if self.bytes_max == 0 {
             return Ok(());
         }

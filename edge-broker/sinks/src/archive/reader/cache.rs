@@ -144,8 +144,8 @@ impl Cache {
             }
         }
         let being_read = self.objects.iter().filter(|(_, it)| it.has_reader(now));
-        let has_room = being_read.map(|(_, it)| it.bytes).sum::<usize>() < BYTES_MAX / 2;
-        let begins = has_room && !self.is_downloading;
+        let has_capacity = being_read.map(|(_, it)| it.bytes).sum::<usize>() < BYTES_MAX / 2;
+        let begins = has_capacity && !self.is_downloading;
         self.is_downloading |= begins;
         (Fetched::Pending, begins)
     }

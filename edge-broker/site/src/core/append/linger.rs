@@ -252,23 +252,23 @@ impl<T> Appender<T> {
         if self.waits_for_spool(backlog) {
             return None;
         }
-        let room = !disk.no_space();
+        let has_space = !disk.no_space();
         let bytes = self.pending.bytes + backlog.bytes;
-        if room && bytes >= replica.config.site.commit_bytes_max {
+        if has_space && bytes >= replica.config.site.commit_bytes_max {
             return Some(now.mono_ms);
         }
         if backlog.is_busy {
             let is_early = bytes >= EARLY_BYTES_MIN && self.builds_early(replica, disk);
             return is_early.then(|| self.strict_at_ms(now, bytes, backlog, replica, disk))?;
         }
-        let records = room && !self.pending.queue.is_empty();
+        let records = has_space && !self.pending.queue.is_empty();
         let waits = records || self.notes.since_ms.or(backlog.decided_since_ms).is_some();
         let again = backlog.leads && self.uncommitted.has_next();
         if backlog.has_controls || again || (replica.stopping && waits) {
             return Some(now.mono_ms);
         }
         let relaxed_ms = replica.config.site.commit_interval_ms_relaxed;
-        let relaxed = self.pending.relaxed_since_ms.filter(|_| room);
+        let relaxed = self.pending.relaxed_since_ms.filter(|_| has_space);
         let relaxed = relaxed.map(|since| since + relaxed_ms);
         let notes = self.notes.since_ms.map(|at| at + relaxed_ms.max(1000));
         let strict = self.strict_at_ms(now, bytes, backlog, replica, disk);
@@ -286,9 +286,9 @@ impl<T> Appender<T> {
         replica: &Replica,
         disk: &mut Disk,
     ) -> Option<u64> {
-        let room = !disk.no_space();
-        let own = self.pending.strict_since_ms.filter(|_| room);
-        let submitted = backlog.submitted_since_ms.filter(|_| room);
+        let has_space = !disk.no_space();
+        let own = self.pending.strict_since_ms.filter(|_| has_space);
+        let submitted = backlog.submitted_since_ms.filter(|_| has_space);
         let others = submitted.into_iter().chain(backlog.decided_since_ms).min();
         let since = own.into_iter().chain(others).min()?;
         let lingered = match others {

@@ -56,7 +56,7 @@ impl Disk {
 
     /// Whether nothing may be appended, and waiting does not help.
     pub fn is_stuck(&self) -> bool {
-        self.no_space() && self.room.over
+        self.no_space() && self.space_wait.over
     }
 
     /// Records the space left for appends. When it runs out, a usage report is requested
@@ -64,9 +64,9 @@ impl Disk {
     pub(super) fn note_space<T>(&mut self, now: Now, append_bytes_left: u64, out: &mut Outbox<T>) {
         self.append_bytes_left = Some(append_bytes_left);
         if !self.no_space() {
-            self.room = SpaceWait::default();
-        } else if self.room.since_ms.is_none() {
-            self.room.since_ms = Some(now.mono_ms);
+            self.space_wait = SpaceWait::default();
+        } else if self.space_wait.since_ms.is_none() {
+            self.space_wait.since_ms = Some(now.mono_ms);
             self.ask_for_report(out);
         }
     }
@@ -80,15 +80,15 @@ impl Disk {
         replica: &Replica,
         out: &mut Outbox<T>,
     ) {
-        let Some(since_ms) = self.room.since_ms else {
+        let Some(since_ms) = self.space_wait.since_ms else {
             return;
         };
         let uncovered = self.cover_slices(replica, out);
         let usage = &self.usage;
         let hope = planned.makes_room || usage.compacting || usage.closing || uncovered;
-        let room = &mut self.room;
-        room.over = !hope || now.mono_ms >= since_ms + WAIT_MS_MAX;
-        room.check_at_ms = (!room.over).then_some(now.mono_ms + POLL_MS);
+        let space_wait = &mut self.space_wait;
+        space_wait.over = !hope || now.mono_ms >= since_ms + WAIT_MS_MAX;
+        space_wait.check_at_ms = (!space_wait.over).then_some(now.mono_ms + POLL_MS);
     }
 
     /// Starts a checkpoint if a sealed slice is not covered by one, because retention may delete
@@ -116,7 +116,7 @@ impl Disk {
     /// Requests another usage report if the poll interval has passed.
     pub fn check_space<T>(&mut self, now: Now, out: &mut Outbox<T>) {
         let due = |at: &mut u64| now.mono_ms >= *at;
-        if self.room.check_at_ms.take_if(due).is_some() {
+        if self.space_wait.check_at_ms.take_if(due).is_some() {
             self.ask_for_report(out);
         }
     }

@@ -49,7 +49,7 @@ impl Disk {
             when_full: replica.config.site.when_full,
             forwarding: replica.config.site.forwarding,
             wanted_bytes,
-            waited: self.room.has_waited(now),
+            waited: self.space_wait.has_waited(now),
         };
         plan_for_slices(&situation, replica.config.site.store.slice_bytes)
     }

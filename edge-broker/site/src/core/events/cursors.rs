@@ -145,7 +145,7 @@ impl<T> SiteCore<T> {
             CursorPhase::Active
         } else if state.level < config.kind.level() && self.consensus.has_peers() {
             CursorPhase::AwaitsUpdate
-        } else if state.cursors().has_room(config.kind) {
+        } else if state.cursors().can_add(config.kind) {
             CursorPhase::AwaitsLeader
         } else {
             CursorPhase::NoRoom

@@ -40,12 +40,12 @@ impl<T> SiteCore<T> {
     pub(in crate::core) fn next_frame_at_ms(&mut self, now: Now) -> Option<u64> {
         let leader = self.leader.as_ref();
         let mut backlog = leader.map_or_else(Backlog::default, Leader::backlog);
-        let has_room = match backlog.leads {
-            true => self.proposer.has_room(&self.replica, &self.consensus),
+        let has_capacity = match backlog.leads {
+            true => self.proposer.has_capacity(&self.replica, &self.consensus),
             // A sole voter becomes leader within milliseconds, so early appends just wait for that.
             false => !self.is_alone() && self.appender.uncommitted().may_send(),
         };
-        if self.replica.halted.is_some() || !has_room {
+        if self.replica.halted.is_some() || !has_capacity {
             return None;
         }
         backlog.is_busy = match backlog.leads {
@@ -104,7 +104,7 @@ impl<T> SiteCore<T> {
         // this gateway.
         while self.propose_own(now) {
             proposed = true;
-            if !self.proposer.has_room(&self.replica, &self.consensus) {
+            if !self.proposer.has_capacity(&self.replica, &self.consensus) {
                 break;
             }
         }

@@ -105,7 +105,7 @@ impl<T> PendingPlans<T> {
 
     /// Whether a request is within the size limits. If it only removes plans, the stored plans are
     /// not counted.
-    fn has_room(&self, request: &PlanRequest, replica: &Replica) -> bool {
+    fn has_capacity(&self, request: &PlanRequest, replica: &Replica) -> bool {
         let plans = request.plans.iter().filter_map(|(_, plan)| plan.as_ref());
         let sizes: Vec<_> = plans.map(PartitionPlan::held_bytes).collect();
         let stored = replica.state.cursors().get(&request.cursor);
@@ -151,7 +151,7 @@ impl<T> Leader<T> {
         replica: &Replica,
         out: &mut Outbox<T>,
     ) {
-        if !self.plans.has_room(&request, replica) {
+        if !self.plans.has_capacity(&request, replica) {
             return out.finish_plan(Some(ticket), Err(PlanError::TooLarge));
         }
         let wait_ms = if request.is_urgent { 0 } else { PLAN_WAIT_MS };

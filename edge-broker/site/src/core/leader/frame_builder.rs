@@ -49,7 +49,7 @@ impl<T> Leader<T> {
         if proposed && !self.propose_decided(now, replica, consensus, proposer, out) {
             return None;
         }
-        while proposer.has_room(replica, consensus)
+        while proposer.has_capacity(replica, consensus)
             && let Some(proposal) = self.submissions.pop()
         {
             let outcome = self.propose(now, &proposal, replica, consensus, proposer, out);

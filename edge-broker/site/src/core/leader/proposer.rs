@@ -69,7 +69,7 @@ impl<T> Proposer<T> {
     }
 
     /// Whether another frame may be proposed.
-    pub fn has_room(&self, replica: &Replica, consensus: &Consensus) -> bool {
+    pub fn has_capacity(&self, replica: &Replica, consensus: &Consensus) -> bool {
         let bytes_max = replica.config.site.raft_memory_bytes_max / 2;
         let fits = self.inflight.is_empty() || self.inflight_bytes + FRAME_BYTES_MAX <= bytes_max;
         fits && !consensus.is_transferring()

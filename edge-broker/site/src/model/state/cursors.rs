@@ -180,7 +180,7 @@ impl Cursors {
     }
 
     /// Whether another cursor of this kind can be added within the limit.
-    pub fn has_room(&self, kind: CursorKind) -> bool {
+    pub fn can_add(&self, kind: CursorKind) -> bool {
         let is_alike = |it: &&CursorState| it.config.kind.is_local() == kind.is_local();
         self.others().filter(is_alike).count() < kind.count_max()
     }
@@ -196,7 +196,7 @@ impl Cursors {
         let is_news = |config: &CursorConfig| match self.get(&config.name) {
             Some(known) => known.config != *config,
             None if config.is_central() => *config != CursorConfig::central(),
-            None => self.has_room(config.kind),
+            None => self.can_add(config.kind),
         };
         let has_central = configs.iter().any(CursorConfig::is_central);
         configs.iter().any(is_news)
@@ -520,7 +520,7 @@ impl State {
                 if has_new_input && self.level >= Level::RULE_STARTS {
                     known.start_in_new_input(&self.topics);
                 }
-            } else if config.is_central() || self.cursors().has_room(config.kind) {
+            } else if config.is_central() || self.cursors().can_add(config.kind) {
                 let (name, cursor) = (config.name.clone(), self.new_cursor(config));
                 self.ledger.cursors.by_name.insert(name, cursor);
             }

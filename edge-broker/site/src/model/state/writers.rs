@@ -201,7 +201,7 @@ impl Writers {
     /// the frame at `index`.
     pub fn writes(&mut self, writer: Writer, index: u64) -> &mut Written {
         if !self.0.contains_key(&writer) {
-            self.make_room_for(&writer);
+            self.evict_for(&writer);
         }
         let written = self.0.entry(writer).or_default();
         written.index = index;
@@ -234,7 +234,7 @@ impl Writers {
 
     /// Frees a row for a writer if needed. One device cannot make the gateway forget others,
     /// however often it boots.
-    fn make_room_for(&mut self, writer: &Writer) {
+    fn evict_for(&mut self, writer: &Writer) {
         if let Writer::Device(name, _) = writer {
             let of_device = |boot| Writer::Device(name.clone(), boot);
             let boots = self.0.range(of_device(0)..=of_device(u64::MAX));
