@@ -270,8 +270,8 @@ impl KafkaResender {
         let cursor = site.cursor(client.dialer.label().name());
         let verified = verify::run(config, site, &cursor, &selection, client, &|_| {}).await;
         client.close();
-        let in_words = |it: Problem| format!("{}; {}", it.message, it.fix);
-        let Some(report) = verified.map_err(in_words)?.partitions.pop() else {
+        let problem_text = |it: Problem| format!("{}; {}", it.message, it.fix);
+        let Some(report) = verified.map_err(problem_text)?.partitions.pop() else {
             return Ok(Vec::new());
         };
         if let records @ 1.. = report.findings.counts.not_compared {
@@ -284,7 +284,7 @@ impl KafkaResender {
         }
         let missing = report.findings.missing_offsets.ranges().iter();
         match report.problem {
-            Some(problem) => Err(in_words(problem)),
+            Some(problem) => Err(problem_text(problem)),
             None => Ok(missing.map(|&(first, last)| first..last + 1).collect()),
         }
     }

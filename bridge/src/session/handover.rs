@@ -116,8 +116,11 @@ impl SessionStore {
 
     /// Submits changes of sessions, and waits until the log has them. Without changes, waits for
     /// all that were submitted before.
-    pub(crate) async fn say(&self, words: Vec<(String, Vec<ClientChange>)>) -> Result<(), Refused> {
-        self.propose(words, true).await?.await.map(drop)
+    pub(crate) async fn say(
+        &self,
+        client_changes: Vec<(String, Vec<ClientChange>)>,
+    ) -> Result<(), Refused> {
+        self.propose(client_changes, true).await?.await.map(drop)
     }
 
     /// Like `say`, but does not wait for the commit. Unlike `note_client`, it stays ordered after
@@ -127,19 +130,20 @@ impl SessionStore {
         client: String,
         changes: Vec<ClientChange>,
     ) -> Result<(), Refused> {
-        let words = vec![(client, changes)];
-        self.propose(words, false).await.map(drop)
+        let client_changes = vec![(client, changes)];
+        self.propose(client_changes, false).await.map(drop)
     }
 
     async fn propose(
         &self,
-        words: Vec<(String, Vec<ClientChange>)>,
+        client_changes: Vec<(String, Vec<ClientChange>)>,
         in_log: bool,
     ) -> Result<Ticket, Refused> {
         let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
         request.in_log = in_log;
-        let words = words.into_iter();
-        let changes = words.map(|(client, changes)| Change::client_in_order(&client, changes));
+        let client_changes = client_changes.into_iter();
+        let changes =
+            client_changes.map(|(client, changes)| Change::client_in_order(&client, changes));
         request.changes = changes.collect();
         self.site.append(request).await
     }
@@ -221,9 +225,9 @@ impl SessionStore {
     /// Sessions that are not persistent are ended. Returns the affected clients, some of which may
     /// have reconnected meanwhile.
     pub(crate) async fn adopt_from(&self, gone: u64) -> Vec<Bytes> {
-        let words = self.adoptions(gone).await;
+        let client_changes = self.adoptions(gone).await;
         let mut adopted = Vec::new();
-        for some in words.chunks(MOVED_AT_ONCE) {
+        for some in client_changes.chunks(MOVED_AT_ONCE) {
             // Continue after an error, because the log may have stored the changes anyway.
             let _ = self.say(some.to_vec()).await;
             let clients = some.iter().filter(|(client, _)| !is_group(client));
@@ -243,7 +247,7 @@ impl SessionStore {
                 let since = one.away_since.unwrap_or(state.applied_index);
                 gone != 0 || !is_group(client) || state.ages.ran_since_ms(since) > expiry_ms_max
             });
-            let words = theirs.map(|(client, one)| {
+            let client_changes = theirs.map(|(client, one)| {
                 let position = one.place.unwrap_or(mark);
                 let mut changes = adoption(gone, position, one.expiry_s, is_group(client));
                 if state.has_epochs() {
@@ -254,7 +258,7 @@ impl SessionStore {
                 }
                 (client.to_owned(), changes)
             });
-            words.collect()
+            client_changes.collect()
         });
         found.await.unwrap_or_default()
     }

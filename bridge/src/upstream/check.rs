@@ -51,15 +51,15 @@ pub async fn check(config: &UpstreamConfig, uplink_name: &str, site_name: &str) 
 }
 
 fn guarantee(settings: &Settings, version: Version) -> String {
-    let mut words = Guarantee::AtLeastOnce.as_str().to_owned();
+    let mut description = Guarantee::AtLeastOnce.as_str().to_owned();
     let mut lines = settings.mapping.outs.iter().chain(&settings.mapping.ins);
     if lines.any(|line| line.qos == QoS::AtMostOnce) {
-        words += ", except for the lines with qos = 0";
+        description += ", except for the lines with qos = 0";
     }
     if version == Version::V4 {
-        words += "; with MQTT 3.1.1, the broker may acknowledge a message that it refuses";
+        description += "; with MQTT 3.1.1, the broker may acknowledge a message that it refuses";
     }
-    words
+    description
 }
 
 /// The check of one address.
@@ -222,11 +222,11 @@ impl Checker<'_> {
             (limits.topic_bytes_max.into(), "bytes in a topic"),
         ];
         let known = figures.into_iter().filter(|(figure, _)| *figure > 0);
-        let mut words: Vec<_> = known
+        let mut description: Vec<_> = known
             .map(|(figure, unit)| format!("{figure} {unit}"))
             .collect();
-        words.extend((!granted.retain).then(|| "no retain flag".to_owned()));
-        self.check.push(Step::ok("limits", words.join(", ")));
+        description.extend((!granted.retain).then(|| "no retain flag".to_owned()));
+        self.check.push(Step::ok("limits", description.join(", ")));
     }
 
     async fn subscribe(

@@ -65,13 +65,13 @@ impl Granted {
 
 fn breach_of_settings(settings: &Settings, topic: &[u8], bytes: usize) -> Option<String> {
     let over = |key, most: u64, what, (has, unit): (usize, &str)| {
-        let words = || {
+        let message = || {
             format!(
                 "{what}: it has {has} {unit}, {} is {most}",
                 settings.label.key(key)
             )
         };
-        (most > 0 && has as u64 > most).then(words)
+        (most > 0 && has as u64 > most).then(message)
     };
     let limits = &settings.limits;
     let levels = (counted_levels(settings.config.profile, topic), "levels");

@@ -440,9 +440,9 @@ impl Session {
     }
 
     /// Logs a warning, unless one of its kind was logged lately.
-    fn warn(&mut self, kind: &'static str, now: Ms, words: impl FnOnce() -> String) {
+    fn warn(&mut self, kind: &'static str, now: Ms, description: impl FnOnce() -> String) {
         if self.said.may_say(now, b"", kind) {
-            log::warn!("uplink {}: {}", self.settings.label.name(), words());
+            log::warn!("uplink {}: {}", self.settings.label.name(), description());
         }
     }
 }

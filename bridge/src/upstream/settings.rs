@@ -174,15 +174,15 @@ impl Settings {
         dialect: Dialect,
         connack: &ServerConnAck,
     ) -> Option<ConnectError> {
-        let mut words = match connack.reason {
+        let mut description = match connack.reason {
             Reason::SUCCESS => self.shortfall(dialect, connack)?,
             reason => explain(reason),
         };
         if let Some(text) = &connack.properties.text {
-            words += &format!(", {text}");
+            description += &format!(", {text}");
         }
         let key = |key| self.label.key(key);
-        words.extend(match connack.reason {
+        description.extend(match connack.reason {
             _ if dialect.is_refused_by(connack) => Some(format!("; see {}", key("version"))),
             Reason::CLIENT_ID_INVALID => Some(format!("; see {}", key("client_id"))),
             Reason::RETAIN_NOT_SUPPORTED => Some(format!("; set {} = false", key("retain"))),
@@ -195,7 +195,7 @@ impl Settings {
         } else {
             Stage::Refused
         };
-        Some(ConnectError::new(stage, &address.to_string(), words))
+        Some(ConnectError::new(stage, &address.to_string(), description))
     }
 
     /// The reason why a connection that the broker has accepted is of no use, if there is one.

@@ -219,9 +219,9 @@ impl Client {
     }
 
     /// Records why the device's session is about to end.
-    pub fn note_end(&self, reason: OfflineReason, words: &str) {
+    pub fn note_end(&self, reason: OfflineReason, description: &str) {
         if let Some(open) = &self.open {
-            open.lease.note_end(reason, words);
+            open.lease.note_end(reason, description);
         }
     }
 
@@ -300,14 +300,14 @@ impl Client {
 
     fn handle_closed(&mut self, reason: Reason) {
         log::debug!("device {}: {reason:?}", self.name());
-        let (reason, words) = match reason {
+        let (reason, description) = match reason {
             Reason::Bye => (OfflineReason::Disconnect, "the device hung up"),
             Reason::Silent => (
                 OfflineReason::KeepAlive,
                 "it was silent for three times its keep-alive",
             ),
         };
-        self.note_end(reason, words);
+        self.note_end(reason, description);
         self.open = None;
     }
 

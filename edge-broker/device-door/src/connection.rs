@@ -223,8 +223,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         session.watch(self.door.watchers.is_any());
         let done = work(client, session).await;
         if let Err(End::Refused(why)) = &done {
-            let words = format!("its messages cannot be stored now: {why}");
-            client.note_end(OfflineReason::Error, &words);
+            let description = format!("its messages cannot be stored now: {why}");
+            client.note_end(OfflineReason::Error, &description);
         }
         if client.is_open() {
             self.permit = None;

@@ -164,14 +164,14 @@ impl Presence {
             online: None,
         };
         if let Some(before) = before {
-            let (reason, words) = match lease.slot.is_real() {
+            let (reason, description) = match lease.slot.is_real() {
                 true => (
                     OfflineReason::TakenOver,
                     "another connection came with the same name",
                 ),
                 false => (OfflineReason::Kicked, "it was revoked"),
             };
-            before.note_end(reason, words);
+            before.note_end(reason, description);
             before.end.give();
             poll_fn(|cx| before.gone.poll(cx)).await;
         }
@@ -199,8 +199,8 @@ impl Slot {
         !self.line.is_empty()
     }
 
-    fn note_end(&self, reason: OfflineReason, words: &str) {
-        self.reason.get_or_init(|| (reason, words.to_owned()));
+    fn note_end(&self, reason: OfflineReason, description: &str) {
+        self.reason.get_or_init(|| (reason, description.to_owned()));
     }
 
     fn contact(&self) -> (Arc<str>, u64) {
@@ -225,8 +225,8 @@ impl Lease {
     }
 
     /// Records why the session is about to end.
-    pub fn note_end(&self, reason: OfflineReason, words: &str) {
-        self.slot.note_end(reason, words);
+    pub fn note_end(&self, reason: OfflineReason, description: &str) {
+        self.slot.note_end(reason, description);
     }
 
     /// Reports the device as online, according to the MQTT door's current presence settings.
@@ -242,15 +242,16 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let (reason, words) = match self.slot.reason.get() {
-            Some((reason, words)) => (*reason, words.as_str()),
+        let (reason, description) = match self.slot.reason.get() {
+            Some((reason, description)) => (*reason, description.as_str()),
             None => (OfflineReason::Closed, "the connection was lost"),
         };
         if let Some(mut online) = self.online.take() {
             online.reason = reason;
         }
         if self.slot.is_real() {
-            let departure = Departure::new(self.name.as_bytes(), None, &self.slot.line, &words);
+            let departure =
+                Departure::new(self.name.as_bytes(), None, &self.slot.line, &description);
             self.presence.departures.note(departure);
         }
         let mut slots = lock(&self.presence.slots);

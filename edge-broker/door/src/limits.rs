@@ -198,7 +198,7 @@ pub struct SaidLately {
     /// When each message was last logged, keyed by a hash of the client and the message.
     by_client: HashMap<u64, u64>,
     /// The same times keyed by the message alone, for clients that do not fit into `by_client`.
-    by_words: HashMap<&'static str, u64>,
+    by_message: HashMap<&'static str, u64>,
     /// The earliest time at which `by_client` is next swept for expired entries.
     forget_due_ms: u64,
     hasher: RandomState,
@@ -213,7 +213,7 @@ impl SaidLately {
         SaidLately {
             repeat_ms,
             by_client: HashMap::new(),
-            by_words: HashMap::new(),
+            by_message: HashMap::new(),
             forget_due_ms: 0,
             hasher: RandomState::new(),
         }
@@ -240,9 +240,9 @@ impl SaidLately {
             self.by_client.insert(key, now_ms);
             return true;
         }
-        match self.by_words.get_mut(what) {
+        match self.by_message.get_mut(what) {
             Some(said_ms) => again(said_ms, now_ms, self.repeat_ms),
-            None => self.by_words.insert(what, now_ms).is_none(),
+            None => self.by_message.insert(what, now_ms).is_none(),
         }
     }
 }

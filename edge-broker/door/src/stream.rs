@@ -185,9 +185,9 @@ const LINGER_BYTES_MAX: u64 = 1 << 20;
 /// input.
 ///
 /// Closing a socket with unread bytes resets it, and the other side would never see why.
-pub async fn linger<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S, last_words: &[u8]) {
+pub async fn linger<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S, final_bytes: &[u8]) {
     let work = async {
-        stream.write_all(last_words).await?;
+        stream.write_all(final_bytes).await?;
         stream.close().await?;
         smol::io::copy(stream.take(LINGER_BYTES_MAX), smol::io::sink()).await
     };

@@ -19,6 +19,6 @@ pub(super) fn check_not_reserved(name: &str) -> Result<(), ApiError> {
     if !NAMES.contains(&name) {
         return Ok(());
     }
-    let words = format_args!("{name} is the name of an internal topic of Kafka; choose another");
-    Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, words))
+    let message = format_args!("{name} is the name of an internal topic of Kafka; choose another");
+    Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message))
 }

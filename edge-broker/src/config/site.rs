@@ -33,7 +33,7 @@ pub struct WearBudget {
     /// The budget in GB per day, or 0 if there is none.
     pub gb_per_day: f64,
     /// A description such as `20 GB a day (mmcblk0 is an SD card or eMMC)`.
-    pub words: String,
+    pub description: String,
 }
 
 /// Resolves `storage.wear_gb_per_day`. For "auto", the budget depends on the storage medium.
@@ -43,11 +43,14 @@ pub fn wear_budget(storage: &StorageSettings, medium: &Medium) -> WearBudget {
         (None, Medium::Card(_)) => (WEAR_GB_PER_DAY, medium.to_string()),
         (None, _) => (0.0, medium.to_string()),
     };
-    let words = match gb_per_day > 0.0 {
+    let description = match gb_per_day > 0.0 {
         true => format!("{gb_per_day} GB a day ({why})"),
         false => format!("no budget ({why})"),
     };
-    WearBudget { gb_per_day, words }
+    WearBudget {
+        gb_per_day,
+        description,
+    }
 }
 
 impl Config {

@@ -109,18 +109,18 @@ fn the_table_and_the_packages_have_the_same_defaults() {
 fn only_cards_have_a_wear_budget_by_themselves() {
     let budget = |text: &str, medium: &Medium| {
         let budget = wear_budget(&read(text).unwrap().storage, medium);
-        (budget.gb_per_day, budget.words)
+        (budget.gb_per_day, budget.description)
     };
     let card = Medium::Card("mmcblk0".into());
-    let words = "20 GB a day (mmcblk0 is an SD card or eMMC)";
-    assert_eq!(budget("", &card), (20.0, words.into()));
+    let description = "20 GB a day (mmcblk0 is an SD card or eMMC)";
+    assert_eq!(budget("", &card), (20.0, description.into()));
     let ssd = Medium::Other("sda".into());
-    let words = "no budget (sda is not an SD card or eMMC)";
-    assert_eq!(budget("", &ssd), (0.0, words.into()));
+    let description = "no budget (sda is not an SD card or eMMC)";
+    assert_eq!(budget("", &ssd), (0.0, description.into()));
     assert_eq!(budget("", &Medium::Unknown).0, 0.0);
     let given = "[storage]\nwear_gb_per_day = 2.5\n";
-    let words = "2.5 GB a day (storage.wear_gb_per_day)";
-    assert_eq!(budget(given, &ssd), (2.5, words.into()));
+    let description = "2.5 GB a day (storage.wear_gb_per_day)";
+    assert_eq!(budget(given, &ssd), (2.5, description.into()));
     let text = problem("[storage]\nwear_gb_per_day = \"some\"\n");
     assert!(text.contains("\"auto\" or a number"), "{text}");
 }

@@ -108,7 +108,7 @@ impl Folder {
         }
         let (bytes, _) = machine::filesystem(dir).unwrap_or_default();
         let medium = machine::medium(dir);
-        let wear_budget = wear_budget(&config.storage, &medium).words;
+        let wear_budget = wear_budget(&config.storage, &medium).description;
         let mut site = site_config(config, &Disk { bytes, medium });
         let memory_budget = config.fit_memory(&mut site, machine::memory_limit());
         let less = std::env::var(ONE_LEVEL_LESS).map_or(0, |levels| levels.parse().unwrap_or(1));

@@ -94,7 +94,7 @@ impl Gateway {
         let admin = admin.map_err(|it| failures.push(of_key("admin", it)));
         let (bytes, _) = machine::filesystem(&new.storage.dir).unwrap_or_default();
         let medium = machine::medium(&new.storage.dir);
-        let wear_budget = wear_budget(&new.storage, &medium).words;
+        let wear_budget = wear_budget(&new.storage, &medium).description;
         let mut store = site_config(new, &Disk { bytes, medium });
         let changes_referee =
             self.has_peers() && store.referee != app.site.current_config().referee;

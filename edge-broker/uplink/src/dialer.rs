@@ -106,7 +106,7 @@ impl Dialer {
         let (socket, traffic, peer) = match &self.proxy {
             None => self.open(host, port).await?,
             Some(proxy) => self.open_tunnel(proxy, host, port).await.map_err(|why| {
-                let reason = format!("the proxy {} {}", proxy.server(), why.words);
+                let reason = format!("the proxy {} {}", proxy.server(), why.message);
                 ConnectError::new(Stage::Tcp, &address, reason).because(why.cause)
             })?,
         };

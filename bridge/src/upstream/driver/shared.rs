@@ -190,13 +190,13 @@ impl Shared {
     }
 
     /// Logs a warning, unless one of its kind was logged lately.
-    pub(super) fn warn(&self, kind: &'static str, words: impl FnOnce() -> String) {
+    pub(super) fn warn(&self, kind: &'static str, message: impl FnOnce() -> String) {
         if self
             .hub
             .monitor
             .may_say(&self.settings.mapping.sender, kind)
         {
-            log::warn!("uplink {}: {}", self.settings.label.name(), words());
+            log::warn!("uplink {}: {}", self.settings.label.name(), message());
         }
     }
 }

@@ -146,10 +146,12 @@ pub(super) struct Close {
 
 /// Returns the outcome for a reason code that blames the message, or `None` for any other code.
 pub(super) fn refusal(reason: Reason) -> Option<Outcome> {
-    let words = || format!("the broker refuses it: {}", explain(reason));
+    let description = || format!("the broker refuses it: {}", explain(reason));
     match reason {
-        Reason::NOT_AUTHORIZED | Reason::TOPIC_NAME_INVALID => Some(Outcome::Denied(words())),
-        Reason::PACKET_TOO_LARGE | Reason::PAYLOAD_FORMAT_INVALID => Some(Outcome::Unfit(words())),
+        Reason::NOT_AUTHORIZED | Reason::TOPIC_NAME_INVALID => Some(Outcome::Denied(description())),
+        Reason::PACKET_TOO_LARGE | Reason::PAYLOAD_FORMAT_INVALID => {
+            Some(Outcome::Unfit(description()))
+        }
         _ => None,
     }
 }
@@ -191,7 +193,7 @@ impl Evidence {
     pub(super) fn handle_ignored(
         &mut self,
         it: &mut Suspicion,
-        words: &str,
+        description: &str,
         now: Ms,
     ) -> Option<Outcome> {
         it.is_alone = true;
@@ -200,7 +202,7 @@ impl Evidence {
         let strikes_max = STRIKES_MAX - u8::from(it.is_between_passes());
         let is_due = it.is_probe || it.is_skipped || it.strikes >= strikes_max;
         (is_due && !self.grants_last_try(it, Cause::Unknown, now))
-            .then(|| it.outcome(Cause::Unknown, format!("again and again {words}")))
+            .then(|| it.outcome(Cause::Unknown, format!("again and again {description}")))
     }
 
     fn caution_ms(&self, now: Ms) -> Ms {
@@ -254,7 +256,7 @@ impl Evidence {
         &mut self,
         message: &mut Outgoing,
         close: &Close,
-        words: &str,
+        description: &str,
         now: Ms,
     ) -> (bool, Option<Outcome>) {
         let kind = message.kind();
@@ -277,7 +279,8 @@ impl Evidence {
         if !close.was_alone || it.closes < CLOSES_MAX {
             return (false, None);
         }
-        let reason = format!("it ends one connection after another, the last time with: {words}");
+        let reason =
+            format!("it ends one connection after another, the last time with: {description}");
         let outcome = if let Some(named) = close.reason.and_then(refusal) {
             named
         } else if it.is_probe {

@@ -31,7 +31,9 @@ impl Session {
         let was_too_slow = self.extend_keep_alive(connection, now);
         let (loss, outcome) = match end {
             End::Planned => (Loss::Expected, None),
-            End::Closed(words) if !was_too_slow => self.judge_close(connection, &words, now),
+            End::Closed(description) if !was_too_slow => {
+                self.judge_close(connection, &description, now)
+            }
             End::Ignored => (Loss::Expected, self.judge_ignored(now)),
             End::Closed(_) => self.blame_nobody(Loss::Closed),
             End::Dismissed(loss, _) => self.blame_nobody(loss),
@@ -96,7 +98,7 @@ impl Session {
     fn judge_close(
         &mut self,
         connection: &Connection,
-        words: &str,
+        description: &str,
         now: Ms,
     ) -> (Loss, Option<Outcome>) {
         self.window.suspect_all();
@@ -121,7 +123,7 @@ impl Session {
         let is_probe = oldest.message.suspicion.is_probe;
         let (is_strike, outcome) =
             self.evidence
-                .handle_close(&mut oldest.message, &close, words, now);
+                .handle_close(&mut oldest.message, &close, description, now);
         if is_strike || is_probe && outcome.is_some() {
             self.reconnect.excuse_closes();
             return (Loss::Expected, outcome);
@@ -130,10 +132,10 @@ impl Session {
     }
 
     fn judge_ignored(&mut self, now: Ms) -> Option<Outcome> {
-        let words = "no PUBACK came for 30 s, although pings were answered";
-        self.slow_down(words.to_owned(), now);
+        let description = "no PUBACK came for 30 s, although pings were answered";
+        self.slow_down(description.to_owned(), now);
         let oldest = self.window.oldest()?;
-        (self.evidence).handle_ignored(&mut oldest.message.suspicion, words, now)
+        (self.evidence).handle_ignored(&mut oldest.message.suspicion, description, now)
     }
 
     /// Sends postponed messages again after a pause, once all in flight are answered.

@@ -229,24 +229,24 @@ impl Session {
 
     pub(super) fn handle_disconnect(&mut self, reason: Reason, text: Option<String>, now: Ms) {
         let text = text.map(|text| format!(", {text}")).unwrap_or_default();
-        let words = format!("the broker disconnected: {}{text}", explain(reason));
+        let description = format!("the broker disconnected: {}{text}", explain(reason));
         self.connection
             .iter_mut()
             .for_each(|it| it.disconnected_by = Some(reason));
         let end = match reason {
-            Reason::TAKEN_OVER => End::Dismissed(Loss::TakenOver, words),
+            Reason::TAKEN_OVER => End::Dismissed(Loss::TakenOver, description),
             Reason::RATE_TOO_HIGH | Reason::QUOTA_EXCEEDED | Reason::SERVER_BUSY => {
                 self.slow_down(explain(reason), now);
-                End::Dismissed(Loss::Expected, words)
+                End::Dismissed(Loss::Expected, description)
             }
             Reason::RECEIVE_MAXIMUM_EXCEEDED => {
                 self.in_flight_max = (self.window.len() / 2).max(1);
-                End::Dismissed(Loss::Expected, words)
+                End::Dismissed(Loss::Expected, description)
             }
             // The broker is shutting down or has moved, or the keep-alive or maximum connect time
             // has expired.
-            Reason(0x8b | 0x8d | 0x9c | 0x9d | 0xa0) => End::Dismissed(Loss::Expected, words),
-            _ => End::Closed(words),
+            Reason(0x8b | 0x8d | 0x9c | 0x9d | 0xa0) => End::Dismissed(Loss::Expected, description),
+            _ => End::Closed(description),
         };
         self.end(end, now);
     }
@@ -323,13 +323,13 @@ impl Session {
             {
                 return;
             }
-            End::Closed(words) | End::Dismissed(_, words) => {
+            End::Closed(description) | End::Dismissed(_, description) => {
                 let stage = if phase == Phase::Connecting {
                     Stage::Protocol
                 } else {
                     Stage::Refused
                 };
-                self.error(stage, &format!("{words}, in answer to {awaited}"))
+                self.error(stage, &format!("{description}, in answer to {awaited}"))
             }
             _ => self.error(
                 Stage::Request,

@@ -155,9 +155,9 @@ impl Reconnect {
     /// Shows errors in the status until a connection works.
     pub(super) fn report(&mut self, errors: &[ConnectError], label: &Label, now: Ms) {
         let tries = self.failure.as_ref().map_or(0, |failure| failure.tries) + 1;
-        let words: Vec<_> = errors.iter().map(|error| error.describe(label)).collect();
+        let descriptions: Vec<_> = errors.iter().map(|error| error.describe(label)).collect();
         let failure = |first| Failure {
-            message: words.join("; "),
+            message: descriptions.join("; "),
             ..Failure::new(first, tries, label)
         };
         self.failure = errors.first().map(failure);

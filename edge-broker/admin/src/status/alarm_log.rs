@@ -25,7 +25,7 @@ type Key = (String, String);
 struct Raised {
     since_ms: i64,
     /// The message without its digits, which change all the time.
-    words: String,
+    without_digits: String,
     noted_at_ms: u64,
 }
 
@@ -44,16 +44,19 @@ impl AlarmLog {
         let mut lines = Vec::new();
         let mut before = std::mem::take(&mut self.raised);
         for alarm in alarms {
-            let words = words(&alarm.message);
+            let without_digits = without_digits(&alarm.message);
             let known = before.remove(&key(alarm));
-            if known.as_ref().is_none_or(|known| known.words != words) {
+            if known
+                .as_ref()
+                .is_none_or(|known| known.without_digits != without_digits)
+            {
                 lines.push(raised(alarm));
             }
             let (since_ms, noted_at_ms) =
                 known.map_or((alarm.since_ms, now_ms), |k| (k.since_ms, k.noted_at_ms));
             let raised = Raised {
                 since_ms,
-                words,
+                without_digits,
                 noted_at_ms,
             };
             self.raised.insert(key(alarm), raised);
@@ -72,7 +75,7 @@ fn key(alarm: &Alarm) -> Key {
     (alarm.code.clone(), alarm.about.clone())
 }
 
-fn words(message: &str) -> String {
+fn without_digits(message: &str) -> String {
     message.chars().filter(|c| !c.is_ascii_digit()).collect()
 }
 

@@ -16,7 +16,7 @@ const BACKLOG_MS_MIN: i64 = 600_000;
 const YEAR_S: u64 = 365 * 86_400;
 
 /// Returns the forecast as text, without a full stop.
-pub fn words(disk: &Disk) -> Option<String> {
+pub fn forecast_text(disk: &Disk) -> Option<String> {
     let comes_first = |retention_s: &u64| disk.room_s.is_none_or(|room_s| *retention_s <= room_s);
     match disk.retention_s.filter(comes_first) {
         Some(retention_s) => Some(format!(
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn the_forecast_names_what_comes_first() {
         let told = |room_s, retention_s| {
-            words(&Disk {
+            forecast_text(&Disk {
                 room_s,
                 retention_s,
                 ..Disk::default()

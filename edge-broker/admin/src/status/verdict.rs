@@ -207,7 +207,7 @@ fn link_down(report: &Report, alarm: &Alarm) -> String {
             waiting => format!("{} queued on disk", counted(waiting, "message")),
         });
     }
-    parts.extend(forecast::words(&report.disk));
+    parts.extend(forecast::forecast_text(&report.disk));
     let next_try = forward.and_then(|forward| forward.next_try_ms);
     parts.extend(next_try.map(|ms| format!("next try in {}", whole_seconds(ms))));
     full_stop(&parts.join("; "))

@@ -115,9 +115,9 @@ pub async fn bring_together(gateways: &[Gateway; 2], screen: &mut Screen) -> io:
 
 impl Gateway {
     /// Runs a subcommand of `edge-broker site`, and returns its output.
-    async fn command(&self, words: &[&str]) -> io::Result<String> {
+    async fn command(&self, arguments: &[&str]) -> io::Result<String> {
         let mut command = Command::new(std::env::current_exe()?);
-        command.arg("site").args(words);
+        command.arg("site").args(arguments);
         command.arg("--data").arg(self.spec.data());
         // Use a separate process group, so that Ctrl-C reaches only the demo.
         command.stdin(Stdio::null()).process_group(0);
@@ -126,7 +126,7 @@ impl Gateway {
             true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
             false => {
                 let why = String::from_utf8_lossy(&output.stderr);
-                Err(io::Error::other(format!("site {}: {why}", words[0])))
+                Err(io::Error::other(format!("site {}: {why}", arguments[0])))
             }
         }
     }

@@ -99,8 +99,11 @@ async fn create(
 fn partitions(client: &Client, asked: &CreatableTopic) -> Result<u32, ApiError> {
     let (count, factor) = (asked.num_partitions, i32::from(asked.replication_factor));
     if factor != DEFAULT && factor < 1 {
-        let words = format_args!("the replication factor must be 1 or more: {factor}");
-        return Err(ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, words));
+        let message = format_args!("the replication factor must be 1 or more: {factor}");
+        return Err(ApiError::new(
+            ErrorCode::INVALID_REPLICATION_FACTOR,
+            message,
+        ));
     }
     let mut brokers = asked.assignments.iter().map(|one| &one.broker_ids);
     brokers.try_for_each(|brokers| check_brokers(client, brokers))?;
@@ -109,8 +112,8 @@ fn partitions(client: &Client, asked: &CreatableTopic) -> Result<u32, ApiError> 
         (0, count) => count.max(0).cast_unsigned(),
         (listed, DEFAULT) => listed as u32,
         _ => {
-            let words = "give a number of partitions or their assignments, not both";
-            return Err(ApiError::new(ErrorCode::INVALID_REQUEST, words));
+            let message = "give a number of partitions or their assignments, not both";
+            return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
         }
     };
     check_partitions(count, 1)?;
@@ -126,8 +129,8 @@ pub(super) fn count_in(client: &Client, partitions: u32) -> Result<Permit, ApiEr
     if creating.used() <= partitions_left(client) {
         return Ok(counted);
     }
-    let words = format_args!("all topics together may have so many partitions: {PARTITIONS_MAX}");
-    Err(ApiError::new(ErrorCode::POLICY_VIOLATION, words))
+    let message = format_args!("all topics together may have so many partitions: {PARTITIONS_MAX}");
+    Err(ApiError::new(ErrorCode::POLICY_VIOLATION, message))
 }
 
 /// Runs an operation that adds partitions, holding the reservation until it finishes. The site
@@ -155,10 +158,13 @@ pub(super) fn partitions_left(client: &Client) -> usize {
 
 /// Checks that a manual replica assignment names exactly one known broker.
 pub(super) fn check_brokers(client: &Client, brokers: &[i32]) -> Result<(), ApiError> {
-    let words = format_args!("the site is one broker, and its id is {NODE}");
+    let message = format_args!("the site is one broker, and its id is {NODE}");
     match brokers {
         [id] if Cluster::of(client).has(*id) => Ok(()),
-        _ => Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, words)),
+        _ => Err(ApiError::new(
+            ErrorCode::INVALID_REPLICA_ASSIGNMENT,
+            message,
+        )),
     }
 }
 

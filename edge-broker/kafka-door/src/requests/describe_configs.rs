@@ -78,8 +78,8 @@ fn entries(client: &Client, asked: &DescribeConfigsResource) -> Result<Vec<Entry
             Ok(of_broker(client))
         }
         _ => {
-            let words = format_args!("only topics and broker {NODE} have settings");
-            Err(ApiError::new(ErrorCode::INVALID_REQUEST, words))
+            let message = format_args!("only topics and broker {NODE} have settings");
+            Err(ApiError::new(ErrorCode::INVALID_REQUEST, message))
         }
     }
 }

@@ -44,26 +44,26 @@ pub struct Proxy {
 pub(super) struct Refusal {
     pub cause: Cause,
     /// The message, phrased to follow "the proxy HOST:PORT".
-    pub words: String,
+    pub message: String,
 }
 
 impl Refusal {
-    pub fn unreachable(words: String) -> Self {
+    pub fn unreachable(message: String) -> Self {
         let cause = Cause::ProxyUnreachable;
-        Self { cause, words }
+        Self { cause, message }
     }
 
     pub fn login(why: &str) -> Self {
         Self {
             cause: Cause::ProxyLogin,
-            words: format!("refuses the login: {why}"),
+            message: format!("refuses the login: {why}"),
         }
     }
 
     fn denied(why: &str) -> Self {
         Self {
             cause: Cause::ProxyDenies,
-            words: format!("does not connect to this server: {why}"),
+            message: format!("does not connect to this server: {why}"),
         }
     }
 }

@@ -90,8 +90,8 @@ fn check_size(client: &Client, size: usize) -> Result<(), ApiError> {
     let what = "its request is too large; send less at once";
     let detail = format!("{size} bytes, and kafka.request_bytes_max is {bytes_max}");
     client.say(what, &detail);
-    let words = format_args!("the request is too large; send less at once: {detail}");
-    Err(ApiError::new(ErrorCode::MESSAGE_TOO_LARGE, words))
+    let message = format_args!("the request is too large; send less at once: {detail}");
+    Err(ApiError::new(ErrorCode::MESSAGE_TOO_LARGE, message))
 }
 
 fn malformed(what: impl Into<String>) -> Closed {
