@@ -48,7 +48,7 @@ pub(crate) async fn follow(hub: Arc<Hub>) {
     loop {
         for (client, what) in moves.next().await {
             let client_id = Bytes::from(client);
-            let was_awaited = hub.sessions.tell_awaited(&client_id);
+            let was_awaited = hub.sessions.wake_handover_waiter(&client_id);
             match (what, filter_of(&client_id)) {
                 (SessionMove::Taken | SessionMove::Adopted, Some(filter)) => {
                     let group = lock(&hub.sessions.groups).get(filter).cloned();
@@ -254,7 +254,7 @@ fn is_silent(hub: &Hub, gateway: u64) -> bool {
 async fn take_care(hub: Arc<Hub>, gone: u64) {
     // Wait for a round trip through the log, since this gateway may no longer be the leader. The
     // other gateway may come back in the meantime.
-    let _ = hub.sessions.say(Vec::new()).await;
+    let _ = hub.sessions.commit_changes(Vec::new()).await;
     if gone != 0 && !is_silent(&hub, gone) {
         return;
     }

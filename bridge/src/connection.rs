@@ -411,7 +411,7 @@ impl<S: Transport> Connection<S> {
         self.deliver_unstored();
         // Publishes that precede a DISCONNECT or an error are still stored.
         self.append_batches(now_ms)?;
-        self.say_refusals();
+        self.log_refusals();
         end.map(|()| progress)
     }
 
@@ -498,8 +498,9 @@ impl<S: Transport> Connection<S> {
             self.deliver_unstored();
         }
         let (hub, client_id) = (&self.hub, self.protocol.sender());
-        let can_be_told = publish.qos > QoS::AtMostOnce && self.protocol.version() == Version::V5;
-        if can_be_told && let Some(refused) = hub.retained.refusal(&publish) {
+        let has_reason_code =
+            publish.qos > QoS::AtMostOnce && self.protocol.version() == Version::V5;
+        if has_reason_code && let Some(refused) = hub.retained.refusal(&publish) {
             return self.refuse(now_ms, &publish, &refused);
         }
         let is_unstored =
@@ -660,7 +661,7 @@ impl<S: Transport> Connection<S> {
             Ok(appended) => appended.refused.first().map(|one| &one.why),
         };
         if let Some(refused) = first_refused {
-            self.say_refused(None, refused);
+            self.log_refused(None, refused);
         }
         let before = self.protocol.in_line();
         let is_refused = outcome.is_err();

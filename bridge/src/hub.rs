@@ -151,7 +151,7 @@ impl Hub {
         self.sessions.limits.set(mqtt);
         self.set_presence(&config);
         self.config.set(config);
-        self.clients.tell_news();
+        self.clients.notify_changed();
     }
 
     /// Submits a request. The site gets it with those of the other connections in this turn.

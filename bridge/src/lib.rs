@@ -277,7 +277,7 @@ async fn run_housekeeping(hub: Arc<Hub>) {
         let version_now = accounts.version();
         if version_now != version {
             version = version_now;
-            hub.clients.tell_news();
+            hub.clients.notify_changed();
         }
         hub.router.report_shed().await;
         hub.expiry.watch(&hub.monitor);

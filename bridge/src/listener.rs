@@ -134,7 +134,7 @@ pub(crate) fn let_in(
 fn refuse_early(hub: &Hub, peer: &Peer, violation: &Violation) {
     hub.monitor.counters.connections_refused.add(1);
     note_refusal(hub, peer, None, violation);
-    say(hub, peer, "connection", violation);
+    log_violation(hub, peer, "connection", violation);
 }
 
 /// Counts and logs a failed TLS handshake, WebSocket upgrade or HTTP request.
@@ -254,7 +254,7 @@ impl<S: Transport> PendingConnection<S> {
         self.hub.monitor.counters.protocol_errors.add(1);
         self.hub.monitor.counters.connections_refused.add(1);
         note_refusal(&self.hub, &self.peer, None, &refusal.violation);
-        self.say("connection", &refusal.violation);
+        self.log_violation("connection", &refusal.violation);
         if let Some(version) = refusal.version {
             refuse(&mut self.stream, version, refusal.violation.reason).await;
         }
@@ -279,7 +279,7 @@ impl<S: Transport> PendingConnection<S> {
                 None
             }
             Err(NoSlot::Full(violation)) => {
-                self.say_refused(&admitted.client_id, connect, &violation);
+                self.log_refused(&admitted.client_id, connect, &violation);
                 refuse(&mut self.stream, connect.version, violation.reason).await;
                 None
             }
@@ -419,7 +419,7 @@ impl<S: Transport> PendingConnection<S> {
             }
             Err(violation) => violation,
         };
-        self.say_refused(&connect.client_id, &connect, &violation);
+        self.log_refused(&connect.client_id, &connect, &violation);
         // Delay the refusal of a client that retries at once and fails again.
         let who = self.peer.address.ip().to_string();
         let hold_ms = self.hub.monitor.hold_ms(who.as_bytes());
@@ -446,18 +446,18 @@ impl<S: Transport> PendingConnection<S> {
     }
 
     /// Counts and logs a refusal, naming the client by its id and by its certificate or user name.
-    fn say_refused(&self, client_id: &Bytes, connect: &Connect, violation: &Violation) {
+    fn log_refused(&self, client_id: &Bytes, connect: &Connect, violation: &Violation) {
         self.hub.monitor.counters.connections_refused.add(1);
         note_refusal(&self.hub, &self.peer, Some(connect), violation);
         let certified = self.peer.identity.clone().map(Bytes::from);
         let user = certified.or_else(|| connect.user.clone());
         let user = user.map(|user| format!(" (user {})", name(&user)));
         let who = format!("client {}{}", name(client_id), user.unwrap_or_default());
-        self.say(&who, violation);
+        self.log_violation(&who, violation);
     }
 
-    fn say(&self, who: &str, violation: &Violation) {
-        say(&self.hub, &self.peer, who, violation);
+    fn log_violation(&self, who: &str, violation: &Violation) {
+        log_violation(&self.hub, &self.peer, who, violation);
     }
 }
 
@@ -471,7 +471,7 @@ fn note_refusal(hub: &Hub, peer: &Peer, connect: Option<&Connect>, reason: &dyn 
 }
 
 /// Logs a refusal at most once per address and `log.repeat_s`, and counts the limit that caused it.
-fn say(hub: &Hub, peer: &Peer, who: &str, violation: &Violation) {
+fn log_violation(hub: &Hub, peer: &Peer, who: &str, violation: &Violation) {
     if let Some(limit) = &violation.limit {
         hub.monitor.count_limit(limit.key, 1);
     }

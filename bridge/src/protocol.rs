@@ -345,7 +345,7 @@ impl Protocol {
         self.refusals.add(what, &publish.topic, Some(limit));
         let reason = match self.version {
             Version::V5 => Reason::NOT_AUTHORIZED,
-            _ if self.session.is_told_nothing() => Reason::SUCCESS,
+            _ if self.session.ignores_denials() => Reason::SUCCESS,
             _ => {
                 let what = "it published where it may not write";
                 return Step::Close(Close::refused(Reason::NOT_AUTHORIZED, what));

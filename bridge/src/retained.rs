@@ -146,7 +146,7 @@ impl Retained {
         index.pass(frame.index, frame.last_append);
         if !found.is_empty() {
             self.charge(&index);
-            self.tell_presence(&index);
+            self.notify_presence(&index);
         }
         let reached = index.frame;
         drop(index);
@@ -156,7 +156,7 @@ impl Retained {
         }
     }
 
-    fn tell_presence(&self, index: &RetainedIndex) {
+    fn notify_presence(&self, index: &RetainedIndex) {
         if !index.presence.is_empty() {
             // If the channel is full, a wake-up is already pending.
             let _ = self.presence_bell.0.try_send(());

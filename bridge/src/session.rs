@@ -274,7 +274,7 @@ impl SessionStore {
 
     /// Records in the log that a session is over, before its client is told that it has a new one.
     async fn store_end(&self, client_id: &Bytes) {
-        let stored = self.say(vec![(string(client_id), vec![ClientChange::Ended])]);
+        let stored = self.commit_changes(vec![(string(client_id), vec![ClientChange::Ended])]);
         let stored = door::within(END_TIMEOUT, stored).await;
         if !matches!(stored, Some(Ok(_))) && self.monitor.may_say(client_id, "session end") {
             let why = stored.and_then(Result::err).unwrap_or(Refused::Unknown);

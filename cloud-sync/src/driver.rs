@@ -169,7 +169,7 @@ pub(crate) struct Driver {
     topics: Option<Arc<TopicTable>>,
     progress: HashMap<TopicPartition, i64>,
     lost: Vec<(TopicPartition, u64)>,
-    link_told: Instant,
+    link_recorded_at: Instant,
     packer: Option<PackThread>,
     tasks: Vec<Task<()>>,
 }
@@ -207,7 +207,7 @@ pub(crate) fn prepare(
         topics: None,
         progress: HashMap::new(),
         lost: Vec::new(),
-        link_told: shared.started,
+        link_recorded_at: shared.started,
         packer: None,
         tasks: Vec::new(),
     };
@@ -271,7 +271,7 @@ impl Driver {
             {
                 self.shared.core().write_last_plans();
                 self.carry_out();
-                self.tell_link();
+                self.record_link_usage();
                 let _ = reply.try_send(());
                 return true;
             }

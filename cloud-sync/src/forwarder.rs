@@ -297,7 +297,7 @@ impl Forwarder {
     }
 
     /// Emits a note about a partition.
-    fn tell(&mut self, tp: TopicPartition, note: PartitionNote) {
+    fn emit_note(&mut self, tp: TopicPartition, note: PartitionNote) {
         let topic = self.topics.get(&tp.topic).map(|t| t.local.name.clone());
         let note = Note::Partition(topic.unwrap_or_default(), tp.partition, note);
         self.outputs.push_back(Output::Note(note));

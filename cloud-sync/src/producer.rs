@@ -397,14 +397,14 @@ impl Wire<'_> {
     /// write or from the previous response.
     async fn watch(&self, limit: Duration) -> io::Error {
         let mut idle_timer = IdleTimer::new(self.traffic.moved_bytes(), Instant::now());
-        let mut told = 0;
+        let mut reported = 0;
         loop {
             smol::Timer::after(POLL_INTERVAL).await;
             // Load this before checking the socket, because a request written later may still be in
             // its buffer.
             let written = self.written.load(Ordering::Relaxed);
-            if written > told && self.traffic.has_left() {
-                told = written;
+            if written > reported && self.traffic.has_left() {
+                reported = written;
                 let _ = self.events.send(Event::Left(self.link, written)).await;
             }
             if idle_timer.quiet_on(&self.traffic, Instant::now()) >= limit {

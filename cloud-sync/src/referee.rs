@@ -182,8 +182,8 @@ impl Seat {
         let mut taken = self.take(cache).await?;
         self.line(&cache.table)?;
         let leader = &mut taken.brokers.leader.connection;
-        let told = control::settings(leader, &[TOPIC.into()], &[POLICY]).await?;
-        let policy = told.get(TOPIC).and_then(|it| it.get(POLICY));
+        let topic_settings = control::settings(leader, &[TOPIC.into()], &[POLICY]).await?;
+        let policy = topic_settings.get(TOPIC).and_then(|it| it.get(POLICY));
         check_policy(policy.map(String::as_str))?;
         taken.begin().await?;
         taken.producer.abort().await?;

@@ -115,10 +115,10 @@ impl StatusTopic {
     }
 
     /// Reads the topic from its start, and then follows it until something fails.
-    pub async fn follow(&self, tell: impl FnMut(StatusEvent<'_>)) -> TopicFailure {
+    pub async fn follow(&self, on_event: impl FnMut(StatusEvent<'_>)) -> TopicFailure {
         match self.topic.connect().await {
             Ok((mut leader, partition)) => {
-                let Err(error) = read(&mut leader, &partition, tell).await;
+                let Err(error) = read(&mut leader, &partition, on_event).await;
                 self.topic.failure(error)
             }
             Err(failure) => failure,
@@ -129,17 +129,17 @@ impl StatusTopic {
 async fn read(
     leader: &mut Connection,
     partition: &Partition,
-    mut tell: impl FnMut(StatusEvent<'_>),
+    mut on_event: impl FnMut(StatusEvent<'_>),
 ) -> Result<Infallible, CallError> {
     let mut next = fetch::offset(leader, partition, FIRST).await?;
     let end = fetch::offset(leader, partition, END).await?;
     loop {
-        tell(StatusEvent::Behind((end - next).max(0) as u64));
+        on_event(StatusEvent::Behind((end - next).max(0) as u64));
         let fetched = fetch::poll(leader, partition, next, FETCH_BYTES_MAX, FETCH_WAIT).await?;
         for batch in &fetched.batches {
             let unpacked = Unpacked::new(batch, next);
             let records = unpacked.records().filter_map(|(_, record)| record.ok());
-            records.for_each(|record| tell(StatusEvent::Record(record)));
+            records.for_each(|record| on_event(StatusEvent::Record(record)));
         }
         next = fetched.next;
     }

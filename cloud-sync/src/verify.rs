@@ -122,8 +122,8 @@ impl Drop for LinkMeter {
 
 /// Reports progress at most once per `PROGRESS_EVERY`.
 struct Pacer<'a> {
-    tell: &'a (dyn Fn(Progress) + Sync),
-    told_at: Instant,
+    on_progress: &'a (dyn Fn(Progress) + Sync),
+    reported_at: Instant,
     /// The number of offsets at central in the partitions that are finished.
     done: i64,
     /// The number of offsets at central in all partitions of the run.
@@ -131,10 +131,10 @@ struct Pacer<'a> {
 }
 
 impl<'a> Pacer<'a> {
-    fn new(tell: &'a (dyn Fn(Progress) + Sync)) -> Self {
+    fn new(on_progress: &'a (dyn Fn(Progress) + Sync)) -> Self {
         Self {
-            tell,
-            told_at: Instant::now(),
+            on_progress,
+            reported_at: Instant::now(),
             done: 0,
             total: 0,
         }
@@ -143,16 +143,16 @@ impl<'a> Pacer<'a> {
     /// Reports an estimate of how much will be read.
     fn announce(&mut self, jobs: &[&Job]) {
         self.total = jobs.iter().map(|job| job.central_offsets()).sum();
-        (self.tell)(Progress::Estimated {
+        (self.on_progress)(Progress::Estimated {
             records: self.total as u64,
             bytes: jobs.iter().map(|job| job.estimated_bytes()).sum(),
         });
     }
 
     fn offer(&mut self, progress: Progress) {
-        if self.told_at.elapsed() >= PROGRESS_EVERY {
-            self.told_at = Instant::now();
-            (self.tell)(progress);
+        if self.reported_at.elapsed() >= PROGRESS_EVERY {
+            self.reported_at = Instant::now();
+            (self.on_progress)(progress);
         }
     }
 

@@ -289,7 +289,7 @@ impl Session {
     pub fn deny(&mut self, reason: Denial) {
         self.attempt = None;
         self.held.clear();
-        self.say(&Down::Denied(reason));
+        self.send_packet(&Down::Denied(reason));
     }
 
     /// Records that all messages below `to` have reached `level`. `is_final` means that no higher
@@ -298,7 +298,8 @@ impl Session {
         if let Some(open) = &mut self.open {
             open.note_stored(to, level, is_final);
             let acks = open.settle();
-            acks.into_iter().for_each(|ack| self.say(&Down::Ack(ack)));
+            acks.into_iter()
+                .for_each(|ack| self.send_packet(&Down::Ack(ack)));
         }
     }
 
@@ -309,7 +310,7 @@ impl Session {
             .as_mut()
             .and_then(|open| open.note_central(to, self.now_ms));
         if let Some(pong) = pong {
-            self.say(&Down::Pong(pong));
+            self.send_packet(&Down::Pong(pong));
         }
     }
 
@@ -317,7 +318,7 @@ impl Session {
     pub fn handle_refused(&mut self, number: u64, reason: Refusal) {
         if let Some(open) = &mut self.open {
             open.note_refused(number, reason);
-            self.say(&Down::Refused {
+            self.send_packet(&Down::Refused {
                 number: number as u8,
                 reason,
             });
@@ -429,7 +430,7 @@ impl Session {
             let Waiting {
                 id, topic, payload, ..
             } = &command;
-            self.say(&Down::Command {
+            self.send_packet(&Down::Command {
                 id: *id,
                 topic: topic.as_bytes(),
                 payload,
@@ -441,7 +442,7 @@ impl Session {
     }
 
     /// Encodes a packet and appends it to the output buffer.
-    fn say(&mut self, packet: &Down<'_>) {
+    fn send_packet(&mut self, packet: &Down<'_>) {
         if self.out.len() > OUT_BYTES_MAX {
             return;
         }

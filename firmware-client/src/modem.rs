@@ -130,7 +130,7 @@ impl<'a> Modem<'a> {
         match (heard, self.step) {
             (Heard::Data(byte), _) => client.receive(&[*byte], now_ms),
             (Heard::Prompt, Step::Asking(len)) => {
-                say(
+                write_pieces(
                     uart,
                     &[client.transmit(now_ms).get(..len).unwrap_or_default()],
                 )?;
@@ -170,13 +170,13 @@ impl<'a> Modem<'a> {
             self.data = 0;
             self.line.clear();
             self.wait(Step::Closing, now_ms + ANSWER_MS);
-            say(uart, &[b"AT+QICLOSE=0\r"])?;
+            write_pieces(uart, &[b"AT+QICLOSE=0\r"])?;
         }
         if self.step == Step::Open {
             let len = client.transmit(now_ms).len();
             if len > 0 {
                 self.wait(Step::Asking(len), now_ms + ANSWER_MS);
-                say(uart, &[b"AT+QISEND=0,", digits(len).text(), b"\r"])?;
+                write_pieces(uart, &[b"AT+QISEND=0,", digits(len).text(), b"\r"])?;
             }
         }
         Ok(())
@@ -217,7 +217,7 @@ impl<'a> Modem<'a> {
                 self.wait(Step::Opening, now_ms + OPEN_MS);
                 let port = digits(self.port.into());
                 let host = self.host.as_bytes();
-                say(
+                write_pieces(
                     uart,
                     &[
                         b"AT+QIOPEN=1,0,\"TCP\",\"",
@@ -277,7 +277,7 @@ impl<'a> Modem<'a> {
 }
 
 /// Writes all pieces. If the UART accepts no bytes, it gives up, and the step later times out.
-fn say<U: Write>(uart: &mut U, pieces: &[&[u8]]) -> Result<(), U::Error> {
+fn write_pieces<U: Write>(uart: &mut U, pieces: &[&[u8]]) -> Result<(), U::Error> {
     for piece in pieces {
         let mut rest = *piece;
         while !rest.is_empty() {

@@ -122,7 +122,7 @@ impl Arrival<'_> {
             }
         };
         within(HAND_OVER_MAX, or(given, in_vain)).await;
-        hub.sessions.tell_awaited(client_id);
+        hub.sessions.wake_handover_waiter(client_id);
     }
 
     /// Claims the session, and prepares the in-memory copy that the client will resume or replace.

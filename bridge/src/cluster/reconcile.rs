@@ -64,7 +64,7 @@ pub(super) async fn check_now(hub: &Arc<Hub>, clients: &[Bytes]) {
 /// Waits until the log contains everything that this gateway has submitted so far.
 async fn await_log(hub: &Hub) {
     // Without a leader the request would only go to the spool.
-    while !hub.sessions.has_leader() || hub.sessions.say(Vec::new()).await.is_err() {
+    while !hub.sessions.has_leader() || hub.sessions.commit_changes(Vec::new()).await.is_err() {
         smol::Timer::after(RETRY).await;
     }
 }

@@ -445,12 +445,13 @@ impl Batch {
         let in_line = || InLine::new(&hub.sequencer.order, hub.monitor.now_ms());
         let in_line = self.sent.in_line.get_or_insert_with(in_line);
         in_line.add(*slot);
-        let is_told = protocol.wants_positions();
+        let reports_position = protocol.wants_positions();
         let queued = Queued {
             append: self.number(protocol),
             item: self.request.items.len(),
             apart,
-            destination: is_told.then(|| (target.topic.name.clone(), target.partition.partition)),
+            destination: reports_position
+                .then(|| (target.topic.name.clone(), target.partition.partition)),
         };
         if target.ack > AckLevel::Disk {
             let goal = self.sent.goal.get_or_insert_with(|| hub.site.goal().into());

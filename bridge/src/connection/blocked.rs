@@ -176,7 +176,7 @@ impl<S: Transport> Connection<S> {
             }
             Err(TopicError::Refused(refused)) => self.refuse(now_ms, &publish, &refused),
             Err(error) => {
-                self.say_refused(Some(&publish), &error);
+                self.log_refused(Some(&publish), &error);
                 self.refuse(now_ms, &publish, &Refused::UnknownTopic)
             }
         }
@@ -184,7 +184,7 @@ impl<S: Transport> Connection<S> {
 
     /// Refuses one publish that never became part of an append.
     pub(super) fn refuse(&mut self, now_ms: u64, publish: &Publish, refused: &Refused) -> Polled {
-        self.say_refused(Some(publish), refused);
+        self.log_refused(Some(publish), refused);
         if publish.qos == QoS::AtMostOnce {
             let client_id = self.protocol.sender();
             if publish.retain {

@@ -24,8 +24,8 @@ impl<S: Transport> Connection<S> {
     /// Sends the last packets, and then cleans up after the connection.
     pub(super) async fn end(mut self: Box<Self>, close: Close) {
         // Refusals have not been logged yet if no packet followed the CONNECT.
-        self.say_refusals();
-        self.say_close(&close);
+        self.log_refusals();
+        self.log_close(&close);
         if let Some(online) = &mut self.online {
             online.reason = offline_reason(&close);
         }

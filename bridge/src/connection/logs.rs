@@ -22,7 +22,7 @@ impl<S: Transport> Connection<S> {
     }
 
     /// Logs and counts the refusals that did not close the connection.
-    pub(super) fn say_refusals(&mut self) {
+    pub(super) fn log_refusals(&mut self) {
         for refusal in self.protocol.take_refusals() {
             if let Some(limit) = &refusal.limit {
                 self.hub.monitor.count_limit(limit.key, refusal.count);
@@ -42,7 +42,7 @@ impl<S: Transport> Connection<S> {
     }
 
     /// Logs a refusal. `publish` is the first refused message, if that is known.
-    pub(super) fn say_refused(&self, publish: Option<&Publish>, why: &impl fmt::Display) {
+    pub(super) fn log_refused(&self, publish: Option<&Publish>, why: &impl fmt::Display) {
         if self.may_say("refused") {
             let to = publish.map(|publish| format!(" to {}", name(&publish.topic)));
             let (client, to) = (self.name(), to.unwrap_or_default());
@@ -62,7 +62,7 @@ impl<S: Transport> Connection<S> {
         self.hub.monitor.departures.note(departure);
     }
 
-    pub(super) fn say_close(&self, close: &Close) {
+    pub(super) fn log_close(&self, close: &Close) {
         // Answered HTTP requests would push all other clients off the list.
         if self.protocol.sender.is_none() || close.cause != Cause::Client {
             self.note_departure(close);

@@ -68,7 +68,7 @@ impl PendingConnection<Stream> {
                 Err(violation) => violation,
             },
         };
-        self.say_refused(&admitted.sender?, &admitted.connect, &violation);
+        self.log_refused(&admitted.sender?, &admitted.connect, &violation);
         send(&mut self.stream, violation.into()).await
     }
 

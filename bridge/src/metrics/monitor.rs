@@ -15,7 +15,7 @@ pub(crate) struct Monitor {
     pub(crate) counters: Counters,
     pub(crate) departures: Departures,
     penalties: Mutex<Penalties>,
-    said: Mutex<SaidLately>,
+    log_throttle: Mutex<SaidLately>,
     started: Instant,
 }
 
@@ -25,7 +25,7 @@ impl Monitor {
             counters: Counters::default(),
             departures: Departures::default(),
             penalties: Mutex::new(Penalties::new(config.mqtt.hold_s_max * 1000)),
-            said: Mutex::new(SaidLately::new(config.log_repeat_s * 1000)),
+            log_throttle: Mutex::new(SaidLately::new(config.log_repeat_s * 1000)),
             started: Instant::now(),
         }
     }
@@ -33,7 +33,7 @@ impl Monitor {
     /// Applies a reloaded configuration.
     pub(crate) fn set_config(&self, config: &BridgeConfig) {
         lock(&self.penalties).set_hold_ms_max(config.mqtt.hold_s_max * 1000);
-        lock(&self.said).set_repeat_ms(config.log_repeat_s * 1000);
+        lock(&self.log_throttle).set_repeat_ms(config.log_repeat_s * 1000);
     }
 
     /// Milliseconds of monotonic time.
@@ -49,7 +49,7 @@ impl Monitor {
     /// Whether this message may be logged for the client now, which it may not if it was logged
     /// recently.
     pub(crate) fn may_say(&self, client_id: &[u8], what: &'static str) -> bool {
-        lock(&self.said).may_say(self.now_ms(), client_id, what)
+        lock(&self.log_throttle).may_say(self.now_ms(), client_id, what)
     }
 
     /// Records another refusal of a client, and returns how long to delay it as a penalty for

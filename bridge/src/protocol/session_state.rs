@@ -218,7 +218,7 @@ impl Session {
 
     /// Whether its client may subscribe to a filter.
     pub(crate) fn may_subscribe(&self, filter: &[u8]) -> bool {
-        self.is_told_nothing() || self.allows(Action::Read, Resource::Filter(filter))
+        self.ignores_denials() || self.allows(Action::Read, Resource::Filter(filter))
     }
 
     #[inline(always)]
@@ -237,7 +237,7 @@ impl Session {
     }
 
     /// Whether unauthorised requests are silently ignored instead of refused.
-    pub(crate) fn is_told_nothing(&self) -> bool {
+    pub(crate) fn ignores_denials(&self) -> bool {
         self.access
             .as_ref()
             .is_some_and(|access| access.are_silent())

@@ -33,8 +33,11 @@ pub(crate) async fn run(hub: Arc<Hub>) {
     let mut has_spooled = false;
     loop {
         if has_spooled && hub.sessions.has_leader() {
-            let said = hub.sessions.while_led(hub.sessions.say(Vec::new())).await;
-            has_spooled = said != Some(Ok(()));
+            let synced = hub
+                .sessions
+                .while_led(hub.sessions.commit_changes(Vec::new()))
+                .await;
+            has_spooled = synced != Some(Ok(()));
             if !has_spooled {
                 settle(&hub).await;
             }

@@ -69,7 +69,7 @@ impl Retained {
                 reader.read(offsets, READ_BYTES_MAX)
             };
             read_missing(&self.index, &read).await;
-            self.tell_presence(&self.index());
+            self.notify_presence(&self.index());
         }
     }
 }

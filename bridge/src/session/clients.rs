@@ -76,7 +76,7 @@ pub(crate) struct SignalSlot {
 }
 
 impl SignalSlot {
-    fn tell(&self, signal: Signal) {
+    fn notify(&self, signal: Signal) {
         let waker = {
             let (heard, waker) = &mut *lock(&self.signal);
             heard.get_or_insert(signal);
@@ -86,7 +86,7 @@ impl SignalSlot {
     }
 
     /// Wakes the connection, so that it checks for changes to its rights, settings or claim.
-    pub(crate) fn tell_news(&self) {
+    pub(crate) fn notify_changed(&self) {
         let waker = lock(&self.signal).1.take();
         waker.into_iter().for_each(Waker::wake);
     }
@@ -264,7 +264,7 @@ impl Clients {
             self.monitor.counters.taken_over.add(1);
             takeovers = older.takeovers;
             rival = takeovers.note(self.monitor.now_ms()).then_some(older.peer);
-            older.signal_slot.tell(Signal::TakenOver);
+            older.signal_slot.notify(Signal::TakenOver);
             // If the older connection itself waits for one before it, it gives way at once, and the
             // new one waits in its place. Example: connection 1 is storing its last messages, and 2
             // waits for it. When 3 comes, 2 ends at once, and 3 waits for 1.
@@ -369,7 +369,7 @@ impl Clients {
         if let Some(most) = most.filter(|client| held(client) > 0) {
             let due_ms = now_ms + RELIEF_MS;
             self.relief_due_ms.store(due_ms, Ordering::Relaxed);
-            most.signal_slot.tell(Signal::HoldsMost);
+            most.signal_slot.notify(Signal::HoldsMost);
         }
     }
 
@@ -392,7 +392,7 @@ impl Clients {
         if signal != Signal::Outdated {
             self.monitor.counters.taken_over.add(1);
         }
-        client.signal_slot.tell(signal);
+        client.signal_slot.notify(signal);
         Some(client.ended.clone())
     }
 
@@ -404,7 +404,7 @@ impl Clients {
                 .signal_slot
                 .is_confirmed
                 .store(true, Ordering::Release);
-            client.signal_slot.tell_news();
+            client.signal_slot.notify_changed();
         }
     }
 
@@ -444,18 +444,18 @@ impl Clients {
     }
 
     /// Tells every connection that rights or settings have changed.
-    pub(crate) fn tell_news(&self) {
+    pub(crate) fn notify_changed(&self) {
         let clients = lock(&self.connected);
         clients
             .values()
-            .for_each(|client| client.signal_slot.tell_news());
+            .for_each(|client| client.signal_slot.notify_changed());
     }
 
     /// Tells every connection to end.
     pub(crate) fn stop(&self) {
         self.is_stopping.store(true, Ordering::SeqCst);
         for client in lock(&self.connected).values() {
-            client.signal_slot.tell(Signal::Stop);
+            client.signal_slot.notify(Signal::Stop);
         }
     }
 }

@@ -116,14 +116,14 @@ impl SessionStore {
 
     /// Submits changes of sessions, and waits until the log has them. Without changes, waits for
     /// all that were submitted before.
-    pub(crate) async fn say(
+    pub(crate) async fn commit_changes(
         &self,
         client_changes: Vec<(String, Vec<ClientChange>)>,
     ) -> Result<(), Refused> {
         self.propose(client_changes, true).await?.await.map(drop)
     }
 
-    /// Like `say`, but does not wait for the commit. Unlike `note_client`, it stays ordered after
+    /// Like `commit_changes`, but does not wait for the commit. Unlike `note_client`, it stays ordered after
     /// earlier requests.
     pub(super) async fn tell(
         &self,
@@ -164,13 +164,14 @@ impl SessionStore {
     ) -> Result<(), Refused> {
         let (tell, told) = bounded(1);
         lock(&self.awaited).insert(client_id.clone(), tell);
-        self.say(vec![(string(client_id), vec![request])]).await?;
+        self.commit_changes(vec![(string(client_id), vec![request])])
+            .await?;
         told.recv().await.map_err(|_| Refused::Unknown)
     }
 
     /// Wakes the task that waits for this session's handover, whether or not that succeeded.
     /// Returns false if no task was waiting.
-    pub(crate) fn tell_awaited(&self, client_id: &Bytes) -> bool {
+    pub(crate) fn wake_handover_waiter(&self, client_id: &Bytes) -> bool {
         let awaited = lock(&self.awaited).remove(client_id);
         awaited.is_some_and(|tell| tell.try_send(()).is_ok())
     }
@@ -229,7 +230,7 @@ impl SessionStore {
         let mut adopted = Vec::new();
         for some in client_changes.chunks(MOVED_AT_ONCE) {
             // Continue after an error, because the log may have stored the changes anyway.
-            let _ = self.say(some.to_vec()).await;
+            let _ = self.commit_changes(some.to_vec()).await;
             let clients = some.iter().filter(|(client, _)| !is_group(client));
             adopted.extend(clients.map(|(client, _)| Bytes::from(client.clone())));
         }

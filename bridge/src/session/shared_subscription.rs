@@ -182,7 +182,7 @@ impl SessionStore {
     async fn claim_in_log(&self, group: &Group) -> Option<Option<Checkpoint>> {
         let (name, since) = (string(&group.mailbox.client_id), Some(group.begins));
         // This gateway may have just released the group, so wait until the log reflects that.
-        self.say(Vec::new()).await.ok()?;
+        self.commit_changes(Vec::new()).await.ok()?;
         loop {
             let claim = match self.stored_group(group).await.ok()? {
                 None => ClientChange::Kept(u32::MAX),
@@ -200,7 +200,9 @@ impl SessionStore {
                 }
                 Some(_) => return None,
             };
-            self.say(vec![(name.clone(), vec![claim])]).await.ok()?;
+            self.commit_changes(vec![(name.clone(), vec![claim])])
+                .await
+                .ok()?;
         }
     }
 

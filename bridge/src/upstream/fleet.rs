@@ -33,13 +33,15 @@ pub enum StatusMessage<'a> {
 pub async fn follow_status(
     config: &UpstreamConfig,
     uplink_name: &str,
-    mut tell: impl FnMut(StatusMessage<'_>),
+    mut on_event: impl FnMut(StatusMessage<'_>),
 ) -> uplink::released::ConnectError {
-    let tell = |message: StatusMessage<'_>| match message {
+    let on_event = |message: StatusMessage<'_>| match message {
         StatusMessage::Retained => {}
-        message => tell(message),
+        message => on_event(message),
     };
-    follow_sites(config, uplink_name, &[], tell).await.into()
+    follow_sites(config, uplink_name, &[], on_event)
+        .await
+        .into()
 }
 
 /// Like `follow_status`, but also asks for the retained records of these sites by name.
@@ -48,7 +50,7 @@ pub async fn follow_sites(
     config: &UpstreamConfig,
     uplink_name: &str,
     sites: &[String],
-    mut tell: impl FnMut(StatusMessage<'_>),
+    mut on_event: impl FnMut(StatusMessage<'_>),
 ) -> ConnectError {
     // Do not connect as a bridge, because new records would then carry the retain flag too.
     let mut config = config.clone();
@@ -56,7 +58,7 @@ pub async fn follow_sites(
     let settings = Settings::new(config, uplink_name, "fleet");
     let mut error = ConnectError::new(Stage::Dns, "", "no broker is named");
     for endpoint in Endpoint::all(&settings, &Arc::default()) {
-        let Err(failed) = follow(&settings, &endpoint, sites, &mut tell).await;
+        let Err(failed) = follow(&settings, &endpoint, sites, &mut on_event).await;
         error = failed;
     }
     error
@@ -66,7 +68,7 @@ async fn follow(
     settings: &Settings,
     endpoint: &Endpoint,
     sites: &[String],
-    tell: &mut impl FnMut(StatusMessage<'_>),
+    on_event: &mut impl FnMut(StatusMessage<'_>),
 ) -> Result<Infallible, ConnectError> {
     let client_id = format!("{}-{:08x}", settings.client_id, fastrand::u32(..));
     let (mut probe, _) = Probe::connect(settings, endpoint, &client_id, true).await?;
@@ -82,7 +84,7 @@ async fn follow(
     loop {
         let mut to_send = BytesMut::new();
         if reading.poll(&mut to_send, now()) {
-            tell(StatusMessage::Complete);
+            on_event(StatusMessage::Complete);
         }
         if pinged.elapsed() >= interval {
             pinged = Instant::now();
@@ -98,9 +100,9 @@ async fn follow(
         heard = Instant::now();
         if let ServerPacket::Publish(record) = &packet {
             if record.retain {
-                tell(StatusMessage::Retained);
+                on_event(StatusMessage::Retained);
             }
-            tell(StatusMessage::Record(&record.topic, &record.payload));
+            on_event(StatusMessage::Record(&record.topic, &record.payload));
         }
         let handled = reading.handle_packet(&packet, now());
         handled.map_err(|code| probe.error(Stage::Refused, explain(code)))?;

@@ -120,7 +120,7 @@ pub(super) struct Session {
     /// The last checkpoint that was passed to the driver.
     checkpoint: Checkpoint,
     outputs: VecDeque<Output>,
-    said: SaidLately,
+    recent_warnings: SaidLately,
     /// PUBLISH packets that were written.
     published: u64,
     is_stopping: bool,
@@ -173,7 +173,7 @@ impl Session {
             served,
             checkpoint,
             outputs: VecDeque::new(),
-            said: SaidLately::new(LOG_REPEAT_MS),
+            recent_warnings: SaidLately::new(LOG_REPEAT_MS),
             published: 0,
             is_stopping: false,
             settings,
@@ -441,7 +441,7 @@ impl Session {
 
     /// Logs a warning, unless one of its kind was logged lately.
     fn warn(&mut self, kind: &'static str, now: Ms, description: impl FnOnce() -> String) {
-        if self.said.may_say(now, b"", kind) {
+        if self.recent_warnings.may_say(now, b"", kind) {
             log::warn!("uplink {}: {}", self.settings.label.name(), description());
         }
     }

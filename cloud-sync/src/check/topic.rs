@@ -167,10 +167,12 @@ impl<'a> TopicCheck<'a> {
                 self.add(Outcome::Failed, detail, &[&grant, &format!("or: {create}")]);
             }
             code => {
-                let said = answer.error_message.as_ref();
-                let said = said.map(|text| format!(": {text}")).unwrap_or_default();
+                let error_text = answer.error_message.as_ref();
+                let error_text = error_text
+                    .map(|text| format!(": {text}"))
+                    .unwrap_or_default();
                 let detail = format!("central does not have it, and refuses to create it: {code}");
-                self.add(Outcome::Failed, &(detail + &said), &[&create]);
+                self.add(Outcome::Failed, &(detail + &error_text), &[&create]);
             }
         }
     }

@@ -136,11 +136,11 @@ async fn exchange(to: &mut Connection, token: Bytes) -> Result<Bytes, ConnectErr
     let sent_at = Instant::now();
     let answer = to.ask(version, &request).await.map_err(closed)?;
     if answer.error_code != 0 {
-        let said = answer
+        let error_text = answer
             .error_message
             .map(|text| format!(": {text}"))
             .unwrap_or_default();
-        let reason = format!("{}{said}", ErrorCode(answer.error_code));
+        let reason = format!("{}{error_text}", ErrorCode(answer.error_code));
         return Err(ConnectError::new(Stage::Sasl, &to.address, reason));
     }
     if answer.session_lifetime_ms > 0 {

@@ -25,8 +25,8 @@ pub(crate) async fn limits(
     topics: &[String],
 ) -> Result<Vec<(String, Option<TopicLimits>)>, ConnectError> {
     let keys = [BYTES, RETENTION, POLICY, TIMESTAMP_TYPE, OF_EDGE_BROKER];
-    let told = settings(to, topics, &keys).await?;
-    let of = |name: &String| (name.clone(), told.get(name).and_then(limits_in));
+    let reported = settings(to, topics, &keys).await?;
+    let of = |name: &String| (name.clone(), reported.get(name).and_then(limits_in));
     Ok(topics.iter().map(of).collect())
 }
 
@@ -60,7 +60,7 @@ pub(crate) async fn settings(
     });
     let request = DescribeConfigsRequest::default().with_resources(resources.collect());
     let results = to.call(version, &request).await?.results.into_iter();
-    let told = results.map(|result| {
+    let reported = results.map(|result| {
         let name = result.resource_name.to_string();
         if result.error_code != 0 {
             let code = ErrorCode(result.error_code);
@@ -70,7 +70,7 @@ pub(crate) async fn settings(
         let settings = configs.filter_map(|it| Some((it.name.to_string(), it.value?.to_string())));
         (name, settings.collect())
     });
-    Ok(told.collect())
+    Ok(reported.collect())
 }
 
 #[cfg(test)]

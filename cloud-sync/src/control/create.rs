@@ -190,7 +190,7 @@ fn overrides(topic: &NewTopic, defaults: &Settings) -> Vec<(&'static str, String
     let Some(Accepts { bytes, ahead_ms }) = topic.accepts else {
         return Vec::new();
     };
-    let told = |key: &str| defaults.get(key).and_then(|text| text.parse::<i64>().ok());
+    let reported = |key: &str| defaults.get(key).and_then(|text| text.parse::<i64>().ok());
     // Each entry has the key, the required value, and the value assumed if central reports none. A
     // backlog can be arbitrarily old, so past timestamps must not be limited at all.
     let needs = [
@@ -202,7 +202,7 @@ fn overrides(topic: &NewTopic, defaults: &Settings) -> Vec<(&'static str, String
     ];
     let raised = needs
         .into_iter()
-        .filter(|&(key, needed, assumed)| told(key).unwrap_or(assumed) < needed)
+        .filter(|&(key, needed, assumed)| reported(key).unwrap_or(assumed) < needed)
         .map(|(key, needed, _)| (key, needed.to_string()));
     // A compacted topic refuses records without a key.
     let policy = defaults.get("cleanup.policy");

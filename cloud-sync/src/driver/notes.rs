@@ -5,7 +5,7 @@ use uplink::Label;
 use crate::forwarder::types::{Note, PartitionNote};
 
 /// Logs a note, with the remedy where there is one.
-pub(super) fn say(label: &Label, note: &Note) {
+pub(super) fn log_note(label: &Label, note: &Note) {
     match note {
         Note::Parked {
             topic,
@@ -67,13 +67,13 @@ pub(super) fn say(label: &Label, note: &Note) {
             );
         }
         Note::Partition(topic, at, note) => {
-            say_of_partition(label, &format!("{topic}[{at}]"), note)
+            log_partition_note(label, &format!("{topic}[{at}]"), note)
         }
     }
 }
 
-/// Like `say`, but for the notes about records of one partition.
-fn say_of_partition(label: &Label, partition: &str, note: &PartitionNote) {
+/// Like `log_note`, but for the notes about records of one partition.
+fn log_partition_note(label: &Label, partition: &str, note: &PartitionNote) {
     match note {
         PartitionNote::Found(offsets) => log::info!(
             "{partition}: offsets {} to {} were found at {} and are not sent again",

@@ -72,7 +72,7 @@ impl Driver {
         self.packer = PackThread::start(self.config.compression).ok();
         let mut watch = self.cursor.watch();
         self.take_changes(watch.take());
-        self.spawn(tell_changes(watch, self.events.clone()));
+        self.spawn(send_changes(watch, self.events.clone()));
     }
 
     /// Counts the batches of an unreadable plan as possible duplicates. They are sent again
@@ -158,7 +158,7 @@ fn stored(plan: &Plan) -> Option<PartitionPlan> {
 }
 
 /// Sends committed changes to the main loop, at most once per `SCAN_PAUSE`.
-async fn tell_changes(mut watch: CursorWatch, events: Sender<Event>) {
+async fn send_changes(mut watch: CursorWatch, events: Sender<Event>) {
     loop {
         watch.changed().await;
         if events.send(Event::Committed(watch.take())).await.is_err() {

@@ -13,7 +13,7 @@ use edge_site::{LossCause, OnDamage, ReadError, RecordBatch, Site, TopicPartitio
 use smol::channel::bounded;
 use uplink::dead_letter;
 
-use super::{Driver, Event, Running, notes::say};
+use super::{Driver, Event, Running, notes::log_note};
 use crate::{
     forwarder::types::{Control, LinkId, Note, Output, PartitionNote, ReadOutcome, ReadRequest},
     packing::{PackThread, Packing},
@@ -24,7 +24,7 @@ use crate::{
 const LINK_REQUESTS_MAX: usize = 8;
 /// How often the traffic count of an idle link is recorded. So few bytes do not justify more SD
 /// card wear.
-const LINK_TOLD_EVERY: Duration = Duration::from_secs(600);
+const LINK_RECORD_INTERVAL: Duration = Duration::from_secs(600);
 /// The error of a read when packing is not possible.
 const NO_THREAD: &str = "the system gave no thread for packing";
 const THREAD_ENDED: &str =
@@ -67,7 +67,7 @@ impl Driver {
                 let partition_name = format!("{topic}[{partition}]");
                 door::lock(&self.shared.perhaps_twice).add(label, partition_name, records, now);
             }
-            note => say(label, &note),
+            note => log_note(label, &note),
         }
     }
 
@@ -176,15 +176,15 @@ impl Driver {
         self.store_losses();
         let idle = self.progress.is_empty();
         self.cursor.record_progress(self.progress.drain().collect());
-        if !idle || self.link_told.elapsed() >= LINK_TOLD_EVERY {
-            self.tell_link();
+        if !idle || self.link_recorded_at.elapsed() >= LINK_RECORD_INTERVAL {
+            self.record_link_usage();
         }
     }
 
     /// Records the link's traffic count. This happens along with progress, and periodically while
     /// idle.
-    pub(super) fn tell_link(&mut self) {
-        self.link_told = Instant::now();
+    pub(super) fn record_link_usage(&mut self) {
+        self.link_recorded_at = Instant::now();
         if let Some(used) = self.shared.meter.take(wall_ms()) {
             self.cursor.record_link(used);
         }

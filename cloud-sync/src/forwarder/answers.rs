@@ -382,7 +382,7 @@ impl Forwarder {
         if partition.is_in_doubt() {
             return; // the batch may well be there, and then the sequence goes on
         }
-        self.tell(tp, PartitionNote::Rewound(reason));
+        self.emit_note(tp, PartitionNote::Rewound(reason));
     }
 
     /// Handles a batch that is too large by halving it. A single record that is too large is

@@ -32,7 +32,7 @@ const PARKED_MS_MAX: Ms = 300_000;
 
 /// The number of failed requests for a producer id before the failure is reported. A coordinator
 /// takes seconds to move.
-const PRODUCER_FAILURES_TOLD: u32 = 4;
+const PRODUCER_FAILURES_TO_REPORT: u32 = 4;
 /// After this many consecutive responses that leave a leader unresolved, another broker is asked,
 /// because this one may be cut off from the cluster.
 const UNRESOLVED_MAX: u32 = 3;
@@ -448,7 +448,7 @@ impl Forwarder {
         self.asking.producer_failures += 1;
         let failures = self.asking.producer_failures;
         self.asking.producer_not_before = now + self.backoff(failures);
-        if failures >= PRODUCER_FAILURES_TOLD && self.producer == Producer::Wanted {
+        if failures >= PRODUCER_FAILURES_TO_REPORT && self.producer == Producer::Wanted {
             let why = format!("no producer id: {}", outcome::name(code));
             let error = ConnectError::new(Stage::Refused, "central", why);
             self.note_unreached(Source::Producer, error, now);

@@ -130,15 +130,15 @@ impl Partition {
             }
             (Step::Producer, Finding::Refused(UNSUPPORTED_VERSION)) => Step::EndAlone,
             (Step::Producer, _) => Step::End,
-            (Step::EndAgain, Finding::End(told)) if *told < end => {
+            (Step::EndAgain, Finding::End(central_end)) if *central_end < end => {
                 return self.note_lost(Loss::Truncated);
             }
-            (_, Finding::End(told)) if *told < end => {
+            (_, Finding::End(central_end)) if *central_end < end => {
                 self.not_before = now + LAG_MS;
                 self.continuity.fruitless = 0;
                 Step::EndAgain
             }
-            (Step::EndAlone, Finding::End(told)) if *told == end => {
+            (Step::EndAlone, Finding::End(central_end)) if *central_end == end => {
                 return self.end_check(receipt.producer);
             }
             (_, Finding::End(_)) if settings.read_back_bytes_max > 0 => Step::Batch,
@@ -253,9 +253,9 @@ impl Partition {
             is_stamp_certain: held.stamps.is_some(),
         };
         // A server that only imitates Kafka may answer every batch with offset 0.
-        let tells_offsets = self.identity.is_some() && self.proof.topic_id.is_some();
+        let reports_offsets = self.identity.is_some() && self.proof.topic_id.is_some();
         let before = self.continuity.history.receipt.as_ref();
-        let before = before.filter(|it| tells_offsets || it.offsets.start > 0);
+        let before = before.filter(|it| reports_offsets || it.offsets.start > 0);
         if !held.perhaps_there && before.is_some_and(|it| offset < it.offsets.end) {
             // The topic was created anew, or truncated, while the connection stayed up.
             self.note_lost(Loss::Truncated);

@@ -65,12 +65,12 @@ impl Forwarder {
         let parked = partitions_of(&mut self.partitions, id).filter(|p| p.awaits_brokers());
         parked.for_each(|p| p.try_now(now));
         if deleted {
-            self.tell_deleted(id, name, now);
+            self.report_deleted(id, name, now);
         }
         deleted
     }
 
-    fn tell_deleted(&mut self, id: TopicId, central_topic: String, now: Ms) {
+    fn report_deleted(&mut self, id: TopicId, central_topic: String, now: Ms) {
         let again_in_ms = DELETED_MS;
         let why = format!(
             "central has no {central_topic} any more: it is created again {} s after it was \
@@ -131,8 +131,8 @@ impl Forwarder {
                     self.creation_failed(id, None, now);
                 }
                 code => {
-                    let said = answer.error_message.as_deref();
-                    let why = outcome::not_created(code, said, &answer.name);
+                    let error_text = answer.error_message.as_deref();
+                    let why = outcome::not_created(code, error_text, &answer.name);
                     if outcome::is_creation_refused(code) {
                         self.park(id, why, now);
                     } else {

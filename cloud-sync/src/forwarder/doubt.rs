@@ -59,13 +59,13 @@ impl Proof {
     /// Forgets the end offset of central's log, so that it is requested again before the next batch
     /// is planned.
     pub fn forget_position(&mut self) {
-        (self.there, self.untold) = (None, None);
+        (self.there, self.position_error) = (None, None);
     }
 
     /// Whether central's end offset is known, or known to be unavailable. Plans and the first batch
     /// of a producer id wait for this.
     pub fn has_position(&self) -> bool {
-        self.there.is_some() || self.untold.is_some()
+        self.there.is_some() || self.position_error.is_some()
     }
 }
 
@@ -185,7 +185,7 @@ impl Partition {
                 self.begin_search(Memory::Knows(last), asked_at, now);
             }
             Finding::Producer(None) => self.begin_search(Memory::Forgotten, asked_at, now),
-            Finding::Refused(_) if is_first => self.begin_search(Memory::Untold, asked_at, now),
+            Finding::Refused(_) if is_first => self.begin_search(Memory::Unreported, asked_at, now),
             Finding::Refused(outcome::OFFSET_OUT_OF_RANGE) => {
                 self.go_without_proof(Cause::Removed, now);
             }
@@ -226,7 +226,7 @@ impl Partition {
             has_gap: false,
         });
         if self.proof.there.is_none() {
-            self.go_without_proof(self.proof.untold.unwrap_or(Cause::Unanswered), now);
+            self.go_without_proof(self.proof.position_error.unwrap_or(Cause::Unanswered), now);
         }
     }
 
@@ -327,7 +327,7 @@ impl Partition {
         let Some(search) = self.proof.search else {
             return;
         };
-        let Some((end, told_at)) = search.end else {
+        let Some((end, reported_at)) = search.end else {
             return;
         };
         if !self.is_in_doubt() {
@@ -340,22 +340,22 @@ impl Partition {
             self.go_without_proof(Cause::Removed, now);
         } else if !self.voids_for(search.memory) {
             self.proof.search = None;
-            self.take_absence(&search, told_at);
+            self.take_absence(&search, reported_at);
         }
     }
 
-    /// Records that the batches in doubt were not in central's log at `told_at`.
-    fn take_absence(&mut self, search: &Search, told_at: Ms) {
+    /// Records that the batches in doubt were not in central's log at `reported_at`.
+    fn take_absence(&mut self, search: &Search, reported_at: Ms) {
         if !self.will_renumber() {
             let until = self.proof.in_transit_until;
             let is_known = self.is_recognised(search.memory);
-            if is_known || told_at >= until {
-                self.proof.checked_at = Some(told_at);
+            if is_known || reported_at >= until {
+                self.proof.checked_at = Some(reported_at);
                 self.proof.has_blind_copy |= !is_known && self.held.iter().any(|it| it.is_slow());
             } else {
                 // Central may forget the producer between two copies, so give the first one time to
                 // arrive.
-                self.not_before = until.min(told_at + TRANSIT_POLL_MS);
+                self.not_before = until.min(reported_at + TRANSIT_POLL_MS);
             }
             return;
         }
@@ -376,12 +376,12 @@ impl Partition {
         (self.proof.unanswered, self.proof.asked) = (0, None);
         self.proof.checked_at = Some(now);
         if !self.is_in_doubt() {
-            self.proof.untold = Some(cause);
+            self.proof.position_error = Some(cause);
         } else if memory.is_some_and(|it| self.voids_for(it)) || self.will_renumber() {
             self.give_up_proof(cause);
         } else if !memory.is_some_and(|memory| self.is_recognised(memory)) {
             // Central probably remembers the producer, and its answers may still be proof.
-            let may_show = memory == Some(Memory::Untold) && matches!(cause, Cause::Refused(_));
+            let may_show = memory == Some(Memory::Unreported) && matches!(cause, Cause::Refused(_));
             for held in self.held.iter_mut().filter(|held| held.is_in_doubt()) {
                 let offsets = held.chunk.from..held.chunk.next;
                 if !may_show {

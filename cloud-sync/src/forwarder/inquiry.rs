@@ -145,15 +145,15 @@ impl Forwarder {
                 finding => partition.take_finding(finding, open.asked_at, now, &self.settings),
             }
             self.settle(tp);
-            self.tell_found(tp, before);
+            self.report_found(tp, before);
         }
         self.plans.note_receipt(now);
     }
 
-    fn tell_found(&mut self, tp: TopicPartition, from: i64) {
+    fn report_found(&mut self, tp: TopicPartition, from: i64) {
         let next = self.partitions.get(&tp).map_or(from, |p| p.forwarded);
         if next > from && self.topics.contains_key(&tp.topic) {
-            self.tell(tp, PartitionNote::Found(from..next));
+            self.emit_note(tp, PartitionNote::Found(from..next));
         }
     }
 

@@ -56,7 +56,7 @@ impl Forwarder {
 
     /// Schedules a retry soon after the store could not be read.
     fn read_failed(&mut self, tp: TopicPartition, reason: String, now: Ms) {
-        self.tell(tp, PartitionNote::Unreadable(reason));
+        self.emit_note(tp, PartitionNote::Unreadable(reason));
         let wait = self.backoff(1);
         if let Some(partition) = self.partitions.get_mut(&tp) {
             partition.not_before = now + wait;
@@ -107,7 +107,7 @@ impl Forwarder {
         if self.parks_for(tp, &mut packed, limit, now) {
             return;
         }
-        self.tell_unreadable(tp, &mut packed);
+        self.report_unreadable(tp, &mut packed);
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return;
         };
@@ -194,9 +194,9 @@ impl Forwarder {
     }
 
     /// Reports undecodable records, which are skipped and count as lost.
-    fn tell_unreadable(&mut self, tp: TopicPartition, packed: &mut Packed) {
+    fn report_unreadable(&mut self, tp: TopicPartition, packed: &mut Packed) {
         for range in std::mem::take(&mut packed.unreadable) {
-            self.tell(tp, PartitionNote::Undecodable(range));
+            self.emit_note(tp, PartitionNote::Undecodable(range));
         }
     }
 
@@ -244,7 +244,7 @@ impl Forwarder {
 
     /// Removes acknowledged chunks from the front of the queue and emits the resulting progress.
     pub(super) fn note_progress(&mut self, tp: TopicPartition) {
-        self.tell_perhaps_twice(tp);
+        self.report_perhaps_twice(tp);
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return;
         };
@@ -274,7 +274,7 @@ impl Forwarder {
         if !self.topics.contains_key(&tp.topic) {
             return;
         }
-        self.tell(tp, PartitionNote::Rejected(offset, reason.clone()));
+        self.emit_note(tp, PartitionNote::Rejected(offset, reason.clone()));
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return;
         };
@@ -330,7 +330,7 @@ impl Forwarder {
         let failures = letters.failures + 1;
         let since = letters.since;
         let not_before = now + self.backoff(failures);
-        self.tell(tp, PartitionNote::LettersWait(reason.to_owned()));
+        self.emit_note(tp, PartitionNote::LettersWait(reason.to_owned()));
         if let Some(partition) = self.partitions.get_mut(&tp) {
             partition.letters = Some(Letters {
                 asked: None,

@@ -188,7 +188,7 @@ pub(crate) fn is_creation_refused(code: i16) -> bool {
 
 /// Why `CreateTopics` did not work, with the remedy.
 pub(crate) fn not_created(code: i16, message: Option<&str>, topic: &str) -> String {
-    let said = message.map(|text| format!(" ({text})")).unwrap_or_default();
+    let detail = message.map(|text| format!(" ({text})")).unwrap_or_default();
     let remedy = match code {
         TOPIC_AUTHORIZATION_FAILED | CLUSTER_AUTHORIZATION_FAILED => {
             ": grant Create, or create it there"
@@ -199,25 +199,25 @@ pub(crate) fn not_created(code: i16, message: Option<&str>, topic: &str) -> Stri
         _ => "",
     };
     format!(
-        "central does not create {topic}: {}{said}{remedy}",
+        "central does not create {topic}: {}{detail}{remedy}",
         name(code)
     )
 }
 
 /// Describes why central refuses a topic.
 pub(crate) fn refusal(code: i16, message: Option<&str>, topic: &str, label: &Label) -> String {
-    let said = message.map(|text| format!(" ({text})")).unwrap_or_default();
+    let detail = message.map(|text| format!(" ({text})")).unwrap_or_default();
     match code {
         TOPIC_AUTHORIZATION_FAILED => {
-            format!("central refuses Write or Describe on {topic}{said}: grant them to our user")
+            format!("central refuses Write or Describe on {topic}{detail}: grant them to our user")
         }
         INVALID_TOPIC_EXCEPTION => {
             format!(
-                "central refuses the name {topic}{said}: change {}",
+                "central refuses the name {topic}{detail}: change {}",
                 label.key("topic")
             )
         }
-        _ => format!("central refuses {topic}: {}{said}", name(code)),
+        _ => format!("central refuses {topic}: {}{detail}", name(code)),
     }
 }
 

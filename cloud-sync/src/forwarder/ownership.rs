@@ -79,14 +79,14 @@ impl Partition {
     }
 
     fn is_foreign(&self, held: &Held, answer: &PartAnswer) -> bool {
-        let Some(told_ms) = answer.append_time_ms else {
+        let Some(reported_ms) = answer.append_time_ms else {
             return false;
         };
         if self.identity.is_none() || held.was_dropped {
             return false;
         }
         let check = &self.continuity;
-        let has_other_stamp = held.stamps.is_some_and(|it| it.max_ms != told_ms);
+        let has_other_stamp = held.stamps.is_some_and(|it| it.max_ms != reported_ms);
         let does_stamp_count = check.history.has_append_time == Some(false)
             || check.is_id_unproven && !self.is_exactly_once;
         // A server that only imitates Kafka may answer every batch with offset 0.

@@ -90,7 +90,7 @@ impl Forwarder {
         for tp in partitions.collect::<Vec<_>>() {
             self.interrupt(tp);
         }
-        self.tell_parked(id, refusal, now);
+        self.report_parked(id, refusal, now);
     }
 
     /// Parks one partition; the others of its topic go on.
@@ -104,7 +104,7 @@ impl Forwarder {
         let Some(topic) = self.topics.get(&tp.topic).filter(|t| !t.is_parked()) else {
             return;
         };
-        let told = self.partitions_of(topic.local.id).any(|p| {
+        let is_reported = self.partitions_of(topic.local.id).any(|p| {
             let refusal = p.refusal.as_ref().filter(|refusal| refusal.is_parked());
             refusal.is_some_and(|r| r.reason == reason || lacks_brokers && r.lacks_brokers)
         });
@@ -118,8 +118,8 @@ impl Forwarder {
         };
         partition.refusal = Some(refusal.clone());
         self.interrupt(tp);
-        if !told {
-            self.tell_parked(tp.topic, refusal, now);
+        if !is_reported {
+            self.report_parked(tp.topic, refusal, now);
         }
     }
 
@@ -141,7 +141,7 @@ impl Forwarder {
         self.settle(tp);
     }
 
-    fn tell_parked(&mut self, id: TopicId, refusal: Refusal, now: Ms) {
+    fn report_parked(&mut self, id: TopicId, refusal: Refusal, now: Ms) {
         let topic = self.topics.get(&id).map(|topic| topic.local.name.clone());
         self.outputs.push_back(Output::Note(Note::Parked {
             topic: topic.unwrap_or_default(),
@@ -213,11 +213,11 @@ impl Forwarder {
         let topic = self.topics.get_mut(&tp.topic).map(|t| &mut t.refusal);
         let over = |refusal: &mut Option<Refusal>| refusal.take_if(|r| !r.is_parked()).is_some();
         if partition.is_some_and(over) | topic.is_some_and(over) {
-            self.tell_resumed(tp.topic);
+            self.report_resumed(tp.topic);
         }
     }
 
-    fn tell_resumed(&mut self, id: TopicId) {
+    fn report_resumed(&mut self, id: TopicId) {
         let refused = self.refusal_of(id).is_some();
         if let Some(topic) = self.topics.get(&id).filter(|_| !refused) {
             let topic = topic.local.name.clone();
@@ -274,6 +274,6 @@ impl Forwarder {
             let refusal = partition.refusal.take_if(|refusal| !refusal.is_parked());
             over.extend(refusal.map(|_| partition.tp.topic));
         }
-        over.into_iter().for_each(|id| self.tell_resumed(id));
+        over.into_iter().for_each(|id| self.report_resumed(id));
     }
 }

@@ -459,10 +459,10 @@ impl Partition {
 
     /// Updates the partition's leader and replicas. A new leader or more in-sync replicas trigger
     /// an immediate retry.
-    pub fn take_leader(&mut self, told: Option<&Leader>, now: Ms) {
-        let leader = told.and_then(|told| told.node);
-        let in_sync = told.map_or(0, |told| told.in_sync);
-        self.missing = told.map_or_else(Vec::new, |told| told.missing.clone());
+    pub fn take_leader(&mut self, reported: Option<&Leader>, now: Ms) {
+        let leader = reported.and_then(|reported| reported.node);
+        let in_sync = reported.map_or(0, |reported| reported.in_sync);
+        self.missing = reported.map_or_else(Vec::new, |reported| reported.missing.clone());
         let better = leader.is_some() && (leader != self.leader || in_sync > self.in_sync);
         if leader != self.leader {
             self.check_again(now);

@@ -208,7 +208,7 @@ impl Forwarder {
             if let Some(partition) = self.partitions.get_mut(&tp) {
                 partition.note_planned(number, written);
             }
-            self.tell_perhaps_twice(tp);
+            self.report_perhaps_twice(tp);
         }
     }
 }

@@ -17,7 +17,7 @@ pub(crate) struct Proof {
     /// An offset at central that precedes all unsettled batches. Searches start from it.
     pub there: Option<i64>,
     /// Why `there` could not be obtained from central.
-    pub(super) untold: Option<Cause>,
+    pub(super) position_error: Option<Cause>,
     /// Until this time, unanswered requests may still reach central.
     pub late_until: Ms,
     /// Until this time, a request that timed out may still be in transit over a slow link.
@@ -51,7 +51,7 @@ pub(super) struct Search {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Memory {
     /// Central refused the request.
-    Untold,
+    Unreported,
     Forgotten,
     Knows(LastBatch),
 }

@@ -16,9 +16,9 @@ use super::{
 use crate::status::{self, Failure, Guarantee, TopicState, TopicStatus};
 
 /// A stall is reported only after this time, which is longer than a normal leader change takes.
-const TOLD_AFTER_MS: Ms = 2_000;
+const REPORT_AFTER_MS: Ms = 2_000;
 /// After a single record has lost this many connections, its size is reported as a possible cause.
-const CUTS_TOLD: u32 = 4;
+const CUTS_TO_REPORT: u32 = 4;
 
 impl Forwarder {
     /// Returns the number of records that wait to be forwarded, across all topics.
@@ -112,7 +112,7 @@ impl Forwarder {
                 .or_else(|| self.away(topic, p))
         });
         let found = topic.absent.clone().or(found);
-        found.filter(|(_, since)| now - since >= TOLD_AFTER_MS)
+        found.filter(|(_, since)| now - since >= REPORT_AFTER_MS)
     }
 
     /// Describes why central temporarily refuses a partition, naming the brokers that are missing.
@@ -150,7 +150,7 @@ impl Forwarder {
     fn cut_off(&self, partition: &Partition) -> Option<(String, Ms)> {
         let held = partition.held.front()?;
         let cuts = held.lost_answers - held.timeouts;
-        (held.records == 1 && cuts >= CUTS_TOLD).then(|| {
+        (held.records == 1 && cuts >= CUTS_TO_REPORT).then(|| {
             let why = format!(
                 "partition {} has lost {cuts} connections at a record of {} bytes: check the link, \
                  or set {} if the server closes them for that size",

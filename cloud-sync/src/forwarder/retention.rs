@@ -75,7 +75,7 @@ impl Topic {
             first: (partition, chunk.from),
             age_ms_max: age_ms,
             retention_ms,
-            is_told: true,
+            is_retention_known: true,
             last: now,
             counted_to: BTreeMap::new(),
         });
@@ -84,7 +84,7 @@ impl Topic {
         *counted_to = chunk.next.max(*counted_to);
         expiring.records += new as u64;
         expiring.age_ms_max = expiring.age_ms_max.max(age_ms);
-        expiring.is_told = self.limits != Limits::Untold;
+        expiring.is_retention_known = self.limits != Limits::Unreported;
         (expiring.retention_ms, expiring.last) = (retention_ms, now);
     }
 
@@ -95,7 +95,7 @@ impl Topic {
             .as_ref()
             .filter(|it| now - it.last < ALARM_MS)?;
         let (central, retention_text) = (self.central_name(), span(it.retention_ms));
-        let setting = match it.is_told {
+        let setting = match it.is_retention_known {
             true => format!("its retention.ms is {retention_text}"),
             false => {
                 format!("it does not tell its retention.ms, which is {retention_text} by default")

@@ -60,7 +60,7 @@ pub(crate) enum Limits {
     /// The limit must be requested.
     Unknown,
     /// Central does not report the limit, so records are sent and central checks their size.
-    Untold,
+    Unreported,
     /// The topic's `max.message.bytes`.
     Known(usize),
 }
@@ -74,7 +74,7 @@ pub(crate) struct Expiring {
     pub(super) age_ms_max: i64,
     pub(super) retention_ms: i64,
     /// Whether central reported `retention_ms`, as opposed to it being the assumed default.
-    pub(super) is_told: bool,
+    pub(super) is_retention_known: bool,
     pub(super) last: Ms,
     /// For each partition, the offset up to which records are counted, so that rereads do not count
     /// twice.
@@ -116,25 +116,27 @@ impl Topic {
     }
 
     /// Applies the limits that central reported, or assumes Kafka's defaults.
-    pub fn take_limits(&mut self, told: Option<TopicLimits>, now: Ms) {
+    pub fn take_limits(&mut self, reported: Option<TopicLimits>, now: Ms) {
         let deletes = self.local.cleanup_policy != CleanupPolicy::Compact;
         let assumed = deletes.then_some(RETENTION_MS_DEFAULT);
-        self.retention_ms = told.map_or(assumed, |told| told.retention_ms);
-        self.limits = told.map_or(Limits::Untold, |told| Limits::Known(told.batch_bytes_max));
+        self.retention_ms = reported.map_or(assumed, |reported| reported.retention_ms);
+        self.limits = reported.map_or(Limits::Unreported, |reported| {
+            Limits::Known(reported.batch_bytes_max)
+        });
         self.described_at = now;
     }
 
     /// Returns the batch size limit that central reported, if any.
-    fn told_bytes_max(&self) -> Option<usize> {
+    fn reported_bytes_max(&self) -> Option<usize> {
         match self.limits {
             Limits::Known(bytes) => Some(bytes),
-            Limits::Unknown | Limits::Untold => None,
+            Limits::Unknown | Limits::Unreported => None,
         }
     }
 
     /// Returns the maximum size of a record. A larger one is rejected locally without being sent.
     pub fn batch_bytes_max(&self) -> usize {
-        self.told_bytes_max().unwrap_or(usize::MAX)
+        self.reported_bytes_max().unwrap_or(usize::MAX)
     }
 
     /// Halves the batch size for a while after central refused a batch of `bytes`. Raising it again
@@ -149,7 +151,7 @@ impl Topic {
     pub fn taken_bytes_max(&self, now: Ms) -> usize {
         let known = self.taken_bytes;
         let known = known.filter(|(_, at)| now - at < REFUSED_BYTES_MS);
-        let limit = self.told_bytes_max().unwrap_or(BATCH_BYTES_DEFAULT);
+        let limit = self.reported_bytes_max().unwrap_or(BATCH_BYTES_DEFAULT);
         known.map_or(limit, |(bytes, _)| bytes.min(limit))
     }
 

@@ -24,7 +24,7 @@ pub(crate) struct Tally {
     /// The end offset and the cause of the most recently counted range.
     last: Option<(i64, Cause)>,
     /// The counts that have not been reported yet.
-    untold: Vec<PerhapsTwice>,
+    unreported: Vec<PerhapsTwice>,
     /// Offsets that are about to be resent without a check, and have not been logged yet.
     unchecked: Option<Range<i64>>,
 }
@@ -52,9 +52,9 @@ impl Tally {
         let joined = touching.fold(offsets.clone(), join);
         self.counted.push(joined);
         let continues = self.last.replace((offsets.end, cause)) == Some((offsets.start, cause));
-        match self.untold.last_mut().filter(|_| continues) {
+        match self.unreported.last_mut().filter(|_| continues) {
             Some(last) => (last.offsets.end, last.records) = (offsets.end, last.records + records),
-            None => self.untold.push(PerhapsTwice {
+            None => self.unreported.push(PerhapsTwice {
                 offsets,
                 records,
                 cause,
@@ -66,19 +66,22 @@ impl Tally {
 
 impl Forwarder {
     /// Reports the records that a partition has counted since the last call.
-    pub(super) fn tell_perhaps_twice(&mut self, tp: TopicPartition) {
+    pub(super) fn report_perhaps_twice(&mut self, tp: TopicPartition) {
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return;
         };
         let forwarded = partition.forwarded;
         let tally = &mut partition.tally;
         tally.counted.retain(|known| known.end > forwarded);
-        let (unchecked, counted) = (tally.unchecked.take(), std::mem::take(&mut tally.untold));
+        let (unchecked, counted) = (
+            tally.unchecked.take(),
+            std::mem::take(&mut tally.unreported),
+        );
         if let Some(offsets) = unchecked {
-            self.tell(tp, PartitionNote::Unchecked(offsets));
+            self.emit_note(tp, PartitionNote::Unchecked(offsets));
         }
         for records in counted {
-            self.tell(tp, PartitionNote::PerhapsTwice(records));
+            self.emit_note(tp, PartitionNote::PerhapsTwice(records));
         }
     }
 }
@@ -94,7 +97,10 @@ mod tests {
         tally.count(30..40, 10, Cause::NoWrites);
         tally.count(25..35, 10, Cause::Budget);
         tally.count(15..22, 7, Cause::Budget);
-        let told = tally.untold.iter().map(|t| (t.offsets.clone(), t.records));
+        let told = tally
+            .unreported
+            .iter()
+            .map(|t| (t.offsets.clone(), t.records));
         assert_eq!(told.collect::<Vec<_>>(), [(20..40, 20), (15..22, 5)]);
     }
 }

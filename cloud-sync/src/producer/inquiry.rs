@@ -124,7 +124,7 @@ fn ids(subjects: &[Subject], version: i16, frame: Bytes) -> Result<Answer, Proto
 
 fn producers(subjects: &[Subject], version: i16, frame: Bytes) -> Result<Answer, ProtocolError> {
     let (correlation, answer) = parse_response::<DescribeProducersRequest>(version, frame)?;
-    let told = answer.topics.iter().flat_map(|topic| {
+    let by_partition = answer.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
         partitions.map(|one| {
             (
@@ -133,7 +133,7 @@ fn producers(subjects: &[Subject], version: i16, frame: Bytes) -> Result<Answer,
             )
         })
     });
-    let findings = in_order(subjects, told, |subject, partition| {
+    let findings = in_order(subjects, by_partition, |subject, partition| {
         let mut producers = partition.active_producers.iter();
         let ours = producers.find(|one| one.producer_id == subject.producer_id);
         Finding::Producer(ours.map(|one| LastBatch {
@@ -147,7 +147,7 @@ fn producers(subjects: &[Subject], version: i16, frame: Bytes) -> Result<Answer,
 
 fn ends(subjects: &[Subject], version: i16, frame: Bytes) -> Result<Answer, ProtocolError> {
     let (correlation, answer) = parse_response::<ListOffsetsRequest>(version, frame)?;
-    let told = answer.topics.iter().flat_map(|topic| {
+    let by_partition = answer.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
         partitions.map(|one| {
             (
@@ -156,19 +156,21 @@ fn ends(subjects: &[Subject], version: i16, frame: Bytes) -> Result<Answer, Prot
             )
         })
     });
-    let findings = in_order(subjects, told, |_, one| Finding::End(one.offset.max(0)));
+    let findings = in_order(subjects, by_partition, |_, one| {
+        Finding::End(one.offset.max(0))
+    });
     Ok((correlation, answer.throttle_time_ms, findings))
 }
 
-/// Returns one finding per subject, in the order of `subjects`. `told` yields the error code and
+/// Returns one finding per subject, in the order of `subjects`. `by_partition` yields the error code and
 /// the response for each topic and partition.
 fn in_order<'a, T>(
     subjects: &'a [Subject],
-    told: impl Iterator<Item = ((&'a str, i32), (i16, T))>,
+    by_partition: impl Iterator<Item = ((&'a str, i32), (i16, T))>,
     finding: impl Fn(&Subject, T) -> Finding,
 ) -> Vec<Finding> {
-    let mut told: BTreeMap<_, _> = told.collect();
-    let of = |subject: &'a Subject| match told
+    let mut by_partition: BTreeMap<_, _> = by_partition.collect();
+    let of = |subject: &'a Subject| match by_partition
         .remove(&(&*subject.central_topic, subject.tp.partition as i32))
     {
         Some((0, answer)) => finding(subject, answer),

@@ -88,11 +88,11 @@ impl Batching {
             Meaning::Rejected(_) | Meaning::TooLarge if count > 1 => self.records_max = count / 2,
             Meaning::Rejected(_) | Meaning::TooLarge => {
                 let code = outcome::name(answer.error_code);
-                let said = answer
+                let detailed = answer
                     .error_message
                     .as_ref()
                     .map(|it| format!("{code}: {it}"));
-                outcomes.push(Outcome::Refused(said.unwrap_or(code)));
+                outcomes.push(Outcome::Refused(detailed.unwrap_or(code)));
             }
             Meaning::CodecRefused(why) => {
                 self.codec = match self.codec {

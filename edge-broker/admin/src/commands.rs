@@ -94,8 +94,8 @@ pub async fn set(app: &App, wanted: TopicSpec) -> Result<TopicInfo, Refused> {
     }
     for (setting, value) in &wanted.settings {
         match app.bridge.route_setting(&wanted.topic, setting) {
-            Some(said) if said.value != *value => {
-                return Err(decided_by_route(app, &wanted.topic, setting, &said));
+            Some(routed) if routed.value != *value => {
+                return Err(decided_by_route(app, &wanted.topic, setting, &routed));
             }
             _ => {}
         }
@@ -147,8 +147,8 @@ fn own_topic(name: &str) -> Refused {
     }
 }
 
-fn decided_by_route(app: &App, topic: &str, setting: &str, said: &RouteSetting) -> Refused {
-    let RouteSetting { key, filter, value } = said;
+fn decided_by_route(app: &App, topic: &str, setting: &str, routed: &RouteSetting) -> Refused {
+    let RouteSetting { key, filter, value } = routed;
     let text = format!("{setting} of {topic} is decided by the configuration: {key} = {value}");
     let location = format!("the route with filter {filter:?} in {}", app.facts.config);
     Refused::conflict(text)

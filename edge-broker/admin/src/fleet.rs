@@ -127,14 +127,18 @@ async fn follow(uplink: &UplinkConfig, sites: &[String], view: &Mutex<View>) -> 
     let fresh = Some(Table::default());
     let mut pass = Pass { view, fresh };
     if let Some(config) = uplink.kafka() {
-        let tell = |event: StatusEvent<'_>| match event {
+        let on_event = |event: StatusEvent<'_>| match event {
             StatusEvent::Record(it) => {
                 pass.take_record(it.key.unwrap_or_default(), it.value, Some(it.timestamp_ms))
             }
             StatusEvent::Behind(count) => pass.take_progress(count),
             _ => {}
         };
-        return failure_of(StatusTopic::new(config, uplink.name()).follow(tell).await);
+        return failure_of(
+            StatusTopic::new(config, uplink.name())
+                .follow(on_event)
+                .await,
+        );
     }
     let Some(config) = uplink.mqtt() else {
         return Failure::refused(format!("uplink {} carries no reports", uplink.name()))
@@ -142,7 +146,7 @@ async fn follow(uplink: &UplinkConfig, sites: &[String], view: &Mutex<View>) -> 
     };
     let mut has_retained = false;
     let mut is_retained = false;
-    let tell = |message: StatusMessage<'_>| match message {
+    let on_event = |message: StatusMessage<'_>| match message {
         StatusMessage::Retained => is_retained = true,
         StatusMessage::Record(topic, payload) => {
             has_retained |= is_retained;
@@ -155,7 +159,7 @@ async fn follow(uplink: &UplinkConfig, sites: &[String], view: &Mutex<View>) -> 
             pass.take_progress(0);
         }
     };
-    let error = follow_sites(config, uplink.name(), sites, tell).await;
+    let error = follow_sites(config, uplink.name(), sites, on_event).await;
     let label = uplink.label();
     Failure::new(Exit::UNAVAILABLE, error.describe(&label)).fix(error.hint_for(&label))
 }

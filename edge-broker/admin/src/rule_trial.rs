@@ -54,8 +54,8 @@ pub(crate) fn lines(
     let routes = app.bridge.routes_at(u64::MAX);
     let publisher = app.bridge.rule_publisher();
     let task = background::spawn(async move {
-        let tell = |percent| drop(sender.try_send(TrialLine::Progress(percent)));
-        let done = rules::try_on_log(&site, &routes, &publisher, &rule, period, &tell).await;
+        let on_progress = |percent| drop(sender.try_send(TrialLine::Progress(percent)));
+        let done = rules::try_on_log(&site, &routes, &publisher, &rule, period, &on_progress).await;
         drop(permit);
         let _ = sender.send(TrialLine::Done(done)).await;
     });

@@ -200,15 +200,15 @@ pub struct Uplink {
 }
 
 impl Uplink {
-    /// Starts the uplink. An unreachable server raises an alarm, and is retried. `tells_date` makes
+    /// Starts the uplink. An unreachable server raises an alarm, and is retried. `is_time_source` makes
     /// this uplink's server the gateway's time source.
-    fn start(config: UplinkConfig, tells_date: bool, all: &Uplinks, bridge: &Bridge) -> Uplink {
+    fn start(config: UplinkConfig, is_time_source: bool, all: &Uplinks, bridge: &Bridge) -> Uplink {
         let (site, history) = (&all.site, &*all.history);
         let cursor = site.cursor(config.name());
         let is_synced = || machine::clock_synced() == Some(true);
         let clock = Arc::new(ServerClock::new(
             is_synced,
-            tells_date,
+            is_time_source,
             config.asks_for_time(),
         ));
         let started = config.kind().start(Context {
@@ -278,14 +278,14 @@ impl Uplinks {
 
     /// Starts those of `configs` that do not run yet.
     pub fn complete(&self, configs: &[UplinkConfig], bridge: &Bridge) {
-        let tells_date = |it: &&UplinkConfig| match &it.target {
+        let is_time_source = |it: &&UplinkConfig| match &it.target {
             Target::Http(config) => config.is_influx(),
             _ => it.label().is_central() && it.asks_for_time(),
         };
-        let teller = configs.iter().find(tells_date);
+        let time_source = configs.iter().find(is_time_source);
         let one = |config: &UplinkConfig| {
-            let tells_date = teller == Some(config);
-            let start = || Uplink::start(config.clone(), tells_date, self, bridge).into();
+            let is_time_source = time_source == Some(config);
+            let start = || Uplink::start(config.clone(), is_time_source, self, bridge).into();
             self.get(config.name()).unwrap_or_else(start)
         };
         self.all.set(configs.iter().map(one).collect());
@@ -293,7 +293,7 @@ impl Uplinks {
         // consumer of the archive would be told that its offset is out of range.
         let reader = self.all().iter().find_map(|one| one.client.reader());
         self.history.set_reader(reader);
-        if teller.is_none() {
+        if time_source.is_none() {
             door::date::forget_central();
         }
     }

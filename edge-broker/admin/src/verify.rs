@@ -168,12 +168,19 @@ impl Verifier {
         };
         for uplink in &self.uplinks {
             let name = uplink.name().to_owned();
-            let (cursor, tell) = (self.site.cursor(&name), |news| progress(&name, news));
+            let (cursor, on_progress) = (self.site.cursor(&name), |news| progress(&name, news));
             let (site, selection) = (&self.site, &self.selection);
             let outcome = if let Some(config) = uplink.kafka() {
-                cloud_sync::verify::verify(config, site, &cursor, selection, &tell).await
+                cloud_sync::verify::verify(config, site, &cursor, selection, &on_progress).await
             } else if let Some(config) = uplink.archive() {
-                Box::pin(archive::verify(config, site, &cursor, selection, &tell)).await
+                Box::pin(archive::verify(
+                    config,
+                    site,
+                    &cursor,
+                    selection,
+                    &on_progress,
+                ))
+                .await
             } else {
                 all.not_readable.push(name);
                 continue;
@@ -220,10 +227,10 @@ impl Verifier {
         })?;
         let (sender, lines) = smol::channel::bounded(LINES_MAX);
         let task = background::spawn(async move {
-            let tell = |name: &str, news| {
+            let on_progress = |name: &str, news| {
                 let _ = sender.try_send(VerifyLine::Progress(name.to_owned(), news));
             };
-            let done = Box::pin(self.run(&tell)).await;
+            let done = Box::pin(self.run(&on_progress)).await;
             drop(permit);
             let _ = sender.send(VerifyLine::Done(done)).await;
         });

@@ -46,7 +46,7 @@ pub async fn show(
     let doors = gateways.iter().map(|spec| spec.mqtt).collect();
     let _devices = Field::new(doors, plan, Arc::new(Payloads { seed: !head.seed })).start();
     if let Some(first) = gateways.first() {
-        screen.say(&invitation(first).await?);
+        screen.print_text(&invitation(first).await?);
     }
     while !interrupted.load(Ordering::Relaxed) {
         smol::Timer::after(TICK).await;

@@ -141,7 +141,7 @@ impl Pair {
         Ok(())
     }
 
-    fn tell_who_goes_on(&mut self) {
+    fn show_failover(&mut self) {
         let first = self.run.field.book().awaited_took;
         if let Some((first, (other, at))) = first.zip(self.goes_on) {
             self.goes_on = None;
@@ -229,7 +229,7 @@ impl Scenario for Pair {
     }
 
     async fn look(&mut self) {
-        self.tell_who_goes_on();
+        self.show_failover();
         let [first, second] = &mut self.gateways;
         zip(first.look(), second.look()).await;
         let book = self.run.field.book();

@@ -80,7 +80,7 @@ pub struct Run {
     held: Duration,
     looked_at: Option<Instant>,
     /// The second of the last line that was printed.
-    said_s: Option<u64>,
+    printed_s: Option<u64>,
 }
 
 impl Run {
@@ -113,7 +113,7 @@ impl Run {
             started_at: Instant::now(),
             held: Duration::ZERO,
             looked_at: None,
-            said_s: None,
+            printed_s: None,
         }
     }
 
@@ -144,7 +144,7 @@ impl Run {
     /// Shows an event with its time since the start.
     pub fn event_at(&mut self, at: Duration, what: &str, more: &str) {
         self.screen
-            .say_event(&format!("  {:>4.1} s  {what:<21}{more}", at.as_secs_f64()));
+            .print_event(&format!("  {:>4.1} s  {what:<21}{more}", at.as_secs_f64()));
     }
 
     /// Stops the devices from publishing new messages.
@@ -159,8 +159,8 @@ impl Run {
         let seed = self.head.seed;
         let findings = check(&self.field.book(), &Payloads { seed }, found);
         let text = report::report(&findings, facts);
-        self.screen.say(&format!("\n{text}"));
-        self.screen.say_json(&report::json(&findings, facts));
+        self.screen.print_text(&format!("\n{text}"));
+        self.screen.print_json(&report::json(&findings, facts));
         ExitCode::from(u8::from(!report::pass(&findings, facts)))
     }
 
@@ -169,9 +169,9 @@ impl Run {
         let second = Some(self.elapsed().as_secs());
         if self.screen.terminal() {
             self.screen.draw(&picture(&self.head));
-        } else if self.said_s != second {
-            self.said_s = second;
-            self.screen.say(&line());
+        } else if self.printed_s != second {
+            self.printed_s = second;
+            self.screen.print_text(&line());
         }
     }
 }
@@ -192,11 +192,11 @@ pub async fn play(mut demo: impl Scenario, folder: &Folder) -> io::Result<ExitCo
     if folder.in_memory() {
         let path = folder.path().display();
         let hint = format!("{path} is in memory: set TMPDIR to a folder on a disk\n");
-        demo.run().screen.say(&hint);
+        demo.run().screen.print_text(&hint);
     }
     if demo.run().shows_dashboard {
         let hint = "The link to the dashboard follows after the check.\n";
-        demo.run().screen.say(hint);
+        demo.run().screen.print_text(hint);
     }
     let mut code = follow_script(&mut demo).await;
     if demo.run().shows_dashboard && code.is_ok() && !demo.run().interrupted() {
@@ -206,7 +206,7 @@ pub async fn play(mut demo: impl Scenario, folder: &Folder) -> io::Result<ExitCo
     }
     if folder.is_kept() {
         let text = demo.look_inside();
-        demo.run().screen.say(&text);
+        demo.run().screen.print_text(&text);
     }
     code
 }
@@ -215,7 +215,7 @@ async fn follow_script<S: Scenario>(demo: &mut S) -> io::Result<ExitCode> {
     let head = demo.head();
     let run = demo.run();
     if !run.screen.terminal() {
-        run.screen.say(&head);
+        run.screen.print_text(&head);
     }
     run.started_at = Instant::now();
     let (devices, seconds) = (run.field.start(), run.head.seconds);
@@ -225,7 +225,9 @@ async fn follow_script<S: Scenario>(demo: &mut S) -> io::Result<ExitCode> {
         }
     }
     if !reaches(demo, Duration::from_secs(seconds)).await {
-        demo.run().screen.say("interrupted: nothing was checked\n");
+        demo.run()
+            .screen
+            .print_text("interrupted: nothing was checked\n");
         return Ok(ExitCode::from(INTERRUPTED));
     }
     settle(demo).await;

@@ -51,7 +51,7 @@ impl Screen {
     }
 
     /// Adds an event line below the display, or prints it at once if the output is not a terminal.
-    pub fn say_event(&mut self, line: &str) {
+    pub fn print_event(&mut self, line: &str) {
         self.events.push(line.to_owned());
         if !self.terminal && !self.json {
             put(&format!("{line}\n"));
@@ -59,7 +59,7 @@ impl Screen {
     }
 
     /// Prints text that later redraws do not overwrite.
-    pub fn say(&mut self, text: &str) {
+    pub fn print_text(&mut self, text: &str) {
         self.drawn = 0;
         if !self.json {
             put(text);
@@ -67,7 +67,7 @@ impl Screen {
     }
 
     /// Prints the result if JSON output was requested.
-    pub fn say_json(&self, result: &serde_json::Value) {
+    pub fn print_json(&self, result: &serde_json::Value) {
         if self.json {
             put(&format!("{result}\n"));
         }

@@ -93,7 +93,7 @@ impl Single {
     }
 
     /// Shows the restart event, once the first PUBACK has arrived.
-    fn tell_restart(&mut self) {
+    fn show_restart(&mut self) {
         let Some(first) = self.run.field.book().awaited_took else {
             return;
         };
@@ -168,7 +168,7 @@ impl Scenario for Single {
     }
 
     async fn look(&mut self) {
-        self.tell_restart();
+        self.show_restart();
         let acked_before = self.run.field.book().acked;
         // If the gateway does not respond, the previous report stays.
         if let Some(report) = self.spec.answer().await {

@@ -292,8 +292,8 @@ impl Client {
             Output::Message(message) => self.take(session, message),
             Output::Done { id } => self.handle_done(id).await?,
             Output::Closed(reason) => self.handle_closed(reason),
-            Output::Heard(text) => self.tell(&format!("▶ {text}")),
-            Output::Said(text) => self.tell(&format!("◀ {text}")),
+            Output::Heard(text) => self.trace(&format!("▶ {text}")),
+            Output::Said(text) => self.trace(&format!("◀ {text}")),
         }
         Ok(())
     }
@@ -312,8 +312,8 @@ impl Client {
     }
 
     /// Passes a description of a frame to anyone who is watching this device.
-    fn tell(&self, text: &str) {
-        self.door.watchers.tell(self.name(), &self.line, text);
+    fn trace(&self, text: &str) {
+        self.door.watchers.trace(self.name(), &self.line, text);
     }
 
     async fn give_key(&mut self, session: &mut Session, name: &str) {

@@ -70,7 +70,7 @@ struct Door {
     /// The health of each serial line. The line's task holds the strong reference.
     lines: Mutex<Vec<Weak<Mutex<Health>>>>,
     /// Limits how often the same message about a device is logged.
-    said: Mutex<SaidLately>,
+    logged: Mutex<SaidLately>,
     begun: Instant,
 }
 
@@ -169,7 +169,7 @@ impl Door {
             counters: Counters::default(),
             faults: Mutex::default(),
             lines: Mutex::default(),
-            said: Mutex::new(SaidLately::new(60_000)),
+            logged: Mutex::new(SaidLately::new(60_000)),
             begun: Instant::now(),
         }
     }
@@ -216,8 +216,8 @@ impl Door {
 
     /// Whether this message about a device may be logged now. Each is logged once a minute at most.
     fn may_say(&self, name: &str, what: &'static str) -> bool {
-        let mut said = lock(&self.said);
-        said.may_say(self.now_ms(), name.as_bytes(), what)
+        let mut logged = lock(&self.logged);
+        logged.may_say(self.now_ms(), name.as_bytes(), what)
     }
 }
 

@@ -35,7 +35,7 @@ impl Watchers {
 
     /// Sends `text` to the watchers of this device or connection, with a timestamp that shows how
     /// long an answer took.
-    pub fn tell(&self, device: &str, line: &str, text: &str) {
+    pub fn trace(&self, device: &str, line: &str, text: &str) {
         let time = show_time(door::wall_ms());
         let mut list = lock(&self.list);
         list.retain(|(what, sender)| {

@@ -228,29 +228,29 @@ impl SaidLately {
     /// logged.
     pub fn may_say(&mut self, now_ms: u64, client: &[u8], what: &'static str) -> bool {
         let key = self.hasher.hash_one((client, what));
-        if let Some(said_ms) = self.by_client.get_mut(&key) {
-            return again(said_ms, now_ms, self.repeat_ms);
+        if let Some(logged_ms) = self.by_client.get_mut(&key) {
+            return again(logged_ms, now_ms, self.repeat_ms);
         }
         if self.by_client.len() >= CLIENTS_MAX && now_ms >= self.forget_due_ms {
             self.forget_due_ms = now_ms + self.repeat_ms / FORGET_PARTS;
             self.by_client
-                .retain(|_, said_ms| now_ms < *said_ms + self.repeat_ms);
+                .retain(|_, logged_ms| now_ms < *logged_ms + self.repeat_ms);
         }
         if self.by_client.len() < CLIENTS_MAX {
             self.by_client.insert(key, now_ms);
             return true;
         }
         match self.by_message.get_mut(what) {
-            Some(said_ms) => again(said_ms, now_ms, self.repeat_ms),
+            Some(logged_ms) => again(logged_ms, now_ms, self.repeat_ms),
             None => self.by_message.insert(what, now_ms).is_none(),
         }
     }
 }
 
-fn again(said_ms: &mut u64, now_ms: u64, repeat_ms: u64) -> bool {
-    let may = now_ms >= *said_ms + repeat_ms;
+fn again(logged_ms: &mut u64, now_ms: u64, repeat_ms: u64) -> bool {
+    let may = now_ms >= *logged_ms + repeat_ms;
     if may {
-        *said_ms = now_ms;
+        *logged_ms = now_ms;
     }
     may
 }

@@ -247,7 +247,7 @@ impl Logger {
         // `lock` ignores poisoning, so logging continues after a panic on another thread.
         let mut repeats = lock(&self.repeats);
         match repeats.meet(record.target(), message, self.started.elapsed()) {
-            Verdict::Say { left_out } => Some(left_out),
+            Verdict::Emit { left_out } => Some(left_out),
             Verdict::LeaveOut => None,
         }
     }

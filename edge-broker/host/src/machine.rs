@@ -68,14 +68,14 @@ pub fn clock_synced() -> Option<bool> {
     // second.
     static NONE_FOUND: Mutex<Option<Instant>> = Mutex::new(None);
     let mut none_found = door::lock(&NONE_FOUND);
-    let mut said = None;
+    let mut synced = None;
     if none_found.is_none_or(|at| at.elapsed().as_secs() >= 1) {
-        said = synced_by(Path::new("/run"), kernel_clock::is_synchronised);
-        *none_found = said.is_none().then(Instant::now);
+        synced = synced_by(Path::new("/run"), kernel_clock::is_synchronised);
+        *none_found = synced.is_none().then(Instant::now);
     }
     // A container has its own /run, so ask the kernel. Only a positive answer counts, because the
     // host may have no time service.
-    said.or_else(|| (is_image() && kernel_clock::is_synchronised()?).then_some(true))
+    synced.or_else(|| (is_image() && kernel_clock::is_synchronised()?).then_some(true))
 }
 
 /// Whether this process runs in the container image, which sets `EDGE_BROKER_IMAGE`.

@@ -122,7 +122,7 @@ async fn serve(mut client: Client, stream: Stream) {
 fn refuse(client: &Client, what: &'static str, detail: &str) {
     let colon = if detail.is_empty() { "" } else { ": " };
     client.note_end(&format_args!("{what}{colon}{detail}"));
-    client.say(what, detail);
+    client.log_refusal(what, detail);
 }
 
 /// Logs the client in and then serves it. Until the login completes, the connection has a deadline

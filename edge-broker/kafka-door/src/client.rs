@@ -284,7 +284,7 @@ impl Client {
     }
 
     /// Logs a refusal, at most once per address in each `log.repeat_s` interval.
-    pub fn say(&self, what: &'static str, detail: impl fmt::Display) {
+    pub fn log_refusal(&self, what: &'static str, detail: impl fmt::Display) {
         if self.door.may_say(&self.peer.ip().to_string(), what) {
             match detail.to_string().as_str() {
                 "" => log::warn!("{self} refused: {what}"),

@@ -87,7 +87,7 @@ struct Door {
     departures: Departures,
     /// Closed when the door stops.
     stopped: Receiver<()>,
-    said: Mutex<SaidLately>,
+    logged: Mutex<SaidLately>,
     begun: Instant,
 }
 
@@ -161,7 +161,7 @@ pub fn start(config: KafkaConfig, site: &Site, history: Arc<History>) -> Kafka {
         presence: Arc::default(),
         departures: Departures::default(),
         stopped,
-        said: Mutex::new(SaidLately::new(config.log_repeat_s * 1000)),
+        logged: Mutex::new(SaidLately::new(config.log_repeat_s * 1000)),
         begun: Instant::now(),
         config: Live::new(config),
     });
@@ -197,7 +197,7 @@ impl Kafka {
         let half = config.settings.in_flight_bytes_max / 2;
         door.requests.set_bytes_max(half);
         door.answers.set_bytes_max(half);
-        lock(&door.said).set_repeat_ms(config.log_repeat_s * 1000);
+        lock(&door.logged).set_repeat_ms(config.log_repeat_s * 1000);
         door.config.set(config);
         self.listen(prepared.listeners);
     }
@@ -287,8 +287,8 @@ impl Door {
     /// Whether this message about a client may be logged now. Each is logged at most once per
     /// `log.repeat_s`.
     fn may_say(&self, client: &str, what: &'static str) -> bool {
-        let mut said = lock(&self.said);
+        let mut logged = lock(&self.logged);
         let now_ms = self.begun.elapsed().as_millis() as u64;
-        said.may_say(now_ms, client.as_bytes(), what)
+        logged.may_say(now_ms, client.as_bytes(), what)
     }
 }

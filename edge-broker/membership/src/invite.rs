@@ -97,7 +97,7 @@ impl Membership {
             return Err(Failure::refused(text).fix(fix));
         }
         let left = self.site.let_leave(name).await;
-        left.map_err(|error| Failure::refused(said(error)))
+        left.map_err(|error| Failure::refused(change_error_text(error)))
     }
 
     /// Makes this gateway the leader although it cannot reach the other one. The operator vouches
@@ -200,7 +200,10 @@ impl Membership {
         // were removed first and the join failed, the gateway could not retry as a member.
         let is_other = |name: &&str| !has_key(&members, name, key);
         if let Some(other) = replaced.as_deref().filter(is_other) {
-            self.site.let_leave(other).await.map_err(said)?;
+            self.site
+                .let_leave(other)
+                .await
+                .map_err(change_error_text)?;
         }
         let member = Member {
             name: name.clone(),
@@ -210,7 +213,7 @@ impl Membership {
         self.site
             .let_join(request.store_id, member)
             .await
-            .map_err(said)?;
+            .map_err(change_error_text)?;
         log::info!("{name} joins the site");
         Ok(welcome(&self.site.members(), name))
     }
@@ -344,7 +347,7 @@ pub(super) fn check_name(name: &str) -> Result<&str, Failure> {
 }
 
 /// Formats the error of a membership change, with a hint if the site has no leader.
-fn said(error: TopicError) -> String {
+fn change_error_text(error: TopicError) -> String {
     match error {
         TopicError::Refused(edge_site::Refused::NoLeader) => {
             "no gateway leads the site now, so it cannot change; see edge-broker site status".into()

@@ -37,22 +37,25 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(40);
 /// A member that has been silent for this long is considered absent.
 const SILENT_MS_MAX: u64 = 2000;
 /// How long to wait for the `site join` command to accept a progress report.
-const TELL_LIMIT: Duration = Duration::from_secs(1);
+const REPORT_LIMIT: Duration = Duration::from_secs(1);
 
 /// The channel that reports each step to the `site join` command, if that is still listening.
-pub type Told = Sender<JoinStep>;
+pub type StepSender = Sender<JoinStep>;
 
 impl Membership {
-    /// Joins a site and reports the progress to `told`. A successful join ends with a restart of
+    /// Joins a site and reports the progress to `steps`. A successful join ends with a restart of
     /// the gateway.
-    pub async fn join(self: Arc<Self>, order: JoinSite, told: Told) {
+    pub async fn join(self: Arc<Self>, order: JoinSite, steps: StepSender) {
         let joined = match self.may_join(&order).await {
-            Ok((token, _alone)) => self.join_by(Credential::Token(&token), &order, &told).await,
+            Ok((token, _alone)) => {
+                self.join_by(Credential::Token(&token), &order, &steps)
+                    .await
+            }
             Err(failure) => Err(failure),
         };
         if let Err(failure) = joined {
             log::warn!("this gateway did not join a site: {}", failure.message);
-            tell(&told, JoinStep::Refused(failure.into())).await;
+            report_step(&steps, JoinStep::Refused(failure.into())).await;
         }
     }
 
@@ -65,8 +68,8 @@ impl Membership {
         let Some(_alone) = self.changes.try_acquire() else {
             return;
         };
-        let (told, _) = smol::channel::bounded(1);
-        if let Err(failure) = self.copy(&plan, &told).await {
+        let (steps, _) = smol::channel::bounded(1);
+        if let Err(failure) = self.copy(&plan, &steps).await {
             let site = &plan.welcome.site_name;
             log::error!("joining {site} stopped: {}", failure.message);
         }
@@ -84,9 +87,9 @@ impl Membership {
         // gateway with the same key.
         self.hang_up().await;
         let order = JoinSite::default();
-        let (told, _) = smol::channel::bounded(1);
+        let (steps, _) = smol::channel::bounded(1);
         let credential = Credential::Member(&members, own_index);
-        let joined = self.join_by(credential, &order, &told).await;
+        let joined = self.join_by(credential, &order, &steps).await;
         if joined.as_ref().is_err_and(has_same_key) {
             self.exclude(Exclusion::Copy).await;
         } else if joined.is_err() {
@@ -100,9 +103,9 @@ impl Membership {
         &self,
         credential: Credential<'_>,
         order: &JoinSite,
-        told: &Told,
+        steps: &StepSender,
     ) -> Result<(), Failure> {
-        let joined = self.try_join(credential, order, told).await;
+        let joined = self.try_join(credential, order, steps).await;
         if joined.is_err() {
             let data = self.data.clone();
             background::unblock(move || Plan::give_up(&data)).await;
@@ -114,7 +117,7 @@ impl Membership {
         &self,
         credential: Credential<'_>,
         order: &JoinSite,
-        told: &Told,
+        steps: &StepSender,
     ) -> Result<(), Failure> {
         if let Credential::Token(token) = credential {
             self.save_file_users(token).await?;
@@ -131,8 +134,8 @@ impl Membership {
             site: welcome.site_name.clone(),
             name: welcome.name.clone(),
         };
-        tell(told, welcomed).await;
-        self.check_referee(&welcome, told).await;
+        report_step(steps, welcomed).await;
+        self.check_referee(&welcome, steps).await;
         let plan = Plan {
             store_id,
             welcome,
@@ -142,7 +145,7 @@ impl Membership {
         let (data, written) = (self.data.clone(), plan.clone());
         let written = background::unblock(move || written.write(&data)).await;
         written.map_err(Failure::io)?;
-        self.copy(&plan, told).await
+        self.copy(&plan, steps).await
     }
 
     /// Checks whether this gateway may join. Returns the token, and a guard that blocks other
@@ -294,7 +297,7 @@ impl Membership {
 
     /// Warns if central is the referee but cannot act as one. A pair of gateways needs a referee,
     /// and the operator should find out now rather than when one of them fails.
-    async fn check_referee(&self, welcome: &Welcome, told: &Told) {
+    async fn check_referee(&self, welcome: &Welcome, steps: &StepSender) {
         if !super::referee::is_central(&self.config, &self.central.get()) {
             return;
         }
@@ -303,14 +306,19 @@ impl Membership {
             let text = format!("central cannot say which of two gateways goes on alone: {error}");
             log::warn!("{text}; {}", error.hint());
             let fix = error.hint().to_owned();
-            tell(told, JoinStep::Note { text, fix }).await;
+            report_step(steps, JoinStep::Note { text, fix }).await;
         }
     }
 
     /// Copies the log on a separate thread, because writing blocks.
-    async fn copy_by(&self, fetcher: LogFetcher, plan: &Plan, told: &Told) -> Result<(), Failure> {
+    async fn copy_by(
+        &self,
+        fetcher: LogFetcher,
+        plan: &Plan,
+        steps: &StepSender,
+    ) -> Result<(), Failure> {
         let (dir, config) = (swap::joining(&self.data), self.store_config());
-        let progress = self.progress(&plan.welcome.site_name, told);
+        let progress = self.progress(&plan.welcome.site_name, steps);
         let (old, own_index) = (self.site.clone(), plan.own_index);
         let copied = background::unblock(move || {
             let ask = async |request: CopyRequest| {
@@ -323,8 +331,8 @@ impl Membership {
     }
 
     /// Returns a callback that publishes the progress of a copy, as bytes received and total bytes.
-    pub(super) fn progress(&self, site: &str, told: &Told) -> impl Fn(u64, u64) + use<> {
-        let (shown, told, site) = (self.joining.clone(), told.clone(), site.to_owned());
+    pub(super) fn progress(&self, site: &str, steps: &StepSender) -> impl Fn(u64, u64) + use<> {
+        let (shown, steps, site) = (self.joining.clone(), steps.clone(), site.to_owned());
         let progress = move |bytes, bytes_total| {
             *lock(&shown) = Some(Joining {
                 site: site.clone(),
@@ -332,14 +340,14 @@ impl Membership {
                 bytes_total,
             });
             // Drop this update if the command has not read the previous one yet.
-            let _ = told.try_send(JoinStep::Copied { bytes, bytes_total });
+            let _ = steps.try_send(JoinStep::Copied { bytes, bytes_total });
         };
         progress(0, 0);
         progress
     }
 
     /// Copies the site's log to a folder beside this gateway's own log, and requests a restart.
-    async fn copy(&self, plan: &Plan, told: &Told) -> Result<(), Failure> {
+    async fn copy(&self, plan: &Plan, steps: &StepSender) -> Result<(), Failure> {
         self.hang_up().await;
         let (transfers, welcome) = (Arc::<LogTransfers>::default(), &plan.welcome);
         let heard = transfers.clone();
@@ -353,15 +361,15 @@ impl Membership {
         let (listening, linked) = (transfers.clone(), links.clone());
         let _listening = background::spawn(async move { listening.run(None, &linked).await });
         let fetcher = LogFetcher::new(links.clone(), transfers, self.config.copy_mbit_max);
-        let copied = self.copy_by(fetcher, plan, told).await;
+        let copied = self.copy_by(fetcher, plan, steps).await;
         links.close().await;
         *lock(&self.joining) = None;
         copied?;
-        self.change_logs(plan, told).await
+        self.change_logs(plan, steps).await
     }
 
     /// Arranges for the next start to use the site's log, and requests the restart.
-    async fn change_logs(&self, plan: &Plan, told: &Told) -> Result<(), Failure> {
+    async fn change_logs(&self, plan: &Plan, steps: &StepSender) -> Result<(), Failure> {
         let own = backfill::waiting(&self.site);
         let (data, forget) = (self.data.clone(), plan.forget);
         let begun = background::unblock(move || {
@@ -374,7 +382,7 @@ impl Membership {
         if forget {
             log::warn!("{own} messages that only this gateway has are dropped, as it was told");
         }
-        tell(told, JoinStep::Restarting { own, forget }).await;
+        report_step(steps, JoinStep::Restarting { own, forget }).await;
         // If the channel is full, a restart has been asked for already.
         let _ = self.restart.0.try_send(());
         Ok(())
@@ -498,7 +506,7 @@ fn nobody_there(reasons: &[(String, RequestError)]) -> Failure {
         ))
 }
 
-async fn tell(told: &Told, step: JoinStep) {
+async fn report_step(steps: &StepSender, step: JoinStep) {
     // The join continues even if the command was interrupted.
-    let _ = within(TELL_LIMIT, told.send(step)).await;
+    let _ = within(REPORT_LIMIT, steps.send(step)).await;
 }

@@ -140,8 +140,8 @@ impl Membership {
         let follow = self.site.spawn("links of the site", self.clone().follow());
         let backfill = background::spawn(self.clone().backfill());
         let catch_up = background::spawn(self.clone().catch_up());
-        let tell = background::spawn(self.clone().tell_moves());
-        lock(&self.tasks).extend([follow, backfill, catch_up, tell]);
+        let moves = background::spawn(self.clone().announce_moves());
+        lock(&self.tasks).extend([follow, backfill, catch_up, moves]);
         self.send_notices_if_copy();
     }
 

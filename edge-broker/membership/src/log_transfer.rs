@@ -91,7 +91,7 @@ impl LogTransfers {
                 Some((number, Message::Request(request))) => {
                     if let Some(site) = site {
                         let answer = Message::Answer(site.copy_piece(request).await);
-                        say(links, peer, (number, answer)).await;
+                        send_message(links, peer, (number, answer)).await;
                     }
                 }
                 None => {}
@@ -101,7 +101,7 @@ impl LogTransfers {
 }
 
 /// Sends a message on the `Copy` lane. Returns `false` if it was dropped.
-async fn say(links: &Links, peer: u64, message: Numbered) -> bool {
+async fn send_message(links: &Links, peer: u64, message: Numbered) -> bool {
     let message = background::unblock(move || Bytes::from(encode(&message))).await;
     links.ready(peer, Lane::Copy).await;
     links.send(peer, Lane::Copy, message)
@@ -135,7 +135,7 @@ impl LogFetcher {
         let begun = Instant::now();
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let answered = async {
-            if !say(&self.links, from, (number, Message::Request(request))).await {
+            if !send_message(&self.links, from, (number, Message::Request(request))).await {
                 return None;
             }
             loop {

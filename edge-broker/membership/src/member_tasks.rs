@@ -86,7 +86,7 @@ impl Membership {
 
     /// Tells the others where this gateway is: by broadcast while one of them has no link, and in
     /// the log when its address has changed.
-    pub(super) async fn tell_moves(self: Arc<Self>) {
+    pub(super) async fn announce_moves(self: Arc<Self>) {
         loop {
             door::tick::after(LOOK_FOR_MOVES_S).await;
             if let Some(links) = self.lanes.get() {
@@ -127,7 +127,7 @@ impl Membership {
     /// others or rejoins.
     pub(super) async fn catch_up(self: Arc<Self>) {
         let mut pause = COPY_RETRY;
-        let said = |failure: Failure| failure.message;
+        let message_of = |failure: Failure| failure.message;
         loop {
             let lack = match self.is_unknown().await {
                 true => Lack::Place,
@@ -137,8 +137,8 @@ impl Membership {
                 return;
             }
             let caught_up = match lack {
-                Lack::Place => self.join_anew(0).await.map_err(said),
-                Lack::Records { own_index } => self.join_anew(own_index).await.map_err(said),
+                Lack::Place => self.join_anew(0).await.map_err(message_of),
+                Lack::Records { own_index } => self.join_anew(own_index).await.map_err(message_of),
                 _ => self.copy_missing().await,
             };
             match caught_up {
@@ -170,8 +170,8 @@ impl Membership {
         let name = site.members().site_name.clone();
         log::warn!("this gateway was offline for too long: it copies the log of {name}");
         // No command is listening for the progress of this copy.
-        let (told, _) = bounded(1);
-        let progress = self.progress(&name, &told);
+        let (steps, _) = bounded(1);
+        let progress = self.progress(&name, &steps);
         let copied = background::unblock(move || {
             let ask = async |request| fetcher.ask(request).await;
             smol::block_on(site.copy_missing(ask, progress))

@@ -42,7 +42,7 @@ impl Secret {
     ///
     /// The joiner does not know the other key yet, so it leaves that one out.
     pub fn prove(&self, side: Side, joiner: Key, member: Option<Key>, message: &[u8]) -> Vec<u8> {
-        let tag = hmac::sign(&self.key(), &said(side, joiner, member, message));
+        let tag = hmac::sign(&self.key(), &signed_bytes(side, joiner, member, message));
         tag.as_ref().to_vec()
     }
 
@@ -53,7 +53,12 @@ impl Secret {
         message: &[u8],
         proof: &[u8],
     ) -> bool {
-        hmac::verify(&self.key(), &said(side, joiner, member, message), proof).is_ok()
+        hmac::verify(
+            &self.key(),
+            &signed_bytes(side, joiner, member, message),
+            proof,
+        )
+        .is_ok()
     }
 
     fn key(&self) -> hmac::Key {
@@ -62,7 +67,7 @@ impl Secret {
 }
 
 /// Returns the bytes that a proof signs.
-fn said(side: Side, joiner: Key, member: Option<Key>, message: &[u8]) -> Vec<u8> {
+fn signed_bytes(side: Side, joiner: Key, member: Option<Key>, message: &[u8]) -> Vec<u8> {
     let side = [side as u8, u8::from(member.is_some())];
     let member = member.map_or([0; 32], |key| key.0);
     [&side[..], &joiner.0, &member, message].concat()

@@ -312,7 +312,9 @@ async fn turn_away(own: &Own, caller: &Caller, revision: Revision) {
     let (key, ip) = (caller.key, caller.address.ip());
     log::warn!("{ip} wants to link and is no member of this site, its key is {key}");
     let greeting = read_greeting(&caller.connection, STRANGER_LIMIT).await;
-    let reason = match greeting.is_some_and(|said| said.starts_with(&own.site_id.to_be_bytes())) {
+    let reason = match greeting
+        .is_some_and(|greeting_bytes| greeting_bytes.starts_with(&own.site_id.to_be_bytes()))
+    {
         true => refusal::no_member_as_of(revision),
         false => refusal::NO_MEMBER.to_owned(),
     };

@@ -331,11 +331,11 @@ fn key_of(connection: &Connection) -> Option<Key> {
 impl From<ConnectionError> for AskError {
     fn from(error: ConnectionError) -> AskError {
         match error {
-            ConnectionError::ApplicationClosed(said) if !said.reason.is_empty() => {
-                AskError::Refused(String::from_utf8_lossy(&said.reason).into_owned())
+            ConnectionError::ApplicationClosed(close_frame) if !close_frame.reason.is_empty() => {
+                AskError::Refused(String::from_utf8_lossy(&close_frame.reason).into_owned())
             }
             ConnectionError::TransportError(own) if is_of_tls(own.code) => other_program(),
-            ConnectionError::ConnectionClosed(said) if is_of_tls(said.error_code) => {
+            ConnectionError::ConnectionClosed(close_frame) if is_of_tls(close_frame.error_code) => {
                 other_program()
             }
             error => AskError::Silent(error.to_string()),

@@ -37,7 +37,7 @@ fn letters(common: &Common, seen: bool) -> Result<ExitCode, Failure> {
     let about: AboutLetters = common
         .gateway()?
         .ask(path::LETTERS, &LettersRequest { seen })?;
-    common.answer(&about, told)
+    common.answer(&about, letters_text)
 }
 
 /// The commands that are suggested for handling dead letters.
@@ -47,7 +47,7 @@ send again    edge-broker uplink resend NAME --dead-letters
 then          edge-broker central letters --seen
 ";
 
-fn told(about: &AboutLetters) -> String {
+fn letters_text(about: &AboutLetters) -> String {
     let letters = &about.letters;
     if letters.unseen == 0 {
         return "no record that central refused is new\n".to_owned();
@@ -92,7 +92,7 @@ mod tests {
             letters,
             seen: false,
         };
-        let text = told(&about);
+        let text = letters_text(&about);
         assert!(
             text.starts_with("20 refused by central since 1970-01-01"),
             "{text}"
@@ -100,8 +100,8 @@ mod tests {
         assert!(text.contains("\nnewest  s/mqtt/0/17: INVALID_RECORD\n"));
         assert!(text.ends_with("edge-broker central letters --seen\n"));
         about.seen = true;
-        assert!(told(&about).ends_with("only new ones from now on\n"));
+        assert!(letters_text(&about).ends_with("only new ones from now on\n"));
         about.letters.unseen = 0;
-        assert!(told(&about).starts_with("no record"));
+        assert!(letters_text(&about).starts_with("no record"));
     }
 }

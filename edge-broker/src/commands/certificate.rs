@@ -74,7 +74,7 @@ fn server(args: &CertificateArgs) -> Result<ExitCode, Failure> {
             "wrote {}\nThe old certificate is served until you change the keys in the warnings.",
             shown(&made.cert_file)
         )),
-        false => told_server(made, &listeners),
+        false => server_text(made, &listeners),
     })
 }
 
@@ -128,10 +128,10 @@ fn client(
     let folder = Folder::open(common, out)?;
     let authority = Authority::open_or_make(&folder, kind)?;
     let made = authority.certify_client(&folder, name)?;
-    common.answer(&made, told_client)
+    common.answer(&made, client_text)
 }
 
-fn told_server(made: &Made, listeners: &Listeners) -> String {
+fn server_text(made: &Made, listeners: &Listeners) -> String {
     let [ca, cert] = [&made.ca_file, &made.cert_file].map(|path| shown(path));
     let (until, names) = (&made.until, made.names.join(" "));
     let head = match made.is_renewed {
@@ -162,7 +162,7 @@ fn told_server(made: &Made, listeners: &Listeners) -> String {
     [comment(&head), sections, comment(&trial), remark(made)].concat()
 }
 
-fn told_client(made: &Made) -> String {
+fn client_text(made: &Made) -> String {
     let [ca, cert, key] = [&made.ca_file, &made.cert_file, &made.key_file].map(|path| shown(path));
     let head = format!(
         "made {cert}, until {until}\n\n\

@@ -25,11 +25,11 @@ pub fn run(args: &CheckArgs) -> Result<ExitCode, Failure> {
         uplink: args.uplink.clone(),
         ..args.common.flags()
     })?;
-    let say = |text: &str| match args.common.json {
+    let print_text = |text: &str| match args.common.json {
         true => Ok(()),
         false => print(text).map(drop),
     };
-    let all = check_all(args, &config, &say)?;
+    let all = check_all(args, &config, &print_text)?;
     let ok = all.iter().all(|it| it.ok);
     if args.common.json {
         print_json(&serde_json::json!({ "ok": ok, "uplinks": all }))?;
@@ -40,30 +40,30 @@ pub fn run(args: &CheckArgs) -> Result<ExitCode, Failure> {
 fn check_all(
     args: &CheckArgs,
     config: &Config,
-    say: &dyn Fn(&str) -> Result<(), Failure>,
+    print_text: &dyn Fn(&str) -> Result<(), Failure>,
 ) -> Result<Vec<Checked>, Failure> {
     let gateway = Gateway::at(config.storage.dir.clone());
     let running = checked_site::of_gateway(&gateway);
     if config.uplinks.is_empty() && args.common.config.is_none() && running.is_some() {
         let name = args.name.clone();
         let all: Vec<Checked> = gateway.ask(path::CHECK, &CheckRequest { name })?;
-        say("checking the uplinks and topics of the running gateway\n")?;
+        print_text("checking the uplinks and topics of the running gateway\n")?;
         for one in &all {
-            say(&(heading(&one.name, &one.addresses) + &steps(one)))?;
+            print_text(&(heading(&one.name, &one.addresses) + &steps(one)))?;
         }
         return Ok(all);
     }
     let uplinks = choose(&config.uplinks, args.name.as_deref())?;
-    say(match running {
+    print_text(match running {
         Some(_) => "checking with the topics of the running gateway\n",
         None => "checking with the topics that the routes name, as no gateway answers\n",
     })?;
     let mut site = running.unwrap_or_else(|| checked_site::of_routes(config));
     site.has_central_referee = membership::is_central_referee(&config.site, &config.central);
     let one = |uplink: &admin::uplinks::UplinkConfig| {
-        say(&heading(uplink.name(), &uplink.addresses()))?;
+        print_text(&heading(uplink.name(), &uplink.addresses()))?;
         let checked = smol::block_on(check(uplink, &site));
-        say(&steps(&checked)).map(|()| checked)
+        print_text(&steps(&checked)).map(|()| checked)
     };
     uplinks.iter().map(one).collect()
 }

@@ -21,7 +21,7 @@ use crate::cli::{ClientsArgs, Common, KickArgs, SessionsArgs, SubscriptionsArgs}
 
 /// Lists the connected clients, or with `--gone` those that left or were refused.
 pub fn clients(args: &ClientsArgs) -> Result<ExitCode, Failure> {
-    tell_whose(&args.common)?;
+    print_gateway_note(&args.common)?;
     let asked = ListRequest {
         pattern: args.pattern.clone(),
         count_max: args.length.count.into(),
@@ -41,7 +41,7 @@ pub fn clients(args: &ClientsArgs) -> Result<ExitCode, Failure> {
 
 /// Lists the persistent sessions.
 pub fn sessions(args: &SessionsArgs) -> Result<ExitCode, Failure> {
-    let is_in_site = tell_whose(&args.common)?;
+    let is_in_site = print_gateway_note(&args.common)?;
     let asked = ListRequest {
         pattern: args.pattern.clone(),
         count_max: args.length.count.into(),
@@ -59,7 +59,7 @@ pub fn sessions(args: &SessionsArgs) -> Result<ExitCode, Failure> {
 
 /// Lists the subscriptions.
 pub fn subscriptions(args: &SubscriptionsArgs) -> Result<ExitCode, Failure> {
-    tell_whose(&args.common)?;
+    print_gateway_note(&args.common)?;
     let asked = ListRequest {
         pattern: args.pattern.clone(),
         count_max: args.length.count.into(),
@@ -72,7 +72,7 @@ pub fn subscriptions(args: &SubscriptionsArgs) -> Result<ExitCode, Failure> {
 
 /// In a site of several gateways, prints a note that the list covers only this gateway's clients.
 /// Returns whether it did.
-fn tell_whose(common: &Common) -> Result<bool, Failure> {
+fn print_gateway_note(common: &Common) -> Result<bool, Failure> {
     if common.json {
         return Ok(false);
     }
@@ -233,7 +233,10 @@ pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
     };
     if args.client.contains('*') && !args.yes {
         let concerned: Kicked = gateway.ask(path::KICK, &order)?;
-        if !confirm(&format!("disconnect {}?", told(&concerned, args.forget)))? {
+        if !confirm(&format!(
+            "disconnect {}?",
+            kicked_text(&concerned, args.forget)
+        ))? {
             return print("nothing was done\n");
         }
     } else if args.forget && !args.yes && has_terminal() && !may_forget(&gateway, &args.client)? {
@@ -241,7 +244,7 @@ pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
     }
     order.only_count = false;
     let kicked: Kicked = gateway.ask(path::KICK, &order)?;
-    let text = |kicked: &Kicked| format!("disconnected: {}\n", told(kicked, args.forget));
+    let text = |kicked: &Kicked| format!("disconnected: {}\n", kicked_text(kicked, args.forget));
     args.common.answer(&kicked, text)
 }
 
@@ -272,7 +275,7 @@ fn may_forget(gateway: &Gateway, client: &str) -> Result<bool, Failure> {
 }
 
 /// Describes what a kick affects, such as `1 client, and end 3 sessions`.
-fn told(kicked: &Kicked, forget: bool) -> String {
+fn kicked_text(kicked: &Kicked, forget: bool) -> String {
     let clients = counted(kicked.clients, "client");
     match forget {
         true => format!("{clients}, and end {}", counted(kicked.sessions, "session")),

@@ -53,7 +53,7 @@ fn add(
     let added: DeviceInfo = common.gateway()?.ask(path::ADD_DEVICE, wanted)?;
     common.answer(&added, |added| match format {
         Some(format) => format!("{}\n", key_as(format, added)),
-        None => told(added),
+        None => added_text(added),
     })
 }
 
@@ -84,7 +84,7 @@ fn key_as(format: KeyFormat, device: &DeviceInfo) -> String {
     }
 }
 
-fn told(device: &DeviceInfo) -> String {
+fn added_text(device: &DeviceInfo) -> String {
     let reached = match device.addresses.as_slice() {
         [] => "no listener yet: set listener = \":7883\" in [device], or add a \
                [[device.serial]]; then run edge-broker reload"

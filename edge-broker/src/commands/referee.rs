@@ -46,7 +46,7 @@ pub fn run(args: &RefereeArgs) -> Result<ExitCode, Failure> {
         listen: referee.listen_addr(),
         key: identity.key().to_string(),
     };
-    say(&facts, &folder);
+    print_banner(&facts, &folder);
     if args.common.json {
         print_json(&facts)?;
     }
@@ -57,7 +57,7 @@ pub fn run(args: &RefereeArgs) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn say(facts: &Facts, folder: &Path) {
+fn print_banner(facts: &Facts, folder: &Path) {
     let (port, folder) = (facts.listen.port(), folder.display());
     tell(&format!(
         "referee   UDP {}   data {folder}   key {}\non both gateways: site.referee = \

@@ -114,10 +114,10 @@ impl Bridge<'_> {
         if let Some(line) = block.line("remote_username") {
             keys.add("user", quoted(&line.value), Some(line));
         }
-        if let Some(line) = block.says("cleansession", true) {
+        if let Some(line) = block.line_with_flag("cleansession", true) {
             keys.add("clean_session", "true".into(), Some(line));
         }
-        if let Some(line) = block.says("bridge_outgoing_retain", false) {
+        if let Some(line) = block.line_with_flag("bridge_outgoing_retain", false) {
             keys.add("retain", "false".into(), Some(line));
         }
     }
@@ -138,7 +138,7 @@ impl Bridge<'_> {
     fn take_version(&mut self) {
         let block = self.block;
         let line = block.line("bridge_protocol_version");
-        let plain = block.says("try_private", false);
+        let plain = block.line_with_flag("try_private", false);
         // No hosted service documents support for `try_private`, so assume that they echo messages.
         let gets_echoes = block.has_echoes() && (plain.is_some() || block.profile().is_some());
         let version = match line.map_or("mqttv311", Line::word) {
@@ -198,7 +198,7 @@ impl Bridge<'_> {
 
     fn take_state_topic(&mut self, host_name: &str) {
         let block = self.block;
-        if block.says("notifications", false).is_some() {
+        if block.line_with_flag("notifications", false).is_some() {
             return;
         }
         let named = block.line("notification_topic");
@@ -210,7 +210,7 @@ impl Bridge<'_> {
             ),
         };
         self.keys.add("state_topic", quoted(&topic), named);
-        let local_only = block.says("notifications_local_only", true);
+        let local_only = block.line_with_flag("notifications_local_only", true);
         if local_only.is_some() || block.profile().is_some() && topic.starts_with('$') {
             self.keys.add("state_local_only", "true".into(), local_only);
         }

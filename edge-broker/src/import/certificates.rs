@@ -73,9 +73,9 @@ impl Files<'_> {
             match self.version_1(&line.value) {
                 Some(file) => {
                     section.add("legacy_certificates", "true".into(), Some(line));
-                    say_once(draft, format!("{file} {VERSION_1}"));
+                    note_once(draft, format!("{file} {VERSION_1}"));
                 }
-                None => say_once(draft, unseen.to_owned()),
+                None => note_once(draft, unseen.to_owned()),
             }
             if let Err(why) = Trust::read(&line.value, &line.key, false) {
                 draft.report_unsupported(line, &format!("{UNUSABLE}\n{why}"));
@@ -113,7 +113,7 @@ impl Files<'_> {
     }
 }
 
-fn say_once(draft: &mut Draft, difference: String) {
+fn note_once(draft: &mut Draft, difference: String) {
     if !draft.differences.contains(&difference) {
         draft.differences.push(difference);
     }

@@ -88,12 +88,12 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             // The challenge may be a response to an older HELLO, so report a wrong key only after a
             // retransmission, and only once.
             if self.timers.repeats > 1 && !core::mem::replace(&mut self.is_doubted, true) {
-                self.tell(Event::Denied(Denial::Unknown));
+                self.push_event(Event::Denied(Denial::Unknown));
             }
             return;
         }
         if !self.seal(is_sealed) {
-            return self.tell(Event::Denied(Denial::NotSealed));
+            return self.push_event(Event::Denied(Denial::NotSealed));
         }
         self.outbox.note_start();
         if self.is_known {
@@ -193,7 +193,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.is_known = true;
         self.retained = self.retained.and(Some(RetainedRequest::Rest));
         self.outbox.note_known();
-        self.tell(Event::Opened {
+        self.push_event(Event::Opened {
             refused_filters: welcome.refused_filters,
         });
     }

@@ -46,7 +46,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             }
             Down::Poll => self.turn = Turn::Fresh,
             Down::Who if matches!(self.stage, Stage::Proof | Stage::Open) => self.begin(),
-            Down::Denied(reason) => self.tell(Event::Denied(*reason)),
+            Down::Denied(reason) => self.push_event(Event::Denied(*reason)),
             Down::Welcome(welcome) => self.handle_welcome(welcome),
             _ => {}
         }
@@ -63,7 +63,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             Down::Refused { number, reason } => {
                 if let Some(entry) = self.in_flight(*number) {
                     self.outbox.free(entry.number);
-                    self.tell(Event::Refused(entry.number, *reason));
+                    self.push_event(Event::Refused(entry.number, *reason));
                 }
             }
             Down::Want(number) => self.handle_want(*number),
@@ -103,7 +103,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     /// Removes a message that has reached its final level from the outbox, and reports that.
     pub(super) fn release(&mut self, number: Number, level: Level) {
         self.outbox.free(number);
-        self.tell(Event::Reached(number, level));
+        self.push_event(Event::Reached(number, level));
     }
 
     /// Releases all messages below `to`, which have reached `level`. Those published at

@@ -35,7 +35,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         if self.link.address.is_some() && self.turn == Turn::Spoken && out.unsent().is_empty() {
             self.turn = Turn::No;
             let is_more = self.is_open() && self.sendable().is_some();
-            self.say(out, over_head(is_more), false);
+            self.write_bare_packet(out, over_head(is_more), false);
         }
     }
 
@@ -84,17 +84,22 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             }
         }
         self.fill_messages(out);
-        if self.until_ping() == 0 && self.say(out, PING_HEAD, true) {
+        if self.until_ping() == 0 && self.write_bare_packet(out, PING_HEAD, true) {
             self.timers.ping_at = self.now();
         }
-        if self.until_bye() == 0 && self.say(out, BYE_HEAD, true) {
+        if self.until_bye() == 0 && self.write_bare_packet(out, BYE_HEAD, true) {
             self.is_finishing = false;
             self.stage = Stage::Idle;
         }
     }
 
     /// Writes a one-byte packet, and returns whether it fitted.
-    fn say<const N: usize>(&mut self, out: &mut Outgoing<N>, head: u8, is_inside: bool) -> bool {
+    fn write_bare_packet<const N: usize>(
+        &mut self,
+        out: &mut Outgoing<N>,
+        head: u8,
+        is_inside: bool,
+    ) -> bool {
         let mut frame = out.begin(&self.link, is_inside);
         frame.byte(head);
         let len = self.link.finish(frame, is_inside);
@@ -147,7 +152,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     /// reports the gap to the gateway.
     fn refuse(&mut self, number: Number, reason: Refusal) {
         self.outbox.free(number);
-        self.tell(Event::Refused(number, reason));
+        self.push_event(Event::Refused(number, reason));
         self.marks.sent_to = self.marks.sent_to.min(number);
         self.marks.ever_sent_to = self.marks.ever_sent_to.max(number + 1);
         self.advance();

@@ -291,7 +291,7 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
     }
 
     /// Queues an event for the application, dropping the oldest one if the queue is full.
-    pub(super) fn tell(&mut self, event: Event) {
+    pub(super) fn push_event(&mut self, event: Event) {
         if self.events.is_full() {
             self.events.pop_front();
         }

@@ -129,7 +129,7 @@ impl Session {
         let nonce = attempt.gateway_nonce;
         let sealer = || Sealer::new(key, &attempt.device_nonce, &nonce, false);
         attempt.link.sealer = is_sealed.then(sealer);
-        self.say(&Down::Challenge {
+        self.send_packet(&Down::Challenge {
             is_sealed,
             nonce,
             proof: proved.proof,
@@ -166,7 +166,7 @@ impl Session {
         match &self.open {
             Some(open) if open.is_untouched() => {
                 let welcome = open.welcome(self.now_ms);
-                self.say(&Down::Welcome(welcome));
+                self.send_packet(&Down::Welcome(welcome));
             }
             _ => self.ask_who(),
         }
@@ -192,7 +192,7 @@ impl Session {
             // wrong numbers.
             self.held.clear();
         }
-        self.say(&Down::Welcome(welcome));
+        self.send_packet(&Down::Welcome(welcome));
         if !self.rules.has_central {
             // There is no central to wait for, so release the messages of earlier sessions.
             self.handle_central(next);

@@ -171,7 +171,7 @@ impl Line {
             }
             slot.session.take_over();
             slot.has_timed_out = false;
-            slot.session.say(&Down::Poll);
+            slot.session.send_packet(&Down::Poll);
             let mut bytes = slot.session.take_bytes();
             // A leading zero terminates any partial frame that the devices have received.
             bytes.insert(0, 0);

@@ -111,7 +111,7 @@ impl Session {
     pub(super) fn ask_who(&mut self) {
         if self.who_at.is_none_or(|at| self.now_ms >= at + WHO_MS) {
             self.who_at = Some(self.now_ms);
-            self.say(&Down::Who);
+            self.send_packet(&Down::Who);
         }
     }
 
@@ -143,7 +143,7 @@ impl Session {
             }
             Up::Ping => {
                 let pong = open.pong(now_ms);
-                self.say(&Down::Pong(pong));
+                self.send_packet(&Down::Pong(pong));
             }
             Up::Skip { from, to } => self.handle_skip(from, to),
             Up::Bye => self.close(Reason::Bye),
@@ -154,7 +154,7 @@ impl Session {
     fn handle_skip(&mut self, from: u64, to: u64) {
         if self.open.as_mut().is_some_and(|open| open.skip(from, to)) {
             let (level, from) = (Level::Disk, to as u8);
-            self.say(&Down::Ack(Ack {
+            self.send_packet(&Down::Ack(Ack {
                 level,
                 is_final: false,
                 from,
@@ -172,7 +172,7 @@ impl Session {
             Taken::New(message) => self.outputs.push_back(Output::Message(message)),
             Taken::Answered(answer) => {
                 self.counters.repeats += 1;
-                self.say(&answer);
+                self.send_packet(&answer);
             }
             Taken::Pending => {
                 self.counters.repeats += 1;
@@ -190,7 +190,7 @@ impl Session {
     fn want(&mut self) {
         let want = self.open.as_mut().and_then(|open| open.want(self.now_ms));
         if let Some(number) = want {
-            self.say(&Down::Want(number as u8));
+            self.send_packet(&Down::Want(number as u8));
         }
     }
 }

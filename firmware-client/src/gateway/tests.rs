@@ -104,7 +104,7 @@ impl Pair {
 
     /// Gives the device the turn, as on a line with many.
     fn poll(&mut self) {
-        self.session.say(&Down::Poll);
+        self.session.send_packet(&Down::Poll);
         let bytes = self.session.take_bytes();
         self.client.receive(&bytes, self.now_ms);
     }
@@ -395,7 +395,7 @@ fn a_hostile_device_cannot_reach_the_end_of_the_numbers() {
     let mut pair = pair();
     pair.run();
     let mut link = pair.session.open.as_ref().unwrap().link.clone();
-    let mut say = |session: &mut Session, packet: &Up<'_>| {
+    let mut send_packet = |session: &mut Session, packet: &Up<'_>| {
         let mut bytes = [0; 100];
         let mut frame = link.begin(&mut bytes, true);
         packet.write(&mut frame);
@@ -411,14 +411,14 @@ fn a_hostile_device_cannot_reach_the_end_of_the_numbers() {
         key: None,
         payload: b"",
     };
-    say(
+    send_packet(
         &mut pair.session,
         &Up::Skip {
             from: 0,
             to: u64::MAX,
         },
     );
-    say(&mut pair.session, &Up::Publish(message));
+    send_packet(&mut pair.session, &Up::Publish(message));
     assert_eq!(pair.session.poll_output(), None);
 
     let mut session = Session::new(Rules::default(), [1; 8], 0).with_address(7);

@@ -108,7 +108,7 @@ impl Clients {
         let clients = lock(&self.connected);
         let wanted = clients.iter().filter(|(client_id, _)| wanted(client_id));
         let kicked = wanted.map(|(_, client)| {
-            client.signal_slot.tell(signal);
+            client.signal_slot.notify(signal);
             client.ended.clone()
         });
         kicked.collect()

@@ -159,7 +159,7 @@ impl SessionStore {
         let since = logged_since.into_iter().chain(here_since).min();
         let anew = since.map(|since| Checkpoint::new(since + 1, std::iter::empty()));
         let (name, changes) = (client_id(filter), stored.replace(anew.as_ref()));
-        self.say(vec![(string(&name), changes)]).await?;
+        self.commit_changes(vec![(string(&name), changes)]).await?;
 
         let (cause, (first, last)) = match lock(&self.last_leaves).remove(filter) {
             Some(leave) => (leave.cause, leave.frames),

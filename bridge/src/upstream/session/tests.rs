@@ -60,7 +60,7 @@ impl World {
 
     /// A warning that was just logged may not be logged again.
     fn has_warned(&mut self, kind: &'static str) -> bool {
-        !self.session.said.may_say(self.now, b"", kind)
+        !self.session.recent_warnings.may_say(self.now, b"", kind)
     }
 
     fn letter_payloads(&self) -> Vec<&str> {

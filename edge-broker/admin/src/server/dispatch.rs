@@ -124,8 +124,8 @@ fn json_lines(lines: impl Stream<Item = impl serde::Serialize> + Send + 'static)
 
 /// Joins a site, and streams one line per step. The join continues if the client disconnects.
 fn join(app: &App, order: JoinSite) -> Response<Body> {
-    let (told, steps) = smol::channel::bounded(8);
-    background::spawn(app.membership.clone().join(order, told)).detach();
+    let (sender, steps) = smol::channel::bounded(8);
+    background::spawn(app.membership.clone().join(order, sender)).detach();
     json_lines(steps)
 }
 

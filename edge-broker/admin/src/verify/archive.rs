@@ -56,13 +56,13 @@ async fn compare(
         bytes: all_bytes,
     });
     let (mut verified, read) = (Verified::default(), AtomicU64::new(0));
-    let tell = |more| {
+    let on_progress = |more| {
         let bytes = read.fetch_add(more, Ordering::Relaxed) + more;
         let percent = bytes * 100 / all_bytes.max(1);
         progress(Progress::Reading { percent, bytes });
     };
     for (topic, partition, survey) in surveys {
-        let findings = findings(&verifier.compare(survey, &tell).await?);
+        let findings = findings(&verifier.compare(survey, &on_progress).await?);
         if findings != Findings::default() {
             verified.counts += findings.counts;
             (verified.partitions).push(PartitionReport::new(topic, partition, findings));

@@ -101,15 +101,15 @@ pub async fn bring_together(gateways: &[Gateway; 2], screen: &mut Screen) -> io:
     let [first, second] = gateways;
     let invite = ["invite", "--name", first.name, "--json"];
     let invited: Invited = serde_json::from_str(&first.command(&invite).await?)?;
-    screen.say(&format!("  {}  edge-broker site invite\n", first.name));
+    screen.print_text(&format!("  {}  edge-broker site invite\n", first.name));
     let token = &invited.token;
-    screen.say(&format!(
+    screen.print_text(&format!(
         "  {}  edge-broker site join {token}\n",
         second.name
     ));
     let join = ["join", token, "--name", second.name];
     let joined = second.command(&join).await?;
-    screen.say(&format!("       {joined}\n"));
+    screen.print_text(&format!("       {joined}\n"));
     Ok(())
 }
 

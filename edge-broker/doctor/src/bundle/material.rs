@@ -136,11 +136,11 @@ fn read(path: &str) -> Option<String> {
 
 /// Lines of the levels `debug` and `trace` may show the bytes of a message, and are left out.
 fn log_text(lines: &[LogLine]) -> String {
-    let told = lines
+    let included = lines
         .iter()
         .filter(|it| ["error", "warn", "info"].contains(&&*it.level));
     let line = |it: &LogLine| format!("{} {:<5} {}\n", show_time(it.time_ms), it.level, it.text);
-    told.map(line).collect()
+    included.map(line).collect()
 }
 
 /// The service's latest lines in the systemd journal. Indented lines are omitted, because they

@@ -26,8 +26,8 @@ pub fn check(subject: &Subject, settings: &Settings, dated: &[Line]) -> Vec<Line
     let closed = named.filter(|(_, path)| !user.may(Path::new(path), READ));
     let mut lines: Vec<Line> = closed.map(|(key, path)| denied(key, path, &user)).collect();
     let found = settings.configuration.load_files();
-    let told: Vec<&str> = lines.iter().chain(dated).map(|it| &*it.about).collect();
-    let more = judge(found, &settings.files, &told);
+    let reported: Vec<&str> = lines.iter().chain(dated).map(|it| &*it.about).collect();
+    let more = judge(found, &settings.files, &reported);
     lines.extend(more);
     if lines.is_empty() {
         lines.push(Line::ok(
@@ -74,7 +74,7 @@ fn unusable(key: &str, path: &str, detail: String, fix: String) -> Line {
 
 /// Turns the findings into lines. Omits the files of uplinks, and warnings about files that already
 /// have a line.
-fn judge(found: FileFindings, files: &[(String, String)], told: &[&str]) -> Vec<Line> {
+fn judge(found: FileFindings, files: &[(String, String)], reported: &[&str]) -> Vec<Line> {
     let problem = |(key, message): (String, String)| {
         let path = files.iter().find(|(named, _)| *named == key);
         let path = path.map_or("", |(_, path)| path);
@@ -86,8 +86,9 @@ fn judge(found: FileFindings, files: &[(String, String)], told: &[&str]) -> Vec<
     };
     let of_uplinks = files.iter().filter(|(key, _)| is_of_uplink(key));
     let of_uplinks = of_uplinks.map(|(_, path)| path.as_str());
-    let told: Vec<&str> = of_uplinks.chain(told.iter().copied()).collect();
-    let is_new = |(path, _): &(String, String)| path.is_empty() || !told.contains(&path.as_str());
+    let reported: Vec<&str> = of_uplinks.chain(reported.iter().copied()).collect();
+    let is_new =
+        |(path, _): &(String, String)| path.is_empty() || !reported.contains(&path.as_str());
     let warning = |(path, text): (String, String)| match path.starts_with(CREDENTIALS) {
         true => Line::skipped(CHECK, text),
         false => Line::warn(CHECK, text, "correct the file, unless this is intended"),

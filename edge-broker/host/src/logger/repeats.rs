@@ -14,7 +14,7 @@ const REMEMBERED_MAX: usize = 1024;
 #[derive(Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Log the line, with the number of times that it was suppressed since it was last logged.
-    Say {
+    Emit {
         /// The number of suppressed repeats.
         left_out: u64,
     },
@@ -26,7 +26,7 @@ pub enum Verdict {
 pub struct Repeats {
     /// The minimum time between two identical messages. Zero disables suppression.
     pub interval: Duration,
-    said: HashMap<u64, (Duration, u64)>,
+    logged: HashMap<u64, (Duration, u64)>,
 }
 
 impl Repeats {
@@ -34,7 +34,7 @@ impl Repeats {
     pub fn new(interval: Duration) -> Repeats {
         Repeats {
             interval,
-            said: HashMap::new(),
+            logged: HashMap::new(),
         }
     }
 
@@ -43,33 +43,33 @@ impl Repeats {
         let mut hasher = DefaultHasher::new();
         (target, message).hash(&mut hasher);
         let id = hasher.finish();
-        if let Some((said, left_out)) = self.said.get_mut(&id) {
-            if now.saturating_sub(*said) < self.interval {
+        if let Some((logged, left_out)) = self.logged.get_mut(&id) {
+            if now.saturating_sub(*logged) < self.interval {
                 *left_out += 1;
                 return Verdict::LeaveOut;
             }
-            let verdict = Verdict::Say {
+            let verdict = Verdict::Emit {
                 left_out: *left_out,
             };
-            (*said, *left_out) = (now, 0);
+            (*logged, *left_out) = (now, 0);
             return verdict;
         }
         self.evict_if_full();
-        self.said.insert(id, (now, 0));
-        Verdict::Say { left_out: 0 }
+        self.logged.insert(id, (now, 0));
+        Verdict::Emit { left_out: 0 }
     }
 
     fn evict_if_full(&mut self) {
-        if self.said.len() < REMEMBERED_MAX {
+        if self.logged.len() < REMEMBERED_MAX {
             return;
         }
         let oldest = self
-            .said
+            .logged
             .iter()
-            .min_by_key(|(_, (said, _))| *said)
+            .min_by_key(|(_, (logged, _))| *logged)
             .map(|(id, _)| *id);
         if let Some(id) = oldest {
-            self.said.remove(&id);
+            self.logged.remove(&id);
         }
     }
 }

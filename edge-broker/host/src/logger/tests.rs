@@ -117,11 +117,11 @@ fn json_is_one_object_per_line() {
 fn the_same_warning_is_said_once_an_interval() {
     let mut repeats = Repeats::new(Duration::from_secs(60));
     let mut meet = |message, at_s| repeats.meet("bridge", message, Duration::from_secs(at_s));
-    assert_eq!(meet("a", 0), Verdict::Say { left_out: 0 });
+    assert_eq!(meet("a", 0), Verdict::Emit { left_out: 0 });
     assert_eq!(meet("a", 1), Verdict::LeaveOut);
-    assert_eq!(meet("b", 1), Verdict::Say { left_out: 0 });
+    assert_eq!(meet("b", 1), Verdict::Emit { left_out: 0 });
     assert_eq!(meet("a", 59), Verdict::LeaveOut);
-    assert_eq!(meet("a", 60), Verdict::Say { left_out: 2 });
+    assert_eq!(meet("a", 60), Verdict::Emit { left_out: 2 });
 }
 
 #[test]
@@ -133,5 +133,5 @@ fn many_different_warnings_stay_within_memory() {
     let last = repeats.meet("bridge", "4999", Duration::from_secs(5));
     assert_eq!(last, Verdict::LeaveOut);
     let forgotten = repeats.meet("bridge", "0", Duration::from_secs(5));
-    assert_eq!(forgotten, Verdict::Say { left_out: 0 });
+    assert_eq!(forgotten, Verdict::Emit { left_out: 0 });
 }

@@ -71,7 +71,7 @@ impl Client {
             Resource::Transaction(_) => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
             Resource::Cluster => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
         };
-        self.say("it lacks a right, see edge-broker user set", resource);
+        self.log_refusal("it lacks a right, see edge-broker user set", resource);
         Err(code)
     }
 

@@ -67,7 +67,7 @@ impl Found {
         self.data = PartitionData {
             partition_index: self.data.partition_index,
             aborted_transactions: self.data.aborted_transactions.take(),
-            ..told(marks, start)
+            ..with_watermarks(marks, start)
         };
         true
     }
@@ -187,7 +187,7 @@ impl ReadOptions {
         };
         let data = PartitionData {
             aborted_transactions: self.is_committed.then(Vec::new),
-            ..told(marks, door.start(tp, marks).await?.min(lacking.start))
+            ..with_watermarks(marks, door.start(tp, marks).await?.min(lacking.start))
         };
         Ok((Found { data, batches }, fetched != Fetched::Pending))
     }
@@ -217,7 +217,7 @@ impl ReadOptions {
         let aborted = aborted.iter().map(listed);
         let data = PartitionData {
             aborted_transactions: self.is_committed.then(|| aborted.collect()),
-            ..told(marks, door.start(tp, marks).await.unwrap_or(marks.start))
+            ..with_watermarks(marks, door.start(tp, marks).await.unwrap_or(marks.start))
         };
         Ok((Found { data, batches }, next.max(offset) < end))
     }
@@ -308,7 +308,7 @@ fn failed(code: ErrorCode) -> Found {
     }
 }
 
-fn told(marks: Marks, start: i64) -> PartitionData {
+fn with_watermarks(marks: Marks, start: i64) -> PartitionData {
     PartitionData {
         high_watermark: marks.committed_end,
         last_stable_offset: marks.stable_end,

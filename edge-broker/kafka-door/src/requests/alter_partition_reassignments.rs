@@ -23,10 +23,11 @@ pub async fn answer(_: &Client, _: i16, asked: Request) -> Response {
         let partitions = topic.partitions.iter();
         let partitions =
             partitions.map(|it| refused.clone().with_partition_index(it.partition_index));
-        let told = ReassignableTopicResponse::default().with_name(topic.name);
-        told.with_partitions(partitions.collect())
+        let response = ReassignableTopicResponse::default().with_name(topic.name);
+        response.with_partitions(partitions.collect())
     });
-    let told = Response::default().with_responses(topics.collect());
-    told.with_error_code(code)
+    let response = Response::default().with_responses(topics.collect());
+    response
+        .with_error_code(code)
         .with_error_message(Some(text(why)))
 }

@@ -92,7 +92,7 @@ async fn create(
     let (site, name) = (site.clone(), name.to_owned());
     let create = async move { site.create_topic(&name, Some(partitions), &settings).await };
     let topic = keep_counted(counted, create).await?;
-    tell_copies(client, asked);
+    log_replication_factor(client, asked);
     Ok(Topic::clone(&topic))
 }
 
@@ -187,7 +187,7 @@ fn settings(client: &Client, asked: &CreatableTopic) -> Result<BTreeMap<String, 
     Ok(settings)
 }
 
-fn tell_copies(client: &Client, asked: &CreatableTopic) {
+fn log_replication_factor(client: &Client, asked: &CreatableTopic) {
     let (name, wanted, copies) = (&asked.name, asked.replication_factor, copies(client));
     if wanted > copies {
         log::info!("topic {name} has a copy on each gateway: {copies}, and not {wanted}");

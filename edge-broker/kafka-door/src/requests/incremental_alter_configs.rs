@@ -133,11 +133,11 @@ pub(super) fn check_route(
     setting: &str,
     value: Option<&str>,
 ) -> Result<(), ApiError> {
-    let said = client.door.config.get().routes.setting(topic, setting);
-    let Some(said) = said.filter(|said| Some(said.value.as_str()) != value) else {
+    let fixed = client.door.config.get().routes.setting(topic, setting);
+    let Some(fixed) = fixed.filter(|fixed| Some(fixed.value.as_str()) != value) else {
         return Ok(());
     };
-    let (key, value) = (said.key, said.value);
+    let (key, value) = (fixed.key, fixed.value);
     let words =
         format_args!("{setting} is decided by the gateway's configuration: {key} = {value}");
     Err(ApiError::new(ErrorCode::POLICY_VIOLATION, words))

@@ -137,7 +137,7 @@ async fn find(
             return ErrorCode::LEADER_NOT_AVAILABLE;
         }
         let why = format!("all topics together may have so many partitions: {PARTITIONS_MAX}");
-        client.say("its topic cannot be created", why);
+        client.log_refusal("its topic cannot be created", why);
         error.code
     })?;
     let name = name.to_string();
@@ -145,7 +145,7 @@ async fn find(
     let made = within(left, keep_counted(counted, create)).await;
     made.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?
         .map_err(|error| {
-            client.say("its topic cannot be created", &error);
+            client.log_refusal("its topic cannot be created", &error);
             match ApiError::from(error).code {
                 code if code.retriable() => ErrorCode::LEADER_NOT_AVAILABLE,
                 code => code,

@@ -18,14 +18,14 @@ pub async fn answer(client: &Client, _: i16, request: OffsetDeleteRequest) -> Of
             .extend(indexes.map(|at| partition(&topic, at).map(|tp| (tp, asked.name.to_string()))));
     }
     let call = GroupCall::Forget(lookups.iter().flatten().cloned().collect());
-    let mut told = match client
+    let mut results = match client
         .call_group::<Vec<ErrorCode>>(&request.group_id, call)
         .await
     {
         Ok(codes) => codes.into_iter(),
         Err(code) => return OffsetDeleteResponse::default().with_error_code(code.0),
     };
-    let code_of = |lookup: Result<_, ErrorCode>| lookup.err().or_else(|| told.next());
+    let code_of = |lookup: Result<_, ErrorCode>| lookup.err().or_else(|| results.next());
     let mut codes = lookups.into_iter().filter_map(code_of);
     let topics = request.topics.into_iter().map(|asked| {
         let partitions = asked.partitions.iter().zip(&mut codes).map(|(one, code)| {

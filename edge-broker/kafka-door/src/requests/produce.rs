@@ -357,7 +357,7 @@ fn validate(
     // uplink must not hold back its other records while it waits for one.
     if denied.is_none() && !reserved.is_empty() {
         let what = "a record has an MQTT topic that this gateway's mqtt.presence_topic reserves";
-        client.say(what, &topic.name);
+        client.log_refusal(what, &topic.name);
         return Err(ApiError {
             records: reserved,
             ..ApiError::new(ErrorCode::INVALID_RECORD, what)
@@ -366,7 +366,7 @@ fn validate(
     denied.map_or(Ok(validated.max_timestamp_ms), |name| {
         let what = "a header or a key names an MQTT topic that the client may not publish to";
         let name = format!("{:.200}", String::from_utf8_lossy(&name));
-        client.say(what, &name);
+        client.log_refusal(what, &name);
         let code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         Err(ApiError::new(code, format_args!("{what}: {name}")))
     })

@@ -67,11 +67,11 @@ pub fn take_out<D: Disk>(
 /// Returns the write that precedes a slice, or `None` if too little of the slice is left to know.
 /// After a power cut, a slice may have neither a header nor frames.
 fn continues_from(piece: &Piece) -> Option<u64> {
-    let tells = match &piece.content {
+    let is_known = match &piece.content {
         Content::Sealed(_) => true,
         Content::Scanned { scanned, .. } => scanned.header.is_some() || !scanned.frames.is_empty(),
     };
-    tells.then(|| piece.continues())
+    is_known.then(|| piece.continues())
 }
 
 fn is_import(piece: &Piece) -> bool {

@@ -41,9 +41,9 @@ pub fn check<D: Disk>(
                 end: end.min(summary.last_index + 1),
                 void_from: end,
             };
-            if let Some((salvage, told)) = slice.look(disk, secret)? {
+            if let Some((salvage, loss_found)) = slice.look(disk, secret)? {
                 piece.salvage = Some(salvage);
-                lost.extend(told);
+                lost.extend(loss_found);
             }
         }
         void_from = void_from.min(piece.voids_from());

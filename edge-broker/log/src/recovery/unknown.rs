@@ -73,9 +73,9 @@ impl<D: Disk> Recovering<D> {
         let behind = catalog.slices().find(|entry| !entry.summary.reduced);
         let newest = catalog.slices().next_back();
         let writer = |entry: &SliceEntry| entry.summary.store_id;
-        let told = behind.map(writer) != newest.map(writer);
+        let was_reported = behind.map(writer) != newest.map(writer);
         let named = self.lost.iter().any(|lost| lost.first_index <= hole.start);
-        if hole.is_empty() || told || named {
+        if hole.is_empty() || was_reported || named {
             return;
         }
         self.lost.push(LostRange {

@@ -214,7 +214,7 @@ impl Member {
     /// Greets, and carries messages until the connection ends.
     async fn carry(&self, own: &Own, connection: &Connection) {
         port::widen(connection);
-        let said = self.say(own, connection).await.is_some();
+        let said = self.send_greeting(own, connection).await.is_some();
         // On an incoming call, the peer's greeting has already been checked.
         let is_caller = connection.side() == Side::Server;
         if !said || !(is_caller || self.is_accepted(own, connection).await) {
@@ -227,7 +227,7 @@ impl Member {
     }
 
     /// Sends this gateway's greeting on the first stream.
-    async fn say(&self, own: &Own, connection: &Connection) -> Option<()> {
+    async fn send_greeting(&self, own: &Own, connection: &Connection) -> Option<()> {
         let mut stream = connection.open_uni().await.ok()?;
         let greeting = greeting(own.site_id, own.store_id);
         stream.write_all(&greeting).await.ok()?;

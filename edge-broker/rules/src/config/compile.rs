@@ -71,8 +71,8 @@ impl RuleConfig {
         let is_of_window = self.window_s > 0;
         let mut select = match (self.select.trim_end(), self.payload.trim_end()) {
             ("", "") => return Ok(None),
-            ("", text) => expr::bare(text, is_of_window).map_err(|it| told("payload", it))?,
-            (text, _) => expr::select(text, is_of_window).map_err(|it| told("select", it))?,
+            ("", text) => expr::bare(text, is_of_window).map_err(|it| problem_of("payload", it))?,
+            (text, _) => expr::select(text, is_of_window).map_err(|it| problem_of("select", it))?,
         };
         select
             .fields
@@ -117,7 +117,7 @@ impl RuleConfig {
 }
 
 /// Converts a mistake in an expression to a `Problem` of the setting `key`.
-fn told(key: &'static str, Mistake(reason): Mistake) -> Problem {
+fn problem_of(key: &'static str, Mistake(reason): Mistake) -> Problem {
     let reason = match key {
         "publish" => format!("{reason}; the value is SQL, {EXAMPLE}"),
         "payload" => format!("{reason}; the value is SQL, as in payload = \"'ON'\""),
@@ -129,7 +129,7 @@ fn told(key: &'static str, Mistake(reason): Mistake) -> Problem {
 fn expression(key: &'static str, text: &str, fields: &mut Fields) -> Result<Option<Expr>, Problem> {
     let mut expr = match text.trim_end() {
         "" => return Ok(None),
-        text => expr::condition(text).map_err(|it| told(key, it))?,
+        text => expr::condition(text).map_err(|it| problem_of(key, it))?,
     };
     fields.add(&mut expr);
     Ok(Some(expr))

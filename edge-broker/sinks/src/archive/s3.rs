@@ -257,13 +257,14 @@ impl Bucket {
                 "look at the settings and the quota of the bucket".into()
             }
         };
-        let said = [
+        let server_message = [
             Some(response.status_line()),
             field("Code"),
             field("Message"),
         ];
-        let said = quote(&Vec::from_iter(said.into_iter().flatten()).join(": "));
-        let message = format!("{}: {said}", self.location.url.server);
+        let server_message =
+            quote(&Vec::from_iter(server_message.into_iter().flatten()).join(": "));
+        let message = format!("{}: {server_message}", self.location.url.server);
         Fault {
             may_arrive: !kind.is_refusal(),
             is_response: true,

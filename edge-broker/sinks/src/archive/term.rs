@@ -31,7 +31,7 @@ async fn write(archive: &Archive, committed: &CommittedPlans) {
         fastrand::u64(..),
     );
     let mut memory = edge_site::Held::of(sink.site().memory().forwarder());
-    tell_of_reads(archive, committed).await;
+    commit_serves_reads(archive, committed).await;
     while !(writer.is_idle() && sink.is_stopping()) {
         let action = writer.poll(&sink.schedule(), sink.now());
         match action {
@@ -95,7 +95,7 @@ fn plans_of(sink: &Sink, committed: &CommittedPlans) -> Vec<Plan> {
 
 /// Commits whether this archive serves reads, so that the ledger knows whether consumers can still
 /// read the records that leave the log.
-async fn tell_of_reads(archive: &Archive, committed: &CommittedPlans) {
+async fn commit_serves_reads(archive: &Archive, committed: &CommittedPlans) {
     let wanted = (archive.config.archive.serve_reads).then_some(PartitionPlan::SERVES_READS);
     if committed.plans.get(&PartitionPlan::OF_CURSOR) != wanted.as_ref() {
         let (cursor, plans) = (

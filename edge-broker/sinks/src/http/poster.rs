@@ -85,7 +85,7 @@ pub(super) enum Answer {
     Accepted,
     /// The server rejected the content of the request.
     Refused {
-        said: String,
+        server_message: String,
         is_for_size: bool,
     },
     /// An error that a single bad message may have caused.
@@ -99,7 +99,7 @@ struct Suspects {
     tp: TopicPartition,
     below: i64,
     /// The server's most recent error message for these records.
-    said: String,
+    server_message: String,
 }
 
 /// Tracks a partition whose requests keep ending in `Answer::Error`.
@@ -180,7 +180,7 @@ impl Poster {
 
     pub fn poll(&mut self, schedule: &mut Schedule, now: Ms) -> Action {
         if let (Some(part), Mode::Confirm(suspects, _)) = (&self.guilty, &self.mode) {
-            return Action::Letter(part.span.tp, part.first, suspects.said.clone());
+            return Action::Letter(part.span.tp, part.first, suspects.server_message.clone());
         }
         if let Some(batch) = &self.batch {
             let reads_ahead =
@@ -280,7 +280,7 @@ impl Poster {
                 return Some(span);
             }
             Mode::Scan(suspects, REFUSALS_MAX..) => {
-                self.park(schedule, suspects.tp.topic, &suspects.said, now)
+                self.park(schedule, suspects.tp.topic, &suspects.server_message, now)
             }
             Mode::Scan(suspects, _) => self.await_witness(schedule, suspects, now),
             Mode::Confirm(_, Some(witness)) => self.deliver(schedule, witness),
@@ -290,7 +290,7 @@ impl Poster {
     }
 
     fn await_witness(&mut self, schedule: &mut Schedule, suspects: Suspects, now: Ms) {
-        let message = format!("the server says {}", suspects.said);
+        let message = format!("the server says {}", suspects.server_message);
         let remedy = "the message becomes a dead letter once the server accepts another one; if it \
                       accepts none, check the uplink's URL and format";
         let problem = Problem::new(AlarmCode::CentralDegraded, message, remedy);
@@ -329,25 +329,32 @@ impl Poster {
         self.wasted_bytes += batch.body.bytes.len() + HEADERS_BYTES;
         match answer {
             Answer::Error(Fault {
-                problem: Problem { message: said, .. },
+                problem:
+                    Problem {
+                        message: server_message,
+                        ..
+                    },
                 ..
             })
-            | Answer::Refused { said, .. }
+            | Answer::Refused { server_message, .. }
                 if batch
                     .single()
                     .is_some_and(|part| schedule.handle_refused(part)) =>
             {
                 schedule.handle_answered(now);
-                self.skip(&batch, said);
+                self.skip(&batch, server_message);
             }
             Answer::Error(fault) => self.handle_error(schedule, &batch, fault, now),
             Answer::Failed(fault) => self.fail(schedule, &batch, &fault, now),
-            Answer::Refused { said, is_for_size } => {
+            Answer::Refused {
+                server_message,
+                is_for_size,
+            } => {
                 schedule.handle_answered(now);
                 if is_for_size && batch.records() > 1 {
                     schedule.shrink(batch.bytes());
                 }
-                self.handle_refusal(schedule, &batch, said, now);
+                self.handle_refusal(schedule, &batch, server_message, now);
             }
             Answer::Accepted => {
                 self.wasted_bytes = 0;
@@ -420,18 +427,25 @@ impl Poster {
 
     /// Makes a record a dead letter without a witness, because the user asked to skip it. During a
     /// scan this only ends the scan, since the oldest record must be skipped first.
-    fn skip(&mut self, batch: &Batch, said: String) {
+    fn skip(&mut self, batch: &Batch, server_message: String) {
         let is_at_mark = !matches!(std::mem::take(&mut self.mode), Mode::Scan(..));
         self.guilty = batch.single().filter(|_| is_at_mark);
         if let Some(part) = self.guilty {
             let (tp, below) = (part.span.tp, part.next);
             self.letters.remove(&tp.topic);
-            self.mode = Mode::Confirm(Suspects { tp, below, said }, None);
+            self.mode = Mode::Confirm(
+                Suspects {
+                    tp,
+                    below,
+                    server_message,
+                },
+                None,
+            );
         }
     }
 
     fn handle_error(&mut self, schedule: &mut Schedule, batch: &Batch, fault: Fault, now: Ms) {
-        let said = fault.problem.message.clone();
+        let server_message = fault.problem.message.clone();
         let Some(part) = batch
             .single()
             .filter(|_| !matches!(self.mode, Mode::Normal))
@@ -459,7 +473,7 @@ impl Poster {
                 suspects.below = part.next;
                 witness.take_if(|it| it.span.from > part.next);
                 self.proven_until = now + PROVEN_MS;
-                self.handle_refusal(schedule, batch, said, now);
+                self.handle_refusal(schedule, batch, server_message, now);
             }
             (mode, _) => {
                 if let Mode::Scan(suspects, _) = mode {
@@ -474,7 +488,7 @@ impl Poster {
     fn handle_stall(&mut self, schedule: &mut Schedule, batch: &Batch, fault: Fault, now: Ms) {
         let mut is_searched = false;
         for part in batch.parts.iter().filter(|part| part.records > 0) {
-            let (tp, said) = (part.span.tp, fault.problem.message.clone());
+            let (tp, server_message) = (part.span.tp, fault.problem.message.clone());
             let stall = self.stalls.entry(tp).or_insert(Stall {
                 since: now,
                 ..Stall::default()
@@ -489,7 +503,14 @@ impl Poster {
                 if is_known && !later.is_empty() {
                     let scan = stall.scan.take().filter(|it| later.contains(&it.0));
                     let (below, count) = scan.unwrap_or((part.next, 1));
-                    self.mode = Mode::Scan(Suspects { tp, below, said }, count);
+                    self.mode = Mode::Scan(
+                        Suspects {
+                            tp,
+                            below,
+                            server_message,
+                        },
+                        count,
+                    );
                     return;
                 }
             }
@@ -509,7 +530,13 @@ impl Poster {
         }
     }
 
-    fn handle_refusal(&mut self, schedule: &mut Schedule, batch: &Batch, said: String, now: Ms) {
+    fn handle_refusal(
+        &mut self,
+        schedule: &mut Schedule,
+        batch: &Batch,
+        server_message: String,
+        now: Ms,
+    ) {
         let Some(part) = batch.single() else {
             self.records = batch.records() / 2;
             return;
@@ -517,21 +544,41 @@ impl Poster {
         let (tp, below) = (part.span.tp, part.next);
         self.unconfirmed.remove(&tp);
         self.mode = match std::mem::take(&mut self.mode) {
-            Mode::Normal => Mode::Scan(Suspects { tp, below, said }, 1),
+            Mode::Normal => Mode::Scan(
+                Suspects {
+                    tp,
+                    below,
+                    server_message,
+                },
+                1,
+            ),
             Mode::Scan(_, count) if count + 1 < REFUSALS_MAX + NEWEST => {
                 let below = match count + 1 {
                     REFUSALS_MAX => below.max(part.span.to - i64::from(NEWEST)),
                     _ => below,
                 };
-                Mode::Scan(Suspects { tp, below, said }, count + 1)
+                Mode::Scan(
+                    Suspects {
+                        tp,
+                        below,
+                        server_message,
+                    },
+                    count + 1,
+                )
             }
             Mode::Scan(..) => {
-                self.park(schedule, tp.topic, &said, now);
+                self.park(schedule, tp.topic, &server_message, now);
                 Mode::Normal
             }
             Mode::Confirm(suspects, witness) => {
                 self.guilty = Some(part);
-                Mode::Confirm(Suspects { said, ..suspects }, witness)
+                Mode::Confirm(
+                    Suspects {
+                        server_message,
+                        ..suspects
+                    },
+                    witness,
+                )
             }
         };
     }
@@ -553,13 +600,14 @@ impl Poster {
         let letters = self.letters.entry(tp.topic).or_default();
         *letters += 1;
         if *letters >= REFUSALS_MAX && witness.is_none() {
-            self.park(schedule, tp.topic, &suspects.said.clone(), now);
+            self.park(schedule, tp.topic, &suspects.server_message.clone(), now);
             self.mode = Mode::Normal;
         }
     }
 
-    fn park(&mut self, schedule: &mut Schedule, topic: TopicId, said: &str, now: Ms) {
-        let reason = format!("the server refuses {REFUSALS_MAX} messages in a row: {said}");
+    fn park(&mut self, schedule: &mut Schedule, topic: TopicId, server_message: &str, now: Ms) {
+        let reason =
+            format!("the server refuses {REFUSALS_MAX} messages in a row: {server_message}");
         schedule.park(topic, reason, std::mem::take(&mut self.wasted_bytes), now);
     }
 }

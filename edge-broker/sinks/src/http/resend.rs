@@ -66,12 +66,14 @@ impl HttpResender {
                 self.records = count / 2;
                 return Ok(None);
             }
-            poster::Answer::Refused { said, .. } if self.refusals >= REFUSALS_MAX => {
-                return Err(format!("the server refuses every message: {said}"));
+            poster::Answer::Refused { server_message, .. } if self.refusals >= REFUSALS_MAX => {
+                return Err(format!(
+                    "the server refuses every message: {server_message}"
+                ));
             }
-            poster::Answer::Refused { said, .. } => {
+            poster::Answer::Refused { server_message, .. } => {
                 self.refusals += 1;
-                Outcome::Refused(said)
+                Outcome::Refused(server_message)
             }
         };
         let outcomes = pushed.iter().map(|pushed| match pushed {

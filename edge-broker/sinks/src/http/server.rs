@@ -78,7 +78,7 @@ impl Server {
     /// Posts a body and classifies the response. Also returns the number of points that InfluxDB
     /// dropped as too old.
     pub async fn post(&self, body: Body) -> (Answer, u64) {
-        let (response, mut said) = match self.send("POST", body.clone()).await {
+        let (response, mut server_message) = match self.send("POST", body.clone()).await {
             Ok(answered) => answered,
             Err(fault) => return (Answer::Failed(fault), 0),
         };
@@ -86,21 +86,24 @@ impl Server {
         let is_too_old = !self.has_accepted(&response) && text.contains(TOO_OLD);
         let are_all_too_old =
             is_too_old && (body.records == 1 || oldest_allowed_ms(&text) > Some(body.latest_ms));
-        let expired = expired_points(&said).or(are_all_too_old.then_some(body.records));
+        let expired = expired_points(&server_message).or(are_all_too_old.then_some(body.records));
         if let Some(topic) = body.mqtt_topic.filter(|_| body.records == 1) {
-            said += &format!(" (MQTT topic {})", quote(&topic));
+            server_message += &format!(" (MQTT topic {})", quote(&topic));
         }
         let answer = if self.has_accepted(&response) || expired.is_some() {
             Answer::Accepted
-        } else if is_too_old || is_about_content(status, &said) {
+        } else if is_too_old || is_about_content(status, &server_message) {
             let is_for_size = status == 413;
-            Answer::Refused { said, is_for_size }
-        } else if matches!(status, 403 | 409 | 500) && !is_busy(&response, &said) {
+            Answer::Refused {
+                server_message,
+                is_for_size,
+            }
+        } else if matches!(status, 403 | 409 | 500) && !is_busy(&response, &server_message) {
             // A firewall may return 403 for a particular payload, and an application 409 for a
             // duplicate.
-            Answer::Error(self.fault(&response, &said))
+            Answer::Error(self.fault(&response, &server_message))
         } else {
-            Answer::Failed(self.fault(&response, &said))
+            Answer::Failed(self.fault(&response, &server_message))
         };
         (answer, expired.unwrap_or(0))
     }
@@ -138,8 +141,8 @@ impl Server {
                 self.clock.handle_time(date_s * 1000, sent_ms - 1000);
             }
             if !self.has_accepted(&response) {
-                let said = self.describe(&response, &headers);
-                return Ok((response, said));
+                let server_message = self.describe(&response, &headers);
+                return Ok((response, server_message));
             }
             session.headers = Some((read_at, headers));
             Ok((response, String::new()))
@@ -188,7 +191,7 @@ impl Server {
     }
 
     /// Builds the fault for an error response that does not reject the request's content.
-    fn fault(&self, response: &Response, said: &str) -> Fault {
+    fn fault(&self, response: &Response, server_message: &str) -> Fault {
         let url = self.label.address_key();
         let (alarm, remedy) = match response.status() {
             401 | 403 | 407 => {
@@ -230,7 +233,7 @@ impl Server {
             500 => FaultKind::Refused,
             _ => FaultKind::Other,
         };
-        let message = format!("{}: {said}", self.url.server);
+        let message = format!("{}: {server_message}", self.url.server);
         Fault {
             // A 502 comes from a proxy whose own connection failed, not from the server.
             is_response: response.status() != 502,
@@ -242,8 +245,8 @@ impl Server {
 
 /// Parses the number of points that InfluxDB dropped because of retention. It reports this only if
 /// it has stored all other points of the request.
-fn expired_points(said: &str) -> Option<u64> {
-    let (_, reason) = said.split_once("partial write: ")?;
+fn expired_points(server_message: &str) -> Option<u64> {
+    let (_, reason) = server_message.split_once("partial write: ")?;
     let digits = match reason.strip_prefix("dropped ") {
         Some(rest) => rest.split_once(" points outside retention policy")?.0,
         None => reason.strip_prefix("points beyond retention policy dropped=")?,
@@ -262,14 +265,15 @@ fn oldest_allowed_ms(text: &str) -> Option<i64> {
 }
 
 /// Whether an error says that the server is busy, as InfluxDB does when its cache is full.
-fn is_busy(response: &Response, said: &str) -> bool {
-    response.retry_after_s().is_some() || said.contains("cache-max-memory-size")
+fn is_busy(response: &Response, server_message: &str) -> bool {
+    response.retry_after_s().is_some() || server_message.contains("cache-max-memory-size")
 }
 
 /// Whether a message may have caused the refusal. Some releases of InfluxDB 2 return 500 for a bad
 /// point.
-fn is_about_content(status: u16, said: &str) -> bool {
-    matches!(status, 400 | 413 | 422) || status == 500 && said.contains("field type conflict")
+fn is_about_content(status: u16, server_message: &str) -> bool {
+    matches!(status, 400 | 413 | 422)
+        || status == 500 && server_message.contains("field type conflict")
 }
 
 /// Implements the `central check` command. InfluxDB is sent an empty write. A webhook might act on
@@ -291,7 +295,7 @@ async fn steps(config: &HttpConfig, name: &str) -> Check {
     };
     check.push(match server.send(method, Body::default()).await {
         Err(fault) => step_of(Outcome::Failed, fault),
-        Ok((response, said)) => match response.status() {
+        Ok((response, server_message)) => match response.status() {
             _ if is_influx && server.has_accepted(&response) => {
                 Step::ok("request", "a write without lines is accepted")
             }
@@ -303,16 +307,16 @@ async fn steps(config: &HttpConfig, name: &str) -> Check {
                 if is_influx
                     && ["point", "empty", "line"]
                         .iter()
-                        .any(|it| said.contains(it)) =>
+                        .any(|it| server_message.contains(it)) =>
             {
-                let detail = format!("a write without lines gets {said}");
+                let detail = format!("a write without lines gets {server_message}");
                 Step::warning("request", detail).fix("that is fine if it only misses the lines")
             }
             400 | 403 | 404 if !is_influx => {
-                let detail = format!("HEAD gets {said}");
+                let detail = format!("HEAD gets {server_message}");
                 Step::warning("request", detail).fix("that is fine if the URL only takes POST")
             }
-            _ => step_of(Outcome::Failed, server.fault(&response, &said)),
+            _ => step_of(Outcome::Failed, server.fault(&response, &server_message)),
         },
     });
     if !is_influx && server.url.shown().ends_with("/write") {

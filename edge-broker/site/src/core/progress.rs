@@ -33,8 +33,11 @@ impl ReportedProgress {
     pub fn handle_applied(&mut self, applied: &Applied, state: &State) {
         for (cursor, marks) in &mut self.0 {
             for &tp in &applied.touched {
-                let is_applied =
-                    |told: &i64| state.cursor_mark(cursor, tp).is_none_or(|it| it >= *told);
+                let is_applied = |reported_offset: &i64| {
+                    state
+                        .cursor_mark(cursor, tp)
+                        .is_none_or(|it| it >= *reported_offset)
+                };
                 if marks.get(&tp).is_some_and(is_applied) {
                     marks.remove(&tp);
                 }

@@ -216,10 +216,10 @@ impl Shared {
     }
 
     /// Queues session moves until they are fetched, and notifies the watchers.
-    pub fn tell_moves(&self, moves: Vec<(String, SessionMove)>) {
-        let mut told = self.moves.lock();
-        told.extend(moves);
-        drop(told);
+    pub fn publish_moves(&self, moves: Vec<(String, SessionMove)>) {
+        let mut pending_moves = self.moves.lock();
+        pending_moves.extend(moves);
+        drop(pending_moves);
         self.moves_changed.wake_all();
     }
 

@@ -78,7 +78,7 @@ pub(crate) struct SiteThread {
     pub persist_us: Durations,
     pub burst: Burst,
     /// The link usage that was last published.
-    pub link_told: LinkMonth,
+    pub published_link: LinkMonth,
     pub stopping_since: Option<Instant>,
     pub begun_ms: u64,
 }
@@ -400,7 +400,7 @@ impl SiteThread {
                     reach_index,
                 } => self.start_import(committed_index, reach_index),
                 Output::AskReferee(request) => self.ask_referee(request),
-                Output::Sessions(moves) => self.shared.tell_moves(moves),
+                Output::Sessions(moves) => self.shared.publish_moves(moves),
                 Output::Spent { .. } | Output::TopicDone { .. } | Output::Replied { .. } => {
                     spent.push(output);
                 }
@@ -452,8 +452,8 @@ impl SiteThread {
             self.charge_caches();
         }
         let link = self.core.state().link;
-        if link != self.link_told {
-            self.link_told = link;
+        if link != self.published_link {
+            self.published_link = link;
             self.shared.life().link = link;
         }
     }

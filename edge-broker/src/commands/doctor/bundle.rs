@@ -25,7 +25,7 @@ pub fn write(
     material: Material,
     until: Instant,
 ) -> Result<ExitCode, Failure> {
-    let say = |text: &str| match (file == "-", args.common.json) {
+    let print_text = |text: &str| match (file == "-", args.common.json) {
         (true, _) => {
             tell(text);
             Ok(())
@@ -33,9 +33,9 @@ pub fn write(
         (false, false) => print(text).map(drop),
         (false, true) => Ok(()),
     };
-    say(&found.to_string())?;
+    print_text(&found.to_string())?;
     let bundle = pack_and_save(found.clone(), material, args.anonymous, file, until)?;
-    say(&listing(file, &bundle))?;
+    print_text(&listing(file, &bundle))?;
     match args.common.json && file != "-" {
         true => {
             print_json(&json!({ "outcome": found.outcome, "lines": found.lines, "bundle": bundle }))

@@ -162,7 +162,7 @@ impl Import<'_> {
                 self.progress.show(&format!("{checked} checked"));
             }
         }
-        self.say_left_aside(&messages);
+        self.warn_of_ignored(&messages);
         (file.digest, file.dry_run) = (messages.digest.finish(), self.args.dry_run);
         (summary.messages, summary.dry_run) = (messages.count, self.args.dry_run);
         summary.topics = file.topics.keys().cloned().collect();
@@ -170,7 +170,7 @@ impl Import<'_> {
     }
 
     /// Warns about the parts of the file that the import ignores.
-    fn say_left_aside(&self, messages: &Messages<'_>) {
+    fn warn_of_ignored(&self, messages: &Messages<'_>) {
         let rows = &messages.rows;
         if messages.unnamed > 0 {
             let count = counted(messages.unnamed, "message");

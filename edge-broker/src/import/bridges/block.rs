@@ -80,7 +80,7 @@ impl<'l> Block<'l> {
     }
 
     /// Returns the line of an option, if the option has this value.
-    pub fn says(&self, name: &str, value: bool) -> Option<&'l Line> {
+    pub fn line_with_flag(&self, name: &str, value: bool) -> Option<&'l Line> {
         self.line(name).filter(|line| line.flag() == Some(value))
     }
 
@@ -98,7 +98,9 @@ impl<'l> Block<'l> {
     pub fn has_tls(&self) -> bool {
         let options = ["bridge_cafile", "bridge_capath", "bridge_psk"];
         options.iter().any(|name| self.line(name).is_some())
-            || self.says("bridge_tls_use_os_certs", true).is_some()
+            || self
+                .line_with_flag("bridge_tls_use_os_certs", true)
+                .is_some()
     }
 
     /// The host and the port of each address. The port is 1883 by default, also with TLS.

@@ -47,7 +47,7 @@ pub fn blockers<'l>(block: &Block<'l>) -> Vec<(&'l Line, String)> {
         // An uplink without `out` or `in` entries would send every message.
         (block.topics.is_empty().then_some(block.head), NO_TOPIC),
         (block.line("bridge_psk"), PSK),
-        (block.says("bridge_require_ocsp", true), OCSP),
+        (block.line_with_flag("bridge_require_ocsp", true), OCSP),
         (placeholder, PLACEHOLDER),
     ];
     let told = |(line, remedy): (Option<&'l Line>, &str)| Some((line?, remedy.to_owned()));
@@ -68,7 +68,8 @@ pub fn add(draft: &mut Draft, block: &Block) {
             (None, None) => {}
         }
     }
-    let has_preference = block.says("round_robin", true).is_none() && block.urls().len() > 1;
+    let has_preference =
+        block.line_with_flag("round_robin", true).is_none() && block.urls().len() > 1;
     if let Some(line) = block.line("address").filter(|_| has_preference) {
         draft.report_unsupported(line, IN_TURN);
     }

@@ -118,13 +118,13 @@ impl ClientCredentials {
 fn refusal(response: &Response, secret: &str) -> String {
     let json: Value = serde_json::from_str(&response.text()).unwrap_or_default();
     let fields = ["error", "error_description", "errorSummary", "message"].into_iter();
-    let mut said = vec![response.status_line()];
-    said.extend(fields.filter_map(|name| Some(json[name].as_str()?.to_owned())));
-    let mut said = said.join(": ");
+    let mut message = vec![response.status_line()];
+    message.extend(fields.filter_map(|name| Some(json[name].as_str()?.to_owned())));
+    let mut message = message.join(": ");
     for secret in [secret, &percent_encode(secret.as_bytes())] {
         if !secret.is_empty() {
-            said = said.replace(secret, "[left out]");
+            message = message.replace(secret, "[left out]");
         }
     }
-    quote(&said)
+    quote(&message)
 }

@@ -89,7 +89,7 @@ fn check_size(client: &Client, size: usize) -> Result<(), ApiError> {
     }
     let what = "its request is too large; send less at once";
     let detail = format!("{size} bytes, and kafka.request_bytes_max is {bytes_max}");
-    client.say(what, &detail);
+    client.log_refusal(what, &detail);
     let message = format_args!("the request is too large; send less at once: {detail}");
     Err(ApiError::new(ErrorCode::MESSAGE_TOO_LARGE, message))
 }

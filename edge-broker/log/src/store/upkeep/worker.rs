@@ -20,12 +20,12 @@ pub struct Worker<D: Disk> {
 impl<D: Disk> Worker<D> {
     fn start(shared: Arc<Shared<D>>) -> std::io::Result<Worker<D>> {
         let (jobs, todo) = sync_channel::<Job>(1);
-        let (tell, done) = sync_channel(1);
+        let (outcomes, done) = sync_channel(1);
         let thread = std::thread::Builder::new()
             .name("log-upkeep".into())
             .spawn(move || {
                 for job in todo {
-                    if tell.send(jobs::run(&shared, job)).is_err() {
+                    if outcomes.send(jobs::run(&shared, job)).is_err() {
                         return;
                     }
                 }

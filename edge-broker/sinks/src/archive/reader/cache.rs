@@ -64,7 +64,7 @@ struct Failure {
     count: u32,
     /// Whether a consumer has been sent this failure. It is reported only once, because a consumer
     /// that gets an error retries without a pause.
-    is_told: bool,
+    is_reported: bool,
 }
 
 /// Identifies an index row by partition, day and run.
@@ -137,7 +137,7 @@ impl Cache {
             };
         }
         if let Some(failure) = self.failures.get_mut(&tp) {
-            if !std::mem::replace(&mut failure.is_told, true) {
+            if !std::mem::replace(&mut failure.is_reported, true) {
                 return (Fetched::Failed, false);
             } else if now < failure.retry_at {
                 return (Fetched::Pending, false);
@@ -173,7 +173,7 @@ impl Cache {
                     at: now,
                     retry_at: now + Backoff::doubled(RETRY_MS_MIN, ms_max, count),
                     count,
-                    is_told: false,
+                    is_reported: false,
                 };
                 self.failures.insert(tp, failure);
                 self.listings.retain(|key, _| key.0 != tp);

@@ -132,7 +132,7 @@ impl World {
             true if self.has_wrong_token => Answer::Failed(fault(FaultKind::Other, false)),
             true if self.has_errors => Answer::Error(fault(FaultKind::Refused, false)),
             true => Answer::Refused {
-                said: "400".into(),
+                server_message: "400".into(),
                 is_for_size: false,
             },
             false => Answer::Accepted,

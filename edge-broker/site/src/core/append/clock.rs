@@ -11,7 +11,7 @@ use crate::model::{ClockTrust, Control, Now, Stretch};
 pub(super) struct Clock {
     trust: Option<ClockTrust>,
     /// The clock state most recently proposed to the log. It may not be committed yet.
-    said: Option<Stretch>,
+    proposed: Option<Stretch>,
     /// The offset that a time service or central has confirmed last.
     confirmed_ms: Option<i64>,
     /// The offsets that were trusted only because they gave a plausible date.
@@ -73,7 +73,7 @@ impl<T> Appender<T> {
         let Some(news) = self.news_of_clock(now, replica) else {
             return Vec::new();
         };
-        self.clock.said = Some(news);
+        self.clock.proposed = Some(news);
         let note = |offset_ms, trust| Control::Clock {
             boot_ms: news.from_ms,
             offset_ms,
@@ -90,8 +90,8 @@ impl<T> Appender<T> {
         if !self.clock.refuted_ms.is_empty() {
             return Some(news);
         }
-        let is_in_flight = |said: &Stretch| news.continues(said);
-        if self.clock.said.as_ref().is_some_and(is_in_flight) {
+        let is_in_flight = |proposed: &Stretch| news.continues(proposed);
+        if self.clock.proposed.as_ref().is_some_and(is_in_flight) {
             return None;
         }
         let wanted = replica.state.clocks.wants(replica.config.boot_id, &news);

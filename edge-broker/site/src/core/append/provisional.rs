@@ -34,7 +34,7 @@ pub(super) struct Provisional {
     asked: BTreeMap<String, u64>,
     refused: BTreeSet<String>,
     /// Refusals that the shell has not logged yet.
-    untold: Vec<(String, TopicError)>,
+    unlogged: Vec<(String, TopicError)>,
 }
 
 impl Provisional {
@@ -79,7 +79,7 @@ impl<T> Appender<T> {
             None | Some(TopicError::Refused(_) | TopicError::Exists(_)) => {}
             Some(error) => {
                 self.provisional.refused.insert(name.clone());
-                self.provisional.untold.push((name, error));
+                self.provisional.unlogged.push((name, error));
             }
         }
     }
@@ -87,7 +87,7 @@ impl<T> Appender<T> {
     /// Returns the topics refused since the last call, each with the reason. Their records go to
     /// the fallback topic.
     pub fn take_refused_topics(&mut self) -> Vec<(String, TopicError)> {
-        std::mem::take(&mut self.provisional.untold)
+        std::mem::take(&mut self.provisional.unlogged)
     }
 
     /// Whether the next proposal for the leader has to wait for a topic.

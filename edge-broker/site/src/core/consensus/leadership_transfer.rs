@@ -56,7 +56,7 @@ pub(super) struct Transfer {
     /// When this gateway stopped taking requests.
     begun_at_ms: Option<u64>,
     /// When the last notice was sent, and its `leaves` flag.
-    told: Option<(u64, bool)>,
+    last_sent: Option<(u64, bool)>,
     /// Whether this gateway has asked another one to take over the leadership.
     transferred: bool,
     is_over: bool,
@@ -182,12 +182,13 @@ impl Consensus {
         }
         let is_led = self.remote_leader().is_some();
         let leaves = replica.stopping && is_led && self.is_past_grace(now);
-        let is_told =
-            |(at_ms, told): (u64, bool)| told == leaves && now.mono_ms < at_ms + REPEAT_MS;
-        if self.transfer.told.is_some_and(is_told) {
+        let was_just_sent = |(at_ms, last_sent): (u64, bool)| {
+            last_sent == leaves && now.mono_ms < at_ms + REPEAT_MS
+        };
+        if self.transfer.last_sent.is_some_and(was_just_sent) {
             return;
         }
-        self.transfer.told = Some((now.mono_ms, leaves));
+        self.transfer.last_sent = Some((now.mono_ms, leaves));
         let boot_count = replica.boot_count;
         for id in replica.state.members.list.keys().copied() {
             if self.reads_notices(id) {

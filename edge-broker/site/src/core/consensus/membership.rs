@@ -61,11 +61,11 @@ impl Consensus {
             changed |= self.ahead.len() > known;
         }
         if changed {
-            self.tell_raft(replica);
+            self.sync_raft_config(replica);
         }
     }
 
-    fn tell_raft(&mut self, replica: &Replica) {
+    fn sync_raft_config(&mut self, replica: &Replica) {
         let (voters, learners) = self.newest_members(replica);
         let Some(raw) = &mut self.raw else { return };
         let (tracker, is_in) = (raw.raft.prs(), |list: &[u64], id| list.contains(&id));

@@ -109,7 +109,7 @@ impl Consensus {
         if others.len() == voters.len() || local.is_stuck {
             return Step::Wait;
         }
-        if referee && self.must_tell_promotion(replica) {
+        if referee && self.must_report_promotion(replica) {
             return Step::Ask(Intent::Promoted);
         }
         match others[..] {
@@ -368,7 +368,7 @@ impl Consensus {
     }
 
     /// Whether an operator has promoted this gateway, and the referee does not know that yet.
-    fn must_tell_promotion(&self, replica: &Replica) -> bool {
+    fn must_report_promotion(&self, replica: &Replica) -> bool {
         let line = replica.state.members.line;
         let known = self.pair.line.map(Line::reign);
         let is_news = known.is_none_or(|reign| reign < line.reign());

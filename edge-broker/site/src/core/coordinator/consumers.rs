@@ -123,7 +123,7 @@ impl Coordinator {
             _ => {
                 let (group, name) = (self.consumers(id), beat.who.member.as_str());
                 let before = group.sender(beat)?;
-                let member = before.clone().told(beat);
+                let member = before.clone().updated_from(beat);
                 if member != *before {
                     self.grow(id, group.replacing(Some(name), name, member), false)?;
                 }
@@ -152,7 +152,7 @@ impl Coordinator {
             instance,
             ..Consumer::default()
         };
-        let change = group.replacing(old, name, member.told(beat));
+        let change = group.replacing(old, name, member.updated_from(beat));
         self.grow(id, change, old.is_none())
     }
 

@@ -109,7 +109,8 @@ impl Group {
     pub(super) fn sync(&mut self, now_ms: u64, call: u64, sync: Sync) -> Result<(), ErrorCode> {
         self.heartbeat(now_ms, &sync.who)?;
         let generation = &mut self.generation;
-        let differs = |said: Option<String>, is: &str| said.is_some_and(|said| said != is);
+        let differs =
+            |claimed: Option<String>, is: &str| claimed.is_some_and(|claimed| claimed != is);
         if differs(sync.protocol_type, &generation.protocol_type)
             || differs(sync.protocol, &generation.protocol)
         {

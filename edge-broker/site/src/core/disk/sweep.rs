@@ -45,7 +45,7 @@ pub(super) struct Sweeps {
     closing: Option<Closing>,
     steps: VecDeque<Sweep>,
     /// The age limits of each compacted topic, as last sent to the store.
-    told: BTreeMap<TopicId, Sweep>,
+    last_sent: BTreeMap<TopicId, Sweep>,
 }
 
 /// A sweep that is waiting for its slices to be closed and covered by a checkpoint.
@@ -118,7 +118,7 @@ impl Disk {
         replica: &Replica,
         out: &mut Outbox<T>,
     ) {
-        self.tell_ages(now, index, replica);
+        self.send_ages(now, index, replica);
         let closing = &mut self.sweeps.closing;
         if let Some(closed) = closing.take_if(|it| now.mono_ms >= it.until_ms) {
             self.sweeps.steps.push_back(Sweep::Run {
@@ -134,7 +134,7 @@ impl Disk {
     /// Notifies the store which records are old enough to be compacted. A tombstone also stays
     /// until all gateways have it, because a gateway that copies the log would otherwise resurrect
     /// the deleted key.
-    fn tell_ages(&mut self, now: Now, index_at_all: u64, replica: &Replica) {
+    fn send_ages(&mut self, now: Now, index_at_all: u64, replica: &Replica) {
         let (state, sweeps) = (&replica.state, &mut self.sweeps);
         let older_than = |ms: i64| match ms {
             0 => u64::MAX,
@@ -143,7 +143,7 @@ impl Disk {
                 .newest_older_than(ms.unsigned_abs(), replica.moment(now)))
             .unwrap_or(0),
         };
-        let before = std::mem::take(&mut sweeps.told);
+        let before = std::mem::take(&mut sweeps.last_sent);
         let topics = state.topics.iter().map(|(id, topic)| (*id, &topic.config));
         for (topic, config) in topics.filter(|(_, config)| config.cleanup_policy.compacts()) {
             let aged = Sweep::Aged {
@@ -154,7 +154,7 @@ impl Disk {
             if before.get(&topic) != Some(&aged) {
                 sweeps.steps.push_back(aged);
             }
-            sweeps.told.insert(topic, aged);
+            sweeps.last_sent.insert(topic, aged);
         }
     }
 

@@ -122,7 +122,12 @@ impl Disk {
 
     /// Sends the store its compaction limits if they have changed. Tombstones expire relative to
     /// `time_ms`.
-    pub fn tell_compaction<T>(&mut self, time_ms: i64, replica: &Replica, out: &mut Outbox<T>) {
+    pub fn update_compaction_limits<T>(
+        &mut self,
+        time_ms: i64,
+        replica: &Replica,
+        out: &mut Outbox<T>,
+    ) {
         let forwarding = replica.config.site.forwarding;
         let to = compaction::plan(&replica.state, time_ms, forwarding);
         if self.compaction != to {

@@ -97,9 +97,9 @@ impl<T> SiteCore<T> {
         }
         // While the log is read-only, also count progress that was reported but cannot be
         // committed.
-        let told = self.reported.get(&cursor.name, tp);
-        let told = told.filter(|_| self.is_read_only());
-        let mark = state.cursor_mark(&cursor.name, tp).max(told);
+        let reported_mark = self.reported.get(&cursor.name, tp);
+        let reported_mark = reported_mark.filter(|_| self.is_read_only());
+        let mark = state.cursor_mark(&cursor.name, tp).max(reported_mark);
         Some(mark.unwrap_or(0).clamp(partition.start, partition.end))
     }
 

@@ -86,7 +86,7 @@ impl<T> SiteCore<T> {
             let notes = leader.propose_moves(&tightest.unwrap_or(planned), replica);
             self.appender.add_notes(now, notes);
         }
-        disk.tell_compaction(self.consensus.tombstone_time_ms(now, replica), replica, out);
+        disk.update_compaction_limits(self.consensus.tombstone_time_ms(now, replica), replica, out);
         disk.check_compacted(replica, out);
         self.check_quiet_log(now);
         self.follow_level(now);

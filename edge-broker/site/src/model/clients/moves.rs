@@ -66,7 +66,7 @@ impl Clients {
                 client: client.to_owned(),
                 what,
             }));
-            if self.may_say(by, client, &change) {
+            if self.may_change(by, client, &change) {
                 let begins = matches!(change, ClientChange::Kept(_));
                 self.change(client, vec![change], index);
                 let session = self.by_id.get_mut(client).filter(|_| begins);
@@ -77,7 +77,7 @@ impl Clients {
     }
 
     /// Whether the gateway `by` may make this change, because it has the session or is creating it.
-    fn may_say(&self, by: u64, client: &str, change: &ClientChange) -> bool {
+    fn may_change(&self, by: u64, client: &str, change: &ClientChange) -> bool {
         match self.by_id.get(client) {
             Some(session) => [0, by].contains(&session.gateway),
             // Late changes to an ended session must not create a new one.

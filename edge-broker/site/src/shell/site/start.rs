@@ -143,7 +143,7 @@ pub(super) fn spawn<D: Disk>(
         plans_wanted: Vec::new(),
         persist_us: Durations::default(),
         burst: Default::default(),
-        link_told: LinkMonth::default(),
+        published_link: LinkMonth::default(),
         stopping_since: None,
         begun_ms: read_clocks().mono_ms,
     };

@@ -74,7 +74,7 @@ impl Consumers {
 impl Consumer {
     /// Updates the member from a heartbeat. The resolved topics are ignored if the client's gateway
     /// was lagging and resolved an outdated subscription.
-    pub(super) fn told(mut self, beat: &Beat) -> Consumer {
+    pub(super) fn updated_from(mut self, beat: &Beat) -> Consumer {
         let (names, pattern) = (beat.names.as_ref(), beat.pattern.as_ref());
         self.subscription = self.subscription.with(names, pattern);
         if self.subscription == beat.found.0 {
