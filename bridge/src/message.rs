@@ -396,7 +396,7 @@ impl<'r> MqttRecord<'r> {
             kind: Kind::Published,
             bytes: record.value.map_or(0, <[u8]>::len),
         };
-        let (mut is_sender_known, mut is_behind_sender) = (false, false);
+        let (mut is_sender_known, mut follows_sender) = (false, false);
         for (key, value) in record.headers() {
             let text = value.unwrap_or_default();
             let is_long = |text: &[u8]| text.len() > usize::from(u16::MAX);
@@ -404,11 +404,11 @@ impl<'r> MqttRecord<'r> {
                 return None;
             }
             found.bytes += key.len() + text.len();
-            if is_behind_sender && key == QOS {
+            if follows_sender && key == QOS {
                 (found.was_live, found.is_exactly_once) = (text == b"0", text == b"2");
             }
-            is_behind_sender = !is_sender_known && key == CLIENT_ID;
-            if is_behind_sender {
+            follows_sender = !is_sender_known && key == CLIENT_ID;
+            if follows_sender {
                 (found.client_id, is_sender_known) = (text, true);
             } else if !is_sender_known && key == ONLY_FOR {
                 found.only_for = Some(text);

@@ -248,8 +248,8 @@ impl Subscriptions {
         if receivers.is_empty() {
             return None;
         }
-        let behind = self.dispatching();
-        self.put_live(&receivers, &[(Source::Live { behind }, make())])
+        let after_frame = self.dispatching();
+        self.put_live(&receivers, &[(Source::Live { after_frame }, make())])
     }
 
     /// Delivers unretained QoS 0 messages of one topic and sender with one lookup.
@@ -263,8 +263,10 @@ impl Subscriptions {
         if receivers.is_empty() {
             return None;
         }
-        let behind = self.dispatching();
-        let messages: Vec<_> = messages.map(|it| (Source::Live { behind }, it)).collect();
+        let after_frame = self.dispatching();
+        let messages: Vec<_> = messages
+            .map(|it| (Source::Live { after_frame }, it))
+            .collect();
         self.put_live(&receivers, &messages)
     }
 

@@ -334,7 +334,9 @@ impl<'r> Run<'r> {
             .collect();
         if !here.is_empty() {
             let source = |at: LogPosition| match self.was_live {
-                true => Source::Live { behind: at.frame },
+                true => Source::Live {
+                    after_frame: at.frame,
+                },
                 false => Source::Log(at),
             };
             let messages = messages_of(&self.records, source);

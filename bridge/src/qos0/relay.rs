@@ -62,7 +62,7 @@ struct Waiting {
 /// A message of another gateway that waits for a frame.
 struct Relayed {
     /// The frame that must be delivered first.
-    behind: u64,
+    after_frame: u64,
     since_ms: u64,
     message: Arc<Message>,
 }
@@ -109,8 +109,8 @@ impl Relay {
         if there.is_empty() {
             return;
         }
-        let behind = lock(&self.waiting).frames.frame_of(append);
-        let bytes = encode(behind, publish, client_id);
+        let after_frame = lock(&self.waiting).frames.frame_of(append);
+        let bytes = encode(after_frame, publish, client_id);
         for gateway in there {
             if bytes.len() > MESSAGE_BYTES_MAX || !speak(gateway, bytes.clone()) {
                 let client_id = Bytes::copy_from_slice(client_id);
@@ -125,20 +125,20 @@ impl Relay {
 
     /// Delivers a message of another gateway to the subscribers here, now or after its frame.
     pub(crate) fn hear(&self, bytes: Bytes) {
-        let Some((behind, message)) = decode(bytes) else {
+        let Some((after_frame, message)) = decode(bytes) else {
             return log::warn!("another gateway sent a message that cannot be read");
         };
         let mut waiting = lock(&self.waiting);
         let topic = &message.publish.topic;
         let mut queue = waiting.queue.iter();
         let is_first = !queue.any(|one| one.message.publish.topic == *topic);
-        if is_first && behind <= waiting.delivered {
+        if is_first && after_frame <= waiting.delivered {
             // Deliver under the lock, so that a later message cannot overtake this one.
             return self.deliver(Arc::new(message));
         }
         waiting.bytes += message.bytes();
         waiting.queue.push_back(Relayed {
-            behind,
+            after_frame,
             since_ms: self.monitor.now_ms(),
             message: Arc::new(message),
         });
@@ -170,7 +170,7 @@ impl Relay {
         let mut waiting = lock(&self.waiting);
         let (delivered, now_ms) = (waiting.delivered, self.monitor.now_ms());
         let is_due = |one: &Relayed| {
-            one.behind <= delivered || now_ms >= one.since_ms.saturating_add(ORDER_TIMEOUT_MS)
+            one.after_frame <= delivered || now_ms >= one.since_ms.saturating_add(ORDER_TIMEOUT_MS)
         };
         if !waiting.queue.iter().any(is_due) {
             return;
@@ -185,7 +185,7 @@ impl Relay {
     }
 }
 
-fn encode(behind: u64, publish: &Publish, client_id: &[u8]) -> Bytes {
+fn encode(after_frame: u64, publish: &Publish, client_id: &[u8]) -> Bytes {
     let mut parts = Vec::new();
     AsRecord::retained(publish, client_id)
         .parts()
@@ -194,18 +194,18 @@ fn encode(behind: u64, publish: &Publish, client_id: &[u8]) -> Bytes {
     builder.push_written(wall_ms(), &parts);
     let batch = builder.build(0, 0);
     let mut bytes = BytesMut::with_capacity(8 + batch.bytes().len());
-    bytes.put_u64(behind);
+    bytes.put_u64(after_frame);
     bytes.put_slice(batch.bytes());
     bytes.freeze()
 }
 
 fn decode(mut bytes: Bytes) -> Option<(u64, Message)> {
-    let behind = bytes.try_get_u64().ok()?;
+    let after_frame = bytes.try_get_u64().ok()?;
     let batch = RecordBatch::parse(bytes).ok()?;
     let unpacked = Unpacked::new(&batch, 0);
     let (_, record) = unpacked.records().next()?;
     let message = MqttRecord::new(record.ok()?)?.message()?;
-    Some((behind, message))
+    Some((after_frame, message))
 }
 
 #[cfg(test)]
@@ -228,8 +228,8 @@ mod tests {
             ..Publish::default()
         };
         let bytes = encode(812, &publish, b"switch");
-        let (behind, message) = decode(bytes.clone()).unwrap();
-        assert_eq!((behind, message.publish), (812, publish));
+        let (after_frame, message) = decode(bytes.clone()).unwrap();
+        assert_eq!((after_frame, message.publish), (812, publish));
         assert_eq!(message.client_id, "switch");
         for length in 0..bytes.len() {
             assert!(decode(bytes.slice(..length)).is_none(), "{length} bytes");

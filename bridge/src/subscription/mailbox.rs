@@ -59,9 +59,9 @@ pub(crate) enum DeliveryState {
 /// How a message comes into a mailbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// Directly from its publisher. All earlier messages of its topic are in frame `behind` of the
+    /// Directly from its publisher. All earlier messages of its topic are in frame `after_frame` of the
     /// log or before it.
-    Live { behind: u64 },
+    Live { after_frame: u64 },
     /// From the log, where it has this position.
     Log(LogPosition),
     /// From a shared subscription's group. These messages are always accepted, because a group
@@ -152,7 +152,7 @@ pub(crate) struct Contents {
 /// A queued message.
 struct Waiting {
     /// The frame of the log that must be delivered before this message, or 0 for none.
-    behind: u64,
+    after_frame: u64,
     /// The spooled proposal that has to be delivered before this message.
     after_proposal: u64,
     delivery: Delivery,
@@ -249,14 +249,19 @@ impl Mailbox {
         }
         let mut sure_bytes = self.sure_bytes(&contents);
         for (source, delivery) in deliveries {
-            let Some(behind) = self.place(&mut contents, source, &delivery) else {
+            let Some(after_frame) = self.place(&mut contents, source, &delivery) else {
                 continue;
             };
             is_news = true;
             sure_bytes = sure_bytes.saturating_sub(delivery.bytes());
             match sure_bytes > 0 || source == Source::Group {
-                true => contents.add(behind, delivery),
-                false => self.put_if_fits(&mut contents, (source, behind), delivery, &mut put.shed),
+                true => contents.add(after_frame, delivery),
+                false => self.put_if_fits(
+                    &mut contents,
+                    (source, after_frame),
+                    delivery,
+                    &mut put.shed,
+                ),
             }
         }
         if contents.queue.len() <= contents.queue.capacity() / 4 {
@@ -282,13 +287,13 @@ impl Mailbox {
     fn put_if_fits(
         &self,
         contents: &mut Contents,
-        (source, behind): (Source, u64),
+        (source, after_frame): (Source, u64),
         delivery: Delivery,
         shed: &mut Vec<Delivery>,
     ) {
         contents.count_queue();
         if self.has_capacity_for(&delivery, contents) {
-            contents.add(behind, delivery);
+            contents.add(after_frame, delivery);
         } else if let Source::Log(from) = source {
             contents.state = DeliveryState::Behind { from };
         } else if delivery.qos == QoS::AtMostOnce {
@@ -297,7 +302,7 @@ impl Mailbox {
             }
             shed.extend(contents.shed_for(&delivery));
             match self.has_capacity_for(&delivery, contents) {
-                true => contents.add(behind, delivery),
+                true => contents.add(after_frame, delivery),
                 false => shed.push(delivery),
             }
         }
@@ -320,7 +325,7 @@ impl Mailbox {
             // QoS 0 messages are not queued for an offline client.
             _ if contents.is_away => None,
             (Source::Group, _) | (Source::Live { .. }, DeliveryState::Live { .. }) => Some(0),
-            (Source::Live { behind }, _) => Some(behind),
+            (Source::Live { after_frame }, _) => Some(after_frame),
         }
     }
 
@@ -596,7 +601,7 @@ impl Contents {
             DeliveryState::Noted => delivered.unwrap_or(self.before_backlog()),
         };
         let first = self.queue.front()?;
-        let is_next = first.behind <= delivered && !self.waits_for_spool(first);
+        let is_next = first.after_frame <= delivered && !self.waits_for_spool(first);
         is_next.then_some(first.delivery.qos)
     }
 
@@ -658,11 +663,11 @@ impl Contents {
     }
 
     #[inline]
-    fn add(&mut self, behind: u64, delivery: Delivery) {
+    fn add(&mut self, after_frame: u64, delivery: Delivery) {
         let bytes = delivery.bytes();
         *self.bytes_of(&delivery) += bytes;
         self.queue.push_back(Waiting {
-            behind,
+            after_frame,
             after_proposal: self.last_spooled(),
             delivery,
         });

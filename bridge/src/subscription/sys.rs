@@ -101,7 +101,7 @@ impl Sys {
                 subscription_ids: subscription.subscription_id.into_iter().collect(),
                 ..Delivery::default()
             };
-            (Source::Live { behind: 0 }, delivery)
+            (Source::Live { after_frame: 0 }, delivery)
         });
         // Shed messages are not counted, because new values follow soon.
         let _ = mailbox.push_all(deliveries);

@@ -247,7 +247,7 @@ impl Forwarder {
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return;
         };
-        let behind_a_refusal = partition.rewind.is_some();
+        let follows_refusal = partition.rewind.is_some();
         let Some(index) = partition.in_request(number) else {
             return;
         };
@@ -260,14 +260,14 @@ impl Forwarder {
             partition.note_stored(index, answer.base_offset);
             self.plans.note_receipt(now);
             let was_refused = partition.failures > 0 || partition.refusal.is_some();
-            if !behind_a_refusal {
+            if !follows_refusal {
                 partition.note_success(now);
             }
             self.note_progress(tp);
             return self.taken(tp, was_refused, now);
         }
         partition.note_refused(index, &outcome, now);
-        if behind_a_refusal && !matches!(outcome, Outcome::Park(_) | Outcome::NoIdempotence) {
+        if follows_refusal && !matches!(outcome, Outcome::Park(_) | Outcome::NoIdempotence) {
             // This batch was refused because of the sequence gap before it. Only the first refusal
             // matters.
             return;

@@ -130,7 +130,7 @@ pub(super) struct Comparison {
     window: Window,
     earlier: Earlier,
     /// A sample of the matched records that have left the window, used to detect late duplicates.
-    left_behind: Sample,
+    evicted: Sample,
     tally: Tally,
     pass: Pass,
     /// The offset after the last local record that was passed in.
@@ -161,7 +161,7 @@ impl Comparison {
         let Range { start, end } = scope.central;
         let records = (scope.local.end - scope.local.start) % INCARNATION_JUMP;
         Self {
-            left_behind: Sample::new(scope.reach),
+            evicted: Sample::new(scope.reach),
             tally: Tally::new(&scope),
             pass: Pass {
                 next: start,
@@ -312,11 +312,12 @@ impl Comparison {
     fn by_source(&mut self, record: &Digest, offset: i64) -> bool {
         self.has_seen_source = true;
         let Some(entry) = self.window.get(offset) else {
-            let is_behind = (self.window.ends()).is_some_and(|(first, _)| offset < first.offset);
+            let is_before_window =
+                (self.window.ends()).is_some_and(|(first, _)| offset < first.offset);
             let is_open = offset >= self.local_next || self.tally.absent.contains(offset);
             if is_open {
                 self.spare.cover(record.offset);
-            } else if (is_behind || self.rounds > 0) && offset >= self.scope.local.start {
+            } else if (is_before_window || self.rounds > 0) && offset >= self.scope.local.start {
                 self.count_late_repeat(record, offset);
             }
             return !is_open;
@@ -348,8 +349,8 @@ impl Comparison {
                 false => Repeat::Certain,
             };
             self.repeat(offset, repeat, record.offset);
-        } else if let Some(offset) = self.left_behind.take(record) {
-            self.tally.is_sampled |= !self.left_behind.is_complete();
+        } else if let Some(offset) = self.evicted.take(record) {
+            self.tally.is_sampled |= !self.evicted.is_complete();
             self.count_late_repeat(record, offset);
         } else {
             return false;
@@ -433,7 +434,7 @@ impl Comparison {
     fn evict(&mut self) {
         if let Some(entry) = self.window.pop() {
             if entry.found == Found::Certainly && entry.repeat == Repeat::No {
-                self.left_behind.add(&entry.record);
+                self.evicted.add(&entry.record);
             }
             if self.rounds == 0 {
                 self.tally.count_local(&entry);

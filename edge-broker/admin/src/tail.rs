@@ -234,13 +234,13 @@ impl Tail {
         let reader = site.partition_reader(partition, damage::policy(cursor.damage));
         match reader.read(next..end, READ_BYTES_MAX).await {
             Ok(piece) if piece.gap.is_none() || piece.is_damaged() => {
-                let behind = piece.offsets.end;
+                let read_end = piece.offsets.end;
                 let found = piece
                     .batches
                     .first()
-                    .map_or(behind, RecordBatch::base_offset);
+                    .map_or(read_end, RecordBatch::base_offset);
                 self.leave_damage(position, found, out);
-                self.take(position, &piece.batches, behind, out);
+                self.take(position, &piece.batches, read_end, out);
             }
             Err(ReadError::Storage(_)) => cursor.damage = Some(Damage::met(cursor.damage)),
             Ok(gap) => {
@@ -258,9 +258,9 @@ impl Tail {
         }
     }
 
-    /// Writes the matching records to `out`, and advances the cursor to `behind`. If the chunk
+    /// Writes the matching records to `out`, and advances the cursor to `read_end`. If the chunk
     /// fills up first, the remaining records are read again later.
-    fn take(&mut self, position: usize, batches: &[RecordBatch], behind: i64, out: &mut Vec<u8>) {
+    fn take(&mut self, position: usize, batches: &[RecordBatch], read_end: i64, out: &mut Vec<u8>) {
         let routes = (self.routes)();
         let topic = self.cursors[position].topic.clone();
         for batch in batches {
@@ -293,7 +293,7 @@ impl Tail {
             }
         }
         let cursor = &mut self.cursors[position];
-        cursor.next = cursor.next.max(behind);
+        cursor.next = cursor.next.max(read_end);
     }
 
     /// Adds cursors for partitions that are not followed yet.

@@ -31,10 +31,10 @@ impl CentralAcks {
     pub fn wait(&mut self, to: u64, ends: Ends) {
         let is_full = self.0.len() >= MOMENTS_MAX;
         match self.0.back_mut() {
-            Some((last, behind)) if is_full => {
+            Some((last, last_ends)) if is_full => {
                 *last = to;
                 for (tp, end) in ends {
-                    let known = behind.entry(tp).or_insert(end);
+                    let known = last_ends.entry(tp).or_insert(end);
                     *known = end.max(*known);
                 }
             }

@@ -38,10 +38,10 @@ fn is_same_subject(line: &Line, of_alarm: &Line) -> bool {
 /// Inserts a line after the others of its check, and removes passing lines on the same subject.
 fn insert(lines: &mut Vec<Line>, new: Line) {
     let last = lines.iter().rposition(|line| line.check == new.check);
-    let behind = lines.split_off(last.map_or(lines.len(), |last| last + 1));
+    let tail = lines.split_off(last.map_or(lines.len(), |last| last + 1));
     lines.retain(|line| line.outcome >= Outcome::Warn || !is_same_subject(line, &new));
     lines.push(new);
-    lines.extend(behind);
+    lines.extend(tail);
 }
 
 /// The line of an alarm, and whether a check finds the same fault by itself.

@@ -7,7 +7,7 @@
 
 pub(crate) mod node;
 
-use self::node::{Levels, Node, behind, first_level};
+use self::node::{Levels, Node, first_level, strip_levels};
 use crate::fits;
 
 /// All subscriptions, each named by its filter and an id.
@@ -132,7 +132,7 @@ fn visit<'a, V>(
     found: &mut impl FnMut(&'a [(u64, V)]),
 ) {
     let is_match = |own: &[u8], level: &[u8]| own == level || own == b"+";
-    let Some(levels) = behind(node.tail.as_deref(), levels, is_match) else {
+    let Some(levels) = strip_levels(node.tail.as_deref(), levels, is_match) else {
         return;
     };
     if wildcards {

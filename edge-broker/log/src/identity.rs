@@ -127,7 +127,7 @@ pub struct IdentityFile {
     /// Whether the upkeep thread is syncing the file. No slot is written until it has finished.
     syncing: bool,
     /// Whether the identity changed during that sync, and must be written afterwards.
-    behind: bool,
+    write_pending: bool,
     /// Whether the next sync must recreate the file, for example because a write or sync failed.
     failed: bool,
     /// Whether the last commit went to a journal, which also records the durable mark and the
@@ -176,7 +176,7 @@ impl IdentityFile {
             synced_at_ms: 0,
             dirty: false,
             syncing: false,
-            behind: false,
+            write_pending: false,
             failed,
             is_journaled: false,
         }
@@ -196,7 +196,7 @@ impl IdentityFile {
         self.counter += 1;
         self.dirty = true;
         if self.syncing {
-            self.behind = true;
+            self.write_pending = true;
             return;
         }
         if self.failed {
@@ -250,7 +250,7 @@ impl IdentityFile {
             }
             Err(_) => self.failed = true,
         }
-        if std::mem::take(&mut self.behind) {
+        if std::mem::take(&mut self.write_pending) {
             self.write(disk, self.written);
         }
     }

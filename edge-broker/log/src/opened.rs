@@ -222,10 +222,10 @@ impl Found {
 
     /// The location of a value or of its pack, and the length.
     fn location(&self, sequence: u64, part: u32) -> Option<(u64, usize)> {
-        let behind = self
+        let after = self
             .locations
             .partition_point(|it| it.key() <= (sequence, part));
-        let location = &self.locations[behind.checked_sub(1)?];
+        let location = &self.locations[after.checked_sub(1)?];
         let last = location.sequence + u64::from(location.part.saturating_sub(PACK));
         (sequence <= last && location.key().1 == part)
             .then_some((location.at, usize::from(location.len)))

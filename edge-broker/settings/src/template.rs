@@ -13,8 +13,8 @@ pub enum Piece<'a> {
 pub fn pieces(template: &str) -> Option<Vec<Piece<'_>>> {
     let mut pieces = Vec::new();
     let mut rest = template;
-    while let Some((text, behind)) = rest.split_once('{') {
-        let (name, after) = behind.split_once('}')?;
+    while let Some((text, after_brace)) = rest.split_once('{') {
+        let (name, after) = after_brace.split_once('}')?;
         pieces.extend([Piece::Text(text), Piece::Name(name)]);
         rest = after;
     }

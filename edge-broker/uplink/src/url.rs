@@ -42,8 +42,8 @@ impl Url {
         if user.contains(':') {
             return Err("has a password in it, which belongs into a file of its own".into());
         }
-        let behind_ipv6 = address.rsplit(']').next().unwrap_or_default();
-        let parsed = match behind_ipv6.contains(':') {
+        let after_ipv6 = address.rsplit(']').next().unwrap_or_default();
+        let parsed = match after_ipv6.contains(':') {
             true => door::parse_address(address),
             false => door::parse_address(&format!("{address}:{default_port}")),
         };

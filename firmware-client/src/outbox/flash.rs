@@ -185,11 +185,11 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     }
 
     fn sector_after(&self, at: u32) -> u32 {
-        let behind = Self::sector(at) + Self::SECTOR;
-        if behind / Self::SECTOR >= self.sectors() {
+        let after = Self::sector(at) + Self::SECTOR;
+        if after / Self::SECTOR >= self.sectors() {
             0
         } else {
-            behind
+            after
         }
     }
 
@@ -275,9 +275,9 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
 
     /// Returns the first intact record after `record`.
     fn walk_on(&mut self, record: &Record) -> Option<Record> {
-        let behind = record.at + Self::size(record.len);
-        if behind < Self::sector(record.at) + Self::SECTOR {
-            return self.walk(behind);
+        let after = record.at + Self::size(record.len);
+        if after < Self::sector(record.at) + Self::SECTOR {
+            return self.walk(after);
         }
         let is_newest = Self::sector(record.at) == self.newest;
         if is_newest {

@@ -266,7 +266,7 @@ mod tests {
     #[test]
     fn live_messages_keep_their_places_between_the_proposals() {
         let mailbox = noted(&[17]);
-        put(&mailbox, Source::Live { behind: 0 }, QoS::AtMostOnce);
+        put(&mailbox, Source::Live { after_frame: 0 }, QoS::AtMostOnce);
         mailbox.note_spooled(18);
         assert_eq!(mailbox.lock().next_qos(None), None);
         let _lease = take(&mailbox);

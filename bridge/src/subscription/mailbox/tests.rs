@@ -39,12 +39,12 @@ impl Mailbox {
 
     /// Puts a QoS 0 message in; gives back the topics of what was shed.
     fn live(&self, topic: &'static str, payload_bytes: usize) -> Vec<String> {
-        self.live_behind(0, topic, payload_bytes)
+        self.live_after(0, topic, payload_bytes)
     }
 
-    fn live_behind(&self, behind: u64, topic: &'static str, bytes: usize) -> Vec<String> {
+    fn live_after(&self, after_frame: u64, topic: &'static str, bytes: usize) -> Vec<String> {
         let delivery = delivery(QoS::AtMostOnce, topic, bytes);
-        topics(self.push_one(Source::Live { behind }, delivery))
+        topics(self.push_one(Source::Live { after_frame }, delivery))
     }
 
     fn committed(&self, position: LogPosition, topic: &'static str, payload_bytes: usize) {
@@ -105,8 +105,8 @@ fn a_live_message_for_a_session_that_reads_the_log_comes_behind_its_frame() {
     let mailbox = mailbox(&roomy());
     mailbox.live("before", 1);
     mailbox.lock().state = DeliveryState::Behind { from: at(7, 2) };
-    mailbox.live_behind(8, "off", 1);
-    mailbox.live_behind(9, "open", 1);
+    mailbox.live_after(8, "off", 1);
+    mailbox.live_after(9, "open", 1);
     assert_eq!(mailbox.due(None), ["before"]);
     assert_eq!(mailbox.due(Some(7)).len(), 0);
     assert_eq!(mailbox.due(Some(8)), ["off"]);
@@ -209,7 +209,7 @@ fn all_of_a_message_counts_not_only_its_topic_and_payload() {
         subscription_ids: vec![7; 100],
         ..delivery(QoS::AtMostOnce, "", 0)
     };
-    let source = Source::Live { behind: 0 };
+    let source = Source::Live { after_frame: 0 };
     assert!(mailbox.push_one(source, delivery).is_empty());
     assert!(
         (141_000..143_000).contains(&all_bytes.bytes()),

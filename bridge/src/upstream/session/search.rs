@@ -94,11 +94,11 @@ impl Search {
 
     /// Whether the broker accepting this message would be evidence against the failed ones.
     fn is_witness(&self, partition: u32, message: &Outgoing) -> bool {
-        let is_behind = |(of, offset)| of != partition || offset < message.offset;
+        let is_after_suspect = |(of, offset)| of != partition || offset < message.offset;
         // A queue may be full for one topic only, so other topics prove nothing about a busy code.
         (self.cause != Cause::Busy || self.failed.contains(&self.kind(message)))
             && (self.cause == Cause::Denied || message.publish.qos != QoS::AtMostOnce)
-            && self.suspect.is_none_or(is_behind)
+            && self.suspect.is_none_or(is_after_suspect)
     }
 
     pub(super) fn pass_over(&mut self, partition: u32, mut message: Outgoing) {

@@ -88,7 +88,7 @@ impl Secrets {
     /// The offset from which an error message may quote a line of a file or an environment
     /// variable.
     fn quotation(&self, text: &str) -> Option<usize> {
-        let behind = |start: &str| text.find(start).map(|at| at + start.len());
+        let end_of = |start: &str| text.find(start).map(|at| at + start.len());
         let lines = self
             .configuration
             .iter()
@@ -104,8 +104,8 @@ impl Secrets {
         let whole = self
             .configuration
             .iter()
-            .flat_map(|path| behind(&format!("{path}: ")));
-        let variable = behind("EDGE_BROKER_").and_then(|at| Some(at + text[at..].find(": ")? + 2));
+            .flat_map(|path| end_of(&format!("{path}: ")));
+        let variable = end_of("EDGE_BROKER_").and_then(|at| Some(at + text[at..].find(": ")? + 2));
         let message = lines.chain(whole).chain(variable).min();
         let message = message.map(|at| at + key_length(&text[at..]));
         quoted_value(text).into_iter().chain(message).min()

@@ -93,7 +93,7 @@ impl<V> Node<V> {
         };
         let (level, rest) = first_level(levels);
         let child = self.child_mut(level)?;
-        let rest = behind(child.tail.as_deref(), rest, |one, other| one == other)?;
+        let rest = strip_levels(child.tail.as_deref(), rest, |one, other| one == other)?;
         let value = child.remove((rest, is_below), id, bytes)?;
         if child.here.is_empty() && child.below.is_empty() {
             match child.child_count() {
@@ -220,7 +220,7 @@ pub(crate) fn first_level(levels: &[u8]) -> (&[u8], Levels<'_>) {
 
 /// Strips the prefix `tail` from `levels`, comparing each level with `fits`. Returns `None` if they
 /// do not match.
-pub(super) fn behind<'l>(
+pub(super) fn strip_levels<'l>(
     mut tail: Levels,
     mut levels: Levels<'l>,
     fits: impl Fn(&[u8], &[u8]) -> bool,

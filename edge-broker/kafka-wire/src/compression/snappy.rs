@@ -49,17 +49,17 @@ pub(super) fn decompress(from: &[u8], to: &mut Vec<u8>, bytes_max: usize) -> Res
         .ok_or_else(|| Refused::damaged("header"))?;
     let mut left = bytes_max;
     while !rest.is_empty() {
-        let (length, behind) = rest
+        let (length, tail) = rest
             .split_first_chunk::<4>()
             .ok_or_else(|| Refused::damaged("block length"))?;
         let length = u32::from_be_bytes(*length) as usize;
-        let (compressed, behind) = behind
+        let (compressed, tail) = tail
             .split_at_checked(length)
             .ok_or_else(|| Refused::damaged("block is cut"))?;
         let before = to.len();
         block(compressed, to, left)?;
         left -= to.len() - before;
-        rest = behind;
+        rest = tail;
     }
     Ok(())
 }

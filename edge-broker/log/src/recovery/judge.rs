@@ -141,9 +141,9 @@ fn is_dropped(gap: &Gap, sections: &[Section], checkpoint_index: u64) -> bool {
     if open && gap.after > 0 {
         return false;
     }
-    let behind = gap.index_after.map_or(u64::MAX, |index| index - 1);
+    let last_missing = gap.index_after.map_or(u64::MAX, |index| index - 1);
     let not_void = gap.void_from.map_or(u64::MAX, |index| index - 1);
-    not_void <= checkpoint_index || behind <= gap.index_before
+    not_void <= checkpoint_index || last_missing <= gap.index_before
 }
 
 /// Reports a loss for a damaged slice in which nothing was found. Without a durable mark, nothing

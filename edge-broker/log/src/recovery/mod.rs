@@ -77,8 +77,8 @@ fn open<D: Disk>(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery), O
     }
     let missed = sealed::check(&disk, secret, checkpoint_index, &mut pieces)?;
     judged.lost.extend(missed);
-    let tail_behind = if disk.is_view() { u64::MAX } else { durable };
-    let (tail, unread) = take_tail(&disk, &mut pieces, tail_behind)?;
+    let tail_after = if disk.is_view() { u64::MAX } else { durable };
+    let (tail, unread) = take_tail(&disk, &mut pieces, tail_after)?;
     judged.lost.extend(unread);
     let recovering = Recovering {
         disk,

@@ -70,10 +70,10 @@ impl<D: Disk> Recovering<D> {
             .as_ref()
             .map_or(0, |checkpoint| checkpoint.index);
         let hole = covered + 1..catalog.first_index;
-        let behind = catalog.slices().find(|entry| !entry.summary.reduced);
+        let after_hole = catalog.slices().find(|entry| !entry.summary.reduced);
         let newest = catalog.slices().next_back();
         let writer = |entry: &SliceEntry| entry.summary.store_id;
-        let was_reported = behind.map(writer) != newest.map(writer);
+        let was_reported = after_hole.map(writer) != newest.map(writer);
         let named = self.lost.iter().any(|lost| lost.first_index <= hole.start);
         if hole.is_empty() || was_reported || named {
             return;

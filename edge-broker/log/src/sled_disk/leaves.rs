@@ -82,10 +82,10 @@ impl Leaves {
 
     /// The key under which a value was put, if it was.
     pub fn key(&self, sequence: u64, part: u32) -> Option<[u8; VALUE_KEY_BYTES]> {
-        let behind = self
+        let after = self
             .firsts
             .partition_point(|(_, first)| *first <= (sequence, part));
-        let (leaf, _) = self.firsts.get(behind.checked_sub(1)?)?;
+        let (leaf, _) = self.firsts.get(after.checked_sub(1)?)?;
         Some(value_key(*leaf, sequence, part))
     }
 

@@ -344,7 +344,7 @@ impl<'a> Planner<'a> {
     fn compacted_soon_bytes(&self) -> u64 {
         let Situation { state, usage, .. } = *self.situation;
         let to = compaction::plan(state, 0, self.situation.forwarding);
-        let older = behind_window(usage);
+        let older = slices_older_than_window(usage);
         let is_waiting = |span: &&PartitionSpan| {
             let looked = usage.compacted.get(&span.partition).copied();
             let to = to.get(&span.partition).map_or(0, |to| to.below);
@@ -360,7 +360,7 @@ impl<'a> Planner<'a> {
 
     /// The bytes that can be freed once a busy store has sealed its slices and saved a checkpoint.
     fn droppable_soon_bytes(&self, reach: Reach) -> u64 {
-        let newest = behind_window(self.situation.usage).next();
+        let newest = slices_older_than_window(self.situation.usage).next();
         let is_old =
             |part: &Part<'_>| newest.is_some_and(|it| part.slice.last_index <= it.last_index);
         let parts: Vec<_> = self.parts_of(|it| !it.droppable).filter(is_old).collect();
@@ -413,7 +413,7 @@ impl<'a> Planner<'a> {
 }
 
 /// The slices that are older than Raft's window, newest first.
-fn behind_window(usage: &Usage) -> impl Iterator<Item = &SliceInfo> {
+fn slices_older_than_window(usage: &Usage) -> impl Iterator<Item = &SliceInfo> {
     let mut newer_bytes = 0;
     usage.slices.iter().rev().skip_while(move |slice| {
         newer_bytes += slice.bytes;

@@ -25,8 +25,8 @@ type Unused = Vec<(Moment, u64)>;
 
 /// Decodes the next part of the stored form.
 fn take<T: DeserializeOwned>(rest: &mut &[u8]) -> Option<T> {
-    let (part, behind) = postcard::take_from_bytes(rest).ok()?;
-    *rest = behind;
+    let (part, remainder) = postcard::take_from_bytes(rest).ok()?;
+    *rest = remainder;
     Some(part)
 }
 
