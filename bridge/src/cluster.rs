@@ -225,7 +225,7 @@ pub(crate) struct Absent {
 }
 
 /// On the leader, detects failed gateways and takes over their sessions. Runs once a second.
-pub(crate) fn look_for_absent(hub: &Arc<Hub>, known: &mut Absent) {
+pub(crate) fn detect_failed_gateways(hub: &Arc<Hub>, known: &mut Absent) {
     let (members, own) = (hub.site.members(), hub.site.store_id());
     if !hub.sessions.has_leader() || members.list.is_empty() || !hub.site.lead().is_here {
         return *known = Absent::default();

@@ -110,7 +110,7 @@ const PRESENCE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long clients wait at the start for the shared scan of the log. After that, each client reads
 /// its own backlog.
-const LOOK_BACK_TIMEOUT: Duration = Duration::from_secs(1);
+const BACKLOG_SCAN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long clients wait at the start until the spool is dispatched. A subscription that is made
 /// before that gets the rest of the spool like new messages.
@@ -174,7 +174,7 @@ async fn restore(hub: &Arc<Hub>) -> (Task<()>, u64) {
     let dispatcher = delivery::dispatcher::run(hub.clone(), frames, has_spool.clone());
     let dispatcher = hub.spawn("dispatcher", dispatcher);
     hub.retained.load(committed, asked).await;
-    within(LOOK_BACK_TIMEOUT, hub.sessions.look_back(committed)).await;
+    within(BACKLOG_SCAN_TIMEOUT, hub.sessions.look_back(committed)).await;
     within(SPOOL_TIMEOUT, has_spool.given()).await;
     (dispatcher, committed)
 }
@@ -257,7 +257,7 @@ async fn prepare_topics(hub: Arc<Hub>, before: Option<Arc<Routes>>) {
 
 /// Counts the backlog of clients that were lagging far behind.
 async fn look_back(hub: Arc<Hub>, committed: u64) {
-    hub.sessions.look_further_back(committed).await;
+    hub.sessions.scan_older_backlogs(committed).await;
     hub.sessions.run_counts().await;
 }
 
@@ -282,7 +282,7 @@ async fn run_housekeeping(hub: Arc<Hub>) {
         hub.router.report_shed().await;
         hub.expiry.watch(&hub.monitor);
         hub.relay.release();
-        cluster::look_for_absent(&hub, &mut absent);
+        cluster::detect_failed_gateways(&hub, &mut absent);
         let mut wills = hub.wills.take_due(&hub.sessions).await;
         wills.extend(hub.sessions.tick());
         for (client_id, will) in wills {
@@ -542,7 +542,7 @@ impl Bridge {
         if let Some(presence) = presence {
             within(PRESENCE_TIMEOUT, presence).await;
         }
-        within(LOOK_BACK_TIMEOUT, self.hub.sessions.count_unread()).await;
+        within(BACKLOG_SCAN_TIMEOUT, self.hub.sessions.count_unread()).await;
         self.hub.sessions.note_last_positions();
         self.hub.router.report_shed().await;
     }

@@ -141,7 +141,7 @@ impl Subscriptions {
     pub(crate) fn restore(&self, mailbox: &Arc<Mailbox>, subscription: &Subscription, since: u64) {
         let mut tree = self.tree_mut();
         self.insert(&mut tree, mailbox, subscription, (Moment::after(since), 0));
-        mailbox.look_back_in_spool(self.spool.logged() + 1, self.spool.dispatched());
+        mailbox.add_unscanned_proposals(self.spool.logged() + 1, self.spool.dispatched());
     }
 
     fn insert(

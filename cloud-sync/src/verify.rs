@@ -274,13 +274,13 @@ impl Run<'_> {
         };
         let letters = letters.take(job.tp)?;
         let mut from = job.central.start;
-        let mut looks = AHEAD_MS.into_iter();
+        let mut margins = AHEAD_MS.into_iter();
         let mut findings = 'compare: loop {
             let (findings, bytes) = self.compare(job, job.scope(from, letters.clone())).await?;
             if findings.counts.expired > 0 && job.rules_out_size(bytes) {
                 continue;
             }
-            for ahead_ms in looks.by_ref() {
+            for ahead_ms in margins.by_ref() {
                 let earlier = self.look_back(job, &findings, ahead_ms).await?;
                 if let Some(earlier) = earlier.filter(|it| *it < from) {
                     from = earlier;

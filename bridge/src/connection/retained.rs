@@ -73,7 +73,7 @@ const READ_BYTES_MAX: usize = 64 << 10;
 const PAGE: PageLimits = PageLimits {
     count_max: 512,
     topic_bytes_max: 64 << 10,
-    looked_at_max: 4096,
+    scanned_max: 4096,
 };
 /// The memory limit for the extra messages that a read returns besides the requested one. A small
 /// batch may decompress to a large size.

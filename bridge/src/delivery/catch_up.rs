@@ -150,7 +150,7 @@ impl CatchUp {
             if mailbox.lock().has_spooled_in_flight() {
                 return Poll::Pending;
             }
-            if let Some(caught) = self.look_up(hub, mailbox, cursor) {
+            if let Some(caught) = self.check_mailbox(hub, mailbox, cursor) {
                 return Poll::Ready(caught);
             }
             std::task::ready!(self.poll_pause(cx));
@@ -358,7 +358,12 @@ impl CatchUp {
     ///
     /// The dispatcher publishes its frame index before it touches any mailbox. So it will itself
     /// deliver every frame that it has not begun when this function holds the mailbox lock.
-    fn look_up(&mut self, hub: &Hub, mailbox: &Mailbox, cursor: Option<u64>) -> Option<Caught> {
+    fn check_mailbox(
+        &mut self,
+        hub: &Hub,
+        mailbox: &Mailbox,
+        cursor: Option<u64>,
+    ) -> Option<Caught> {
         let mut contents = mailbox.lock();
         // Set the cursor first, so that no position recorded from now on skips messages in flight.
         (contents.cursor, contents.read_to) = (cursor, self.passed);

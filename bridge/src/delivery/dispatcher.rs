@@ -41,7 +41,7 @@ const RETRY: Duration = Duration::from_secs(1);
 const DELIVERED_AT_ONCE: usize = 4096;
 
 /// Inspecting this many records costs about as much as one delivery.
-const LOOKS_PER_DELIVERY: usize = 8;
+const INSPECTIONS_PER_DELIVERY: usize = 8;
 
 /// Dispatches `frames` and the spool until the site stops. Signals `caught_up` once the spool left
 /// by the previous process has been dispatched.
@@ -177,7 +177,7 @@ impl Dispatcher {
                 &mut burst,
             )
             .await;
-            burst.count += batch.record_count() as usize / LOOKS_PER_DELIVERY;
+            burst.count += batch.record_count() as usize / INSPECTIONS_PER_DELIVERY;
             if burst.is_over() {
                 burst = Burst::default();
                 smol::future::yield_now().await;

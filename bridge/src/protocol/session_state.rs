@@ -116,7 +116,7 @@ pub(crate) struct Session {
 }
 
 /// Up to this many filters, checking each one is faster than searching the subscription tree.
-const FILTERS_LOOKED_AT: usize = 8;
+const FILTERS_SCANNED_MAX: usize = 8;
 
 impl Session {
     /// Creates an empty session.
@@ -285,7 +285,7 @@ impl Session {
     /// always returns true.
     pub(crate) fn may_want(&self, topic: &[u8]) -> bool {
         let mut filters = self.filters.iter();
-        filters.len() > FILTERS_LOOKED_AT || filters.any(|filter| filter_matches(filter, topic))
+        filters.len() > FILTERS_SCANNED_MAX || filters.any(|filter| filter_matches(filter, topic))
     }
 
     /// The number and total size of the filters if `filter` were added.

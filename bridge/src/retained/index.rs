@@ -190,14 +190,14 @@ pub(crate) struct PageLimits {
     /// The limit on the bytes of the topics found. The topic that exceeds it is still included.
     pub(crate) topic_bytes_max: usize,
     /// The maximum number of topics examined for a page.
-    pub(crate) looked_at_max: usize,
+    pub(crate) scanned_max: usize,
 }
 
 impl PageLimits {
-    fn are_reached(&self, page: &Page, looked_at: usize) -> bool {
+    fn are_reached(&self, page: &Page, scanned: usize) -> bool {
         page.found.len() >= self.count_max
             || page.topic_bytes >= self.topic_bytes_max
-            || looked_at >= self.looked_at_max
+            || scanned >= self.scanned_max
     }
 }
 
@@ -503,7 +503,7 @@ impl RetainedIndex {
     ) -> Page {
         let from = search::candidates(&self.entries, filter, after.map(|topic| &topic[..]));
         let mut page = Page::default();
-        for (looked_at, (topic, entry, matches)) in (1..).zip(from) {
+        for (scanned, (topic, entry, matches)) in (1..).zip(from) {
             if matches
                 && let Some(source) = entry.source(self.spooled.get(topic), moment, self.append)
             {
@@ -511,7 +511,7 @@ impl RetainedIndex {
                 page.found
                     .push((Bytes::copy_from_slice(topic), source.offset()));
             }
-            if limits.are_reached(&page, looked_at) {
+            if limits.are_reached(&page, scanned) {
                 page.rest_after = Some(Bytes::copy_from_slice(topic));
                 break;
             }

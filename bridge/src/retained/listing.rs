@@ -38,7 +38,7 @@ const READ_BYTES_MAX: usize = 64 << 10;
 pub(crate) const PAGE: PageLimits = PageLimits {
     count_max: 256,
     topic_bytes_max: 64 << 10,
-    looked_at_max: 4096,
+    scanned_max: 4096,
 };
 
 impl RetainedContent {

@@ -229,7 +229,7 @@ impl SessionStore {
     }
 
     /// Like `look_back`, but for sessions that were further behind.
-    pub(crate) async fn look_further_back(&self, committed: u64) {
+    pub(crate) async fn scan_older_backlogs(&self, committed: u64) {
         let behind = self.sessions(|one| one.position.is_some());
         if let Some(first) = self.first_position() {
             self.find(behind, first, committed).await;
@@ -260,7 +260,7 @@ impl SessionStore {
         while frames.next_index() <= to {
             match frames.next_committed().await {
                 Ok(Some(frame)) if frame.index <= to => {
-                    self.look_through(&topics, &frame, &mut found)
+                    self.scan_frame(&topics, &frame, &mut found)
                 }
                 Ok(_) => break,
                 // These records were removed before they could be counted.
@@ -281,7 +281,7 @@ impl SessionStore {
         }
     }
 
-    fn look_through(&self, topics: &TopicTable, frame: &CommittedFrame, found: &mut Found) {
+    fn scan_frame(&self, topics: &TopicTable, frame: &CommittedFrame, found: &mut Found) {
         let is_open = |partition: TopicPartition| topics.is_ordinary(partition.topic);
         let start = LogPosition::start_of(frame.index);
         let routes = self.router.routes_at(frame.index);

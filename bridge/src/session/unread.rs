@@ -258,7 +258,7 @@ impl SessionStore {
             return Some(known);
         };
         let filters: Vec<Bytes> = filters.cloned().collect();
-        self.look_for_removals();
+        self.poll_removals();
         let topics = lock(&self.unread.pending).uncounted(mailbox, first);
         self.count_gaps(filters.iter(), &topics);
         progress.next = progress.next.max(Some(abandoned.from));
@@ -307,7 +307,7 @@ impl SessionStore {
     /// Handles the return of a session's client or a group's member. A recount that is due begins
     /// now, because the backlog shrinks as the client reads.
     pub(crate) fn attach(&self, mailbox: &Arc<Mailbox>, session: Option<&Session>) {
-        self.look_for_removals();
+        self.poll_removals();
         let due = lock(&self.unread.pending).take_due(mailbox.id);
         if let Some((due, removal)) = due.filter(|(due, _)| !due.topics.is_empty())
             && let Some(count) = self.begin_recount(due, removal, session)
@@ -319,13 +319,13 @@ impl SessionStore {
 
     /// Whether the messages that a session lost by the last removal in a topic are counted.
     pub(crate) fn has_counted(&self, mailbox: &Mailbox, topic: TopicId) -> bool {
-        self.look_for_removals();
+        self.poll_removals();
         let removal = (lock(&self.unread.pending).removals.get(&topic)).map(|it| it.last);
         removal.is_none_or(|removal| removal <= mailbox.lock().counted_removal)
     }
 
     /// Schedules a recount of the backlogs that new removals may have affected.
-    fn look_for_removals(&self) {
+    fn poll_removals(&self) {
         let mut pending = lock(&self.unread.pending);
         let changed = (pending.watch)();
         if changed.is_empty() {
@@ -354,7 +354,7 @@ impl SessionStore {
     }
 
     /// Schedules a count of the offline backlogs whose exact size is unknown.
-    fn look_for_uncounted(&self) {
+    fn schedule_uncounted(&self) {
         let mut pending = lock(&self.unread.pending);
         for one in lock(&self.known).values() {
             if let Some((_, false)) = one.mailbox.backlog_of_absent() {
@@ -388,7 +388,7 @@ impl SessionStore {
         loop {
             if Instant::now() >= search_at {
                 search_at = Instant::now() + UNCOUNTED_INTERVAL;
-                self.look_for_uncounted();
+                self.schedule_uncounted();
             }
             self.count_unread().await;
             let rung = async { self.unread.bell.1.recv().await.unwrap_or_default() };
@@ -399,7 +399,7 @@ impl SessionStore {
     /// Runs all counts that are due now.
     pub(crate) async fn count_unread(&self) {
         let _pass = self.unread.pass.lock().await;
-        self.look_for_removals();
+        self.poll_removals();
         let ready = std::mem::take(&mut lock(&self.unread.pending).ready);
         self.count_all(ready).await;
         let due: Vec<u64> = lock(&self.unread.pending).due.keys().copied().collect();
@@ -492,7 +492,7 @@ impl SessionStore {
             Purpose::Recount(to) => to,
         };
         // Records removed while the log was being read are missing from this count too.
-        self.look_for_removals();
+        self.poll_removals();
         let later = (lock(&self.unread.pending).due.get(&mailbox.id)).map(|it| it.topics.clone());
         topics.extend(later.unwrap_or_default());
         if !mailbox.finish_recount(&count.head, count.found) {

@@ -182,17 +182,17 @@ impl Driver {
         }
         let (outputs, deadline) = shared.with_session(|session, now| {
             self.scan(session);
-            let is_looking = self
+            let is_polling = self
                 .socket
                 .as_mut()
-                .is_some_and(|socket| socket.look(session, now));
+                .is_some_and(|socket| socket.poll_progress(session, now));
             let outputs = session.poll_outputs(now);
             self.held.set(session.held_bytes());
             let deadline = session.deadline(now).unwrap_or(Ms::MAX);
-            let look_at = if is_looking { now + POLL_MS } else { Ms::MAX };
+            let poll_at = if is_polling { now + POLL_MS } else { Ms::MAX };
             (
                 outputs,
-                (!session.is_stopped()).then_some(deadline.min(look_at)),
+                (!session.is_stopped()).then_some(deadline.min(poll_at)),
             )
         })?;
         outputs

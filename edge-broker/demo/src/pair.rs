@@ -228,10 +228,10 @@ impl Scenario for Pair {
         Ok(())
     }
 
-    async fn look(&mut self) {
+    async fn poll(&mut self) {
         self.show_failover();
         let [first, second] = &mut self.gateways;
-        zip(first.look(), second.look()).await;
+        zip(first.poll(), second.poll()).await;
         let book = self.run.field.book();
         let counters = Counters {
             published: book.published,
@@ -271,7 +271,7 @@ impl Scenario for Pair {
         self.gateways.iter().map(|one| one.spec.clone()).collect()
     }
 
-    fn look_inside(&self) -> String {
+    fn inspection_commands(&self) -> String {
         let folder = &self.gateways[0].spec.folder;
         let folder = folder.parent().unwrap_or(folder).display();
         let [first, second] = gateways::NAMES;

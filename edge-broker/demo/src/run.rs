@@ -51,13 +51,13 @@ pub trait Scenario {
     /// Performs one step of the script.
     async fn act(&mut self, step: Self::Step) -> io::Result<()>;
     /// Polls the current statistics, and updates the display.
-    async fn look(&mut self);
+    async fn poll(&mut self);
     /// The number of acknowledged messages that have not yet reached all destinations.
     fn backlog(&self) -> u64;
     /// Reads the stored messages back, checks them, and prints the result.
     async fn finish(&mut self) -> io::Result<ExitCode>;
     /// The shell commands with which the user can inspect the demo's folder afterwards.
-    fn look_inside(&self) -> String;
+    fn inspection_commands(&self) -> String;
     /// The gateways, ready to be started again after [`Scenario::finish`].
     fn reopen(&mut self) -> Vec<GatewaySpec>;
 }
@@ -78,7 +78,7 @@ pub struct Run {
     started_at: Instant,
     /// How long the script has spent waiting.
     held: Duration,
-    looked_at: Option<Instant>,
+    polled_at: Option<Instant>,
     /// The second of the last line that was printed.
     printed_s: Option<u64>,
 }
@@ -112,7 +112,7 @@ impl Run {
             interrupted,
             started_at: Instant::now(),
             held: Duration::ZERO,
-            looked_at: None,
+            polled_at: None,
             printed_s: None,
         }
     }
@@ -205,7 +205,7 @@ pub async fn play(mut demo: impl Scenario, folder: &Folder) -> io::Result<ExitCo
         code = shown.await.and(code);
     }
     if folder.is_kept() {
-        let text = demo.look_inside();
+        let text = demo.inspection_commands();
         demo.run().screen.print_text(&text);
     }
     code
@@ -247,9 +247,9 @@ async fn reaches(demo: &mut impl Scenario, at: Duration) -> bool {
 pub async fn tick(demo: &mut impl Scenario) {
     Timer::after(TICK).await;
     let run = demo.run();
-    if run.looked_at.is_none_or(|at| at.elapsed() >= POLL_INTERVAL) {
-        run.looked_at = Some(Instant::now());
-        demo.look().await;
+    if run.polled_at.is_none_or(|at| at.elapsed() >= POLL_INTERVAL) {
+        run.polled_at = Some(Instant::now());
+        demo.poll().await;
     }
 }
 
@@ -263,7 +263,7 @@ async fn settle(demo: &mut impl Scenario) {
         let now = (unacked, demo.backlog());
         if now == (0, 0) {
             // Update the display once more, so that it shows the final state.
-            return demo.look().await;
+            return demo.poll().await;
         }
         if now != last {
             (last, moved_at) = (now, Instant::now());

@@ -167,7 +167,7 @@ impl Scenario for Single {
         Ok(())
     }
 
-    async fn look(&mut self) {
+    async fn poll(&mut self) {
         self.show_restart();
         let acked_before = self.run.field.book().acked;
         // If the gateway does not respond, the previous report stays.
@@ -211,7 +211,7 @@ impl Scenario for Single {
         vec![self.spec.clone()]
     }
 
-    fn look_inside(&self) -> String {
+    fn inspection_commands(&self) -> String {
         let (folder, data, config) = (&self.spec.folder, self.spec.data(), self.spec.config());
         let (folder, data, config) = (folder.display(), data.display(), config.display());
         format!(

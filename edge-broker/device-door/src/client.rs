@@ -80,7 +80,7 @@ pub struct Client {
     held: Held,
     in_flight: Option<Appending>,
     /// When the periodic checks last ran.
-    looked_ms: u64,
+    checked_ms: u64,
     /// The session's frame count at the last check.
     frames: u64,
     /// The session's count of wrong proofs at the last check.
@@ -184,7 +184,7 @@ impl Client {
             challenges: 0,
             open: None,
             in_flight: None,
-            looked_ms: 0,
+            checked_ms: 0,
             frames: 0,
             wrong_proofs: 0,
             closed_to_ms: 0,
@@ -238,7 +238,7 @@ impl Client {
             true => POLL_MS,
             false => CENTRAL_POLL_MS,
         };
-        Some(self.looked_ms + every_ms)
+        Some(self.checked_ms + every_ms)
     }
 
     /// The next event, if there is one.
@@ -629,7 +629,7 @@ impl Client {
 
     /// Records whether the device has sent anything. Periodically also checks that the device is
     /// still registered, and which of its messages have reached central.
-    pub async fn look(&mut self, session: &mut Session, now_ms: u64) -> Result<(), End> {
+    pub async fn run_checks(&mut self, session: &mut Session, now_ms: u64) -> Result<(), End> {
         let before = std::mem::replace(&mut self.frames, session.counters().frames);
         if let Some(open) = self.open.as_ref().filter(|_| before != self.frames) {
             open.lease.note_heard(now_ms);
@@ -642,7 +642,7 @@ impl Client {
         let Some(open) = self.open.as_mut().filter(|_| is_due) else {
             return Ok(());
         };
-        self.looked_ms = now_ms;
+        self.checked_ms = now_ms;
         open.check(&self.door).await?;
         open.lease.follow_presence(&self.door.bridge);
         if let Some(to) = open.central.reached(&self.door) {

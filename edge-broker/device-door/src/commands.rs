@@ -110,7 +110,7 @@ impl Commands {
         let mut noted = Instant::now();
         loop {
             match frames.next().await {
-                Ok(frame) => self.look_through(&frame, frames.is_midway()),
+                Ok(frame) => self.scan_frame(&frame, frames.is_midway()),
                 Err(FrameReadError::Gone { partitions }) => {
                     lock(&self.mailboxes)
                         .iter()
@@ -135,7 +135,7 @@ impl Commands {
 
     /// Distributes a frame's messages to the mailboxes. `is_midway` means that more pieces of the
     /// frame follow.
-    fn look_through(&self, frame: &CommittedFrame, is_midway: bool) {
+    fn scan_frame(&self, frame: &CommittedFrame, is_midway: bool) {
         let (mut mailboxes, topics) = (lock(&self.mailboxes), self.site.topics());
         self.walk(
             frame,

@@ -172,7 +172,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             next = address + 1;
             let go_on = async |client: &mut Client, session: &mut Session| {
                 client.append(session).await?;
-                client.look(session, now_ms).await
+                client.run_checks(session, now_ms).await
             };
             self.client(address, go_on).await?;
         }
@@ -273,12 +273,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     fn set_timer(&mut self) {
-        let looks = self
+        let checks = self
             .clients
             .values()
             .filter_map(|client| client.deadline_ms());
         let permit = self.permit.as_ref().map(|_| self.pending_until_ms);
-        let deadline_ms = looks.chain(self.sessions.deadline_ms()).chain(permit).min();
+        let deadline_ms = checks
+            .chain(self.sessions.deadline_ms())
+            .chain(permit)
+            .min();
         let Some(at_ms) = deadline_ms.filter(|at_ms| *at_ms < self.timer_at_ms) else {
             return;
         };

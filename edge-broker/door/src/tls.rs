@@ -62,7 +62,7 @@ struct Newest {
     stamps: Vec<Option<Stamp>>,
     /// Why the current files cannot be used.
     fault: Option<String>,
-    looked: Instant,
+    checked_at: Instant,
 }
 
 impl Tls {
@@ -75,7 +75,7 @@ impl Tls {
             names: Vec::new(),
             stamps: Vec::new(),
             fault: None,
-            looked: Instant::now(),
+            checked_at: Instant::now(),
         });
         let tls = Tls { files, newest };
         tls.look();
@@ -183,9 +183,9 @@ impl Newest {
     /// Whether the caller should check the files now. This restarts the interval, so other callers
     /// carry on with the current configuration.
     fn is_due(&mut self) -> bool {
-        let is_due = self.looked.elapsed() >= POLL_INTERVAL;
+        let is_due = self.checked_at.elapsed() >= POLL_INTERVAL;
         if is_due {
-            self.looked = Instant::now();
+            self.checked_at = Instant::now();
         }
         is_due
     }

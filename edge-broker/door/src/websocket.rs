@@ -74,14 +74,14 @@ async fn read_request(stream: &mut Stream) -> Result<Option<String>, Refused> {
             Ok(count) if count > 0 => count,
             _ => return Ok(None),
         };
-        let looked = request.len().saturating_sub(REQUEST_END.len());
+        let scanned = request.len().saturating_sub(REQUEST_END.len());
         request.extend_from_slice(&chunk[..count]);
         if let Some(what) = upgrade::foreign(request[0]) {
             return refused(what);
         }
-        let mut windows = request[looked..].windows(REQUEST_END.len());
+        let mut windows = request[scanned..].windows(REQUEST_END.len());
         match windows.position(|window| window == REQUEST_END) {
-            Some(at) if looked + at + REQUEST_END.len() == request.len() => {
+            Some(at) if scanned + at + REQUEST_END.len() == request.len() => {
                 return Ok(Some(String::from_utf8_lossy(&request).into_owned()));
             }
             Some(_) => return refused("a WebSocket client sent more before it had its answer"),

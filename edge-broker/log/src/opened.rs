@@ -89,7 +89,7 @@ impl<D: Disk> Closed<D> {
 
     /// Scans the slice for the locations of all values, and caches the result. Only one thread
     /// scans, while the others wait for it.
-    fn look_through(&self) -> Result<Arc<Found>, DiskError> {
+    fn scan_once(&self) -> Result<Arc<Found>, DiskError> {
         let mut known = self.found.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(found) = &*known {
             return Ok(Arc::clone(found));
@@ -109,7 +109,7 @@ impl<D: Disk> Closed<D> {
     /// Finds a value that the index could not locate. If part of the slice was unreadable, a
     /// missing value may still exist, so this returns an error and the next call scans again.
     fn search(&self, sequence: u64, part: u32) -> Result<Option<(u64, usize)>, DiskError> {
-        let found = self.look_through()?;
+        let found = self.scan_once()?;
         let location = found.location(sequence, part);
         if location.is_none() && [found.seen, self.journal.seen].contains(&Seen::Part) {
             let mut known = self.found.lock().unwrap_or_else(PoisonError::into_inner);

@@ -265,21 +265,21 @@ impl<D: Disk> Reader<D> {
         })
     }
 
-    /// Calls `look` with a slice's index and its `void_from`. The index of an unsealed slice is in
+    /// Calls `inspect` with a slice's index and its `void_from`. The index of an unsealed slice is in
     /// the catalogue.
     fn with_index<T>(
         &self,
         lookup: &Lookup,
-        look: impl FnOnce(&SliceIndex, u64) -> T,
+        inspect: impl FnOnce(&SliceIndex, u64) -> T,
     ) -> Result<T, ReadError> {
         {
             let catalog = self.shared.catalog();
             if let Some(live) = catalog.get(lookup.number).and_then(|s| s.live.as_ref()) {
-                return Ok(look(live, lookup.void_from));
+                return Ok(inspect(live, lookup.void_from));
             }
         }
         match self.shared.index(lookup.number) {
-            Ok(index) => Ok(look(&index, lookup.void_from)),
+            Ok(index) => Ok(inspect(&index, lookup.void_from)),
             Err(error) => Err(self.failed(lookup.number, error)),
         }
     }

@@ -337,12 +337,12 @@ impl<C: ClosedSlice> Values for Salvage<'_, C> {
 /// Scans a slice during recovery. Unreadable parts are retried, and then treated as lost. The only
 /// error returned is `DiskError::Denied`.
 pub fn scan_at_start<D: Disk>(disk: &D, number: u64, secret: Secret) -> Result<Scanned, DiskError> {
-    let look = || scan(disk, number, secret);
-    let is_good = |looked: &Result<Scanned, DiskError>| {
-        let looked = looked.as_ref();
-        looked.is_ok_and(|scanned| scanned.seen == Seen::All)
+    let attempt = || scan(disk, number, secret);
+    let is_good = |result: &Result<Scanned, DiskError>| {
+        let result = result.as_ref();
+        result.is_ok_and(|scanned| scanned.seen == Seen::All)
     };
-    let scanned = retry::ask_until(disk, look, is_good);
+    let scanned = retry::ask_until(disk, attempt, is_good);
     Ok(DiskError::unless_denied(scanned)?.unwrap_or_else(|error| {
         log::error!(
             "slices/{number} cannot be read, so its messages may be lost; check the disk, and see \

@@ -30,7 +30,7 @@ const COPY_RETRY_MAX: Duration = Duration::from_secs(600);
 
 /// How often to check whether the gateway's address has changed, as after recabling or a new DHCP
 /// lease.
-const LOOK_FOR_MOVES_S: u32 = 5;
+const ADDRESS_POLL_S: u32 = 5;
 
 /// A running member responds to a connection attempt within this time after the links are opened.
 const FIRST_ANSWER: Duration = Duration::from_secs(1);
@@ -88,7 +88,7 @@ impl Membership {
     /// the log when its address has changed.
     pub(super) async fn announce_moves(self: Arc<Self>) {
         loop {
-            door::tick::after(LOOK_FOR_MOVES_S).await;
+            door::tick::after(ADDRESS_POLL_S).await;
             if let Some(links) = self.lanes.get() {
                 self.announce(&links);
                 self.record_move(links.listen_addr()).await;

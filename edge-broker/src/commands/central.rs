@@ -41,7 +41,7 @@ fn letters(common: &Common, seen: bool) -> Result<ExitCode, Failure> {
 }
 
 /// The commands that are suggested for handling dead letters.
-const LOOK_AT_THEM: &str = "
+const NEXT_STEPS: &str = "
 look at them  edge-broker tail _dead_letter --from-beginning -e --json
 send again    edge-broker uplink resend NAME --dead-letters
 then          edge-broker central letters --seen
@@ -56,7 +56,7 @@ fn letters_text(about: &AboutLetters) -> String {
     let newest = newest.map_or_else(String::new, |text| format!("newest  {text}\n"));
     let next = match about.seen {
         true => "noted as seen: status names only new ones from now on\n",
-        false => LOOK_AT_THEM,
+        false => NEXT_STEPS,
     };
     format!(
         "{} refused by central since {}, kept in _dead_letter\n{newest}{next}",

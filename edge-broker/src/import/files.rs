@@ -37,7 +37,7 @@ impl<'l> Common<'l> {
             }
         }
         for line in accesses.iter().filter_map(|one| one.passwords) {
-            look(draft, line, about_passwords);
+            check_file(draft, line, about_passwords);
         }
         for line in accesses.iter().filter_map(|one| one.rights) {
             take_rights(draft, line, is_2_1);
@@ -78,7 +78,7 @@ fn shared<'a, 'l: 'a>(
 fn take_rights(draft: &mut Draft, line: &Line, is_2_1: bool) {
     // Mosquitto denies access silently, and its clients may rely on that.
     (draft.section("mqtt")).add("not_permitted", quoted("ignore"), Some(line));
-    let text = look(draft, line, about_rights);
+    let text = check_file(draft, line, about_rights);
     let rules = text.and_then(|text| AccessFile::read(&text).ok());
     // If the file cannot be parsed, assume that it has patterns with `%c` or `%u`.
     if !is_2_1 && rules.as_ref().is_none_or(grants_by_names) {
@@ -98,7 +98,7 @@ fn has_name(filter: &str) -> bool {
 
 /// Checks the file that `line` names and reports any problems, including those that `about` finds
 /// in its content. Returns the content if it is readable.
-fn look(draft: &mut Draft, line: &Line, about: fn(&str) -> Vec<String>) -> Option<String> {
+fn check_file(draft: &mut Draft, line: &Line, about: fn(&str) -> Vec<String>) -> Option<String> {
     let (path, mut remedies) = (&line.value, Vec::new());
     if path.starts_with("/etc/mosquitto/") {
         remedies.push(GOES_WITH_PACKAGE.to_owned());

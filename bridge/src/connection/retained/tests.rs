@@ -112,6 +112,6 @@ fn who_subscribes_to_what_is_not_there_lets_the_others_have_their_turn() {
     while stream.poll_next(hub, 0, &mut cx).is_pending() {
         turns += 1;
     }
-    let least = 20 * 10_000 / (PAGE.looked_at_max + 10_000);
+    let least = 20 * 10_000 / (PAGE.scanned_max + 10_000);
     assert!((least..100).contains(&turns), "{turns} turns");
 }

@@ -117,8 +117,8 @@ mod tests {
     fn other_devices_are_not_looked_at() {
         let name = |n: usize| format!("hall{}/dev{}/value{}", n % 2, n / 20, n % 20);
         let topics = topics((0..20_000).map(name));
-        let looked_at: Vec<_> = candidates(&topics, b"+/dev50/#", None).collect();
-        assert_eq!(looked_at.iter().filter(|one| one.2).count(), 20);
-        assert!(looked_at.len() < 100, "{}", looked_at.len());
+        let scanned: Vec<_> = candidates(&topics, b"+/dev50/#", None).collect();
+        assert_eq!(scanned.iter().filter(|one| one.2).count(), 20);
+        assert!(scanned.len() < 100, "{}", scanned.len());
     }
 }

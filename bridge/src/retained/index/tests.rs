@@ -74,7 +74,7 @@ fn land(index: &mut RetainedIndex, name: &str, offset: i64, mut append: InLine, 
 const NO_LIMITS: PageLimits = PageLimits {
     count_max: usize::MAX,
     topic_bytes_max: usize::MAX,
-    looked_at_max: usize::MAX,
+    scanned_max: usize::MAX,
 };
 
 fn all(index: &RetainedIndex, filter: &str) -> Vec<(Bytes, Source)> {
@@ -223,7 +223,7 @@ fn pages_are_as_large_as_asked_for_and_miss_nothing() {
             ..NO_LIMITS
         },
         PageLimits {
-            looked_at_max: 3,
+            scanned_max: 3,
             ..NO_LIMITS
         },
     ];

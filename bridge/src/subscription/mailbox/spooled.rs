@@ -68,7 +68,7 @@ impl InFlight {
 
 impl SpoolCursor {
     /// Adds the proposals `from..=to` as possibly having messages for the session.
-    fn look_back(&mut self, from: u64, to: u64) {
+    fn add_unscanned(&mut self, from: u64, to: u64) {
         let from = self.waiting.first().map_or(from, |first| first.min(from));
         let noted = std::mem::replace(&mut self.waiting, Backlog::unknown(from, to));
         self.waiting.extend(noted);
@@ -79,7 +79,7 @@ impl SpoolCursor {
     pub(super) fn rewind(&mut self) {
         let failed = self.in_flight.failed.swap(u64::MAX, Ordering::SeqCst);
         if failed < self.taken.end {
-            self.look_back(failed, self.taken.end - 1);
+            self.add_unscanned(failed, self.taken.end - 1);
             self.taken.end = failed.max(self.taken.start);
         }
     }
@@ -121,9 +121,9 @@ impl Mailbox {
 
     /// Marks the proposals `from..=to` as pending, because they were dispatched before one of the
     /// session's subscriptions was added.
-    pub(crate) fn look_back_in_spool(&self, from: u64, to: u64) {
+    pub(crate) fn add_unscanned_proposals(&self, from: u64, to: u64) {
         if from <= to {
-            self.change_cursor(|cursor| cursor.look_back(from, to));
+            self.change_cursor(|cursor| cursor.add_unscanned(from, to));
         }
     }
 

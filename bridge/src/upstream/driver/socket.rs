@@ -96,7 +96,7 @@ impl Socket {
 
     /// While the session awaits a PINGRESP, notifies it if the connection is still transferring
     /// bytes. Returns whether it awaits one.
-    pub(super) fn look(&mut self, session: &mut Session, now: Ms) -> bool {
+    pub(super) fn poll_progress(&mut self, session: &mut Session, now: Ms) -> bool {
         if !session.awaits_pong() {
             return false;
         }

@@ -72,7 +72,7 @@ impl Gateway {
     }
 
     /// Polls the gateway's status, if it runs. Without an answer, the previous report is kept.
-    pub async fn look(&mut self) {
+    pub async fn poll(&mut self) {
         if self.process.is_some()
             && let Some(report) = self.spec.answer().await
         {

@@ -23,12 +23,12 @@ pub(super) async fn fragment_bytes_asked(stream: &Stream) -> Option<usize> {
         return None;
     };
     // The buffer is local to the closure, so that it takes no memory while waiting for the client.
-    let look = |socket: &TcpStream| {
+    let peek_hello = |socket: &TcpStream| {
         let mut hello = [0; HELLO_BYTES_MAX];
         let count = socket.peek(&mut hello)?;
         Ok(asked_in(&hello[..count]))
     };
-    socket.read_with(look).await.ok()?
+    socket.read_with(peek_hello).await.ok()?
 }
 
 /// Returns the listener's configuration, with a smaller record size if the client requested one.

@@ -42,8 +42,8 @@ impl Client {
             // Dead letters can be copies of any message. Other internal topics hold secrets such as
             // passwords.
             Resource::Topic(name, action) if is_internal(name) => {
-                let looks = matches!(action, Action::Describe | Action::Read);
-                name == LETTERS && looks && allows(Action::Read, rights::Resource::Everything)
+                let is_read = matches!(action, Action::Describe | Action::Read);
+                name == LETTERS && is_read && allows(Action::Read, rights::Resource::Everything)
             }
             Resource::Topic(name, action) => {
                 let routed = || {

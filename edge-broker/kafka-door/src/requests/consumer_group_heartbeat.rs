@@ -132,20 +132,20 @@ async fn reserve(client: &mut Client, request: &Request) {
     client.reserve(bytes, SMALL_BYTES_MAX).await;
 }
 
-/// Applies `look` to the member's state in this gateway's log. Returns the default for a member
+/// Applies `extract` to the member's state in this gateway's log. Returns the default for a member
 /// that is unknown or just joining.
 async fn known<T: Default + Send + 'static>(
     client: &Client,
     request: &Request,
-    look: fn(&Consumer) -> T,
+    extract: fn(&Consumer) -> T,
 ) -> T {
     let (group, id) = (request.group_id.to_string(), request.member_id.to_string());
     let has_joined = request.member_epoch != 0;
-    let look = move |state: &State| {
+    let extract = move |state: &State| {
         let members = &state.coordinated.groups.get(&group)?.consumers.members;
-        members.get(&id).filter(|_| has_joined).map(look)
+        members.get(&id).filter(|_| has_joined).map(extract)
     };
-    let known = client.site().ask(look).await;
+    let known = client.site().ask(extract).await;
     known.ok().flatten().unwrap_or_default()
 }
 

@@ -135,8 +135,8 @@ fn each_batch<D: Disk>(
             let (from, len) = (location.start as usize, location.len as usize);
             let bytes = value::read_range(&slice, frame.sequence, from, len)?;
             let batch = RecordBatch::parse_stored(Bytes::from(bytes));
-            let looked = batch.and_then(|batch| visit(*partition, to, &batch, frame.index));
-            if let Err(error) = looked {
+            let visited = batch.and_then(|batch| visit(*partition, to, &batch, frame.index));
+            if let Err(error) = visited {
                 log::debug!(
                     "batch stays uncompacted, offset {}: {error}",
                     location.base_offset

@@ -41,7 +41,7 @@ pub fn check<D: Disk>(
                 end: end.min(summary.last_index + 1),
                 void_from: end,
             };
-            if let Some((salvage, loss_found)) = slice.look(disk, secret)? {
+            if let Some((salvage, loss_found)) = slice.verify(disk, secret)? {
                 piece.salvage = Some(salvage);
                 lost.extend(loss_found);
             }
@@ -64,7 +64,7 @@ struct Needed<'a> {
 
 impl Needed<'_> {
     /// Returns the slice's readable frames and its losses, or `None` if it is intact.
-    fn look<D: Disk>(
+    fn verify<D: Disk>(
         &self,
         disk: &D,
         secret: Secret,

@@ -346,9 +346,9 @@ impl<'a> Planner<'a> {
         let to = compaction::plan(state, 0, self.situation.forwarding);
         let older = slices_older_than_window(usage);
         let is_waiting = |span: &&PartitionSpan| {
-            let looked = usage.compacted.get(&span.partition).copied();
+            let compacted_to = usage.compacted.get(&span.partition).copied();
             let to = to.get(&span.partition).map_or(0, |to| to.below);
-            (looked.unwrap_or(0)..to).contains(&span.first_offset)
+            (compacted_to.unwrap_or(0)..to).contains(&span.first_offset)
         };
         let waiting = older.flat_map(|slice| &slice.partitions).filter(is_waiting);
         match waiting.map(|span| span.bytes).sum::<u64>() {

@@ -191,7 +191,7 @@ impl<R: BufRead> Rows<R> {
             self.format = Some(Format::Json);
         }
         let row = match &mut self.format {
-            None => return self.look_for_heading().map(|()| None),
+            None => return self.detect_heading().map(|()| None),
             Some(Format::Json) => json::read(&self.lines.text, self.unit).map(|(row, unknown)| {
                 self.note_unknown(unknown);
                 row
@@ -209,7 +209,7 @@ impl<R: BufRead> Rows<R> {
         row.map(Some).map_err(|mistake| mistake.at(number))
     }
 
-    fn look_for_heading(&mut self) -> Result<(), Failure> {
+    fn detect_heading(&mut self) -> Result<(), Failure> {
         if self.lines.text.len() > HEADING_BYTES_MAX {
             return Err(no_heading());
         }

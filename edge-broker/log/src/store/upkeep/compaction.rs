@@ -46,7 +46,7 @@ pub struct Compacting {
     /// The age limits that the site has reported, by topic.
     pub(super) aged: BTreeMap<TopicId, AgedFrames>,
     /// The offset up to which each partition has been scanned. `None` until `FILE` is read.
-    looked: Option<BTreeMap<TopicPartition, i64>>,
+    scanned_to: Option<BTreeMap<TopicPartition, i64>>,
     run: Option<Run>,
     checked_at_ms: u64,
     /// A sweep has asked for a run.
@@ -133,8 +133,8 @@ impl<D: Disk> Store<D> {
         if *compacting.to != *to {
             compacting.to = Arc::new(to.clone());
         }
-        if compacting.looked.is_none() && !to.is_empty() {
-            compacting.looked = Some(load(&self.shared.disk).unwrap_or_default());
+        if compacting.scanned_to.is_none() && !to.is_empty() {
+            compacting.scanned_to = Some(load(&self.shared.disk).unwrap_or_default());
         }
     }
 
@@ -145,7 +145,11 @@ impl<D: Disk> Store<D> {
 
     /// The offset up to which each partition has been scanned.
     pub(crate) fn compacted(&self) -> BTreeMap<TopicPartition, i64> {
-        self.upkeep.compacting.looked.clone().unwrap_or_default()
+        self.upkeep
+            .compacting
+            .scanned_to
+            .clone()
+            .unwrap_or_default()
     }
 
     /// The next piece of compaction, if there is any.
@@ -206,13 +210,13 @@ impl<D: Disk> Store<D> {
     fn end_run(&mut self) -> Option<Job> {
         let compacting = &mut self.upkeep.compacting;
         let run = compacting.run.take()?;
-        let looked = compacting.looked.get_or_insert_default();
-        let before = looked.clone();
-        looked.retain(|partition, _| compacting.to.contains_key(partition));
-        looked.extend(run.reached);
-        (*looked != before).then(|| Job::SaveFile {
+        let scanned_to = compacting.scanned_to.get_or_insert_default();
+        let before = scanned_to.clone();
+        scanned_to.retain(|partition, _| compacting.to.contains_key(partition));
+        scanned_to.extend(run.reached);
+        (*scanned_to != before).then(|| Job::SaveFile {
             name: FILE,
-            bytes: encode(looked),
+            bytes: encode(scanned_to),
         })
     }
 
@@ -252,14 +256,17 @@ impl<D: Disk> Store<D> {
             let Some(start) = starts.get(partition).copied() else {
                 continue;
             };
-            let looked = compacting.looked.as_ref().and_then(|l| l.get(partition));
-            let looked = looked.map_or(start, |looked| *looked.max(&start));
+            let scanned_to = compacting
+                .scanned_to
+                .as_ref()
+                .and_then(|l| l.get(partition));
+            let scanned_to = scanned_to.map_or(start, |scanned_to| *scanned_to.max(&start));
             for (number, part) in catalog.parts_in(*partition, &among) {
                 let bytes = part.bytes_between(start, to.below);
                 if bytes > 0 {
                     holding.insert(number);
                     extent.all_bytes += bytes;
-                    extent.dirty_bytes += part.bytes_between(looked, to.below);
+                    extent.dirty_bytes += part.bytes_between(scanned_to, to.below);
                     let reached = part.next_offset().min(to.below);
                     extent.reached.insert(*partition, reached);
                 }
@@ -328,9 +335,9 @@ impl<D: Disk> Store<D> {
     }
 }
 
-fn encode(looked: &BTreeMap<TopicPartition, i64>) -> Vec<u8> {
+fn encode(scanned_to: &BTreeMap<TopicPartition, i64>) -> Vec<u8> {
     // A map of numbers always encodes.
-    let mut bytes = postcard::to_allocvec(looked).unwrap_or_default();
+    let mut bytes = postcard::to_allocvec(scanned_to).unwrap_or_default();
     bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
     bytes
 }

@@ -70,7 +70,10 @@ impl Coordinator {
     }
 
     /// Phase and members of a group, if there is such a group.
-    pub(super) fn look_at(&self, id: &str) -> Result<(GroupPhase, &Generation), ErrorCode> {
+    pub(super) fn phase_and_generation(
+        &self,
+        id: &str,
+    ) -> Result<(GroupPhase, &Generation), ErrorCode> {
         let live = self.live.get(id);
         let live = live.map(|group| (group.phase(), group.generation()));
         let stored = self.decided.groups.get(id);
@@ -85,7 +88,10 @@ impl Coordinator {
         if self.has_consumers(id) {
             return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         }
-        let members = self.look_at(id).ok().map(|(_, group)| &group.members);
+        let members = self
+            .phase_and_generation(id)
+            .ok()
+            .map(|(_, group)| &group.members);
         let known = members.and_then(|members| members.get(&join.member_id));
         let known_bytes = known.map(|member| member.bytes());
         let more = join.member.bytes().saturating_sub(known_bytes.unwrap_or(0));
@@ -121,13 +127,13 @@ impl Coordinator {
         if self.as_consumers(id).is_some() {
             return Err(ErrorCode::GROUP_ID_NOT_FOUND);
         }
-        let (phase, generation) = self.look_at(id)?;
+        let (phase, generation) = self.phase_and_generation(id)?;
         let generation = generation.clone();
         Ok(Description { phase, generation })
     }
 
     fn delete(&mut self, id: &str) -> Result<(), ErrorCode> {
-        if self.look_at(id)?.0 != GroupPhase::Empty || self.has_consumers(id) {
+        if self.phase_and_generation(id)?.0 != GroupPhase::Empty || self.has_consumers(id) {
             return Err(ErrorCode::NON_EMPTY_GROUP);
         }
         self.live.remove(id);
@@ -139,7 +145,7 @@ impl Coordinator {
         let stored = self.decided.groups.keys();
         let stored = stored.filter(|id| !self.live.contains_key(*id));
         let listed = |id: &String| {
-            let (phase, generation) = self.look_at(id).ok()?;
+            let (phase, generation) = self.phase_and_generation(id).ok()?;
             let consumers = self.as_consumers(id);
             let protocol_type = consumers.map_or(&*generation.protocol_type, |_| CONSUMER);
             Some(Listed {

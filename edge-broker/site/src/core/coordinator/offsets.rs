@@ -86,7 +86,7 @@ impl Coordinator {
         id: &str,
         partitions: Vec<(TopicPartition, String)>,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
-        let (phase, generation) = self.look_at(id)?;
+        let (phase, generation) = self.phase_and_generation(id)?;
         if phase != GroupPhase::Empty && generation.protocol_type != CONSUMER {
             return Err(ErrorCode::NON_EMPTY_GROUP);
         }
