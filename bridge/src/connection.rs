@@ -279,7 +279,7 @@ impl<S: Transport> Connection<S> {
         let mut progress = self.poll_blocked(cx, now_ms)?;
         self.poll_tickets(cx, now_ms)?;
         progress |= self.poll_deliveries(cx, now_ms)?;
-        let is_asked = !self.is_read_out;
+        let polls_socket = !self.is_read_out;
         let mut was_read = self.received.is_empty() && self.poll_read(cx, now_ms);
         let parsed = self.parse(now_ms)?;
         let awaits_write = !self.protocol.has_capacity() || self.permits.is_some();
@@ -304,7 +304,7 @@ impl<S: Transport> Connection<S> {
         self.check_takeover(now_ms, self.is_read_out && !has_moved)?;
         // Check timeouts only after a read found nothing, so that a stall of this task is not
         // mistaken for a silent client.
-        if is_asked && !was_read {
+        if polls_socket && !was_read {
             self.check_time(now_ms)?;
         }
         self.poll_timer(cx, now_ms);

@@ -156,7 +156,7 @@ impl Dispatcher {
             spool::note_overtaking(hub, frame, proposal);
         }
         hub.subscriptions.set_dispatching(frame.index);
-        self.ask_again_on_change(hub);
+        self.refresh_interest(hub);
         let start = LogPosition::start_of(frame.index);
         let mut burst = Burst::default();
         let is_foreign = frame.gateway != hub.site.store_id();
@@ -187,7 +187,7 @@ impl Dispatcher {
 
     /// Invalidates the cached interest in topics if the subscriptions, the routes or `has_peers`
     /// have changed.
-    fn ask_again_on_change(&mut self, hub: &Hub) {
+    fn refresh_interest(&mut self, hub: &Hub) {
         let versions = (hub.subscriptions.version(), hub.router.history.version());
         let has_peers = hub.site.members().list.len() > 1;
         if (versions, has_peers) != (self.versions, self.has_peers) {

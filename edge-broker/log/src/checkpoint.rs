@@ -106,7 +106,7 @@ pub fn load<D: Disk>(disk: &D) -> Result<Loaded, DiskError> {
 
 /// Reads a file with retries: it may be readable a moment later, and much depends on it.
 fn read<D: Disk>(disk: &D, name: &str) -> Result<Option<Vec<u8>>, DiskError> {
-    retry::ask(disk, || disk.read_file(name, usize::MAX))
+    retry::attempt_io(disk, || disk.read_file(name, usize::MAX))
 }
 
 impl Loaded {

@@ -149,7 +149,7 @@ impl IdentityFile {
     /// Reads the file.
     pub fn load<D: Disk>(disk: &D) -> Result<(IdentityFile, Found), DiskError> {
         // Retry, because treating the file as lost forces the store to start a new incarnation.
-        let read = retry::ask(disk, || disk.read_file(FILE, 2 * SLOT_BYTES));
+        let read = retry::attempt_io(disk, || disk.read_file(FILE, 2 * SLOT_BYTES));
         let bytes = match DiskError::unless_denied(read)? {
             Ok(None) => return Ok((IdentityFile::new(0, true), Found::Missing)),
             Ok(Some(bytes)) => bytes,

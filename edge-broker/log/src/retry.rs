@@ -15,13 +15,13 @@ const WAIT_MS: u64 = 20;
 
 /// Repeats an operation until `is_good` accepts its result. After `ATTEMPTS` tries, returns the
 /// last result.
-pub fn ask_until<D: Disk, T>(
+pub fn attempt_until<D: Disk, T>(
     disk: &D,
-    mut ask: impl FnMut() -> T,
+    mut attempt_io: impl FnMut() -> T,
     is_good: impl Fn(&T) -> bool,
 ) -> T {
     for attempt in 1..ATTEMPTS {
-        let answer = ask();
+        let answer = attempt_io();
         if is_good(&answer) {
             return answer;
         }
@@ -29,10 +29,13 @@ pub fn ask_until<D: Disk, T>(
             std::thread::sleep(Duration::from_millis(attempt * WAIT_MS));
         }
     }
-    ask()
+    attempt_io()
 }
 
 /// Repeats an operation until it succeeds, at most `ATTEMPTS` times.
-pub fn ask<D: Disk, T, E>(disk: &D, ask: impl FnMut() -> Result<T, E>) -> Result<T, E> {
-    ask_until(disk, ask, Result::is_ok)
+pub fn attempt_io<D: Disk, T, E>(
+    disk: &D,
+    attempt_io: impl FnMut() -> Result<T, E>,
+) -> Result<T, E> {
+    attempt_until(disk, attempt_io, Result::is_ok)
 }

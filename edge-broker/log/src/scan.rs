@@ -252,7 +252,7 @@ impl Scanned {
         number: u64,
         sequence: u64,
     ) -> Result<Found, DiskError> {
-        retry::ask(disk, || self.read(disk, number, sequence))
+        retry::attempt_io(disk, || self.read(disk, number, sequence))
     }
 
     /// Returns the frames with the given write sequences, which must be sorted.
@@ -342,7 +342,7 @@ pub fn scan_at_start<D: Disk>(disk: &D, number: u64, secret: Secret) -> Result<S
         let result = result.as_ref();
         result.is_ok_and(|scanned| scanned.seen == Seen::All)
     };
-    let scanned = retry::ask_until(disk, attempt, is_good);
+    let scanned = retry::attempt_until(disk, attempt, is_good);
     Ok(DiskError::unless_denied(scanned)?.unwrap_or_else(|error| {
         log::error!(
             "slices/{number} cannot be read, so its messages may be lost; check the disk, and see \
@@ -397,7 +397,7 @@ fn load_copy_header<D: Disk>(
     secret: Secret,
     number: u64,
 ) -> Result<Option<SliceHeader>, DiskError> {
-    let read = retry::ask(disk, || disk.read_file(&copy_file(number), usize::MAX));
+    let read = retry::attempt_io(disk, || disk.read_file(&copy_file(number), usize::MAX));
     let bytes = DiskError::unless_denied(read)?.ok().flatten();
     Ok(bytes.and_then(|bytes| SliceHeader::decode(secret, bytes)))
 }

@@ -102,7 +102,7 @@ fn sync_names<D: Disk>(disk: &D, found: &[Piece]) -> Option<Vec<u64>> {
     };
     let (recent, others): (Vec<&Piece>, Vec<&Piece>) = found.iter().partition(is_recent);
     let recent: Vec<u64> = recent.iter().map(|piece| piece.number).collect();
-    match retry::ask(disk, || disk.sync_names(&recent)) {
+    match retry::attempt_io(disk, || disk.sync_names(&recent)) {
         Ok(()) => Some(others.iter().map(|piece| piece.number).collect()),
         Err(error) => {
             log::error!("folders are not synced: {error}");
@@ -204,7 +204,7 @@ fn drop_doubled<D: Disk>(disk: &D, inventory: &mut Inventory) {
 
 /// Reads the summary of a slice, or scans the slice if it has none.
 fn piece<D: Disk>(disk: &D, secret: Secret, number: u64) -> Result<Piece, DiskError> {
-    let poisoned_at = retry::ask(disk, || disk.read_file(&poison_file(number), 8));
+    let poisoned_at = retry::attempt_io(disk, || disk.read_file(&poison_file(number), 8));
     let poisoned_at = DiskError::unless_denied(poisoned_at)?.ok().flatten();
     let poisoned_at =
         poisoned_at.and_then(|bytes| Some(u64::from_le_bytes(bytes.try_into().ok()?)));

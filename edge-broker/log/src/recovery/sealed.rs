@@ -105,13 +105,13 @@ impl Needed<'_> {
         index: &Arc<SliceIndex>,
     ) -> Result<bool, DiskError> {
         let open = || Closed::open(disk, self.number, secret, Some(Arc::clone(index)));
-        let Ok(slice) = DiskError::unless_denied(retry::ask(disk, open))? else {
+        let Ok(slice) = DiskError::unless_denied(retry::attempt_io(disk, open))? else {
             return Ok(false);
         };
         let is_needed = |index: u64| (self.first..self.end).contains(&index);
         for frame in index.frames.iter().filter(|frame| is_needed(frame.index)) {
             let read = || value::read_frame(&slice, frame.sequence);
-            if DiskError::unless_denied(retry::ask(disk, read))?.is_err() {
+            if DiskError::unless_denied(retry::attempt_io(disk, read))?.is_err() {
                 return Ok(false);
             }
         }

@@ -74,7 +74,7 @@ impl SledDisk {
             let _ = files::sync_folder(parent);
         }
         let disk = SledDisk::new(dir, cache_bytes, Some(lock));
-        match retry::ask(&disk, || files::sync_folder(dir)) {
+        match retry::attempt_io(&disk, || files::sync_folder(dir)) {
             // A read-only store can still serve its slices, and writes nothing that depends on this
             // sync.
             Err(DiskError::ReadOnly) => {}
@@ -244,7 +244,7 @@ impl Disk for SledDisk {
 
     fn slice_numbers(&self) -> Result<Vec<u64>, DiskError> {
         let path = self.dir.join("slices");
-        let names = retry::ask(self, || files::names(&path))?;
+        let names = retry::attempt_io(self, || files::names(&path))?;
         let mut numbers: Vec<u64> = names.iter().filter_map(|name| name.parse().ok()).collect();
         numbers.sort_unstable();
         Ok(numbers)
@@ -338,7 +338,7 @@ impl Disk for SledDisk {
         if folder == QUARANTINE && !path.exists() {
             return Ok(Vec::new());
         }
-        let names = retry::ask(self, || files::names(&path))?;
+        let names = retry::attempt_io(self, || files::names(&path))?;
         let names = names.into_iter().filter(|name| name != barrier::NAME);
         let whole = names.filter(|name| !name.ends_with(files::TEMPORARY));
         Ok(whole.map(|name| format!("{folder}/{name}")).collect())

@@ -47,7 +47,7 @@ impl SledSlice {
         // Make `db` durable first, because recovery treats a secret without a `db` as data loss.
         sync_folder(path)?;
         files::create(&path.join(secret::FILE), secret_file)?;
-        slice.ask("flush", |db| db.flush().map(|_| ()))?;
+        slice.with_engine("flush", |db| db.flush().map(|_| ()))?;
         slice.file.sync_all().map_err(io_error("sync", path))?;
         sync_folder(path)?;
         path.parent().map_or(Ok(()), sync_folder)?;
@@ -71,7 +71,7 @@ impl SledSlice {
     /// Rebuilds `leaves` from the keys that an earlier process inserted.
     fn note_leaves(&self) -> Result<(), DiskError> {
         let mut leaves = self.leaves();
-        let ours = self.ask("list", |db| {
+        let ours = self.with_engine("list", |db| {
             let mut keys = db.iter().keys();
             keys.try_fold(true, |ours, key| Ok(ours && leaves.note(&key?)))
         })?;
@@ -179,7 +179,7 @@ impl SledSlice {
     /// Stores a frame's values, with `together` of them in each sled entry. An entry has the key of
     /// its first value.
     fn insert(&self, sequence: u64, values: &[u8], together: usize) -> Result<(), DiskError> {
-        self.ask("write", |db| {
+        self.with_engine("write", |db| {
             let mut leaves = self.leaves();
             for (at, entry) in values.chunks(together * VALUE_BYTES_MAX).enumerate() {
                 let location = leaves.location(sequence, (at * together) as u32);
@@ -197,13 +197,13 @@ impl SledSlice {
         let Some(key) = self.leaves().key(sequence, part) else {
             return Ok(None);
         };
-        let entry = self.ask("read", |db| db.get(key))?;
+        let entry = self.with_engine("read", |db| db.get(key))?;
         Ok(entry.and_then(|it| it.chunks(VALUE_BYTES_MAX).nth(at).map(<[u8]>::to_vec)))
     }
 
     /// Runs a sled operation. A panic in sled becomes an error of this slice, and does not take
     /// down the gateway.
-    fn ask<T>(
+    fn with_engine<T>(
         &self,
         what: &str,
         act: impl FnOnce(&sled::Db) -> sled::Result<T>,
@@ -253,7 +253,7 @@ impl Slice for SledSlice {
     fn sync(&self) -> Result<(), DiskError> {
         // sled's flush writes its buffers out and calls `sync_file_range`, which does not make them
         // durable.
-        self.ask("flush", |db| db.flush())?;
+        self.with_engine("flush", |db| db.flush())?;
         // Otherwise up to 64 unused buffers pile up on the writing thread.
         release_garbage();
         super::written::note_metadata_sync();

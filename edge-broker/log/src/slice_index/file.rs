@@ -69,7 +69,7 @@ fn part(bytes: &[u8], start: usize, len: usize, crc: u32) -> Option<&[u8]> {
 /// Reads the summary of a slice; `None` when there is no index or it is damaged.
 pub fn load_summary<D: Disk>(disk: &D, number: u64) -> Result<Option<Summary>, DiskError> {
     let read = |bytes_max| {
-        let read = retry::ask(disk, || disk.read_file(&name(number), bytes_max));
+        let read = retry::attempt_io(disk, || disk.read_file(&name(number), bytes_max));
         let read = DiskError::unless_denied(read)?;
         Ok(read.ok().flatten().unwrap_or_default())
     };
