@@ -158,7 +158,7 @@ async fn hand_over(hub: &Arc<Hub>, client_id: &Bytes, view: &View, to: u64, ends
 
 /// Closes the connection of a client, and waits until it has ended. False if there is none.
 async fn close(hub: &Hub, client_id: &Bytes, signal: Signal) -> bool {
-    let Some(ended) = hub.clients.hand_on(client_id, signal) else {
+    let Some(ended) = hub.clients.request_close(client_id, signal) else {
         return false;
     };
     within(END_MAX, ended.given()).await;
@@ -233,14 +233,14 @@ pub(crate) fn detect_failed_gateways(hub: &Arc<Hub>, known: &mut Absent) {
     if known.changed_index.replace(members.changed_index) != Some(members.changed_index) {
         known.gateways.clear();
         // 0 stands for the gateways that have left the site.
-        door::spawn(take_care(hub.clone(), 0)).detach();
+        door::spawn(take_over_from(hub.clone(), 0)).detach();
     }
     let will_after_s = hub.config.get().mqtt.will_after_s;
     for gateway in members.list.keys().copied().filter(|id| *id != own) {
         let silent_ms = hub.site.silent_for(gateway).as_millis() as u64;
         let absence = known.gateways.entry(gateway).or_default();
         if absence.handle_check(hub.monitor.now_ms(), silent_ms, will_after_s) {
-            door::spawn(take_care(hub.clone(), gateway)).detach();
+            door::spawn(take_over_from(hub.clone(), gateway)).detach();
         }
     }
 }
@@ -251,7 +251,7 @@ fn is_silent(hub: &Hub, gateway: u64) -> bool {
 
 /// Takes over the sessions of a failed gateway and sends the wills of its clients, except for
 /// clients that have reconnected elsewhere.
-async fn take_care(hub: Arc<Hub>, gone: u64) {
+async fn take_over_from(hub: Arc<Hub>, gone: u64) {
     // Wait for a round trip through the log, since this gateway may no longer be the leader. The
     // other gateway may come back in the meantime.
     let _ = hub.sessions.commit_changes(Vec::new()).await;

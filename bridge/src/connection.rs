@@ -89,7 +89,7 @@ pub(crate) struct Connection<S> {
     looked_ahead: usize,
     eof: bool,
     /// Whether the socket was drained in this turn. It wakes the task when more bytes arrive.
-    is_read_out: bool,
+    is_socket_drained: bool,
     /// Whether the last call of `parse` handled only publishes, which leave nothing to deliver.
     took_only_publishes: bool,
     write_failed: bool,
@@ -191,7 +191,7 @@ impl<S: Transport> Connection<S> {
             transmit_bytes: 0,
             looked_ahead: 0,
             eof: false,
-            is_read_out: false,
+            is_socket_drained: false,
             took_only_publishes: false,
             write_failed: false,
             read_together_bytes: 0,
@@ -250,7 +250,7 @@ impl<S: Transport> Connection<S> {
 
     /// Runs one turn, which does all the work that is possible without waiting.
     fn poll(&mut self, cx: &mut Context) -> Poll<Close> {
-        (self.is_read_out, self.put_bytes) = (false, 0);
+        (self.is_socket_drained, self.put_bytes) = (false, 0);
         for _ in 0..ROUNDS_MAX {
             match self.round(cx) {
                 Err(close) => return Poll::Ready(close),
@@ -279,7 +279,7 @@ impl<S: Transport> Connection<S> {
         let mut progress = self.poll_blocked(cx, now_ms)?;
         self.poll_tickets(cx, now_ms)?;
         progress |= self.poll_deliveries(cx, now_ms)?;
-        let polls_socket = !self.is_read_out;
+        let polls_socket = !self.is_socket_drained;
         let mut was_read = self.received.is_empty() && self.poll_read(cx, now_ms);
         let parsed = self.parse(now_ms)?;
         let awaits_write = !self.protocol.has_capacity() || self.permits.is_some();
@@ -301,7 +301,7 @@ impl<S: Transport> Connection<S> {
                 .as_ref()
                 .map_or_else(lost, |it| it.close.clone()));
         }
-        self.check_takeover(now_ms, self.is_read_out && !has_moved)?;
+        self.check_takeover(now_ms, self.is_socket_drained && !has_moved)?;
         // Check timeouts only after a read found nothing, so that a stall of this task is not
         // mistaken for a silent client.
         if polls_socket && !was_read {
@@ -315,7 +315,7 @@ impl<S: Transport> Connection<S> {
     /// tickets.
     fn awaits_only_tickets(&self) -> bool {
         let is_plain = self.permits.is_none() && self.takeover.is_none() && !self.is_blocked();
-        self.took_only_publishes && self.is_read_out && self.received.is_empty() && is_plain
+        self.took_only_publishes && self.is_socket_drained && self.received.is_empty() && is_plain
     }
 
     /// Writes to the socket until it would block. Returns whether there was progress.
@@ -347,13 +347,13 @@ impl<S: Transport> Connection<S> {
             false => !self.has_put_enough() && self.protocol.is_read_by_client(),
         };
         let bytes_max = self.read_bytes_max(cx, is_full);
-        if self.eof || self.is_read_out || !may_read || bytes_max == 0 {
+        if self.eof || self.is_socket_drained || !may_read || bytes_max == 0 {
             return answered;
         }
         with_scratch(|scratch| {
             match Pin::new(&mut self.stream).poll_read(cx, &mut scratch[..bytes_max]) {
                 Poll::Pending => {
-                    self.is_read_out = true;
+                    self.is_socket_drained = true;
                     answered
                 }
                 Poll::Ready(Ok(0) | Err(_)) => {
@@ -458,13 +458,13 @@ impl<S: Transport> Connection<S> {
                 self.batcher.change(protocol, changes, pending);
             }
             Step::Close(close) => return Err(close),
-            step => self.subscribe_or_not(step),
+            step => self.apply_subscription_step(step),
         }
         Ok(true)
     }
 
     /// Applies changes of subscriptions that have been acknowledged to the client.
-    fn subscribe_or_not(&mut self, step: Step) {
+    fn apply_subscription_step(&mut self, step: Step) {
         match step {
             Step::Subscribe(granted) => self.subscribe(&granted),
             Step::Unsubscribe(filters) => {
@@ -534,7 +534,7 @@ impl<S: Transport> Connection<S> {
         {
             return self.gather(now_ms, publish, wall_ms);
         }
-        self.wait_for_way(publish, turn);
+        self.wait_for_target(publish, turn);
         Ok(true)
     }
 
@@ -627,7 +627,7 @@ impl<S: Transport> Connection<S> {
             progress = true;
             if let Some(InFlightAppend { sent, .. }) = self.in_flight.pop_front() {
                 self.in_flight_bytes -= sent.bytes;
-                self.handle_spent(now_ms, sent, outcome)?;
+                self.handle_ticket_resolved(now_ms, sent, outcome)?;
             }
         }
         Ok(self.poll_ack_wait(cx, now_ms)? || progress)
@@ -667,7 +667,7 @@ impl<S: Transport> Connection<S> {
         let is_refused = outcome.is_err();
         let close = self.protocol.handle_outcome(now_ms, append, outcome);
         for step in self.protocol.take_ready() {
-            self.subscribe_or_not(step);
+            self.apply_subscription_step(step);
         }
         let left_line = (before - self.protocol.in_line()) as u64;
         let counters = &self.hub.monitor.counters;

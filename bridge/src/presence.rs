@@ -45,7 +45,7 @@ pub(crate) struct Presence {
     /// The members that this gateway, as leader, has declared failed and has not heard from since.
     pub(crate) lost: Mutex<Vec<u64>>,
     /// Signals when the table may have something to publish.
-    bell: (Sender<()>, Receiver<()>),
+    wakeup: (Sender<()>, Receiver<()>),
 }
 
 /// A connection that counts as online until this is dropped.
@@ -64,7 +64,7 @@ impl Presence {
             is_on: AtomicBool::new(false),
             table: Mutex::default(),
             lost: Mutex::default(),
-            bell: smol::channel::bounded(1),
+            wakeup: smol::channel::bounded(1),
         }
     }
 
@@ -77,12 +77,12 @@ impl Presence {
     pub(crate) fn change(&self, change: impl FnOnce(&mut Table)) {
         change(&mut self.table());
         // If the channel is full, a wake-up is already pending.
-        let _ = self.bell.0.try_send(());
+        let _ = self.wakeup.0.try_send(());
     }
 
     /// Waits for the next change.
     pub(crate) async fn changed(&self) {
-        let _ = self.bell.1.recv().await;
+        let _ = self.wakeup.1.recv().await;
     }
 
     /// Applies new settings. `None` turns presence off, and its messages are cleared.

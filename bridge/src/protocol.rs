@@ -171,7 +171,7 @@ impl Protocol {
     }
 
     /// Frees the state that only future packets and messages would need.
-    pub(crate) fn let_go(&mut self) {
+    pub(crate) fn release_resources(&mut self) {
         self.session.unsubscribe_all();
         self.aliases = Vec::new();
         self.alias_bytes = 0;

@@ -39,7 +39,7 @@ pub(crate) struct Sequencer {
     /// The size of `held`, so that nobody takes its lock while it is empty.
     count: AtomicUsize,
     /// Signals when `held` is not empty.
-    bell: (Sender<()>, Receiver<()>),
+    wakeup: (Sender<()>, Receiver<()>),
     /// The frame that was delivered last.
     delivered: AtomicU64,
 }
@@ -61,7 +61,7 @@ impl Sequencer {
             order: Arc::default(),
             held: Mutex::default(),
             count: AtomicUsize::new(0),
-            bell: smol::channel::bounded(1),
+            wakeup: smol::channel::bounded(1),
             delivered: AtomicU64::new(0),
         }
     }
@@ -199,7 +199,7 @@ impl Sequencer {
         }
         self.count.store(held.len(), Ordering::Release);
         // If the channel is full, a wake-up is already pending.
-        let _ = self.bell.0.try_send(());
+        let _ = self.wakeup.0.try_send(());
         relief
     }
 
@@ -250,7 +250,7 @@ impl Sequencer {
     pub(crate) async fn release_overdue(&self) {
         loop {
             if !self.is_holding() {
-                let _ = self.bell.1.recv().await;
+                let _ = self.wakeup.1.recv().await;
             }
             smol::Timer::after(POLL_INTERVAL).await;
             self.release();

@@ -71,7 +71,7 @@ pub(crate) struct Retained {
     /// For each awaited frame, a channel that closes when the index reaches that frame.
     awaited: Mutex<BTreeMap<u64, Channel>>,
     /// Signals when the index has presence records.
-    presence_bell: Channel,
+    presence_wakeup: Channel,
 }
 
 impl Retained {
@@ -94,7 +94,7 @@ impl Retained {
             index_bytes_max: index_bytes_max.into(),
             index: Mutex::default(),
             awaited: Mutex::default(),
-            presence_bell: smol::channel::bounded(1),
+            presence_wakeup: smol::channel::bounded(1),
         }
     }
 
@@ -159,13 +159,13 @@ impl Retained {
     fn notify_presence(&self, index: &RetainedIndex) {
         if !index.presence.is_empty() {
             // If the channel is full, a wake-up is already pending.
-            let _ = self.presence_bell.0.try_send(());
+            let _ = self.presence_wakeup.0.try_send(());
         }
     }
 
     /// Waits until [`Retained::take_presence`] may have something.
     pub(crate) async fn presence_changed(&self) {
-        let _ = self.presence_bell.1.recv().await;
+        let _ = self.presence_wakeup.1.recv().await;
     }
 
     /// Takes the presence messages that have changed since the last call, keyed by topic.

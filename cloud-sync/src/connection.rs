@@ -321,16 +321,16 @@ impl Connection {
             .with_client_software_name(CLIENT_ID.to_owned().into())
             .with_client_software_version(env!("CARGO_PKG_VERSION").to_owned().into());
         let address = self.address.clone();
-        let odd = |reason: String| ConnectError::new(Stage::Protocol, &address, reason);
+        let protocol_error = |reason: String| ConnectError::new(Stage::Protocol, &address, reason);
         let unanswered = |error: io::Error| match error.kind() {
-            io::ErrorKind::TimedOut => odd("no answer to the first request".into()),
+            io::ErrorKind::TimedOut => protocol_error("no answer to the first request".into()),
             _ if tls_error(&error).is_some() => ConnectError::of_io(&address, &error),
-            _ => odd(format!("{} at the first request", plain_message(&error))),
+            _ => protocol_error(format!("{} at the first request", plain_message(&error))),
         };
         let mut version = 3;
         loop {
             let frame = self.writer.frame(version, &request);
-            let frame = frame.map_err(|e| odd(e.to_string()))?;
+            let frame = frame.map_err(|e| protocol_error(e.to_string()))?;
             let frame = self
                 .exchange(ApiKey::ApiVersions, &frame)
                 .await
@@ -341,7 +341,7 @@ impl Connection {
                 continue;
             }
             let parsed = parse_response::<ApiVersionsRequest>(version, frame);
-            let (_, response) = parsed.map_err(|e| odd(e.to_string()))?;
+            let (_, response) = parsed.map_err(|e| protocol_error(e.to_string()))?;
             let keys = response.api_keys.iter();
             self.versions = Versions(
                 keys.map(|k| (k.api_key, k.min_version, k.max_version))

@@ -88,7 +88,7 @@ impl ControlLink {
                 Some(connected) => connected,
                 None => self.dial(dialer).await?,
             };
-            let answer = put(&mut connection, query, self.turns.brokers()).await;
+            let answer = send_query(&mut connection, query, self.turns.brokers()).await;
             match &answer {
                 Ok(answer) => {
                     self.turns.handle_answer(&at, answer);
@@ -127,7 +127,7 @@ impl ControlLink {
     }
 }
 
-async fn put(
+async fn send_query(
     to: &mut Connection,
     query: &Control,
     brokers: usize,
@@ -176,10 +176,10 @@ async fn metadata(to: &mut Connection, topics: &[String]) -> Result<ControlAnswe
         let reason = "the cluster names no brokers".to_owned();
         return Err(ConnectError::new(Stage::Protocol, &to.address, reason));
     }
-    Ok(ControlAnswer::Metadata(plain(answer)))
+    Ok(ControlAnswer::Metadata(convert_metadata(answer)))
 }
 
-fn plain(answer: MetadataResponse) -> Metadata {
+fn convert_metadata(answer: MetadataResponse) -> Metadata {
     let broker = |b: kafka_wire::protocol::MetadataResponseBroker| {
         Some(Broker {
             node: b.node_id,

@@ -276,7 +276,7 @@ impl Driver {
                 return true;
             }
             if stopping.is_none() && !self.leads() {
-                self.give_way();
+                self.end_term();
                 return false;
             }
             let first = self.next_event(inbox, stopping.is_some()).await;

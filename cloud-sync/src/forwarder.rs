@@ -184,7 +184,7 @@ impl Forwarder {
         let kept: BTreeMap<TopicId, LocalTopic> =
             topics.into_iter().map(|topic| (topic.id, topic)).collect();
         self.topics.retain(|id| kept.contains_key(id));
-        self.let_go(|tp| !kept.contains_key(&tp.topic), now);
+        self.remove_partitions(|tp| !kept.contains_key(&tp.topic), now);
         for (id, local) in kept {
             if self.topics.get(&id).is_none_or(|it| it.local != local) {
                 self.take_topic(local, now);
@@ -217,20 +217,20 @@ impl Forwarder {
         }
     }
 
-    /// Removes the partitions for which `goes` returns true.
+    /// Removes the partitions for which `is_removed` returns true.
     ///
     /// A partition that returns to the same central partition restarts its sequence at 0. Under the
     /// same producer id, central would drop its batches as duplicates, and lost records would count
     /// as sent. So no partition starts with a producer id that a removed one has used.
-    fn let_go(&mut self, goes: impl Fn(&TopicPartition) -> bool, now: Ms) {
-        let mut leaving = self.partitions.values().filter(|p| goes(&p.tp));
+    fn remove_partitions(&mut self, is_removed: impl Fn(&TopicPartition) -> bool, now: Ms) {
+        let mut leaving = self.partitions.values().filter(|p| is_removed(&p.tp));
         if self.idempotent() && leaving.any(|p| p.identity.is_some()) {
             self.producer = Producer::Wanted;
         }
-        for partition in self.partitions.values().filter(|p| goes(&p.tp)) {
+        for partition in self.partitions.values().filter(|p| is_removed(&p.tp)) {
             self.plans.keep(partition, now);
         }
-        self.partitions.retain(|tp| !goes(tp));
+        self.partitions.retain(|tp| !is_removed(tp));
     }
 
     /// Updates a local partition's offsets. A new partition resumes from its stored progress and

@@ -226,7 +226,7 @@ impl<'a> Packer<'a> {
     }
 
     /// Whether a timestamp correction that satisfies the predicate may apply to records of `batch`.
-    fn needs(&self, batch: &RecordBatch, such: impl Fn(&Correction) -> bool) -> bool {
+    fn needs(&self, batch: &RecordBatch, predicate: impl Fn(&Correction) -> bool) -> bool {
         let (first, next) = (batch.base_offset(), batch.next_offset());
         // The header has the newest timestamp, but not the oldest.
         let newest_ms = batch.max_timestamp_ms();
@@ -236,7 +236,7 @@ impl<'a> Packer<'a> {
                 && correction.stamped_from_ms <= newest_ms
         };
         let corrections = corrections_of(batch, &self.packing.corrections);
-        corrections.iter().filter(about).any(such)
+        corrections.iter().filter(about).any(predicate)
     }
 
     /// Merges adjacent batches. A result that is too large for central is merged again in smaller

@@ -119,22 +119,22 @@ impl Seat {
 
     /// Reads the current line. If the other gateway is writing a change, waits for that change.
     pub async fn read(&self) -> Result<Line, SeatError> {
-        self.in_time(Box::pin(self.try_read())).await
+        self.within_deadline(Box::pin(self.try_read())).await
     }
 
     /// Requests a change, and returns the resulting line as computed by [`Line::asked`].
     pub async fn ask(&self, request: Question) -> Result<Line, SeatError> {
-        self.in_time(Box::pin(self.try_ask(request))).await
+        self.within_deadline(Box::pin(self.try_ask(request))).await
     }
 
     /// Checks that a request could succeed, without changing the line. Creates the topic if needed.
     ///
     /// A probe may cause a concurrent request from the other gateway to fail and be retried.
     pub async fn probe(&self) -> Result<(), SeatError> {
-        self.in_time(Box::pin(self.try_probe())).await
+        self.within_deadline(Box::pin(self.try_probe())).await
     }
 
-    async fn in_time<T>(
+    async fn within_deadline<T>(
         &self,
         work: impl Future<Output = Result<T, SeatError>>,
     ) -> Result<T, SeatError> {
@@ -146,15 +146,15 @@ impl Seat {
         let cache = &mut *self.cache.lock().await;
         // The cached connection may be dead, so leave enough time to retry on a new one.
         let is_read = cache.coordinator.is_some()
-            && within(self.deadline / 4, self.read_on(cache)).await == Some(Ok(()));
+            && within(self.deadline / 4, self.refresh_table(cache)).await == Some(Ok(()));
         if !is_read {
             cache.client.close();
-            self.read_on(cache).await?;
+            self.refresh_table(cache).await?;
         }
         self.line(&cache.table)
     }
 
-    async fn read_on(&self, cache: &mut Cache) -> Result<(), CallError> {
+    async fn refresh_table(&self, cache: &mut Cache) -> Result<(), CallError> {
         let mut brokers = self.brokers(cache).await?;
         cache.catch_up(&mut brokers.leader).await?;
         cache.keep(brokers);
@@ -166,7 +166,7 @@ impl Seat {
         let mut taken = self.take(cache).await?;
         let line = self.line(&cache.table)?;
         if line.generation < request.generation {
-            return Err(self.forgotten(line.generation, request.generation));
+            return Err(self.stale_line_error(line.generation, request.generation));
         }
         let next = line.asked(request);
         if next != line {
@@ -265,7 +265,7 @@ impl Seat {
 
     /// The error for a line at central that is older than the generation this gateway knows. Such a
     /// stale line could name a gateway that is no longer allowed to continue alone.
-    fn forgotten(&self, shown: u64, known: u64) -> SeatError {
+    fn stale_line_error(&self, shown: u64, known: u64) -> SeatError {
         let both = Line {
             generation: known,
             alone: None,

@@ -56,7 +56,7 @@ impl RemoteTopic {
         let new = self.may_create.then_some(&self.topic);
         let leader = client.leader(&self.topic.name, 0, new).await;
         let leader = leader.map_err(|error| self.failure(error))?;
-        self.insist_on_one(leader.partitions)?;
+        self.require_one_partition(leader.partitions)?;
         Ok((leader.connection, leader.partition))
     }
 
@@ -65,10 +65,10 @@ impl RemoteTopic {
         let names = std::slice::from_ref(&self.topic.name);
         let answer = control::ask_metadata(leader, names, false).await;
         let topics = answer.map_err(|error| self.of_connection(&error))?.topics;
-        self.insist_on_one(topics.first().map_or(0, |it| it.partitions.len()))
+        self.require_one_partition(topics.first().map_or(0, |it| it.partitions.len()))
     }
 
-    fn insist_on_one(&self, partitions: usize) -> Result<(), TopicFailure> {
+    fn require_one_partition(&self, partitions: usize) -> Result<(), TopicFailure> {
         let name = &self.topic.name;
         match partitions {
             0 | 1 => Ok(()),

@@ -146,9 +146,9 @@ impl KafkaResender {
         leader.connection.traffic.set_discard_at_close(true);
         let began = Instant::now();
         let answer = producer::offer(&mut leader.connection, &topic.name, partition, batch).await;
-        let way_ms = began.elapsed().as_millis() as u64;
+        let round_trip_ms = began.elapsed().as_millis() as u64;
         self.batching
-            .handle_way(bytes, answer.is_ok().then_some(way_ms));
+            .handle_way(bytes, answer.is_ok().then_some(round_trip_ms));
         self.is_unanswered = answer.is_err();
         let answer = answer?;
         leader.connection.traffic.set_discard_at_close(false);

@@ -402,7 +402,7 @@ impl Session {
     }
 
     /// Whether the device ended its turn since the last call.
-    fn take_over(&mut self) -> bool {
+    fn take_turn_ended(&mut self) -> bool {
         core::mem::take(&mut self.is_over)
     }
 

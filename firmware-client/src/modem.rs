@@ -114,10 +114,10 @@ impl<'a> Modem<'a> {
             if uart.read(&mut byte)? == 0 {
                 return Err(LineError::Closed);
             }
-            let heard = self.hear(byte);
+            let heard = self.parse_byte(byte);
             self.handle(&heard, uart, client, now_ms)?;
         }
-        self.speak(uart, client, now_ms)
+        self.send_next_command(uart, client, now_ms)
     }
 
     fn handle<U: Write, O: Outbox, const F: usize, const T: usize>(
@@ -153,7 +153,7 @@ impl<'a> Modem<'a> {
     }
 
     /// Sends the next AT command, if the previous step has finished or timed out.
-    fn speak<U: Write, O: Outbox, const F: usize, const T: usize>(
+    fn send_next_command<U: Write, O: Outbox, const F: usize, const T: usize>(
         &mut self,
         uart: &mut U,
         client: &mut Client<'_, O, F, T>,
@@ -236,7 +236,7 @@ impl<'a> Modem<'a> {
     }
 
     /// Parses one byte from the modem.
-    fn hear(&mut self, [byte]: [u8; 1]) -> Heard {
+    fn parse_byte(&mut self, [byte]: [u8; 1]) -> Heard {
         if self.data > 0 {
             self.data -= 1;
             return Heard::Data(byte);

@@ -28,7 +28,7 @@ pub(super) struct AckWait {
 impl<S: Transport> Connection<S> {
     /// Handles an append whose ticket has resolved. If it needs an ack level above `disk`, it moves
     /// to `ack_wait`.
-    pub(super) fn handle_spent(
+    pub(super) fn handle_ticket_resolved(
         &mut self,
         now_ms: u64,
         mut sent: Sent,

@@ -99,7 +99,7 @@ impl<S: Transport> Connection<S> {
             return READ_BYTES;
         }
         let (received, missing) = (self.received.len(), self.missing_bytes());
-        let holds_packet = self.is_blocked() || self.protocol.owes_much();
+        let holds_packet = self.is_blocked() || self.protocol.exceeds_pending_bytes();
         let permits = self.permits.get_or_insert_default();
         if is_full || received < PIECE_BYTES || missing == 0 {
             // A large packet keeps its permit until the site has taken it.

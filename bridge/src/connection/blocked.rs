@@ -79,7 +79,8 @@ impl<S: Transport> Connection<S> {
         let overtakes = protocol.changes_subscriptions()
             && self.received.first().copied().is_some_and(is_publish)
             && self.hub.monitor.now_ms() < self.subscribing_until_ms;
-        protocol.owes_much() || ((overtakes || protocol.exceeds_receive_maximum()) && !self.eof)
+        protocol.exceeds_pending_bytes()
+            || ((overtakes || protocol.exceeds_receive_maximum()) && !self.eof)
     }
 
     /// Handles the pings and delivery acknowledgements that follow blocked publishes in the receive
@@ -109,7 +110,7 @@ impl<S: Transport> Connection<S> {
     }
 
     /// Blocks a publish until its `turn` has come, if it has one, and its topics exist.
-    pub(super) fn wait_for_way(&mut self, publish: Publish, turn: Option<Receiver<InLine>>) {
+    pub(super) fn wait_for_target(&mut self, publish: Publish, turn: Option<Receiver<InLine>>) {
         let (hub, client_id) = (self.hub.clone(), self.protocol.sender().clone());
         let waiting = publish.clone();
         self.batcher.note_routes(&hub);
@@ -132,7 +133,7 @@ impl<S: Transport> Connection<S> {
     pub(super) fn poll_blocked(&mut self, cx: &mut Context, now_ms: u64) -> Polled {
         let mut progress = self.poll_capacity(cx, now_ms)?;
         progress |= self.append_batches(now_ms)?;
-        progress |= self.poll_way(cx, now_ms)?;
+        progress |= self.poll_target(cx, now_ms)?;
         let subscriber = &mut self.blocked.subscriber;
         progress |= subscriber
             .take_if(|pause| pause.as_mut().poll(cx).is_ready())
@@ -157,7 +158,7 @@ impl<S: Transport> Connection<S> {
         Ok(true)
     }
 
-    fn poll_way(&mut self, cx: &mut Context, now_ms: u64) -> Polled {
+    fn poll_target(&mut self, cx: &mut Context, now_ms: u64) -> Polled {
         let Some(mut waiting) = self.blocked.target.take() else {
             return Ok(false);
         };

@@ -46,7 +46,7 @@ struct PersistentSession {
 impl<S: Transport> Connection<S> {
     /// Frees the resources for receiving and delivering as soon as the connection starts to close,
     /// because the last appends and packets may take seconds.
-    pub(super) fn let_go(&mut self) {
+    pub(super) fn release_resources(&mut self) {
         if !self.protocol.session().was_persistent() {
             self.unsubscribe();
         }
@@ -67,7 +67,7 @@ impl<S> Connection<S> {
         self.hub
             .sessions
             .discard(&self.mailbox, session, session.cause_of_end());
-        self.protocol.let_go();
+        self.protocol.release_resources();
     }
 
     /// Detaches the connection from the shared state and returns the remaining cleanup. Later calls

@@ -30,7 +30,7 @@ impl<S: Transport> Connection<S> {
             online.reason = offline_reason(&close);
         }
         self.release_quota().await;
-        self.let_go();
+        self.release_resources();
         self.finish_appends().await;
         // An append that is queued for capacity must be polled, or it blocks all later ones for
         // ever. Polling stops here, so abandon it.

@@ -76,7 +76,7 @@ impl<S: Transport> Connection<S> {
     }
 
     /// Fails if another task has signalled this connection to close.
-    fn poll_ear(&mut self, cx: &Context) -> Result<(), Close> {
+    fn poll_signal(&mut self, cx: &Context) -> Result<(), Close> {
         let Some(Poll::Ready(signal)) =
             self.registered.as_ref().map(|one| one.signal_slot.poll(cx))
         else {
@@ -125,7 +125,7 @@ impl<S: Transport> Connection<S> {
     }
 
     pub(super) fn poll_mail(&mut self, cx: &mut Context) -> Polled {
-        self.poll_ear(cx)?;
+        self.poll_signal(cx)?;
         self.follow_config()?;
         self.protocol.renew_rights()?;
         self.withhold_held_back();

@@ -44,7 +44,7 @@ fn is_publish_at_qos_0(packet: &[u8]) -> bool {
 }
 
 /// Whether the packet is a normal DISCONNECT, which discards the will.
-fn is_good_bye(packet: &[u8]) -> bool {
+fn is_normal_disconnect(packet: &[u8]) -> bool {
     matches!(packet, [0xe0, 0] | [0xe0, 1..0x80, 0, ..])
 }
 
@@ -125,7 +125,7 @@ impl<S: Transport> Connection<S> {
             origin.quota.note_hung_up();
             let is_draining = self
                 .packets()
-                .any(|it| is_publish_at_qos_0(it) || is_good_bye(it));
+                .any(|it| is_publish_at_qos_0(it) || is_normal_disconnect(it));
             registered.signal_slot.set_draining(is_draining);
         }
     }
@@ -146,7 +146,7 @@ impl<S: Transport> Connection<S> {
                 lost += u64::from(is_publish_at_qos_0(packet));
                 whole_bytes += packet.len();
             }
-            if self.packets().any(is_good_bye) {
+            if self.packets().any(is_normal_disconnect) {
                 self.protocol.take_will();
             }
             self.received.advance(whole_bytes);

@@ -67,7 +67,7 @@ pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader, caught_up: Arc<S
 }
 
 /// Whether records have to be inspected, either for subscribers or to count misrouted ones.
-fn is_heard(hub: &Hub) -> bool {
+fn needs_records(hub: &Hub) -> bool {
     hub.subscriptions.len() > 0 || hub.config.get().mqtt.withhold_misrouted
 }
 
@@ -129,7 +129,7 @@ impl Dispatcher {
                 .await;
                 hub.retained.follow(&frame, proposal);
                 self.dispatch(hub, &frame, proposal).await;
-                if !is_heard(hub) {
+                if !needs_records(hub) {
                     frames.skip_pieces();
                 }
                 if !frames.is_midway() {
@@ -161,8 +161,8 @@ impl Dispatcher {
         let mut burst = Burst::default();
         let is_foreign = frame.gateway != hub.site.store_id();
         let (table, routes) = (hub.site.topics(), hub.router.routes_at(frame.index));
-        let is_heard = is_heard(hub);
-        for (first, batch) in frame.batches_from(start, |_| is_heard) {
+        let needs_records = needs_records(hub);
+        for (first, batch) in frame.batches_from(start, |_| needs_records) {
             if !self.wants(hub, &table, first.partition.topic, batch) {
                 continue;
             }

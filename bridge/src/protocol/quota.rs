@@ -84,7 +84,7 @@ impl Protocol {
 
     /// Whether the pending changes use so much memory that the client must wait until they are
     /// stored.
-    pub(crate) fn owes_much(&self) -> bool {
+    pub(crate) fn exceeds_pending_bytes(&self) -> bool {
         self.owed_bytes() > OWED_BYTES_MAX
     }
 }

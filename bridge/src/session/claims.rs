@@ -23,7 +23,7 @@ pub(crate) struct Claims {
     unchecked: Mutex<HashMap<Bytes, (u64, Option<OpenClaim>)>>,
     invalidations: AtomicU64,
     /// Wakes `next_round` after an invalidation.
-    bell: (Sender<()>, Receiver<()>),
+    wakeup: (Sender<()>, Receiver<()>),
     /// Clients that are locked, each with the signal of its release.
     locked: Mutex<HashMap<Bytes, Arc<door::Signal>>>,
     /// Whether the log has everything that this gateway submitted before it restarted.
@@ -52,7 +52,7 @@ impl Claims {
         Claims {
             unchecked: Mutex::default(),
             invalidations: AtomicU64::new(0),
-            bell: bounded(1),
+            wakeup: bounded(1),
             locked: Mutex::default(),
             is_in_sync: AtomicBool::new(is_in_sync),
             has_epochs: AtomicBool::new(false),
@@ -85,7 +85,7 @@ impl Claims {
         let number = self.invalidations.fetch_add(1, Ordering::Relaxed) + 1;
         unchecked.entry(client_id.clone()).or_default().0 = number;
         // If the channel is full, a wake-up is already pending.
-        let _ = self.bell.0.try_send(());
+        let _ = self.wakeup.0.try_send(());
     }
 
     /// Sets the open claim of a client. `None` means that its last claim is committed.
@@ -110,7 +110,7 @@ impl Claims {
     /// Waits until a client is unchecked, and returns the number of the last invalidation.
     pub(crate) async fn next_round(&self) -> u64 {
         while lock(&self.unchecked).is_empty() {
-            let _ = self.bell.1.recv().await;
+            let _ = self.wakeup.1.recv().await;
         }
         self.last_invalidation()
     }

@@ -386,7 +386,11 @@ impl Clients {
 
     /// Signals an established connection to close because its session has moved or changed in the
     /// log. The returned signal fires when the connection has ended.
-    pub(crate) fn hand_on(&self, client_id: &Bytes, signal: Signal) -> Option<Arc<door::Signal>> {
+    pub(crate) fn request_close(
+        &self,
+        client_id: &Bytes,
+        signal: Signal,
+    ) -> Option<Arc<door::Signal>> {
         let clients = lock(&self.connected);
         let client = clients.get(client_id).filter(|one| one.mailbox.is_some())?;
         if signal != Signal::Outdated {

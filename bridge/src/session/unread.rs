@@ -47,7 +47,7 @@ pub(super) struct Unread {
     /// Held during a pass over the log, so that shutdown can wait for the last pass.
     pass: smol::lock::Mutex<()>,
     /// Wakes the task when a count is queued.
-    bell: (Sender<()>, Receiver<()>),
+    wakeup: (Sender<()>, Receiver<()>),
 }
 
 struct Pending {
@@ -114,7 +114,7 @@ impl Unread {
         Unread {
             pending: Mutex::new(pending),
             pass: smol::lock::Mutex::new(()),
-            bell: bounded(1),
+            wakeup: bounded(1),
         }
     }
 
@@ -126,7 +126,7 @@ impl Unread {
         }
         pending.ready.push(count);
         // If the channel is full, a wake-up is already pending.
-        let _ = self.bell.0.try_send(());
+        let _ = self.wakeup.0.try_send(());
         None
     }
 }
@@ -391,7 +391,7 @@ impl SessionStore {
                 self.schedule_uncounted();
             }
             self.count_unread().await;
-            let rung = async { self.unread.bell.1.recv().await.unwrap_or_default() };
+            let rung = async { self.unread.wakeup.1.recv().await.unwrap_or_default() };
             smol::future::or(rung, door::tick::next()).await;
         }
     }

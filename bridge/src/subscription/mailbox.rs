@@ -88,7 +88,7 @@ pub(crate) struct Mailbox {
     /// Whether the mailbox notes frames instead of queueing messages. Readable without the lock.
     is_noting: AtomicBool,
     /// The bytes that the session's connection holds outside the mailbox.
-    beside_bytes: AtomicUsize,
+    external_bytes: AtomicUsize,
     /// The client's metrics, which its connection updates.
     pub(crate) metrics: ClientMetrics,
     /// Bytes that all connections hold together.
@@ -207,7 +207,7 @@ impl Mailbox {
             client_id,
             contents: Mutex::new(contents),
             is_noting: AtomicBool::new(false),
-            beside_bytes: AtomicUsize::new(0),
+            external_bytes: AtomicUsize::new(0),
             metrics: ClientMetrics::default(),
             all_bytes,
         }
@@ -215,10 +215,10 @@ impl Mailbox {
 
     /// Records the bytes that the connection holds outside the mailbox. Returns whether they grew.
     pub(crate) fn note_held(&self, bytes: usize) -> bool {
-        if bytes == self.beside_bytes.load(Ordering::Relaxed) {
+        if bytes == self.external_bytes.load(Ordering::Relaxed) {
             return false;
         }
-        let before = self.beside_bytes.swap(bytes, Ordering::Relaxed);
+        let before = self.external_bytes.swap(bytes, Ordering::Relaxed);
         if bytes >= before {
             self.all_bytes.add(bytes - before);
         } else {
@@ -234,7 +234,7 @@ impl Mailbox {
         if contents.is_closed {
             return 0;
         }
-        contents.queued_bytes() + self.beside_bytes.load(Ordering::Relaxed)
+        contents.queued_bytes() + self.external_bytes.load(Ordering::Relaxed)
     }
 
     /// Adds deliveries to the queue in order.
@@ -247,14 +247,14 @@ impl Mailbox {
         if contents.queue.is_empty() {
             contents.queue = VecDeque::with_capacity(deliveries.size_hint().0);
         }
-        let mut sure_bytes = self.sure_bytes(&contents);
+        let mut guaranteed_capacity = self.guaranteed_capacity(&contents);
         for (source, delivery) in deliveries {
             let Some(after_frame) = self.place(&mut contents, source, &delivery) else {
                 continue;
             };
             is_news = true;
-            sure_bytes = sure_bytes.saturating_sub(delivery.bytes());
-            match sure_bytes > 0 || source == Source::Group {
+            guaranteed_capacity = guaranteed_capacity.saturating_sub(delivery.bytes());
+            match guaranteed_capacity > 0 || source == Source::Group {
                 true => contents.add(after_frame, delivery),
                 false => self.put_if_fits(
                     &mut contents,
@@ -277,7 +277,7 @@ impl Mailbox {
     }
 
     /// Returns how many bytes are certain to pass `has_capacity_for`, whatever the kind of message.
-    fn sure_bytes(&self, contents: &Contents) -> usize {
+    fn guaranteed_capacity(&self, contents: &Contents) -> usize {
         let all_bytes_max = self.all_bytes.bytes_max() / 100 * LOGGED_PERCENT;
         let own = QUEUE_BYTES_MAX.saturating_sub(contents.queued_bytes());
         own.min(all_bytes_max.saturating_sub(self.all_bytes.bytes()))
@@ -700,26 +700,26 @@ impl Contents {
         // bytes.
         let mut excess_bytes = excess_bytes.max(delivery.bytes()).max(queued_bytes / 4);
         let mut later = HashSet::from([sender_and_topic(delivery)]);
-        let mut line = Vec::new();
+        let mut candidates = Vec::new();
         for (at, Waiting { delivery, .. }) in self.queue.iter().enumerate().rev() {
             let is_last = later.insert(sender_and_topic(delivery));
             let is_live = delivery.qos == QoS::AtMostOnce && delivery.position.is_none();
             if is_live && is_large(delivery) == sheds_large {
-                line.push((is_last, at, delivery.bytes()));
+                candidates.push((is_last, at, delivery.bytes()));
             }
         }
-        line.sort_unstable();
-        let mut goes = vec![false; self.queue.len()];
-        for (_, at, bytes) in line {
+        candidates.sort_unstable();
+        let mut is_shed = vec![false; self.queue.len()];
+        for (_, at, bytes) in candidates {
             if excess_bytes == 0 {
                 break;
             }
-            goes[at] = true;
+            is_shed[at] = true;
             excess_bytes = excess_bytes.saturating_sub(bytes);
         }
-        let mut goes = goes.into_iter();
+        let mut is_shed = is_shed.into_iter();
         let all = std::mem::take(&mut self.queue).into_iter();
-        let (shed, left): (VecDeque<_>, _) = all.partition(|_| goes.next() == Some(true));
+        let (shed, left): (VecDeque<_>, _) = all.partition(|_| is_shed.next() == Some(true));
         self.queue = left;
         let shed: Vec<_> = shed.into_iter().map(|one| one.delivery).collect();
         shed.iter().for_each(|delivery| self.release(delivery));

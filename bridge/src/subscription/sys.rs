@@ -20,10 +20,10 @@ pub(crate) const PREFIX: &[u8] = b"$SYS";
 
 /// The latest metrics and their `$SYS` messages.
 #[derive(Default)]
-pub(crate) struct Sys(Mutex<Known>);
+pub(crate) struct Sys(Mutex<SysState>);
 
 #[derive(Default)]
-struct Known {
+struct SysState {
     messages: Vec<Arc<Message>>,
     loads: [Load; 3],
     most_connected: u64,
@@ -108,7 +108,7 @@ impl Sys {
     }
 }
 
-impl Known {
+impl SysState {
     /// Updates the averages and the messages from a periodic sample.
     fn take(&mut self, now_ms: u64, stats: &BridgeStats) {
         let (before_ms, before) = std::mem::replace(&mut self.before, (now_ms, *stats));
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn averages_follow_the_traffic_the_slower_the_longer_they_are() {
-        let mut known = Known::default();
+        let mut known = SysState::default();
         let mut stats = BridgeStats::default();
         for ten_s in 1..=6 {
             stats.publishes_in += 100;

@@ -212,7 +212,7 @@ impl Driver {
             *timer_at = deadline;
             timer.set_at(shared.started + Duration::from_millis(deadline));
         }
-        let rung = async {
+        let timer_fired = async {
             (&mut *timer).await;
             *timer_at = Ms::MAX;
         };
@@ -227,7 +227,7 @@ impl Driver {
             .await;
         };
         let woken = async {
-            moved.or(self.watch.changed()).or(rung).await;
+            moved.or(self.watch.changed()).or(timer_fired).await;
             None
         };
         woken.or(async { shared.events.1.recv().await.ok() }).await

@@ -103,8 +103,8 @@ impl ReadPosition {
         let (header, from) = (batch.header(), self.reads_from());
         self.move_to(batch.next_offset());
         if let Some((producer_id, left)) = &self.commit {
-            let is_its = header.is_transactional() && header.producer_id == *producer_id;
-            return is_its && header.base_offset < left.end && committed.counts(batch);
+            let is_in_transaction = header.is_transactional() && header.producer_id == *producer_id;
+            return is_in_transaction && header.base_offset < left.end && committed.counts(batch);
         }
         if header.is_control() {
             let first = self.open.remove(&header.producer_id);

@@ -158,7 +158,10 @@ impl<'a> TopicCheck<'a> {
         };
         match ErrorCode(answer.error_code) {
             ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS => {
-                let detail = format!("not there yet; will be created with {}", many(partitions));
+                let detail = format!(
+                    "not there yet; will be created with {}",
+                    format_partitions(partitions)
+                );
                 self.add(Outcome::Ok, &detail, &[]);
             }
             ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
@@ -180,7 +183,10 @@ impl<'a> TopicCheck<'a> {
     fn partitions(&mut self, central: &CentralTopic) {
         let (local, there) = (self.local.partitions, central.partitions.len() as u32);
         if there < local {
-            let detail = format!("central has {}, and {local} are needed", many(there));
+            let detail = format!(
+                "central has {}, and {local} are needed",
+                format_partitions(there)
+            );
             self.add(
                 Outcome::Failed,
                 &detail,
@@ -192,7 +198,7 @@ impl<'a> TopicCheck<'a> {
             Role::Forwarded => {
                 let detail = format!(
                     "central has {there} partitions, and this site writes only to the first {}",
-                    many(local)
+                    format_partitions(local)
                 );
                 let fix = format!(
                     "to use all: edge-broker topic set {} partitions={there}",
@@ -358,7 +364,7 @@ impl<'a> TopicCheck<'a> {
 
 /// Summarises the partitions, size limit, retention and rights, as far as central reports them.
 fn summary(central: &CentralTopic) -> String {
-    let mut parts = vec![many(central.partitions.len() as u32)];
+    let mut parts = vec![format_partitions(central.partitions.len() as u32)];
     let bytes_max = central.number("max.message.bytes");
     parts.extend(bytes_max.map(|bytes| format!("up to {bytes} bytes")));
     parts.extend(central.number("retention.ms").map(|ms| match ms {
@@ -374,7 +380,7 @@ fn summary(central: &CentralTopic) -> String {
     parts.join(", ")
 }
 
-fn many(partitions: u32) -> String {
+fn format_partitions(partitions: u32) -> String {
     format!(
         "{partitions} partition{}",
         if partitions == 1 { "" } else { "s" }

@@ -46,17 +46,17 @@ pub(super) fn start(hash: Hash, user: &str, password: &str, nonce: &[u8]) -> (St
 impl Started {
     /// Answers the server's challenge with the proof.
     pub fn prove(self, server_first: &str) -> Result<(Proven, String), String> {
-        let odd = || format!("server's challenge is not SCRAM: {server_first}");
+        let malformed = || format!("server's challenge is not SCRAM: {server_first}");
         if let Some(error) = field(server_first, 'e') {
             return Err(format!("server says: {error}"));
         }
-        let nonce = field(server_first, 'r').ok_or_else(odd)?;
+        let nonce = field(server_first, 'r').ok_or_else(malformed)?;
         let salt = field(server_first, 's')
             .and_then(|salt| BASE64.decode(salt).ok())
-            .ok_or_else(odd)?;
+            .ok_or_else(malformed)?;
         let iterations: NonZeroU32 = field(server_first, 'i')
             .and_then(|i| i.parse().ok())
-            .ok_or_else(odd)?;
+            .ok_or_else(malformed)?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
             return Err("server's nonce does not continue ours".into());
         }

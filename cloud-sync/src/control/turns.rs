@@ -70,7 +70,7 @@ impl Turns {
 
     /// All addresses, in the order in which they are tried.
     pub fn order(&self) -> Vec<Address> {
-        let mut list = self.everybody();
+        let mut list = self.all_addresses();
         let first = self.first % list.len().max(1);
         list.rotate_left(first);
         list.sort_by_key(|address| self.is_silent(address));
@@ -94,7 +94,7 @@ impl Turns {
         !self.bootstrap.contains(at)
     }
 
-    fn everybody(&self) -> Vec<Address> {
+    fn all_addresses(&self) -> Vec<Address> {
         let mut list = self.bootstrap.clone();
         for broker in self.known.iter().map(address) {
             if !list.contains(&broker) {
@@ -105,7 +105,10 @@ impl Turns {
     }
 
     fn index(&self, at: &Address) -> usize {
-        let index = self.everybody().iter().position(|address| address == at);
+        let index = self
+            .all_addresses()
+            .iter()
+            .position(|address| address == at);
         index.unwrap_or(self.first)
     }
 

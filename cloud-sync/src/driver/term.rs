@@ -110,7 +110,7 @@ impl Driver {
     }
 
     /// Ends the term. All links are closed, even with requests in flight.
-    pub(super) fn give_way(&mut self) {
+    pub(super) fn end_term(&mut self) {
         self.links.clear();
         self.tasks.clear();
         let control = ControlLink::new(&self.config.bootstrap);

@@ -133,7 +133,7 @@ impl Forwarder {
             proof.late_until = proof.in_transit_until.max(now + LATE_MS);
             held.sent = Sent::No;
             held.lost_answers += 1;
-            held.perhaps_there = true;
+            held.maybe_stored = true;
             let gets_smaller = held.chunk.records() > 1 && held.chunk.bytes() > cut_bytes;
             let rewind = if gets_smaller && held.lost_answers >= LOST_ANSWERS_MAX {
                 Rewind::Reread
@@ -296,7 +296,7 @@ impl Forwarder {
                 self.fail_for_now(tp, Rewind::Resend, code, now);
                 self.refresh_metadata(now);
             }
-            Outcome::Failed => self.failed_there(tp, code, now),
+            Outcome::Failed => self.failed_at_central(tp, code, now),
             Outcome::Resequence => self.new_sequence(tp, Rewind::Resequence, code, now),
             Outcome::NewProducer => self.new_sequence(tp, Rewind::NewProducer, code, now),
             Outcome::NoIdempotence if self.idempotent() => self.go_without_idempotence(now),
@@ -313,7 +313,7 @@ impl Forwarder {
     /// Handles a batch that failed at central. After two failures it may be corrupt, so it is
     /// decoded locally before the next attempt. Undecodable records are then skipped, or the topic
     /// is parked with their offsets in the reason.
-    fn failed_there(&mut self, tp: TopicPartition, code: i16, now: Ms) {
+    fn failed_at_central(&mut self, tp: TopicPartition, code: i16, now: Ms) {
         let mut rewind = Rewind::Resend;
         if let Some(partition) = self.partitions.get_mut(&tp)
             && let Some(front) = partition.held.front()
@@ -333,7 +333,7 @@ impl Forwarder {
         };
         // A batch that central may already have must be resent unchanged, so each attempt costs its
         // full size.
-        let stays = partition.held.iter().any(|held| held.perhaps_there);
+        let stays = partition.held.iter().any(|held| held.maybe_stored);
         let front = partition.held.front().filter(|_| stays);
         let whole_ms = front.map_or(0, |held| held.chunk.bytes() as Ms);
         let failures = partition.failures + 1;

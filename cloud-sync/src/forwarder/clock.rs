@@ -48,7 +48,7 @@ const OLD_MS: i64 = 86_400_000;
 #[derive(Debug, Default)]
 pub(super) struct WallClock {
     /// The wall time at monotonic time 0, and since when the clock has run without a step.
-    stands: Option<(i64, Ms)>,
+    baseline: Option<(i64, Ms)>,
     /// Whether the clock is trusted.
     is_right: bool,
     refused: Option<Refused>,
@@ -65,13 +65,13 @@ struct Refused {
 impl WallClock {
     /// Returns the wall time at `now`, if known.
     pub(super) fn shows(&self, now: Ms) -> Option<i64> {
-        let (offset_ms, _) = self.stands?;
+        let (offset_ms, _) = self.baseline?;
         Some(offset_ms.saturating_add_unsigned(now))
     }
 
     /// Whether a batch packed at `packed_at` may lack its timestamp corrections.
     fn lacks_corrections(&self, packed_at: Ms) -> bool {
-        self.stands
+        self.baseline
             .is_some_and(|(_, since)| packed_at < since + CORRECTIONS_MS)
     }
 }
@@ -82,11 +82,11 @@ impl Forwarder {
     pub fn handle_clock(&mut self, wall_ms: i64, is_right: bool, now: Ms) {
         let offset_ms = wall_ms.saturating_sub_unsigned(now);
         let even = |(before, _): &(i64, Ms)| (offset_ms - before).abs() < CLOCK_STEP_MS;
-        if self.clock.stands.as_ref().is_some_and(even) && self.clock.is_right == is_right {
+        if self.clock.baseline.as_ref().is_some_and(even) && self.clock.is_right == is_right {
             return;
         }
         self.clock = WallClock {
-            stands: Some((offset_ms, now)),
+            baseline: Some((offset_ms, now)),
             is_right,
             refused: None,
         };
@@ -105,7 +105,7 @@ impl Forwarder {
         now: Ms,
     ) -> bool {
         // Central lists records that it refuses for something else as well.
-        let taken = refused.iter().find_map(|(_, why)| taken_stamps(why));
+        let taken = refused.iter().find_map(|(_, why)| accepted_timestamps(why));
         let Some(wait) = self.wait_for_clock(tp, taken.as_ref(), now) else {
             return false;
         };
@@ -182,7 +182,7 @@ impl Forwarder {
 
 /// Parses the accepted range from Kafka's error message, "… The timestamp should be within [1000,
 /// 9000]". Without a limit, the upper bound is now + 2⁶³ − 1, which overflows to a negative number.
-fn taken_stamps(reason: &str) -> Option<RangeInclusive<i64>> {
+fn accepted_timestamps(reason: &str) -> Option<RangeInclusive<i64>> {
     let (_, range) = reason.rsplit_once("within [")?;
     let (from, to) = range.split_once(']')?.0.split_once(", ")?;
     let (from, to): (i64, i64) = (from.parse().ok()?, to.parse().ok()?);

@@ -171,7 +171,7 @@ impl Partition {
         receipt.is_stamp_certain
             && !self.is_inherited
             && self.identity.map(Identity::pair) == receipt.producer
-            && !self.held.iter().any(|held| held.perhaps_there)
+            && !self.held.iter().any(|held| held.maybe_stored)
     }
 
     /// Ends the check. `proven` is the producer id and epoch of our batch, if it was found at
@@ -214,7 +214,7 @@ impl Partition {
         // Acknowledged batches that follow an unacknowledged one may be gone too.
         for held in self.held.iter_mut().filter(|it| it.sent == Sent::Acked) {
             held.sent = Sent::No;
-            held.perhaps_there = true;
+            held.maybe_stored = true;
         }
         self.repetitions.clear();
         self.rewind(Rewind::NewProducer);
@@ -223,7 +223,7 @@ impl Partition {
     /// Abandons a void or retired producer id once it is no longer needed. Nothing may be in
     /// flight.
     pub fn settle_identity(&mut self) {
-        let needs_it = |held: &Held| held.is_open() && held.perhaps_there;
+        let needs_it = |held: &Held| held.is_open() && held.maybe_stored;
         match self.continuity.id_state {
             ProducerIdState::Void => self.give_up_proof(Cause::OtherTopic),
             ProducerIdState::Retired if !self.held.iter().any(needs_it) => {
@@ -239,7 +239,7 @@ impl Partition {
             return;
         };
         let held = &self.held[index];
-        if !held.perhaps_there {
+        if !held.maybe_stored {
             self.continuity.history.has_append_time = Some(answer.append_time_ms.is_some());
         }
         let stamp_ms = answer
@@ -256,7 +256,7 @@ impl Partition {
         let reports_offsets = self.identity.is_some() && self.proof.topic_id.is_some();
         let before = self.continuity.history.receipt.as_ref();
         let before = before.filter(|it| reports_offsets || it.offsets.start > 0);
-        if !held.perhaps_there && before.is_some_and(|it| offset < it.offsets.end) {
+        if !held.maybe_stored && before.is_some_and(|it| offset < it.offsets.end) {
             // The topic was created anew, or truncated, while the connection stayed up.
             self.note_lost(Loss::Truncated);
             self.check_again(now);

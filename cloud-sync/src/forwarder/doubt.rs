@@ -24,7 +24,7 @@ use uplink::timeout::transit_ms;
 use super::{
     outcome::{self, Outcome},
     partition::{Held, Partition, Sent},
-    proof::{Memory, Proof, Search},
+    proof::{ProducerMemory, Proof, Search},
     sequence::has_reached,
     stored::Receipt,
     types::{Cause, Finding, Identity, Ms, Query, Rewind, Seen, Settings},
@@ -76,7 +76,7 @@ impl Held {
     }
 
     fn is_in_doubt(&self) -> bool {
-        self.perhaps_there && self.sent != Sent::Acked
+        self.maybe_stored && self.sent != Sent::Acked
     }
 }
 
@@ -98,7 +98,7 @@ impl Partition {
         let held = &mut self.held[index];
         held.sent = Sent::No;
         held.failed += u32::from(*outcome == Outcome::Failed);
-        held.perhaps_there |= outcome.is_perhaps_appended();
+        held.maybe_stored |= outcome.is_perhaps_appended();
         if *outcome == Outcome::Unknown {
             self.proof.late_until = now + LATE_MS;
         }
@@ -182,10 +182,12 @@ impl Partition {
         match finding {
             Finding::Topic(_) => {}
             Finding::Producer(Some(last)) => {
-                self.begin_search(Memory::Knows(last), asked_at, now);
+                self.begin_search(ProducerMemory::Knows(last), asked_at, now);
             }
-            Finding::Producer(None) => self.begin_search(Memory::Forgotten, asked_at, now),
-            Finding::Refused(_) if is_first => self.begin_search(Memory::Unreported, asked_at, now),
+            Finding::Producer(None) => self.begin_search(ProducerMemory::Forgotten, asked_at, now),
+            Finding::Refused(_) if is_first => {
+                self.begin_search(ProducerMemory::Unreported, asked_at, now)
+            }
             Finding::Refused(outcome::OFFSET_OUT_OF_RANGE) => {
                 self.go_without_proof(Cause::Removed, now);
             }
@@ -204,7 +206,7 @@ impl Partition {
         self.conclude(now, budget_bytes);
     }
 
-    fn begin_search(&mut self, memory: Memory, began_at: Ms, now: Ms) {
+    fn begin_search(&mut self, memory: ProducerMemory, began_at: Ms, now: Ms) {
         // If a batch has arrived but its responses keep getting lost, search for it instead of
         // resending it.
         let has_arrived = |held: &Held| {
@@ -231,21 +233,21 @@ impl Partition {
     }
 
     /// Whether central would deduplicate the batches in doubt if they were resent.
-    fn is_recognised(&self, memory: Memory) -> bool {
-        matches!(memory, Memory::Knows(..)) && !self.will_renumber()
+    fn is_recognised(&self, memory: ProducerMemory) -> bool {
+        matches!(memory, ProducerMemory::Knows(..)) && !self.will_renumber()
     }
 
     /// Whether central has already seen the sequence numbers of a batch in doubt, possibly from
     /// another holder of the producer id.
-    fn may_be_foreign(&self, memory: Memory) -> bool {
+    fn may_be_foreign(&self, memory: ProducerMemory) -> bool {
         let is_counted = |it: &Held| it.is_in_doubt() && memory.has(self.identity, it.sequence);
-        matches!(memory, Memory::Knows(last) if !self.owns_last(&last))
+        matches!(memory, ProducerMemory::Knows(last) if !self.owns_last(&last))
             && self.held.iter().any(is_counted)
     }
 
     /// Voids an unproven producer id if the search has not shown who used those sequence numbers.
     /// Returns whether it did.
-    fn voids_for(&mut self, memory: Memory) -> bool {
+    fn voids_for(&mut self, memory: ProducerMemory) -> bool {
         let voids = self.continuity.is_id_unproven && self.may_be_foreign(memory);
         if voids {
             self.void_identity();
@@ -264,8 +266,13 @@ impl Partition {
             self.proof.there = Some(search.next);
         }
         let has_our_id = self.identity == Some(seen.identity);
-        let is_it = |held: &Held| held.is_in_doubt() && held.sequence == Some(seen.base_sequence);
-        if let Some(index) = self.held.iter().position(|held| has_our_id && is_it(held)) {
+        let is_match =
+            |held: &Held| held.is_in_doubt() && held.sequence == Some(seen.base_sequence);
+        if let Some(index) = self
+            .held
+            .iter()
+            .position(|held| has_our_id && is_match(held))
+        {
             if !self.owns_seen(&self.held[index], seen) {
                 return self.void_identity();
             }
@@ -364,7 +371,7 @@ impl Partition {
             return;
         }
         for held in self.held.iter_mut().filter(|held| held.is_in_doubt()) {
-            held.perhaps_there = search.memory.has(self.identity, held.sequence);
+            held.maybe_stored = search.memory.has(self.identity, held.sequence);
             held.unchecked = None;
         }
         self.give_up_proof(Cause::Uncommitted);
@@ -381,7 +388,8 @@ impl Partition {
             self.give_up_proof(cause);
         } else if !memory.is_some_and(|memory| self.is_recognised(memory)) {
             // Central probably remembers the producer, and its answers may still be proof.
-            let may_show = memory == Some(Memory::Unreported) && matches!(cause, Cause::Refused(_));
+            let may_show =
+                memory == Some(ProducerMemory::Unreported) && matches!(cause, Cause::Refused(_));
             for held in self.held.iter_mut().filter(|held| held.is_in_doubt()) {
                 let offsets = held.chunk.from..held.chunk.next;
                 if !may_show {
@@ -399,14 +407,14 @@ impl Partition {
             return;
         }
         for held in self.held.iter_mut().filter(|held| held.is_in_doubt()) {
-            (held.perhaps_there, held.unchecked) = (false, None);
+            (held.maybe_stored, held.unchecked) = (false, None);
             let offsets = held.chunk.from..held.chunk.next;
             self.tally.count(offsets, held.records, cause);
         }
     }
 }
 
-impl Memory {
+impl ProducerMemory {
     /// Whether the leader's producer state covers a batch's sequence number. That happens before
     /// the batch is replicated.
     fn has(self, identity: Option<Identity>, sequence: Option<i32>) -> bool {

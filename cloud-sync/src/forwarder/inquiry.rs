@@ -140,7 +140,7 @@ impl Forwarder {
             };
             let before = partition.forwarded;
             match finding {
-                Finding::Refused(code) if is_for_now(code) => self.ask_later(tp, code, now),
+                Finding::Refused(code) if is_transient(code) => self.ask_later(tp, code, now),
                 Finding::Topic(ids) => self.take_ids(tp.topic, ids, Some(id)),
                 finding => partition.take_finding(finding, open.asked_at, now, &self.settings),
             }
@@ -170,7 +170,7 @@ impl Forwarder {
     }
 }
 
-fn is_for_now(code: i16) -> bool {
+fn is_transient(code: i16) -> bool {
     outcome::concerns_brokers(code)
         || matches!(
             code,

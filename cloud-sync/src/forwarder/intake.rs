@@ -49,7 +49,7 @@ impl Forwarder {
                 self.take_packed(tp, packed, reading.batch_bytes_max, now);
             }
             ReadOutcome::OutOfRange { start, end } => self.skip_to(tp, start, end, now),
-            ReadOutcome::Gone => self.let_go(|other| *other == tp, now),
+            ReadOutcome::Gone => self.remove_partitions(|other| *other == tp, now),
             ReadOutcome::Failed(reason) => self.read_failed(tp, reason, now),
         }
     }

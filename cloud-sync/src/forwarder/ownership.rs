@@ -31,7 +31,7 @@ use super::{
 impl Held {
     /// Whether the batch may have been sent, and is the last batch of its producer.
     pub fn is_last(&self, last: &LastBatch) -> bool {
-        let first = self.sequence.filter(|_| self.perhaps_there);
+        let first = self.sequence.filter(|_| self.maybe_stored);
         first.is_some_and(|first| sequence_after(first, self.records as i32 - 1) == last.sequence)
             && self.stamps.is_some_and(|it| it.max_ms == last.stamp_ms)
     }
@@ -43,11 +43,11 @@ impl Partition {
     pub fn owns_last(&self, last: &LastBatch) -> bool {
         let check = &self.continuity;
         // The plan of an earlier version has no timestamps.
-        let is_it = |held: &Held| {
+        let is_match = |held: &Held| {
             held.stamps
                 .map_or(held.is_open(), |it| it.max_ms == last.stamp_ms)
         };
-        self.held.iter().any(is_it)
+        self.held.iter().any(is_match)
             || check.history.has_append_time == Some(true) && !check.is_id_unproven
     }
 
@@ -72,7 +72,7 @@ impl Partition {
         }
         let held = &mut self.held[index];
         held.sent = Sent::No;
-        held.perhaps_there = true;
+        held.maybe_stored = true;
         held.was_dropped = true;
         self.void_identity();
         true
@@ -92,7 +92,7 @@ impl Partition {
         // A server that only imitates Kafka may answer every batch with offset 0.
         let there = self.proof.there.filter(|_| self.proof.topic_id.is_some());
         let is_older = answer.base_offset.zip(there).is_some_and(|(a, b)| a < b);
-        held.perhaps_there && has_other_stamp && does_stamp_count
+        held.maybe_stored && has_other_stamp && does_stamp_count
             || held.sequence == Some(0) && is_older
     }
 }

@@ -179,8 +179,8 @@ impl Forwarder {
             let topics = partitions.filter(|p| before.replace(p.tp.topic) != Some(p.tp.topic));
             topics.count()
         };
-        let goes = |p: &Partition| p.failing.is_none() && p.proven_at >= Some(lately);
-        let most = topics(&|p| p.failing.is_some()) > topics(&goes);
+        let is_working = |p: &Partition| p.failing.is_none() && p.proven_at >= Some(lately);
+        let most = topics(&|p| p.failing.is_some()) > topics(&is_working);
         self.most_refused = Some((most, now));
         most
     }

@@ -145,7 +145,7 @@ pub(crate) struct Held {
     pub was_dropped: bool,
     /// Whether central may already have the batch. If so, it must be resent unchanged, because
     /// central recognises a duplicate by its base sequence and record count.
-    pub perhaps_there: bool,
+    pub maybe_stored: bool,
     /// Why the batch is being resent without proof that central lacks it. The response may still
     /// provide that proof.
     pub unchecked: Option<Cause>,
@@ -203,7 +203,7 @@ impl Held {
             lost_answers: 0,
             timeouts: 0,
             was_dropped: false,
-            perhaps_there: false,
+            maybe_stored: false,
             unchecked: None,
             failed: 0,
             since,

@@ -335,7 +335,7 @@ fn inherited(offsets: Range<i64>, entry: &Entry) -> Held {
         State::Numbered(sequence) => {
             held.sequence = Some(sequence);
             held.planned = Planned::Yes;
-            held.perhaps_there = true;
+            held.maybe_stored = true;
         }
     }
     held

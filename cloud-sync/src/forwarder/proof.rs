@@ -39,7 +39,7 @@ pub(crate) struct Proof {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Search {
     pub(super) began_at: Ms,
-    pub(super) memory: Memory,
+    pub(super) memory: ProducerMemory,
     /// The end offset of central's log, and when it was reported.
     pub(super) end: Option<(i64, Ms)>,
     /// The offset to read next.
@@ -49,7 +49,7 @@ pub(super) struct Search {
 
 /// What central remembers about our producer, according to DescribeProducers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Memory {
+pub(super) enum ProducerMemory {
     /// Central refused the request.
     Unreported,
     Forgotten,

@@ -30,7 +30,7 @@ impl Partition {
     pub fn note_repeated(&mut self, index: usize, offset: Option<i64>, now: Ms) {
         let held = &self.held[index];
         let is_slow = self.is_exactly_once
-            && held.perhaps_there
+            && held.maybe_stored
             && self
                 .proof
                 .checked_at

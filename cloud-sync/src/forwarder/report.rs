@@ -109,7 +109,7 @@ impl Forwarder {
             refused
                 .or_else(|| self.unanswered(p, now))
                 .or_else(|| self.cut_off(p))
-                .or_else(|| self.away(topic, p))
+                .or_else(|| self.leader_unreachable(topic, p))
         });
         let found = topic.absent.clone().or(found);
         found.filter(|(_, since)| now - since >= REPORT_AFTER_MS)
@@ -163,7 +163,7 @@ impl Forwarder {
     }
 
     /// Reports a stall if the partition's leader is unreachable.
-    fn away(&self, topic: &Topic, partition: &Partition) -> Option<(String, Ms)> {
+    fn leader_unreachable(&self, topic: &Topic, partition: &Partition) -> Option<(String, Ms)> {
         let id = Self::link_of(topic.local.class, partition.leader)?;
         let (link, broker) = (self.links.get(&id)?, self.brokers.get(&id.node)?);
         let is_missed = link.tries.any() && partition.has_work();

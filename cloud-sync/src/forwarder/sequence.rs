@@ -74,7 +74,7 @@ impl Partition {
         // Planned sequence numbers count as used, because a successor may find the plan and send
         // its records with them.
         let is_spent = |held: &Held| {
-            held.perhaps_there || held.sent == Sent::Acked || held.planned != Planned::No
+            held.maybe_stored || held.sent == Sent::Acked || held.planned != Planned::No
         };
         let has_spent_numbers = self.held.iter().any(is_spent);
         if let Some(sequence) = self.held.front().and_then(|held| held.sequence) {
@@ -157,7 +157,7 @@ impl Partition {
             self.plan_is_outdated |= held.planned != Planned::No;
             held.sequence = None;
             held.planned = Planned::No;
-            held.perhaps_there = false;
+            held.maybe_stored = false;
         }
     }
 

@@ -50,7 +50,7 @@ fn a_line_of_another_version_is_refused() {
 /// An old line that names us is no permission: the other one may have been named since.
 #[test]
 fn a_line_older_than_the_request_is_no_answer() {
-    let error = Seat::new(&CentralConfig::default(), 7).forgotten(3, 9);
+    let error = Seat::new(&CentralConfig::default(), 7).stale_line_error(3, 9);
     assert!(error.to_string().contains("change 3"), "{error}");
     assert!(error.hint().ends_with("the key 7 and the value v1 9 both"));
 }

@@ -54,9 +54,9 @@ impl Batching {
 
     /// Records the round-trip time of a batch of size `bytes`. `None` means that the connection
     /// failed before the response arrived.
-    pub fn handle_way(&mut self, bytes: usize, way_ms: Option<Ms>) {
-        match way_ms {
-            Some(way_ms) => self.pace.learn(bytes, way_ms, 2 * self.bytes_max),
+    pub fn handle_way(&mut self, bytes: usize, round_trip_ms: Option<Ms>) {
+        match round_trip_ms {
+            Some(round_trip_ms) => self.pace.learn(bytes, round_trip_ms, 2 * self.bytes_max),
             None => self.pace.restart(),
         }
     }

@@ -281,8 +281,8 @@ async fn collect(app: &App) -> Report {
     let known = lock(&app.alarms);
     for alarm in &mut report.alarms {
         // Some alarms do not know when they began, so use the time at which they were first seen.
-        let met_ms = known.since_ms(alarm).unwrap_or(alarm.since_ms);
-        alarm.since_ms = alarm.since_ms.min(met_ms);
+        let first_seen_ms = known.since_ms(alarm).unwrap_or(alarm.since_ms);
+        alarm.since_ms = alarm.since_ms.min(first_seen_ms);
     }
     drop(known);
     sort_alarms(&mut report.alarms);

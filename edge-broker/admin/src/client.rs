@@ -180,7 +180,7 @@ impl Lines {
     }
 
     /// Whether a complete line is already buffered.
-    pub fn more_is_here(&self) -> bool {
+    pub fn has_buffered_line(&self) -> bool {
         self.buffer.contains(&b'\n')
     }
 }

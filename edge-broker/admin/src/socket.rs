@@ -24,7 +24,7 @@ pub struct Socket {
     /// replaced it.
     file: Option<(u64, u64)>,
     listening: OwnedFd,
-    names: Names,
+    names: PathFiles,
 }
 
 impl Socket {
@@ -35,7 +35,7 @@ impl Socket {
         let Some((path, listening)) = make(data, setting)? else {
             return Ok(None);
         };
-        let names = Names::of(data, rustix::process::geteuid().as_raw());
+        let names = PathFiles::of(data, rustix::process::geteuid().as_raw());
         names.remove();
         if path != inside(data) {
             names.write(&path);
@@ -78,14 +78,14 @@ fn inside(data: &Path) -> PathBuf {
 /// The files that record the socket's path when it is not the default one. The file `outside` the
 /// data folder is used if the one `inside` cannot be written.
 #[derive(Debug)]
-struct Names {
+struct PathFiles {
     inside: PathBuf,
     outside: RuntimeFile,
 }
 
-impl Names {
-    fn of(data: &Path, owner: u32) -> Names {
-        Names {
+impl PathFiles {
+    fn of(data: &Path, owner: u32) -> PathFiles {
+        PathFiles {
             inside: data.join("admin.path"),
             outside: RuntimeFile::of(data, "path", owner),
         }
@@ -202,7 +202,7 @@ pub async fn connect(data: &Path) -> io::Result<Async<UnixStream>> {
     let Ok(owner) = fs::metadata(data).map(|folder| folder.uid()) else {
         return outcome;
     };
-    for path in Names::of(data, owner).read() {
+    for path in PathFiles::of(data, owner).read() {
         if outcome.is_ok() {
             break;
         }

@@ -220,7 +220,7 @@ impl Tail {
             let position = self.turn % self.cursors.len();
             self.turn = position + 1;
             let cursor = &self.cursors[position];
-            let is_early = cursor.damage.is_some_and(|damage| damage.is_left_alone());
+            let is_early = cursor.damage.is_some_and(|damage| damage.is_backing_off());
             if let Some(end) = self.end_of(cursor).filter(|_| !is_early) {
                 self.read_some(position, end, &mut out).await;
             }

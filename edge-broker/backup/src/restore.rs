@@ -100,11 +100,11 @@ pub fn restore(
     }
     // New proposals need higher numbers than those in the log and in the spool.
     let assumed = store.assume_boot_count(archive.spool.last >> BOOT_SHIFT);
-    assumed.map_err(|error| unwritten(folder, &error))?;
+    assumed.map_err(|error| write_failure(folder, &error))?;
     let checkpoint = checkpoint(archive, as_new.then_some(store_id), jumps);
     let saved = store.end_import(&checkpoint);
     store.close();
-    saved.map_err(|error| unwritten(folder, &disk_error(error)))?;
+    saved.map_err(|error| write_failure(folder, &disk_error(error)))?;
     if !as_new && backup.summary.count.is_whole() {
         last::write(folder, &backup.summary).map_err(|error| failed(folder, &error))?;
     }
@@ -174,11 +174,11 @@ fn new_store<R>(
     jumps: u32,
 ) -> Result<(Store<SledDisk>, u64), Failure> {
     let config = store_config(archive.manifest.slice_bytes);
-    let disk = SledDisk::open(folder, &config).map_err(|error| unwritten(folder, &error))?;
+    let disk = SledDisk::open(folder, &config).map_err(|error| write_failure(folder, &error))?;
     // Allow packed slices. The original log may be packed, and the copy has to fit into the same
     // space.
     disk.write_barrier()
-        .map_err(|error| unwritten(folder, &error))?;
+        .map_err(|error| write_failure(folder, &error))?;
     let (mut store, recovery) = Store::open(disk, config).map_err(Failure::io)?;
     let store_id = match as_new {
         true => recovery.store_id,
@@ -186,7 +186,7 @@ fn new_store<R>(
     };
     let term = archive.state.applied_term + TERM_JUMP + u64::from(jumps);
     let assumed = store.assume_identity(store_id, term);
-    assumed.map_err(|error| unwritten(folder, &error))?;
+    assumed.map_err(|error| write_failure(folder, &error))?;
     Ok((store, store_id))
 }
 
@@ -198,7 +198,7 @@ fn fill<R: Read>(
     as_new: bool,
     progress: Progress<'_>,
 ) -> Result<Contents, Failure> {
-    let unwritten = |error| unwritten(folder, &error);
+    let write_failure = |error| write_failure(folder, &error);
     let mut spool = NewSpool::default();
     let contents = loop {
         match archive.next(progress)? {
@@ -211,7 +211,7 @@ fn fill<R: Read>(
             }
             Piece::Proposal(_) if as_new => {}
             Piece::Proposal(proposal) => spool.add(proposal, folder)?,
-            Piece::Frames(entries) => import.add(entries).map_err(unwritten)?,
+            Piece::Frames(entries) => import.add(entries).map_err(write_failure)?,
             Piece::End(contents) => break *contents,
         }
     };
@@ -220,9 +220,9 @@ fn fill<R: Read>(
     let (index, term) = (archive.state.applied_index, archive.state.applied_term);
     if import.next_index() <= index {
         let last = vec![entry(index, term, Bytes::new())];
-        import.add(last).map_err(unwritten)?;
+        import.add(last).map_err(write_failure)?;
     }
-    import.close().map_err(unwritten)?;
+    import.close().map_err(write_failure)?;
     Ok(contents)
 }
 
@@ -252,13 +252,13 @@ impl NewSpool {
                 let config = Spool::<SledDisk>::config(&store_config(u64::MAX));
                 let disk = SledDisk::open(&folder.join("spool"), &config);
                 let disk = disk.and_then(|disk| disk.write_barrier().map(|()| disk));
-                let disk = disk.map_err(|error| unwritten(folder, &error))?;
+                let disk = disk.map_err(|error| write_failure(folder, &error))?;
                 none.insert(Spool::open(disk, config).map_err(Failure::io)?)
             }
         };
         self.waiting_bytes = 0;
         let added = spool.add(std::mem::take(&mut self.waiting)).map(drop);
-        added.map_err(|error| unwritten(folder, &disk_error(error)))
+        added.map_err(|error| write_failure(folder, &disk_error(error)))
     }
 
     fn close(mut self, folder: &Path) -> Result<(), Failure> {
@@ -313,7 +313,7 @@ fn disk_error(error: PersistError) -> DiskError {
     }
 }
 
-fn unwritten(folder: &Path, error: &DiskError) -> Failure {
+fn write_failure(folder: &Path, error: &DiskError) -> Failure {
     let folder = folder.parent().unwrap_or(folder).display();
     match error {
         DiskError::Full => Failure::io(format!("the disk has no space for the backup: {folder}"))

@@ -24,11 +24,11 @@ pub fn save(
     let (mut kind, mut content) = read(&mut input)?;
     let manifest: Manifest = parse(&content)?;
     let name = output.name();
-    let unwritten = |error: io::Error| Output::failure(&name, &error);
-    let mut parts = PartWriter::begin(output as &mut dyn Write).map_err(unwritten)?;
+    let write_failure = |error: io::Error| Output::failure(&name, &error);
+    let mut parts = PartWriter::begin(output as &mut dyn Write).map_err(write_failure)?;
     loop {
         progress(input.bytes, manifest.estimated_bytes);
-        parts.write(kind, &content).map_err(unwritten)?;
+        parts.write(kind, &content).map_err(write_failure)?;
         if kind == Kind::End {
             return Ok(Summary {
                 about: manifest.about,

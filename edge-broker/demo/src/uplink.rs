@@ -29,27 +29,27 @@ pub enum State {
 #[derive(Debug, Clone, Default)]
 pub struct Uplink {
     /// The state, and how many of its changes closed every open connection.
-    way: Arc<Mutex<(State, u64)>>,
+    shared: Arc<Mutex<(State, u64)>>,
 }
 
 impl Uplink {
     /// Returns the uplink's current state.
     pub fn state(&self) -> State {
-        lock(&self.way).0
+        lock(&self.shared).0
     }
 
     /// Changes the uplink's state.
     pub fn set(&self, state: State) {
-        let mut way = lock(&self.way);
-        let ends_black_hole = way.0 == State::BlackHole && state != State::BlackHole;
-        way.1 += u64::from(ends_black_hole || state == State::Refused);
-        way.0 = state;
+        let mut shared = lock(&self.shared);
+        let ends_black_hole = shared.0 == State::BlackHole && state != State::BlackHole;
+        shared.1 += u64::from(ends_black_hole || state == State::Refused);
+        shared.0 = state;
     }
 
     /// How often the link has closed all connections. A new connection saves this value, and passes
     /// it to `broken` and `passes`.
     pub fn breaks(&self) -> u64 {
-        lock(&self.way).1
+        lock(&self.shared).1
     }
 
     /// Waits until a connection that was opened at the count `breaks` must be closed, because a
@@ -64,7 +64,7 @@ impl Uplink {
     /// returns if that connection must be closed, so data sent into a black hole is lost.
     /// Cancel-safe.
     pub async fn passes(&self, breaks: u64) {
-        while *lock(&self.way) != (State::Up, breaks) {
+        while *lock(&self.shared) != (State::Up, breaks) {
             Timer::after(POLL_INTERVAL).await;
         }
     }

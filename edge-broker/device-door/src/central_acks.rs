@@ -9,7 +9,7 @@ use edge_site::TopicPartition;
 use super::Door;
 
 /// The maximum number of pending entries. Further ones are merged into the last.
-const MOMENTS_MAX: usize = 64;
+const ENTRIES_MAX: usize = 64;
 
 /// The messages of one device that wait for central.
 #[derive(Default)]
@@ -29,7 +29,7 @@ impl CentralAcks {
     /// Adds an entry: the messages numbered below `to` can be acknowledged once central has reached
     /// `ends`.
     pub fn wait(&mut self, to: u64, ends: Ends) {
-        let is_full = self.0.len() >= MOMENTS_MAX;
+        let is_full = self.0.len() >= ENTRIES_MAX;
         match self.0.back_mut() {
             Some((last, last_ends)) if is_full => {
                 *last = to;

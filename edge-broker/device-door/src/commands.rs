@@ -303,14 +303,14 @@ impl Commands {
                     self.expire(name, command).await
                 }
                 MailboxState::Command(command) => return Delivery::Queued(command),
-                MailboxState::Nothing(bell) => match Box::pin(self.next_retained(name)).await {
+                MailboxState::Nothing(wakeup) => match Box::pin(self.next_retained(name)).await {
                     Some(retained)
                         if matches!(self.mailbox_state(name), MailboxState::Nothing(_)) =>
                     {
                         return Delivery::Retained(retained);
                     }
                     Some(_) => {}
-                    None => drop(bell.recv().await),
+                    None => drop(wakeup.recv().await),
                 },
                 MailboxState::Behind(from) => self.read_again(name, from).await,
                 MailboxState::Unknown => return std::future::pending().await,
@@ -350,7 +350,7 @@ impl Commands {
                 ..first.clone()
             }),
             (None, Some(from)) => MailboxState::Behind(from),
-            (None, None) => MailboxState::Nothing(one.bell.1.clone()),
+            (None, None) => MailboxState::Nothing(one.wakeup.1.clone()),
         }
     }
 

@@ -100,7 +100,7 @@ pub fn wake_after_turn(waker: &Waker) {
 #[derive(Default)]
 pub(crate) struct Readiness {
     /// Whether the socket has become readable since this flag was last cleared.
-    pub(crate) has_news: bool,
+    pub(crate) is_readable: bool,
     /// Whether the socket has reported its end, an error or urgent data.
     pub(crate) is_unusual: bool,
     pub(crate) reader: Option<Waker>,
@@ -190,11 +190,11 @@ impl Reactor {
         }
         let wakers = self.with(data.u64() as usize, |socket| {
             let is_unusual = flags.intersects(UNUSUAL);
-            let has_news = is_unusual || flags.contains(EventFlags::IN);
+            let is_readable = is_unusual || flags.contains(EventFlags::IN);
             let is_writable = is_unusual || flags.contains(EventFlags::OUT);
             socket.is_unusual |= is_unusual;
-            socket.has_news |= has_news;
-            let reader = socket.reader.take_if(|_| has_news);
+            socket.is_readable |= is_readable;
+            let reader = socket.reader.take_if(|_| is_readable);
             [reader, socket.writer.take_if(|_| is_writable)]
         });
         wakers.into_iter().flatten().for_each(Waker::wake);

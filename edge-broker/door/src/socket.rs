@@ -63,12 +63,12 @@ impl AsyncRead for Socket {
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
         // Register the waker before reading, so that no event is missed in between.
-        let (has_news, _replaced) = self.readiness(|it| {
-            let has_news = std::mem::take(&mut it.has_news) || it.is_unusual;
-            (has_news, register(&mut it.reader, cx))
+        let (is_readable, _replaced) = self.readiness(|it| {
+            let is_readable = std::mem::take(&mut it.is_readable) || it.is_unusual;
+            (is_readable, register(&mut it.reader, cx))
         });
         let now = Instant::now();
-        if !has_news && self.emptied_at.is_some_and(|at| now < at + EMPTY_TIME_MAX) {
+        if !is_readable && self.emptied_at.is_some_and(|at| now < at + EMPTY_TIME_MAX) {
             return Poll::Pending;
         }
         let read = unless_blocked(self.socket.read(buffer));

@@ -246,9 +246,9 @@ impl Logger {
         }
         // `lock` ignores poisoning, so logging continues after a panic on another thread.
         let mut repeats = lock(&self.repeats);
-        match repeats.meet(record.target(), message, self.started.elapsed()) {
+        match repeats.observe(record.target(), message, self.started.elapsed()) {
             Verdict::Emit { left_out } => Some(left_out),
-            Verdict::LeaveOut => None,
+            Verdict::Suppress => None,
         }
     }
 }

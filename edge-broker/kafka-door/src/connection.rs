@@ -68,16 +68,16 @@ pub(super) async fn greet(client: &mut Client, stream: Stream) -> Result<Socket,
 pub(super) async fn run(client: &mut Client, mut socket: Socket) -> Result<(), Closed> {
     let idle = Duration::from_secs(client.door.config.get().settings.idle_s_max);
     // The deferred responses, in request order.
-    let mut line: VecDeque<Later> = VecDeque::new();
+    let mut deferred: VecDeque<Later> = VecDeque::new();
     loop {
         let mut first = None;
-        if let Some(later) = line.front_mut() {
+        if let Some(later) = deferred.front_mut() {
             let answered = async { Some(later.await) };
             first = or(answered, async { socket.fill_buf().await.ok().and(None) }).await;
         }
         if let Some(first) = first {
-            line.pop_front();
-            send(client, &mut socket, first?.0, &mut line).await?;
+            deferred.pop_front();
+            send(client, &mut socket, first?.0, &mut deferred).await?;
             continue;
         }
         let begun = within(idle, socket.fill_buf())
@@ -86,26 +86,28 @@ pub(super) async fn run(client: &mut Client, mut socket: Socket) -> Result<(), C
         let next = begun.get(4..).unwrap_or_default();
         let is_due = is_produce(next) && client.wait(Flow::Publish).is_zero();
         let may_pass = is_due || is(ApiKey::OffsetCommit, next);
-        while line.len() >= AHEAD_MAX || !may_pass || client.door.answers.is_tight() {
-            let Some(first) = line.pop_front() else { break };
-            send(client, &mut socket, first.await?.0, &mut line).await?;
+        while deferred.len() >= AHEAD_MAX || !may_pass || client.door.answers.is_tight() {
+            let Some(first) = deferred.pop_front() else {
+                break;
+            };
+            send(client, &mut socket, first.await?.0, &mut deferred).await?;
         }
         let request = read(client, &mut socket).await?;
-        if line.is_empty() {
+        if deferred.is_empty() {
             client.answer = client.door.answers.take(Need::Small, 0).await;
         }
-        line.extend(answer(client, &mut socket, request).await?);
+        deferred.extend(answer(client, &mut socket, request).await?);
     }
 }
 
-/// Sends a deferred response, together with any that follow it in `line` and are ready.
+/// Sends a deferred response, together with any that follow it in `deferred` and are ready.
 async fn send(
     client: &mut Client,
     socket: &mut Socket,
     mut frames: BytesMut,
-    line: &mut VecDeque<Later>,
+    deferred: &mut VecDeque<Later>,
 ) -> Result<(), Closed> {
-    while let Some(next) = line.pop_front_if(|next| next.is_finished()) {
+    while let Some(next) = deferred.pop_front_if(|next| next.is_finished()) {
         frames.unsplit(next.await?.0);
     }
     write(client, socket, &frames).await

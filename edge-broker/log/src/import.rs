@@ -193,7 +193,7 @@ impl<D: Disk> Import<D> {
                 None => self.begin_slice()?,
             };
             let added = writing.add(self.shared.secret, &frame);
-            self.unless_failed(number, added)?;
+            self.remove_on_error(number, added)?;
             self.next_index = frame.envelope.index + 1;
             self.previous = frame.sequence;
             self.next_sequence = frame.sequence + 1;
@@ -210,12 +210,12 @@ impl<D: Disk> Import<D> {
     pub fn close(&mut self) -> Result<(), DiskError> {
         if let Some((number, writing)) = self.writing.take() {
             let finished = writing.finish(&self.shared.disk, self.shared.secret);
-            self.unless_failed(number, finished)?;
+            self.remove_on_error(number, finished)?;
             let mut catalog = self.shared.catalog_mut();
             if catalog.imported.by != self.id {
                 drop(catalog);
                 let over = DiskError::Io("the log went on while a copy was made".into());
-                return self.unless_failed(number, Err(over));
+                return self.remove_on_error(number, Err(over));
             }
             catalog.imported.add(number, self.next_index - 1);
             drop(catalog);
@@ -226,7 +226,7 @@ impl<D: Disk> Import<D> {
 
     /// Passes `done` through, and removes the unfinished slice if it is an error. If the removal
     /// fails too, the next start removes the slice.
-    fn unless_failed<T>(&self, number: u64, done: Result<T, DiskError>) -> Result<T, DiskError> {
+    fn remove_on_error<T>(&self, number: u64, done: Result<T, DiskError>) -> Result<T, DiskError> {
         done.inspect_err(|_| drop(self.shared.disk.remove_slice(number)))
     }
 
@@ -291,6 +291,6 @@ impl<D: Disk> Import<D> {
             void_from: u64::MAX,
         };
         let begun = Writing::begin(disk, self.shared.secret, plan);
-        Ok((number, self.unless_failed(number, begun)?))
+        Ok((number, self.remove_on_error(number, begun)?))
     }
 }

@@ -137,7 +137,7 @@ pub enum Kind {
     Seal,
     /// Removing or quarantining a slice. For this kind and for `Rescue`, each slice has its own
     /// back-off.
-    GetRid,
+    Dispose,
     Rescue,
     Rewrite,
     Compact,
@@ -157,7 +157,7 @@ impl Job {
             Job::Prepare { .. } => Kind::Prepare,
             Job::CreateJournal { .. } => Kind::CreateJournal,
             Job::Seal { .. } => Kind::Seal,
-            Job::Remove { .. } | Job::Quarantine { .. } => Kind::GetRid,
+            Job::Remove { .. } | Job::Quarantine { .. } => Kind::Dispose,
             Job::Rescue { .. } => Kind::Rescue,
             Job::Rewrite { .. } => Kind::Rewrite,
             Job::Compact(_) => Kind::Compact,

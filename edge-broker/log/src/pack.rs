@@ -69,22 +69,22 @@ impl Packer {
             return to.put(sequence, values);
         }
         if values.len() > VALUE_BYTES_MAX {
-            self.put_beyond(0, to)?;
+            self.flush_down_to(0, to)?;
             return to.put_in_pairs(sequence, values);
         }
         self.waiting.push_back((sequence, values.to_vec()));
         self.waiting_bytes += values.len();
-        self.put_beyond(PLAIN_BYTES_MAX, to)
+        self.flush_down_to(PLAIN_BYTES_MAX, to)
     }
 
     /// Writes the frames that are still buffered, and returns the write ranges of all packs made.
     pub fn finish(mut self, to: &dyn Slice) -> Result<Vec<Writes>, DiskError> {
-        self.put_beyond(0, to)?;
+        self.flush_down_to(0, to)?;
         Ok(self.packs)
     }
 
     /// Writes buffered frames until at most `bytes` remain buffered.
-    fn put_beyond(&mut self, bytes: usize, to: &dyn Slice) -> Result<(), DiskError> {
+    fn flush_down_to(&mut self, bytes: usize, to: &dyn Slice) -> Result<(), DiskError> {
         while self.waiting_bytes > bytes {
             let pack = self.next_pack();
             let (first, alone) = &self.waiting[0];

@@ -56,7 +56,7 @@ use super::{Membership, swap};
 /// Bytes of one read.
 const READ_BYTES: usize = 256 << 10;
 /// The pause before retrying a request that the site has refused for now.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Topics whose messages mean something to the old log only.
 const LEFT_OUT: [&str; 1] = ["_wills"];
@@ -113,7 +113,7 @@ fn partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> + use<'_> {
 impl Membership {
     /// Resumes an interrupted join, then backfills the old log's messages if there are any.
     pub(super) async fn backfill(self: Arc<Self>) {
-        self.go_on_joining().await;
+        self.resume_join().await;
         let before = swap::before(&self.data);
         if !before.exists() {
             return;
@@ -134,7 +134,7 @@ impl Membership {
         if !forgets.exists() {
             let note = CopyNote::read(&self.data).await;
             let spooled = self.backfill_spool(before, note).await?;
-            let (dir, config) = (before.to_owned(), beside(&self.store));
+            let (dir, config) = (before.to_owned(), old_log_config(&self.store));
             let opened = background::unblock(move || Site::open(&dir, config)).await;
             let (log, opened) = opened.map_err(Failure::io)?;
             let backfill = Backfill {
@@ -171,7 +171,7 @@ impl Membership {
         // The copy of the site's log may end before the newest accounts.
         let mut commits = self.site.watch();
         while !self.is_in_own_log().await {
-            door::within(AGAIN, commits.changed()).await;
+            door::within(RETRY_PAUSE, commits.changed()).await;
         }
         let data = self.data.clone();
         let file_users = background::unblock(move || accounts::saved_file_users(&data)).await;
@@ -204,7 +204,7 @@ fn hash(value: impl Hash) -> u64 {
 
 /// The settings for opening the old log beside the live one. They use little memory, and drop
 /// nothing because of size limits.
-fn beside(own: &SiteConfig) -> SiteConfig {
+fn old_log_config(own: &SiteConfig) -> SiteConfig {
     const MIB: usize = 1 << 20;
     SiteConfig {
         store: StoreConfig {
@@ -320,7 +320,7 @@ impl Backfill {
                 Err(TopicError::Refused(refused)) if refused.is_retriable() => {}
                 Err(error) => return Err(Failure::io(format!("topic {}: {error}", topic.name))),
             }
-            smol::Timer::after(AGAIN).await;
+            smol::Timer::after(RETRY_PAUSE).await;
         }
     }
 

@@ -308,7 +308,7 @@ fn name_for(
     if let Some(replaced) = replaced {
         return Ok(replaced.to_owned());
     }
-    let host = like_a_name(&request.host);
+    let host = gateway_name_from(&request.host);
     let numbered = (2..).map(|number| format!("{host}-{number}"));
     let mut names = std::iter::once(host.clone()).chain(numbered);
     Ok(names.find(|name| is_free(name)).unwrap_or_default())
@@ -316,11 +316,11 @@ fn name_for(
 
 /// This machine's host name, converted to a valid gateway name.
 pub fn name_of_host() -> String {
-    like_a_name(&rustix::system::uname().nodename().to_string_lossy())
+    gateway_name_from(&rustix::system::uname().nodename().to_string_lossy())
 }
 
 /// Letters, digits and hyphens of the first part of a host's name.
-fn like_a_name(host: &str) -> String {
+fn gateway_name_from(host: &str) -> String {
     let first = host.split('.').next().unwrap_or_default().to_lowercase();
     let letters = first.chars().filter(|letter| is_letter(*letter));
     // Leave space for a numeric suffix.

@@ -60,7 +60,7 @@ impl Membership {
     }
 
     /// Resumes a join that a restart interrupted.
-    pub(super) async fn go_on_joining(&self) {
+    pub(super) async fn resume_join(&self) {
         let data = self.data.clone();
         let Some(plan) = background::unblock(move || Plan::left(&data)).await else {
             return;
@@ -128,7 +128,9 @@ impl Membership {
             new_store(&dir, &config).map_err(Failure::io)
         });
         let store_id = made.await?;
-        let welcome = self.knock_with_own_key(credential, order, store_id).await?;
+        let welcome = self
+            .request_join_with_own_key(credential, order, store_id)
+            .await?;
         self.may_move(&welcome, order)?;
         let welcomed = JoinStep::Welcome {
             site: welcome.site_name.clone(),
@@ -217,7 +219,7 @@ impl Membership {
 
     /// Sends the join request. If an invited gateway has another member's key, because its data
     /// folder is a copy, it generates a key of its own and joins as an additional member.
-    async fn knock_with_own_key(
+    async fn request_join_with_own_key(
         &self,
         credential: Credential<'_>,
         order: &JoinSite,
@@ -226,7 +228,7 @@ impl Membership {
         let key = self.identity().await?.key();
         let is_copy = self.exclusion() == Some(Exclusion::Copy);
         if !is_copy || self.member_with(key).is_none() {
-            let answer = self.knock(credential, order, store_id).await;
+            let answer = self.request_join(credential, order, store_id).await;
             if credential.secret().is_none() || !answer.as_ref().is_err_and(has_same_key) {
                 return answer;
             }
@@ -237,11 +239,11 @@ impl Membership {
         let made = background::unblock(move || Identity::make(&folder)).await;
         made.map_err(Failure::io)?;
         log::info!("this gateway had the key of another one, and has made its own");
-        self.knock(credential, order, store_id).await
+        self.request_join(credential, order, store_id).await
     }
 
     /// Sends the join request to the site.
-    async fn knock(
+    async fn request_join(
         &self,
         credential: Credential<'_>,
         order: &JoinSite,
@@ -274,8 +276,8 @@ impl Membership {
     ) -> Result<A, Failure> {
         let identity = self.identity().await?;
         let mut reasons = Vec::new();
-        for (address, member) in credential.doors(identity.key()) {
-            match knock_at(&address, member, credential.secret(), &identity, request).await {
+        for (address, member) in credential.endpoints(identity.key()) {
+            match request_at(&address, member, credential.secret(), &identity, request).await {
                 Ok(answer) => {
                     let refused = |why| {
                         let text = format!("the gateway at {address} says no: {why}");
@@ -401,7 +403,7 @@ enum Credential<'a> {
 
 impl Credential<'_> {
     /// Returns the addresses to try, each with the key expected there, if that is known.
-    fn doors(self, own: Key) -> Vec<(String, Option<Key>)> {
+    fn endpoints(self, own: Key) -> Vec<(String, Option<Key>)> {
         match self {
             Credential::Token(token) => token
                 .addresses
@@ -410,11 +412,11 @@ impl Credential<'_> {
                 .collect(),
             Credential::Member(members, _) => {
                 let others = members.list.values().filter(|one| one.key != own.0);
-                let doors = others.flat_map(|one| {
+                let endpoints = others.flat_map(|one| {
                     let addresses = one.addresses.iter();
                     addresses.map(|at| (at.clone(), Some(Key(one.key))))
                 });
-                doors.collect()
+                endpoints.collect()
             }
         }
     }
@@ -436,7 +438,7 @@ impl Credential<'_> {
 
 /// Sends a request to one address. The outer error means that no gateway answered, and the inner
 /// one is a refusal.
-async fn knock_at<A: DeserializeOwned>(
+async fn request_at<A: DeserializeOwned>(
     address: &str,
     member: Option<Key>,
     secret: Option<&Secret>,

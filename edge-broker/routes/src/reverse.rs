@@ -47,7 +47,7 @@ impl Routes {
         }
         let named = back.ways.iter();
         let named = named.map(|(route, reading)| back.mqtt_topic(route, reading, None));
-        back.by_name = the_one(named).flatten();
+        back.by_name = unanimous(named).flatten();
         back
     }
 
@@ -88,7 +88,7 @@ impl ReverseRoutes<'_> {
         }
         let key = key?;
         let ways = self.ways.iter();
-        the_one(ways.flat_map(|(route, named)| self.by_key(route, named, key)))
+        unanimous(ways.flat_map(|(route, named)| self.by_key(route, named, key)))
     }
 
     /// Returns an MQTT topic or filter that `may_write` refuses, and whose messages would have this
@@ -197,7 +197,7 @@ fn value<'v>(reading: &'v Reading, part: &Part) -> Option<&'v Bytes> {
 }
 
 /// Returns the first item if all items are equal.
-fn the_one<T: PartialEq>(mut all: impl Iterator<Item = T>) -> Option<T> {
+fn unanimous<T: PartialEq>(mut all: impl Iterator<Item = T>) -> Option<T> {
     let first = all.next()?;
     all.all(|other| other == first).then_some(first)
 }

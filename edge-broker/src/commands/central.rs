@@ -21,10 +21,10 @@ pub fn run(command: &CentralCommand) -> Result<ExitCode, Failure> {
 fn retry(common: &Common, topic: &str) -> Result<ExitCode, Failure> {
     let topic = topic.to_owned();
     let done: Retried = common.gateway()?.ask(path::RETRY, &Named { topic })?;
-    common.answer(&done, tried)
+    common.answer(&done, retry_text)
 }
 
-fn tried(done: &Retried) -> String {
+fn retry_text(done: &Retried) -> String {
     let what = match done.was_parked {
         true => "is tried again now; see edge-broker status",
         false => "is not parked, so there is nothing to try again; see edge-broker status",
@@ -76,9 +76,9 @@ mod tests {
             topic: "mqtt".into(),
             was_parked: true,
         };
-        assert!(tried(&done).contains("tried again now"));
+        assert!(retry_text(&done).contains("tried again now"));
         done.was_parked = false;
-        assert!(tried(&done).contains("not parked"));
+        assert!(retry_text(&done).contains("not parked"));
     }
 
     #[test]

@@ -81,7 +81,7 @@ fn join(args: &JoinArgs) -> Result<ExitCode, Failure> {
         return Err(Failure::new(Exit::NO_GATEWAY, text)
             .fix("it goes on with its next start; see edge-broker site status"));
     }
-    let report = brought(&gateway, member_again(&gateway)?)?;
+    let report = await_earlier_messages(&gateway, await_vote(&gateway)?)?;
     clients::advise_on_tls(&report, common);
     common.answer(&Site::of(&report), |_| member_of(&report))
 }
@@ -186,7 +186,7 @@ fn told(step: &JoinStep) -> String {
 }
 
 /// Waits until the restarted gateway is a voting member.
-fn member_again(gateway: &Gateway) -> Result<Report, Failure> {
+fn await_vote(gateway: &Gateway) -> Result<Report, Failure> {
     let until = Instant::now() + RESTART_MAX;
     let (mut caught_up, mut is_told) = (None, false);
     loop {
@@ -217,7 +217,7 @@ fn member_again(gateway: &Gateway) -> Result<Report, Failure> {
 
 /// Waits until the messages that the gateway stored before joining have been copied to the site's
 /// log.
-fn brought(gateway: &Gateway, mut report: Report) -> Result<Report, Failure> {
+fn await_earlier_messages(gateway: &Gateway, mut report: Report) -> Result<Report, Failure> {
     let mut told = Instant::now();
     while report.brings {
         if told.elapsed().as_secs() >= 5 {
@@ -365,9 +365,9 @@ fn state(one: &Member) -> String {
 /// Formats a member's lag. A small lag is hidden, because peers report their position only three
 /// times a second.
 fn behind(one: &Member) -> String {
-    const NEWS: u64 = 100;
+    const LAG_SHOWN_MIN: u64 = 100;
     match one.behind {
-        0..NEWS => "-".to_owned(),
+        0..LAG_SHOWN_MIN => "-".to_owned(),
         behind => show_count(behind),
     }
 }

@@ -52,7 +52,7 @@ pub fn run(args: &TailArgs) -> Result<ExitCode, Failure> {
         while let Some(line) = lines.next().await? {
             let printed = print_one(&line, &style, &mut out).map(|read| complete &= read);
             // Batch the writes while more lines are buffered, and flush as soon as there are none.
-            let flushed = if lines.more_is_here() {
+            let flushed = if lines.has_buffered_line() {
                 Ok(())
             } else {
                 out.flush()

@@ -24,7 +24,7 @@ const REQUEST_BYTES: usize = 1 << 20;
 /// The maximum number of items in one request.
 const REQUEST_COUNT_MAX: usize = 1000;
 /// The allowance for the JSON that surrounds the items of a request.
-const NAMES_BYTES: usize = 100;
+const ENVELOPE_BYTES: usize = 100;
 
 /// Imports everything that the gateway does not already have.
 pub fn run(args: &TakeOverArgs) -> Result<ExitCode, Failure> {
@@ -152,7 +152,7 @@ fn send<T: Serialize>(
     order: impl Fn(Vec<T>) -> TakeOver,
     name: impl Fn(&T) -> String,
 ) -> Result<Vec<(String, TakenOver)>, Failure> {
-    let fits = |thing: &T| json_bytes(thing) < MESSAGE_BODY_BYTES_MAX - NAMES_BYTES;
+    let fits = |thing: &T| json_bytes(thing) < MESSAGE_BODY_BYTES_MAX - ENVELOPE_BYTES;
     let (fitting, too_large): (Vec<T>, Vec<T>) = things.into_iter().partition(fits);
     let refused = |thing: &T| {
         let why = "it is larger than the gateway takes from a command";

@@ -127,7 +127,7 @@ impl Bridge<'_> {
             return;
         };
         if self.block.line("remote_username").is_none() {
-            return self.draft.spare(line, remarks::NO_USER);
+            return self.draft.report_needless(line, remarks::NO_USER);
         }
         let file = quoted(&path.to_string_lossy());
         self.keys.add("password_file", file, Some(line));

@@ -130,7 +130,7 @@ impl Draft {
     }
 
     /// Reports a line that the gateway does not need, with the reason.
-    pub fn spare(&mut self, line: &Line, why: &str) {
+    pub fn report_needless(&mut self, line: &Line, why: &str) {
         remark(&mut self.needless, line, why);
     }
 

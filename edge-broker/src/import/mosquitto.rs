@@ -168,7 +168,7 @@ fn take_limit(draft: &mut Draft, line: &Line, number: i64) {
         ("max_inflight_messages", 0) => draft.number("in_flight_max", i64::MAX, line),
         ("max_inflight_messages", _) if number <= in_flight => remark(draft, line),
         ("max_inflight_messages", _) => draft.number("in_flight_max", number, line),
-        (_, 0) => draft.spare(
+        (_, 0) => draft.report_needless(
             line,
             "This sets no limit, so the defaults of the gateway hold.",
         ),
@@ -238,7 +238,7 @@ fn take_log_type(draft: &mut Draft, line: &Line) {
         "warning" => 2,
         "notice" | "information" => 3,
         "debug" | "all" => 4,
-        _ => return draft.spare(line, "This is among the lines of the level debug."),
+        _ => return draft.report_needless(line, "This is among the lines of the level debug."),
     };
     let log = draft.section("log");
     let known = log.get("level");
@@ -260,7 +260,7 @@ fn remark(draft: &mut Draft, line: &Line) {
         return draft.report_unsupported(line, &remedy);
     }
     if let Some((_, why)) = NEEDLESS.iter().find(|(name, _)| names(name, &line.key)) {
-        return draft.spare(line, why);
+        return draft.report_needless(line, why);
     }
     match MISSING.iter().find(|missing| names(missing.key, &line.key)) {
         Some(missing) if missing.is_same(line) => {}

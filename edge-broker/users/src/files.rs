@@ -125,7 +125,7 @@ impl Files {
 
     /// Prepares to replace `before`. A file that is unusable now inherits its contents from
     /// `before`.
-    pub(super) fn succeed(&mut self, before: &Files) {
+    pub(super) fn inherit_from(&mut self, before: &Files) {
         for file in &mut self.passwords {
             file.inherit(find(&before.passwords, &file.path));
         }

@@ -171,7 +171,7 @@ impl Users {
     /// Switches to new files, and to the keys of `[mqtt]` that say how they are applied.
     pub fn commit(&self, PreparedUsers(mut new): PreparedUsers) {
         let mut files = lock(&self.files);
-        new.succeed(&files);
+        new.inherit_from(&files);
         new.publish(&self.accounts);
         let are_silent = new.mqtt.not_permitted == NotPermitted::Ignore;
         self.accounts.set_silent(are_silent);

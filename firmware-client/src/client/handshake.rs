@@ -64,7 +64,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         // Time the round trip from the first HELLO, even if the response is to a retransmission. An
         // overestimate is safe, but an underestimate is not.
         self.timers.timed.get_or_insert((0, self.now()));
-        self.be_patient();
+        self.restart_retry_timer();
         self.timers.repeats = self.timers.repeats.saturating_add(1);
     }
 
@@ -134,7 +134,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             self.rewind(self.marks.base);
             self.marks.early_from = self.marks.base;
             self.write_proof(out);
-            self.be_patient();
+            self.restart_retry_timer();
             self.timers.repeats += 1;
         }
         self.fill_messages(out);
@@ -185,11 +185,11 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.timers.repeats = 0;
         self.timers.opened_at = self.now();
         self.timers.command_at = self.now();
-        self.timers.news_at = self.now();
+        self.timers.pong_at = self.now();
         self.timers.ping_at = self.now();
         self.note_time(welcome.time_ms);
         self.go_on_from(welcome.next as Number);
-        self.be_patient();
+        self.restart_retry_timer();
         self.is_known = true;
         self.retained = self.retained.and(Some(RetainedRequest::Rest));
         self.outbox.note_known();

@@ -97,7 +97,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             }
         }
         self.timers.repeats = 0;
-        self.be_patient();
+        self.restart_retry_timer();
     }
 
     /// Removes a message that has reached its final level from the outbox, and reports that.
@@ -139,7 +139,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     }
 
     fn handle_pong(&mut self, pong: &Pong) {
-        self.timers.news_at = self.now();
+        self.timers.pong_at = self.now();
         self.note_time(pong.time_ms);
         let central = pong.central.min(self.marks.sent_to.into()) as Number;
         self.release_below(central, pong.level, true);

@@ -59,7 +59,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             self.timers.silent += 1;
             self.marks.cursor = self.marks.base;
             self.skipping_to = None;
-            self.be_patient();
+            self.restart_retry_timer();
         }
         if self.timers.silent > REPEATS_MAX || self.until_lost() == 0 {
             note!("session {}: the gateway is silent", self.attempts);
@@ -130,7 +130,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
                 let len = self.link.finish(frame, true);
                 if out.end(len) {
                     self.skipping_to = Some(entry.number);
-                    self.be_patient();
+                    self.restart_retry_timer();
                 }
                 return;
             }
@@ -210,7 +210,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             self.timers.timed.get_or_insert((number, self.now()));
         }
         if self.is_open() {
-            self.be_patient();
+            self.restart_retry_timer();
         }
     }
 

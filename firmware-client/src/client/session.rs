@@ -102,7 +102,7 @@ pub(super) struct Timers {
     /// When the last packet from the gateway arrived.
     pub(super) heard_at: Moment,
     /// When the last WELCOME or PONG arrived.
-    pub(super) news_at: Moment,
+    pub(super) pong_at: Moment,
     pub(super) ping_at: Moment,
     /// The last number that WANT caused to be retransmitted, and when.
     pub(super) wanted: (Number, Moment),
@@ -185,7 +185,7 @@ impl Timers {
         opened_at: 0,
         command_at: 0,
         heard_at: 0,
-        news_at: 0,
+        pong_at: 0,
         ping_at: 0,
         wanted: (0, 0),
     };
@@ -300,7 +300,7 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
     }
 
     /// Restarts the retransmission timer. The timeout is four round trips, doubled for each retry.
-    pub(super) fn be_patient(&mut self) {
+    pub(super) fn restart_retry_timer(&mut self) {
         let is_hello = self.stage == Stage::Hello;
         let least = if is_hello {
             HELLO_MS_MIN
@@ -381,7 +381,7 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
     pub(super) fn until_ping(&mut self) -> u32 {
         let is_waiting = self.lowest(0) < self.marks.base || self.marks.stored != 0;
         let since = self.since(if is_waiting {
-            self.timers.news_at
+            self.timers.pong_at
         } else {
             self.timers.heard_at
         });

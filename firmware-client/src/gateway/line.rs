@@ -145,7 +145,7 @@ impl Line {
             let Some(slot) = self.devices.get_mut(at) else {
                 return;
             };
-            let is_over = slot.session.take_over();
+            let is_over = slot.session.take_turn_ended();
             if !is_over && now_ms < end {
                 return;
             }
@@ -169,7 +169,7 @@ impl Line {
                 slot.skip -= 1;
                 continue;
             }
-            slot.session.take_over();
+            slot.session.take_turn_ended();
             slot.has_timed_out = false;
             slot.session.send_packet(&Down::Poll);
             let mut bytes = slot.session.take_bytes();

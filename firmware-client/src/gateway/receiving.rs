@@ -57,7 +57,7 @@ impl Session {
             Opened::Packet(from, to) => (from, to),
             Opened::Foreign => return,
             Opened::Damaged if self.open.is_none() && self.attempt.is_none() => {
-                self.hear(|| format!("a frame of no session, length {}", frame.len()));
+                self.trace_received(|| format!("a frame of no session, length {}", frame.len()));
                 return self.ask_who();
             }
             Opened::Damaged => return self.note_damaged(frame.len()),
@@ -66,17 +66,17 @@ impl Session {
             return self.note_damaged(frame.len());
         };
         self.counters.frames += 1;
-        self.hear(|| format!("{packet:?}"));
+        self.trace_received(|| format!("{packet:?}"));
         self.handle(&packet, is_new);
     }
 
     fn note_damaged(&mut self, len: usize) {
         self.counters.damaged += 1;
-        self.hear(|| format!("a damaged frame, length {len}"));
+        self.trace_received(|| format!("a damaged frame, length {len}"));
     }
 
     /// Emits a trace of received data, if `watch` is on.
-    fn hear(&mut self, text: impl FnOnce() -> String) {
+    fn trace_received(&mut self, text: impl FnOnce() -> String) {
         if self.is_watched {
             self.outputs.push_back(Output::Heard(text()));
         }

@@ -350,7 +350,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     /// capacity, or when the outbox becomes empty with `owes_meta` set. The arguments are the
     /// previous values.
     fn store_progress(&mut self, first: u32, tail: u32) {
-        let step = Self::most() / 8;
+        let step = Self::messages_max() / 8;
         let is_much =
             first / step != self.first / step || Self::sector(tail) != Self::sector(self.tail);
         let is_empty = self.first == self.next;
@@ -496,18 +496,21 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         if read.is_some() && is_erased {
             self.end = end;
         }
-        self.first = self.first.max(self.next.saturating_sub(Self::most()));
+        self.first = self
+            .first
+            .max(self.next.saturating_sub(Self::messages_max()));
         self.tail = oldest;
         self.move_tail();
     }
 
     /// The maximum number of messages in the outbox.
-    fn most() -> u32 {
+    fn messages_max() -> u32 {
         WORDS as u32 * 32
     }
 
     fn freed_word(&mut self, number: u32) -> Option<&mut u32> {
-        self.freed.get_mut((number % Self::most() / 32) as usize)
+        self.freed
+            .get_mut((number % Self::messages_max() / 32) as usize)
     }
 
     fn is_freed(&mut self, number: u32) -> bool {
@@ -568,7 +571,7 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
 
     fn push(&mut self, entry: Entry, pieces: &[&[u8]]) -> Result<(), Full> {
         let len = pieces.iter().map(|piece| piece.len()).sum();
-        if self.next - self.first >= Self::most() {
+        if self.next - self.first >= Self::messages_max() {
             return Err(Full);
         }
         // Reserve one sector for META records.
@@ -620,7 +623,7 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
         }
         let (first, tail) = (self.first, self.tail);
         self.move_tail();
-        for number in first..self.first.min(first + Self::most()) {
+        for number in first..self.first.min(first + Self::messages_max()) {
             if let Some(word) = self.freed_word(number) {
                 *word &= !(1 << (number & 31));
             }

@@ -50,15 +50,17 @@ async fn try_to_store(shared: &Shared, messages: Vec<Publish>) -> Vec<Publish> {
         .into_iter()
         .zip(outcomes)
         .map(|(publish, outcome)| {
-            let tried =
-                outcome.map_or_else(|error| judge(shared, &publish, &error), |()| Tried::Stored);
+            let tried = outcome.map_or_else(
+                |error| classify_refusal(shared, &publish, &error),
+                |()| Tried::Stored,
+            );
             (publish, tried)
         });
     to_repeat(tried)
 }
 
 /// Decides what becomes of a refused message, and counts it if it is lost.
-fn judge(shared: &Shared, publish: &Publish, error: &TopicError) -> Tried {
+fn classify_refusal(shared: &Shared, publish: &Publish, error: &TopicError) -> Tried {
     let cause = match error {
         TopicError::Refused(why) if why.is_retriable() && publish.qos != QoS::AtMostOnce => {
             shared.warn("held", || format!("messages from the broker wait: {error}"));

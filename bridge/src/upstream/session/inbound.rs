@@ -158,7 +158,7 @@ impl Session {
 
     /// Records that the broker has received a message. If it is retained, it may have crossed one
     /// from the broker in transit.
-    pub(super) fn note_retained_there(&mut self, message: &Outgoing) {
+    pub(super) fn note_retained_at_broker(&mut self, message: &Outgoing) {
         let mapping = &self.settings.mapping;
         let Some(retention) = &message.retention else {
             return;

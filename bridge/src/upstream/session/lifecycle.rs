@@ -293,8 +293,8 @@ impl Session {
             "uplink {}: the connection ends: {end:?}",
             self.settings.label.name()
         );
-        let is_polite = matches!(end, End::Planned | End::Ignored);
-        self.close_socket(is_polite.then_some(&mut connection));
+        let is_graceful = matches!(end, End::Planned | End::Ignored);
+        self.close_socket(is_graceful.then_some(&mut connection));
         let is_taken_over = matches!(end, End::Dismissed(Loss::TakenOver, _));
         if matches!(phase, Phase::Connecting | Phase::Subscribing) && !is_taken_over {
             return self.fail_setup(&connection, &end, now);
@@ -348,18 +348,18 @@ impl Session {
         }
     }
 
-    fn close(&mut self, is_polite: bool) {
-        let mut connection = self.connection.take().filter(|_| is_polite);
+    fn close(&mut self, is_graceful: bool) {
+        let mut connection = self.connection.take().filter(|_| is_graceful);
         self.close_socket(connection.as_mut());
     }
 
     /// Asks the driver to close the socket. A graceful DISCONNECT cancels the will, so in that case
     /// the offline state message is published first.
-    fn close_socket(&mut self, politely: Option<&mut Connection>) {
+    fn close_socket(&mut self, graceful: Option<&mut Connection>) {
         self.inbox.handle_end();
         self.newest.clearings.pinged = 0;
         let mut last = Bytes::new();
-        if let Some(connection) = politely {
+        if let Some(connection) = graceful {
             let (state, retain) = (self.settings.remote_state(false), connection.granted.retain);
             if let Some(state) = state.filter(|_| connection.phase != Phase::Connecting) {
                 connection.publish(

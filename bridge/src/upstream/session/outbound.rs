@@ -205,7 +205,7 @@ impl Session {
 
     pub(super) fn settle(&mut self, message: Outgoing, outcome: Outcome, now: Ms) {
         if matches!(outcome, Outcome::Acknowledged | Outcome::Written) {
-            self.note_retained_there(&message);
+            self.note_retained_at_broker(&message);
         }
         match (message.source, outcome) {
             (Some(source), outcome) => self.outbox.settle(source, &message, outcome),

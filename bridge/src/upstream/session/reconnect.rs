@@ -15,7 +15,7 @@ const CLOSES_MAX: u32 = 5;
 /// ones.
 const GUESSES_MIN: u8 = 3;
 /// Replaces `GUESSES_MIN` if the broker has spoken a better dialect before.
-const GUESSES_MIN_AGAINST_EXPERIENCE: u8 = 10;
+const GUESSES_MIN_FOR_DOWNGRADE: u8 = 10;
 /// After a connection of this age, the first address is preferred again.
 const LONG_MS: Ms = 60_000;
 /// The longest pause for a busy broker during its first `BRIEF_COMPLAINTS_MAX` consecutive busy
@@ -104,7 +104,7 @@ impl Reconnect {
     pub(super) fn confirm_dialect(&mut self, now: Ms) -> bool {
         let needed = match self.spoken[self.address] {
             None => GUESSES_MIN,
-            Some(better) if better < self.dialect => GUESSES_MIN_AGAINST_EXPERIENCE,
+            Some(better) if better < self.dialect => GUESSES_MIN_FOR_DOWNGRADE,
             Some(_) => 1,
         };
         self.guesses += 1;

@@ -72,7 +72,7 @@ struct Held {
     reason: String,
 }
 
-fn about(message: &Outgoing, reason: &str) -> String {
+fn with_topic(message: &Outgoing, reason: &str) -> String {
     format!("{reason} (MQTT topic {})", name(&message.publish.topic))
 }
 
@@ -133,8 +133,8 @@ impl Topic {
                 }
                 message.suspicion.is_probe = true;
             }
-            let is_it = |it: &mut (_, _)| it.0 == (number, message.offset);
-            if let Some((_, suspicion)) = self.suspect.take_if(is_it) {
+            let is_suspect = |it: &mut (_, _)| it.0 == (number, message.offset);
+            if let Some((_, suspicion)) = self.suspect.take_if(is_suspect) {
                 message.suspicion = suspicion;
             }
             message.suspicion.is_skipped = message.offset < partition.skip_before;
@@ -188,7 +188,7 @@ impl Topic {
             }
             (Outcome::Denied(reason), None) if offset >= partition.overtaken_before => {
                 self.denials += 1;
-                self.refusal = Some(about(message, &reason));
+                self.refusal = Some(with_topic(message, &reason));
                 self.held.push(Held {
                     partition: number,
                     offset,
@@ -210,7 +210,7 @@ impl Topic {
                 let (_, suspicion) = self.suspect.insert(((number, offset), message.suspicion));
                 suspicion.hold(cause);
                 search.handle_failure(message);
-                self.refusal = Some(about(message, &reason));
+                self.refusal = Some(with_topic(message, &reason));
             }
         }
         true

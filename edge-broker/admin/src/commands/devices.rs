@@ -16,7 +16,7 @@ const NAME_BYTES_MAX: usize = 32;
 pub async fn add(app: &App, wanted: AddDevice) -> Result<DeviceInfo, Refused> {
     check_name(&wanted.name)?;
     let (name, registry) = (&wanted.name, app.devices.registry());
-    if registry.get(name).await.map_err(unread)?.is_some() {
+    if registry.get(name).await.map_err(registry_error)?.is_some() {
         let text = format!("this device already exists: {name}");
         let fix = format!("for a new key, first: edge-broker device revoke {name}");
         return Err(Refused::conflict(text).fix(fix));
@@ -56,7 +56,7 @@ fn device_of(wanted: &AddDevice) -> Result<Device, Refused> {
 
 /// All devices by name, each with its last contact.
 pub async fn list(app: &App) -> Result<Vec<DeviceInfo>, Refused> {
-    let devices = app.devices.registry().all().await.map_err(unread)?;
+    let devices = app.devices.registry().all().await.map_err(registry_error)?;
     let now_ms = door::wall_ms();
     let info = |(name, device): (&String, &Arc<Device>)| match app.devices.seen(name) {
         Some(seen) => DeviceInfo {
@@ -73,7 +73,12 @@ pub async fn list(app: &App) -> Result<Vec<DeviceInfo>, Refused> {
 /// Revokes a device, and closes its connection.
 pub async fn revoke(app: &App, named: ByName) -> Result<ByName, Refused> {
     let registry = app.devices.registry();
-    if registry.get(&named.name).await.map_err(unread)?.is_none() {
+    if registry
+        .get(&named.name)
+        .await
+        .map_err(registry_error)?
+        .is_none()
+    {
         let text = format!("no such device: {}", named.name);
         return Err(Refused::not_found(text).fix("edge-broker device list"));
     }
@@ -102,7 +107,7 @@ fn check_name(name: &str) -> Result<(), Refused> {
     Err(Refused::bad_request(text))
 }
 
-fn unread(error: impl std::fmt::Display) -> Refused {
+fn registry_error(error: impl std::fmt::Display) -> Refused {
     let text = format!("the list of devices cannot be read: {error}");
     Refused::unavailable(text).fix("try again in a moment")
 }

@@ -34,7 +34,7 @@ pub async fn add(app: &App, mut wanted: AddUser) -> Result<UserInfo, Refused> {
     let quota = take_quota(&mut wanted.change)?;
     check_name("user", &wanted.name)?;
     let name = &wanted.name;
-    let before = app.users.users.get(name).await.map_err(unread)?;
+    let before = app.users.users.get(name).await.map_err(registry_error)?;
     if before.is_some_and(|user| !user.is_tombstone()) {
         let text = format!("this user already exists: {name}");
         return Err(Refused::conflict(text)
@@ -52,7 +52,7 @@ pub async fn add(app: &App, mut wanted: AddUser) -> Result<UserInfo, Refused> {
     };
     apply(app, wanted.change, &mut user).await?;
     let had_passwords = app.users.accounts.tables().has_passwords();
-    let added = let_in(app, name, user, wanted.password, quota).await?;
+    let added = store_with_password(app, name, user, wanted.password, quota).await?;
     Ok(UserInfo {
         is_first: !had_passwords && added.has_password,
         ..added
@@ -60,7 +60,7 @@ pub async fn add(app: &App, mut wanted: AddUser) -> Result<UserInfo, Refused> {
 }
 
 /// Stores a user with a new password. The result includes an example of how to connect.
-async fn let_in(
+async fn store_with_password(
     app: &App,
     name: &str,
     user: User,
@@ -79,7 +79,7 @@ async fn let_in(
 /// Lists all users by name, including those from password files. A user added by command hides file
 /// users of the same name.
 pub async fn list(app: &App) -> Result<Vec<UserInfo>, Refused> {
-    let users = app.users.users.all().await.map_err(unread)?;
+    let users = app.users.users.all().await.map_err(registry_error)?;
     catch_up(app).await;
     let of_files = app.users.of_files().into_iter();
     let of_files = of_files.filter(|one| !users.contains_key(&one.name));
@@ -102,7 +102,7 @@ pub async fn set(app: &App, mut wanted: SetUser) -> Result<UserInfo, Refused> {
         .users
         .get(&wanted.name)
         .await
-        .map_err(unread)?
+        .map_err(registry_error)?
         .is_some();
     let of_file = app
         .users
@@ -151,7 +151,13 @@ async fn remove_quota(app: &App, holder: Holder<'_>) -> Result<(), Refused> {
 /// Copies the deny rules of the group `default` to a user that is leaving it. Otherwise, giving the
 /// user a narrower filter could grant access to topics that were denied before.
 async fn keep_default_denials(app: &App, rules: &mut Rules) -> Result<(), Refused> {
-    let Some(default) = app.users.groups.get(DEFAULT).await.map_err(unread)? else {
+    let Some(default) = app
+        .users
+        .groups
+        .get(DEFAULT)
+        .await
+        .map_err(registry_error)?
+    else {
         return Ok(());
     };
     let lists = [
@@ -168,7 +174,7 @@ async fn keep_default_denials(app: &App, rules: &mut Rules) -> Result<(), Refuse
 /// Gives a user a new password, and disconnects the clients that logged in with the old one.
 pub async fn password(app: &App, wanted: NewPassword) -> Result<UserInfo, Refused> {
     let user = known(app, &wanted.name).await?;
-    let_in(app, &wanted.name, user, wanted.password, Vec::new()).await
+    store_with_password(app, &wanted.name, user, wanted.password, Vec::new()).await
 }
 
 /// Removes a user and closes its connections. The name stays blocked until it is added again.
@@ -181,7 +187,7 @@ pub async fn remove(app: &App, named: ByName) -> Result<ByName, Refused> {
 
 /// All groups by name.
 pub async fn groups(app: &App) -> Result<Vec<GroupInfo>, Refused> {
-    let groups = app.users.groups.all().await.map_err(unread)?;
+    let groups = app.users.groups.all().await.map_err(registry_error)?;
     catch_up(app).await;
     let mut all = Vec::new();
     for (name, group) in groups.iter() {
@@ -212,7 +218,12 @@ pub async fn set_group(app: &App, mut wanted: SetGroup) -> Result<GroupInfo, Ref
     check_name("group", &wanted.name)?;
     let quota = take_quota(&mut wanted.change)?;
     let holder = Holder::Group(&wanted.name);
-    let group = app.users.groups.get(&wanted.name).await.map_err(unread)?;
+    let group = app
+        .users
+        .groups
+        .get(&wanted.name)
+        .await
+        .map_err(registry_error)?;
     // The built-in groups allow every topic until an entry is stored for them, and an empty entry
     // allows nothing. So a change of only the quota must not store one.
     let is_built_in = [ANONYMOUS, DEFAULT].contains(&wanted.name.as_str());
@@ -234,9 +245,9 @@ pub async fn set_group(app: &App, mut wanted: SetGroup) -> Result<GroupInfo, Ref
 /// Removes a group and the rights that it grants. If removing it would give anyone more rights, the
 /// group stays but allows nothing.
 pub async fn remove_group(app: &App, named: ByName) -> Result<GroupInfo, Refused> {
-    let groups = app.users.groups.all().await.map_err(unread)?;
+    let groups = app.users.groups.all().await.map_err(registry_error)?;
     let group = groups.get(&named.name).map(|group| &**group);
-    app.users.refresh().await.map_err(unread)?;
+    app.users.refresh().await.map_err(registry_error)?;
     if group.is_none() && !has_quota(app, &named.name) {
         return Err(unknown("group", &named.name, groups.keys()));
     }
@@ -254,7 +265,7 @@ pub async fn remove_group(app: &App, named: ByName) -> Result<GroupInfo, Refused
 
 /// Describes a group. `group` is `None` if the group has only a quota.
 async fn about_group(app: &App, name: &str, group: Option<&Group>) -> Result<GroupInfo, Refused> {
-    let users = app.users.users.all().await.map_err(unread)?;
+    let users = app.users.users.all().await.map_err(registry_error)?;
     let members = users.iter().filter(|(_, user)| is_in(user, name));
     let Group { client_ids, rules } = group.cloned().unwrap_or_default();
     Ok(GroupInfo {
@@ -274,7 +285,7 @@ fn is_in(user: &User, group: &str) -> bool {
 /// Looks up a user that was added by command. Fails for a user from a password file, which must be
 /// edited in that file.
 async fn known(app: &App, name: &str) -> Result<User, Refused> {
-    let users = app.users.users.all().await.map_err(unread)?;
+    let users = app.users.users.all().await.map_err(registry_error)?;
     let added = users.iter().filter(|(_, user)| !user.is_tombstone());
     let unknown = || unknown("user", name, added.map(|(name, _)| name));
     match users.get(name) {
@@ -302,7 +313,7 @@ fn unknown<'a>(what: &str, name: &str, known: impl Iterator<Item = &'a String>) 
 
 async fn apply(app: &App, change: Change, user: &mut User) -> Result<(), Refused> {
     if let Some(groups) = &change.groups {
-        let known = app.users.groups.all().await.map_err(unread)?;
+        let known = app.users.groups.all().await.map_err(registry_error)?;
         let is_known = |name: &&String| known.contains_key(*name) || name.as_str() == DEFAULT;
         if let Some(name) = groups.iter().find(|name| !is_known(name)) {
             return Err(unknown("group", name, known.keys()).fix(format!(
@@ -355,11 +366,12 @@ async fn with_password(
     }
     let salts = [random()?, random()?];
     // An older gateway of the site could not read a user with the keys for SHA-512.
-    let is_read = |state: &edge_site::state::State| state.level >= edge_site::Level::SIXTH;
-    let is_read = app.site.members().list.len() < 2 || app.site.ask(is_read).await == Ok(true);
+    let supports_sha512 = |state: &edge_site::state::State| state.level >= edge_site::Level::SIXTH;
+    let supports_sha512 =
+        app.site.members().list.len() < 2 || app.site.ask(supports_sha512).await == Ok(true);
     let set = move || {
         let is_set = user.set_password(&text, is_drawn, salts);
-        user.scram_sha512.take_if(|_| !is_read);
+        user.scram_sha512.take_if(|_| !supports_sha512);
         is_set.then(|| (user, is_drawn.then_some(text)))
     };
     background::unblock(set).await.ok_or_else(|| {
@@ -381,7 +393,7 @@ async fn store(app: &App, name: &str, user: &User) -> Result<(), Refused> {
 /// command returns.
 async fn settle(app: &App, stored: Result<(), TopicError>) -> Result<(), Refused> {
     stored.map_err(|error| refuse_topic(app, error))?;
-    app.users.refresh().await.map_err(unread)
+    app.users.refresh().await.map_err(registry_error)
 }
 
 fn info(app: &App, name: &str, user: &User) -> UserInfo {
@@ -449,7 +461,7 @@ fn check_name(what: &str, name: &str) -> Result<(), Refused> {
     Err(Refused::bad_request(text))
 }
 
-fn unread(error: impl std::fmt::Display) -> Refused {
+fn registry_error(error: impl std::fmt::Display) -> Refused {
     let text = format!("the list of users cannot be read: {error}");
     Refused::unavailable(text).fix("try again in a moment")
 }

@@ -99,8 +99,8 @@ fn disk(at: &Snapshot<'_>, up_s: u64) -> Disk {
     let (bytes, free_bytes) = machine::filesystem(&facts.data).unwrap_or_default();
     let storage = &site.storage;
     let quota_left = storage.bytes_max.saturating_sub(storage.bytes_kept);
-    let may_go = storage.bytes_used.saturating_sub(storage.bytes_kept);
-    let disk_left = free_bytes.saturating_sub(storage.free_bytes_min) + may_go;
+    let reclaimable = storage.bytes_used.saturating_sub(storage.bytes_kept);
+    let disk_left = free_bytes.saturating_sub(storage.free_bytes_min) + reclaimable;
     let per_day = (site.wear.gb_per_day * 1e9) as u64;
     Disk {
         free_bytes,

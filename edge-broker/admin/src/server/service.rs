@@ -101,8 +101,8 @@ async fn enter(
     };
     match (app, name.as_str()) {
         (Some(app), name) => route(state, app, (door, name), request).await,
-        (None, "/health") => Ok(lamp(Ok(()))),
-        (None, "/ready") => Ok(lamp(Err(gate.why()))),
+        (None, "/health") => Ok(probe_response(Ok(()))),
+        (None, "/ready") => Ok(probe_response(Err(gate.why()))),
         (None, path::STATUS) => Ok(json(StatusCode::OK, &gate.report())),
         (None, _) => Err(Refused::unavailable(gate.why()).fix("ask again in a moment")),
     }
@@ -130,8 +130,8 @@ async fn route(
     }
     let board = &state.dashboard;
     match (door, name) {
-        (_, "/health") => Ok(lamp(health(app).await)),
-        (_, "/ready") => Ok(lamp(app.ready().await)),
+        (_, "/health") => Ok(probe_response(health(app).await)),
+        (_, "/ready") => Ok(probe_response(app.ready().await)),
         (_, "/metrics") => Ok(metrics(app).await),
         (_, path::STATUS) => {
             let report = app.report().await;
@@ -194,7 +194,7 @@ async fn health(app: &App) -> Result<(), String> {
 }
 
 /// The response for `/health` and `/ready`: status 200 with `ok`, or status 503 with the reason.
-fn lamp(state: Result<(), String>) -> Response<Body> {
+fn probe_response(state: Result<(), String>) -> Response<Body> {
     let (status, text) = match state {
         Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),

@@ -38,7 +38,7 @@ impl Damage {
     }
 
     /// Whether it is too early to retry.
-    pub(super) fn is_left_alone(&self) -> bool {
+    pub(super) fn is_backing_off(&self) -> bool {
         Instant::now() < self.retry_at
     }
 }

@@ -85,7 +85,7 @@ pub struct Mailbox {
     /// The last frame in which commands may be skipped.
     skips_to: u64,
     /// Wakes the device's connection when a command arrives.
-    pub bell: (Sender<()>, Receiver<()>),
+    pub wakeup: (Sender<()>, Receiver<()>),
 }
 
 impl Mailboxes {
@@ -140,7 +140,7 @@ impl Mailboxes {
             is_ahead: before.as_ref().is_some_and(|before| before.is_ahead),
             skips_to: before.as_ref().map_or(0, |before| before.skips_to),
             skips: before.map_or(0, |before| before.skips),
-            bell: bounded(1),
+            wakeup: bounded(1),
         };
         self.by_id.insert(self.next_id, one);
         self.ids.insert(name.to_owned(), self.next_id);
@@ -297,7 +297,7 @@ impl Mailbox {
         }
         let payload = message.payload.to_vec();
         // If the channel is full, a signal is already pending.
-        let _ = self.bell.0.try_send(());
+        let _ = self.wakeup.0.try_send(());
         let is_owed = always && self.waiting.is_empty();
         let bytes = held.bytes() + held_bytes(message.topic, &payload);
         if !is_owed && (self.waiting.len() >= WAITING_MAX || bytes > BYTES_MAX) {

@@ -107,7 +107,7 @@ impl Challenge {
         if !known.proves(messages.as_bytes(), &proof) {
             return Err(Why::WrongPassword);
         }
-        accounts.slow.was_no_guess(login.address);
+        accounts.slow.refund_guess(login.address);
         if tables.is_locked(&self.user) {
             return Err(Why::Locked);
         }

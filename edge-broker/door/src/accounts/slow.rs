@@ -105,7 +105,7 @@ impl Slow {
     }
 
     /// Refunds a login attempt to an address, because its password was correct.
-    pub(super) fn was_no_guess(&self, address: Option<IpAddr>) {
+    pub(super) fn refund_guess(&self, address: Option<IpAddr>) {
         if let Some(address) = address {
             self.memory.notes().guesses.give_back(address);
         }

@@ -19,7 +19,7 @@ pub enum Verdict {
         left_out: u64,
     },
     /// Suppress the line, because it was logged recently.
-    LeaveOut,
+    Suppress,
 }
 
 /// Records when each message was last logged, and how often it has been suppressed since.
@@ -39,14 +39,14 @@ impl Repeats {
     }
 
     /// Records an occurrence of a message at `now`, and decides whether to log it.
-    pub fn meet(&mut self, target: &str, message: &str, now: Duration) -> Verdict {
+    pub fn observe(&mut self, target: &str, message: &str, now: Duration) -> Verdict {
         let mut hasher = DefaultHasher::new();
         (target, message).hash(&mut hasher);
         let id = hasher.finish();
         if let Some((logged, left_out)) = self.logged.get_mut(&id) {
             if now.saturating_sub(*logged) < self.interval {
                 *left_out += 1;
-                return Verdict::LeaveOut;
+                return Verdict::Suppress;
             }
             let verdict = Verdict::Emit {
                 left_out: *left_out,

@@ -116,22 +116,22 @@ fn json_is_one_object_per_line() {
 #[test]
 fn the_same_warning_is_said_once_an_interval() {
     let mut repeats = Repeats::new(Duration::from_secs(60));
-    let mut meet = |message, at_s| repeats.meet("bridge", message, Duration::from_secs(at_s));
-    assert_eq!(meet("a", 0), Verdict::Emit { left_out: 0 });
-    assert_eq!(meet("a", 1), Verdict::LeaveOut);
-    assert_eq!(meet("b", 1), Verdict::Emit { left_out: 0 });
-    assert_eq!(meet("a", 59), Verdict::LeaveOut);
-    assert_eq!(meet("a", 60), Verdict::Emit { left_out: 2 });
+    let mut observe = |message, at_s| repeats.observe("bridge", message, Duration::from_secs(at_s));
+    assert_eq!(observe("a", 0), Verdict::Emit { left_out: 0 });
+    assert_eq!(observe("a", 1), Verdict::Suppress);
+    assert_eq!(observe("b", 1), Verdict::Emit { left_out: 0 });
+    assert_eq!(observe("a", 59), Verdict::Suppress);
+    assert_eq!(observe("a", 60), Verdict::Emit { left_out: 2 });
 }
 
 #[test]
 fn many_different_warnings_stay_within_memory() {
     let mut repeats = Repeats::new(Duration::from_secs(60));
     for number in 0..5_000 {
-        repeats.meet("bridge", &number.to_string(), Duration::from_millis(number));
+        repeats.observe("bridge", &number.to_string(), Duration::from_millis(number));
     }
-    let last = repeats.meet("bridge", "4999", Duration::from_secs(5));
-    assert_eq!(last, Verdict::LeaveOut);
-    let forgotten = repeats.meet("bridge", "0", Duration::from_secs(5));
+    let last = repeats.observe("bridge", "4999", Duration::from_secs(5));
+    assert_eq!(last, Verdict::Suppress);
+    let forgotten = repeats.observe("bridge", "0", Duration::from_secs(5));
     assert_eq!(forgotten, Verdict::Emit { left_out: 0 });
 }

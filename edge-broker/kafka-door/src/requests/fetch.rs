@@ -205,7 +205,7 @@ fn refusal(code: ErrorCode) -> FetchResponse {
 
 fn resolved(client: &Client) -> Resolved {
     let wanted = client.consumer.session.wanted.as_slice();
-    let same_topic = |one: &Wanted<Key>, other: &Wanted<Key>| one.key.is_beside(&other.key);
+    let same_topic = |one: &Wanted<Key>, other: &Wanted<Key>| one.key.has_same_topic(&other.key);
     let resolved = wanted.chunk_by(same_topic).flat_map(|run| {
         let topic = match &run[0].key.name {
             Some(name) => client.topic(&text(name), Action::Read),
@@ -321,7 +321,7 @@ fn told(
         let key = &session.wanted[at].key;
         if !last
             .replace(key.clone())
-            .is_some_and(|last| last.is_beside(key))
+            .is_some_and(|last| last.has_same_topic(key))
         {
             responses.push(key.topic());
         }
@@ -347,7 +347,7 @@ impl Key {
     }
 
     /// Whether both keys belong to the same topic.
-    fn is_beside(&self, other: &Key) -> bool {
+    fn has_same_topic(&self, other: &Key) -> bool {
         (&self.name, self.id) == (&other.name, other.id)
     }
 

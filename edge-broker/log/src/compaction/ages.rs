@@ -56,7 +56,12 @@ impl Ages {
     }
 
     /// Whether a record is older than `min.compaction.lag.ms`.
-    pub fn may_go(&self, partition: TopicPartition, to: &CompactTo, view: &RecordView) -> bool {
+    pub fn is_removable(
+        &self,
+        partition: TopicPartition,
+        to: &CompactTo,
+        view: &RecordView,
+    ) -> bool {
         match self.offsets.get(&partition) {
             Some(offsets) => view.offset < offsets.records_below,
             None => view.timestamp_ms <= to.young_after_ms,
@@ -64,7 +69,12 @@ impl Ages {
     }
 
     /// Whether a tombstone is older than `delete.retention.ms`.
-    pub fn is_over(&self, partition: TopicPartition, to: &CompactTo, view: &RecordView) -> bool {
+    pub fn is_tombstone_expired(
+        &self,
+        partition: TopicPartition,
+        to: &CompactTo,
+        view: &RecordView,
+    ) -> bool {
         match self.offsets.get(&partition) {
             Some(offsets) => view.offset < offsets.tombstones_below,
             None => view.timestamp_ms < to.delete_before_ms,

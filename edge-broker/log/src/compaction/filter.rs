@@ -150,7 +150,8 @@ impl Filter {
         let mut dead = 0;
         for view in batch.decompress(DECOMPRESSED_BYTES_MAX)?.views() {
             let view = view?;
-            let newest = (view.key).and_then(|key| self.map.meet(partition, key, view.offset));
+            let newest =
+                (view.key).and_then(|key| self.map.get_noting_older(partition, key, view.offset));
             let is_dead = self.is_dead(partition, to, &view, newest);
             dead += u64::from(is_dead);
             if is_dead && !self.is_last() {
@@ -187,8 +188,8 @@ impl Filter {
         view: &RecordView<'_>,
         newest: Option<Newest>,
     ) -> bool {
-        let may_go = view.offset < to.below && self.ages.may_go(partition, to, view);
-        if view.key.is_none() || !may_go {
+        let is_removable = view.offset < to.below && self.ages.is_removable(partition, to, view);
+        if view.key.is_none() || !is_removable {
             return false;
         }
         let Some(newest) = newest else {
@@ -196,7 +197,7 @@ impl Filter {
             return !stays && self.dead.contains(partition, view.offset);
         };
         let expired = view.value.is_none()
-            && self.ages.is_over(partition, to, view)
+            && self.ages.is_tombstone_expired(partition, to, view)
             && !newest.has_older()
             && !self.tombstones_stay;
         newest.offset() > view.offset || newest.offset() == view.offset && expired

@@ -144,7 +144,12 @@ impl OffsetMap {
     }
 
     /// Like `get`, but also sets the key's `has_older` flag if `offset` is below its newest offset.
-    pub fn meet(&mut self, partition: TopicPartition, key: &[u8], offset: i64) -> Option<Newest> {
+    pub fn get_noting_older(
+        &mut self,
+        partition: TopicPartition,
+        key: &[u8],
+        offset: i64,
+    ) -> Option<Newest> {
         let hash = self.hash(partition, key);
         let newest = self.share.has(hash).then(|| self.newest.get_mut(&hash))??;
         newest.0 |= i64::from(offset < newest.offset());

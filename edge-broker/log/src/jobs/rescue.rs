@@ -60,10 +60,10 @@ fn copy_readable<D: Disk>(
         Err(DiskError::Damaged(_)) => Scanned::default(),
         scanned => scanned?,
     };
-    let mut is_back = scanned.has_values();
+    let mut is_readable = scanned.has_values();
     if known.is_none()
         && scanned.seen == Seen::Part
-        && !(is_back && shared.gives_up_reading(source.number))
+        && !(is_readable && shared.gives_up_reading(source.number))
     {
         // Values that were not found may only be unreadable, and nobody knows which they are.
         return Err(DiskError::Io("some of it cannot be read".into()));
@@ -82,7 +82,7 @@ fn copy_readable<D: Disk>(
                 None
             }
             found => {
-                is_back |= found.is_ok();
+                is_readable |= found.is_ok();
                 Some(found)
             }
         }
@@ -94,7 +94,7 @@ fn copy_readable<D: Disk>(
         &mut wanted(source, known, &scanned).into_iter().filter_map(read),
     )?;
     match failed {
-        Some(error) if !is_back => {
+        Some(error) if !is_readable => {
             shared.start_over_reading(source.number);
             Err(error)
         }

@@ -52,8 +52,8 @@ pub fn take_out<D: Disk>(
         imports.last_sequence = imports.last_sequence.max(last_sequence);
         let piece = pieces.remove(at);
         // If a later import begins before the end of this one, it has discarded this one.
-        let is_over = continues.is_some() || piece.last_index() >= next_from;
-        match is_over {
+        let is_abandoned = continues.is_some() || piece.last_index() >= next_from;
+        match is_abandoned {
             true => unwanted.remove(disk, number),
             false => {
                 next_from = next_from.min(piece.voids_from());

@@ -173,7 +173,7 @@ impl<D: Disk> Recovering<D> {
         };
         let mut store = Store::start(start, self.config);
         store.adopt_tail(self.tail, built.leftovers);
-        store.get_rid_later(&self.unwanted.to_remove, &self.unwanted.to_quarantine);
+        store.dispose_later(&self.unwanted.to_remove, &self.unwanted.to_quarantine);
         recovery.proven_index = store.proven_index();
         recovery.read_only = read_only;
         Ok((store, recovery))

@@ -41,18 +41,18 @@ impl<D: Disk> Recovering<D> {
             // After an unfinished import, new entries go to a new slice. That is how the next start
             // can see that the import was abandoned.
             let is_last = self.tail.is_empty() && self.imported.slices.is_empty();
-            let may_go_on = Some(at) == newest && is_last && !self.is_renewed();
-            self.take(&mut built, piece, may_go_on)?;
+            let may_resume = Some(at) == newest && is_last && !self.is_renewed();
+            self.take(&mut built, piece, may_resume)?;
         }
         Ok(built)
     }
 
-    /// Adds one slice to the log. `may_go_on` allows writing to continue in it.
+    /// Adds one slice to the log. `may_resume` allows writing to continue in it.
     fn take(
         &mut self,
         built: &mut Built<D>,
         piece: Piece,
-        may_go_on: bool,
+        may_resume: bool,
     ) -> Result<(), DiskError> {
         if piece.is_empty() {
             // The slice was created in advance, and may never have been synced.
@@ -75,7 +75,7 @@ impl<D: Disk> Recovering<D> {
                     quarantine: piece.damaged,
                 });
             }
-            Content::Scanned { .. } => return self.reopen(built, &piece, may_go_on, file_bytes),
+            Content::Scanned { .. } => return self.reopen(built, &piece, may_resume, file_bytes),
         }
         Ok(())
     }
@@ -86,7 +86,7 @@ impl<D: Disk> Recovering<D> {
         &mut self,
         built: &mut Built<D>,
         piece: &Piece,
-        may_go_on: bool,
+        may_resume: bool,
         file_bytes: u64,
     ) -> Result<(), DiskError> {
         let number = piece.number;
@@ -95,8 +95,8 @@ impl<D: Disk> Recovering<D> {
         }
         let is_journaled = piece.journal().is_some();
         let is_plain = piece.poisoned_at.is_none() && !is_journaled && !piece.is_reduced();
-        if may_go_on && is_plain && piece.data_bytes() <= REOPENED_BYTES_MAX {
-            return self.go_on(built, piece, file_bytes);
+        if may_resume && is_plain && piece.data_bytes() <= REOPENED_BYTES_MAX {
+            return self.resume_writing(built, piece, file_bytes);
         }
         let frames = piece.frames(&self.disk);
         let listed = built.list(number, file_bytes, frames);
@@ -116,7 +116,7 @@ impl<D: Disk> Recovering<D> {
     /// Reopens the newest slice for writing. If sled recovers less than the scan found, the frames
     /// are copied from memory to a new slice. On a read-only filesystem the slice is left as it is,
     /// and the next write begins a new one.
-    fn go_on(
+    fn resume_writing(
         &mut self,
         built: &mut Built<D>,
         piece: &Piece,

@@ -29,7 +29,7 @@ pub fn disk_error(what: &str, path: &Path, error: &Error) -> DiskError {
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => DiskError::Full,
         ErrorKind::ReadOnlyFilesystem => DiskError::ReadOnly,
-        ErrorKind::PermissionDenied => not_ours(&text, path),
+        ErrorKind::PermissionDenied => permission_error(&text, path),
         _ => match remedy(error) {
             Some(remedy) => DiskError::Denied {
                 what: text,
@@ -60,7 +60,7 @@ fn remedy(error: &Error) -> Option<&'static str> {
 }
 
 /// Builds the error for a permission failure, with the file's owner and a command that helps.
-fn not_ours(text: &str, path: &Path) -> DiskError {
+fn permission_error(text: &str, path: &Path) -> DiskError {
     let own = rustix::process::geteuid().as_raw();
     // The owner of a file in an inaccessible folder cannot be read, so fall back to the folder's
     // owner.

@@ -45,7 +45,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// Queues obsolete slices that could not be removed or quarantined yet.
-    pub(crate) fn get_rid_later(&mut self, to_remove: &[u64], to_quarantine: &[u64]) {
+    pub(crate) fn dispose_later(&mut self, to_remove: &[u64], to_quarantine: &[u64]) {
         for number in to_remove {
             self.upkeep.remove_later(*number);
         }

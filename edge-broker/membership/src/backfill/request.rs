@@ -7,7 +7,7 @@ use edge_site::{
 };
 use host::failure::Failure;
 
-use super::{AGAIN, hash};
+use super::{RETRY_PAUSE, hash};
 
 /// The size limit of one request. A frame can hold twice as much.
 const REQUEST_BYTES: usize = 512 << 10;
@@ -60,7 +60,7 @@ impl<'b> Request<'b> {
         let mut headers = match self.to.is_internal() {
             true => record.headers().collect(),
             false if is_of_client => untrusted(record),
-            false => for_nobody(record),
+            false => without_subscribers(record),
         };
         if !is_of_client && headers.contains(&(CLIENT_ID, Some(COMMANDS_SENDER))) {
             return;
@@ -111,13 +111,13 @@ impl<'b> Request<'b> {
                 // A compacted topic may accept some keys and refuse others. Retry them all, because
                 // the site drops the duplicates.
                 Ok(appended) if appended.refused.iter().any(|one| one.why.is_retriable()) => {
-                    smol::Timer::after(AGAIN).await;
+                    smol::Timer::after(RETRY_PAUSE).await;
                     continue;
                 }
                 Ok(appended) => appended.refused.len(),
                 Err(Refused::TooLarge { .. }) => count,
                 Err(refused) if refused.is_retriable() && refused != Refused::Stopping => {
-                    smol::Timer::after(AGAIN).await;
+                    smol::Timer::after(RETRY_PAUSE).await;
                     continue;
                 }
                 Err(refused) => return Err(Failure::io(refused)),
@@ -151,7 +151,7 @@ fn untrusted<'r>(record: &RecordView<'r>) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
 
 /// Returns the record's headers. An MQTT message is marked for delivery to no client, because it is
 /// old and has already had its subscribers.
-fn for_nobody<'r>(record: &RecordView<'r>) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
+fn without_subscribers<'r>(record: &RecordView<'r>) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
     let mut headers: Vec<_> = record.headers().collect();
     if headers.first().is_none_or(|(name, _)| *name != TOPIC) {
         return headers;

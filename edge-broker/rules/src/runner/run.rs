@@ -30,7 +30,7 @@ const LINGER: Duration = Duration::from_millis(100);
 /// While the rule works through a backlog, a step is stored after this time even if it is not full.
 const STEP_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The time allowed between a message being timestamped and appearing in the log.
-const ON_ITS_WAY_MS: i64 = 1000;
+const INGEST_DELAY_MS: i64 = 1000;
 
 pub struct Run<'a> {
     shared: &'a Shared,
@@ -181,7 +181,7 @@ impl<'a> Run<'a> {
         self.note_changes(watch)?;
         let mut written_to_ms = awaited_ms;
         if !self.unread.is_empty() {
-            written_to_ms = awaited_ms.min(wall_ms() - ON_ITS_WAY_MS);
+            written_to_ms = awaited_ms.min(wall_ms() - INGEST_DELAY_MS);
         }
         for partition in std::mem::take(&mut self.unread) {
             engine = self.read(engine, partition).await?;

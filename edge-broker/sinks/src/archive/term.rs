@@ -18,7 +18,9 @@ const INDEX_PAUSE: Duration = Duration::from_secs(5);
 
 /// Runs until the uplink is stopped or the leader's term ends.
 pub(super) async fn run(archive: Arc<Archive>, committed: CommittedPlans) {
-    write(&archive, &committed).or(hear_flushes(&archive)).await;
+    write(&archive, &committed)
+        .or(watch_flushes(&archive))
+        .await;
 }
 
 async fn write(archive: &Archive, committed: &CommittedPlans) {
@@ -125,7 +127,7 @@ async fn build(
 }
 
 /// Watches the index topic for flush requests from other gateways, and acts on them. Never returns.
-async fn hear_flushes(Archive { sink, index, .. }: &Archive) {
+async fn watch_flushes(Archive { sink, index, .. }: &Archive) {
     let topic = loop {
         match index.topic().await {
             Ok(topic) => break topic,

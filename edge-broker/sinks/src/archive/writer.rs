@@ -94,7 +94,7 @@ struct Open {
     cuts: u32,
     /// Whether to retry without first checking that the object exists. The server may be rate
     /// limiting, and the check would use up the allowance for the PUT.
-    skips_poll: bool,
+    skips_stat: bool,
 }
 
 /// The action in progress, with the data needed to handle its result.
@@ -174,7 +174,7 @@ impl Writer {
                 part,
                 may_arrive: true,
                 cuts: 0,
-                skips_poll: false,
+                skips_stat: false,
             };
             open.insert(part.span.tp, inherited);
         }
@@ -225,7 +225,7 @@ impl Writer {
         let is_free = |tp: &TopicPartition| schedule.free_at(*tp).is_some_and(|at| at <= now);
         let planned = self.open.keys().copied().find(is_free);
         if let Some(open) = planned.and_then(|tp| self.open.remove(&tp)) {
-            if open.skips_poll {
+            if open.skips_stat {
                 let build = open.plan.build(schedule, now);
                 self.step = Step::Repeat(open);
                 return Some(build);
@@ -278,7 +278,7 @@ impl Writer {
                 self.put(open, built.body);
             }
             (Step::Repeat(mut open), _) => {
-                open.skips_poll = false;
+                open.skips_stat = false;
                 self.open.insert(span.tp, open);
             }
             (Step::Rebuild(open, presence), Ok(built)) if built.part.next >= span.to => {
@@ -321,7 +321,7 @@ impl Writer {
             part,
             may_arrive: false,
             cuts: 0,
-            skips_poll: false,
+            skips_stat: false,
         };
         self.next = vec![self.write_plans(Some(&open.plan), schedule, now)];
         self.step = Step::Plan(open, body);
@@ -402,8 +402,8 @@ impl Writer {
         open.may_arrive |= fault.may_arrive;
         // If the fault persists, go back to existence checks. They detect recovery with less
         // traffic, and show whether the object has arrived.
-        let is_lasting = open.skips_poll && schedule.failing_ms(now) > BRIEF_MS;
-        open.skips_poll = fault.is_response && fault.kind == FaultKind::Other && !is_lasting;
+        let is_lasting = open.skips_stat && schedule.failing_ms(now) > BRIEF_MS;
+        open.skips_stat = fault.is_response && fault.kind == FaultKind::Other && !is_lasting;
         open.cuts += u32::from(fault.kind == FaultKind::Cut);
         let is_answer = !matches!(fault.kind, FaultKind::Early | FaultKind::Cut);
         if is_answer && fault.problem.cause != AlarmCode::ArchiveFolder {

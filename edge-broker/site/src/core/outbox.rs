@@ -61,7 +61,13 @@ impl<T> Outbox<T> {
 
     /// Queues a committed frame for readers if it contains records. `own` is the id of this
     /// gateway.
-    pub fn show(&mut self, own: u64, entry: &eraftpb::Entry, applied: Applied, last_append: u64) {
+    pub fn push_committed(
+        &mut self,
+        own: u64,
+        entry: &eraftpb::Entry,
+        applied: Applied,
+        last_append: u64,
+    ) {
         if !applied.batches.is_empty() {
             if applied.gateway == own {
                 self.own_proposals.push((entry.index, applied.parcel));

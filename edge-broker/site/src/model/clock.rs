@@ -228,7 +228,7 @@ impl Boot {
     }
 
     /// The true wall-clock time at which the boot began, as used to correct this stretch.
-    fn truth_ms(&self, stretch: usize) -> Option<i64> {
+    fn true_boot_time_ms(&self, stretch: usize) -> Option<i64> {
         let about = self.stretches.get(stretch)?;
         let right = |s: &&Stretch| s.trust == ClockTrust::Right && !self.is_refuted(s);
         let (before, from_it) = self.stretches.split_at(stretch);
@@ -250,7 +250,9 @@ impl Boot {
     fn correction(&self, span: &Span, stretch: usize) -> Option<Mend> {
         let about = self.stretches.get(stretch)?;
         let stamp = |ms: u64| about.offset_ms.saturating_add_unsigned(ms);
-        let add_ms = self.truth_ms(stretch).map(|truth| truth - about.offset_ms);
+        let add_ms = self
+            .true_boot_time_ms(stretch)
+            .map(|truth| truth - about.offset_ms);
         Some(Mend {
             from: span.from,
             to: span.to,
@@ -318,10 +320,10 @@ impl Clocks {
         for boot in departed.rev() {
             let next_ms = began_ms.entry(boot.store_id).or_insert(now_ms);
             let bound_ms = next_ms.saturating_sub_unsigned(boot.last_ms);
-            if boot.truth_ms(0).is_none() {
+            if boot.true_boot_time_ms(0).is_none() {
                 boot.bound_ms = Some(bound_ms);
             }
-            *next_ms = boot.truth_ms(0).unwrap_or(bound_ms) + boot.foreign_ms();
+            *next_ms = boot.true_boot_time_ms(0).unwrap_or(bound_ms) + boot.foreign_ms();
         }
     }
 
@@ -369,7 +371,7 @@ impl Clocks {
         for boot in earlier.filter(|boot| boot.store_id == store_id) {
             let bound_ms = began_ms.saturating_sub_unsigned(boot.last_ms);
             boot.bound_ms = Some(bound_ms);
-            began_ms = boot.truth_ms(0).unwrap_or(bound_ms) + boot.foreign_ms();
+            began_ms = boot.true_boot_time_ms(0).unwrap_or(bound_ms) + boot.foreign_ms();
         }
     }
 

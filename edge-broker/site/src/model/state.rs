@@ -308,7 +308,7 @@ impl State {
 
     /// The store id of the gateway that proposed the frame's entries, or 0 for a single gateway
     /// that has not founded a site.
-    fn speaker(&self, header: &FrameHeader) -> u64 {
+    fn proposing_gateway(&self, header: &FrameHeader) -> u64 {
         match self.members.list.is_empty() {
             true => 0,
             false => header.store_id,
@@ -317,7 +317,7 @@ impl State {
 
     /// Dispatches a control entry to the part of the state that it changes.
     fn apply_control(&mut self, header: &FrameHeader, control: Control, applied: &mut Applied) {
-        let by = self.speaker(header);
+        let by = self.proposing_gateway(header);
         match control {
             Control::TopicCreated {
                 id,

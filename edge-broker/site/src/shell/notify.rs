@@ -67,7 +67,7 @@ impl Listener {
     /// Waits for the next notification, unless one came since the last call. This method is
     /// cancel-safe.
     pub async fn heard(&mut self) {
-        Hearing { listener: self }.await;
+        Notified { listener: self }.await;
     }
 
     fn forget(&mut self) {
@@ -87,11 +87,11 @@ impl Clone for Listener {
     }
 }
 
-struct Hearing<'a> {
+struct Notified<'a> {
     listener: &'a mut Listener,
 }
 
-impl Future for Hearing<'_> {
+impl Future for Notified<'_> {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
@@ -114,7 +114,7 @@ impl Future for Hearing<'_> {
     }
 }
 
-impl Drop for Hearing<'_> {
+impl Drop for Notified<'_> {
     fn drop(&mut self) {
         self.listener.forget();
     }

@@ -31,7 +31,7 @@ use crate::shell::uncompressed::{self, Uncompressed};
 use crate::shell::watchers::Watchers;
 
 /// A callback that sends a message to the gateway with this store id. It must not block.
-pub(crate) type Speak = dyn Fn(u64, PeerMessage) + Send + Sync;
+pub(crate) type PeerCallback = dyn Fn(u64, PeerMessage) + Send + Sync;
 
 /// A callback that sends a request to the referee, where `None` only reads the current `Line`. It
 /// must not block.
@@ -92,7 +92,7 @@ pub(crate) struct Shared {
     /// When this gateway began to listen for the others.
     pub listens_since: Instant,
     /// Sends messages to other gateways.
-    pub speak: RwLock<Option<Arc<Speak>>>,
+    pub send_to_peer: RwLock<Option<Arc<PeerCallback>>>,
     /// The storage thread's queue.
     pub jobs: Arc<Jobs>,
     /// Notified when [`Life::lack`] changes.
@@ -158,7 +158,7 @@ impl Shared {
             moves_changed: Notify::default(),
             heard: Mutex::default(),
             listens_since,
-            speak: RwLock::default(),
+            send_to_peer: RwLock::default(),
             jobs: Arc::default(),
             lack_changed: Notify::default(),
             copied: smol::lock::Mutex::default(),
@@ -198,7 +198,7 @@ impl Shared {
     }
 
     /// Publishes the current leader, and notifies the watchers if it has changed.
-    pub fn show_lead(&self, lead: Lead) {
+    pub fn publish_lead(&self, lead: Lead) {
         let mut shown = self.lead.lock();
         if std::mem::replace(&mut *shown, lead) != lead {
             drop(shown);
@@ -207,7 +207,7 @@ impl Shared {
     }
 
     /// Publishes the end of the spool, and notifies the watchers if it has changed.
-    pub fn show_spool_end(&self, end: SpoolEnd) {
+    pub fn publish_spool_end(&self, end: SpoolEnd) {
         let mut shown = self.spool_end.lock();
         if std::mem::replace(&mut *shown, end) != end {
             drop(shown);

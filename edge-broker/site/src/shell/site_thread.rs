@@ -388,7 +388,7 @@ impl SiteThread {
                     // time away.
                     changed = true;
                 }
-                Output::Send(to, message) => self.speak(to, message),
+                Output::Send(to, message) => self.send_to_peer(to, message),
                 Output::Members => self.publish_members(),
                 Output::KeepWhole(bytes) => self.jobs.post(Job::KeepWhole(bytes)),
                 Output::Lacks(lack) => {
@@ -443,8 +443,8 @@ impl SiteThread {
         let uncompressed = &self.shared.uncompressed;
         self.core
             .poll_copies(|copies| uncompressed.lock().add(copies));
-        self.shared.show_lead(self.core.lead());
-        self.shared.show_spool_end(self.core.spool_end());
+        self.shared.publish_lead(self.core.lead());
+        self.shared.publish_spool_end(self.core.spool_end());
         let memory = &self.shared.memory;
         memory.window.set(self.core.window_bytes());
         memory.set_state_bytes(self.core.state().clients.held_bytes() + self.core.kafka_bytes());
@@ -532,9 +532,9 @@ impl SiteThread {
         }
     }
 
-    fn speak(&self, to: u64, message: PeerMessage) {
-        if let Some(speak) = &*self.shared.speak.read() {
-            speak(to, message);
+    fn send_to_peer(&self, to: u64, message: PeerMessage) {
+        if let Some(send_to_peer) = &*self.shared.send_to_peer.read() {
+            send_to_peer(to, message);
         }
     }
 

@@ -35,8 +35,8 @@ impl Watchers {
         table.last += 1;
         let number = table.last;
         for tp in &partitions {
-            let bells = table.by_partition.entry(*tp).or_default();
-            bells.insert(number, notify.clone());
+            let notifiers = table.by_partition.entry(*tp).or_default();
+            notifiers.insert(number, notify.clone());
         }
         PartitionWatch {
             watchers: self.clone(),
@@ -49,11 +49,11 @@ impl Watchers {
     /// Marks these partitions as changed. The caller wakes their readers after releasing its locks.
     pub fn ring(&self, partitions: &[TopicPartition]) -> Vec<Waker> {
         let table = self.lock();
-        let bells = partitions
+        let notifiers = partitions
             .iter()
             .filter_map(|tp| table.by_partition.get(tp));
-        let bells = bells.flat_map(HashMap::values);
-        bells.flat_map(Notify::ring).collect()
+        let notifiers = notifiers.flat_map(HashMap::values);
+        notifiers.flat_map(Notify::ring).collect()
     }
 
     /// The partitions that are being watched.
@@ -78,9 +78,9 @@ impl Drop for PartitionWatch {
     fn drop(&mut self) {
         let mut table = self.watchers.lock();
         for tp in &self.partitions {
-            if let Some(bells) = table.by_partition.get_mut(tp) {
-                bells.remove(&self.number);
-                if bells.is_empty() {
+            if let Some(notifiers) = table.by_partition.get_mut(tp) {
+                notifiers.remove(&self.number);
+                if notifiers.is_empty() {
                     table.by_partition.remove(tp);
                 }
             }

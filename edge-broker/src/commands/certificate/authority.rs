@@ -26,7 +26,7 @@ const CERTIFICATE_DAYS: u64 = 5 * 365;
 const NAME: &str = "edge-broker authority";
 
 /// The remedy of last resort, because every client then needs the new authority's certificate.
-const ANEW: &str = "or use another folder for a new authority, which each client then needs: \
+const NEW_AUTHORITY_FIX: &str = "or use another folder for a new authority, which each client then needs: \
                     --out DIR";
 
 /// Signs certificates.
@@ -42,12 +42,19 @@ impl Authority {
     /// Loads the authority in a folder, or creates it. It never changes afterwards, because clients
     /// trust it.
     pub fn open_or_make(folder: &Folder, kind: Kind) -> Result<Authority, Failure> {
-        let certificate = folder.certificate("ca.crt").map_err(|it| it.fix(ANEW))?;
-        let key = match (keys::read(folder, "ca.key", ANEW)?, &certificate) {
+        let certificate = folder
+            .certificate("ca.crt")
+            .map_err(|it| it.fix(NEW_AUTHORITY_FIX))?;
+        let key = match (
+            keys::read(folder, "ca.key", NEW_AUTHORITY_FIX)?,
+            &certificate,
+        ) {
             (Some(key), _) => key,
             (None, Some(_)) => {
                 let text = "ca.crt is there, and ca.key is not: nothing can be signed";
-                return Err(Failure::io(text).fix("put ca.key back").fix(ANEW));
+                return Err(Failure::io(text)
+                    .fix("put ca.key back")
+                    .fix(NEW_AUTHORITY_FIX));
             }
             (None, None) => keys::read_or_make(folder, "ca.key", kind)?,
         };
@@ -60,7 +67,9 @@ impl Authority {
             Some(certificate) if door::common_name(&certificate) == Some(name) => {}
             Some(_) => {
                 let text = "ca.crt and ca.key do not belong together, or another program made them";
-                return Err(Failure::io(text).fix("sign with that program").fix(ANEW));
+                return Err(Failure::io(text)
+                    .fix("sign with that program")
+                    .fix(NEW_AUTHORITY_FIX));
             }
         }
         let issuer = Issuer::new(params, key);
@@ -175,5 +184,5 @@ fn unsigned(_: rcgen::Error) -> Failure {
         Exit::SOFTWARE,
         "the key of the authority cannot sign the certificate",
     )
-    .fix(ANEW)
+    .fix(NEW_AUTHORITY_FIX)
 }

@@ -63,7 +63,7 @@ pub fn add(draft: &mut Draft, block: &Block) {
         }
         let needless = NEEDLESS.iter().find(|(name, _)| names(name, &line.key));
         match (needless, remedy(block, line)) {
-            (Some((_, why)), _) => draft.spare(line, why),
+            (Some((_, why)), _) => draft.report_needless(line, why),
             (None, Some(remedy)) => draft.report_unsupported(line, remedy),
             (None, None) => {}
         }

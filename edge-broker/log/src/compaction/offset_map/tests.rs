@@ -71,7 +71,7 @@ fn an_older_record_is_remembered_with_the_newest() {
         map.get(partition(0), b"a").map(Newest::has_older),
         Some(false)
     );
-    map.meet(partition(0), b"a", 4);
+    map.get_noting_older(partition(0), b"a", 4);
     let newest = map.get(partition(0), b"a");
     assert_eq!(newest.map(|n| (n.offset(), n.has_older())), Some((5, true)));
 }

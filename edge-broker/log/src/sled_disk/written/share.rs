@@ -21,7 +21,7 @@ const METADATA_INTERVAL_MS: f64 = 5000.0;
 const LATE_BYTES_MAX: f64 = 65_536.0;
 
 /// The decay factor applied to earlier readings in the calibration.
-const MEMORY: f64 = 0.95;
+const DECAY: f64 = 0.95;
 
 /// The counters at one moment. Those that the kernel does not show are `None`.
 #[derive(Clone, Copy, Default)]
@@ -86,9 +86,9 @@ impl Share {
         let ours = match device {
             Some(device) if device <= ours_max => {
                 // Idle intervals must not decay the calibration.
-                let memory = if dirtied > 0.0 { MEMORY } else { 1.0 };
-                self.measured = self.measured * memory + device;
-                self.estimated = self.estimated * memory + estimate;
+                let decay = if dirtied > 0.0 { DECAY } else { 1.0 };
+                self.measured = self.measured * decay + device;
+                self.estimated = self.estimated * decay + estimate;
                 // The allowance is renewed only here. Otherwise another program's steady writes
                 // would sometimes be counted as ours.
                 late_max = LATE_BYTES_MAX;

@@ -52,7 +52,7 @@ impl<D: Disk> Store<D> {
         }
         // A slice that has left the catalog takes space that no report explains. If such slices
         // piled up, retention would give up more and more records in their place.
-        if let Some(job) = self.get_rid(now_ms) {
+        if let Some(job) = self.next_disposal(now_ms) {
             return Some(job);
         }
         // This comes after the removal of old journals. Otherwise a series of quick restarts would
@@ -67,7 +67,7 @@ impl<D: Disk> Store<D> {
             self.upkeep.stale = false;
             self.drop_dead();
         }
-        let job = self.get_rid(now_ms);
+        let job = self.next_disposal(now_ms);
         job.or_else(|| {
             let may = may_drop && self.upkeep.may(Kind::Rewrite, now_ms);
             may.then(|| self.rewriting(now_ms)).flatten()
@@ -135,7 +135,7 @@ impl<D: Disk> Store<D> {
         let number = catalog
             .slices()
             .filter(may)
-            .find(|entry| !entry.trusted() && !self.stands_for_gone(entry))?
+            .find(|entry| !entry.trusted() && !self.has_original_on_disk(entry))?
             .number;
         let source = source(&catalog, number);
         drop(catalog);

@@ -56,7 +56,7 @@ impl<D: Disk> Upkeep<D> {
 impl<D: Disk> Store<D> {
     /// Returns the next job that removes or quarantines a queued slice. A slice waits for older
     /// queued slices whose entries it overwrote, or a restart could bring those entries back.
-    pub(super) fn get_rid(&self, now_ms: u64) -> Option<Job> {
+    pub(super) fn next_disposal(&self, now_ms: u64) -> Option<Job> {
         let may = |gone: &&Gone| {
             let is_last = !gone.voids.iter().any(|older| self.upkeep.is_gone(*older));
             gone.pause.is_over(now_ms) && is_last
@@ -79,13 +79,13 @@ impl<D: Disk> Store<D> {
 
     /// Whether `entry` is a copy whose original is still on the disk. If the copy were removed, a
     /// restart would take the original back into the log.
-    pub(super) fn stands_for_gone(&self, entry: &SliceEntry) -> bool {
+    pub(super) fn has_original_on_disk(&self, entry: &SliceEntry) -> bool {
         let originals = &entry.summary.replaces;
         originals.iter().any(|number| self.upkeep.is_gone(*number))
     }
 
     /// Records that a slice has left the folder, which may allow retention to remove others.
-    pub(super) fn note_rid(&mut self, number: u64) {
+    pub(super) fn note_disposed(&mut self, number: u64) {
         self.upkeep.gone.retain(|gone| gone.number != number);
         self.upkeep.stale = true;
     }

@@ -53,10 +53,10 @@ impl<D: Disk> Store<D> {
                 self.upkeep.report.sealed += 1;
                 self.upkeep.stale = true;
             }
-            Outcome::Removed { number } => self.note_rid(number),
+            Outcome::Removed { number } => self.note_disposed(number),
             Outcome::Quarantined { number, name } => {
                 log::warn!("files put aside; edge-broker status says why and what to do: {name}");
-                self.note_rid(number);
+                self.note_disposed(number);
                 self.upkeep.report.quarantined.push(name);
             }
             Outcome::Rescued { old, copied, lost } => self.note_rescued(old, copied, lost),

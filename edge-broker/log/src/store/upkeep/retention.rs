@@ -77,7 +77,7 @@ impl<D: Disk> Store<D> {
         let mut unsealed_to = 0;
         for entry in catalog.slices() {
             let voids_sealed = entry.summary.voids_from > unsealed_to;
-            if after_sealed && voids_sealed && !self.stands_for_gone(entry) {
+            if after_sealed && voids_sealed && !self.has_original_on_disk(entry) {
                 spare.insert(entry.number);
             }
             after_sealed = entry.sealed();

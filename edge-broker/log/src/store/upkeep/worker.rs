@@ -85,13 +85,13 @@ impl<D: Disk> Store<D> {
         match outcome {
             Ok(outcome) => self.note(outcome),
             Err(TryRecvError::Empty) => {}
-            Err(TryRecvError::Disconnected) => self.follow_worker(),
+            Err(TryRecvError::Disconnected) => self.resume_worker_panic(),
         }
     }
 
     /// Propagates a panic of the upkeep thread, which ends the store. It is unknown how far the
     /// interrupted job got.
-    fn follow_worker(&mut self) {
+    fn resume_worker_panic(&mut self) {
         self.upkeep.running = None;
         let thread = self.upkeep.worker.take().and_then(|mut w| w.thread.take());
         if let Some(Err(panic)) = thread.map(JoinHandle::join) {

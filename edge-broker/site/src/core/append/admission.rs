@@ -90,7 +90,7 @@ impl<T> Appender<T> {
         replica: &Replica,
         disk: &Disk,
     ) -> Verdict {
-        why_not(request, bytes, replica, disk).map_or(Ok(()), Err)?;
+        request_refusal(request, bytes, replica, disk).map_or(Ok(()), Err)?;
 
         let (mut last, mut refused) = (None, Vec::new());
         let beyond_share = disk.beyond_share(request, replica);
@@ -104,7 +104,7 @@ impl<T> Appender<T> {
             };
             last = Some((tp.topic, topic));
             let no_share = || beyond_share.binary_search(&item).ok().map(|_| NO_SHARE);
-            let why = why_not_there(topic, *tp, bytes, replica, is_full);
+            let why = partition_refusal(topic, *tp, bytes, replica, is_full);
             match why.or_else(no_share) {
                 Some(why) if !request.apart => return Err(why),
                 Some(why) => refused.push(RefusedRecord::of(item, *tp, why)),
@@ -130,7 +130,7 @@ fn verdict_of(request: &AppendRequest, refused: Vec<RefusedRecord>) -> Verdict {
 }
 
 /// The reason to refuse a request, whatever its topics.
-fn why_not(
+fn request_refusal(
     request: &AppendRequest,
     bytes: usize,
     replica: &Replica,
@@ -153,7 +153,7 @@ fn why_not(
 }
 
 /// The reason to refuse a record or batch of this size for a partition.
-fn why_not_there(
+fn partition_refusal(
     topic: Option<&Topic>,
     tp: TopicPartition,
     bytes: usize,

@@ -44,7 +44,7 @@ pub(super) fn cause_of_loss(refused: &Refused) -> LossCause {
 }
 
 /// Whether nobody waits for the request's ticket.
-fn is_unheard(request: &AppendRequest) -> bool {
+fn is_fire_and_forget(request: &AppendRequest) -> bool {
     request.relaxed && request.level == AckLevel::Memory
 }
 
@@ -74,7 +74,7 @@ impl<T> Appender<T> {
         refused: Refused,
         out: &mut Outbox<T>,
     ) {
-        if is_unheard(request) {
+        if is_fire_and_forget(request) {
             let mut all = Counts::default();
             all.add_part(request, None);
             self.count_lost(now, cause_at_the_door(&refused), all.0);
@@ -91,7 +91,7 @@ impl<T> Appender<T> {
         request: &AppendRequest,
         refused: &[RefusedRecord],
     ) {
-        if is_unheard(request) {
+        if is_fire_and_forget(request) {
             for one in refused {
                 let cause = cause_at_the_door(&one.why);
                 self.count_lost(now, cause, [(one.partition.topic, 1)]);
@@ -109,7 +109,7 @@ impl<T> Appender<T> {
         counts: Counts,
         replica: &Replica,
     ) {
-        if is_unheard(request) {
+        if is_fire_and_forget(request) {
             return self.count_lost(now, cause, counts.0);
         }
         for (topic, count) in counts.0 {

@@ -66,7 +66,7 @@ pub struct Uncommitted<T> {
     /// The number of the last proposal in the spool.
     spooled: u64,
     /// The first and last number of the proposals that are only in the spool, not in memory.
-    away: Option<(u64, u64)>,
+    spool_only: Option<(u64, u64)>,
 }
 
 /// What to send to the leader next.
@@ -95,7 +95,7 @@ impl<T> Uncommitted<T> {
             to: None,
             spooled: spool.map_or(0, |(_, last)| last),
             // The spool may still contain proposals that are already committed.
-            away: spool
+            spool_only: spool
                 .map(|(first, last)| (first.max(seen + 1), last))
                 .filter(|(first, last)| first <= last),
         }
@@ -118,14 +118,14 @@ impl<T> Uncommitted<T> {
 
     /// Whether no proposal waits for the log.
     pub fn is_empty(&self) -> bool {
-        self.proposals.is_empty() && self.away.is_none()
+        self.proposals.is_empty() && self.spool_only.is_none()
     }
 
     /// Returns the first proposal that has not been sent to the leader.
     pub(super) fn next(&self) -> Next<'_, T> {
         let next = self.proposals.range(self.sent + 1..).next();
         let number = next.map_or(u64::MAX, |(number, _)| *number);
-        match (self.away, next) {
+        match (self.spool_only, next) {
             (Some((first, last)), _) if first < number && last > self.sent => {
                 Next::Spooled(self.sent)
             }
@@ -167,8 +167,10 @@ impl<T> Uncommitted<T> {
 
     /// Records that no proposal up to `number` needs to be read from the spool.
     fn read_after(&mut self, number: u64) {
-        let left = self.away.map(|(first, last)| (first.max(number + 1), last));
-        self.away = left.filter(|(first, last)| first <= last);
+        let left = self
+            .spool_only
+            .map(|(first, last)| (first.max(number + 1), last));
+        self.spool_only = left.filter(|(first, last)| first <= last);
     }
 
     /// Whether another proposal may be sent. There is a limit because both this gateway and the
@@ -224,7 +226,11 @@ impl<T> Uncommitted<T> {
     ) -> Option<(OwnProposal<T>, Vec<LeftOut>)> {
         let first = self.proposals.first_entry()?;
         let (index, _) = first.get().no_frame.as_ref()?;
-        if *index > applied || self.away.is_some_and(|(away, _)| away < *first.key()) {
+        if *index > applied
+            || self
+                .spool_only
+                .is_some_and(|(spool_only, _)| spool_only < *first.key())
+        {
             return None;
         }
         let mut own = first.remove();
@@ -270,8 +276,8 @@ impl<T> Uncommitted<T> {
             .collect();
         for own in &gone {
             let number = own.proposal.number;
-            let (first, last) = self.away.unwrap_or((number, number));
-            self.away = Some((first.min(number), last.max(number)));
+            let (first, last) = self.spool_only.unwrap_or((number, number));
+            self.spool_only = Some((first.min(number), last.max(number)));
         }
         gone
     }
@@ -279,11 +285,11 @@ impl<T> Uncommitted<T> {
     /// Adds the proposals after number `after` that were read from the spool. An empty list means
     /// that there are no more.
     pub(super) fn note_read(&mut self, after: u64, proposals: Vec<OwnProposal<T>>) {
-        let Some((first, last)) = self.away.filter(|(first, _)| after < *first) else {
+        let Some((first, last)) = self.spool_only.filter(|(first, _)| after < *first) else {
             return;
         };
         let read = proposals.last().map_or(last, |own| own.proposal.number);
-        self.away = (read < last).then_some((first.max(read + 1), last));
+        self.spool_only = (read < last).then_some((first.max(read + 1), last));
         for own in proposals {
             if own.proposal.number > self.seen {
                 self.proposals.entry(own.proposal.number).or_insert(own);

@@ -43,9 +43,9 @@ pub(super) struct Elections {
     /// A fixed election timeout in ticks, set by tests.
     pub(super) pinned: Option<usize>,
     /// The number of consecutive failed campaigns.
-    in_vain: u32,
+    failed_campaigns: u32,
     /// The term of the last failed campaign.
-    in_vain_term: u64,
+    failed_campaign_term: u64,
     leads_since_ms: u64,
 }
 
@@ -59,7 +59,7 @@ impl Elections {
     /// campaigns.
     fn counts(&self) -> bool {
         // The first two failures do not count, because they may just be split votes.
-        let doublings = self.in_vain.saturating_sub(2).min(DOUBLINGS_MAX);
+        let doublings = self.failed_campaigns.saturating_sub(2).min(DOUBLINGS_MAX);
         (self.ticked_at_ms / TICK_MS).is_multiple_of(1 << doublings)
     }
 
@@ -67,12 +67,12 @@ impl Elections {
     fn note(&mut self, raw: &RawNode<Window>) {
         let raft = &raw.raft;
         match raft.state {
-            StateRole::Leader => self.in_vain = 0,
-            StateRole::Follower if raft.leader_id != 0 => self.in_vain = 0,
+            StateRole::Leader => self.failed_campaigns = 0,
+            StateRole::Follower if raft.leader_id != 0 => self.failed_campaigns = 0,
             StateRole::Follower => {}
-            _ if self.in_vain_term != raft.term => {
-                self.in_vain += 1;
-                self.in_vain_term = raft.term;
+            _ if self.failed_campaign_term != raft.term => {
+                self.failed_campaigns += 1;
+                self.failed_campaign_term = raft.term;
             }
             _ => {}
         }

@@ -17,7 +17,7 @@ use crate::model::{Control, Level, Member, Now, Reached};
 const HELLO_MS: u64 = 250;
 
 /// How long a hello waits to share a packet with Raft's next heartbeat or heartbeat response.
-const RIDE_MS: u64 = 330;
+const PIGGYBACK_MS: u64 = 330;
 
 /// The minimum interval between the messages of `help_out`.
 const HELP_MS: u64 = 1000;
@@ -52,7 +52,7 @@ pub(super) struct Heartbeats {
     led_at_ms: u64,
     /// Whether a Raft heartbeat or its response is about to be sent, so that a hello can share its
     /// packet.
-    pub(super) has_ride: bool,
+    pub(super) can_piggyback: bool,
 }
 
 impl Consensus {
@@ -65,11 +65,11 @@ impl Consensus {
         disk: &Disk,
         out: &mut Outbox<T>,
     ) -> Vec<Control> {
-        let rides = std::mem::take(&mut self.heartbeats.has_ride);
+        let rides = std::mem::take(&mut self.heartbeats.can_piggyback);
         if now.mono_ms < self.heartbeats.due_ms && !rides || self.raw.is_none() {
             return Vec::new();
         }
-        self.heartbeats.due_ms = now.mono_ms + if rides { RIDE_MS } else { HELLO_MS };
+        self.heartbeats.due_ms = now.mono_ms + if rides { PIGGYBACK_MS } else { HELLO_MS };
         let notes = self.write_reached(now, local, replica, disk);
         let mut hello = self.hello(now, local, replica, disk);
         // Include gateways that joined while this one was away, and so are not in its log yet.

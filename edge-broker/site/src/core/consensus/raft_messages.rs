@@ -132,7 +132,7 @@ impl Consensus {
         messages.retain(|message| message.get_msg_type() != MessageType::MsgPropose);
         let beats = [MessageType::MsgHeartbeat, MessageType::MsgHeartbeatResponse];
         let mut kinds = messages.iter().map(Message::get_msg_type);
-        self.heartbeats.has_ride |= kinds.any(|kind| beats.contains(&kind));
+        self.heartbeats.can_piggyback |= kinds.any(|kind| beats.contains(&kind));
         // Merge consecutive appends, so that their frames also share a sync on the receiving
         // gateway.
         messages.sort_by_key(|message| message.to);

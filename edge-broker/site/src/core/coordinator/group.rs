@@ -86,7 +86,7 @@ impl Group {
     }
 
     /// Checks that a client is a member of this generation, and renews its session.
-    pub(super) fn hear(&mut self, now_ms: u64, who: &Who) -> Result<(), ErrorCode> {
+    pub(super) fn renew_session(&mut self, now_ms: u64, who: &Who) -> Result<(), ErrorCode> {
         self.check_member(&who.member, who.instance.as_deref())?;
         if who.generation != self.generation.number {
             return Err(ErrorCode::ILLEGAL_GENERATION);
@@ -98,7 +98,7 @@ impl Group {
     }
 
     pub(super) fn heartbeat(&mut self, now_ms: u64, who: &Who) -> Result<(), ErrorCode> {
-        self.hear(now_ms, who)?;
+        self.renew_session(now_ms, who)?;
         match self.phase {
             GroupPhase::Preparing => Err(ErrorCode::REBALANCE_IN_PROGRESS),
             _ => Ok(()),

@@ -102,7 +102,7 @@ impl Coordinator {
 
     fn sync(&mut self, number: u64, id: &str, sync: Sync) -> Result<(), ErrorCode> {
         let now_ms = self.now_ms;
-        self.joined(id)?.hear(now_ms, &sync.who)?;
+        self.joined(id)?.renew_session(now_ms, &sync.who)?;
         let bytes = sync.assignments.iter().map(|(_, share)| share.len());
         self.reserve_memory(bytes.sum(), false)?;
         self.joined(id)?.sync(now_ms, number, sync)

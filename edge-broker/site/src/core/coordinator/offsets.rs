@@ -21,7 +21,7 @@ impl Coordinator {
             self.consumers(id).check_commit(who, &offsets)?;
         } else if who.generation >= 0 || self.group(id)?.phase() != GroupPhase::Empty {
             let group = self.joined(id)?;
-            group.hear(now_ms, who)?;
+            group.renew_session(now_ms, who)?;
             if group.phase() == GroupPhase::Completing {
                 return Err(ErrorCode::REBALANCE_IN_PROGRESS);
             }

@@ -175,7 +175,7 @@ impl Coordinator {
     fn check_stager(&mut self, id: &str, who: &Who, offsets: &Offsets) -> Result<(), ErrorCode> {
         let now_ms = self.now_ms;
         if !self.has_consumers(id) {
-            return self.joined(id)?.hear(now_ms, who);
+            return self.joined(id)?.renew_session(now_ms, who);
         }
         match self.consumers(id).check_commit(who, offsets) {
             Err(ErrorCode::STALE_MEMBER_EPOCH) => Err(ErrorCode::ILLEGAL_GENERATION),

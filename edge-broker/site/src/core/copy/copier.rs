@@ -22,7 +22,7 @@ use crate::model::{Level, State};
 
 /// The copy fails after this many checkpoints that do not list this gateway as a member. A few are
 /// normal, because the site may admit it after the copy has begun.
-const STRANGER_MAX: u32 = 30;
+const NON_MEMBER_MAX: u32 = 30;
 
 /// The next thing to do for a copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ pub struct Copier {
     copied: Copied,
     left_bytes: u64,
     /// The number of checkpoints received that did not list this gateway as a member.
-    stranger: u32,
+    non_member_count: u32,
     /// The site's state from the current round's checkpoint.
     state: Box<State>,
     /// The next expected offset of each partition seen since the last hole.
@@ -84,7 +84,7 @@ impl Copier {
             todo: VecDeque::new(),
             copied: Copied::default(),
             left_bytes: 0,
-            stranger: 0,
+            non_member_count: 0,
             state: Box::default(),
             ends: BTreeMap::new(),
         }
@@ -182,8 +182,8 @@ impl Copier {
         let is_member = state.voters.contains(&self.store_id)
             || state.members.list.contains_key(&self.store_id);
         if !is_member {
-            self.stranger += 1;
-            return match self.stranger < STRANGER_MAX {
+            self.non_member_count += 1;
+            return match self.non_member_count < NON_MEMBER_MAX {
                 true => Ok(false),
                 false => Err(CopyError::NoMember),
             };

@@ -59,7 +59,7 @@ impl<T> SiteCore<T> {
         self.publish(&applied);
         let last_append = self.complete(now, &applied);
         self.out
-            .show(self.replica.store_id, entry, applied, last_append);
+            .push_committed(self.replica.store_id, entry, applied, last_append);
         self.lead_if_ready(now);
         if let Some(leader) = &mut self.leader {
             leader.declare_cursors(&self.replica);

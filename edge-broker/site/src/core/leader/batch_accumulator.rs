@@ -79,23 +79,23 @@ impl BatchAccumulator {
         }
     }
 
-    /// Adds a request, except for the parts in `left`. `spot` returns a partition's next offset and
+    /// Adds a request, except for the parts in `left`. `end_and_batch_limit` returns a partition's next offset and
     /// maximum batch size.
     pub(super) fn take(
         &mut self,
         request: &AppendRequest,
         left: &Omitted,
-        spot: impl Fn(TopicPartition) -> (i64, usize),
+        end_and_batch_limit: impl Fn(TopicPartition) -> (i64, usize),
     ) {
         for (number, (item, parts)) in request.items.written().enumerate() {
             if !left.has(number) {
-                let at = self.find(item.partition, &spot);
+                let at = self.find(item.partition, &end_and_batch_limit);
                 self.push(at, item, parts);
             }
         }
         for (number, (tp, batch)) in (request.items.len()..).zip(&request.batches) {
             if !left.has(number) {
-                let at = self.find(*tp, &spot);
+                let at = self.find(*tp, &end_and_batch_limit);
                 self.push_batch(at, batch.clone());
             }
         }
@@ -134,7 +134,11 @@ impl BatchAccumulator {
     }
 
     /// Returns the index of a partition's open batch, creating the batch if necessary.
-    fn find(&mut self, tp: TopicPartition, spot: impl Fn(TopicPartition) -> (i64, usize)) -> usize {
+    fn find(
+        &mut self,
+        tp: TopicPartition,
+        end_and_batch_limit: impl Fn(TopicPartition) -> (i64, usize),
+    ) -> usize {
         if let Some((last, at)) = self.last
             && last == tp
         {
@@ -150,7 +154,7 @@ impl BatchAccumulator {
         let at = match self.by_partition.get(&tp) {
             Some(&at) => at,
             None => {
-                let (base, bytes_max) = spot(tp);
+                let (base, bytes_max) = end_and_batch_limit(tp);
                 let compression = self.compression;
                 let builder = self.builders.pop();
                 let builder = builder.unwrap_or_else(|| BatchBuilder::new(compression));

@@ -156,7 +156,9 @@ impl<T> Leader<T> {
     ) -> Vec<(usize, Why)> {
         let mut partitions = request.partitions().skip(item);
         let why = match (why, partitions.next()) {
-            (Why::Repeated(_), Some(tp)) => Why::Repeated(self.spot(*tp, replica).0 - 1),
+            (Why::Repeated(_), Some(tp)) => {
+                Why::Repeated(self.end_and_batch_limit(*tp, replica).0 - 1)
+            }
             (why, _) => why,
         };
         let retained = replica.table.get(RETAINED).map(|topic| topic.id);

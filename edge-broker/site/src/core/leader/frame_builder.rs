@@ -115,8 +115,10 @@ impl<T> Leader<T> {
         out: &mut Outbox<T>,
     ) -> Option<u64> {
         let request = AppendRequest::batches(batches, AckLevel::Disk);
-        let spot = |tp| self.spot(tp, replica);
-        let fill = |draft: &mut BatchAccumulator| draft.take(&request, &Omitted::default(), spot);
+        let end_and_batch_limit = |tp| self.end_and_batch_limit(tp, replica);
+        let fill = |draft: &mut BatchAccumulator| {
+            draft.take(&request, &Omitted::default(), end_and_batch_limit)
+        };
         let (draft, ()) = proposer.accumulate(fill, replica, consensus);
         let proposal = replica.empty_proposal(0, now.mono_ms);
         let batches = &draft.batches;
@@ -138,7 +140,7 @@ impl<T> Leader<T> {
         for (number, request) in (0..).zip(&proposal.requests) {
             match self.leave_out(by, request, draft, replica) {
                 Ok(left) => {
-                    draft.take(request, &left, |tp| self.spot(tp, replica));
+                    draft.take(request, &left, |tp| self.end_and_batch_limit(tp, replica));
                     left_out.extend(left.items.iter().map(|&(item, why)| LeftOut {
                         request: number,
                         item: Some(item as u32),
@@ -229,7 +231,11 @@ impl<T> Leader<T> {
     }
 
     /// Returns a partition's next offset and its maximum batch size.
-    pub(super) fn spot(&self, tp: TopicPartition, replica: &Replica) -> (i64, usize) {
+    pub(super) fn end_and_batch_limit(
+        &self,
+        tp: TopicPartition,
+        replica: &Replica,
+    ) -> (i64, usize) {
         let applied = replica.state.partition(tp).map_or(0, |marks| marks.end);
         let end = self.ends.get(&tp).copied().unwrap_or(applied).max(applied);
         let bytes_max = replica

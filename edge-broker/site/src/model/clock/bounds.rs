@@ -63,7 +63,7 @@ impl Boot {
 
     /// Turns this boot into a summary of `dates`, which must not be empty.
     fn summarise(&mut self, mut dates: Vec<RangeInclusive<i64>>) {
-        let end_ms = self.truth_ms(self.stretches.len() - 1);
+        let end_ms = self.true_boot_time_ms(self.stretches.len() - 1);
         let end_ms = end_ms.map(|began_ms| began_ms.saturating_add_unsigned(self.last_ms));
         dates.sort_by_key(|range| *range.start());
         let gap =
@@ -112,7 +112,7 @@ impl Clocks {
     /// Inserts a summary of a boot's first `count` stretches before that boot.
     fn summarise_stretches(&mut self, at: usize, count: usize) {
         let mut summary = self.boots[at].clone();
-        let (boot_id, began_ms) = (summary.id, summary.truth_ms(0));
+        let (boot_id, began_ms) = (summary.id, summary.true_boot_time_ms(0));
         summary.last_ms = summary.stretches[count].from_ms;
         summary.stretches.truncate(count);
         summary.id = boot_id.rotate_left(32).wrapping_add(summary.last_ms);

@@ -35,7 +35,7 @@ impl Abandoned {
         span.map_or(0, |span| span.from)
     }
 
-    fn is_about_same(&self, other: &Abandoned) -> bool {
+    fn has_same_uplink_and_topic(&self, other: &Abandoned) -> bool {
         self.topic == other.topic && self.uplink == other.uplink
     }
 
@@ -72,7 +72,7 @@ impl ResendState {
     /// Adds the records that an uplink has skipped under the filters of a trial.
     fn add_skipped(&mut self, backlog: &Abandoned, filters: &[String]) {
         let mut starts = self.trial_starts.iter();
-        let start = starts.rfind(|it| it.is_about_same(backlog));
+        let start = starts.rfind(|it| it.has_same_uplink_and_topic(backlog));
         let mut skipped = backlog.clone();
         skipped.cause = Cause::Trial;
         skipped.except = filters.to_vec();
@@ -87,7 +87,7 @@ impl ResendState {
     /// reached them yet, because the new filters apply to them.
     fn reclaim_unpassed(&mut self, backlog: &mut Abandoned) {
         for earlier in &mut self.abandoned {
-            if earlier.cause != Cause::Filters || !earlier.is_about_same(backlog) {
+            if earlier.cause != Cause::Filters || !earlier.has_same_uplink_and_topic(backlog) {
                 continue;
             }
             let mut is_cut = false;
@@ -264,7 +264,9 @@ impl State {
             if let Some(filters) = before.as_ref().filter(|_| was_on_trial) {
                 resend.add_skipped(&backlog, filters);
             }
-            resend.trial_starts.retain(|it| !it.is_about_same(&backlog));
+            resend
+                .trial_starts
+                .retain(|it| !it.has_same_uplink_and_topic(&backlog));
             resend.trial_starts.push(backlog.clone());
             backlog.except = after.clone().unwrap_or_default();
             // If this change abandons nothing itself, an earlier one has counted the records.

@@ -107,7 +107,7 @@ async fn fill(
                     progress(done, all);
                     continue;
                 }
-                import = rest(import, &mut pause).await?;
+                import = back_off(import, &mut pause).await?;
             }
             Todo::Free(starts) => {
                 import = set_starts(import, starts, &free).await;
@@ -143,7 +143,7 @@ async fn set_starts(
 }
 
 /// Waits before the next request, each time for longer.
-async fn rest(
+async fn back_off(
     mut import: Box<dyn LogImport>,
     pause: &mut Duration,
 ) -> Result<Box<dyn LogImport>, CopyError> {

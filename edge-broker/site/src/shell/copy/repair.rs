@@ -37,12 +37,12 @@ impl Site {
             return CopyAnswer::NotNow;
         };
         let own = smol::unblock(move || reader.copy(from, to, &starts)).await;
-        united(answer, own)
+        merge_answers(answer, own)
     }
 }
 
 /// Merges the frames of two answers to one request, over the range that both cover.
-fn united(mut answer: CopyAnswer, own: CopyAnswer) -> CopyAnswer {
+fn merge_answers(mut answer: CopyAnswer, own: CopyAnswer) -> CopyAnswer {
     if let CopyAnswer::Frames { frames, next, .. } = &mut answer
         && let CopyAnswer::Frames {
             frames: own,
@@ -79,7 +79,7 @@ mod tests {
         let source = answer(&[(1, "a"), (2, "b"), (9, "i")], 10);
         let own = answer(&[(2, "b and a tombstone"), (3, "c")], 4);
         let both = answer(&[(1, "a"), (2, "b and a tombstone"), (3, "c")], 4);
-        assert_eq!(united(source.clone(), own), both);
-        assert_eq!(united(source.clone(), CopyAnswer::NotNow), source);
+        assert_eq!(merge_answers(source.clone(), own), both);
+        assert_eq!(merge_answers(source.clone(), CopyAnswer::NotNow), source);
     }
 }

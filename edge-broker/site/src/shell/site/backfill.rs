@@ -24,7 +24,7 @@ use crate::model::{
 use crate::shell::spool::Spool;
 
 /// The delay before a refused request is retried.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The number of low bits in a sequence number that hold the request's position within its
 /// proposal.
@@ -230,7 +230,9 @@ impl Site {
             match self.store_ahead(request.clone()).await {
                 Ok(appended) => return Ok(count - appended.refused.len() as u64),
                 Err(refused @ Refused::Stopping) => return Err(stopped(&refused)),
-                Err(refused) if refused.is_retriable() => drop(smol::Timer::after(AGAIN).await),
+                Err(refused) if refused.is_retriable() => {
+                    drop(smol::Timer::after(RETRY_DELAY).await)
+                }
                 // The request came from a connection that has since been replaced.
                 Err(Refused::Fenced) => return Ok(0),
                 Err(refused) => {

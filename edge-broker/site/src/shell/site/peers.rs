@@ -19,8 +19,8 @@ use crate::shell::notify::Listener;
 impl Site {
     /// Sets the callback that sends messages to other gateways. Until it is set, messages are
     /// dropped.
-    pub fn speak_by(&self, speak: impl Fn(u64, PeerMessage) + Send + Sync + 'static) {
-        *self.shared().speak.write() = Some(Arc::new(speak));
+    pub fn speak_by(&self, send_to_peer: impl Fn(u64, PeerMessage) + Send + Sync + 'static) {
+        *self.shared().send_to_peer.write() = Some(Arc::new(send_to_peer));
     }
 
     /// Passes a message from another gateway to the core.

@@ -45,14 +45,14 @@ impl Group {
         Ok(())
     }
 
-    /// Checks that a client is compatible with the other members. `is_now` is its own current
+    /// Checks that a client is compatible with the other members. `own_id` is its own current
     /// member id, which is excluded.
-    fn check_join(&self, join: &Join, is_now: &str) -> Result<(), ErrorCode> {
+    fn check_join(&self, join: &Join, own_id: &str) -> Result<(), ErrorCode> {
         if !SESSION_MS.contains(&join.member.session_ms) {
             return Err(ErrorCode::INVALID_SESSION_TIMEOUT);
         }
         let members = self.generation.members.iter();
-        let others = members.filter(|(id, _)| *id != is_now);
+        let others = members.filter(|(id, _)| *id != own_id);
         let is_spoken = |name: &str| others.clone().all(|(_, one)| one.metadata(name).is_some());
         let protocols = &join.member.protocols;
         let count = others.clone().count();

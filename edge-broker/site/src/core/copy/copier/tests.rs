@@ -92,7 +92,7 @@ fn a_state_that_does_not_help_is_asked_for_again() {
     assert!(!copier.handle_answer(frames(&[41], 42, 0)).unwrap());
     assert_eq!(poll(&mut copier), (vec![], None, Some(NEWEST)));
     let stranger = || answer(&state(60, &[1]));
-    let refused = (0..STRANGER_MAX).map(|_| copier.handle_answer(stranger()));
+    let refused = (0..NON_MEMBER_MAX).map(|_| copier.handle_answer(stranger()));
     let refused: Vec<_> = refused.collect();
     assert!(matches!(refused.last(), Some(Err(CopyError::NoMember))));
     assert!(matches!(refused[0], Ok(false)));
