@@ -3,7 +3,7 @@
 //! ```text
 //! clients         connected clients, one connection for each id
 //! sessions        sessions that outlive their connection
-//! wills           wills of clients, over a power cut
+//! wills           wills of clients, which survive a power cut
 //! presence        which clients are online, and what the log says about that
 //! relay           QoS 0 messages between the gateways of a site
 //! sequencer       QoS 0 messages that wait for earlier ones of their topic

@@ -1,7 +1,7 @@
 //! Publishes messages that have no connection: wills, presence, rule output and operator commands.
 //!
 //! ```text
-//! target ─▶ index of retained messages ─▶ room at the site ─▶ ticket
+//! target ─▶ index of retained messages ─▶ the site's queue ─▶ ticket
 //! ```
 
 mod batch;

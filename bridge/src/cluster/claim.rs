@@ -1,7 +1,7 @@
 //! Claims a session in the log when its client connects to this gateway.
 //!
 //! ```text
-//! CONNECT ─▶ the owner hands over, if it lives ─▶ claim ─▶ committed ─▶ CONNACK
+//! CONNECT ─▶ the owner hands over, if it is up ─▶ claim ─▶ committed ─▶ CONNACK
 //!                      ▲                            ├────▶ no answer ─▶ CONNACK, QoS 2 held back
 //!                      └── another one was faster ◀─┘
 //! ```

@@ -1,7 +1,7 @@
 //! Compares the sessions in memory with the log, which takes precedence where they differ.
 //!
 //! ```text
-//! the session is ours and its copy is right   the connection may go on at QoS 2
+//! the session is ours and its copy is right   the connection may continue at QoS 2
 //! otherwise, with a connection                it is closed, and its will waits for the client
 //! otherwise, without one                      the copy is dropped, and loaded anew if it is ours
 //! ```

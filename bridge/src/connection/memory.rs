@@ -1,21 +1,21 @@
 //! Accounts for the memory of one client. Each part of it has a bound.
 //!
-//! | what | bound for one client | counted |
+//! | memory | bound for one client | counted |
 //! |---|---|---|
-//! | what it sent and we did not take yet | one packet and one read, or `AHEAD_BYTES_MAX` | yes |
-//! | publishes that wait for room or for a topic | `GATHER_BYTES_MAX` and one packet | yes |
+//! | received bytes not yet handled | one packet and one read, or `AHEAD_BYTES_MAX` | yes |
+//! | publishes that wait for capacity or a topic | `GATHER_BYTES_MAX` and one packet | yes |
 //! | publishes in flight | `IN_FLIGHT_BYTES_MAX` and one append | by the site, as its queue |
 //! | acknowledgements that wait for `site` or `central` | the client's own window | yes |
-//! | what is to be written to it | `TRANSMIT_BYTES_HIGH` and one message; acks to `…_MAX` | yes |
+//! | bytes that wait to be written | `TRANSMIT_BYTES_HIGH` and one message; acks to `…_MAX` | yes |
 //! | its mailbox | twice `QUEUE_BYTES_MAX`; an empty queue takes one message | yes |
-//! | what it reads of the log or the spool | `PIECE_BYTES_MAX`, and one read or frame | yes |
+//! | its reads from the log or the spool | `PIECE_BYTES_MAX`, and one read or frame | yes |
 //! | retained messages on their way to it | a page of topics, `MESSAGES_BYTES_MAX` or one | yes |
 //! | its topic aliases | `TOPIC_ALIAS_MAX` topics | yes |
 //! | targets of its topics | `CACHED_TOPICS_MAX` short ones; a long one while it is used | yes |
 //! | the connection itself, TLS and WebSocket | `footprint` | as a connection |
-//! | its will | a CONNECT, `CONNECT_BYTES_MAX` | as kept |
-//! | its subscriptions | `subscription_bytes_max` | as kept |
-//! | ids at QoS 2 that it did not release | 65,535 | as kept |
+//! | its will | a CONNECT, `CONNECT_BYTES_MAX` | as stored state |
+//! | its subscriptions | `subscription_bytes_max` | as stored state |
+//! | ids at QoS 2 that it did not release | 65,535 | as stored state |
 //!
 //! The parts marked "yes" count towards the doors' buffers. As those fill up, first clients wait,
 //! then QoS 0 is shed, then new clients are refused, and finally the client that holds the most is

@@ -8,7 +8,7 @@
 //! it is also queued until its turn comes, and then counts as in flight itself:
 //!
 //! ```text
-//! in flight   the queue                       goes
+//! in flight   the queue                       released
 //! ON          OFF   ON (QoS 1)   OFF          nothing
 //!                   ON (QoS 1)   OFF          OFF, when ON is delivered
 //! ON                             OFF          ON, to the site

@@ -6,8 +6,8 @@
 //! | newly connected | anything | online |
 //! | connected | not its own online | online again |
 //! | gone for the delay | its own online | offline |
-//! | unknown | an online that it answers for | offline, with `gateway_lost` |
-//! | unknown | an offline that it answers for | nothing, until it clears that |
+//! | unknown | an online that it is responsible for | offline, with `gateway_lost` |
+//! | unknown | an offline that it is responsible for | nothing, until it clears that |
 //!
 //! A gateway answers for, meaning that it maintains, the messages that it published. The leader
 //! also answers for those of failed gateways. Since only states are compared, a message that is

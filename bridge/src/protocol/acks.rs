@@ -5,8 +5,8 @@
 //! that append completes. A publish in two appends waits for both, and is refused if either is.
 //!
 //! ```text
-//! line      p1→7  p2→7  p3→8  p4→7     appends  7: done   8: in flight
-//! leaves    p1 p2                      p4 waits behind p3
+//! queue     p1→7  p2→7  p3→8  p4→7     appends  7: done   8: in flight
+//! sent      p1 p2                      p4 waits for p3
 //! ```
 
 use std::collections::{HashMap, VecDeque};

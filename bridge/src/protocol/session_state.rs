@@ -1,7 +1,7 @@
 //! Session state (MQTT 5 §4.1): the part of a client's state that may outlive its connection.
 //!
 //! ```text
-//! Session        filters, ids at QoS 2, messages in flight, will     plain values, may be kept
+//! Session        filters, ids at QoS 2, messages in flight, will     plain values, may persist
 //! Protocol       aliases, bytes to send, keep-alive, limits          ends with the socket
 //! ```
 //! Most sessions end with their connection. A *persistent* one is also stored in the site's log,

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! at A   ON  (QoS 1) ─▶ log, frame 812 ─▶ subscribers at A and B
-//!        OFF (QoS 0) ─▶ "behind 812" ──▶ at B it waits until frame 812 is delivered
+//!        OFF (QoS 0) ─▶ "after 812" ───▶ at B it waits until frame 812 is delivered
 //! ```
 //! Relaying is best-effort, and messages that a slow link cannot take are dropped and counted.
 //! Retained messages must not be lost, so they travel through the log and arrive at most a second

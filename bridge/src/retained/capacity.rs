@@ -1,9 +1,9 @@
 //! The capacity for retained messages: which ones are refused, and how expired ones are removed.
 //!
-//! | no room | MQTT 5 at QoS 1 and 2, commands | MQTT 3.1.1, QoS 0, wills |
+//! | the index is full | MQTT 5 at QoS 1 and 2, commands | MQTT 3.1.1, QoS 0, wills |
 //! |---|---|---|
 //! | the message | refused (0x97) | delivered and stored, but not retained |
-//! | counted | among the limits | there, and in the ledger |
+//! | counted | among the limits | among the limits, and in the ledger |
 //!
 //! An expired message is removed from the index, and a tombstone frees its space on disk. The
 //! tombstone must not overtake a newer message of its topic. A standalone gateway ensures that by

@@ -167,8 +167,7 @@ impl Drop for Registered {
     }
 }
 
-/// The number of read permits and of fetch permits. Each covers a packet and its copy, so at most
-/// two megabytes.
+/// The number of read permits and of fetch permits. Each covers one packet and its copy.
 const PERMITS: usize = 4;
 
 /// The refusal of a client for lack of memory.

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! frames       … 90                  140 …          200           201 …
-//!              a was behind them     the mark       the start     the live dispatcher
-//! read for     a                     everybody
+//!              lagging session a     the mark       the start     the live dispatcher
+//! read for     a                     all sessions
 //! ```
 //! One scan of the log serves all sessions that shared the gateway's common position, the mark. A
 //! second scan serves those that lagged further behind. A client that connects before its scan has

@@ -1,7 +1,7 @@
 //! The backlog of a session that is offline or behind: the frames of the log that it has to read.
 //!
 //! ```text
-//! frames with something for it    7   12   13   40   41 …          95
+//! frames with its messages        7   12   13   40   41 …          95
 //! spans                           7   12   13   40..=95, 310 messages
 //! ```
 //! Only positions are stored, so a million messages for an offline client take a few kilobytes.

@@ -1,7 +1,7 @@
 //! Drives a demo scenario: runs its script, starts the devices, and updates the screen.
 //!
 //! ```text
-//!  devices start ─▶ step, look, look, step, look … ─▶ devices stop ─▶ settle ─▶ finish
+//!  devices start ─▶ step, poll, poll, step, poll … ─▶ devices stop ─▶ settle ─▶ finish
 //! ```
 //! There are two scenarios: `single` has one gateway and its central cluster, and `pair` has two
 //! gateways.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! committed frames ─▶ follow ─▶ a mailbox for each device ─▶ its connection, one at a time
-//!                                   ▲ full: read again from the log, from there on
+//!                                   ▲ full: read again from the log, from the first one missed
 //! ```
 //! One shared scan of the log finds the messages of all devices, including sleeping ones. Each
 //! device's log position is part of the site's state, so delivery resumes there after a restart. A

@@ -4,7 +4,7 @@
 //!
 //! ```text
 //!             ┌─ certificate ──────────────────────────┐
-//!  CONNECT ─▶ ├─ drawn password: one hash ─────────────┼─▶ Rights, made again as `version` grows
+//!  CONNECT ─▶ ├─ generated password: one hash ─────────┼─▶ Rights, rebuilt when `version` grows
 //!             ├─ chosen password: slow, one at a time ─┤
 //!             └─ no user name, where that is allowed ──┘
 //! ```

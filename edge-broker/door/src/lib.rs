@@ -3,7 +3,7 @@
 //! ```text
 //!  address ─▶ bind ─▶ accept ─▶ PendingPermit ─▶ Layers ─▶ Stream ─▶ login ─▶ its protocol
 //!                        │                                TLS, WebSocket
-//!                        └─▶ limits: arrivals, permits, penalties, takeovers, what was said lately
+//!                        └─▶ limits: arrivals, permits, penalties, takeovers, log throttling
 //!  login ─▶ accounts: who it is (passwords) ─▶ rights: what it may do
 //! ```
 //! Every door and the link to central use this package. It knows no protocol. Of our other packages

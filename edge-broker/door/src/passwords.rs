@@ -1,7 +1,7 @@
 //! Hashes passwords for storage, and verifies them.
 //!
 //! ```text
-//! drawn by the gateway   $sha256$SALT$HASH
+//! generated              $sha256$SALT$HASH
 //! chosen by people       $argon2id$v=19$m=7168,t=5,p=1$SALT$HASH
 //! files of Mosquitto     $argon2id$…    $7$ITERATIONS$SALT$HASH (PBKDF2)    $6$SALT$HASH (SHA-512)
 //! ```

@@ -1,8 +1,8 @@
 //! The arithmetic of SCRAM (RFC 5802 §3, RFC 7677), which client and server share.
 //!
 //! ```text
-//! password ──▶ Keys ──▶ proof ───────▶ Verifier::proves     the client says, the server checks
-//!                └──▶ Verifier ──▶ kept with the account
+//! password ──▶ Keys ──▶ proof ───────▶ Verifier::proves     the client proves, the server checks
+//!                └──▶ Verifier ──▶ stored with the account
 //! ```
 //! The functions here are pure. Each side builds and parses the SCRAM messages itself.
 

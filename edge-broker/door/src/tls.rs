@@ -1,7 +1,7 @@
 //! Server-side TLS 1.2 and 1.3, using rustls with ring.
 //!
 //! ```text
-//!  socket ─▶ hello of the client ─▶ a turn to compute ─▶ rest of the handshake ─▶ Stream
+//!  socket ─▶ hello of the client ─▶ wait for a permit ─▶ rest of the handshake ─▶ Stream
 //!                                        ▲
 //!          files ─▶ newest certificate ──┘   read again when they changed
 //! ```

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //! HUP                       reads its configuration again; logrotate and closing terminals send it
-//! TERM INT QUIT ALRM        stops in order; once more, or before the log is open, ends it at once
+//! TERM INT QUIT ALRM        shuts down cleanly, or at once if repeated or the log is not open yet
 //! VTALRM PROF XCPU PWR IO   the same
-//! USR1 USR2 XFSZ            says so and goes on; a write beyond `ulimit -f` fails as others do
+//! USR1 USR2 XFSZ            logs the signal; a write beyond `ulimit -f` returns an error
 //! PIPE                      nothing: Rust's runtime ignores it, and the write fails
-//! TSTP TTIN TTOU            pauses, as the person at the terminal wants; `bg` lets it go on
-//! ABRT BUS FPE ILL SEGV …   ends: a fault, or a last resort
-//! STKFLT, 34 to 64          ends: nothing sends them to a program that did not ask for them
+//! TSTP TTIN TTOU            is suspended, as usual in a terminal; `bg` resumes it
+//! ABRT BUS FPE ILL SEGV …   dies, because these report a fault
+//! STKFLT, 34 to 64          dies; nothing sends them to a program that did not ask for them
 //! ```
 //! Other commands keep the default handlers, because they have nothing to lose. The demo has a
 //! gateway to clean up, so it shuts down gracefully on HUP and on every signal that stops a

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! used   0 ────────── 3/4 ────── 1 ────── 5/4 of the limit
-//!        large ones ──┘  usual ──┘  small ─┘     are let in up to here
+//!        large ones ──┘  usual ──┘  small ─┘     are admitted up to here
 //! ```
 //! The smallest waiting request goes first, so many clients that announce megabytes cannot delay a
 //! heartbeat or an ordinary batch. While anyone is waiting, `connection` closes connections that

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! size ─▶ first 4 KiB ─▶ memory for all of it ─▶ the rest ─▶ handler ─▶ answer
-//!                                                  Produce ─▶ line ───▶ answers, once committed
+//!                                                  Produce ─▶ queue ──▶ answers, once committed
 //! ```
 //! Produce and OffsetCommit requests are read ahead, so that those of one client share a sync. Any
 //! other request waits for the answers before it, as in Kafka. A very large Produce is not held in

@@ -4,7 +4,7 @@
 //! The first line that applies to a topic decides:
 //!
 //! ```text
-//! its own edge.forward, or the forward of its route    as that says
+//! its own edge.forward, or the forward of its route    that setting decides
 //! central.exclude                                      stays here
 //! a route leads to it, or central.include              goes to central
 //! any other                                            stays here

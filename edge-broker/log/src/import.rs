@@ -1,9 +1,9 @@
 //! Imports the log of another store. The live records of its frames are written to separate slices.
 //!
 //! ```text
-//! here, before     … 41 42 │ 43 44 45            committed up to 42; the others went on without us
-//! import                   │ 43 ─────────── 900  behind all that was written, so it voids 43 to 45
-//! checkpoint                                900  from here on raft goes on
+//! here, before     … 41 42 │ 43 44 45            committed up to 42; the others continued
+//! import                   │ 43 ─────────── 900  written last, so it supersedes 43 to 45
+//! checkpoint                                900  Raft continues from here
 //! ```
 //! The imported slices do not become part of the log until the checkpoint is saved and the store is
 //! reopened. The store therefore stays usable during the import, and a crash loses at most the

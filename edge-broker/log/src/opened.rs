@@ -2,10 +2,10 @@
 //! Any other is read directly, at the file locations of its values.
 //!
 //! ```text
-//! newest slice, and one given up until it is copied ── Written ── engine ──┐
+//! newest slice, and an abandoned one until copied ──── Written ── engine ──┐
 //! every other one ──────────────────────────────────── Closed ─ location ──┴──> value, checked
 //!                                                               │
-//!                                       the index says it; else found by looking the slice through
+//!                                       from the index, or else by scanning the slice
 //! ```
 //! Every value is verified before it is returned. `shared` manages which slices are open.
 

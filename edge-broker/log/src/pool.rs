@@ -1,8 +1,8 @@
 //! A small least-recently-used cache, keyed by slice number, whose items are opened on demand.
 //!
 //! ```text
-//! get ──> there? ──────────────────────────────> use it
-//!           │ no       somebody opens it? ─────> wait for that one ──> use it
+//! get ──> open? ───────────────────────────────> use it
+//!           │ no       being opened? ──────────> wait for it ────────> use it
 //!           └────────────────────── no ────────> open it, no lock held
 //! ```
 //! Opening one item does not block the opening of others, and no item is opened twice at once. An

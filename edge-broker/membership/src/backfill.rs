@@ -195,7 +195,7 @@ impl Membership {
     }
 }
 
-/// A hash that is the same after each start.
+/// A hash that is the same after each start of one program. Another Rust release may change it.
 fn hash(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);

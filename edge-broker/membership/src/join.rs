@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! new store ─▶ request with a token ─▶ welcome ─▶ plan ─▶ copy ─▶ swap ─▶ restart
-//!                                                  └──── a power cut goes on here
+//!                                                  └──── resumes here after a power cut
 //! ```
 //! The plan is stored in a file. Once it is written the token is no longer needed, because the
 //! members know the gateway's key and its new store. An existing member needs no token at all to

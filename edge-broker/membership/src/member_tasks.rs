@@ -3,9 +3,9 @@
 //!
 //! ```text
 //! away for too long                          copy the difference ─▶ restart
-//! an older image of the disk, or overruled   join anew: a new store, a copy of all ─▶ restart
-//! the disk lost its newest writes            the same: the store goes on under another id
-//! the disk lost old records                  the same; those that only it has stay
+//! an older image of the disk, or overruled   join anew: a new store, a full copy ─▶ restart
+//! the disk lost its newest writes            join anew, with another store id
+//! the disk lost old records                  join anew, keeping records that the others lack
 //! ```
 
 use std::net::SocketAddr;

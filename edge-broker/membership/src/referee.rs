@@ -1,9 +1,9 @@
 //! The client for the referee, which decides which gateway of a pair continues alone. Its current
 //! decision is a `Line`. The setting `site.referee` selects the referee:
 //!
-//! | `site.referee` | |
+//! | `site.referee` | Who decides |
 //! |---|---|
-//! | `central` | the central cluster keeps the line |
+//! | `central` | the central cluster stores the decision |
 //! | `HOST:PORT` | a machine with `edge-broker referee`, known by the key that it showed first |
 //! | `none` | a person: `edge-broker site promote` |
 

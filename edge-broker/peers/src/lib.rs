@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  Links    one link to each other gateway of the site, with five lanes ─┐
-//!  ask      one request, one answer: for those who are no members yet ───┼─▶ Port: a UDP socket
+//!  ask      one request, one answer: for gateways that want to join ─────┼─▶ Port: a UDP socket
 //!  Referee  answers which gateway of a pair may go on alone ─────────────┘      │
 //!                              each side shows its Key, and signs with it ◀── trust
 //! ```

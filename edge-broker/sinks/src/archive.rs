@@ -5,7 +5,7 @@
 //! |---|---|
 //! | the names and the content of objects | `name`, `object` |
 //! | writing each record once | `writer`, which `term` carries out |
-//! | the two places | `store`, `s3`, `folder` |
+//! | the two kinds of storage | `store`, `s3`, `folder` |
 //! | knowing which objects there are, without the network | `index` |
 //! | Kafka consumers that read from it | [`History`], `reader` |
 //! | commands | [`check()`], [`init`], [`export`], [`verify`], `resend` |

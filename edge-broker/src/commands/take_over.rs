@@ -2,7 +2,7 @@
 //! the running gateway.
 //!
 //! ```text
-//! mosquitto.db ─▶ import: taken apart, in our words ─▶ some at a time ─▶ gateway ─▶ summary
+//! mosquitto.db ─▶ import: parsed and converted ─▶ in batches ─▶ gateway ─▶ summary
 //! ```
 
 use std::collections::HashSet;

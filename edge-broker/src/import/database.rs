@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! 15 bytes that name it    checksum, always 0    version
-//! kind    length    content                                    again and again, to the end
+//! kind    length    content                                    repeated to the end
 //! ```
 //! Numbers of up to four bytes begin with the highest one. Those of eight bytes, ids of messages
 //! and times, are as the machine had them: little-endian on ARM and x86.

@@ -6,7 +6,7 @@
 //!                                                  ├─ files: users and rights
 //!                                                  ├─ bridges: each `connection` as an uplink
 //!                                                  ├─ certificates: what their files need
-//!                                                  └─ words: options without a counterpart
+//!                                                  └─ advice: options without a counterpart
 //!  mosquitto.db ─▶ database: its parts ─▶ stored: messages and sessions ─▶ a running gateway
 //! ```
 //! Changes nothing. The command saves the passwords of bridges, a person reads the configuration

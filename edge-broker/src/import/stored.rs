@@ -2,8 +2,8 @@
 //! and takes the current time as an argument. In-flight messages are imported as follows:
 //!
 //! ```text
-//! on its way to a client       it waits for that client alone
-//! from a client, at QoS 2      it waits for everybody, and its packet id is remembered
+//! on its way to a client       the message is queued for that client alone
+//! from a client, at QoS 2      it is queued for all subscribers, and its packet id is remembered
 //! ```
 //! So a client that says such a message again does not publish it twice.
 

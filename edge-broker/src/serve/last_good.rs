@@ -1,12 +1,12 @@
 //! Chooses the configuration that a gateway starts with, and maintains the fallback copy
 //! `last-good.toml`.
 //!
-//! | The file | runs |
+//! | The file | The gateway runs |
 //! |---|---|
 //! | is on trial, or was and has not changed since | the configuration from before the trial |
 //! | is wrong or empty, with `--last-good` | the last good one |
-//! | names an unusable port or certificate, with `--last-good` | the same, if it can |
-//! | adds a mistake that prevents no start, with `--last-good` | the same, if it can |
+//! | names an unusable port or certificate, with `--last-good` | the last good one, if possible |
+//! | adds a mistake that prevents no start, with `--last-good` | the last good one, if possible |
 //! | any other | the file |
 //!
 //! A missing file for an uplink does not cause a fallback, because messages would then go to a

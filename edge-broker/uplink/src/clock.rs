@@ -5,7 +5,7 @@
 //!
 //! | the machine's clock is | the gateway |
 //! |---|---|
-//! | behind central's | goes by central's date, see [`door::date`], and its stamps are corrected |
+//! | behind central's | uses central's date, see [`door::date`], and its stamps are corrected |
 //! | ahead of it | judges commands by central's date; no stamp is ever made older for that |
 //!
 //! After a start or a clock step, forwarded records and incoming commands wait until the clocks

@@ -5,9 +5,9 @@
 //! advance, so it is estimated from each response:
 //!
 //! ```text
-//! 64 kbit/s   16 kB were on the way, 2.1 s   window 32 kB    requests of  8 to  16 kB
-//! 1 Mbit/s    16 kB were on the way, 0.2 s   window 330 kB   requests of 80 to 160 kB
-//! LAN         16 kB were on the way, 2 ms    the configured maximum
+//! 64 kbit/s   16 kB were in flight, 2.1 s   window 32 kB    requests of  8 to  16 kB
+//! 1 Mbit/s    16 kB were in flight, 0.2 s   window 330 kB   requests of 80 to 160 kB
+//! LAN         16 kB were in flight, 2 ms    the configured maximum
 //! ```
 //!
 //! This module does no I/O. The caller tracks the bytes in flight and measures the time.

@@ -1,7 +1,7 @@
 //! Internal to edge-broker: keeps the doors' accounts in sync with the log and the files.
 //!
 //! ```text
-//!  users, groups and quotas in the log ────┐ looked at every second
+//!  users, groups and quotas in the log ────┐ polled every second
 //!  each password_file and acl_file ────────┴──▶ door::accounts ◀── login, rights: every door
 //!        ▲
 //!        └── edge-broker user, edge-broker group

@@ -1,8 +1,8 @@
 //! The outbound messages of one session that are in flight, and the stage of each.
 //!
 //! ```text
-//! PUBLISH   QoS 1   sent ── PUBACK ──▶ over
-//!           QoS 2   sent ── PUBREC ──▶ received ── PUBREL ──▶ released ── PUBCOMP ──▶ over
+//! PUBLISH   QoS 1   sent ── PUBACK ──▶ done
+//!           QoS 2   sent ── PUBREC ──▶ received ── PUBREL ──▶ released ── PUBCOMP ──▶ done
 //! log                                  delivered                          finished
 //! ```
 //! After a PUBREL, the client forgets the packet id and would treat a resent message as new. So a

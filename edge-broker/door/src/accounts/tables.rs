@@ -1,6 +1,6 @@
 //! The account tables, and the rules that they give each client. This module does no I/O.
 //!
-//! | client | rules that count |
+//! | client | rules that apply |
 //! |---|---|
 //! | a user that was added | its own, and those of its groups |
 //! | a user of a password file, a name in a certificate | those of the group `default` |

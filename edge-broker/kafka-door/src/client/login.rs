@@ -1,9 +1,9 @@
 //! The login of a client: by SASL, by its certificate, or without a name where that is allowed.
 //!
 //! ```text
-//! SaslHandshake PLAIN ─▶ name and password ────────────────────────▶ in
-//! SaslHandshake SCRAM ─▶ name, nonce ─▶ salt, nonce ─▶ proof ─▶ signature, in
-//! any other request ───▶ certificate, or anonymous ────────────────▶ in
+//! SaslHandshake PLAIN ─▶ name and password ────────────────────────▶ logged in
+//! SaslHandshake SCRAM ─▶ name, nonce ─▶ salt, nonce ─▶ proof ─▶ signature, logged in
+//! any other request ───▶ certificate, or anonymous ────────────────▶ logged in
 //! ```
 //! `door::accounts` holds the users and verifies passwords and proofs.
 

@@ -86,7 +86,7 @@ impl Decoder {
             // zstd writes from the start of a vector, up to its capacity.
             to.clear();
             if to.capacity() < buffer_bytes {
-                *to = Vec::new(); // growing would hold the old room and the new one at once
+                *to = Vec::new(); // growing would hold the old buffer and the new one at once
             }
             to.reserve_exact(buffer_bytes);
             match self.0.decompress_to_buffer(from, to) {

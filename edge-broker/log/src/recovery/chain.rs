@@ -3,7 +3,7 @@
 //! ```text
 //! found      … 66 <- 67?  68 <- 67   71 <- 66   72 <- 71   73 <- 72   75 <- 74?
 //!                 torn, given up │       durable up to 72 │    whole        torn
-//! counts     … 66                    71         72             73
+//! valid      … 66                    71         72             73
 //! ```
 //! Every write names the write that was accepted before it. Up to the durable mark, this chain is
 //! followed backwards from the mark. Writes that it skips were abandoned by a later writer, and a

@@ -1,10 +1,10 @@
 //! Decides during recovery which imported slices belong to the log.
 //!
 //! ```text
-//! found     1–9 │ import 10–40                          unfinished: the next import goes on
+//! found     1–9 │ import 10–40                          unfinished: the next import resumes it
 //!           1–9 │ import 10–40   checkpoint 40          finished
 //!           1–9 │ import 10–40 │ 41–50, continues it    finished, also without its checkpoint
-//!           1–9 │ import 10–40 │ 10–15, continues 9     given up: entries came after all
+//!           1–9 │ import 10–40 │ 10–15, continues 9     abandoned: Raft sent the entries
 //! ```
 //! Until an import is finished, the log stays as it was. This runs when a store is opened, before
 //! `judge` examines the slices.

@@ -121,7 +121,7 @@ fn sync_names<D: Disk>(disk: &D, found: &[Piece]) -> Option<Vec<u64>> {
 ///
 /// ```text
 /// found   3  4  9     9 is unfinished, and is removed
-/// found      4  9     9 was finished: only there is what 3 held
+/// found      4  9     9 was finished: it has the only copy of the records of 3
 /// ```
 fn is_unfinished_copy(piece: &Piece, all: &[Piece]) -> bool {
     let Content::Scanned { scanned, .. } = &piece.content else {

@@ -3,8 +3,8 @@
 //! ```text
 //! identity ──┐
 //! checkpoint ├─> inventory ──> judge ──> rebuild ──> bounds, incarnation ──> Store, Recovery
-//! slices ────┘   what is       what      catalog,    what a start goes on
-//!                there         counts    salvage     from
+//! slices ────┘   what is       what      catalog,    where the log
+//!                there         is valid  salvage     continues
 //! ```
 //! Slices are processed in write order. A gap in the chain of writes is a torn tail if the missing
 //! writes cannot have been reported as durable. Any other gap is a loss: the rest of the slice is

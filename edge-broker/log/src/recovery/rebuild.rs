@@ -1,7 +1,7 @@
 //! Puts the log together again, slice by slice in write order.
 //!
 //! ```text
-//! sealed ──> catalog          newest ──> opened, to go on in it
+//! sealed ──> catalog          newest ──> opened for appends
 //! others ──> catalog, frame by frame     damaged ──> copied, original to quarantine
 //! ```
 //! `judge` has already decided which frames belong to the log. This runs once for each slice when a

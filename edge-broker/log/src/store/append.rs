@@ -4,7 +4,7 @@
 //!                        ┌─ small, and the lap has space ─> journal ────────┐
 //! entries ──> runs that ─┤                                                  ├─> sync ──> catalog
 //!             fit a slice└─ else ─> the journal's frames and these ─> engine┘     │ fails
-//!                                         proven new slice, once <── slice given up
+//!                                         proven new slice, once <── slice abandoned
 //! ```
 //! The module `newest` chooses the slice to write. The site's storage thread calls this path once
 //! for each group of entries.

@@ -6,7 +6,7 @@
 //!                   ▲ │
 //!           rebuild │ │ any doubt: a fault, a restart, a takeover
 //!                   │ ▼
-//!                   look ─▶ it is there ─▶ index
+//!                   check ─▶ the object exists ─▶ index
 //! ```
 //! A plan contains the object's full name, and is committed to the log before the first byte is
 //! sent. So a new leader and a deposed one write the same records under the same name, and no

@@ -9,7 +9,7 @@
 //! a request is refused ─▶ half as many ─▶ … ─▶ one is refused
 //!   scan:     the next ones alone, then the newest, until one is accepted; or else park the topic
 //!   confirm:  all before that, alone ─▶ refused: a dead letter
-//!                                    └▶ accepted: all behind it are sent again, in order
+//!                                    └▶ accepted: all later ones are sent again, in order
 //! ```
 //! An error such as 500 is more often the server's own fault, so at first the batch is only
 //! retried. After 15 minutes it is halved down to one message. From then on, each error for that

@@ -4,11 +4,11 @@
 //! A full store never deletes records of a compacted topic, so such topics must not be able to fill
 //! it. Writes are refused depending on how many bytes they keep:
 //!
-//! | they keep | refused |
+//! | their size | refused |
 //! |---|---|
 //! | less than the share | nothing |
 //! | the share | values of new keys |
-//! | half as much again | all values, and tombstones of keys that they do not have |
+//! | 1.5 times the share | all values, and tombstones of keys that they do not have |
 //!
 //! The bytes that they *keep* are those that compaction cannot free: the newest record of each key,
 //! and older ones that wait for central, for a transaction or for `min.compaction.lag.ms`. The size

@@ -3,7 +3,7 @@
 //! | Request | If the leader stays silent | If another gateway leads | Response |
 //! |---|---|---|---|
 //! | `topics` | is sent again | goes there, for 30 s | a message |
-//! | `coordinator` | is asked after | fails | a message |
+//! | `coordinator` | is polled | fails | a message |
 //! | `proposals` | is sent again | goes there | the log itself |
 //!
 //! `table` assigns request ids, retries requests, and holds each response back until this gateway

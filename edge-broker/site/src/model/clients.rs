@@ -5,8 +5,8 @@
 //!           unreleased      17, 18      it sent messages with these packet ids at QoS 2
 //!           delivered       (frame 1201, mqtt[0], 77)        it has this message, at QoS 2
 //!           unfinished      4711        it may lack the PUBREL of a message with this packet id
-//!           place           frame 812                        what is in older frames is delivered
-//! looked at: all frames before 1204
+//!           position        frame 812                        what is in older frames is delivered
+//! scanned: all frames before 1204
 //! ```
 //! A session stores a position in the log (`place`) instead of messages. Most clients have no
 //! pending messages, so they share one position, called the *mark*. After a restart, the log is

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! partition   start ─────── mark ──── planned batches ──── end
-//!                 delivered │ on their way │ waiting
+//!                 delivered │ in flight    │ waiting
 //! ```
 //! For each partition that it reads, a cursor has a *mark*, which is the first undelivered offset.
 //! It may also have a *plan*, which describes the next batches in a format that only its uplink

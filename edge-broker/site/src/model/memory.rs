@@ -5,18 +5,18 @@
 //! memory.bytes_max = open slices + queue + raft's window    their own keys say how much
 //!                  + recent frames + forwarder + doors       share what is left
 //!
-//! doors = kept           sessions, subscriptions, wills, retained topics, Kafka groups
+//! doors = stored state   sessions, subscriptions, wills, retained topics, Kafka groups
 //!       + connections    the fixed cost of each client that is connected
 //!       + buffers        messages on their way in and out; they get what the other two leave
 //! ```
 //! Each part stays within its own share, so the total cannot exceed the budget. `check-config`
 //! refuses a budget that is too small for its parts.
 //!
-//! | held | gives way |
+//! | usage | reaction |
 //! |---|---|
-//! | kept and connections: 75 % of the doors' share | nothing new is kept |
+//! | stored state and connections: 75 % of the doors' share | no new state is stored |
 //! | the same: 85 % | new clients: refused for now |
-//! | buffers: 50 % of their room | sockets are read in small pieces, so publishers wait |
+//! | buffers: 50 % of their budget | sockets are read in small pieces, so publishers wait |
 //! | 70 % | mailboxes: slow subscribers fall behind and read the log |
 //! | 80 % | QoS 0 without the retain flag: neither delivered nor stored, counted in the ledger |
 //! | 90 % | new clients: refused for now |

@@ -3,8 +3,8 @@
 //!
 //! ```text
 //! device/press-7   dev/press-7/set   from (frame 812, mqtt[0], 41) on, 6 carried out
-//! device/press-8   dev/press-8/set   from the frame that was looked at last
-//! looked at: all frames before 1204
+//! device/press-8   dev/press-8/set   from the frame that was scanned last
+//! scanned: all frames before 1204
 //! ```
 //! A session stores a position in the log instead of messages. Most clients have no pending
 //! messages and share one position, called the *mark*, so that a restart does not have to read the

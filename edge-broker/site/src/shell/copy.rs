@@ -3,7 +3,7 @@
 //! ```text
 //! any gateway that votes            the one that copies
 //!   state at 900  ◀── Checkpoint ──   which records are needed, and whether the site knows us
-//!   frames        ◀── Frames 121… ─   what is alive of them, into slices of their own
+//!   frames        ◀── Frames 121… ─   their live records, into slices of their own
 //!                                     checkpoint 900, start again: from 901 on raft brings them
 //! ```
 //! The copy consists of frames instead of partitions, because the ages of records and the positions

@@ -255,7 +255,7 @@ impl Inbox {
             _ => self.lock_after_appends(),
         };
         if state.closed.is_some() && matches!(event, Event::Topic(..) | Event::Call(..)) {
-            return; // its spender says so when it drops
+            return; // dropping the request resolves its ticket
         }
         state.waiting.events.push(event);
         self.notify(state);

@@ -1,7 +1,7 @@
 //! Spools proposals to this gateway's own disk while they cannot be committed to the log.
 //!
 //! ```text
-//! 1 s without the log ─▶ Spool: all that waits, one sync ─▶ tickets that accept `disk` are spent
+//! 1 s without the log ─▶ Spool: all that waits, one sync ─▶ tickets that accept `disk` resolve
 //! somebody leads      ─▶ ReadSpool, in order ─▶ submitted like any other
 //! they are in the log ─▶ ForgetSpool
 //! ```

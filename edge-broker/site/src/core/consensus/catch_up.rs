@@ -2,7 +2,7 @@
 //! supports other gateways that are copying.
 //!
 //! ```text
-//! the leader's log    500 ─────────── 900     raft brings what is there
+//! the leader's log    500 ─────────── 900     Raft can replicate these
 //! here            … 120                       121 to 499 can only be copied
 //! ```
 //! The copy itself is made by [`crate::copy`]. Meanwhile this gateway's Raft log is frozen, and the

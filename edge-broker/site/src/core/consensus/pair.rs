@@ -7,7 +7,7 @@
 //! ```text
 //! A and B vote     each commit is on both disks        the line: nobody is alone
 //! B is silent      A asks the referee for the line     the line: A
-//!                  A takes B's vote, and goes on
+//!                  A demotes B, and continues
 //! B is back        it copies the log, then it votes    A gives the line back: nobody is alone
 //! ```
 //! `Control::Line` records in the log which line both gateways know. A gateway may request the line
@@ -17,7 +17,7 @@
 //! | voters | with a referee | without one |
 //! |---|---|---|
 //! | two, both there | nobody, and the log says so | the leader holds it |
-//! | two, one is gone | the other one | the same, or a person's word |
+//! | two, one is gone | the other one | the holder keeps it, unless an operator promotes |
 //! | two, a third comes | the leader, until the third votes | nobody holds it |
 //! | three or more | nobody is asked | nobody is asked |
 //!

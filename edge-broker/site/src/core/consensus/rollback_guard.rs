@@ -2,7 +2,7 @@
 //! image of its disk.
 //!
 //! ```text
-//! hello of B ─▶ A: opened 7 times, the log up to 900    A keeps it, and the leader writes it down
+//! hello of B ─▶ A: opened 7 times, the log up to 900    A notes it, and the leader logs it
 //! B's card is replaced by an image of last month
 //! hello of A ─▶ B: you were at 7 and 900                B is at 5 and 400: it stops at once
 //! ```

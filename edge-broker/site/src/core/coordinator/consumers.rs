@@ -1,8 +1,8 @@
 //! Groups whose partitions the coordinator assigns: Kafka's consumer protocol (KIP-848).
 //!
 //! ```text
-//! a member comes, goes or wants other topics ─▶ new epoch, a target for each    `assignor`
-//! heartbeat of a member ─▶ it gives up, confirms, takes what is free            `member`
+//! a member joins, leaves or changes topics   ─▶ new epoch, a target for each    `assignor`
+//! heartbeat of a member ─▶ it revokes, confirms, and gets free partitions       `member`
 //! ```
 //! There is no group-wide barrier, and a partition never belongs to two members. Every step is
 //! committed before its member learns of it, so a new leader can continue in the middle of a

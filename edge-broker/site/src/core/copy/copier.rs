@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! round 1   state at 900   frames 121 to 900     meanwhile the site wrote much more
-//! round 2   state at 980   frames 901 to 980     little: raft brings the rest
+//! round 2   state at 980   frames 901 to 980     little is left, so Raft replicates the rest
 //! ```
 //! The copier does no I/O. [`Copier::poll`] returns the next action, and [`Copier::handle_answer`]
 //! accepts a response from any gateway. Each attempt creates a new copier, which resumes from what

@@ -1,9 +1,9 @@
 //! Handles a store that has no free space. Appends wait for retention to free some, or are refused.
 //!
 //! ```text
-//! a write took the last space ─▶ no frame takes records, the queue fills, who comes next waits
-//!     report: something goes ─▶ starts move, slices go ─▶ a report with space ─▶ frames again
-//!     report: nothing can go, or none went for five seconds ─▶ refused, storage.full
+//! a write took the last space ─▶ records stay queued, and publishers wait once it is full
+//!     retention can free space ─▶ slices are removed ─▶ the store reports space ─▶ writes resume
+//!     it cannot, or freed nothing for five seconds ─▶ appends are refused with `storage.full`
 //! ```
 //! Control entries are still written in the meantime, because they are what frees the space. The
 //! `retention` module decides what may be deleted.

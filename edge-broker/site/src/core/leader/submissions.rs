@@ -2,9 +2,9 @@
 //! that gaps and duplicates are detected:
 //!
 //! ```text
-//! gateway B   18, behind 17   ─▶ taken: 17 is in the log
-//!             20, behind 19   ─▶ not taken: 19 never came
-//!             18, behind 17   ─▶ known: not written again
+//! gateway B   18, after 17   ─▶ accepted: 17 is in the log
+//!             20, after 19   ─▶ refused: 19 never came
+//!             18, after 17   ─▶ a duplicate: not written again
 //! ```
 //! A leader accepts proposals only after it has applied the whole log, so it knows which ones are
 //! already there. Because they are accepted in order and without gaps, each is written exactly

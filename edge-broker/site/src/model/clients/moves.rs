@@ -4,8 +4,8 @@
 //! ```text
 //! frame 812   A: Kept              A has the session of press-7
 //!       940   B: Wanted            press-7 came to B: A closes its connection, and finishes
-//!       941   A: HandedOver to B   with the exact place: B goes on from there
-//!       990   A: Left              too late, A has it no more: nothing changes
+//!       941   A: HandedOver to B   with the exact position: B continues from there
+//!       990   A: Left              too late, A no longer owns it: nothing changes
 //! ```
 //! If A is unreachable, B writes `Kept` immediately and continues from the position that A last
 //! recorded. The log orders all changes, so two gateways cannot keep disconnecting a client in

@@ -3,7 +3,7 @@
 //! ```text
 //! group in epoch 8    target    holds              its epoch
 //!   member a          0 1       0 1, gives up 2    7
-//!   member b          2 3       3                  8            2 follows once a has let go
+//!   member b          2 3       3                  8            2 follows once a has revoked it
 //! ```
 //! `coordinator::consumers` decides all of it (KIP-848).
 

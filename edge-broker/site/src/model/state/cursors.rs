@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | marks, bytes on the link, losses | in the fields that version 0.1 has | here |
 //! | settings and plans | here, once it has any | here |
-//! | leaves the configuration | holds nothing any more | holds until it is forgotten |
+//! | leaves the configuration | no longer retains records | retains them until it is forgotten |
 //!
 //! The leader writes the uplinks of its configuration to the log, so all gateways agree on them.
 //! Only the presence of `central` also depends on the other members' configurations, and is passed

@@ -3,7 +3,7 @@
 //! ```text
 //! state     start ───────────────────────── end       what there should be
 //! slices    [0,2860)      [3547,…)                     what there is
-//! missing            2860..3547                        nobody saw it go: the ledger, an alarm
+//! missing            2860..3547                        an unrecorded loss: ledger and alarm
 //! ```
 //! Topics that were ever compacted are not checked, because compaction leaves gaps. This module
 //! does no I/O. The core calls it once after a start, when it knows what the slices hold.

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! its spool       proposals 17 18 19  the log has 17: 18 and 19 are submitted
-//! its log         … 900 … 950         others went on from 900 by a person's word, far behind that:
+//! its log         … 900 … 950         a promoted gateway went on from 900, at far higher offsets:
 //!                                     900 to 950 are in this log only
 //! ```
 //! The caller keeps the old store's folder, reads its log, and calls these methods until nothing is
