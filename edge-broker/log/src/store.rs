@@ -180,7 +180,7 @@ impl<D: Disk> Store<D> {
         saved: Result<u64, DiskError>,
     ) -> Result<(), PersistError> {
         // Appends can continue, so this failure does not affect their back-off.
-        let bytes = saved.map_err(|error| self.to_persist_error(&error, CHECKPOINT_RETRY_MS))?;
+        let bytes = saved.map_err(|error| self.persist_error(&error, CHECKPOINT_RETRY_MS))?;
         let index = checkpoint.index;
         self.note_had_checkpoint();
         if index >= self.checkpoint_index {

@@ -169,15 +169,11 @@ impl<D: Disk> Store<D> {
             DiskError::Full | DiskError::ReadOnly => 0,
             _ => self.retry.failed(self.shared.disk.now_ms()),
         };
-        self.to_persist_error(error, wait_ms)
+        self.persist_error(error, wait_ms)
     }
 
     /// Converts a disk error into the error for the caller.
-    pub(super) fn to_persist_error(
-        &mut self,
-        error: &DiskError,
-        retry_after_ms: u64,
-    ) -> PersistError {
+    pub(super) fn persist_error(&mut self, error: &DiskError, retry_after_ms: u64) -> PersistError {
         let cause = error.to_string();
         let remedy = match error {
             DiskError::Denied { remedy, .. } => Some(remedy.clone()),

@@ -231,7 +231,7 @@ impl Site {
                 Ok(appended) => return Ok(count - appended.refused.len() as u64),
                 Err(refused @ Refused::Stopping) => return Err(stopped(&refused)),
                 Err(refused) if refused.is_retriable() => {
-                    drop(smol::Timer::after(RETRY_DELAY).await)
+                    smol::Timer::after(RETRY_DELAY).await;
                 }
                 // The request came from a connection that has since been replaced.
                 Err(Refused::Fenced) => return Ok(0),
