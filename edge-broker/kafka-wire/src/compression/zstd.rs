@@ -78,7 +78,8 @@ impl Decoder {
             .len()
             .saturating_mul(RATIO_EXPECTED)
             .max(BUFFER_BYTES_MIN);
-        if let Some(stated) = stated {
+        // The size is only that of the first frame, and a buffer of zero bytes could never grow.
+        if let Some(stated @ 1..) = stated {
             buffer_bytes = buffer_bytes.min(stated as usize);
         }
         loop {
@@ -110,6 +111,21 @@ const BUFFER_BYTES_MIN: usize = 4096;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn data_after_a_frame_without_content_is_read_up_to_the_limit() {
+        let data = vec![7; 100_000];
+        let empty = zstd::bulk::compress(&[], LEVEL).unwrap();
+        let skippable = vec![0x50, 0x2a, 0x4d, 0x18, 0, 0, 0, 0];
+        for mut from in [empty, skippable] {
+            from.extend(zstd::bulk::compress(&data, LEVEL).unwrap());
+            let (mut decoder, mut to) = (Decoder::default(), Vec::new());
+            let refused = decoder.decompress(&from, &mut Vec::new(), data.len() - 1);
+            assert!(matches!(refused, Err(Refused::TooLarge)));
+            assert!(decoder.decompress(&from, &mut to, data.len()).is_ok());
+            assert_eq!(to, data);
+        }
+    }
 
     #[test]
     fn noise_is_compressed_quickly_without_a_cost_in_size_for_it_or_for_later_text() {
