@@ -235,7 +235,7 @@ pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
         let concerned: Kicked = gateway.ask(path::KICK, &order)?;
         if !confirm(&format!(
             "disconnect {}?",
-            kicked_text(&concerned, args.forget)
+            kicked_text(&concerned, args.forget, "end")
         ))? {
             return print("nothing was done\n");
         }
@@ -244,8 +244,9 @@ pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
     }
     order.only_count = false;
     let kicked: Kicked = gateway.ask(path::KICK, &order)?;
-    let text = |kicked: &Kicked| format!("disconnected: {}\n", kicked_text(kicked, args.forget));
-    args.common.answer(&kicked, text)
+    let text = kicked_text(&kicked, args.forget, "ended");
+    args.common
+        .answer(&kicked, |_| format!("disconnected: {text}\n"))
 }
 
 /// Asks for confirmation before deleting a session that has queued messages.
@@ -275,10 +276,13 @@ fn may_forget(gateway: &Gateway, client: &str) -> Result<bool, Failure> {
 }
 
 /// Describes what a kick affects, such as `1 client, and end 3 sessions`.
-fn kicked_text(kicked: &Kicked, forget: bool) -> String {
+fn kicked_text(kicked: &Kicked, forget: bool, verb: &str) -> String {
     let clients = counted(kicked.clients, "client");
     match forget {
-        true => format!("{clients}, and end {}", counted(kicked.sessions, "session")),
+        true => format!(
+            "{clients}, and {verb} {}",
+            counted(kicked.sessions, "session")
+        ),
         false => clients,
     }
 }
