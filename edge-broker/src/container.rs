@@ -89,7 +89,7 @@ fn exec_prefix_by(mounts: &Mounts) -> String {
 /// Returns why a folder would be lost with the container, or `None` if it is persistent.
 fn why_lost(mounts: &Mounts, data: &Path) -> Option<&'static str> {
     let mount = mounts.of(data)?;
-    if mount.place == Path::new("/") {
+    if mount.mount_point == Path::new("/") {
         Some("is not a volume")
     } else if !mount.is_overlay() && mounts.why_volatile(data).is_some() {
         Some("is only in memory")
@@ -111,9 +111,9 @@ mod tests {
 
     fn table(mounts: &[(&str, &str, &str)]) -> Mounts {
         let id = "0123456789abcdef".repeat(4);
-        let lines = mounts.iter().map(|(source, place, filesystem)| {
+        let lines = mounts.iter().map(|(source, mount_point, filesystem)| {
             let source = source.replace("ID", &id);
-            format!("701 700 8:1 {source} {place} rw - {filesystem} /dev/sda1 rw\n")
+            format!("701 700 8:1 {source} {mount_point} rw - {filesystem} /dev/sda1 rw\n")
         });
         Mounts(ROOT.to_owned() + &lines.collect::<String>())
     }

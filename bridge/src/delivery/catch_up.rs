@@ -154,7 +154,7 @@ impl CatchUp {
                 return Poll::Ready(caught);
             }
             std::task::ready!(self.poll_pause(cx));
-            self.place_order(hub, mailbox, filters());
+            self.request_frames(hub, mailbox, filters());
             if std::task::ready!(self.poll_share(hub, mailbox, cx)) {
                 continue;
             }
@@ -182,7 +182,7 @@ impl CatchUp {
 
     /// Requests the next frames of the backlog from the shared walk, unless the session already has
     /// them or must read them itself.
-    fn place_order<'f>(
+    fn request_frames<'f>(
         &mut self,
         hub: &Arc<Hub>,
         mailbox: &Mailbox,

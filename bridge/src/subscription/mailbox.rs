@@ -249,7 +249,7 @@ impl Mailbox {
         }
         let mut guaranteed_capacity = self.guaranteed_capacity(&contents);
         for (source, delivery) in deliveries {
-            let Some(after_frame) = self.place(&mut contents, source, &delivery) else {
+            let Some(after_frame) = self.admit_after(&mut contents, source, &delivery) else {
                 continue;
             };
             is_news = true;
@@ -311,13 +311,20 @@ impl Mailbox {
     /// Returns the frame that must be delivered before this message, or `None` if the message is
     /// not to be queued. In the `Noted` state, a message from the log is added to the backlog
     /// instead.
-    fn place(&self, contents: &mut Contents, source: Source, delivery: &Delivery) -> Option<u64> {
+    fn admit_after(
+        &self,
+        contents: &mut Contents,
+        source: Source,
+        delivery: &Delivery,
+    ) -> Option<u64> {
         match (source, contents.state) {
             _ if contents.is_closed => None,
-            (Source::Log(place), DeliveryState::Live { from }) if place >= from => Some(0),
-            (Source::Log(place), DeliveryState::Noted) => {
+            (Source::Log(position), DeliveryState::Live { from }) if position >= from => Some(0),
+            (Source::Log(position), DeliveryState::Noted) => {
                 let bytes = delivery.bytes() as u64;
-                contents.backlog.note(place.frame, bytes, self.spans_max());
+                contents
+                    .backlog
+                    .note(position.frame, bytes, self.spans_max());
                 contents.count_backlog();
                 None
             }
@@ -362,7 +369,8 @@ impl Mailbox {
         }
         let is_away = contents.is_away;
         let backlog = &mut contents.backlog;
-        messages.for_each(|(place, bytes)| backlog.note(place.frame, bytes as u64, spans_max));
+        messages
+            .for_each(|(position, bytes)| backlog.note(position.frame, bytes as u64, spans_max));
         // A reconnected client is reading the oldest messages, so it would still receive those that
         // we counted as dropped.
         let dropped = match is_away {

@@ -30,7 +30,7 @@ pub struct Captured {
     pub sessions: u64,
     pub consumer_groups: u64,
     /// The number of damaged regions on the disk that are not in the ledger yet.
-    pub damaged_places: u64,
+    pub damaged_regions: u64,
     is_unused: bool,
     is_complete: bool,
     level: Level,
@@ -61,7 +61,7 @@ impl Captured {
             has_sent_to_central: state.has_sent_to_central(),
             sessions: sessions as u64,
             consumer_groups: state.coordinated.groups.len() as u64,
-            damaged_places: 0,
+            damaged_regions: 0,
             is_unused: sessions == 0 && members.is_empty() && was_never_written(state),
             is_complete: state.voters.is_empty() || state.voters.contains(&store_id),
             level: state.level,
@@ -92,7 +92,7 @@ pub fn capture(site: &Site, state_only: bool) -> Result<Captured, Failure> {
         captured = Captured::of(&state, own_id, state_only);
     }
     if captured.store_id != own_id {
-        captured.damaged_places = opened.lost.len() as u64;
+        captured.damaged_regions = opened.lost.len() as u64;
     }
     Ok(captured)
 }

@@ -128,7 +128,7 @@ impl Coverage {
     }
 
     /// Marks all remaining records as missing, and returns the totals.
-    pub fn finish(&mut self, damaged_places: u64) -> Count {
+    pub fn finish(&mut self, damaged_regions: u64) -> Count {
         for (tp, partition) in &mut self.partitions {
             let missing = partition.pass(partition.end);
             self.missing
@@ -139,7 +139,7 @@ impl Coverage {
             frames: self.frames,
             messages: self.messages_by_topic().values().sum(),
             lost_messages: lost.fold(0, u64::saturating_add),
-            damaged_places,
+            damaged_places: damaged_regions,
             spooled_messages: 0,
         }
     }

@@ -247,7 +247,7 @@ fn write_frames(
             part.clear();
         }
     }
-    let count = captured.coverage.finish(captured.damaged_places);
+    let count = captured.coverage.finish(captured.damaged_regions);
     match count.is_whole() || order.skip_damaged {
         true => Ok(count),
         false => Err(damaged("messages are missing on the disk").fix(SKIP_FIX)),
@@ -276,7 +276,7 @@ fn note_error(error: &SnapshotError, captured: &mut Captured, order: Order) -> R
 }
 
 fn note_damage(why: &str, captured: &mut Captured, order: Order) -> Result<(), Failure> {
-    captured.damaged_places += 1;
+    captured.damaged_regions += 1;
     match order.skip_damaged {
         true => Ok(()),
         false => Err(damaged(why).fix(SKIP_FIX)),

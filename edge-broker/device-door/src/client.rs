@@ -561,7 +561,7 @@ impl Client {
         open.check(&self.door).await?;
         let topic = Resource::Topic(command.topic.as_bytes());
         let (site, name) = (&self.door.site, &open.numbers.device);
-        let count_as = |cause| site.count_dropped(cause, Some(command.place.partition.topic), 1);
+        let count_as = |cause| site.count_dropped(cause, Some(command.position.partition.topic), 1);
         if !open.rights.allows(Action::Read, topic) {
             count_as(LossCause::ReadDenied);
         } else {

@@ -77,13 +77,13 @@ impl Commands {
         // The query fails only if the site is already stopping.
         let sessions = site.ask(|state| state.sessions.clone()).await;
         let sessions = sessions.unwrap_or_default();
-        let first = sessions.iter().map(|(_, _, place)| place.frame).min();
+        let first = sessions.iter().map(|(_, _, position)| position.frame).min();
         // A device whose position is before the shared scan's reads the log separately.
         let looked_to = first.unwrap_or(0).max(sessions.looked_to());
         let mut mailboxes = Mailboxes::from(looked_to, site.memory().doors());
-        for (client, session, place) in sessions.iter() {
+        for (client, session, position) in sessions.iter() {
             if let Some(name) = client.strip_prefix("device/") {
-                mailboxes.open(name, session.clone(), place);
+                mailboxes.open(name, session.clone(), position);
             }
         }
         Arc::new(Commands {
@@ -140,13 +140,13 @@ impl Commands {
         self.walk(
             frame,
             LogPosition::start_of(frame.index),
-            |place, message| {
-                match topics.by_id(place.partition.topic) {
-                    Some(_) => mailboxes.put(place, message),
+            |position, message| {
+                match topics.by_id(position.partition.topic) {
+                    Some(_) => mailboxes.put(position, message),
                     None => mailboxes
                         .iter()
                         .filter(|one| one.behind.is_none())
-                        .for_each(|one| self.count_deleted(Some(one), place, message)),
+                        .for_each(|one| self.count_deleted(Some(one), position, message)),
                 }
                 true
             },
@@ -253,19 +253,19 @@ impl Commands {
             let mut all = state.sessions.iter();
             let found = all.find(|(known, ..)| *known == client);
             let jumped_at = state.sessions.jumped_at(&client);
-            found.map(|(_, session, place)| (gateway, session.clone(), place, jumped_at))
+            found.map(|(_, session, position)| (gateway, session.clone(), position, jumped_at))
         });
-        let (gateway, session, place, jumped_at) = found.await.ok()??;
+        let (gateway, session, position, jumped_at) = found.await.ok()??;
         if gateway == 0 || gateway == self.site.store_id() {
             return jumped_at;
         }
         let session = Session {
-            place: Some(place),
+            place: Some(position),
             ..session
         };
         // From here on, this gateway owns the session.
         if self.store(name, Some(session.clone())).await.is_ok() {
-            self.open_mailbox(name, session, place);
+            self.open_mailbox(name, session, position);
         }
         jumped_at
     }
@@ -320,7 +320,10 @@ impl Commands {
 
     fn has_expired(&self, command: &Command) -> bool {
         command.expiry.is_some_and(|(stored_ms, seconds)| {
-            let (at, dates) = (command.place, self.site.dates(command.place.partition));
+            let (at, dates) = (
+                command.position,
+                self.site.dates(command.position.partition),
+            );
             let age_ms = dates.now_ms - dates.stored_ms(at.frame, at.offset, stored_ms);
             age_ms >= i64::from(seconds) * 1000
         })
@@ -332,7 +335,7 @@ impl Commands {
         command.id -= 1;
         match self.done(name, &command).await {
             Ok(()) => {
-                let topic = Some(command.place.partition.topic);
+                let topic = Some(command.position.partition.topic);
                 self.site.count_dropped(LossCause::Expired, topic, 1);
             }
             Err(_) => drop(smol::Timer::after(Duration::from_secs(1)).await),
@@ -403,12 +406,12 @@ impl Commands {
         }
         let mut fits = true;
         let topics = self.site.topics();
-        self.walk(frame, from, |place, message| {
-            if topics.by_id(place.partition.topic).is_none() {
-                self.count_deleted(mailboxes.of(name), place, message);
+        self.walk(frame, from, |position, message| {
+            if topics.by_id(position.partition.topic).is_none() {
+                self.count_deleted(mailboxes.of(name), position, message);
                 return true;
             }
-            fits = mailboxes.put_for(name, place, message);
+            fits = mailboxes.put_for(name, position, message);
             fits
         });
         self.count_too_large(&mut mailboxes);

@@ -190,11 +190,11 @@ pub fn log_panics() {
     std::panic::set_hook(Box::new(|panic| {
         let thread = std::thread::current();
         let what = panic.payload_as_str().unwrap_or("no message");
-        let place = panic
+        let location = panic
             .location()
-            .map_or_else(String::new, |place| format!(" at {place}"));
+            .map_or_else(String::new, |location| format!(" at {location}"));
         log::error!(
-            "thread {} panicked{place}: {what}",
+            "thread {} panicked{location}: {what}",
             thread.name().unwrap_or("unnamed")
         );
     }));

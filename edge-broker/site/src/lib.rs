@@ -58,7 +58,7 @@ pub use model::memory::{
 };
 pub use model::read_committed::Committed;
 #[doc(hidden)]
-pub use model::rule_place::RulePlace;
+pub use model::rule_checkpoint::RulePlace;
 pub use model::state::holes::LostOffsets;
 pub use model::state::{Aborted, Member, Members, Role};
 pub use model::status::{

@@ -36,7 +36,7 @@ pub mod read_committed;
 pub mod referee;
 #[doc(hidden)]
 pub mod resend;
-pub(crate) mod rule_place;
+pub(crate) mod rule_checkpoint;
 pub mod sessions;
 pub(crate) mod set_back;
 pub mod state;

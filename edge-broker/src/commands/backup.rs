@@ -85,8 +85,8 @@ pub fn restore(args: &RestoreArgs) -> Result<ExitCode, Failure> {
     drop(progress);
     let config = restored_config(&restored, &args.common);
     warn_if_too_large(&restored, config.as_ref());
-    let place = Source::find(args.common.config.as_deref());
-    let next = |it: &Restored| text::restored(it, config.as_ref(), &place);
+    let config_source = Source::find(args.common.config.as_deref());
+    let next = |it: &Restored| text::restored(it, config.as_ref(), &config_source);
     args.common.answer(&restored, next)
 }
 

@@ -107,18 +107,18 @@ pub struct Checked {
     pub problems: Vec<Problem>,
 }
 
-/// Parses and validates `text`. `place` is the file name to use in problems.
+/// Parses and validates `text`. `location` is the file name to use in problems.
 #[cfg(test)]
-pub fn check(text: &str, place: &str) -> Checked {
-    check_with(text, place, None)
+pub fn check(text: &str, location: &str) -> Checked {
+    check_with(text, location, None)
 }
 
-/// Parses and validates `text`. `place` is the file name to use in problems. `server` names a
+/// Parses and validates `text`. `location` is the file name to use in problems. `server` names a
 /// server key that the first uplink may omit, because an environment variable sets it.
-pub fn check_with(text: &str, place: &str, server: Option<&'static str>) -> Checked {
+pub fn check_with(text: &str, location: &str, server: Option<&'static str>) -> Checked {
     let mut reader = Reader {
         text,
-        place,
+        location,
         server,
         schema: SECTIONS,
         lines: BTreeMap::new(),
@@ -185,7 +185,7 @@ fn descend<'t>(root: &'t mut Table, name: &str, repeated: bool) -> Option<&'t mu
 /// Walks a TOML document, validating it against the schema.
 struct Reader<'a> {
     text: &'a str,
-    place: &'a str,
+    location: &'a str,
     /// The server key, such as `kafka`, that an environment variable sets for the next uplink.
     server: Option<&'static str>,
     /// The sections that are valid in the part of the document being read.
@@ -367,7 +367,7 @@ impl Reader<'_> {
     fn problem(&mut self, line: usize, key: &str, message: String) -> &mut Problem {
         let (last, problem) = (
             self.problems.len(),
-            Problem::at(self.place, line, key, message),
+            Problem::at(self.location, line, key, message),
         );
         self.problems.push(problem);
         &mut self.problems[last]

@@ -31,9 +31,9 @@ pub enum Cause {
 
 impl Rejection {
     /// Creates a rejection caused by a single key.
-    pub fn of_key(place: &str, key: &str, mut failure: Failure) -> Rejection {
-        let problem = Problem::at(place, 0, key, failure.message.clone());
-        failure.message = format!("{}: {}", escape(place), failure.message);
+    pub fn of_key(location: &str, key: &str, mut failure: Failure) -> Rejection {
+        let problem = Problem::at(location, 0, key, failure.message.clone());
+        failure.message = format!("{}: {}", escape(location), failure.message);
         let cause = Cause::Mistakes(vec![problem]);
         Rejection { failure, cause }
     }

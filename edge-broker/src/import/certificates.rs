@@ -33,17 +33,17 @@ pub fn of_listener(draft: &mut Draft, section: &mut Section, listener: &Listener
     let Some(own) = listener.line("certfile") else {
         return;
     };
-    let places = ["cafile", "capath"].map(|option| listener.line(option));
+    let ca_lines = ["cafile", "capath"].map(|option| listener.line(option));
     let asks = section.get("client_ca_file").is_some();
     let files = Files {
         own: Some(own),
         key: listener.line("keyfile"),
-        authorities: places[0].or(places[1]).filter(|_| asks),
+        authorities: ca_lines[0].or(ca_lines[1]).filter(|_| asks),
     };
-    if let Some(line) = issuers(own, places).filter(|line| Some(*line) != files.authorities) {
+    if let Some(line) = issuers(own, ca_lines).filter(|line| Some(*line) != files.authorities) {
         section.add("chain_file", quoted(&line.value), Some(line));
     }
-    if let ([Some(_), Some(folder)], true) = (places, asks) {
+    if let ([Some(_), Some(folder)], true) = (ca_lines, asks) {
         draft.report_unsupported(folder, ONLY_CAFILE);
     }
     if let Some(line) = listener
@@ -56,12 +56,12 @@ pub fn of_listener(draft: &mut Draft, section: &mut Section, listener: &Listener
 }
 
 /// The file or folder from which Mosquitto completes its chain, unless it is known to add nothing.
-fn issuers<'l>(own: &Line, places: [Option<&'l Line>; 2]) -> Option<&'l Line> {
+fn issuers<'l>(own: &Line, ca_lines: [Option<&'l Line>; 2]) -> Option<&'l Line> {
     let chain = read(&own.value);
-    let mut places = places.into_iter().flatten();
-    places.find(|place| {
-        let is_unknown = chain.is_empty() || !Path::new(&place.value).exists();
-        is_unknown || !issuers_of(&chain, &read(&place.value)).is_empty()
+    let mut ca_lines = ca_lines.into_iter().flatten();
+    ca_lines.find(|ca_line| {
+        let is_unknown = chain.is_empty() || !Path::new(&ca_line.value).exists();
+        is_unknown || !issuers_of(&chain, &read(&ca_line.value)).is_empty()
     })
 }
 

@@ -23,7 +23,7 @@ struct Setting {
     /// The value in TOML syntax.
     value: String,
     /// The location of the source line, or empty if there is none.
-    place: String,
+    location: String,
 }
 
 impl Section {
@@ -33,7 +33,7 @@ impl Section {
         self.settings.push(Setting {
             key,
             value,
-            place: line.map_or(String::new(), |line| line.place.clone()),
+            location: line.map_or(String::new(), |line| line.location.clone()),
         });
     }
 
@@ -167,7 +167,7 @@ impl Draft {
 }
 
 fn remark(remarks: &mut Vec<Remark>, line: &Line, text: &str) {
-    let option = format!("{}: {}", line.place, line.shown());
+    let option = format!("{}: {}", line.location, line.shown());
     let option = escape(&option).into_owned();
     match remarks.iter_mut().find(|remark| remark.text == text) {
         Some(known) if known.options.contains(&option) => {}
@@ -201,9 +201,9 @@ fn write_settings(text: &mut String, header: &str, section: &Section, as_comment
     let _ = writeln!(text, "{mark}{header}");
     for one in &section.settings {
         let setting = format!("{mark}{} = {}", one.key, one.value);
-        let _ = match one.place.is_empty() {
+        let _ = match one.location.is_empty() {
             true => writeln!(text, "{setting}"),
-            false => writeln!(text, "{setting:<48} # {}", escape(&one.place)),
+            false => writeln!(text, "{setting:<48} # {}", escape(&one.location)),
         };
     }
 }

@@ -41,15 +41,15 @@ impl Listener {
     /// Returns the listener's settings. With `is_local`, it binds only to localhost.
     pub fn section(&self, access: &Access, is_local: bool) -> Section {
         let mut section = Section::default();
-        let (key, place) = self.place(is_local);
-        section.add(key, quoted(&place), self.opened());
+        let (key, endpoint) = self.endpoint(is_local);
+        section.add(key, quoted(&endpoint), self.opened());
         if let Some(line) = self.line("protocol").filter(|l| l.word() == "websockets") {
             section.add("websocket", "true".into(), Some(line));
         }
-        let place = self.line("cafile").map_or("capath", |_| "cafile");
+        let ca_option = self.line("cafile").map_or("capath", |_| "cafile");
         let authority = access
             .needs_certificate
-            .then_some(("client_ca_file", place));
+            .then_some(("client_ca_file", ca_option));
         let files = [("cert_file", "certfile"), ("key_file", "keyfile")];
         for (key, option) in files.into_iter().chain(authority) {
             if let Some(line) = self.line(option) {
@@ -89,7 +89,7 @@ impl Listener {
     }
 
     /// Returns the key for the listener's endpoint, `address` or `socket`, and its value.
-    fn place(&self, is_local: bool) -> (&'static str, String) {
+    fn endpoint(&self, is_local: bool) -> (&'static str, String) {
         let (port, host) = self.port_and_host();
         let host = match (host, self.line("socket_domain").map(Line::word)) {
             (path, _) if port == "0" => return ("socket", path.into()),

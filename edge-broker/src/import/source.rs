@@ -8,7 +8,7 @@ use std::{fs, io};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
     /// The location, such as `mosquitto.conf:12`.
-    pub place: String,
+    pub location: String,
     /// The index of the line's file. The main file is 0, and included files are numbered from 1.
     pub file: usize,
     /// The line's number in that file.
@@ -132,7 +132,7 @@ pub fn parse(name: &str, text: &str) -> Vec<Line> {
     let line = |(number, line): (usize, &str)| {
         let (key, value) = line.split_once([' ', '\t']).unwrap_or((line, ""));
         Line {
-            place: format!("{name}:{number}"),
+            location: format!("{name}:{number}"),
             file: 0,
             number,
             key: key.to_owned(),

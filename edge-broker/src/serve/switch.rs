@@ -218,6 +218,6 @@ pub fn cannot_open(config: &Config, endpoint: &Endpoint, error: &BindError) -> R
             Failure::new(Exit::UNAVAILABLE, text).fix(fix)
         }
     };
-    let place = setting.map_or_else(|| config.source.to_string(), |it| it.source.to_string());
-    Rejection::of_key(&place, key, failure)
+    let location = setting.map_or_else(|| config.source.to_string(), |it| it.source.to_string());
+    Rejection::of_key(&location, key, failure)
 }

@@ -27,11 +27,11 @@ impl Commands {
     /// Returns how many commands in memory have lost their records to a removal. Commands that
     /// existed only in the log are counted as a gap.
     fn take_removed(&self, topic: TopicId, last_frame: u64) -> u64 {
-        let is_gone = |place: LogPosition| {
-            let start = self.site.marks(place.partition).map(|marks| marks.start);
-            place.partition.topic == topic
-                && place.frame <= last_frame
-                && start.is_none_or(|start| place.offset < start)
+        let is_gone = |position: LogPosition| {
+            let start = self.site.marks(position.partition).map(|marks| marks.start);
+            position.partition.topic == topic
+                && position.frame <= last_frame
+                && start.is_none_or(|start| position.offset < start)
         };
         // The commands of a deleted topic are counted individually when the device resumes reading.
         let exists = self.site.topics().by_id(topic).is_some();
@@ -57,13 +57,13 @@ impl Commands {
     pub(super) fn count_deleted(
         &self,
         one: Option<&mut Mailbox>,
-        place: LogPosition,
+        position: LogPosition,
         message: &Message,
     ) {
         let waited = one.is_some_and(|one| {
-            one.session.place <= Some(place) && message.is_for(&one.name, &one.session.filters)
+            one.session.place <= Some(position) && message.is_for(&one.name, &one.session.filters)
         });
-        let topic = Some(place.partition.topic);
+        let topic = Some(position.partition.topic);
         self.site
             .count_dropped(LossCause::RemovedUnread, topic, u64::from(waited));
     }

@@ -34,7 +34,7 @@ pub struct Command {
     /// The command's payload.
     pub payload: Vec<u8>,
     /// The command's position in the log.
-    pub place: LogPosition,
+    pub position: LogPosition,
     /// For a command that expires, the wall-clock time at which it was stored (in milliseconds) and
     /// its lifetime in seconds.
     pub expiry: Option<(i64, u32)>,
@@ -128,10 +128,13 @@ impl Mailboxes {
         for filter in &session.filters {
             self.filters.insert(filter.as_bytes(), self.next_id, ());
         }
-        let place = Some(from);
+        let position = Some(from);
         let one = Mailbox {
             name: name.to_owned(),
-            session: Session { place, ..session },
+            session: Session {
+                place: position,
+                ..session
+            },
             waiting: VecDeque::new(),
             behind: (from.frame < self.begun_to()).then_some(from),
             has_gap: false,
@@ -183,7 +186,7 @@ impl Mailboxes {
     }
 
     /// Puts a message into every mailbox that wants it.
-    pub fn put(&mut self, place: LogPosition, message: &Message) {
+    pub fn put(&mut self, position: LogPosition, message: &Message) {
         let Mailboxes {
             by_id,
             filters,
@@ -193,14 +196,14 @@ impl Mailboxes {
         } = self;
         filters.matches(message.topic.as_bytes(), |id, ()| {
             if let Some(one) = by_id.get_mut(&id).filter(|one| one.behind.is_none()) {
-                one.take(place, message, held, too_large, false);
+                one.take(position, message, held, too_large, false);
             }
         });
     }
 
     /// Offers a message that was read again to one device's mailbox. Returns false if it does not
     /// fit. An empty mailbox always accepts one message, because its device is waiting for it.
-    pub fn put_for(&mut self, name: &str, place: LogPosition, message: &Message) -> bool {
+    pub fn put_for(&mut self, name: &str, position: LogPosition, message: &Message) -> bool {
         let topic = message.topic;
         let Mailboxes {
             by_id,
@@ -212,13 +215,14 @@ impl Mailboxes {
         let Some(one) = ids.get(name).and_then(|id| by_id.get_mut(id)) else {
             return false;
         };
-        !is_matched(&one.session.filters, topic) || one.take(place, message, held, too_large, true)
+        !is_matched(&one.session.filters, topic)
+            || one.take(position, message, held, too_large, true)
     }
 
     /// Removes `command` from the front of a mailbox. `session` is the state after that command.
     pub fn pop(&mut self, name: &str, command: &Command, session: Session) {
         let Some(one) = self.of(name) else { return };
-        let is_first = |first: &Command| first.place == command.place;
+        let is_first = |first: &Command| first.position == command.position;
         if one.waiting.front().is_some_and(is_first) {
             one.waiting.pop_front();
             one.session = session;
@@ -243,7 +247,7 @@ impl Mailboxes {
         }
         (one.is_ahead, one.skips) = (true, one.skips.saturating_add(ahead));
         one.skips_to = jumped_at.unwrap_or(u64::MAX);
-        let is_earlier = |command: &Command| command.place.frame <= one.skips_to;
+        let is_earlier = |command: &Command| command.position.frame <= one.skips_to;
         let earlier = one.waiting.partition_point(is_earlier);
         if earlier < one.waiting.len() {
             one.skips = one.skips.min(earlier as u32);
@@ -267,10 +271,11 @@ impl Mailbox {
 
     /// The number of waiting commands whose records are gone and that were not counted before.
     pub fn take_removed(&mut self, is_gone: impl Fn(LogPosition) -> bool) -> u64 {
-        let places = || self.waiting.iter().map(|command| command.place);
+        let positions = || self.waiting.iter().map(|command| command.position);
         self.counted
-            .retain(|place| places().any(|waiting| waiting == *place));
-        let new = places().filter(|place| is_gone(*place) && !self.counted.contains(place));
+            .retain(|position| positions().any(|waiting| waiting == *position));
+        let new =
+            positions().filter(|position| is_gone(*position) && !self.counted.contains(position));
         let new: Vec<_> = new.collect();
         self.counted.extend(&new);
         new.len() as u64
@@ -278,7 +283,7 @@ impl Mailbox {
 
     /// The position of the first pending message.
     pub fn first(&self) -> Option<LogPosition> {
-        let first = self.waiting.front().map(|first| first.place);
+        let first = self.waiting.front().map(|first| first.position);
         first.or(self.behind)
     }
 
@@ -286,13 +291,13 @@ impl Mailbox {
     /// be read again from there. With `always`, one message fits whatever other mailboxes hold.
     fn take(
         &mut self,
-        place: LogPosition,
+        position: LogPosition,
         message: &Message,
         held: &mut Held,
         too_large: &mut Vec<TopicId>,
         always: bool,
     ) -> bool {
-        if !self.wants(place, message, too_large) || self.skip(place) {
+        if !self.wants(position, message, too_large) || self.skip(position) {
             return true;
         }
         let payload = message.payload.to_vec();
@@ -301,7 +306,7 @@ impl Mailbox {
         let is_owed = always && self.waiting.is_empty();
         let bytes = held.bytes() + held_bytes(message.topic, &payload);
         if !is_owed && (self.waiting.len() >= WAITING_MAX || bytes > BYTES_MAX) {
-            self.behind = Some(place);
+            self.behind = Some(position);
             return false;
         }
         held.set(bytes);
@@ -309,7 +314,7 @@ impl Mailbox {
             id: 0,
             topic: message.topic.to_owned(),
             payload,
-            place,
+            position,
             expiry: message.expiry,
         });
         true
@@ -317,14 +322,14 @@ impl Mailbox {
 
     /// Skips a message that the device executed before that could be stored. Returns whether it was
     /// skipped.
-    fn skip(&mut self, place: LogPosition) -> bool {
-        if place.frame > self.skips_to {
+    fn skip(&mut self, position: LogPosition) -> bool {
+        if position.frame > self.skips_to {
             self.skips = 0;
         }
         let is_done = self.skips > 0;
         if is_done {
             self.skips -= 1;
-            self.session.place = Some(behind(place));
+            self.session.place = Some(behind(position));
         }
         is_done
     }
@@ -333,18 +338,21 @@ impl Mailbox {
     /// its position, duplicates from overlapping filters, or those too large for a protocol frame.
     fn wants(
         &mut self,
-        place: LogPosition,
+        position: LogPosition,
         message: &Message,
         too_large: &mut Vec<TopicId>,
     ) -> bool {
-        let is_old = self.session.place.is_some_and(|first| place < first);
-        let is_there = self.waiting.back().is_some_and(|last| place <= last.place);
+        let is_old = self.session.place.is_some_and(|first| position < first);
+        let is_there = self
+            .waiting
+            .back()
+            .is_some_and(|last| position <= last.position);
         let is_own = message.sender == Some(self.name.as_bytes());
         let is_wanted = !is_old && !is_there && !is_own;
         let is_too_large = message.payload.len() > PAYLOAD_BYTES_MAX;
-        if is_wanted && is_too_large && self.too_large_at < Some(place) {
-            too_large.push(place.partition.topic);
-            if self.too_large_at.replace(place).is_none() {
+        if is_wanted && is_too_large && self.too_large_at < Some(position) {
+            too_large.push(position.partition.topic);
+            if self.too_large_at.replace(position).is_none() {
                 let name = &self.name;
                 log::warn!(
                     "commands over {PAYLOAD_BYTES_MAX} bytes are left out for device {name}"
@@ -358,7 +366,7 @@ impl Mailbox {
 impl Command {
     /// The log position directly after this command.
     pub fn behind(&self) -> LogPosition {
-        behind(self.place)
+        behind(self.position)
     }
 }
 
@@ -367,9 +375,9 @@ fn held_bytes(topic: &str, payload: &[u8]) -> usize {
     size_of::<Command>() + block_bytes(topic.len()) + block_bytes(payload.len())
 }
 
-fn behind(place: LogPosition) -> LogPosition {
-    let offset = place.offset + 1;
-    LogPosition { offset, ..place }
+fn behind(position: LogPosition) -> LogPosition {
+    let offset = position.offset + 1;
+    LogPosition { offset, ..position }
 }
 
 /// Whether one of these filters matches a topic.

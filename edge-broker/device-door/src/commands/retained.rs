@@ -105,11 +105,11 @@ impl Commands {
     /// command.
     pub async fn reserve_id(&self, name: &str) -> Result<u32, Refused> {
         let (known, first) = lock(&self.mailboxes).known(name).ok_or(Refused::Unknown)?;
-        let (place, done) = (Some(first), known.done + 1);
+        let (position, done) = (Some(first), known.done + 1);
         self.store(
             name,
             Some(Session {
-                place,
+                place: position,
                 done,
                 ..known
             }),

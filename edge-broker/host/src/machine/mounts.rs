@@ -15,7 +15,7 @@ pub struct Mount<'t> {
     /// The folder or file of the filesystem that is mounted.
     pub source: &'t str,
     /// The mount point, as this process sees it.
-    pub place: PathBuf,
+    pub mount_point: PathBuf,
     /// The kind of the filesystem, such as `ext4`.
     pub kind: &'t str,
     device: &'t str,
@@ -28,7 +28,7 @@ impl<'t> Mount<'t> {
         let (mut head, mut tail) = (head.split(' ').skip(3), tail.split(' '));
         Some(Mount {
             source: head.next()?,
-            place: unescaped(head.next()?),
+            mount_point: unescaped(head.next()?),
             kind: tail.next()?,
             device: tail.next().unwrap_or_default(),
             options: tail.next().unwrap_or_default(),
@@ -67,8 +67,10 @@ impl Mounts {
     /// The mount that holds a canonical path. This is the deepest mount point above it, and the
     /// newest if several are equal.
     pub fn of(&self, path: &Path) -> Option<Mount<'_>> {
-        let above = self.iter().filter(|mount| path.starts_with(&mount.place));
-        above.max_by_key(|mount| mount.place.as_os_str().len())
+        let above = self
+            .iter()
+            .filter(|mount| path.starts_with(&mount.mount_point));
+        above.max_by_key(|mount| mount.mount_point.as_os_str().len())
     }
 
     /// If a power cut would lose data synced to this folder, returns the reason as a phrase to

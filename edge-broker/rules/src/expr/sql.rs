@@ -438,8 +438,8 @@ impl Parser {
     fn aggregate(&mut self, start: usize, kind: Aggregate, of: Expr) -> Result<Expr, Mistake> {
         if !self.is_of_window {
             let sql = self.tokens.text_since(start);
-            let place = "in the select of a rule with window_s, and not in another aggregate";
-            return self.wrong(start, &format!("{sql} can only stand {place}"));
+            let context = "in the select of a rule with window_s, and not in another aggregate";
+            return self.wrong(start, &format!("{sql} can only stand {context}"));
         }
         let argument = match kind {
             Aggregate::Count | Aggregate::First | Aggregate::Last => of,

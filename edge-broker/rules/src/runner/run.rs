@@ -62,9 +62,9 @@ impl<'a> Run<'a> {
         cursor.ready().await;
         let plans = cursor.plans().await.map_err(|_| Interruption::Outdated)?;
         let mut watch = cursor.watch();
-        let place = plans.plans.get(&PartitionPlan::OF_CURSOR);
-        if let Some(place) = place.and_then(|it| RulePlace::decode(&it.bytes)) {
-            Run::finish_earlier(shared, site, &place, &mut watch).await?;
+        let checkpoint = plans.plans.get(&PartitionPlan::OF_CURSOR);
+        if let Some(checkpoint) = checkpoint.and_then(|it| RulePlace::decode(&it.bytes)) {
+            Run::finish_earlier(shared, site, &checkpoint, &mut watch).await?;
         }
         let from = await_input(shared, site, &mut watch).await;
         let (mut run, mut engine) = Run::open(shared, site, &shared.config, from).await?;
@@ -120,13 +120,13 @@ impl<'a> Run<'a> {
     async fn finish_earlier(
         shared: &'a Shared,
         site: &'a Site,
-        place: &RulePlace,
+        checkpoint: &RulePlace,
         watch: &mut CursorWatch,
     ) -> Result<(), Interruption> {
-        let Ok(earlier) = serde_json::from_slice::<RuleConfig>(place.config.as_bytes()) else {
+        let Ok(earlier) = serde_json::from_slice::<RuleConfig>(checkpoint.config.as_bytes()) else {
             return Ok(());
         };
-        let input = site.topics().by_id(place.topics[0]).cloned();
+        let input = site.topics().by_id(checkpoint.topics[0]).cloned();
         let keeps_input = input.is_some() && earlier.from == shared.config.from;
         if keeps_input && keeps_windows(&earlier, &shared.config) {
             return Ok(());

@@ -31,7 +31,7 @@ pub struct Writer<'a> {
     /// Whether the cursor had advanced in any partition before this run.
     has_read: bool,
     /// The rule's checkpoint, including changes that the next step will commit.
-    place: RulePlace,
+    checkpoint: RulePlace,
     /// The encoded checkpoint as it is in the log.
     committed: Bytes,
     /// Whether this writer has submitted a step.
@@ -60,7 +60,7 @@ impl<'a> Writer<'a> {
         });
         let (marks, has_read, committed) =
             found.await.ok().flatten().ok_or(Interruption::Outdated)?;
-        let place = RulePlace::decode(&committed).unwrap_or_else(|| RulePlace {
+        let checkpoint = RulePlace::decode(&committed).unwrap_or_else(|| RulePlace {
             id: site.store_id().wrapping_add(site.committed_index()),
             ..RulePlace::default()
         });
@@ -75,7 +75,7 @@ impl<'a> Writer<'a> {
             states: None,
             marks,
             has_read,
-            place,
+            checkpoint,
             committed,
             has_stepped: false,
         })
@@ -88,7 +88,7 @@ impl<'a> Writer<'a> {
             let tp = stored::topic(self.site).await?.partition(0);
             let mut name = self.shared.config.name.clone();
             if engine.windows().is_some() {
-                name = format!("{name}/{:x}", self.place.id);
+                name = format!("{name}/{:x}", self.checkpoint.id);
             }
             let mut take = |key, it: &RecordView<'_>| engine.handle_stored(key, it.value);
             stored::load(self.site, tp, &name, &mut take).await?;
@@ -108,9 +108,9 @@ impl<'a> Writer<'a> {
     /// and is valid. If the cursor has not moved either, the state is left over from a removed
     /// rule.
     pub fn has_same_topics(&self) -> bool {
-        match self.place.topics[0].is_nil() {
+        match self.checkpoint.topics[0].is_nil() {
             true => self.has_read,
-            false => self.place.topics == self.topic_ids(),
+            false => self.checkpoint.topics == self.topic_ids(),
         }
     }
 
@@ -122,15 +122,15 @@ impl<'a> Writer<'a> {
     /// Whether the stored state was built by a configuration that publishes the same output as
     /// `config`.
     pub fn has_same_output(&self, config: &RuleConfig) -> bool {
-        let earlier = serde_json::from_slice(self.place.config.as_bytes());
+        let earlier = serde_json::from_slice(self.checkpoint.config.as_bytes());
         config.continues(earlier.unwrap_or_default())
     }
 
     /// Records in the checkpoint that the stored state now belongs to `config`.
     pub async fn adopt(&mut self, config: &RuleConfig) -> Result<(), Interruption> {
-        self.place.topics = self.topic_ids();
-        self.place.config = config.to_json().to_string();
-        if self.place.encode() != self.committed {
+        self.checkpoint.topics = self.topic_ids();
+        self.checkpoint.config = config.to_json().to_string();
+        if self.checkpoint.encode() != self.committed {
             self.store(Step::default(), false).await?;
         }
         Ok(())
@@ -139,8 +139,8 @@ impl<'a> Writer<'a> {
     /// Records in the checkpoint that the previous configuration is finished, even if its input
     /// topic receives more records.
     pub async fn retire(&mut self) -> Result<(), Interruption> {
-        self.place.config.clear();
-        self.place.windows.clear();
+        self.checkpoint.config.clear();
+        self.checkpoint.windows.clear();
         self.store(Step::default(), false).await
     }
 
@@ -219,10 +219,10 @@ impl<'a> Writer<'a> {
         let moves = !moved.marks.is_empty() && moved.marks.iter().all(|(_, from, to)| from < to);
         if is_first || !moves || !step.windows.is_empty() {
             for &(partition, first) in &step.windows {
-                self.place.set_window(partition, first);
+                self.checkpoint.set_window(partition, first);
             }
-            self.place.version += 1;
-            let before = std::mem::replace(&mut self.committed, self.place.encode());
+            self.checkpoint.version += 1;
+            let before = std::mem::replace(&mut self.committed, self.checkpoint.encode());
             moved.place = Some((before, self.committed.clone()));
         }
         moved

@@ -305,8 +305,8 @@ impl ClientSession {
             ClientChange::Unsubscribed(filter) => drop(self.subscriptions.remove(&filter)),
             ClientChange::Received(pkid) => drop(self.unreleased.insert(pkid)),
             ClientChange::Released(pkid) => drop(self.unreleased.remove(&pkid)),
-            ClientChange::Delivered(place, pkid) => {
-                self.delivered.insert(place);
+            ClientChange::Delivered(position, pkid) => {
+                self.delivered.insert(position);
                 self.unfinished.insert(pkid);
             }
             ClientChange::Finished(pkid) => drop(self.unfinished.remove(&pkid)),
@@ -324,7 +324,7 @@ impl ClientSession {
         let first = self.place.unwrap_or(looked_to);
         let mut subscriptions = self.subscriptions.values();
         let wants_retained = subscriptions.any(|one| one.wants_retained.is_some());
-        let is_needed = |place: &LogPosition| match place.frame {
+        let is_needed = |position: &LogPosition| match position.frame {
             0 => wants_retained,
             frame => frame >= first,
         };
@@ -433,9 +433,9 @@ impl Clients {
         }
     }
 
-    /// Advances a gateway's mark to the frame `to`. `places` lists the sessions whose own position
+    /// Advances a gateway's mark to the frame `to`. `positions` lists sessions whose own position
     /// changed.
-    pub fn looked(&mut self, gateway: u64, to: u64, places: Vec<(String, Option<u64>)>) {
+    pub fn looked(&mut self, gateway: u64, to: u64, positions: Vec<(String, Option<u64>)>) {
         let before = self.mark_of(gateway);
         let mark = match gateway {
             0 => &mut self.looked_to,
@@ -443,10 +443,10 @@ impl Clients {
         };
         *mark = to.max(before);
         let mark = *mark;
-        for (client, place) in places {
+        for (client, position) in positions {
             let session = self.by_id.get_mut(&client);
             if let Some(session) = session.filter(|session| session.gateway == gateway) {
-                session.place = place;
+                session.place = position;
             }
         }
         let sessions = self.by_id.values_mut();

@@ -508,12 +508,12 @@ pub struct UnknownControl {
     pub level: u8,
 }
 
-/// Merges `more` into `places`, keeping the latest position of each client.
-fn merge_positions(places: &mut Vec<(String, Option<u64>)>, more: &[(String, Option<u64>)]) {
-    places.extend_from_slice(more);
-    places.reverse();
-    places.sort_by(|(one, _), (other, _)| one.cmp(other));
-    places.dedup_by(|(one, _), (other, _)| one == other);
+/// Merges `more` into `positions`, keeping the latest position of each client.
+fn merge_positions(positions: &mut Vec<(String, Option<u64>)>, more: &[(String, Option<u64>)]) {
+    positions.extend_from_slice(more);
+    positions.reverse();
+    positions.sort_by(|(one, _), (other, _)| one.cmp(other));
+    positions.dedup_by(|(one, _), (other, _)| one == other);
 }
 
 #[cfg(test)]

@@ -127,7 +127,7 @@ impl Sessions {
             }
             if waiting.binary_search(client).is_ok() {
                 session.place.get_or_insert(before);
-            } else if session.place.is_some_and(|place| place.frame < to) {
+            } else if session.place.is_some_and(|position| position.frame < to) {
                 session.place = None;
             }
         }

@@ -438,10 +438,10 @@ impl State {
         }
     }
 
-    fn note_numbered(&mut self, writer: Writer, span: (i64, i64), places: Vec<TopicPartition>) {
+    fn note_numbered(&mut self, writer: Writer, span: (i64, i64), partitions: Vec<TopicPartition>) {
         let written = self.writers.writes(writer, self.applied_index);
         written.note_range(span.0, span.1);
-        for tp in places {
+        for tp in partitions {
             written.note_partition(tp);
         }
     }

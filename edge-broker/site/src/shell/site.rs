@@ -434,10 +434,13 @@ impl Site {
     }
 
     /// Records that MQTT sessions have received all messages before the frame `to`, unless they
-    /// have their own position. `places` lists the positions that changed. The update is stored
+    /// have their own position. `positions` lists the positions that changed. The update is stored
     /// with one of the next frames.
-    pub fn note_delivered(&self, to: u64, places: Vec<(String, Option<u64>)>) {
-        self.note(Control::Delivered { to, places });
+    pub fn note_delivered(&self, to: u64, positions: Vec<(String, Option<u64>)>) {
+        self.note(Control::Delivered {
+            to,
+            places: positions,
+        });
     }
 
     fn note(&self, entry: Control) {

@@ -86,9 +86,9 @@ fn lacks(summary: &Summary) -> Vec<String> {
         count,
     ) = (&summary.about, &summary.count);
     let damage = (!count.is_whole()).then(|| {
-        let places = counted(count.damaged_places.max(1), "place");
+        let regions = counted(count.damaged_places.max(1), "place");
         let messages = counted(count.lost_messages, "message");
-        format!("what the disk could not read in {places}: at least {messages}")
+        format!("what the disk could not read in {regions}: at least {messages}")
     });
     let file = |Named { key, value }: &Named| format!("the file {value} ({key})");
     let set = |Named { key, value }: &Named| format!("{key} = {value} (a flag or a variable)");
@@ -122,12 +122,12 @@ fn waiting(contents: &Contents) -> Vec<String> {
         starts.push(it.from_offset);
     }
     let lines = topics.iter().map(|((uplink, topic), (messages, starts))| {
-        let place = match starts[..] {
+        let extent = match starts[..] {
             [from] => format!("from offset {from} on"),
             _ => format!("in {} partitions", starts.len()),
         };
         format!(
-            "{} of {topic} for {uplink}, {place}",
+            "{} of {topic} for {uplink}, {extent}",
             counted(*messages, "message")
         )
     });
@@ -135,8 +135,8 @@ fn waiting(contents: &Contents) -> Vec<String> {
 }
 
 /// Describes the outcome of a restore and the steps to take before starting the gateway. `config`
-/// is the backup's configuration, and `place` is where this machine reads its configuration from.
-pub fn restored(restored: &Restored, config: Option<&Config>, place: &Source) -> String {
+/// is the backup's configuration, and `config_source` is where this machine reads its own from.
+pub fn restored(restored: &Restored, config: Option<&Config>, config_source: &Source) -> String {
     let (data, node, owner) = (restored.data.display(), &restored.node, restored.owner);
     let identity = match restored.as_new {
         true => format!("a new gateway, node {node}"),
@@ -157,7 +157,7 @@ pub fn restored(restored: &Restored, config: Option<&Config>, place: &Source) ->
     if !waited.is_empty() {
         waited.insert(0, fate_of_waiting(restored).to_owned());
     }
-    let steps = steps(restored, config, place).concat();
+    let steps = steps(restored, config, config_source).concat();
     let head = summary(&restored.backup.summary) + &block("restored", lines);
     let next = (!steps.is_empty()).then(|| format!("\nBefore you start the gateway:\n{steps}"));
     let rules = block("warning", unfinished_rules(restored));
@@ -191,11 +191,11 @@ fn fate_of_waiting(restored: &Restored) -> &'static str {
     }
 }
 
-fn steps(restored: &Restored, config: Option<&Config>, place: &Source) -> Vec<String> {
+fn steps(restored: &Restored, config: Option<&Config>, config_source: &Source) -> Vec<String> {
     let (about, data) = (&restored.backup.summary.about, shell_word(&restored.data));
     let (mut steps, mut flags) = (Vec::new(), format!("--data {data}"));
     if let Some(file) = restored.configuration.as_deref().map(shell_word) {
-        let to = place.path().unwrap_or(Path::new(SYSTEM_FILE));
+        let to = config_source.path().unwrap_or(Path::new(SYSTEM_FILE));
         let line = format!("install -D -m 644 {file} {}", shell_word(to));
         let what = "Put the configuration in place (or start with --config)";
         steps.push(command(what, &line));

@@ -199,7 +199,7 @@ impl Import<'_> {
             if messages.count <= summary.skipped {
                 continue;
             }
-            let (record, place) = (&found.record, (found.partition, 0));
+            let (record, position) = (&found.record, (found.partition, 0));
             if bytes + record.bytes() > PART_BYTES_MAX && bytes > 0 {
                 self.send(part)?;
                 let percent = messages.count * 100 / summary.messages;
@@ -208,7 +208,7 @@ impl Import<'_> {
             }
             bytes += record.bytes();
             let (ms, parts) = (record.timestamp_ms, record.parts());
-            let message = Message::exact(&found.topic, place, ms, parts, Blob::compact);
+            let message = Message::exact(&found.topic, position, ms, parts, Blob::compact);
             part.messages.push(message);
         }
         if messages.digest.finish() != digest {
@@ -253,7 +253,9 @@ impl Messages<'_> {
         let Some((line, row)) = self.rows.next()? else {
             return Ok(None);
         };
-        let found = self.place(line, row).map_err(|mistake| mistake.at(line))?;
+        let found = self
+            .route_row(line, row)
+            .map_err(|mistake| mistake.at(line))?;
         // The hash of these bytes identifies the file in the log, so their format must not change
         // between versions.
         self.bytes.clear();
@@ -281,7 +283,7 @@ impl Messages<'_> {
     }
 
     /// Determines the destination topic and partition of a row, and checks its size.
-    fn place(&mut self, line: u64, mut row: Row) -> Result<Found, Mistake> {
+    fn route_row(&mut self, line: u64, mut row: Row) -> Result<Found, Mistake> {
         self.keep_name(&mut row)?;
         if !self.has_routes && row.topic.as_ref().is_some_and(|name| name.contains('/')) {
             row.take_mqtt_topic()?;

@@ -56,24 +56,24 @@ fn of_uplink(uplink: &VerifiedUplink, since_ms: i64) -> Vec<String> {
     lines
 }
 
-fn not_compared(place: &str, problem: &Problem) -> [String; 2] {
+fn not_compared(prefix: &str, problem: &Problem) -> [String; 2] {
     [
-        format!("{place}not compared: {}", problem.message),
+        format!("{prefix}not compared: {}", problem.message),
         format!("  fix: {}", problem.fix),
     ]
 }
 
 fn of_partition(report: &PartitionReport) -> Vec<String> {
-    let place = format!("{}/{}: ", report.topic, report.partition);
+    let prefix = format!("{}/{}: ", report.topic, report.partition);
     if let Some(problem) = &report.problem {
-        return not_compared(&place, problem).into();
+        return not_compared(&prefix, problem).into();
     }
     let (found, mut lines) = (&report.findings, Vec::new());
     let (missing, twice) = (found.counts.missing, found.counts.twice);
     if missing > 0 {
         let offsets = offsets(&found.missing_offsets, missing);
         lines.push(format!(
-            "{place}missing {}, at {offsets}",
+            "{prefix}missing {}, at {offsets}",
             show_count(missing)
         ));
     }
@@ -87,7 +87,7 @@ fn of_partition(report: &PartitionReport) -> Vec<String> {
             }
         };
         lines.push(format!(
-            "{place}twice {}{}, at {}{copies}",
+            "{prefix}twice {}{}, at {}{copies}",
             if found.is_twice_a_minimum {
                 "at least "
             } else {

@@ -124,11 +124,11 @@ impl Tokens {
     }
 }
 
-fn at(place: Location, what: &str) -> Mistake {
-    let line = Some(place.line).filter(|line| *line > 1);
+fn at(location: Location, what: &str) -> Mistake {
+    let line = Some(location.line).filter(|line| *line > 1);
     let line = line.map_or(String::new(), |line| format!("its line {line}, "));
     Mistake(format!(
         "has a mistake at {line}column {}: {what}",
-        place.column.max(1)
+        location.column.max(1)
     ))
 }

@@ -32,7 +32,7 @@ use crate::model::cursor::{
 use crate::model::ledger::{Ledger, LossCause};
 use crate::model::link_usage::LinkMonth;
 use crate::model::resend::ResendState;
-use crate::model::rule_place::RulePlace;
+use crate::model::rule_checkpoint::RulePlace;
 
 /// All cursors of the site, stored from level 8 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -302,10 +302,10 @@ impl State {
         let reads = |it: &&CursorState| it.config.kind == CursorKind::Rule && it.takes(topic);
         let rules = self.cursors().others().filter(reads);
         let unfinished = |cursor: &CursorState| {
-            let place = RulePlace::decode(&self.cursor_place(&cursor.config.name));
-            let place = place.filter(|it| it.topics[0] == tp.topic);
+            let checkpoint = RulePlace::decode(&self.cursor_place(&cursor.config.name));
+            let checkpoint = checkpoint.filter(|it| it.topics[0] == tp.topic);
             let window =
-                place.and_then(|it| it.windows.into_iter().find(|it| it.0 == tp.partition));
+                checkpoint.and_then(|it| it.windows.into_iter().find(|it| it.0 == tp.partition));
             let first = window.map_or(cursor.mark(tp, partition), |(_, first)| first);
             (cursor.config.name.clone(), first)
         };
@@ -385,10 +385,10 @@ impl State {
     pub(crate) fn admits(&self, step: &CursorMove) -> bool {
         let name = &step.cursor;
         let is_next = |&(tp, from, _): &_| self.cursor_mark(name, tp).is_some_and(|it| it <= from);
-        let place = step.place.as_ref();
+        let checkpoints = step.place.as_ref();
         self.cursors().get(name).is_some()
             && step.marks.iter().all(is_next)
-            && place.is_none_or(|(before, _)| *before == self.cursor_place(name))
+            && checkpoints.is_none_or(|(before, _)| *before == self.cursor_place(name))
     }
 
     pub(super) fn move_cursor(&mut self, step: CursorMove, applied: &mut Applied) {

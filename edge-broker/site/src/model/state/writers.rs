@@ -139,8 +139,8 @@ impl Written {
 
     /// Adds a partition to those that hold a device's records. Returns whether the list changed.
     pub fn note_partition(&mut self, tp: TopicPartition) -> bool {
-        let place = self.partitions.binary_search(&tp);
-        let news = place
+        let found = self.partitions.binary_search(&tp);
+        let news = found
             .err()
             .filter(|_| self.partitions.len() <= PARTITIONS_MAX);
         news.inspect(|at| self.partitions.insert(*at, tp)).is_some()
@@ -184,7 +184,7 @@ impl Writers {
     /// The producers of a partition, by id.
     pub fn producers(&self, tp: TopicPartition) -> impl Iterator<Item = (i64, &Written)> {
         self.0.iter().filter_map(move |(writer, row)| match writer {
-            Writer::Producer(id, place) if *place == tp => Some((*id, row)),
+            Writer::Producer(id, partition) if *partition == tp => Some((*id, row)),
             _ => None,
         })
     }

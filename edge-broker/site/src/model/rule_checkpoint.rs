@@ -28,8 +28,8 @@ pub struct RulePlace {
 
 impl RulePlace {
     /// Decodes the stored form. Returns `None` for the empty value of a new cursor.
-    pub fn decode(place: &[u8]) -> Option<RulePlace> {
-        postcard::from_bytes(place).ok()
+    pub fn decode(bytes: &[u8]) -> Option<RulePlace> {
+        postcard::from_bytes(bytes).ok()
     }
 
     /// Encodes the stored form.
