@@ -76,7 +76,7 @@ pub(crate) struct Connection<S> {
     /// The client's registration, which is taken when the connection ends.
     registered: Option<Registered>,
     /// The session's charge against the memory budget.
-    kept: Held,
+    session_memory: Held,
     /// The backpressure state, which exists only while memory is short.
     permits: Option<Box<Permits>>,
     received: BytesMut,
@@ -177,7 +177,7 @@ impl<S: Transport> Connection<S> {
         origin: Option<Origin>,
     ) -> Box<Self> {
         Box::new(Connection {
-            kept: Held::of(hub.site.memory().kept()),
+            session_memory: Held::of(hub.site.memory().kept()),
             permits: None,
             answered_ms: hub.monitor.now_ms(),
             hub,

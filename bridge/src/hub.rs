@@ -180,7 +180,7 @@ impl Hub {
         BridgeStats {
             connected: self.clients.len() as u64,
             subscriptions: self.subscriptions.len() as u64,
-            retained: self.retained.index().kept as u64,
+            retained: self.retained.index().message_count as u64,
             sessions,
             sessions_away,
             ..self.monitor.counters.snapshot()

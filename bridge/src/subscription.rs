@@ -79,12 +79,12 @@ struct Subscriber {
 }
 
 impl Subscriptions {
-    pub(crate) fn new(router: Arc<Router>, spool: Arc<Spool>, kept: &Arc<Gauge>) -> Subscriptions {
+    pub(crate) fn new(router: Arc<Router>, spool: Arc<Spool>, gauge: &Arc<Gauge>) -> Subscriptions {
         let tree = Tree {
             subscribers: Trie::default(),
             mailboxes: HashMap::new(),
             starting: BTreeMap::new(),
-            held: Held::of(kept),
+            held: Held::of(gauge),
         };
         Subscriptions {
             router,

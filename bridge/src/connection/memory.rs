@@ -66,7 +66,8 @@ impl<S: Transport> Connection<S> {
     /// Charges the session to the memory budget, and tells the protocol how much of the budget is
     /// free.
     pub(super) fn charge_session(&mut self) {
-        self.kept.set(self.protocol.session().remembered_bytes());
+        self.session_memory
+            .set(self.protocol.session().remembered_bytes());
         let free_bytes = self.hub.site.memory().kept_room();
         self.protocol.set_free_bytes(free_bytes);
     }

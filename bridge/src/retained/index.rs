@@ -85,7 +85,7 @@ pub(crate) struct RetainedIndex {
     /// No message expires before this time. `None` means that no message has an expiry.
     next_expiry_ms: Option<i64>,
     /// The number of retained messages in the log.
-    pub(crate) kept: usize,
+    pub(crate) message_count: usize,
     /// Publishes that are on their way to the log, and their appends.
     in_flight: VecDeque<(Bytes, AppendNumber)>,
     /// The last frame that has been applied.
@@ -238,7 +238,7 @@ impl RetainedIndex {
         if self.log.replace(log).is_none_or(|before| before == log) {
             return;
         }
-        (self.kept, self.missing) = (0, Vec::new());
+        (self.message_count, self.missing) = (0, Vec::new());
         self.forget(|_| true);
     }
 
@@ -350,7 +350,7 @@ impl RetainedIndex {
             goes
         });
         let topics: Vec<_> = expired.map(|(topic, _)| topic).collect();
-        (self.bytes, self.kept) = (self.bytes - bytes, self.kept - topics.len());
+        (self.bytes, self.message_count) = (self.bytes - bytes, self.message_count - topics.len());
         self.plan_expiry(now_ms, next_ms, bytes >= bytes_max);
         topics
     }
@@ -417,7 +417,8 @@ impl RetainedIndex {
             let topic = Bytes::copy_from_slice(&found.topic);
             self.presence.insert(topic, record);
         }
-        self.kept = self.kept + usize::from(found.is_message) - usize::from(was_message);
+        self.message_count =
+            self.message_count + usize::from(found.is_message) - usize::from(was_message);
         let at_ms = found.expiry_s.map(|s| expires_ms(found.stored_ms, s));
         self.next_expiry_ms = self.next_expiry_ms.into_iter().chain(at_ms).min();
         let is_remembered = self.keeps_cleared || lacks_older(&self.missing, found.offset);

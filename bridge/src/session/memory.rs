@@ -64,9 +64,9 @@ impl SessionStore {
     }
 
     /// Like `admit`, but for the session of another broker.
-    pub(crate) fn admit_stored(&self, client_id: &[u8], kept: &ClientSession) -> bool {
-        let empty = Session::new(Bytes::new(), kept.expiry_s);
-        let filters = kept.subscriptions.keys();
+    pub(crate) fn admit_stored(&self, client_id: &[u8], stored: &ClientSession) -> bool {
+        let empty = Session::new(Bytes::new(), stored.expiry_s);
+        let filters = stored.subscriptions.keys();
         let filters = filters.map(|filter| empty.cost_of(filter.as_bytes()));
         let bytes = SESSION_BYTES + 3 * client_id.len() + filters.sum::<usize>();
         self.site.memory().admit(bytes, "a session")

@@ -36,7 +36,7 @@ struct State {
     waiting: BTreeMap<QueueKey, Waker>,
     /// The last sequence number issued for a queue key.
     last: u64,
-    kept: Option<Accounting>,
+    accounting: Option<Accounting>,
 }
 
 /// Additional accounting for memory that persists between a client's requests.
@@ -81,10 +81,13 @@ impl State {
 
     /// Whether a user may hold `more` additional bytes. A refusal is recorded.
     fn admits(&self, owner: Owner, more: usize) -> bool {
-        let Some(kept) = &self.kept else {
+        let Some(accounting) = &self.accounting else {
             return false;
         };
-        let (memory, own) = (kept.site.memory(), kept.by_owner.get(&owner).unwrap_or(&0));
+        let (memory, own) = (
+            accounting.site.memory(),
+            accounting.by_owner.get(&owner).unwrap_or(&0),
+        );
         let free = self.bytes_max.saturating_sub(self.used + more);
         let fits = own + more <= free && more <= memory.kept_room();
         if !fits {
@@ -113,9 +116,9 @@ impl Budget {
 
     /// Like `new`, but for memory that persists between requests. It is also charged to its user
     /// and to the site's budget.
-    pub fn kept(bytes_max: usize, site: &Site) -> Budget {
+    pub fn persistent(bytes_max: usize, site: &Site) -> Budget {
         let budget = Budget::new(bytes_max);
-        lock(&budget.0).kept = Some(Accounting {
+        lock(&budget.0).accounting = Some(Accounting {
             site: site.clone(),
             held: Held::of(site.memory().kept()),
             by_owner: BTreeMap::new(),
@@ -194,10 +197,14 @@ impl Permit {
         let mut state = lock(&self.budget.0);
         let before = std::mem::replace(&mut self.bytes, bytes);
         state.used = state.used + bytes - before;
-        if let Some(kept) = state.kept.as_mut().filter(|_| bytes != before) {
-            kept.held.set(kept.held.bytes() + bytes - before);
-            let own = kept.by_owner.remove(&self.owner).unwrap_or(0) + bytes - before;
-            kept.by_owner.extend((own > 0).then_some((self.owner, own)));
+        if let Some(accounting) = state.accounting.as_mut().filter(|_| bytes != before) {
+            accounting
+                .held
+                .set(accounting.held.bytes() + bytes - before);
+            let own = accounting.by_owner.remove(&self.owner).unwrap_or(0) + bytes - before;
+            accounting
+                .by_owner
+                .extend((own > 0).then_some((self.owner, own)));
         }
         state.wake_first();
     }

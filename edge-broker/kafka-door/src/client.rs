@@ -106,7 +106,7 @@ impl Client {
             denied_user: None,
             request: door.requests.nothing(),
             answer: door.answers.nothing(),
-            consumer: Consumer::new(door.kept.nothing()),
+            consumer: Consumer::new(door.fetch_sessions.nothing()),
             below_tls: None,
             is_probed: false,
             timed_out_at: None,
@@ -142,7 +142,7 @@ impl Client {
         self.quota = Some(ClientQuota::new(lease));
         self.listed = Some(self.door.presence.enter(&self.id, access.user(), self.peer));
         self.access = Some(access);
-        self.consumer = Consumer::new(self.door.kept.share_of(self.owner()));
+        self.consumer = Consumer::new(self.door.fetch_sessions.share_of(self.owner()));
         Ok(())
     }
 

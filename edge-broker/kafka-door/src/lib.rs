@@ -77,7 +77,7 @@ struct Door {
     /// partitions that consumers wait for. They are separate, so that producers block no consumer.
     requests: Budget,
     answers: Budget,
-    kept: Budget,
+    fetch_sessions: Budget,
     /// The budget for partitions that clients are creating. Its unit is partitions, not bytes.
     creating: Budget,
     pending: PendingConnections,
@@ -153,7 +153,7 @@ pub fn start(config: KafkaConfig, site: &Site, history: Arc<History>) -> Kafka {
         history,
         requests: Budget::new(half),
         answers: Budget::new(half),
-        kept: Budget::kept(SESSION_BYTES_MAX, site),
+        fetch_sessions: Budget::persistent(SESSION_BYTES_MAX, site),
         creating: Budget::new(PARTITIONS_MAX),
         pending: PendingConnections::default(),
         brokers: Brokers::default(),

@@ -233,7 +233,7 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
     /// Restores the state that the outbox has persisted. This is separate from `new`, which is
     /// `const` so that a client can be a static.
     fn start(&mut self) {
-        let kept = self.outbox.start(self.random);
+        let stored = self.outbox.start(self.random);
         if let Some(starts) = self.outbox.starts() {
             // Mix in the start counter, because nonces are derived from `random`, which a poor
             // generator repeats after a reset.
@@ -241,12 +241,16 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
             let [a, b, c, d, e, f, g, h, ..] = hmac(&self.device.key, &pieces);
             self.random = [a, b, c, d, e, f, g, h];
         }
-        self.boot = kept.boot;
-        self.is_known |= kept.is_known;
-        self.received = kept.received;
+        self.boot = stored.boot;
+        self.is_known |= stored.is_known;
+        self.received = stored.received;
         self.marks.base = self.lowest(0);
         let next = self.outbox.next_number();
-        self.marks.ever_sent_to = if kept.is_known { next } else { self.marks.base };
+        self.marks.ever_sent_to = if stored.is_known {
+            next
+        } else {
+            self.marks.base
+        };
     }
 
     pub(super) fn is_open(&self) -> bool {

@@ -58,7 +58,7 @@ const START: u8 = 0x80;
 /// are lower. A sector then consists of as many erase blocks as are needed to hold eight units.
 pub struct Flash<F, const WORDS: usize = 8> {
     flash: F,
-    kept: Kept,
+    stored: Kept,
     /// Difference between the numbers that the gateway sees and those in the flash.
     shift: u32,
     /// The sequence number of the newest sector.
@@ -140,7 +140,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         }
         Self {
             flash,
-            kept: Kept {
+            stored: Kept {
                 boot: [0; 8],
                 received: 0,
                 is_known: false,
@@ -320,8 +320,8 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     }
 
     fn write_meta(&mut self, flags: u8, number: u32) -> Result<(), Full> {
-        let (received, shift) = (self.kept.received.to_le_bytes(), self.shift.to_le_bytes());
-        let (boot, first) = (self.kept.boot, self.first.to_le_bytes());
+        let (received, shift) = (self.stored.received.to_le_bytes(), self.shift.to_le_bytes());
+        let (boot, first) = (self.stored.boot, self.first.to_le_bytes());
         let record = Record {
             at: 0,
             flags,
@@ -330,7 +330,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             time: self.starts,
             len: META_BYTES,
         };
-        let is_known = [self.kept.is_known.into()];
+        let is_known = [self.stored.is_known.into()];
         let next = (!self.next).to_le_bytes();
         self.write(
             &record,
@@ -369,7 +369,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             return;
         };
         let (received, is_known) = (word(bytes, 8), bytes[20] != 0);
-        self.kept = Kept {
+        self.stored = Kept {
             boot: *boot,
             received,
             is_known,
@@ -557,12 +557,12 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
         match self.find_ends() {
             Some(oldest) => self.replay(oldest),
             None => {
-                self.kept.boot = random;
+                self.stored.boot = random;
                 // If this fails, the first `push` retries and reports the error.
                 let _ = self.begin_sector(0);
             }
         }
-        self.kept
+        self.stored
     }
 
     fn next_number(&self) -> u32 {
@@ -656,14 +656,14 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
     }
 
     fn note_known(&mut self) {
-        if !self.kept.is_known {
-            self.kept.is_known = true;
+        if !self.stored.is_known {
+            self.stored.is_known = true;
             self.store_meta();
         }
     }
 
     fn note_received(&mut self, id: u32) {
-        self.kept.received = id;
+        self.stored.received = id;
         self.store_meta();
     }
 }

@@ -21,7 +21,7 @@ pub struct Ram<const BYTES: usize> {
     /// messages were queued.
     run_from: u32,
     keeps_ages: bool,
-    kept: Option<Kept>,
+    stored: Option<Kept>,
     bytes: [u8; BYTES],
 }
 
@@ -34,7 +34,7 @@ impl<const BYTES: usize> Ram<BYTES> {
             next: 0,
             run_from: 0,
             keeps_ages: false,
-            kept: None,
+            stored: None,
         }
     }
 
@@ -79,7 +79,7 @@ impl<const BYTES: usize> Outbox for Ram<BYTES> {
             received: 0,
             is_known: false,
         };
-        *self.kept.get_or_insert(fresh)
+        *self.stored.get_or_insert(fresh)
     }
 
     fn next_number(&self) -> u32 {
@@ -156,14 +156,14 @@ impl<const BYTES: usize> Outbox for Ram<BYTES> {
     }
 
     fn note_known(&mut self) {
-        if let Some(kept) = &mut self.kept {
-            kept.is_known = true;
+        if let Some(stored) = &mut self.stored {
+            stored.is_known = true;
         }
     }
 
     fn note_received(&mut self, id: u32) {
-        if let Some(kept) = &mut self.kept {
-            kept.received = id;
+        if let Some(stored) = &mut self.stored {
+            stored.received = id;
         }
     }
 }

@@ -107,7 +107,7 @@ fn the_newest_record_of_a_topic_counts() {
         ("c/d", true),
     ]);
     assert_eq!(found(&index, "#"), ["a Logged(2)", "c/d Logged(4)"]);
-    assert_eq!(index.kept, 2);
+    assert_eq!(index.message_count, 2);
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn an_older_record_that_comes_late_does_not_bring_a_cleared_topic_back() {
     assert_eq!(all(&index, "a"), []);
     index.set_missing(Vec::new());
     assert!(index.entries.is_empty());
-    assert_eq!((index.kept, index.bytes), (0, 0));
+    assert_eq!((index.message_count, index.bytes), (0, 0));
 }
 
 #[test]
@@ -248,10 +248,10 @@ fn pages_are_as_large_as_asked_for_and_miss_nothing() {
 fn another_topic_begins_without_what_was_in_the_one_before() {
     let mut index = index(&[("a", true), ("b", true), ("b", true)]);
     index.follow(TopicId::from_u128(2));
-    assert_eq!((index.kept, found(&index, "#").len()), (0, 0));
+    assert_eq!((index.message_count, found(&index, "#").len()), (0, 0));
     apply(&mut index, "a", 0, true);
     assert_eq!(found(&index, "#"), ["a Logged(0)"]);
-    assert_eq!(index.kept, 1);
+    assert_eq!(index.message_count, 1);
 }
 
 /// A message of the time 0 that expires after a second.
@@ -286,7 +286,7 @@ fn expired_messages_go_unless_they_are_being_replaced_or_were_stamped_by_a_wrong
         [b"corrected"[..].into()]
     );
     let bytes = index.entries.keys().map(|topic| bytes_of(topic)).sum();
-    assert_eq!((index.kept, index.bytes), (3, bytes));
+    assert_eq!((index.message_count, index.bytes), (3, bytes));
 }
 
 #[test]
@@ -322,7 +322,7 @@ fn a_message_from_a_spool_does_not_replace_a_newer_one() {
             apply_stamped(&mut index, offset, is_message || offset == 1, stamp);
         }
         assert_eq!((newest(&index), index.superseded.len()), (Some(0), 1));
-        assert_eq!(index.kept, usize::from(is_message));
+        assert_eq!(index.message_count, usize::from(is_message));
         // The leader writes it again, but a new message was faster.
         apply_stamped(&mut index, 2, true, (9001, 1));
         apply_stamped(&mut index, 3, is_message, (9000, 0));

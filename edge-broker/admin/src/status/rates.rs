@@ -12,7 +12,7 @@ use crate::report::{Report, Topic, Uplink};
 /// The window over which rates are averaged.
 const RATE_WINDOW_MS: u64 = 10_000;
 
-/// The window over which the growth of `bytes_kept` is measured.
+/// The window over which the growth of `pinned_bytes` is measured.
 const GROWTH_WINDOW_MS: u64 = 3_600_000;
 /// The interval between growth samples.
 const GROWTH_STEP_MS: u64 = 60_000;
@@ -30,7 +30,7 @@ pub struct Sample {
     /// Records that the server of each uplink has acknowledged.
     pub forwarded: BTreeMap<String, u64>,
     /// The bytes of the log that must be retained.
-    pub bytes_kept: u64,
+    pub pinned_bytes: u64,
     /// Committed ends of all partitions, by topic.
     pub topics: BTreeMap<String, Vec<u64>>,
 }
@@ -48,7 +48,7 @@ impl Sample {
             received: report.devices.counts.received,
             received_of_firmware: report.device_door.counts.received,
             forwarded: report.uplinks.iter().filter_map(forwarded).collect(),
-            bytes_kept: report.log.bytes_kept,
+            pinned_bytes: report.log.bytes_kept,
             topics: report.topics.iter().map(ends).collect(),
         }
     }
@@ -58,7 +58,7 @@ impl Sample {
 #[derive(Debug, Default)]
 pub struct Rates {
     recent: VecDeque<(u64, Sample)>,
-    /// Pairs of a time and `bytes_kept`, a minute apart.
+    /// Pairs of a time and `pinned_bytes`, a minute apart.
     growth: VecDeque<(u64, u64)>,
 }
 
@@ -67,7 +67,7 @@ impl Rates {
     pub fn handle_sample(&mut self, now_ms: u64, sample: Sample) {
         let due = |last: &(u64, u64)| now_ms.saturating_sub(last.0) >= GROWTH_STEP_MS;
         if self.growth.back().is_none_or(due) {
-            self.growth.push_back((now_ms, sample.bytes_kept));
+            self.growth.push_back((now_ms, sample.pinned_bytes));
         }
         self.recent.push_back((now_ms, sample));
         keep_window(&mut self.recent, now_ms, RATE_WINDOW_MS);
@@ -196,7 +196,7 @@ mod tests {
         let mut rates = Rates::default();
         let grow = |rates: &mut Rates, minute: u64| {
             let sample = Sample {
-                bytes_kept: minute * 1_000_000,
+                pinned_bytes: minute * 1_000_000,
                 ..Sample::default()
             };
             rates.handle_sample(minute * 60_000, sample);

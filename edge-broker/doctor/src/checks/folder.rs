@@ -215,8 +215,9 @@ fn judge_space(space: &Space, folder: &Path) -> Line {
         let detail = "the filesystem is full: it has no inode left";
         Line::fail(SPACE, detail, cleanup_advice(folder, "--inodes"))
     } else if usable == 0 {
-        let kept = show_bytes(space.free_bytes_min);
-        let detail = format!("the filesystem is full: {figures}, storage.free_bytes_min is {kept}");
+        let reserve = show_bytes(space.free_bytes_min);
+        let detail =
+            format!("the filesystem is full: {figures}, storage.free_bytes_min is {reserve}");
         Line::fail(SPACE, detail, fix)
     } else if let Some(room_s) = space.room_s.filter(|room_s| *room_s < SPACE_S_MIN) {
         let detail = format!("at this rate it is full in {}", show_age(room_s * 1000));

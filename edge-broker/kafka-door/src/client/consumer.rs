@@ -11,7 +11,7 @@ use crate::read::ReadAhead;
 pub struct Consumer {
     pub session: FetchSession<Key>,
     /// The memory permit for the fetch session.
-    pub kept: Permit,
+    pub permit: Permit,
     pub ahead: ReadAhead,
 }
 
@@ -24,10 +24,10 @@ pub struct Key {
 }
 
 impl Consumer {
-    pub fn new(kept: Permit) -> Consumer {
+    pub fn new(permit: Permit) -> Consumer {
         Consumer {
             session: FetchSession::default(),
-            kept,
+            permit,
             ahead: ReadAhead::default(),
         }
     }

@@ -99,7 +99,7 @@ impl Consumer {
         }
         let bytes = names.map(|name| WANTED_BYTES + name.as_deref().map_or(0, str::len));
         let fits = self
-            .kept
+            .permit
             .try_set(bytes.sum::<usize>().saturating_sub(OWN_BYTES));
         if !fits {
             self.session.close();
@@ -159,7 +159,7 @@ async fn answer(
     let (responses, batches) = told(&mut client.consumer.session, found);
     let session_id = client.consumer.session.id();
     if session_id == 0 {
-        client.consumer.kept.set(0);
+        client.consumer.permit.set(0);
     }
     let response = FetchResponse {
         throttle_time_ms,

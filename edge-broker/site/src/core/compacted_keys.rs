@@ -56,9 +56,9 @@ pub enum CompactedFill {
 }
 
 impl CompactedFill {
-    /// Returns the fill level for `kept_bytes` that compaction cannot free.
-    pub(crate) fn of(kept_bytes: u64, share_bytes: u64) -> CompactedFill {
-        match kept_bytes {
+    /// Returns the fill level for `live_bytes` that compaction cannot free.
+    pub(crate) fn of(live_bytes: u64, share_bytes: u64) -> CompactedFill {
+        match live_bytes {
             bytes if bytes >= share_bytes + share_bytes / 2 => CompactedFill::Overfull,
             bytes if bytes >= share_bytes => CompactedFill::Full,
             _ => CompactedFill::Room,
@@ -204,7 +204,7 @@ impl Keys {
     }
 
     /// Estimates the bytes that compaction cannot free under the given limits.
-    pub fn kept_bytes(
+    pub fn live_bytes(
         &mut self,
         state: &State,
         usage: &Usage,

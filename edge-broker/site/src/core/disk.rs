@@ -44,7 +44,7 @@ pub struct Disk {
     wear: WearBudget,
     usage: Usage,
     append_bytes_left: Option<u64>,
-    /// An early value of `kept_bytes` and its time, from which the growth rate is estimated.
+    /// An early value of `pinned_bytes` and its time, from which the growth rate is estimated.
     first_report: Option<(u64, u64)>,
     bytes_since_report: u64,
     report_wanted: bool,
@@ -63,7 +63,7 @@ pub struct Disk {
     /// needed.
     harms: bool,
     /// The bytes that cannot be deleted yet.
-    kept_bytes: u64,
+    pinned_bytes: u64,
     filesystem_full: bool,
     /// Whether the filesystem is read-only.
     read_only: bool,
@@ -99,8 +99,8 @@ impl Disk {
         &self.usage
     }
 
-    pub fn kept_bytes(&self) -> u64 {
-        self.kept_bytes
+    pub fn pinned_bytes(&self) -> u64 {
+        self.pinned_bytes
     }
 
     /// The number of commits, and the bytes that were written to the device.

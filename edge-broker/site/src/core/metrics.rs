@@ -145,7 +145,7 @@ impl<T> SiteCore<T> {
 
     /// The bytes in the store that must not be deleted, according to its last report.
     pub fn kept_bytes(&self) -> u64 {
-        self.disk.kept_bytes()
+        self.disk.pinned_bytes()
     }
 
     /// The smallest limit that a member of the site has for its log.

@@ -249,13 +249,13 @@ fn settle_uplinks(site: &mut SiteConfig) -> Vec<CursorConfig> {
 
 /// Updates a topic table to match the state, reusing the unchanged topics.
 fn table(state: &State, mut table: TopicTable) -> TopicTable {
-    let mut kept = 0;
+    let mut unchanged = 0;
     let mut new = Vec::new();
     for (&id, topic) in &state.topics {
         let partitions = topic.partitions.len() as u32;
         let is_same = |it: &&Arc<Topic>| it.partitions == partitions && it.config == topic.config;
         match table.by_id(id).filter(is_same) {
-            Some(_) => kept += 1,
+            Some(_) => unchanged += 1,
             None => new.push(Arc::new(Topic {
                 id,
                 name: Arc::from(topic.name.as_str()),
@@ -264,7 +264,7 @@ fn table(state: &State, mut table: TopicTable) -> TopicTable {
             })),
         }
     }
-    if kept < table.len() {
+    if unchanged < table.len() {
         table.retain(|topic| state.topics.contains_key(&topic.id));
     }
     new.into_iter().for_each(|topic| table.insert(topic));

@@ -100,7 +100,7 @@ pub(crate) fn plan_for_slices(situation: &Situation<'_>, slice_bytes: u64) -> Pl
         ends: ends_of_overwritten(situation),
     };
     planner.expire(slice_bytes);
-    planner.plan.kept_bytes = planner.kept_bytes();
+    planner.plan.kept_bytes = planner.pinned_bytes();
     let usage = situation.usage;
     let lacks = |left_bytes| situation.wanted_bytes.saturating_sub(left_bytes);
     let lacking = lacks(usage.append_bytes_left);
@@ -225,7 +225,7 @@ impl<'a> Planner<'a> {
         slices.map(|parts| self.freed_of(parts, |_| false)).sum()
     }
 
-    fn kept_bytes(&self) -> u64 {
+    fn pinned_bytes(&self) -> u64 {
         // A burst leaves many slices open. They count too, because they can be deleted as soon as
         // they are closed.
         let parts: Vec<_> = self.parts_of(|_| true).collect();

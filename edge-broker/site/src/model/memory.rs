@@ -241,7 +241,7 @@ pub struct MemoryRefusal {
 /// The long-lived parts of the doors' share.
 #[derive(Debug)]
 struct Residents {
-    kept: Arc<Gauge>,
+    persistent: Arc<Gauge>,
     connections: Arc<Gauge>,
     refusal: Mutex<Option<(&'static str, Instant, u64)>>,
 }
@@ -250,7 +250,7 @@ impl Residents {
     /// Returns the bytes that the long-lived parts take from the share. Stored state beyond its
     /// limit takes nothing from the others.
     fn charged_bytes(&self) -> usize {
-        self.kept.bytes().min(self.kept.bytes_max) + self.connections.bytes()
+        self.persistent.bytes().min(self.persistent.bytes_max) + self.connections.bytes()
     }
 
     fn note_refusal(&self, what: &'static str) {
@@ -291,7 +291,7 @@ pub struct Memory {
 impl Memory {
     pub(crate) fn new(bytes_max: usize, shares: &MemoryShares) -> Memory {
         let residents = Arc::new(Residents {
-            kept: Arc::new(Gauge::new(shares.kept_bytes_max())),
+            persistent: Arc::new(Gauge::new(shares.kept_bytes_max())),
             connections: Arc::new(Gauge::new(shares.doors / 100 * CONNECTED_PERCENT)),
             refusal: Mutex::default(),
         });
@@ -329,7 +329,7 @@ impl Memory {
 
     /// The gauge of long-lived client state, including that of offline clients.
     pub fn kept(&self) -> &Arc<Gauge> {
-        &self.residents.kept
+        &self.residents.persistent
     }
 
     /// The gauge of the fixed cost of connections.

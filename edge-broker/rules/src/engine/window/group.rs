@@ -114,8 +114,8 @@ impl Group {
 
     /// The part of the group's memory that depends on the messages.
     pub fn bytes(&self) -> usize {
-        let kept: usize = self.content.totals.iter().map(|it| it.kept.len()).sum();
-        kept + self.sources.bytes() + self.content.output_topic.as_ref().map_or(0, Vec::len)
+        let value_bytes: usize = self.content.totals.iter().map(|it| it.kept.len()).sum();
+        value_bytes + self.sources.bytes() + self.content.output_topic.as_ref().map_or(0, Vec::len)
     }
 
     pub fn encode(&self, extent: Extent, key: &[u8]) -> Vec<u8> {
@@ -144,10 +144,10 @@ impl Group {
         key: &[u8],
     ) -> Record {
         let totals = self.content.totals.iter();
-        let kept: Vec<_> = totals.clone().map(Total::kept).collect();
-        let all = totals.zip(&kept).zip(&select.aggregates);
+        let stored_values: Vec<_> = totals.clone().map(Total::stored_value).collect();
+        let all = totals.zip(&stored_values).zip(&select.aggregates);
         let aggregates: Vec<_> = all
-            .map(|((total, kept), (kind, _))| total.result(*kind, kept))
+            .map(|((total, stored_value), (kind, _))| total.result(*kind, stored_value))
             .collect();
         let key = self.content.has_key.then_some(key);
         let payload = select.payload(&Row {
@@ -205,18 +205,18 @@ impl Total {
         self.count += more.count;
     }
 
-    fn kept(&self) -> Json {
+    fn stored_value(&self) -> Json {
         match self.kept.is_empty() {
             true => Json::Null,
             false => serde_json::from_slice(&self.kept).unwrap_or_default(),
         }
     }
 
-    fn result<'a>(&self, kind: Aggregate, kept: &'a Json) -> Value<'a> {
+    fn result<'a>(&self, kind: Aggregate, stored_value: &'a Json) -> Value<'a> {
         match kind {
             Aggregate::Count => Value::Number(self.count as f64),
             Aggregate::Avg => Some(self.number / self.count as f64).into(),
-            Aggregate::First | Aggregate::Last => Value::Json(kept),
+            Aggregate::First | Aggregate::Last => Value::Json(stored_value),
             _ => (self.count > 0).then_some(self.number).into(),
         }
     }

@@ -43,7 +43,7 @@ impl Followed {
         batch[0].bytes().len() as u64
     }
 
-    fn kept_bytes(&mut self, start: i64, usage: &Usage, to: CompactTo) -> u64 {
+    fn live_bytes(&mut self, start: i64, usage: &Usage, to: CompactTo) -> u64 {
         let topic = TopicState {
             name: "state".into(),
             config: TopicConfig::default(),
@@ -55,7 +55,7 @@ impl Followed {
         };
         let mut state = State::default();
         state.topics.insert(TP.topic, topic);
-        self.keys.kept_bytes(&state, usage, &[(TP, to)].into())
+        self.keys.live_bytes(&state, usage, &[(TP, to)].into())
     }
 }
 
@@ -75,14 +75,14 @@ fn only_the_newest_record_of_each_key_counts() {
         log.write(0..10_000, |_| Some(900));
         let bytes = log.write(0..10_000, uneven);
         let mut to = CompactTo::below(i64::MAX);
-        assert_near(log.kept_bytes(0, &usage, to.clone()), bytes);
+        assert_near(log.live_bytes(0, &usage, to.clone()), bytes);
         let tombstones = log.write(0..5000, |_| None);
         assert_near(
-            log.kept_bytes(0, &usage, to.clone()),
+            log.live_bytes(0, &usage, to.clone()),
             bytes / 2 + tombstones,
         );
         to.delete_before_ms = 1;
-        assert_eq!(log.kept_bytes(20_000, &usage, to), 0, "all has expired");
+        assert_eq!(log.live_bytes(20_000, &usage, to), 0, "all has expired");
     }
 }
 
@@ -114,11 +114,11 @@ fn replaced_records_count_while_central_lacks_them() {
         ..Usage::default()
     };
     assert_near(
-        log.kept_bytes(0, &usage, CompactTo::below(1000)),
+        log.live_bytes(0, &usage, CompactTo::below(1000)),
         bytes / 4 * 3,
     );
     assert_near(
-        log.kept_bytes(0, &usage, CompactTo::below(3999)),
+        log.live_bytes(0, &usage, CompactTo::below(3999)),
         bytes / 100,
     );
 }

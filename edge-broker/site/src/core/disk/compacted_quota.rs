@@ -36,7 +36,7 @@ pub(super) struct CompactedQuota {
     fill: CompactedFill,
     /// The bytes that compaction could not free at the end of the last round, or `None` before the
     /// first has ended.
-    kept_bytes: Option<u64>,
+    live_bytes: Option<u64>,
     /// The approximate bytes admitted to compacted topics that no round has counted yet.
     unread_bytes: u64,
     /// The offset up to which each partition was read.
@@ -186,18 +186,18 @@ impl Disk {
         let Some(keys) = &mut self.compacted.keys else {
             return;
         };
-        let kept_bytes = keys.kept_bytes(&replica.state, &self.usage, &self.compaction);
-        self.compacted.fill = CompactedFill::of(kept_bytes, share_bytes);
-        self.compacted.kept_bytes = Some(kept_bytes);
+        let live_bytes = keys.live_bytes(&replica.state, &self.usage, &self.compaction);
+        self.compacted.fill = CompactedFill::of(live_bytes, share_bytes);
+        self.compacted.live_bytes = Some(live_bytes);
 
         self.compacted.unread_bytes = self.compacted.unread_bytes.min(queued_bytes as u64);
-        self.alarm_compacted(now, kept_bytes, share_bytes, out);
+        self.alarm_compacted(now, live_bytes, share_bytes, out);
     }
 
     fn alarm_compacted<T>(
         &mut self,
         now: Now,
-        kept_bytes: u64,
+        live_bytes: u64,
         share_bytes: u64,
         out: &mut Outbox<T>,
     ) {
@@ -206,9 +206,9 @@ impl Disk {
             CompactedFill::Full => "new keys",
             CompactedFill::Overfull => "new keys and new values",
         };
-        let (kept, share) = (kept_bytes / 1_000_000, share_bytes / 1_000_000);
+        let (live, share) = (live_bytes / 1_000_000, share_bytes / 1_000_000);
         let text = format!(
-            "compacted topics and retained messages keep {kept} MB, and their share of the store \
+            "compacted topics and retained messages keep {live} MB, and their share of the store \
              is {share} MB: {refused} are refused"
         );
         let fix = format!(
@@ -233,8 +233,8 @@ impl Disk {
     fn fill_with_unread(&self, replica: &Replica) -> CompactedFill {
         let compacted = &self.compacted;
         let bytes = compacted
-            .kept_bytes
-            .map_or(0, |kept| kept + compacted.unread_bytes);
+            .live_bytes
+            .map_or(0, |live| live + compacted.unread_bytes);
         match CompactedFill::of(bytes, self.compacted_share_bytes(replica)) {
             CompactedFill::Overfull => compacted.fill.max(CompactedFill::Full),
             _ => compacted.fill,

@@ -37,7 +37,7 @@ impl Disk {
         let wanted_bytes = replica.config.site.store.wanted_bytes();
         let planned = self.plan(now, &self.usage, wanted_bytes, replica);
         self.full = planned.refuse;
-        (self.harms, self.kept_bytes) = (planned.harms, planned.kept_bytes);
+        (self.harms, self.pinned_bytes) = (planned.harms, planned.kept_bytes);
         planned
     }
 
@@ -139,9 +139,9 @@ impl Disk {
     /// Raises and clears the alarms that follow from the usage.
     pub fn storage_alarms<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         self.alarm_full(now, replica, out);
-        let (kept, bytes_max) = (self.kept_bytes, self.site_bytes_max());
-        if bytes_max > 0 && kept >= bytes_max / 5 * 4 {
-            let percent = kept * 100 / bytes_max;
+        let (pinned, bytes_max) = (self.pinned_bytes, self.site_bytes_max());
+        if bytes_max > 0 && pinned >= bytes_max / 5 * 4 {
+            let percent = pinned * 100 / bytes_max;
             let days = self.days_left(now);
             let whose = self.peer_bytes_max.map_or("", |_| "the site's smallest ");
             let text = format!(
@@ -179,11 +179,11 @@ impl Disk {
     }
 
     fn days_left(&mut self, now: Now) -> String {
-        let kept = self.kept_bytes;
-        let (first_kept, since_ms) = *self.first_report.get_or_insert((kept, now.mono_ms));
+        let pinned = self.pinned_bytes;
+        let (first_pinned, since_ms) = *self.first_report.get_or_insert((pinned, now.mono_ms));
         let elapsed_ms = now.mono_ms.saturating_sub(since_ms) as f64;
-        let grown = kept.saturating_sub(first_kept) as f64;
-        let left = self.site_bytes_max().saturating_sub(kept) as f64;
+        let grown = pinned.saturating_sub(first_pinned) as f64;
+        let left = self.site_bytes_max().saturating_sub(pinned) as f64;
         if elapsed_ms < 60_000.0 || grown < 1.0 {
             return String::new();
         }
