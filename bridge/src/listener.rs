@@ -70,7 +70,7 @@ pub(crate) async fn accept(
 ) {
     // The set of pending connections survives a reload, so the initial settings suffice.
     let first = listener.settings();
-    let room = |()| first.pending().room(hub.config.get().mqtt.pre_auth_max);
+    let free_slot = |()| first.pending().room(hub.config.get().mqtt.pre_auth_max);
     let serve = |stream: Stream, peer: Peer| {
         if let Some((address_permit, permit)) = let_in(&hub, &listener.settings(), &peer) {
             let held = (alive.clone(), address_permit);
@@ -83,11 +83,11 @@ pub(crate) async fn accept(
     match socket {
         Socket::Tcp(listener) => {
             let serve = |stream, address| serve(stream, Peer::at(address));
-            door::accept_when(room, listener, TcpListener::accept, serve).await;
+            door::accept_when(free_slot, listener, TcpListener::accept, serve).await;
         }
         Socket::Unix(listener) => {
             let serve = |stream, _| serve(stream, Peer::on_this_machine());
-            door::accept_when(room, listener, UnixListener::accept, serve).await;
+            door::accept_when(free_slot, listener, UnixListener::accept, serve).await;
         }
     }
 }

@@ -450,12 +450,12 @@ impl Session {
             self.outputs
                 .push_back(Output::Said(std::format!("{packet:?}")));
         }
-        let room = match packet {
+        let capacity = match packet {
             Down::Command { topic, payload, .. } => (topic.len() + payload.len()) * 256 / 254 + 64,
             _ => 64,
         };
         let start = self.out.len();
-        self.out.resize(start + room, 0);
+        self.out.resize(start + capacity, 0);
         let is_outside = matches!(
             packet,
             Down::Challenge { .. } | Down::Who | Down::Poll | Down::Denied(_)

@@ -88,11 +88,11 @@ impl Page<'_> {
         let help = "Exit code of status: 0 OK, 1 DEGRADED, 2 NOT STORING";
         self.gauge("verdict", help, u64::from(report.verdict.degree.code()));
         let help = "Time until the log is full; infinite while no growth is known";
-        let room_s = report
+        let until_full_s = report
             .disk
             .room_s
-            .map_or(f64::INFINITY, |room_s| room_s as f64);
-        self.float("room_seconds", help, Some(room_s));
+            .map_or(f64::INFINITY, |until_full_s| until_full_s as f64);
+        self.float("room_seconds", help, Some(until_full_s));
         let help = "Time until retention deletes an unsent message; infinite while none can expire";
         let retention_s = report.disk.retention_s.map_or(f64::INFINITY, |s| s as f64);
         self.float("retention_seconds", help, Some(retention_s));

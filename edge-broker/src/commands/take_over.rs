@@ -171,9 +171,9 @@ fn requests<T: Serialize>(things: Vec<T>) -> Vec<Vec<T>> {
     let (mut requests, mut bytes): (Vec<Vec<T>>, usize) = (Vec::new(), 0);
     for thing in things {
         let more = json_bytes(&thing);
-        let has_room =
+        let has_capacity =
             |last: &&mut Vec<T>| bytes + more <= REQUEST_BYTES && last.len() < REQUEST_COUNT_MAX;
-        match requests.last_mut().filter(has_room) {
+        match requests.last_mut().filter(has_capacity) {
             Some(last) => last.push(thing),
             None => {
                 requests.push(vec![thing]);

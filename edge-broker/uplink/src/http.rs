@@ -128,9 +128,9 @@ impl Response {
             && let Some(frame) = incoming.frame().await
         {
             let data = frame?.into_data().unwrap_or_default();
-            let room = bytes_max - self.body.len();
-            self.is_whole = data.len() <= room;
-            self.body.extend(&data[..data.len().min(room)]);
+            let free_bytes = bytes_max - self.body.len();
+            self.is_whole = data.len() <= free_bytes;
+            self.body.extend(&data[..data.len().min(free_bytes)]);
         }
         Ok(())
     }

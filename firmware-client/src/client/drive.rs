@@ -75,7 +75,7 @@ impl<O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'_, O, FRAME, TO
         &mut self,
         line: &mut L,
         now_ms: u64,
-        has_room: impl Fn(&mut L) -> Result<bool, L::Error>,
+        is_writable: impl Fn(&mut L) -> Result<bool, L::Error>,
     ) -> Result<(), LineError<L::Error>> {
         let read = self.read_from(line, now_ms);
         if matches!(read, Err(LineError::Closed)) {
@@ -87,7 +87,7 @@ impl<O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'_, O, FRAME, TO
             if bytes.is_empty() {
                 return read;
             }
-            let written = has_room(line).and_then(|has_room| match has_room {
+            let written = is_writable(line).and_then(|is_writable| match is_writable {
                 true => line.write(bytes),
                 false => Ok(0),
             });

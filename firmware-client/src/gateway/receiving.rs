@@ -20,8 +20,9 @@ const WHO_MS: u64 = 200;
 
 impl Session {
     pub(super) fn hold(&mut self, bytes: &[u8]) {
-        let room = HELD_BYTES_MAX.saturating_sub(self.held.len());
-        self.held.extend_from_slice(&bytes[..room.min(bytes.len())]);
+        let free_bytes = HELD_BYTES_MAX.saturating_sub(self.held.len());
+        self.held
+            .extend_from_slice(&bytes[..free_bytes.min(bytes.len())]);
     }
 
     /// Processes the bytes that were buffered while waiting for the door.

@@ -94,9 +94,9 @@ impl<const BYTES: usize> Outbox for Ram<BYTES> {
         let flags = entry.level.bits() | if entry.has_key { KEY_FLAG } else { 0 };
         let head = [l0, l1, n0, n1, n2, n3, t0, t1, t2, t3, entry.topic, flags];
         let end = self.used + HEAD + len;
-        let room = self.bytes.get_mut(self.used..end).ok_or(Full)?;
+        let slot = self.bytes.get_mut(self.used..end).ok_or(Full)?;
         let bytes = head.iter().chain(pieces.iter().copied().flatten());
-        room.iter_mut()
+        slot.iter_mut()
             .zip(bytes)
             .for_each(|(to, from)| *to = *from);
         self.used = end;

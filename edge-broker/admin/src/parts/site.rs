@@ -112,7 +112,7 @@ fn disk(at: &Snapshot<'_>, up_s: u64) -> Disk {
         written_bytes_per_day_max: (site.wear.gb_per_day_max * 1e9) as u64,
         wear_budget: at.current.wear_budget.clone(),
         wear_left_bytes: site.wear.left_bytes,
-        room_s: rates.room_s(quota_left.min(disk_left)),
+        room_s: rates.until_full_s(quota_left.min(disk_left)),
         retention_s: None,
     }
 }

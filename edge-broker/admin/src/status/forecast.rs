@@ -17,7 +17,10 @@ const YEAR_S: u64 = 365 * 86_400;
 
 /// Returns the forecast as text, without a full stop.
 pub fn forecast_text(disk: &Disk) -> Option<String> {
-    let comes_first = |retention_s: &u64| disk.room_s.is_none_or(|room_s| *retention_s <= room_s);
+    let comes_first = |retention_s: &u64| {
+        disk.room_s
+            .is_none_or(|until_full_s| *retention_s <= until_full_s)
+    };
     match disk.retention_s.filter(comes_first) {
         Some(retention_s) => Some(format!(
             "retention deletes unsent messages {}",
@@ -31,7 +34,7 @@ pub fn forecast_text(disk: &Disk) -> Option<String> {
 pub fn space_text(disk: &Disk) -> Option<String> {
     let space_text = match disk.room_s? {
         YEAR_S.. => "over a year".to_owned(),
-        room_s => show_age(room_s * 1000),
+        until_full_s => show_age(until_full_s * 1000),
     };
     Some(format!("space for {space_text} at this rate"))
 }
@@ -44,7 +47,9 @@ pub fn alarm(cursor: &CursorStatus, disk: &Disk, now_ms: i64) -> Option<Alarm> {
     let expiry = cursor.expiry.as_ref();
     let expiry = expiry.filter(|it| it.left_ms <= NOTICE_MS.min(it.retention_ms / 2));
     let is_backlog = cursor.hold && now_ms - cursor.waiting_since_ms? >= BACKLOG_MS_MIN;
-    let until_full_ms = disk.room_s.map(|room_s| room_s.saturating_mul(1000));
+    let until_full_ms = disk
+        .room_s
+        .map(|until_full_s| until_full_s.saturating_mul(1000));
     let until_full_ms =
         until_full_ms.filter(|until_full_ms| is_backlog && *until_full_ms <= NOTICE_MS);
     let (message, fix) = match expiry.filter(|it| until_full_ms.is_none_or(|ms| it.left_ms <= ms)) {

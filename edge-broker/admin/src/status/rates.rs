@@ -107,7 +107,7 @@ impl Rates {
 
     /// The seconds until `available_bytes` are used up. `None` if there is no growth, or too little
     /// history.
-    pub fn room_s(&self, available_bytes: u64) -> Option<u64> {
+    pub fn until_full_s(&self, available_bytes: u64) -> Option<u64> {
         let ((first_at, first), (last_at, last)) = (self.growth.front()?, self.growth.back()?);
         let (span_ms, grown) = (last_at - first_at, last.checked_sub(*first)?);
         if span_ms < GROWTH_SPAN_MS_MIN || grown == 0 {
@@ -202,9 +202,9 @@ mod tests {
             rates.handle_sample(minute * 60_000, sample);
         };
         (0..=9).for_each(|minute| grow(&mut rates, minute));
-        assert_eq!(rates.room_s(1_000_000_000), None);
+        assert_eq!(rates.until_full_s(1_000_000_000), None);
         (10..=200).for_each(|minute| grow(&mut rates, minute));
-        assert_eq!(rates.room_s(1_000_000_000), Some(60_000));
+        assert_eq!(rates.until_full_s(1_000_000_000), Some(60_000));
         assert!(rates.growth.len() <= 62);
     }
 }

@@ -174,7 +174,7 @@ struct Space {
     /// How many more bytes the log may grow by, if that is known.
     growth_bytes: Option<u64>,
     /// The estimated number of seconds until the log is full.
-    room_s: Option<u64>,
+    until_full_s: Option<u64>,
     is_out_of_files: bool,
 }
 
@@ -190,7 +190,7 @@ impl Space {
             free_bytes,
             free_bytes_min: store.map_or(0, |store| store.free_bytes_min),
             growth_bytes: report.map(|it| it.log.bytes_max.saturating_sub(it.log.bytes_used)),
-            room_s: report.and_then(|report| report.disk.room_s),
+            until_full_s: report.and_then(|report| report.disk.room_s),
             is_out_of_files: files.f_files > 0 && files.f_favail == 0,
         })
     }
@@ -219,8 +219,14 @@ fn judge_space(space: &Space, folder: &Path) -> Line {
         let detail =
             format!("the filesystem is full: {figures}, storage.free_bytes_min is {reserve}");
         Line::fail(SPACE, detail, fix)
-    } else if let Some(room_s) = space.room_s.filter(|room_s| *room_s < SPACE_S_MIN) {
-        let detail = format!("at this rate it is full in {}", show_age(room_s * 1000));
+    } else if let Some(until_full_s) = space
+        .until_full_s
+        .filter(|until_full_s| *until_full_s < SPACE_S_MIN)
+    {
+        let detail = format!(
+            "at this rate it is full in {}",
+            show_age(until_full_s * 1000)
+        );
         let fix = "let the uplinks catch up, or raise storage.bytes_max";
         Line::warn(SPACE, detail, fix)
     } else if let Some(growth) = growth {
@@ -240,13 +246,13 @@ mod tests {
 
     #[test]
     fn space_is_judged_by_what_the_log_may_take_of_it() {
-        let outcome = |free_bytes, growth_bytes, room_s| {
+        let outcome = |free_bytes, growth_bytes, until_full_s| {
             let space = Space {
                 bytes: 1000,
                 free_bytes,
                 free_bytes_min: 50,
                 growth_bytes,
-                room_s,
+                until_full_s,
                 is_out_of_files: false,
             };
             judge_space(&space, Path::new("/data")).outcome

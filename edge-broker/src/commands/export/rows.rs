@@ -241,9 +241,9 @@ impl<R: BufRead> Rows<R> {
     }
 
     fn note_unknown(&mut self, names: Vec<String>) {
-        let room = UNKNOWN_MAX.saturating_sub(self.unknown.len());
+        let free_slots = UNKNOWN_MAX.saturating_sub(self.unknown.len());
         let names = names.into_iter().filter(|name| !name.is_empty());
-        self.unknown.extend(names.take(room));
+        self.unknown.extend(names.take(free_slots));
     }
 }
 
