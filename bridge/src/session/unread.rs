@@ -285,8 +285,8 @@ impl SessionStore {
         }
         self.router.dropped(cause, None, count);
         if !cause.is_chosen() && self.monitor.may_say(&mailbox.client_id, "dropped") {
-            let (name, words) = (name_of(mailbox), cause.words());
-            log::warn!("client {name}: {count} messages are dropped: {words}");
+            let (name, description) = (name_of(mailbox), cause.words());
+            log::warn!("client {name}: {count} messages are dropped: {description}");
         }
     }
 
@@ -517,8 +517,8 @@ impl SessionStore {
         let cause = self.site.cause_of_removal(topics).await;
         self.router.dropped(cause, partition, count);
         if self.monitor.may_say(&mailbox.client_id, "removed") {
-            let (name, words) = (name_of(mailbox), cause.words());
-            log::warn!("client {name} will not get {count} messages: {words}");
+            let (name, description) = (name_of(mailbox), cause.words());
+            log::warn!("client {name} will not get {count} messages: {description}");
         }
     }
 }

@@ -69,8 +69,8 @@ pub(crate) fn voltage_drops(root: &Path) -> Option<u64> {
             Ok(bytes) => String::from_utf8_lossy(&buffer[..bytes]),
         };
         // Older kernels write the word with a hyphen.
-        for words in ["Undervoltage detected!", "Under-voltage detected!"] {
-            count += line.matches(words).count() as u64;
+        for phrase in ["Undervoltage detected!", "Under-voltage detected!"] {
+            count += line.matches(phrase).count() as u64;
         }
     }
     Some(count)

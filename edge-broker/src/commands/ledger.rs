@@ -105,8 +105,8 @@ fn shown(answer: &Answer, selection: &Selection<'_>) -> String {
     }
     let mut text = format!("{}\n", table(entries));
     let causes = entries.iter().map(|entry| (&entry.cause, &entry.words));
-    for (cause, words) in causes.collect::<BTreeMap<_, _>>() {
-        let _ = writeln!(text, "{cause}: {words}\n  {}", remedy(cause));
+    for (cause, description) in causes.collect::<BTreeMap<_, _>>() {
+        let _ = writeln!(text, "{cause}: {description}\n  {}", remedy(cause));
     }
     let began_earlier = |ms| entries.iter().any(|entry| entry.first_ms < ms);
     if selection.since_ms.is_some_and(began_earlier) {

@@ -128,8 +128,8 @@ fn result(done: &Resent) -> String {
         (done.refused, &refused),
         (done.unchecked, &unchecked),
     ];
-    for (count, words) in lines.into_iter().filter(|(count, _)| *count > 0) {
-        text += &format!("  {} {words}\n", show_count(count));
+    for (count, description) in lines.into_iter().filter(|(count, _)| *count > 0) {
+        text += &format!("  {} {description}\n", show_count(count));
     }
     if let Some(topic) = &done.may_lack_earlier {
         text += &format!(

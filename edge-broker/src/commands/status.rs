@@ -420,8 +420,8 @@ fn topic_state(state: &str, parked_ms: Option<u64>) -> String {
 /// Formats an alarm's code and start time, with its cause and fix on the following lines.
 fn alarm_lines(alarm: &Alarm, now_ms: i64) -> String {
     let mut text = format!("{}   since {}\n", alarm.code, since(alarm.since_ms, now_ms));
-    for (mut label, words) in [("", &alarm.text()), ("fix:", &alarm.fix)] {
-        for line in wrap(words, WIDTH - 7) {
+    for (mut label, paragraph) in [("", &alarm.text()), ("fix:", &alarm.fix)] {
+        for line in wrap(paragraph, WIDTH - 7) {
             let _ = writeln!(text, "  {:<5}{line}", std::mem::take(&mut label));
         }
     }

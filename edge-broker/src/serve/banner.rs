@@ -239,7 +239,7 @@ pub fn print_next_step(config: &Config, app: &App) {
         .iter()
         .any(|it| it.anonymous != Anonymous::Yes && it.client_certificate.is_none());
     // In a container, the suggested command must be run through `docker exec`.
-    let exec = container::exec_prefix().map(|words| words + " ");
+    let exec = container::exec_prefix().map(|prefix| prefix + " ");
     let unread = config.source.unread_file();
     if let Some(file) = unread.as_ref().map(|it| it.display()) {
         print(&format!(

@@ -91,17 +91,20 @@ impl Challenge {
         login: &Login<'_>,
         last: &str,
     ) -> Result<(Proof, String), Why> {
-        let (words, proof) = last.rsplit_once(",p=").ok_or(Why::NoScram)?;
+        let (without_proof, proof) = last.rsplit_once(",p=").ok_or(Why::NoScram)?;
         let proof = STANDARD.decode(proof).map_err(|_| Why::NoScram)?;
         // librdkafka before 2.6.1 sends its own part of the nonce twice.
-        let is_ours = field(words, 'r').is_some_and(|nonce| nonce.ends_with(&self.nonce));
-        if !is_ours || field(words, 'c') != Some(&self.binding) {
+        let is_ours = field(without_proof, 'r').is_some_and(|nonce| nonce.ends_with(&self.nonce));
+        if !is_ours || field(without_proof, 'c') != Some(&self.binding) {
             return Err(Why::NoScram);
         }
         if !accounts.slow.may_guess(login.address) {
             return Err(Why::TooManyGuesses);
         }
-        let (tables, messages) = (accounts.tables(), format!("{},{words}", self.so_far));
+        let (tables, messages) = (
+            accounts.tables(),
+            format!("{},{without_proof}", self.so_far),
+        );
         let known = verifier(&tables, &self.user, self.hash)?;
         let stored = tables.password_of(&self.user).ok_or(Why::NoPassword)?;
         if !known.proves(messages.as_bytes(), &proof) {
@@ -170,8 +173,8 @@ mod tests {
         let (challenge, first) = Challenge::new(&accounts, hash, &format!("n,,{bare}")).unwrap();
         let salt = STANDARD.decode(field(&first, 's').unwrap()).unwrap();
         let keys = Keys::derive(hash, password, &salt, DRAWN_ITERATIONS);
-        let words = spoil(format!("c=biws,r={}", field(&first, 'r').unwrap()));
-        let messages = format!("{bare},{first},{words}");
+        let without_proof = spoil(format!("c=biws,r={}", field(&first, 'r').unwrap()));
+        let messages = format!("{bare},{first},{without_proof}");
         let proof = STANDARD.encode(keys.proof(messages.as_bytes()));
         let login = Login {
             user: None,
@@ -181,7 +184,7 @@ mod tests {
             anonymous: true,
             address: None,
         };
-        let done = challenge.finish(&accounts, &login, &format!("{words},p={proof}"));
+        let done = challenge.finish(&accounts, &login, &format!("{without_proof},p={proof}"));
         let (access, last) = done.map_err(|denied| denied.why)?;
         let signature = STANDARD.encode(keys.signature(messages.as_bytes()));
         assert_eq!(
@@ -194,7 +197,7 @@ mod tests {
     #[test]
     fn only_the_right_password_of_this_login_lets_a_user_in() {
         for hash in [Hash::Sha256, Hash::Sha512] {
-            let same = |words| words;
+            let same = |without_proof| without_proof;
             assert_eq!(log_in(hash, "a=2Cb", "pencil", same), Ok(()));
             assert_eq!(log_in(hash, "a=2Cb", "pen", same), Err(Why::WrongPassword));
             assert_eq!(log_in(hash, "c", "pencil", same), Err(Why::UnknownUser));

@@ -58,8 +58,8 @@ async fn alter(
             .insert(one.name.to_string(), new_value(&topic, one)?)
             .is_some()
         {
-            let words = format_args!("a setting is named twice: {}", one.name);
-            return Err(ApiError::new(ErrorCode::INVALID_REQUEST, words));
+            let message = format_args!("a setting is named twice: {}", one.name);
+            return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
         }
     }
     configure(client, &topic, changes, only_checks).await
@@ -81,15 +81,15 @@ fn new_value(topic: &Topic, change: &AlterableConfig) -> Result<Option<String>, 
         (APPEND, Some(value)) if is_list => without(value).chain(words(value)).collect(),
         (SUBTRACT, Some(value)) if is_list => without(value).collect(),
         (APPEND | SUBTRACT, Some(_)) => {
-            let words = format_args!(
+            let message = format_args!(
                 "only a list can be added to or taken from: {}",
                 setting.name
             );
-            return Err(ApiError::new(ErrorCode::INVALID_CONFIG, words));
+            return Err(ApiError::new(ErrorCode::INVALID_CONFIG, message));
         }
         _ => {
-            let words = format_args!("no such operation, or no value for it: {}", setting.name);
-            return Err(ApiError::new(ErrorCode::INVALID_REQUEST, words));
+            let message = format_args!("no such operation, or no value for it: {}", setting.name);
+            return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
         }
     };
     Ok(Some(list.join(",")))
@@ -102,8 +102,8 @@ pub(super) fn topic_of(
     name: &KafkaString,
 ) -> Result<Arc<Topic>, ApiError> {
     if kind != TOPIC {
-        let words = "only topics can be changed here; the gateway has its configuration file";
-        return Err(ApiError::new(ErrorCode::INVALID_REQUEST, words));
+        let message = "only topics can be changed here; the gateway has its configuration file";
+        return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
     }
     Ok(client.topic(name, Action::Manage)?)
 }
@@ -138,7 +138,7 @@ pub(super) fn check_route(
         return Ok(());
     };
     let (key, value) = (fixed.key, fixed.value);
-    let words =
+    let message =
         format_args!("{setting} is decided by the gateway's configuration: {key} = {value}");
-    Err(ApiError::new(ErrorCode::POLICY_VIOLATION, words))
+    Err(ApiError::new(ErrorCode::POLICY_VIOLATION, message))
 }

@@ -39,7 +39,7 @@ pub(super) fn lines(devices: &Devices) -> Vec<(&'static str, String)> {
     )];
     for one in reached {
         match denial(&one.key) {
-            Some(words) => denied.push((one.count, words)),
+            Some(description) => denied.push((one.count, description)),
             None => limits.push((one.count, one.key.as_str())),
         }
     }
@@ -57,7 +57,7 @@ fn denial(key: &str) -> Option<&'static str> {
         ("edge-broker user list", "not permitted"),
     ];
     let found = known.into_iter().find(|(remedy, _)| *remedy == key);
-    found.map(|(_, words)| words)
+    found.map(|(_, description)| description)
 }
 
 fn wrapped(name: &'static str, reasons: &[(u64, &str)]) -> Vec<(&'static str, String)> {

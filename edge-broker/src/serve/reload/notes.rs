@@ -106,7 +106,7 @@ pub(super) fn referee_change(prepared: &Prepared) -> Option<KeyChange> {
 
 /// Formats the log message for a reload, which is the only feedback after a SIGHUP.
 pub(super) fn log_line(config: &Config, changes: &[KeyChange]) -> String {
-    let keys = |words: &str, needs_restart: bool| {
+    let keys = |label: &str, needs_restart: bool| {
         let changes = changes
             .iter()
             .filter(|it| it.needs_restart == needs_restart);
@@ -114,7 +114,7 @@ pub(super) fn log_line(config: &Config, changes: &[KeyChange]) -> String {
         if keys.is_empty() {
             keys
         } else {
-            format!("; {words} {keys}")
+            format!("; {label} {keys}")
         }
     };
     let modules = config.log.modules.iter();
