@@ -142,7 +142,7 @@ fn refuse_layer<T>(hub: &Hub, peer: &Peer, refused: &Refused) -> Option<T> {
     hub.monitor.counters.protocol_errors.add(1);
     hub.monitor.counters.connections_refused.add(1);
     note_refusal(hub, peer, None, refused);
-    if may_say(hub, peer, refused.what) {
+    if should_log(hub, peer, refused.what) {
         log::warn!("connection from {peer} refused: {refused}");
     }
     None
@@ -331,7 +331,7 @@ impl<S: Transport> PendingConnection<S> {
                 Violation::new(Reason::NOT_AUTHORIZED, what).by(Limit::of(KEY)),
             ));
         }
-        if self.hub.monitor.may_say(client_id, "taken") {
+        if self.hub.monitor.should_log(client_id, "taken") {
             let name = name(client_id);
             log::warn!("client {name}: {who} takes the session of {owner}; {KEY} refuses that");
         }
@@ -475,14 +475,14 @@ fn log_violation(hub: &Hub, peer: &Peer, who: &str, violation: &Violation) {
     if let Some(limit) = &violation.limit {
         hub.monitor.count_limit(limit.key, 1);
     }
-    if may_say(hub, peer, violation.what) {
+    if should_log(hub, peer, violation.what) {
         log::warn!("{who} from {peer} refused: {violation}");
     }
 }
 
-fn may_say(hub: &Hub, peer: &Peer, what: &'static str) -> bool {
+fn should_log(hub: &Hub, peer: &Peer, what: &'static str) -> bool {
     let address = peer.address.ip().to_string();
-    hub.monitor.may_say(address.as_bytes(), what)
+    hub.monitor.should_log(address.as_bytes(), what)
 }
 
 /// A client that has passed authentication.

@@ -61,7 +61,7 @@ async fn send_will_to(hub: &Arc<Hub>, will: Will, client_id: &Bytes, audience: A
 }
 
 fn withhold(hub: &Hub, will: &Publish, client_id: &Bytes) {
-    if hub.monitor.may_say(client_id, "will") {
+    if hub.monitor.should_log(client_id, "will") {
         let (name, topic) = (name(client_id), name(&will.topic));
         let by = match hub.presence.reserves(&will.topic) {
             true => "mqtt.presence_topic",
@@ -83,7 +83,7 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
     if levels > levels_max {
         hub.monitor.counters.refused.add(1);
         hub.monitor.count_limit(TOPIC_LEVELS_MAX, 1);
-        if hub.monitor.may_say(client_id, "will") {
+        if hub.monitor.should_log(client_id, "will") {
             let (name, limit) = (name(client_id), TOPIC_LEVELS_MAX);
             log::warn!(
                 "the will of client {name} is refused, its topic has too many levels: {levels}, \
@@ -125,7 +125,7 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
 }
 
 fn lost(hub: &Hub, will: &Publish, client_id: &Bytes, cause: LossCause, what: &str) {
-    if hub.monitor.may_say(client_id, "will") {
+    if hub.monitor.should_log(client_id, "will") {
         let name = name(client_id);
         log::warn!("the will of client {name} is not stored: {what}");
     }

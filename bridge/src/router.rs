@@ -76,7 +76,7 @@ impl Router {
     fn decide(&self, routes: &Routes, mqtt_topic: &Bytes, client_id: &Bytes) -> Decision {
         let (decision, fallback) = routes.decide(mqtt_topic, client_id);
         if let Some(fallback) = fallback
-            && self.monitor.may_say(mqtt_topic, "fallback")
+            && self.monitor.should_log(mqtt_topic, "fallback")
         {
             let mqtt_topic = String::from_utf8_lossy(mqtt_topic);
             let shown: String = mqtt_topic.chars().take(100).collect();
@@ -186,7 +186,7 @@ impl Router {
         if !may_be_the_name || last.topic == *topic {
             return None;
         }
-        if self.monitor.may_say(topic.as_bytes(), "fallback") {
+        if self.monitor.should_log(topic.as_bytes(), "fallback") {
             log::warn!("topic {topic} cannot be created, messages go to the last route: {error}");
         }
         Some(last)

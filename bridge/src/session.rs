@@ -276,7 +276,7 @@ impl SessionStore {
     async fn store_end(&self, client_id: &Bytes) {
         let stored = self.commit_changes(vec![(string(client_id), vec![ClientChange::Ended])]);
         let stored = door::within(END_TIMEOUT, stored).await;
-        if !matches!(stored, Some(Ok(_))) && self.monitor.may_say(client_id, "session end") {
+        if !matches!(stored, Some(Ok(_))) && self.monitor.should_log(client_id, "session end") {
             let why = stored.and_then(Result::err).unwrap_or(Refused::Unknown);
             let name = name(client_id);
             log::warn!("client {name}: after a restart its old session may be back: {why}");
@@ -380,7 +380,7 @@ impl SessionStore {
     pub(crate) fn count_dropped(&self, mailbox: &Mailbox, count: u64) {
         self.router.dropped(LossCause::QueueLimit, None, count);
         self.monitor.count_limit("mqtt.session_messages_max", count);
-        if self.monitor.may_say(&mailbox.client_id, "session full") {
+        if self.monitor.should_log(&mailbox.client_id, "session full") {
             let name = name(&mailbox.client_id);
             log::warn!(
                 "client {name} is away, and more waits for it than mqtt.session_messages_max or \

@@ -33,13 +33,13 @@ impl Greeting<'_> {
         self.prove(key, b"edge-broker gateway 1", &[is_sealed.into()])
     }
 
-    /// Computes the device's proof for PROOF. `said` is the part of the packet between its head
+    /// Computes the device's proof for PROOF. `body` is the part of the packet between its head
     /// byte and the proof.
-    pub fn prove_device(&self, key: &Key, said: &[u8]) -> Proved {
-        self.prove(key, b"edge-broker device 1", said)
+    pub fn prove_device(&self, key: &Key, body: &[u8]) -> Proved {
+        self.prove(key, b"edge-broker device 1", body)
     }
 
-    fn prove(&self, key: &Key, label: &[u8], said: &[u8]) -> Proved {
+    fn prove(&self, key: &Key, label: &[u8], body: &[u8]) -> Proved {
         let name = self.name.as_bytes();
         let pieces = [
             label,
@@ -47,7 +47,7 @@ impl Greeting<'_> {
             self.device_nonce,
             self.gateway_nonce,
             name,
-            said,
+            body,
         ];
         let [proof @ .., a, b, c, d, _, _, _, _, _, _, _, _, _, _, _, _] = hmac(key, &pieces);
         Proved {

@@ -16,9 +16,9 @@ impl<S: Transport> Connection<S> {
 
     /// Whether this message may be logged for the client now, which it may not if it was logged
     /// recently.
-    pub(super) fn may_say(&self, what: &'static str) -> bool {
+    pub(super) fn should_log(&self, what: &'static str) -> bool {
         let client_id = self.protocol.sender();
-        self.hub.monitor.may_say(client_id, what)
+        self.hub.monitor.should_log(client_id, what)
     }
 
     /// Logs and counts the refusals that did not close the connection.
@@ -30,7 +30,7 @@ impl<S: Transport> Connection<S> {
                     self.hub.site.memory().note_refusal("a subscription");
                 }
             }
-            if self.may_say(refusal.what) {
+            if self.should_log(refusal.what) {
                 let access = self.protocol.session().access.as_ref();
                 let user = access.and_then(|access| access.user());
                 let user = user
@@ -43,7 +43,7 @@ impl<S: Transport> Connection<S> {
 
     /// Logs a refusal. `publish` is the first refused message, if that is known.
     pub(super) fn log_refused(&self, publish: Option<&Publish>, why: &impl fmt::Display) {
-        if self.may_say("refused") {
+        if self.should_log("refused") {
             let to = publish.map(|publish| format!(" to {}", name(&publish.topic)));
             let (client, to) = (self.name(), to.unwrap_or_default());
             log::warn!("client {client}: publish{to} refused: {why}");
@@ -83,7 +83,7 @@ impl<S: Transport> Connection<S> {
                 self.hub.site.memory().note_refusal("a connected client");
             }
         }
-        if self.may_say(close.why.what) {
+        if self.should_log(close.why.what) {
             let (name, reason) = (self.name(), close.why.reason);
             log::warn!("client {name} closed ({reason:?}): {}", close.why);
         }

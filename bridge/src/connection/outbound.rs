@@ -230,7 +230,7 @@ impl<S: Transport> Connection<S> {
     pub(super) fn withhold(&self, mail: &Delivery) {
         let session = self.protocol.session();
         let cause = session.cause_of_denial(&mail.message.publish.topic);
-        if cause == LossCause::SessionTaken && self.may_say("dropped") {
+        if cause == LossCause::SessionTaken && self.should_log("dropped") {
             log::warn!(
                 "client {}: messages are dropped: {}",
                 self.name(),
@@ -260,7 +260,7 @@ impl<S: Transport> Connection<S> {
             true => "is sent without the properties that have control characters",
             false => "is withheld, because its topic has control characters",
         };
-        if self.may_say(outcome) {
+        if self.should_log(outcome) {
             log::warn!(
                 "client {}: the message of {} on {} {outcome}; correct the sender, or set \
                  mqtt.refuse_control_characters",
@@ -314,7 +314,7 @@ impl<S: Transport> Connection<S> {
                     }
                 }
                 Poll::Ready(Caught::Failed(what)) => {
-                    if self.may_say("behind") {
+                    if self.should_log("behind") {
                         log::warn!("client {}: cannot catch up: {what}", self.name());
                     }
                 }

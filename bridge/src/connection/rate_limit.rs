@@ -69,7 +69,7 @@ impl<S> Connection<S> {
             self.mailbox.metrics.waits.note(wait_ms);
             self.hub.monitor.count_limit(key, 1);
             let client_id = self.protocol.sender();
-            if self.hub.monitor.may_say(client_id, "pace") {
+            if self.hub.monitor.should_log(client_id, "pace") {
                 let name = crate::message::name(client_id);
                 log::warn!("client {name} has to wait, it sends more than {key} allows");
             }

@@ -241,7 +241,7 @@ impl RetainedStream {
         if first.message.is_some() || location != first.offset.map(Source::Logged) {
             return;
         }
-        if hub.monitor.may_say(b"", "retained unreadable") {
+        if hub.monitor.should_log(b"", "retained unreadable") {
             let offset = first.offset.unwrap_or_default();
             let why = error.map_or("its batch is damaged".to_owned(), |e| e.to_string());
             log::warn!("a retained message (_retained@{offset}) cannot be read: {why}");
@@ -260,7 +260,7 @@ impl RetainedStream {
             self.message_bytes += message.bytes();
             (first.message, first.offset) = (Some(message), None);
         } else if location == Some(Source::Spooled(proposal)) {
-            if hub.monitor.may_say(b"", "retained unreadable") {
+            if hub.monitor.should_log(b"", "retained unreadable") {
                 log::warn!("a retained message cannot be read from the spool");
             }
             self.pop();

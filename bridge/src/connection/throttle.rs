@@ -103,7 +103,7 @@ impl<S: Transport> Connection<S> {
         (throttle.until_ms, throttle.must_wait) = (now_ms + wait_ms, wait_ms > 0);
         if wait_ms > 0 {
             self.hub.monitor.counters.throttled.add(1);
-            if self.may_say("quota") {
+            if self.should_log("quota") {
                 let name = self.name();
                 log::info!("client {name} is throttled by its quota: see edge-broker user list");
             }

@@ -99,7 +99,7 @@ async fn review_unreadable(hub: &Hub, group: &Group) {
             // Another gateway may have a member that can use them.
             group.lose();
         }
-        if group.stall().0 && hub.monitor.may_say(&group.filter, "unreadable") {
+        if group.stall().0 && hub.monitor.should_log(&group.filter, "unreadable") {
             log::warn!(
                 "{}: its messages wait for a member that is away, because those that are \
                  connected may not read the oldest ones",
@@ -227,7 +227,7 @@ fn read_on(
                 .count_gap([&group.topic_filter()].into_iter(), &partitions);
         }
         Poll::Ready(Caught::Failed(what)) => {
-            if hub.monitor.may_say(&group.filter, "behind") {
+            if hub.monitor.should_log(&group.filter, "behind") {
                 log::warn!("{}: the log cannot be read: {what}", name(&group.filter));
             }
         }

@@ -23,7 +23,7 @@ use smol::io::AsyncWriteExt;
 use self::request::{Refusal, Request};
 use self::response::Response;
 use super::session::lease_quota;
-use super::{Admitted, PendingConnection, Waiting, may_say, refuse_early, refuse_layer};
+use super::{Admitted, PendingConnection, Waiting, refuse_early, refuse_layer, should_log};
 use crate::codec::packet::{Connect, ConnectProperties, Limit, Reason, Version, Violation};
 use crate::codec::topic::check_name;
 use crate::codec::{frame_bytes, put_length};
@@ -97,7 +97,7 @@ impl PendingConnection<Stream> {
         if !is_named && !self.anonymous.takes(self.peer.is_local) {
             // Many clients log in only after this challenge, so it does not count as a failed
             // login.
-            if may_say(&self.hub, &self.peer, NO_LOGIN) {
+            if should_log(&self.hub, &self.peer, NO_LOGIN) {
                 log::info!("HTTP client at {} is asked to {NO_LOGIN}", self.peer);
             }
             return Some(Err(Response::text(401, &NO_LOGIN)));

@@ -48,7 +48,7 @@ impl Monitor {
 
     /// Whether this message may be logged for the client now, which it may not if it was logged
     /// recently.
-    pub(crate) fn may_say(&self, client_id: &[u8], what: &'static str) -> bool {
+    pub(crate) fn should_log(&self, client_id: &[u8], what: &'static str) -> bool {
         lock(&self.log_throttle).may_say(self.now_ms(), client_id, what)
     }
 

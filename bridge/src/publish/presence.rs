@@ -141,7 +141,7 @@ fn count_evicted(hub: &Hub) {
         return;
     }
     hub.monitor.count_limit(KEY, evicted);
-    if hub.monitor.may_say(b"", KEY) {
+    if hub.monitor.should_log(b"", KEY) {
         log::warn!(
             "more clients are offline than {KEY}, so the oldest lose their presence messages; \
              leave applications with random client ids out of mqtt.presence_clients"
@@ -160,7 +160,7 @@ async fn store_all(hub: &Hub, writes: Vec<Write>) -> bool {
             Ok(_) => Outcome::Stored,
             Err(TopicError::Refused(Refused::Fenced)) => Outcome::Fenced,
             Err(error) => {
-                if hub.monitor.may_say(b"", "presence") {
+                if hub.monitor.should_log(b"", "presence") {
                     let client = name(&write.client);
                     log::warn!("the presence of client {client} is published later: {error}");
                 }

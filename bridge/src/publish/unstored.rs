@@ -16,7 +16,7 @@ pub(crate) fn applies(hub: &Hub, publish: &Publish, client_id: &Bytes) -> bool {
     if publish.qos == QoS::AtMostOnce {
         return !(publish.retain && publish.payload.is_empty());
     }
-    if hub.monitor.may_say(client_id, "store_qos0") {
+    if hub.monitor.should_log(client_id, "store_qos0") {
         let (client, topic) = (name(client_id), name(&publish.topic));
         log::warn!(
             "client {client} publishes {topic} at QoS {}, so it is stored despite \

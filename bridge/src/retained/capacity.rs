@@ -124,7 +124,7 @@ impl Retained {
         publish.retain = false;
         self.site
             .count_dropped(cause, self.topic().map(|log| log.id), 1);
-        if self.monitor.may_say(client_id, "retained") {
+        if self.monitor.should_log(client_id, "retained") {
             let name = name(client_id);
             log::warn!("client {name}: a retained message is delivered, but not kept: {why}");
         }

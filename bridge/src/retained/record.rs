@@ -124,7 +124,7 @@ impl Retained {
         self.monitor.count_limit("max.message.bytes", 1);
         self.site
             .count_dropped(LossCause::TooLarge, Some(topic.id), 1);
-        if self.monitor.may_say(client_id, "retained too large") {
+        if self.monitor.should_log(client_id, "retained too large") {
             log::warn!(
                 "client {}: a retained message is delivered, but not kept, and the one before it \
                  is cleared: it takes {bytes} bytes, max.message.bytes of _retained is {bytes_max}",

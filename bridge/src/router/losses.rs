@@ -92,7 +92,7 @@ impl Router {
             &message.publish,
             &message.client_id,
         );
-        if self.monitor.may_say(member, "rejected") {
+        if self.monitor.should_log(member, "rejected") {
             let (member, topic) = (name(member), name(&message.publish.topic));
             log::warn!(
                 "client {member} has rejected a message on {topic} with {code:#x}, so its shared \
@@ -103,7 +103,7 @@ impl Router {
 
     /// Logs a warning about a subscriber that has just missed QoS 0 messages.
     pub(crate) fn warn_of_slow(&self, client_id: &[u8]) {
-        if self.monitor.may_say(client_id, "slow") {
+        if self.monitor.should_log(client_id, "slow") {
             let name = name(client_id);
             log::warn!("client {name} does not read fast enough, and misses messages at QoS 0");
         }

@@ -323,7 +323,7 @@ impl Clients {
     /// neither can know why.
     fn note_conflict(&self, client_id: &Bytes, older: SocketAddr, newer: SocketAddr) {
         self.monitor.counters.id_conflicts.add(1);
-        if self.monitor.may_say(client_id, "conflict") {
+        if self.monitor.should_log(client_id, "conflict") {
             let name = name(client_id);
             log::warn!(
                 "client id {name} is used by two devices that throw each other out, at {older} \

@@ -60,7 +60,7 @@ impl SessionStore {
         is_bound: bool,
     ) {
         if !before.can_be_stored {
-            if is_bound && self.monitor.may_say(b"", "owners") {
+            if is_bound && self.monitor.should_log(b"", "owners") {
                 log::warn!(
                     "mqtt.bind_sessions_to_users has no effect until every gateway of the site is \
                      updated"

@@ -284,7 +284,7 @@ impl SessionStore {
             return;
         }
         self.router.dropped(cause, None, count);
-        if !cause.is_chosen() && self.monitor.may_say(&mailbox.client_id, "dropped") {
+        if !cause.is_chosen() && self.monitor.should_log(&mailbox.client_id, "dropped") {
             let (name, description) = (name_of(mailbox), cause.words());
             log::warn!("client {name}: {count} messages are dropped: {description}");
         }
@@ -516,7 +516,7 @@ impl SessionStore {
         });
         let cause = self.site.cause_of_removal(topics).await;
         self.router.dropped(cause, partition, count);
-        if self.monitor.may_say(&mailbox.client_id, "removed") {
+        if self.monitor.should_log(&mailbox.client_id, "removed") {
             let (name, description) = (name_of(mailbox), cause.words());
             log::warn!("client {name} will not get {count} messages: {description}");
         }

@@ -118,7 +118,7 @@ impl Wills {
             return;
         }
         if let Err(error) = self.store(client_id, will).await
-            && self.monitor.may_say(b"", "wills")
+            && self.monitor.should_log(b"", "wills")
         {
             log::warn!("wills of clients are lost if the power is cut now: {error}");
         }

@@ -338,7 +338,7 @@ impl Client {
         if !is_known {
             self.note_refusal(name, "no device has this name: see edge-broker device add");
         }
-        if !is_known && self.door.may_say(name, "unknown") {
+        if !is_known && self.door.should_log(name, "unknown") {
             log::warn!(
                 "a device on {} is not known, or was revoked: {name:?}; to let it in: \
                  edge-broker device add",
@@ -349,7 +349,7 @@ impl Client {
         if is_wrong {
             self.note_refusal(name, WRONG_KEY);
         }
-        if is_wrong && self.door.may_say(name, "no proof") {
+        if is_wrong && self.door.should_log(name, "no proof") {
             log::warn!(
                 "device {name} on {} does not prove its key, which is probably another one: \
                  edge-broker device revoke {name}, then add it again",
@@ -361,11 +361,11 @@ impl Client {
     fn warn_of_takeover(&self, name: &str, arrival: &Arrival) {
         let (door, line) = (&self.door, &self.line);
         match door.presence.takeover(name, arrival) {
-            Some(Takeover::Twin(other)) if door.may_say(name, "twin") => log::warn!(
+            Some(Takeover::Twin(other)) if door.should_log(name, "twin") => log::warn!(
                 "two devices are called {name}, on {other} and on {line}, and disconnect each \
                  other; give one of them its own name and key: edge-broker device add NAME"
             ),
-            Some(Takeover::Alive(other)) if door.may_say(name, "takeover") => log::info!(
+            Some(Takeover::Alive(other)) if door.should_log(name, "takeover") => log::info!(
                 "device {name} connects on {line}, which ends its session on {other}; it has \
                  restarted or moved, or two devices have this name"
             ),
@@ -390,7 +390,7 @@ impl Client {
         if is_full {
             self.note_refusal(name, "too many are connected: see device.connections_max");
         }
-        if is_full && self.door.may_say(name, "full") {
+        if is_full && self.door.should_log(name, "full") {
             log::warn!("device {name} has to wait: device.connections_max devices are connected");
         }
         let (_, device) = self.asked.take().filter(|_| !is_full)?;
@@ -457,7 +457,7 @@ impl Client {
             return self.waiting.push(message);
         }
         let (name, topic) = (&open.numbers.device, &message.topic);
-        if self.door.may_say(name, "not permitted") {
+        if self.door.should_log(name, "not permitted") {
             let allow = open.device.allow.join(" ");
             log::warn!("device {name} may not write to {topic:?}, only to {allow}");
         }
@@ -502,7 +502,7 @@ impl Client {
 
     fn refuse_all(&self, session: &mut Session, append: &mut InFlightAppend) {
         for number in std::mem::take(&mut append.not_permitted) {
-            if self.door.may_say(self.name(), "foreign key") {
+            if self.door.should_log(self.name(), "foreign key") {
                 log::warn!(
                     "a message of device {} is refused: its topic is one of mqtt.presence_topic, \
                      or in a compacted topic its key would replace the message of an MQTT topic \
@@ -513,7 +513,7 @@ impl Client {
             self.refuse(session, number, Refusal::NotPermitted);
         }
         for (number, why) in std::mem::take(&mut append.refused) {
-            if self.door.may_say(self.name(), "refused") {
+            if self.door.should_log(self.name(), "refused") {
                 log::warn!("a message of device {} is refused: {why}", self.name());
             }
             self.refuse(session, number, reason_of(&why));
@@ -598,7 +598,7 @@ impl Client {
                     open.command = Some((id, Delivery::Retained(message)));
                     return Ok(());
                 }
-                Err(why) if self.door.may_say(name, "retained") => {
+                Err(why) if self.door.should_log(name, "retained") => {
                     log::warn!("device {name} does not get the retained message of {topic}: {why}");
                 }
                 Err(_) => {}

@@ -193,7 +193,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         let others = others.filter(|(at, client)| **at != address && client.name() == name);
         let others: Vec<u8> = others.map(|(at, _)| *at).collect();
         for other in others {
-            if self.door.may_say(name, "twin") {
+            if self.door.should_log(name, "twin") {
                 log::warn!("two devices on {} are called {name}", self.name);
             }
             self.restart(other, false)?;

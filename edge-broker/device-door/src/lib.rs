@@ -215,7 +215,7 @@ impl Door {
     }
 
     /// Whether this message about a device may be logged now. Each is logged once a minute at most.
-    fn may_say(&self, name: &str, what: &'static str) -> bool {
+    fn should_log(&self, name: &str, what: &'static str) -> bool {
         let mut logged = lock(&self.logged);
         logged.may_say(self.now_ms(), name.as_bytes(), what)
     }

@@ -111,7 +111,7 @@ impl Line {
         let path = &self.settings.path;
         loop {
             match port.restore_mode() {
-                Ok(true) if self.door.may_say(path, "mode") => log::warn!(
+                Ok(true) if self.door.should_log(path, "mode") => log::warn!(
                     "another program changed the settings of serial port {path}; they are restored"
                 ),
                 Ok(_) => {}

@@ -210,7 +210,7 @@ impl Client {
                 door.site
                     .memory()
                     .note_refusal("a Kafka group or transaction");
-                if door.may_say("", what) {
+                if door.should_log("", what) {
                     log::warn!("Kafka client from {peer} refused: {what}");
                 }
             })
@@ -285,7 +285,7 @@ impl Client {
 
     /// Logs a refusal, at most once per address in each `log.repeat_s` interval.
     pub fn log_refusal(&self, what: &'static str, detail: impl fmt::Display) {
-        if self.door.may_say(&self.peer.ip().to_string(), what) {
+        if self.door.should_log(&self.peer.ip().to_string(), what) {
             match detail.to_string().as_str() {
                 "" => log::warn!("{self} refused: {what}"),
                 detail => log::warn!("{self} refused: {what}: {detail}"),

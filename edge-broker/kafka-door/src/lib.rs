@@ -286,7 +286,7 @@ impl Door {
 
     /// Whether this message about a client may be logged now. Each is logged at most once per
     /// `log.repeat_s`.
-    fn may_say(&self, client: &str, what: &'static str) -> bool {
+    fn should_log(&self, client: &str, what: &'static str) -> bool {
         let mut logged = lock(&self.logged);
         let now_ms = self.begun.elapsed().as_millis() as u64;
         logged.may_say(now_ms, client.as_bytes(), what)

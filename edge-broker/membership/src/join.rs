@@ -466,10 +466,10 @@ fn read<A: DeserializeOwned>(
 ) -> Result<A, String> {
     let stranger = "it does not know the token, so it is another machine";
     let Proven { proof, message } = decode(answer).ok_or(stranger)?;
-    let said: Result<A, String> = decode(&message).ok_or(stranger)?;
+    let reply: Result<A, String> = decode(&message).ok_or(stranger)?;
     let between = (Side::Member, own, Some(member));
     let is_proven = secret.is_none_or(|secret| secret.is_proven(between, &message, &proof));
-    match said {
+    match reply {
         // This refusal needs a proof, because it is the only one that makes the gateway change
         // anything.
         Err(why) if why.ends_with(SAME_KEY) && !is_proven => Err(stranger.into()),
@@ -485,11 +485,11 @@ fn has_same_key(failure: &Failure) -> bool {
 
 /// Builds the error for a join at which no address answered, listing the error of each.
 fn nobody_there(reasons: &[(String, RequestError)]) -> Failure {
-    let said = reasons.iter().map(|(at, error)| format!("{at}: {error}"));
-    let said = said.collect::<Vec<_>>().join(", ");
+    let details = reasons.iter().map(|(at, error)| format!("{at}: {error}"));
+    let details = details.collect::<Vec<_>>().join(", ");
     let text = match reasons {
         [] => "no address is known".to_owned(),
-        _ => format!("nobody answers at the known addresses: {said}"),
+        _ => format!("nobody answers at the known addresses: {details}"),
     };
     let failure = Failure::refused(text);
     // Base the hints on the first address, which is the likeliest. Other kinds of error already

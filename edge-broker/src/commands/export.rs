@@ -207,10 +207,11 @@ impl Output {
                 let messages = counted(self.messages, "message");
                 self.progress.show(&format!("{percent} %, {messages}"));
             }
-            News::Remark(text) => self.progress.say(&escape(&text)),
+            News::Remark(text) => self.progress.println(&escape(&text)),
             News::Missing(text) => {
                 self.has_gaps = true;
-                self.progress.say(&format!("missing: {}", escape(&text)));
+                self.progress
+                    .println(&format!("missing: {}", escape(&text)));
             }
             News::End {} => self.is_over = true,
         }

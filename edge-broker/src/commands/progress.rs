@@ -42,7 +42,7 @@ impl Progress {
     }
 
     /// Prints a message that later progress updates do not overwrite.
-    pub fn say(&self, text: &str) {
+    pub fn println(&self, text: &str) {
         self.clear();
         tell(&format!("{text}\n"));
     }
@@ -78,7 +78,7 @@ impl ByteProgress {
             format!("{}: {} of about {total}", self.verb, show_bytes(done))
         };
         match self.shown_at {
-            None if !self.line.is_terminal => self.line.say(&text()),
+            None if !self.line.is_terminal => self.line.println(&text()),
             Some(at) if at.elapsed() < BYTES_SHOWN_EVERY => return,
             _ => self.line.show(&text()),
         }

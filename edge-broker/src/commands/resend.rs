@@ -69,14 +69,14 @@ async fn follow(
             return Ok(now);
         }
         if std::mem::take(&mut is_first) {
-            display.say(&format!("{name}: {}", repeats(now.mode)));
-            display.say(&format!(
+            display.println(&format!("{name}: {}", repeats(now.mode)));
+            display.println(&format!(
                 "it goes on without this command; to end it: edge-broker uplink resend {name} \
                  --cancel"
             ));
         }
         if let Some(new) = now.problem.as_ref().filter(|_| now.problem != problem) {
-            display.say(&format!("{name}: waiting: {}", escape(new)));
+            display.println(&format!("{name}: waiting: {}", escape(new)));
         }
         let messages = counted(now.sent, "message");
         display.show(&format!("{name}: {} %, {messages}", now.percent));

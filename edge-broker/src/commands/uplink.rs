@@ -200,7 +200,7 @@ async fn last_line(
             return Ok(line.to_vec());
         }
         if let Some(new) = now.problem.filter(|it| problem.as_ref() != Some(it)) {
-            display.say(&format!("{name}: waiting: {}", escape(&new)));
+            display.println(&format!("{name}: waiting: {}", escape(&new)));
             problem = Some(new);
         }
         display.show(&format!(

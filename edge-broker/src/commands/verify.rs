@@ -88,7 +88,7 @@ fn show(display: &Display, uplink: &str, progress: Progress) {
     let text = match progress {
         Progress::Estimated { records, bytes } => {
             let (records, bytes) = (counted(records, "message"), show_bytes(bytes));
-            return display.say(&format!(
+            return display.println(&format!(
                 "{uplink}: reading back {records}, roughly {bytes}"
             ));
         }

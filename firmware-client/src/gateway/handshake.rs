@@ -142,8 +142,8 @@ impl Session {
         };
         let Some(key) = &attempt.key else { return };
         let expected = attempt.greeting().prove_device(key, proof.said);
-        let said = read(proof.said).filter(|_| is_equal(&expected.proof, &proof.proof));
-        let Some((proved, filters)) = said else {
+        let verified = read(proof.said).filter(|_| is_equal(&expected.proof, &proof.proof));
+        let Some((proved, filters)) = verified else {
             self.counters.wrong_proofs += 1;
             return self.deny(Denial::Unknown);
         };

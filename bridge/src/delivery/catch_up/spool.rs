@@ -126,7 +126,7 @@ impl SpoolReader {
                 self.ahead = proposals;
             }
             Err(error) => {
-                if hub.monitor.may_say(&mailbox.client_id, "spool") {
+                if hub.monitor.should_log(&mailbox.client_id, "spool") {
                     log::warn!("messages in the spool cannot be read for delivery: {error}");
                 }
                 self.pause = Some(smol::Timer::after(PAUSE));

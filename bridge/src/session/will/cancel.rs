@@ -127,7 +127,7 @@ impl Wills {
         sessions.drop_will(old_id);
         let count = u64::from(!cancelled.is_in_exchange);
         self.monitor.counters.wills_cancelled.add(count);
-        if self.monitor.may_say(b"", "will cancelled") {
+        if self.monitor.should_log(b"", "will cancelled") {
             let (old, new) = (name(old_id), name(new_id));
             log::info!(
                 "the will of client {old} is cancelled, because its user is back as client {new} \
@@ -146,7 +146,7 @@ impl Wills {
         request.items.push(partition, wall_ms(), record);
         request.changes.extend(self.claims.fence(0, old_id, false));
         if let Err(error) = self.site.append(request).await
-            && self.monitor.may_say(b"", "wills")
+            && self.monitor.should_log(b"", "wills")
         {
             log::warn!("a cancelled will is back if the power is cut now: {error}");
         }

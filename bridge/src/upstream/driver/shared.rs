@@ -194,7 +194,7 @@ impl Shared {
         if self
             .hub
             .monitor
-            .may_say(&self.settings.mapping.sender, kind)
+            .should_log(&self.settings.mapping.sender, kind)
         {
             log::warn!("uplink {}: {}", self.settings.label.name(), message());
         }

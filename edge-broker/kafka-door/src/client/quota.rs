@@ -80,7 +80,7 @@ impl Client {
     /// served.
     pub fn throttle_time_ms(&mut self, flow: Flow) -> i32 {
         let wait = self.wait(flow);
-        if !wait.is_zero() && self.door.may_say(&self.id, "quota") {
+        if !wait.is_zero() && self.door.should_log(&self.id, "quota") {
             log::info!("{self} is throttled by its quota: see edge-broker user list");
         }
         i32::try_from(wait.as_millis()).unwrap_or(i32::MAX)

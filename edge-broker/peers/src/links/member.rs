@@ -214,10 +214,10 @@ impl Member {
     /// Greets, and carries messages until the connection ends.
     async fn carry(&self, own: &Own, connection: &Connection) {
         port::widen(connection);
-        let said = self.send_greeting(own, connection).await.is_some();
+        let has_greeted = self.send_greeting(own, connection).await.is_some();
         // On an incoming call, the peer's greeting has already been checked.
         let is_caller = connection.side() == Side::Server;
-        if !said || !(is_caller || self.is_accepted(own, connection).await) {
+        if !has_greeted || !(is_caller || self.is_accepted(own, connection).await) {
             return;
         }
         let _up = Up::new(own, self, connection);
@@ -244,8 +244,8 @@ impl Member {
     /// connection is closed.
     pub async fn is_greeted(&self, own: &Own, connection: &Connection) -> bool {
         let why = match read_greeting(connection, GREETING_LIMIT).await {
-            Some(said) if said == greeting(own.site_id, self.store_id) => return true,
-            Some(said) if said.starts_with(&own.site_id.to_be_bytes()) => {
+            Some(received) if received == greeting(own.site_id, self.store_id) => return true,
+            Some(received) if received.starts_with(&own.site_id.to_be_bytes()) => {
                 "it has another store than the site knows: take it into the site anew"
             }
             Some(_) => "it belongs to another site: take it into this one",
@@ -255,9 +255,9 @@ impl Member {
         connection.close(0u32.into(), why.as_bytes());
         match refused {
             None => log::warn!("no link to {self}: {why}"),
-            Some(AskError::Refused(said)) if said != CROSSED => {
-                log::warn!("no link to {self}, it refuses: {said}");
-                if let Some(refusal) = Refusal::read(&said, *own.revision()) {
+            Some(AskError::Refused(reason)) if reason != CROSSED => {
+                log::warn!("no link to {self}, it refuses: {reason}");
+                if let Some(refusal) = Refusal::read(&reason, *own.revision()) {
                     // If a refusal is already queued, this one is dropped and recurs with the next
                     // call.
                     let _ = own.refusals.try_send(refusal);
@@ -324,11 +324,11 @@ fn greeting(site_id: u128, store_id: u64) -> Vec<u8> {
 
 /// Reads the other side's greeting from its first stream, if it arrives within `limit`.
 pub(super) async fn read_greeting(connection: &Connection, limit: Duration) -> Option<Vec<u8>> {
-    let said = within(limit, async {
+    let received = within(limit, async {
         let mut stream = connection.accept_uni().await.ok()?;
         stream.read_to_end(GREETING_BYTES).await.ok()
     });
-    said.await.flatten()
+    received.await.flatten()
 }
 
 /// Returns once QUIC's estimate of the round trip is absurd. It paces by that estimate, and

@@ -103,7 +103,8 @@ impl Import<'_> {
         if summary.stored > 0 && !self.args.dry_run {
             let messages = counted(summary.stored, "message");
             let text = "if this is interrupted, the same command stores the rest";
-            self.progress.say(&format!("storing {messages}; {text}"));
+            self.progress
+                .println(&format!("storing {messages}; {text}"));
             let mut part = Store {
                 id: prepared.id,
                 stored: prepared.stored,
@@ -174,19 +175,19 @@ impl Import<'_> {
         let rows = &messages.rows;
         if messages.unnamed > 0 {
             let count = counted(messages.unnamed, "message");
-            self.progress.say(&format!(
+            self.progress.println(&format!(
                 "warning: --topic replaces the topic of {count} with a key of their own"
             ));
         }
         if rows.title_lines > 0 {
             let lines = counted(rows.title_lines, "line");
             self.progress
-                .say(&format!("warning: ignored above the heading: {lines}"));
+                .println(&format!("warning: ignored above the heading: {lines}"));
         }
         for name in &rows.unknown {
             let name = escape(name);
             self.progress
-                .say(&format!("warning: an unknown field is ignored: {name:.60}"));
+                .println(&format!("warning: an unknown field is ignored: {name:.60}"));
         }
     }
 
