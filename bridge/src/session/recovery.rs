@@ -95,11 +95,11 @@ impl SessionStore {
         }
     }
 
-    /// Returns the next page of a gateway's sessions, after the client id `behind`. Copying all at
+    /// Returns the next page of a gateway's sessions, after the client id `after`. Copying all at
     /// once would make startup need more memory than the gateway had when it stored them.
-    async fn stored(&self, gateway: u64, behind: Option<String>) -> Vec<Stored> {
+    async fn stored(&self, gateway: u64, after: Option<String>) -> Vec<Stored> {
         let page = self.site.ask(move |state| {
-            let rest = state.clients.behind(behind.as_deref());
+            let rest = state.clients.behind(after.as_deref());
             let (mut page, mut bytes) = (Vec::new(), 0);
             for (client, session) in rest.filter(|(_, session)| session.gateway == gateway) {
                 let since = session.away_since;

@@ -145,7 +145,7 @@ impl Commands {
                     Some(_) => mailboxes.put(position, message),
                     None => mailboxes
                         .iter()
-                        .filter(|one| one.behind.is_none())
+                        .filter(|one| one.resume_from.is_none())
                         .for_each(|one| self.count_deleted(Some(one), position, message)),
                 }
                 true
@@ -347,7 +347,7 @@ impl Commands {
         let Some(one) = mailboxes.of(name) else {
             return MailboxState::Unknown;
         };
-        match (one.waiting.front(), one.behind) {
+        match (one.waiting.front(), one.resume_from) {
             (Some(first), _) => MailboxState::Command(Command {
                 id: one.session.done + 1,
                 ..first.clone()
@@ -390,7 +390,7 @@ impl Commands {
         match mailboxes.of(name) {
             Some(_) if is_behind => true,
             Some(one) => {
-                one.behind = None;
+                one.resume_from = None;
                 false
             }
             None => false,
@@ -417,7 +417,7 @@ impl Commands {
         self.count_too_large(&mut mailboxes);
         if let Some(one) = mailboxes.of(name).filter(|_| fits && !is_midway) {
             // If the read is cancelled, the next one resumes here.
-            one.behind = Some(LogPosition::start_of(frame.index + 1));
+            one.resume_from = Some(LogPosition::start_of(frame.index + 1));
         }
         fits
     }
@@ -429,7 +429,7 @@ impl Commands {
             .map(|one| one.session.clone());
         let Some(known) = known else { return Ok(()) };
         let session = Session {
-            place: Some(command.behind()),
+            place: Some(command.next_position()),
             done: command.id,
             ..known
         };

@@ -38,7 +38,7 @@ impl Commands {
         let mut count = 0;
         for one in lock(&self.mailboxes).iter() {
             count += one.take_removed(is_gone);
-            let is_reached = one.behind.is_some_and(|from| from.frame <= last_frame);
+            let is_reached = one.resume_from.is_some_and(|from| from.frame <= last_frame);
             if exists && is_reached && !std::mem::replace(&mut one.has_gap, true) {
                 self.site.count_gap(topic);
             }
@@ -70,7 +70,7 @@ impl Commands {
 
     /// The number of commands that wait for a device and that none of these filters matches.
     pub(super) async fn unwanted(&self, name: &str, filters: &[String]) -> u64 {
-        let (mut count, before, behind, to) = {
+        let (mut count, before, resume_from, to) = {
             let mut mailboxes = lock(&self.mailboxes);
             let to = mailboxes.begun_to();
             let Some(one) = mailboxes.of(name) else {
@@ -78,9 +78,11 @@ impl Commands {
             };
             let is_unwanted = |one: &&Command| !is_matched(filters, &one.topic);
             let count = one.waiting.iter().filter(is_unwanted).count() as u64;
-            (count, one.session.filters.clone(), one.behind, to)
+            (count, one.session.filters.clone(), one.resume_from, to)
         };
-        let Some(from) = behind else { return count };
+        let Some(from) = resume_from else {
+            return count;
+        };
         let mut frames = self.reader_at(from);
         while frames.next_index() < to {
             match frames.next_committed().await {

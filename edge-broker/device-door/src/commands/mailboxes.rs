@@ -71,7 +71,7 @@ pub struct Mailbox {
     pub session: Session,
     pub waiting: VecDeque<Command>,
     /// The position at which to resume reading the log, if some pending commands are not in memory.
-    pub behind: Option<LogPosition>,
+    pub resume_from: Option<LogPosition>,
     /// Whether messages for this device were removed from the log before delivery.
     pub has_gap: bool,
     /// The position of the last message that was too large for the device.
@@ -136,7 +136,7 @@ impl Mailboxes {
                 ..session
             },
             waiting: VecDeque::new(),
-            behind: (from.frame < self.begun_to()).then_some(from),
+            resume_from: (from.frame < self.begun_to()).then_some(from),
             has_gap: false,
             counted: Vec::new(),
             too_large_at: before.as_ref().and_then(|before| before.too_large_at),
@@ -195,7 +195,7 @@ impl Mailboxes {
             ..
         } = self;
         filters.matches(message.topic.as_bytes(), |id, ()| {
-            if let Some(one) = by_id.get_mut(&id).filter(|one| one.behind.is_none()) {
+            if let Some(one) = by_id.get_mut(&id).filter(|one| one.resume_from.is_none()) {
                 one.take(position, message, held, too_large, false);
             }
         });
@@ -256,7 +256,7 @@ impl Mailboxes {
         let done: Vec<Command> = one.waiting.drain(..done).collect();
         one.skips -= done.len() as u32;
         if let Some(last) = done.last() {
-            one.session.place = Some(last.behind());
+            one.session.place = Some(last.next_position());
         }
         self.free(&done);
     }
@@ -266,7 +266,7 @@ impl Mailbox {
     /// Whether the device's stored position must stay where it is instead of following the shared
     /// scan.
     pub fn is_waiting(&self) -> bool {
-        !self.waiting.is_empty() || self.behind.is_some() || self.is_ahead || self.skips > 0
+        !self.waiting.is_empty() || self.resume_from.is_some() || self.is_ahead || self.skips > 0
     }
 
     /// The number of waiting commands whose records are gone and that were not counted before.
@@ -284,7 +284,7 @@ impl Mailbox {
     /// The position of the first pending message.
     pub fn first(&self) -> Option<LogPosition> {
         let first = self.waiting.front().map(|first| first.position);
-        first.or(self.behind)
+        first.or(self.resume_from)
     }
 
     /// Takes a message if it is for this device. Returns false if it does not fit, and the log must
@@ -306,7 +306,7 @@ impl Mailbox {
         let is_owed = always && self.waiting.is_empty();
         let bytes = held.bytes() + held_bytes(message.topic, &payload);
         if !is_owed && (self.waiting.len() >= WAITING_MAX || bytes > BYTES_MAX) {
-            self.behind = Some(position);
+            self.resume_from = Some(position);
             return false;
         }
         held.set(bytes);
@@ -329,7 +329,7 @@ impl Mailbox {
         let is_done = self.skips > 0;
         if is_done {
             self.skips -= 1;
-            self.session.place = Some(behind(position));
+            self.session.place = Some(position_after(position));
         }
         is_done
     }
@@ -365,8 +365,8 @@ impl Mailbox {
 
 impl Command {
     /// The log position directly after this command.
-    pub fn behind(&self) -> LogPosition {
-        behind(self.position)
+    pub fn next_position(&self) -> LogPosition {
+        position_after(self.position)
     }
 }
 
@@ -375,7 +375,7 @@ fn held_bytes(topic: &str, payload: &[u8]) -> usize {
     size_of::<Command>() + block_bytes(topic.len()) + block_bytes(payload.len())
 }
 
-fn behind(position: LogPosition) -> LogPosition {
+fn position_after(position: LogPosition) -> LogPosition {
     let offset = position.offset + 1;
     LogPosition { offset, ..position }
 }

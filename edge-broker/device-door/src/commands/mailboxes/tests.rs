@@ -104,7 +104,7 @@ fn what_finds_no_room_is_read_again() {
     put(&mut boxes, 1, &messages(SET, "b", 0..40));
     let one = boxes.of("a").unwrap();
     assert_eq!(one.waiting.len(), WAITING_MAX);
-    assert_eq!(one.behind.unwrap().offset, WAITING_MAX as i64);
+    assert_eq!(one.resume_from.unwrap().offset, WAITING_MAX as i64);
 }
 
 /// A firmware update: the device carried out a command, and comes back with one more filter before
