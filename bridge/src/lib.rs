@@ -174,7 +174,11 @@ async fn restore(hub: &Arc<Hub>) -> (Task<()>, u64) {
     let dispatcher = delivery::dispatcher::run(hub.clone(), frames, has_spool.clone());
     let dispatcher = hub.spawn("dispatcher", dispatcher);
     hub.retained.load(committed, asked).await;
-    within(BACKLOG_SCAN_TIMEOUT, hub.sessions.look_back(committed)).await;
+    within(
+        BACKLOG_SCAN_TIMEOUT,
+        hub.sessions.scan_recent_backlogs(committed),
+    )
+    .await;
     within(SPOOL_TIMEOUT, has_spool.given()).await;
     (dispatcher, committed)
 }
@@ -213,7 +217,10 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
         hub.spawn("bridge's housekeeping", run_housekeeping(own())),
         hub.spawn("delivery of messages that waited", release),
         hub.spawn("upkeep of retained messages", maintain),
-        hub.spawn("counting of waiting messages", look_back(own(), committed)),
+        hub.spawn(
+            "counting of waiting messages",
+            scan_backlogs(own(), committed),
+        ),
         hub.spawn("moves of sessions", cluster::follow(own())),
         hub.spawn("check of sessions", cluster::reconcile(own())),
         hub.spawn("check of shared subscriptions", check_groups),
@@ -256,7 +263,7 @@ async fn prepare_topics(hub: Arc<Hub>, before: Option<Arc<Routes>>) {
 }
 
 /// Counts the backlog of clients that were lagging far behind.
-async fn look_back(hub: Arc<Hub>, committed: u64) {
+async fn scan_backlogs(hub: Arc<Hub>, committed: u64) {
     hub.sessions.scan_older_backlogs(committed).await;
     hub.sessions.run_counts().await;
 }

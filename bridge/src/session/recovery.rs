@@ -188,7 +188,7 @@ impl SessionStore {
             .outbox
             .expect_repeats_until(self.sent_until(persistent));
         let dispatching = || self.subscriptions.dispatching().max(committed);
-        mailbox.look_back(self.first_frame(persistent), dispatching);
+        mailbox.prepend_unscanned(self.first_frame(persistent), dispatching);
         session.shrink();
         let since_ms = self.monitor.now_ms() as i64 - *away_ms as i64;
         Known {
@@ -222,13 +222,13 @@ impl SessionStore {
 
     /// Finds the queued messages of the sessions that shared the mark, which span only a second or
     /// two.
-    pub(crate) async fn look_back(&self, committed: u64) {
+    pub(crate) async fn scan_recent_backlogs(&self, committed: u64) {
         let mark = self.mark.load(Ordering::Relaxed);
         let sharing = self.sessions(|one| one.position.is_none());
         self.find(sharing, mark, committed).await;
     }
 
-    /// Like `look_back`, but for sessions that were further behind.
+    /// Like `scan_recent_backlogs`, but for sessions that were further behind.
     pub(crate) async fn scan_older_backlogs(&self, committed: u64) {
         let behind = self.sessions(|one| one.position.is_some());
         if let Some(first) = self.first_position() {

@@ -102,7 +102,7 @@ impl SessionStore {
         group.mailbox.restore(Backlog::default());
         let begins = checkpoint.frame.saturating_sub(1);
         self.serve(group, begins, Some(NOT_AS_IN_THE_LOG));
-        (group.mailbox).look_back(begins + 1, || self.subscriptions.dispatching());
+        (group.mailbox).prepend_unscanned(begins + 1, || self.subscriptions.dispatching());
     }
 
     /// Starts delivering the messages of frames after `begins` to the group at this gateway.

@@ -401,7 +401,7 @@ impl Mailbox {
 
     /// Prepends the frames from `from` up to the dispatcher's current frame to the backlog, as
     /// unscanned. The dispatcher notes later frames itself.
-    pub(crate) fn look_back(&self, from: u64, dispatching: impl FnOnce() -> u64) {
+    pub(crate) fn prepend_unscanned(&self, from: u64, dispatching: impl FnOnce() -> u64) {
         let mut contents = self.lock();
         let before = Backlog::unknown(from, dispatching());
         let noted = std::mem::replace(&mut contents.backlog, before);

@@ -79,8 +79,8 @@ impl Commands {
         let sessions = sessions.unwrap_or_default();
         let first = sessions.iter().map(|(_, _, position)| position.frame).min();
         // A device whose position is before the shared scan's reads the log separately.
-        let looked_to = first.unwrap_or(0).max(sessions.looked_to());
-        let mut mailboxes = Mailboxes::from(looked_to, site.memory().doors());
+        let scanned_to = first.unwrap_or(0).max(sessions.looked_to());
+        let mut mailboxes = Mailboxes::from(scanned_to, site.memory().doors());
         for (client, session, position) in sessions.iter() {
             if let Some(name) = client.strip_prefix("device/") {
                 mailboxes.open(name, session.clone(), position);
@@ -105,8 +105,8 @@ impl Commands {
     }
 
     async fn follow_log(&self) {
-        let looked_to = lock(&self.mailboxes).looked_to;
-        let mut frames = self.site.frames(Some(looked_to)).read_committed();
+        let scanned_to = lock(&self.mailboxes).scanned_to;
+        let mut frames = self.site.frames(Some(scanned_to)).read_committed();
         let mut noted = Instant::now();
         loop {
             match frames.next().await {
@@ -151,7 +151,7 @@ impl Commands {
                 true
             },
         );
-        mailboxes.note_looked(frame.index, is_midway);
+        mailboxes.note_scanned(frame.index, is_midway);
         self.count_too_large(&mut mailboxes);
     }
 
@@ -192,7 +192,7 @@ impl Commands {
         let waiting = mailboxes.iter().filter(|one| one.is_waiting());
         let mut waiting: Vec<String> = waiting.map(|one| client(&one.name)).collect();
         waiting.sort_unstable();
-        self.site.note_looked(mailboxes.looked_to, waiting);
+        self.site.note_looked(mailboxes.scanned_to, waiting);
     }
 
     /// Subscribes a device to these filters, for new messages and those already queued for it.
@@ -274,7 +274,7 @@ impl Commands {
         let mut mailboxes = lock(&self.mailboxes);
         if mailboxes.is_empty() {
             // There were no subscribers, so earlier frames need no scan.
-            mailboxes.looked_to = mailboxes.looked_to.max(from.frame);
+            mailboxes.scanned_to = mailboxes.scanned_to.max(from.frame);
         }
         mailboxes.open(name, session, from);
         // If the channel is full, a signal is already pending.

@@ -58,7 +58,7 @@ pub struct Mailboxes {
     /// The memory charged for the queued commands.
     held: Held,
     /// All frames before this one are in the mailboxes.
-    pub looked_to: u64,
+    pub scanned_to: u64,
     /// The last frame that has been scanned at least in part.
     last_begun: Option<u64>,
     /// The topic of each command that was too large for a device, until it is counted.
@@ -90,22 +90,22 @@ pub struct Mailbox {
 
 impl Mailboxes {
     /// Creates an empty set of mailboxes, to be filled from this frame on.
-    pub fn from(looked_to: u64, doors: &Arc<Gauge>) -> Mailboxes {
+    pub fn from(scanned_to: u64, doors: &Arc<Gauge>) -> Mailboxes {
         Mailboxes {
             by_id: HashMap::new(),
             ids: HashMap::new(),
             filters: Trie::default(),
             next_id: 0,
             held: Held::of(doors),
-            looked_to,
+            scanned_to,
             last_begun: None,
             too_large: Vec::new(),
         }
     }
 
     /// Records that a frame has been scanned, or only a piece of it if `is_midway` is set.
-    pub fn note_looked(&mut self, frame: u64, is_midway: bool) {
-        self.looked_to = frame + u64::from(!is_midway);
+    pub fn note_scanned(&mut self, frame: u64, is_midway: bool) {
+        self.scanned_to = frame + u64::from(!is_midway);
         self.last_begun = Some(frame);
     }
 
@@ -113,7 +113,7 @@ impl Mailboxes {
     /// must read them itself.
     pub fn begun_to(&self) -> u64 {
         let begun_to = self.last_begun.map_or(0, |frame| frame + 1);
-        begun_to.max(self.looked_to)
+        begun_to.max(self.scanned_to)
     }
 
     /// Whether no device subscribed to anything.
@@ -174,9 +174,9 @@ impl Mailboxes {
 
     /// Returns a device's session and the earliest position at which it may have a pending message.
     pub fn known(&mut self, name: &str) -> Option<(Session, LogPosition)> {
-        let looked_to = LogPosition::start_of(self.looked_to);
+        let scanned_to = LogPosition::start_of(self.scanned_to);
         let one = self.of(name)?;
-        let begins = one.session.place.unwrap_or(looked_to).max(looked_to);
+        let begins = one.session.place.unwrap_or(scanned_to).max(scanned_to);
         Some((one.session.clone(), one.first().unwrap_or(begins)))
     }
 

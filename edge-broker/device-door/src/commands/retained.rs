@@ -91,8 +91,8 @@ impl Commands {
     async fn catch_up(&self) {
         let committed = self.site.committed_index();
         loop {
-            let looked_to = lock(&self.mailboxes).looked_to;
-            let next = self.site.frames(Some(looked_to)).next_committed().await;
+            let scanned_to = lock(&self.mailboxes).scanned_to;
+            let next = self.site.frames(Some(scanned_to)).next_committed().await;
             if !matches!(next, Ok(Some(frame)) if frame.index <= committed) {
                 return;
             }

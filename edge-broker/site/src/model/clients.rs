@@ -317,11 +317,11 @@ impl ClientSession {
     }
 
     /// Forgets the delivered messages that will not be read again. Retained messages have frame 0.
-    fn forget_delivered(&mut self, looked_to: u64, bytes: &mut usize) {
+    fn forget_delivered(&mut self, scanned_to: u64, bytes: &mut usize) {
         if self.delivered.is_empty() {
             return;
         }
-        let first = self.place.unwrap_or(looked_to);
+        let first = self.place.unwrap_or(scanned_to);
         let mut subscriptions = self.subscriptions.values();
         let wants_retained = subscriptions.any(|one| one.wants_retained.is_some());
         let is_needed = |position: &LogPosition| match position.frame {

@@ -159,10 +159,10 @@ fn what_nobody_looked_at_yet_may_wait_for_a_device() {
     let mut boxes = boxes(5);
     let first = |boxes: &mut Mailboxes| boxes.known("a").unwrap().1;
     assert_eq!(first(&mut boxes), LogPosition::start_of(1));
-    boxes.looked_to = 4;
+    boxes.scanned_to = 4;
     assert_eq!(first(&mut boxes), LogPosition::start_of(4));
     put(&mut boxes, 4, &messages(SET, "b", 0..2));
-    boxes.looked_to = 5;
+    boxes.scanned_to = 5;
     assert_eq!(first(&mut boxes), LogPosition::start_of(4));
     assert!(boxes.known("b").is_none());
 }
@@ -171,7 +171,7 @@ fn what_nobody_looked_at_yet_may_wait_for_a_device() {
 fn a_mailbox_that_opens_between_the_pieces_of_a_frame_reads_that_frame_by_itself() {
     let mut boxes = boxes(0);
     put(&mut boxes, 5, &messages(SET, "job", 0..2));
-    boxes.note_looked(5, true);
+    boxes.note_scanned(5, true);
     let (session, from) = boxes.known("a").unwrap();
     boxes.open("a", session, from);
     put(&mut boxes, 5, &messages(SET, "job", 2..4));
@@ -179,5 +179,5 @@ fn a_mailbox_that_opens_between_the_pieces_of_a_frame_reads_that_frame_by_itself
         boxes.of("a").unwrap().first(),
         Some(LogPosition::start_of(5))
     );
-    assert_eq!((boxes.looked_to, boxes.begun_to()), (5, 6));
+    assert_eq!((boxes.scanned_to, boxes.begun_to()), (5, 6));
 }
