@@ -70,8 +70,8 @@ impl Network {
         self.machines.aged(|| std::array::from_fn(start))
     }
 
-    /// A site of the gateways that `start` gives for the numbers from 1 on. The first one has led
-    /// it for eight days.
+    /// A site of the gateways that `start` gives for the numbers from 1 on. It is eight days old,
+    /// and the first gateway of a pair leads.
     pub fn site<const N: usize>(&self, start: impl Fn(u8) -> Gateway) -> [Gateway; N] {
         let all = self.machines.aged(|| {
             let all = std::array::from_fn(|at| start(at as u8 + 1));
@@ -80,7 +80,16 @@ impl Network {
             all
         });
         all.iter().for_each(|it| all_have(it, N, "votes"));
-        all
+        let mut all = Vec::from(all);
+        // The jump of the clocks times the links out, and either gateway can win the election that
+        // may follow. A gateway that stops transfers its leadership.
+        if N == 2 && leader_among(&all) == 1 {
+            all.remove(1).stop();
+            all.push(start(2));
+            all.iter().for_each(both_vote);
+            sees_lead(&all[1], "gw1");
+        }
+        all.try_into().ok().unwrap()
     }
 
     /// Such a site of two.
@@ -229,12 +238,18 @@ pub fn leads(gateway: &Gateway) -> bool {
     members(gateway).iter().any(is_it)
 }
 
+/// Waits until one of the gateways leads, and returns its index.
+fn leader_among<'a>(all: impl IntoIterator<Item = &'a Gateway> + Clone) -> usize {
+    eventually("a leader", AGREED, || {
+        all.clone().into_iter().position(leads)
+    })
+}
+
 /// Returns the leader of a pair and then its follower, each with its number. A stalled disk can
 /// move the lead away from the first gateway.
 pub fn by_role((first, second): (Gateway, Gateway)) -> [(u8, Gateway); 2] {
     let mut pair = [(1, first), (2, second)];
-    let leader = || pair.iter().position(|(_, it)| leads(it));
-    let leader = eventually("a leader", AGREED, leader);
+    let leader = leader_among(pair.iter().map(|it| &it.1));
     pair.swap(0, leader);
     pair
 }
