@@ -12,6 +12,20 @@ async function watchCharts() {
   }
 }
 
+/**
+ * Answers the chart's requests as if the log had no end, and returns a function that undoes this.
+ * It runs in the page, because a request that Playwright intercepts takes up to a second on busy cores.
+ */
+function pretendEndlessLog() {
+  const { fetch } = window
+  const endless = { items: [], before: { mqtt: [1e9] }, after: { mqtt: [1e9] }, step_ms: 0 }
+  window.fetch = (url, options) =>
+    url.endsWith('/series')
+      ? Promise.resolve({ ok: true, json: async () => ({ ...endless, complete: 'after' in JSON.parse(options.body) }) })
+      : fetch(url, options)
+  return () => void (window.fetch = fetch)
+}
+
 run(async (link, open) => {
   const page = await open(link)
   const press = (name) => page.locator('.series').getByRole('button', { name }).click()
@@ -34,13 +48,10 @@ run(async (link, open) => {
   await press('Hour')
   await shows(1, 20, 40)
 
-  const endless = { items: [], before: { mqtt: [1e9] }, after: { mqtt: [1e9] }, step_ms: 0 }
-  await page.route('**/series', (route) =>
-    route.fulfill({ json: { ...endless, complete: 'after' in route.request().postDataJSON() } }),
-  )
+  const restore = await page.evaluateHandle(pretendEndlessLog)
   await press('Day')
   await sees('Incomplete')
-  await page.unroute('**/series')
+  await restore.evaluate((undo) => undo())
   await press('Read further')
   await shows(24, -5, 70)
 })
