@@ -7,20 +7,22 @@ use rustix::process::Signal;
 
 use test_support::gateway::Gateway;
 use test_support::gateways::{Network, all_may_fail, both_vote, has, publish};
-use test_support::gateways::{leads, members, sees_lead};
+use test_support::gateways::{leader_among, leads, members, sees_lead};
 use test_support::mqtt::Hello;
 use test_support::{assert_mean_below, proved};
 
 const NO_REFEREE: &str = "referee = \"none\"\n";
 
-/// Gateways of an old site, which the first one leads.
+/// Returns the gateways of an old site, with the leader first.
 fn site<const N: usize>(network: &Network, settings: &str) -> [Gateway; N] {
-    let all: [Gateway; N] = network.site(|number| network.start(number, settings));
+    let mut all: [Gateway; N] = network.site(|number| network.start(number, settings));
     match settings {
         NO_REFEREE => all.iter().for_each(both_vote),
         _ => all.iter().for_each(|gateway| all_may_fail(gateway, N)),
     }
-    sees_lead(&all[N - 1], "gw1");
+    let leader = leader_among(&all);
+    sees_lead(&all[N - 1], &format!("gw{}", leader + 1));
+    all.swap(0, leader);
     all
 }
 

@@ -239,7 +239,7 @@ pub fn leads(gateway: &Gateway) -> bool {
 }
 
 /// Waits until one of the gateways leads, and returns its index.
-fn leader_among<'a>(all: impl IntoIterator<Item = &'a Gateway> + Clone) -> usize {
+pub fn leader_among<'a>(all: impl IntoIterator<Item = &'a Gateway> + Clone) -> usize {
     eventually("a leader", AGREED, || {
         all.clone().into_iter().position(leads)
     })
