@@ -73,7 +73,7 @@ impl Network {
     /// A site of the gateways that `start` gives for the numbers from 1 on. It is eight days old,
     /// and the first gateway of a pair leads.
     pub fn site<const N: usize>(&self, start: impl Fn(u8) -> Gateway) -> [Gateway; N] {
-        let all = self.machines.aged(|| {
+        let all: [Gateway; N] = self.machines.aged(|| {
             let all = std::array::from_fn(|at| start(at as u8 + 1));
             found(&all);
             all.iter().for_each(|it| all_have(it, N, "votes"));
