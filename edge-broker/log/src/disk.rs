@@ -95,13 +95,17 @@ pub trait Disk: Send + Sync + Sized + 'static {
         false
     }
 
-    /// Durably marks the folder, so that older versions without support for journals and packs
-    /// cannot open it. On a disk that cannot do this, the store uses neither.
+    /// Writes the version barrier: a durable marker that stops versions before 0.4 from opening the
+    /// folder. It has nothing to do with the ordering of writes.
+    ///
+    /// Those versions would mistake journals and packs (small frames compressed together) for
+    /// damage, so the store writes neither until `has_barrier` is true. The default implementation
+    /// does nothing, which leaves both disabled.
     #[doc(hidden)]
     fn write_barrier(&self) -> Result<(), DiskError> {
         Ok(())
     }
-    /// Whether this process or an earlier one has written the barrier (see `write_barrier`).
+    /// Whether the folder has the version barrier (see `write_barrier`).
     #[doc(hidden)]
     fn has_barrier(&self) -> bool {
         false
@@ -119,11 +123,16 @@ pub trait Disk: Send + Sync + Sized + 'static {
     }
 }
 
-/// One slice: values by (write sequence, part), insert-only.
+/// An insert-only map from `(sequence, part)` to a value. `sequence` numbers the frames in write
+/// order, and `part` numbers the values into which a frame is split.
 pub trait Slice: Send + Sync + 'static {
-    /// Stores a frame's values, [`VALUE_BYTES_MAX`] bytes each but the last.
+    /// Stores a frame's values, which are concatenated in `values`. Each is [`VALUE_BYTES_MAX`]
+    /// bytes long, except that the last may be shorter.
     fn put(&self, sequence: u64, values: &[u8]) -> Result<(), DiskError>;
-    /// Like `put`, but in a form that may be cheaper, and needs [`Disk::write_barrier`] first.
+    /// Like `put`, but may store two consecutive values in one database entry, which halves the
+    /// number of inserts. `get` still returns single values.
+    ///
+    /// Versions before 0.4 do not know this layout, so call [`Disk::write_barrier`] first.
     #[doc(hidden)]
     fn put_in_pairs(&self, sequence: u64, values: &[u8]) -> Result<(), DiskError> {
         self.put(sequence, values)

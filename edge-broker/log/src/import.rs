@@ -224,7 +224,7 @@ impl<D: Disk> Import<D> {
         Ok(())
     }
 
-    /// Passes `done` through, and removes the unfinished slice if it is an error. If the removal
+    /// Passes `result` through, and removes the unfinished slice if it is an error. If the removal
     /// fails too, the next start removes the slice.
     fn remove_on_error<T>(&self, number: u64, done: Result<T, DiskError>) -> Result<T, DiskError> {
         done.inspect_err(|_| drop(self.shared.disk.remove_slice(number)))

@@ -277,6 +277,7 @@ fn seal<D: Disk>(
     let slice = shared.disk.read_slice(number)?;
     let locations = Locations::find(&slice, shared.secret, &index.frames)?;
     slice_index::store(&shared.disk, number, &summary, index, &locations)?;
+    // Only a folder with the version barrier can have journals.
     if shared.disk.has_barrier() {
         journal::remove(&shared.disk, number);
     }

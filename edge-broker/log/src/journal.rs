@@ -58,8 +58,8 @@ fn header(secret: Secret, file_bytes: usize) -> Vec<u8> {
     value::encode_single(secret, 0, HEADER_PART, &(file_bytes as u64).to_le_bytes())
 }
 
-/// Whether only the header of a journal is damaged. This is assumed if the first commit is valid,
-/// or if the header has at most one wrong byte.
+/// Whether a journal is usable even if its header is damaged. This is assumed if the first commit
+/// is valid, or if the header has at most one wrong byte.
 fn lacks_only_header(secret: Secret, bytes: &[u8], block_bytes: usize) -> bool {
     let pairs = header(secret, bytes.len()).into_iter().zip(bytes);
     let wrong_bytes = pairs.filter(|(right, found)| right != *found).count();

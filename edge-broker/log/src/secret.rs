@@ -44,8 +44,8 @@ impl Secret {
         Secret([disk.random(), disk.random()])
     }
 
-    /// Returns `known`, the secret from the identity file. Failing that, returns the secret that
-    /// most slices have, or a new one.
+    /// Returns the secret from the identity file, if one is given. Failing that, returns the secret
+    /// that most slices have, or a new one.
     pub fn of<D: Disk>(disk: &D, known: Option<Secret>) -> Result<Secret, DiskError> {
         if let Some(secret) = known {
             return Ok(secret);

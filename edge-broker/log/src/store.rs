@@ -53,8 +53,8 @@ pub struct Store<D: Disk> {
     /// The last write that is surely on the disk.
     pub(crate) durable: Mark,
     pub(crate) checkpoint_index: u64,
-    /// The last frame that the second newest checkpoint covers. Later frames are kept, in case the
-    /// newest checkpoint is damaged.
+    /// The index from which a restart would continue if the newest checkpoint file were lost. Later
+    /// frames are therefore kept.
     pub(crate) covered_index: u64,
     /// The newest checkpoint, held until its second file is on the disk. If the first file turns
     /// out to be damaged, this is the only copy.

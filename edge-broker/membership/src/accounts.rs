@@ -99,8 +99,9 @@ fn file_users_path(data: &Path) -> PathBuf {
     swap::site(data).join("file-users")
 }
 
-/// Saves the names in the site's password files for the backfill, which runs after a restart and
-/// finds only the other accounts in the log. An empty list removes the file. Blocks.
+/// Saves `names`, the users of the site's password files, to this gateway's data folder. The
+/// backfill needs them after the restart, and they are not in the log. An empty list removes the
+/// file. Blocks.
 pub fn save_file_users(data: &Path, names: &[String]) -> io::Result<()> {
     match names {
         [] => swap::unless_missing(std::fs::remove_file(file_users_path(data))),

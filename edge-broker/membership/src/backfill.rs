@@ -281,6 +281,7 @@ impl Backfill {
             return Ok(Some(image::common_ends(&self.log, &self.site).await));
         }
         let (then, now) = (self.log.members(), self.site.members());
+        // The reign rises when an operator promotes a gateway.
         let parted = then.site_id == now.site_id && then.line.reign() < now.line.reign();
         if !parted || !was_alone {
             return Ok(None);

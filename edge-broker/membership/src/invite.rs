@@ -118,8 +118,8 @@ impl Membership {
             let text = format!("{} is not off: it was heard a moment ago", other.name);
             return Err(Failure::refused(text).fix("see who leads: edge-broker site status"));
         }
-        // If this gateway is already the only voter, a promotion would make its offsets jump
-        // needlessly.
+        // A promotion makes the offsets of the partitions skip ahead. That is needless if this
+        // gateway is already the only voter.
         let is_alone = status.members.iter().all(|one| one.votes == one.is_self);
         if !is_alone {
             self.site.promote_by_hand();

@@ -45,8 +45,11 @@ impl Membership {
         })
     }
 
-    /// Saves the user names in the site's password files, so that the backfill adds no user that
-    /// would shadow one.
+    /// Asks the inviting gateway which users its password files list, and saves their names in this
+    /// gateway's data folder.
+    ///
+    /// After the join, the backfill copies this gateway's users into the site's log. It must skip
+    /// these names, because a user in the log overrides one of the same name in a password file.
     pub(super) async fn save_file_users(&self, token: &Token) -> Result<(), Failure> {
         if self.accounts_to_compare().await?.is_none() {
             return Ok(());
@@ -67,15 +70,17 @@ impl Membership {
         accounts::read(&self.site, file_users.unwrap_or_default(), OnDamage::Skip).await
     }
 
-    /// Returns this gateway's accounts, if it has any of its own. An excluded copy of a member gets
-    /// `None`: its accounts are the site's, and a request would bind the token to the key that it
-    /// is about to replace.
+    /// Returns this gateway's accounts, or `None` if there is nothing to compare with the site's.
+    ///
+    /// That is the case if it has no accounts, or if it is excluded as a clone of a member, whose
+    /// accounts came from the site anyway. A clone must not even fetch the site's accounts: a token
+    /// works only for the first gateway key that uses it, and a clone gets a new key when it joins.
     async fn accounts_to_compare(&self) -> Result<Option<Accounts>, Failure> {
         let is_copy = self.exclusion() == Some(Exclusion::Copy);
         Ok(Some(self.accounts().await?).filter(|own| !own.is_empty() && !is_copy))
     }
 
-    /// The site's accounts, or none if the inviting gateway does not know the request.
+    /// Fetches the site's accounts. Returns `None` if the inviting gateway is too old to list them.
     async fn fetch_accounts(&self, token: &Token) -> Result<Option<Accounts>, Failure> {
         let mut accounts = Accounts::new();
         loop {

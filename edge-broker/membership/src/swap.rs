@@ -169,7 +169,7 @@ fn lock(data: &Path) -> io::Result<Option<File>> {
 mod tests {
     use super::*;
 
-    /// A store with its own text in each name that it has.
+    /// Creates a fake store whose entries contain a text that identifies it.
     fn store(at: &Path, names: &[&str], text: &str) {
         for name in names {
             match *name {

@@ -162,7 +162,7 @@ impl Port {
         connected.unwrap_or_else(|| Err(explain_silence(&all)))
     }
 
-    /// Passes each incoming connection to `take`, until the port is closed.
+    /// Passes each incoming connection to `handle`, until the port is closed.
     pub async fn serve<T: Future<Output = ()> + Send>(
         &self,
         take: impl Fn(Caller) -> T + Clone + Send + 'static,

@@ -266,8 +266,8 @@ impl<'r> View<'r> {
         own.into_iter().chain(view.input_topics())
     }
 
-    /// Whether a user may read the record. `reads` checks the user's rights. `reads_topic` is true
-    /// if the user may read the record's log topic. If not, the user needs access to its MQTT
+    /// Whether a user may read the record. `may_read` checks the user's rights. `may_read_topic` is
+    /// true if the user may read the record's log topic. If not, the user needs access to its MQTT
     /// topics.
     pub fn may_be_read(&self, reads_topic: bool, reads: &dyn Fn(Resource<'_>) -> bool) -> bool {
         let subscribes = || {

@@ -1,8 +1,8 @@
 //! The set of records that earlier compaction rounds found dead, with one bit per offset. Does no
 //! I/O.
 //!
-//! If a log has more keys than one offset map holds, this set lets it be rewritten only once,
-//! instead of once for each share of the keys.
+//! If a log has more keys than one offset map holds, the keys are split into shares, with one round
+//! for each. This set lets the log be rewritten only once, instead of after every round.
 
 use std::collections::HashMap;
 

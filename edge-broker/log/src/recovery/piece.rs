@@ -236,7 +236,7 @@ impl Piece {
         }
     }
 
-    /// Records `counts` as the accepted writes. In a copy, all writes are accepted.
+    /// Records which writes are accepted. In a copy, all writes are accepted.
     pub fn accept(&mut self, counts: &[u64]) {
         let closed = matches!(self.section(), Section::Closed { .. });
         if let Content::Scanned {

@@ -176,8 +176,8 @@ pub fn seal(path: &Path) -> Result<(), DiskError> {
 }
 
 impl SledSlice {
-    /// Stores a frame's values, with `together` of them in each sled entry. An entry has the key of
-    /// its first value.
+    /// Stores a frame's values, with `per_entry` of them in each sled entry. An entry has the key
+    /// of its first value.
     fn insert(&self, sequence: u64, values: &[u8], together: usize) -> Result<(), DiskError> {
         self.with_engine("write", |db| {
             let mut leaves = self.leaves();

@@ -284,6 +284,7 @@ impl<D: Disk> Store<D> {
     pub(super) fn write_to_engine(&mut self, run: &[Entry]) -> Result<(), DiskError> {
         let slice = Arc::clone(&self.active.as_ref().ok_or_else(no_slice)?.slice);
         let engine = &slice.engine;
+        // Packing is enabled only if the version barrier keeps older programs out of the folder.
         let mut packer = Packer::new(self.shared.secret, self.shared.disk.has_barrier());
         slice.put_journaled(&mut packer)?;
         let staged = self.encode_run(run, &mut |at, values| packer.add(engine, at, values))?;

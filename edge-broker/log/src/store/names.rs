@@ -19,7 +19,7 @@ pub(crate) struct Names {
 const SLICES_MAX: usize = 8;
 
 impl Names {
-    /// Starts with the slices that start-up `left` unsynced, or with `all` slices if it could sync
+    /// Starts with the slices that start-up did not sync, or with `all` slices if it could sync
     /// nothing (`None`).
     pub fn new(left: Option<Vec<u64>>, all: Vec<u64>) -> Names {
         let synced = left.as_ref().is_some_and(Vec::is_empty);

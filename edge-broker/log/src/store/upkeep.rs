@@ -148,7 +148,8 @@ impl<D: Disk> Store<D> {
     }
 
     /// Lets small commits go through a journal and into packs from now on, also after a restart.
-    /// Programs before 0.4 then refuse the folder. If the disk fails, a later call tries again.
+    /// This writes the version barrier, which makes programs before 0.4 refuse the folder. If the
+    /// disk fails, a later call tries again.
     #[doc(hidden)]
     pub fn enable_journal(&mut self) {
         let disk = &self.shared.disk;

@@ -195,7 +195,7 @@ impl Member {
         true
     }
 
-    /// Waits for an incoming call that replaces the connection made at `begun`.
+    /// Waits for an incoming call that replaces the current connection.
     async fn replaced(
         &self,
         own: &Own,

@@ -28,8 +28,9 @@ pub(super) fn no_member_as_of(revision: Revision) -> String {
 }
 
 impl Refusal {
-    /// Parses a close reason. `Removed` requires the peer's member list to be newer than `own`,
-    /// because a peer with an older list may just not know yet that this gateway has joined.
+    /// Parses a close reason. `Removed` requires the peer's member list to be newer than this
+    /// gateway's, because a peer with an older list may just not know yet that this gateway has
+    /// joined.
     pub(super) fn read(reason: &str, own: Revision) -> Option<Refusal> {
         if reason == DUPLICATE {
             return Some(Refusal::Duplicate);

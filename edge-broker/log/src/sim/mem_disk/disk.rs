@@ -338,6 +338,7 @@ impl Disk for MemDisk {
     }
 }
 
+/// The file that stands in for the version barrier (see `Disk::write_barrier`).
 const BARRIER: &str = "barrier";
 
 fn sync_failed(what: &str) -> DiskError {

@@ -122,7 +122,8 @@ mod tests {
     const LARGE_PAGES: Second = (1_638_400, 0, 412_000);
     const FLOOD: Second = (50_000_000, 300, 55_000_000);
 
-    /// Runs for an hour. `device` makes the device's counter of the second and of our bytes so far.
+    /// Simulates an hour. `device` computes the device's counter from the current second and our
+    /// bytes so far.
     #[track_caller]
     fn assert_counted(load: Second, device: impl Fn(u64, u64) -> Option<u64>) {
         let (dirtied, syncs, cost) = load;

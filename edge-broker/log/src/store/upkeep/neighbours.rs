@@ -13,8 +13,8 @@ pub fn is_small(left_bytes: u64, slice_bytes: u64) -> bool {
 }
 
 /// Returns the first group of at most `slices_max` adjacent slices that is worth rewriting into
-/// one, or an empty list. `left` returns how many bytes a slice would keep, or `None` if it must
-/// stay as it is.
+/// one, or an empty list. `kept_bytes` returns how many bytes a slice would keep, or `None` if it
+/// must stay as it is.
 pub fn worth_joining(
     catalog: &Catalog,
     slice_bytes: u64,
