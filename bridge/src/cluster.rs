@@ -65,7 +65,8 @@ pub(crate) async fn follow(hub: Arc<Hub>) {
     }
 }
 
-/// Closes a client's connection here and hands its session over to the gateway `to`.
+/// Closes a client's connection here and hands its session over to the gateway `to`. `ends` is set
+/// if the client has asked for a clean start there.
 async fn give(hub: Arc<Hub>, client_id: Bytes, to: u64, ends: bool) {
     let (sessions, client_id) = (&hub.sessions, &client_id);
     // A newly started gateway knows which wills it has to send only once it is in sync with the
@@ -250,7 +251,8 @@ fn is_silent(hub: &Hub, gateway: u64) -> bool {
 }
 
 /// Takes over the sessions of a failed gateway and sends the wills of its clients, except for
-/// clients that have reconnected elsewhere.
+/// clients that have reconnected elsewhere. If `gone` is 0, takes the sessions of all gateways that
+/// have left the site.
 async fn take_over_from(hub: Arc<Hub>, gone: u64) {
     // Wait for a round trip through the log, since this gateway may no longer be the leader. The
     // other gateway may come back in the meantime.

@@ -10,6 +10,9 @@
 //! Everything is polled in one task, without an allocation or a lock per message. The socket is
 //! read while acknowledgements are pending. A full queue at the site applies backpressure to the
 //! socket, but pings and acknowledgements that have already arrived are still handled.
+//!
+//! A *turn* is one poll of the task. It consists of *rounds*, each of which runs every step once. A
+//! *ticket* is the future for the outcome of an append.
 
 mod ack_wait;
 mod backpressure;

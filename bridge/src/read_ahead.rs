@@ -1,7 +1,7 @@
 //! The read-ahead requests of sessions that catch up (`Order`), and the messages they get back
 //! (`Share`).
 //!
-//! `delivery::catch_up::walk` serves the orders.
+//! `delivery::catch_up::walk` serves the requests.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -12,14 +12,14 @@ use smol::channel::Sender;
 
 use crate::message::Delivery;
 
-/// The orders that wait for a walk. A session has one at most, and a walk drops those of sessions
+/// The requests that wait for a walk. A session has one at most, and a walk drops those of sessions
 /// that have gone.
 #[derive(Default)]
 pub(crate) struct Orders(pub(crate) Mutex<Waiting>);
 
 #[derive(Default)]
 pub(crate) struct Waiting {
-    /// The pending orders, oldest first.
+    /// The pending requests, oldest first.
     pub(crate) orders: Vec<Order>,
     pub(crate) is_walking: bool,
 }
@@ -38,7 +38,7 @@ impl Order {
     }
 }
 
-/// The messages of one session, from the first frame of its order on.
+/// The messages of one session, from the first frame of its request on.
 pub(crate) struct Share {
     /// The last frame that was searched for the session.
     pub(crate) until: u64,

@@ -66,7 +66,8 @@ pub(crate) struct Retained {
     expiry: Expiry,
     /// The time of the site, less the monotonic time of this process.
     site_offset_ms: AtomicI64,
-    /// Whether every gateway of the site understands stamps.
+    /// Whether every gateway of the site understands stamps, the site times that decide which
+    /// retained message of a topic is newest.
     has_stamps: AtomicBool,
     /// For each awaited frame, a channel that closes when the index reaches that frame.
     awaited: Mutex<BTreeMap<u64, Channel>>,

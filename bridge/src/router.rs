@@ -95,7 +95,7 @@ impl Router {
     }
 
     /// Like `target`, but creates a missing topic. `needs_log` says that the caller wants offsets,
-    /// so a provisional topic is of no use.
+    /// so a provisional topic, which exists only in the spool, is of no use.
     pub(crate) async fn ensure_target(
         &self,
         mqtt_topic: &Bytes,

@@ -59,6 +59,7 @@ pub(crate) struct SessionStore {
     router: Arc<Router>,
     subscriptions: Arc<Subscriptions>,
     pub(crate) limits: limits::SessionLimits,
+    /// The sessions by client id.
     known: Mutex<HashMap<Bytes, Known>>,
     /// The groups of shared subscriptions.
     pub(crate) groups: Groups,
@@ -87,6 +88,7 @@ struct Known {
     /// The position at which the session was loaded. It never moves back before that, because the
     /// log has forgotten which earlier QoS 2 messages the client received.
     floor: u64,
+    /// The state of the log that this copy of the session is based on.
     basis: Basis,
 }
 

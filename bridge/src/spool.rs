@@ -4,8 +4,9 @@
 //! proposals  … 16      17   18   19      20
 //!            logged    dispatched        only in the spool
 //! ```
-//! The dispatcher reads each new proposal once, and notes its number in the mailboxes that it has
-//! messages for. Their owners then read it themselves (`catch_up::spool`), mostly from memory.
+//! A *proposal* is one numbered entry of the spool, which waits to enter the log. The dispatcher
+//! reads each new proposal once, and notes its number in the mailboxes that it has messages for.
+//! Their owners then read it themselves (`catch_up::spool`), mostly from memory.
 //!
 //! Delivery from the spool has these limits:
 //!
@@ -116,6 +117,7 @@ impl Spool {
     /// The last proposal that the log has at this moment. Its frame may not be dispatched yet.
     pub(crate) async fn committed(&self) -> u64 {
         let own = self.site.store_id();
+        // `intake` has the number of the next proposal that the log expects from each gateway.
         let next = self.site.ask(move |state| state.intake.get(&own).copied());
         // The query fails only if the site is stopping.
         next.await.ok().flatten().unwrap_or(0).saturating_sub(1)

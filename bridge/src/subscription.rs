@@ -229,7 +229,7 @@ impl Subscriptions {
         self.version.load(Ordering::Acquire)
     }
 
-    /// Whether `found` returns true for any subscribed filter.
+    /// Whether `predicate` returns true for any subscribed filter.
     pub(crate) fn any_filter(&self, found: impl FnMut(&[u8]) -> bool) -> bool {
         self.tree().subscribers.any_filter(found)
     }
@@ -436,7 +436,7 @@ fn merge_overlapping(all: &mut Vec<Receiver>) {
 mod tests {
     use super::Moment;
 
-    /// Each kept a list of up to 1,024 topics, for as long as it was there: 5,000 took 100 MB.
+    /// The memory of a subscription must not grow with the number of topics that it matches.
     #[test]
     fn a_subscription_remembers_a_moment_and_nothing_on_the_heap() {
         fn is_plain<T: Copy>(_: &T) {}

@@ -1,5 +1,5 @@
-//! Decodes the infrequent packets with `rumqttd::protocol` and converts them to this crate's types.
-//! The packets are validated first, because that codec is lax.
+//! Decodes the infrequent packets with `rumqttd::protocol` (imported as `theirs`) and converts them
+//! to this crate's types. The packets are validated first, because that codec is lax.
 
 use bytes::{Bytes, BytesMut};
 use rumqttd::protocol as theirs;

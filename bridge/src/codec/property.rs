@@ -85,7 +85,8 @@ pub(super) fn walk(packet: &mut Walk, allowed: Allowed) -> Result<Seen, Violatio
     Ok(seen)
 }
 
-/// Known properties in the wrong packet are protocol errors, unknown ones are malformed (§2.2.2.2).
+/// Returns the error for a property that is not allowed here. A known property is a protocol error,
+/// and an unknown one makes the packet malformed (§2.2.2.2).
 fn unexpected(id: u32) -> Violation {
     match id {
         SUBSCRIPTION_ID => Violation::protocol("a subscription identifier does not belong there"),

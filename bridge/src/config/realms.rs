@@ -22,7 +22,7 @@ impl MqttConfig {
         ]
     }
 
-    /// The realm in which the clients of a listener log in.
+    /// The realm in which the clients of a listener log in. A realm is one set of users and rights.
     pub fn realm_of(&self, listener: &ListenerConfig) -> Realm {
         let [passwords, access] = self.files_of(listener);
         Realm::new(

@@ -68,6 +68,7 @@ impl Sent {
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Class {
     level: AckLevel,
+    /// Whether the append may wait for other traffic before it is written.
     relaxed: bool,
     /// Topics that refuse records when the store is full are batched separately from the others.
     when_full: TopicWhenFull,
@@ -425,7 +426,8 @@ impl Batch {
         }
     }
 
-    /// Does the bookkeeping for a publish whose record will be the request's next item.
+    /// Does the bookkeeping for a publish whose record will be the request's next item. `apart` is
+    /// the number of the separate append that holds its retained record, if there is one.
     fn push(
         &mut self,
         hub: &Hub,

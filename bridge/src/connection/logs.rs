@@ -14,8 +14,7 @@ impl<S: Transport> Connection<S> {
         name(self.protocol.sender())
     }
 
-    /// Whether this message may be logged for the client now, which it may not if it was logged
-    /// recently.
+    /// Whether to log this message for the client. Returns false if it was logged recently.
     pub(super) fn should_log(&self, what: &'static str) -> bool {
         let client_id = self.protocol.sender();
         self.hub.monitor.should_log(client_id, what)

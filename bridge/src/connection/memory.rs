@@ -19,8 +19,8 @@
 //!
 //! The parts marked "yes" count towards the doors' buffers. As those fill up, first clients wait,
 //! then QoS 0 is shed, then new clients are refused, and finally the client that holds the most is
-//! disconnected. Connections and long-lived state ("as kept") are refused up front if they do not
-//! fit, and never cause a disconnect.
+//! disconnected. Connections and stored state are refused up front if they do not fit, and never
+//! cause a disconnect.
 
 use std::collections::VecDeque;
 

@@ -6,7 +6,8 @@
 //!
 //! If the mailbox has a backlog that lists the frames with messages for the session, only those are
 //! read. This is the case for a session that was offline, or that fell behind again before it had
-//! caught up. Such sessions share their reads by placing orders with `walk`.
+//! caught up. Such sessions request their frames from `walk`, which reads the log once for all of
+//! them and returns each session's messages as its *share*.
 //!
 //! QoS 0 messages come from the mailbox and not from the log. A record does not show which
 //! subscribers already received it live, and a marker for that would be forwarded to central with
@@ -48,7 +49,7 @@ pub(crate) struct CatchUp {
     order: Option<Boxed<Option<Share>>>,
     /// The messages that the shared walk has read for this session.
     share: Option<Share>,
-    /// The session reads by itself up to this frame, because its last order returned nothing.
+    /// The session reads by itself up to this frame, because its last request returned nothing.
     alone_until: u64,
     /// Deliveries from the current frame that have not been returned yet.
     found: VecDeque<Delivery>,
@@ -68,11 +69,11 @@ const PIECE_BYTES_MAX: usize = 256 << 10;
 /// The memory limit for `found` while memory is short.
 const PIECE_BYTES_MIN: usize = 16 << 10;
 
-/// The maximum number of backlog spans in one order.
+/// The maximum number of backlog spans in one request.
 const ORDER_SPANS_MAX: usize = 16;
 /// A session with more filters than this does not use the shared walk.
 const ORDER_FILTERS_MAX: usize = 32;
-/// The number of frames that a session reads by itself after an order returned nothing.
+/// The number of frames that a session reads by itself after a request returned nothing.
 const ALONE_FRAMES: u64 = 16;
 
 /// The delay between attempts to read a failing store.

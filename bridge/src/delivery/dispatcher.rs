@@ -198,7 +198,8 @@ impl Dispatcher {
 
     fn wants(&mut self, hub: &Hub, table: &TopicTable, id: TopicId, batch: &RecordBatch) -> bool {
         let Some(known) = table.by_id(id) else {
-            // The topic was deleted after this batch was acknowledged, which is still delivered.
+            // The topic was deleted after this batch was acknowledged. The batch is still
+            // delivered.
             return batch.is_of_client() || self.topics.contains_key(&id);
         };
         if known.is_internal() {

@@ -46,8 +46,7 @@ impl Monitor {
         *lock(&self.counters.limits).entry(key).or_default() += count;
     }
 
-    /// Whether this message may be logged for the client now, which it may not if it was logged
-    /// recently.
+    /// Whether to log this message for the client. Returns false if it was logged recently.
     pub(crate) fn should_log(&self, client_id: &[u8], what: &'static str) -> bool {
         lock(&self.log_throttle).may_say(self.now_ms(), client_id, what)
     }

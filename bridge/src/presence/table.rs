@@ -9,9 +9,9 @@
 //! | unknown | an online that it is responsible for | offline, with `gateway_lost` |
 //! | unknown | an offline that it is responsible for | nothing, until it clears that |
 //!
-//! A gateway answers for, meaning that it maintains, the messages that it published. The leader
-//! also answers for those of failed gateways. Since only states are compared, a message that is
-//! refused, lost or overtaken is corrected later.
+//! A gateway is responsible for the messages that it published, and the leader also for those of
+//! failed gateways. Since only states are compared, a message that is refused, lost or overtaken is
+//! corrected later.
 //!
 //! No separate will is stored for presence, because a second record per client would double the
 //! writes. The "online" message itself shows that an "offline" is still due.

@@ -50,7 +50,7 @@ impl Protocol {
         (self.session.outbox.in_flight() > 0).then_some(self.ack_timeout.check_at_ms)
     }
 
-    /// Checks the messages in flight if a check is due. `is_read` is whether the socket is being
+    /// Checks the messages in flight if a check is due. `is_reading` is whether the socket is being
     /// read, so that acknowledgements could have been seen.
     pub(super) fn check_acks(&mut self, now_ms: u64, is_read: bool) -> Option<Close> {
         if now_ms < self.ack_deadline_ms()? {

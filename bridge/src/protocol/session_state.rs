@@ -129,9 +129,9 @@ impl Session {
         }
     }
 
-    /// Records that a connection in a site has claimed the session. Until the log has confirmed
-    /// that, its packet ids may be out of date, so the leader alone decides which messages at QoS 2
-    /// are repeats.
+    /// Records that a connection in a site has claimed the session. Until the log has confirmed the
+    /// claim, the session's packet ids may be out of date, so the leader alone decides which QoS 2
+    /// messages are duplicates.
     pub(crate) fn handle_claimed(&mut self, has_epochs: bool, is_confirmed: bool) {
         let is_on_hold = has_epochs && !is_confirmed && self.was_persistent();
         self.is_fenced = has_epochs;

@@ -56,8 +56,8 @@ impl Protocol {
         has_space.then(|| Close::gateway(Reason::SERVER_BUSY, what))
     }
 
-    /// Checks the timers. `is_read` says that the socket is being read, so that any silence is the
-    /// client's.
+    /// Checks the timers. `is_reading` says that the socket is being read, so that any silence is
+    /// the client's.
     pub(crate) fn handle_tick(&mut self, now_ms: u64, is_read: bool) -> Option<Close> {
         if !is_read {
             self.last_packet_ms = now_ms;

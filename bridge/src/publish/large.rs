@@ -35,7 +35,7 @@ pub(crate) async fn ensure_target(
     let record = AsRecord::new(publish, client_id, &target.key, &target.topic.config);
     let bytes = record.bytes_at_most();
     if bytes > target.topic.config.max_message_bytes as usize {
-        // A provisional topic cannot be altered.
+        // A provisional topic, which exists only in the spool so far, cannot be altered.
         target = (hub.router.ensure_target(&publish.topic, client_id, true)).await?;
         target.topic = raise_limit(hub, target.topic, bytes).await?;
     }

@@ -1,5 +1,8 @@
 //! The clients whose sessions have to be compared with the log, and a lock for each client.
 //!
+//! A *claim* is the change in the log by which a gateway takes a session. It is *open* until it is
+//! known to be committed.
+//!
 //! A client is *unchecked* from the moment that the log may know more about it than this gateway,
 //! until `cluster::reconcile` has compared the two. No positions are recorded while any client is
 //! unchecked, because an outdated copy of a session could skip messages.

@@ -123,8 +123,8 @@ impl SessionStore {
         self.propose(client_changes, true).await?.await.map(drop)
     }
 
-    /// Like `commit_changes`, but does not wait for the commit. Unlike `note_client`, it stays ordered after
-    /// earlier requests.
+    /// Like `commit_changes`, but does not wait for the commit. Unlike `note_client`, it stays
+    /// ordered after earlier requests.
     pub(super) async fn tell(
         &self,
         client: String,

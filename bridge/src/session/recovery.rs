@@ -200,7 +200,7 @@ impl SessionStore {
     }
 
     /// Adds a stored subscription to an offline session. It receives the messages of frames after
-    /// `since`, and the retained messages up to frame `asked`.
+    /// `since`, and the retained messages up to frame `retained_at`.
     pub(crate) fn add_subscription(
         &self,
         mailbox: &Arc<Mailbox>,

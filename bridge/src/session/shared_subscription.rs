@@ -3,7 +3,7 @@
 //!
 //! In a site of several gateways, the log records which one serves a group. That gateway releases
 //! the group when no member is connected to it, and the next one continues from the same
-//! checkpoint.
+//! checkpoint. A gateway *watches* a released group by keeping its backlog without serving it.
 
 mod idle;
 mod stored;

@@ -184,7 +184,7 @@ impl Wills {
     }
 
     /// Loads the wills of the clients that were connected when this gateway went down. In a site,
-    /// this is repeated with `again` once the gateway's spool has reached the log.
+    /// this is repeated with `is_reload` once the gateway's spool has reached the log.
     pub(crate) async fn load(&self, again: bool) {
         let own = self.site.store_id();
         let others = self.site.ask(move |state| {
@@ -273,7 +273,7 @@ impl Wills {
         }
     }
 
-    /// Calls `show` with the client id and record of each entry in `_wills` from offset `from` on.
+    /// Calls `visit` with the client id and record of each entry in `_wills` from offset `from` on.
     async fn each_record(&self, from: i64, mut show: impl FnMut(Bytes, RecordView)) {
         let Some(partition) = self.partition() else {
             return;

@@ -315,8 +315,8 @@ mod tests {
         assert_eq!((backlog.messages(), read(backlog)), (4, vec![7, 12, 13]));
     }
 
-    /// After a start of the gateway the client had message 5, and 3 and 4 were not looked up yet.
-    /// Then its connection broke, and they were forgotten.
+    /// When a broken connection returns its unacknowledged frames, the unscanned frames between
+    /// them stay in the backlog.
     #[test]
     fn frames_that_wait_between_others_are_not_forgotten() {
         let mut backlog = Backlog::unknown(3, 6);
@@ -340,7 +340,7 @@ mod tests {
     fn unknown_frames_are_read_until_somebody_looked_at_them() {
         let mut backlog = Backlog::unknown(3, 6);
         backlog.note(9, 1, SPANS_MAX);
-        // Another session was further behind, so somebody looked at older frames, too.
+        // Another session was further behind, so the scan covered older frames, too.
         assert!(backlog.refine(6, of([1, 2, 4])));
         assert!(!backlog.refine(6, of([5])));
         assert_eq!(read(backlog), [4, 9]);

@@ -52,7 +52,7 @@ impl Subscriber {
 }
 
 impl Subscriptions {
-    /// Calls `found` with each subscription whose filter and client are wanted. Walks the whole
+    /// Calls `visit` with each subscription whose filter and client are wanted. Walks the whole
     /// tree.
     pub(crate) fn each(
         &self,

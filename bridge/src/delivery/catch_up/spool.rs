@@ -1,5 +1,5 @@
 //! Delivers spooled messages to one session at its own pace, by reading the proposals that its
-//! mailbox lists.
+//! mailbox lists. A proposal is one numbered entry of the spool, which waits to enter the log.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -221,7 +221,7 @@ pub(crate) fn open_from<'p>(
 ) -> Vec<DecodedBatch<'p>> {
     let table = hub.site.topics();
     let batches = proposal.batches.iter().filter(|(tp, _)| {
-        // The table does not know a provisional topic.
+        // The table lacks a provisional topic, which exists only in the spool so far.
         *tp >= from.partition && table.by_id(tp.topic).is_none_or(|one| !one.is_internal())
     });
     let open = |(partition, batch): &'p (_, _)| {

@@ -1,9 +1,9 @@
 //! Reads the log in one shared pass, or walk, for all sessions that catch up at the same time.
 //!
 //! A frame may hold a thousand messages for a thousand sessions. If each of them decoded it, the
-//! cost would grow with the square of their number. So a session places an order for the next
-//! frames of its backlog, and one task reads each frame once for all pending orders. Each session
-//! then gets its own messages, called its share.
+//! cost would grow with the square of their number. So a session requests (orders) the next frames
+//! of its backlog, and one task reads each frame once for all pending requests. Each session then
+//! gets its own messages, called its share.
 //!
 //! ```text
 //! a orders    7     12       40          a walk reads 7, 8, 12 and 13, and is full then
@@ -61,8 +61,8 @@ pub(super) fn order(
     Box::pin(async move { share.recv().await.ok() })
 }
 
-/// Walks until no order is left. The walks begin in turn at the earliest frame, so that latecomers
-/// catch up with the others, and at the oldest order, so that none waits for ever.
+/// Walks until no request is left. The walks begin alternately at the earliest frame, so that
+/// latecomers catch up with the others, and at the oldest request, so that none waits for ever.
 async fn serve(hub: Arc<Hub>) {
     for is_oldest_first in [false, true].into_iter().cycle() {
         let mut orders = {
@@ -85,14 +85,14 @@ async fn serve(hub: Arc<Hub>) {
             !is_reached
         });
         lock(&hub.orders.0).orders.splice(..0, orders);
-        // The sessions take their shares and order again.
+        // The sessions take their shares and send their next requests.
         yield_now().await;
     }
 }
 
 /// The end of a walk.
 struct End {
-    /// Orders that begin after this frame have to wait for the next walk.
+    /// Requests that begin after this frame have to wait for the next walk.
     reached: u64,
     /// The first frame that was not read to its end.
     unread: u64,
@@ -101,13 +101,13 @@ struct End {
 struct Walk<'a> {
     hub: &'a Hub,
     orders: &'a [Order],
-    /// One for each order.
+    /// One for each request.
     shares: Vec<Share>,
-    /// The spans that have not begun, each with the number of its order. The next one is last.
+    /// The spans that have not begun, each with the number of its request. The next one is last.
     ahead: Vec<(u64, u64, usize)>,
-    /// The last frame of each span that has begun, with the number of its order.
+    /// The last frame of each span that has begun, with the number of its request.
     begun: BinaryHeap<(u64, usize)>,
-    /// The filters of the orders that have begun, mapped to their order numbers.
+    /// The filters of the requests that have begun, mapped to their request numbers.
     filters: Trie<()>,
     read_bytes: usize,
     found_bytes: usize,
@@ -115,7 +115,7 @@ struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    /// Creates a walk for the orders that begin at this frame or later.
+    /// Creates a walk for the requests that begin at frame `from` or later.
     fn new(hub: &'a Hub, orders: &'a [Order], from: u64) -> Walk<'a> {
         let doors = hub.site.memory().doors();
         let (mut shares, mut ahead) = (Vec::new(), Vec::new());
@@ -169,7 +169,7 @@ impl<'a> Walk<'a> {
         End::before(unread)
     }
 
-    /// The first and last frame of the next consecutive range that any order wants.
+    /// The first and last frame of the next consecutive range that any request wants.
     fn wanted_from(&mut self, frame: u64) -> Option<(u64, u64)> {
         self.begin_until(frame);
         while let Some(&(last, number)) = self.begun.peek() {

@@ -183,8 +183,8 @@ const LOGGED_IDS: u64 = 57_344;
 #[cfg(test)]
 const LOGGED_IDS: u64 = 97;
 
-/// A message that this many later ones have overtaken was skipped and is not merely late, since no
-/// window is larger.
+/// Once this many later messages have overtaken a message, it counts as skipped rather than late,
+/// since no window is larger.
 const OVERTAKES_MAX: u32 = 4096;
 
 /// Derives the packet id for a persistent session from a message's position. Consecutive messages
