@@ -191,8 +191,8 @@ fn origin(common: &Common, data: &Path, site: &edge_site::Site) -> Result<Origin
     })
 }
 
-/// Adds the files named by the configuration from before a trial, because that is the configuration
-/// that the backup stores.
+/// Adds the files named by the configuration from before a trial (`reload --try`), because that is
+/// the configuration that the backup stores.
 fn add_files_before_trial(to: &mut Configuration, data: &Path, file: &Path) {
     let source = Source::File(file.to_owned());
     if let Some(text) = backup::text_before_trial(data, file)

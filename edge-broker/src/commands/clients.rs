@@ -86,7 +86,8 @@ fn print_gateway_note(common: &Common) -> Result<bool, Failure> {
     Ok(members.len() > 1)
 }
 
-/// Requests a list, and prints it as JSON or as a table. `none` is the message for an empty list.
+/// Requests a list, and prints it as JSON or as a table. `if_empty` is the message for an empty
+/// list.
 pub fn show<T: Serialize + DeserializeOwned>(
     common: &Common,
     path: &str,

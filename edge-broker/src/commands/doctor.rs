@@ -30,6 +30,7 @@ const ANSWER_MAX: Duration = doctor::TIME_MAX.saturating_add(Duration::from_secs
 /// Runs the command.
 pub fn run(args: &DoctorArgs) -> Result<ExitCode, Failure> {
     let begun = Instant::now();
+    // Looks at the kernel's log and at other processes.
     let seen = Task::start(Seen::gather);
     let target = Target::find(&args.common, begun);
     let seen = seen.wait(begun + target::ANSWERED).unwrap_or_default();

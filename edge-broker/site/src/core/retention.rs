@@ -108,6 +108,8 @@ pub(crate) fn plan_for_slices(situation: &Situation<'_>, slice_bytes: u64) -> Pl
         planner.plan.urgent = true;
         planner.freed_bytes = planner.dead_bytes();
         planner.take(lacking, Reach::Delivered);
+        // The shortfall against the store's own size limit. Only this justifies dropping
+        // undelivered records.
         let own = match usage.filesystem_full {
             true => 0,
             false => lacks(usage.own_bytes_left + planner.compacted_soon_bytes()),
@@ -294,7 +296,7 @@ impl<'a> Planner<'a> {
     }
 
     /// The bytes that the store would free in one slice under the plan so far, if the parts
-    /// selected by `goes` were deleted too.
+    /// selected by `also_deleted` were deleted too.
     fn freed_of(&self, parts: &[Part<'_>], goes: impl Fn(&Part<'_>) -> bool) -> u64 {
         let lives = |part: &&Part<'_>| !self.is_dead(part) && !goes(part);
         let live = parts.iter().filter(lives).map(|part| part.span.bytes).sum();

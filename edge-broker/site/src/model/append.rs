@@ -42,14 +42,14 @@ settings::names!(AckLevel {
     Central = "central",
 });
 
-/// Records, ready batches and changes that go into one frame, all or nothing unless `apart` says
-/// otherwise.
+/// Records, encoded batches and changes that go into one frame, all or nothing unless `apart` is
+/// set.
 ///
 /// At most 1 MB in total, except a single larger batch alone.
 #[derive(Clone, Debug)]
 pub struct AppendRequest {
-    /// Single records. The appender combines the records that are queued together into one batch
-    /// per partition.
+    /// Records that are not yet in a batch. The appender combines the records that are queued
+    /// together into one batch per partition.
     pub items: Items,
     /// Batches from Kafka clients, stored unchanged except for the base offset and epoch. There may
     /// be at most one per producer and partition. A batch that its producer resends is not stored
@@ -90,7 +90,7 @@ pub enum Urgency {
 }
 
 impl AppendRequest {
-    /// Creates a request that appends single records at an acknowledgement level. It is not
+    /// Creates a request that appends unbatched records at an acknowledgement level. It is not
     /// relaxed.
     pub fn records(items: Vec<(TopicPartition, Record)>, level: AckLevel) -> Self {
         AppendRequest {
@@ -148,7 +148,7 @@ impl AppendRequest {
         self.items.bytes() + batches.chain(changes).sum::<usize>()
     }
 
-    /// Removes the records and batches at the positions in `out`, which must be sorted, and the
+    /// Removes the records and batches at the positions in `removed`, which must be sorted, and the
     /// changes that belong to them.
     pub(crate) fn take_out(&mut self, out: &[usize]) {
         if out.is_empty() {

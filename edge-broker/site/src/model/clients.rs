@@ -219,7 +219,7 @@ pub struct Clients {
     /// The user of each session, where it is known.
     #[serde(skip)]
     owners: BTreeMap<String, String>,
-    /// The sessions' epochs, which a site tracks from level 7 on.
+    /// The sessions' epochs, which a site tracks from log level 7 on.
     #[serde(skip)]
     pub(super) epochs: Epochs,
     /// The heap memory used by the sessions, their ids and their owners.
@@ -348,7 +348,7 @@ impl Clients {
         self.by_id.get(client)
     }
 
-    /// The user of a session. It is not known for one that was last used below level 7.
+    /// The user of a session. It is not known for one that was last used below log level 7.
     pub fn owner_of(&self, client: &str) -> Option<&str> {
         self.owners.get(client).map(String::as_str)
     }
@@ -491,7 +491,7 @@ mod tests {
         assert_eq!(clients, Clients::default());
     }
 
-    /// A card that takes no writes for days had them all in memory.
+    /// Otherwise the pending changes would fill the memory while the disk accepts no writes.
     #[test]
     fn a_client_that_comes_and_goes_is_noted_once() {
         let mut changes = vec![ClientChange::Received(7)];
@@ -522,7 +522,7 @@ mod tests {
         assert_eq!(clients, Clients::default());
     }
 
-    /// Later ones come live: without the end nobody could tell them apart after a start.
+    /// Later ones are delivered live. After a restart, only the stored end offset tells them apart.
     #[test]
     fn a_subscription_knows_which_retained_messages_were_there() {
         let subscribed = |wants_retained| Subscribed {

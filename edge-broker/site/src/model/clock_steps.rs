@@ -81,7 +81,8 @@ mod tests {
     const BOOTED_MS: i64 = 1_800_000_000_000;
     const DAY_MS: i64 = 86_400_000;
 
-    /// After a look at each minute, with the clock so many days ahead.
+    /// The steps after one check per minute, with the clock ahead by the given number of days at
+    /// each.
     fn seen(days: &[i64], trust: ClockTrust) -> ClockSteps {
         let mut steps = ClockSteps::default();
         for (minute, days) in (1..).zip(days) {

@@ -134,14 +134,15 @@ pub enum Control {
         /// already.
         partitions: Vec<TopicPartition>,
     },
-    /// Creates, updates or ends a client's persistent session.
+    /// Creates, updates or ends the persistent session in which commands wait for a device. MQTT
+    /// sessions use `Client`.
     Session {
         /// The client, identified by its door and its name at that door.
         client: String,
         /// The session's new state. `None` means that the session has ended.
         session: Option<Session>,
     },
-    /// The log has been scanned for messages to persistent sessions.
+    /// The log has been scanned for commands to the sessions of devices.
     Looked {
         /// The first frame that has not been scanned.
         to: u64,

@@ -33,13 +33,13 @@ pub enum Decision {
     Group(String, GroupChange),
     /// Changes the transaction with this transactional id.
     Transaction(String, TransactionChange),
-    /// The group of this id is charged to this user. Only from level 7 on.
+    /// The group of this id is charged to this user. Only from log level 7 on.
     GroupOwner(String, Owner),
-    /// This transactional id is charged to this user. Only from level 7 on.
+    /// This transactional id is charged to this user. Only from log level 7 on.
     TransactionOwner(String, Owner),
 }
 
-/// The coordinator's part of the replicated state, stored from level 6 on.
+/// The coordinator's part of the replicated state, stored from log level 6 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coordinated {
     /// Consumer groups by id.

@@ -1,4 +1,5 @@
-//! A buffer of single records that wait for a frame, already encoded as they will be in a batch.
+//! A buffer of unbatched records that wait for a frame, already encoded as they will be in a batch.
+//! A record's *parts* are its key, value and headers.
 //!
 //! ```text
 //! records   mqtt[0] 12:00:01  │ mqtt[0] 12:00:02  │ alarms[0] 12:00:02
@@ -164,8 +165,8 @@ impl Items {
         })
     }
 
-    /// Moves each record to the partition that `partition_for` returns for its current partition and its
-    /// parts.
+    /// Moves each record to the partition that `partition_for` returns for its current partition
+    /// and its parts.
     pub(crate) fn move_to(
         &mut self,
         partition_for: impl Fn(TopicPartition, &[u8]) -> TopicPartition,

@@ -206,11 +206,11 @@ pub struct LossEntry {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
     entries: Vec<LossEntry>,
-    /// Stored from level 7 on.
+    /// Stored from log level 7 on.
     #[serde(skip)]
     pub(crate) recent: Recent,
-    /// The records that each uplink has delivered or missed, stored from level 8 on. They are here
-    /// because the fields of `State` are public API and cannot be extended.
+    /// The records that each uplink has delivered or missed, stored from log level 8 on. They are
+    /// here because the fields of `State` are public API and cannot be extended.
     #[serde(skip)]
     pub(crate) cursors: Cursors,
 }

@@ -35,7 +35,8 @@ impl Level {
     pub const RESEND: Level = Level(10);
     /// A rule that gets a new input starts reading it according to its `start` setting.
     pub(crate) const RULE_STARTS: Level = Level(10);
-    /// Stores have journals and packs, and a barrier against older programs.
+    /// Stores have journals and packed slices, and are marked so that older programs refuse to open
+    /// them.
     pub(crate) const JOURNAL: Level = Level(10);
     /// Adds cursors for archives and HTTP uplinks.
     pub(crate) const SINKS: Level = Level(10);

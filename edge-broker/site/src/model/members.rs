@@ -39,7 +39,7 @@ pub struct Members {
     pub line: Line,
     /// Whether no referee stores `line`, so that the gateway named in it holds it instead.
     pub held: bool,
-    /// The known progress of each gateway, by store id. Stored from level 5 on.
+    /// The known progress of each gateway, by store id. Stored from log level 5 on.
     #[serde(skip)]
     pub reached: BTreeMap<u64, Reached>,
 }

@@ -31,7 +31,7 @@ pub enum Why {
     /// The sender has been replaced by a newer producer, or by a newer connection of the same MQTT
     /// client.
     Fenced,
-    /// The batch's transaction has ended or has not added the partition. Used from level 6 on.
+    /// The batch's transaction has ended or has not added the partition. Used from log level 6 on.
     NoTransaction,
 }
 

@@ -21,8 +21,8 @@ pub struct Selection {
     pub filters: Option<Vec<String>>,
 }
 
-/// Whether a configuration is on trial. The order of the variants is part of the stored format, so
-/// add new ones at the end.
+/// Whether a configuration is on trial, which means that it is rolled back unless it is kept. The
+/// order of the variants is part of the stored format, so add new ones at the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TrialPhase {
     /// No configuration is on trial. If one was before, it has been rolled back.
@@ -105,7 +105,7 @@ pub struct Abandoned {
     pub(crate) is_in_ledger: bool,
 }
 
-/// The abandoned records and resend jobs in the replicated state, stored from level 10 on.
+/// The abandoned records and resend jobs in the replicated state, stored from log level 10 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResendState {
     /// The selections that a leader last logged.

@@ -1,17 +1,20 @@
-//! Persistent sessions of devices, which record where in the log each device's pending messages
-//! begin.
+//! Persistent sessions of devices, which record where in the log each device's pending commands
+//! begin. A device is a microcontroller that runs `firmware-client`, and its *commands* are the
+//! messages on the MQTT topics that it subscribes to. The sessions of MQTT clients are in
+//! `clients`.
 //!
 //! ```text
 //! device/press-7   dev/press-7/set   from (frame 812, mqtt[0], 41) on, 6 carried out
 //! device/press-8   dev/press-8/set   from the frame that was scanned last
 //! scanned: all frames before 1204
 //! ```
-//! A session stores a position in the log instead of messages. Most clients have no pending
-//! messages and share one position, called the *mark*, so that a restart does not have to read the
-//! log from the oldest position of any client.
+//! A session stores a position in the log instead of the commands themselves. One shared scan of
+//! the log finds the commands of all devices. Most devices have none pending and share the position
+//! of that scan, called the *mark*, so that a restart does not have to read the log from the oldest
+//! position of any device.
 //!
-//! In a site of several gateways, a session belongs to the gateway to which its client last
-//! connected. Each gateway has its own mark, which applies only to its own clients.
+//! In a site of several gateways, a session belongs to the gateway to which its device last
+//! connected. Each gateway has its own mark, which applies only to its own devices.
 
 use std::collections::BTreeMap;
 
@@ -19,23 +22,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::committed_frame::LogPosition;
 
-/// The persistent session of a client, which may be offline.
+/// The persistent session of a device, which may be offline.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
-    /// The MQTT topic filters that the client subscribes to.
+    /// The MQTT topic filters that the device subscribes to.
     pub filters: Vec<String>,
-    /// The position of the first message that may be pending. `None` means the first frame that has
-    /// not been scanned.
+    /// The position of the first command that may be pending. `None` means the mark, which is the
+    /// first frame that has not been scanned.
     pub place: Option<LogPosition>,
-    /// The number of the last message that the client carried out, or 0 if there is none.
+    /// The sequence number of the last command that the device carried out, or 0 if there is none.
     pub done: u32,
 }
 
 /// The device sessions in the replicated state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sessions {
+    /// The sessions by client name, such as `device/press-7`.
     by_client: BTreeMap<String, Session>,
-    /// The default mark. All frames before this one have been scanned for pending messages.
+    /// The default mark. All frames before this one have been scanned for pending commands.
     looked_to: u64,
     /// The marks that replace `looked_to` for individual gateways, by store id.
     #[serde(skip)]
@@ -43,7 +47,7 @@ pub struct Sessions {
     /// The gateway that has each session. A session without an entry is on all gateways.
     #[serde(skip)]
     gateways: BTreeMap<String, u64>,
-    /// See [`Sessions::jumped_at`]. Stored from level 8 on.
+    /// See [`Sessions::jumped_at`]. Stored from log level 8 on.
     #[serde(skip)]
     pub(crate) jumps: BTreeMap<String, u64>,
 }
@@ -54,7 +58,7 @@ impl Sessions {
         self.by_client.get(client)
     }
 
-    /// The first frame that no gateway has scanned for pending messages.
+    /// The first frame that no gateway has scanned for pending commands.
     pub fn looked_to(&self) -> u64 {
         let marks = self.marks.values().copied();
         marks.max().unwrap_or(0).max(self.looked_to)
@@ -74,14 +78,19 @@ impl Sessions {
         self.gateways.get(client).copied().unwrap_or(0)
     }
 
-    /// The last frame before the log lost its tail, if the session has not been stored since. The
-    /// client may have carried out messages from the lost frames, but none from frames written
-    /// afterwards.
+    /// The index of the last frame before the log *jumped*, or `None` if it has not jumped since
+    /// the session was last stored.
+    ///
+    /// The log jumps when it continues after losing its newest frames, as after a restore or a disk
+    /// failure: all offsets skip ahead. The device may have carried out commands from the lost
+    /// frames, which `done` does not count. It has carried out none that were written after the
+    /// jump.
     pub fn jumped_at(&self, client: &str) -> Option<u64> {
         self.jumps.get(client).copied()
     }
 
-    /// Records that the log has lost the frames that once followed `index`.
+    /// Records a jump: the log has lost the frames that once followed `index`. A session keeps the
+    /// earliest jump until it is stored again.
     pub(crate) fn note_jump(&mut self, index: u64) {
         for client in self.by_client.keys() {
             self.jumps.entry(client.clone()).or_insert(index);
@@ -108,8 +117,8 @@ impl Sessions {
         }
     }
 
-    /// Records that a gateway has scanned all frames before `to`, and that of its clients only
-    /// those in the sorted list `waiting` have pending messages.
+    /// Records that a gateway has scanned all frames before `to`, and that of its devices only
+    /// those in the sorted list `waiting` have pending commands.
     pub fn looked(&mut self, gateway: u64, to: u64, waiting: &[String]) {
         let before = self.mark_of(gateway);
         if to < before {
@@ -195,7 +204,7 @@ mod tests {
         sessions.set(0, "b".into(), None);
         assert!(sessions.get("b").is_none() && sessions.get("a").is_some());
     }
-    /// A gateway that knows nothing of a device said that nothing waits for it.
+    /// A gateway does not scan for the devices of other gateways, so its mark must not move them.
     #[test]
     fn a_gateway_says_nothing_about_devices_of_others() {
         let mut sessions = Sessions::default();

@@ -82,7 +82,8 @@ pub struct State {
     pub topics: BTreeMap<TopicId, TopicState>,
     /// The counts of lost and dropped records.
     pub ledger: Ledger,
-    /// For each store id, the number that follows its last proposal in the log.
+    /// For each store id, the number that follows its last proposal in the log. A frame's header
+    /// carries the number of its proposal as `first_intake`.
     pub intake: BTreeMap<u64, u64>,
     /// Site time of the last frame.
     pub site_time_ms: i64,
@@ -102,8 +103,8 @@ pub struct State {
     /// The offsets that have no records.
     #[serde(skip)]
     pub holes: Holes,
-    /// The site's format level. No entry above it is written, because some gateway might not be
-    /// able to read it.
+    /// The site's log level, which is the version of the log's format. No entry above it is
+    /// written, because some gateway might not be able to read it.
     #[serde(skip)]
     pub level: Level,
     /// The sequence numbers of producers and devices, for detecting duplicates. Stored from level 2
@@ -134,7 +135,7 @@ pub struct Applied {
     pub batches: Vec<(TopicPartition, RecordBatch)>,
     /// The gateway whose proposal the frame holds. 0 means none.
     pub gateway: u64,
-    /// Number of the proposal.
+    /// The number of the proposal (*parcel* in the public API).
     pub parcel: u64,
     /// Parts of the proposal that are not in the frame.
     pub left_out: Vec<LeftOut>,
@@ -425,7 +426,7 @@ impl State {
         self.level = level.max(self.level);
     }
 
-    /// Whether the sessions of MQTT clients have epochs: in a site, from level 7 on.
+    /// Whether the sessions of MQTT clients have epochs: in a site, from log level 7 on.
     pub fn has_epochs(&self) -> bool {
         self.level >= Level::SEVENTH && !self.members.list.is_empty()
     }

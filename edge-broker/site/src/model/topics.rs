@@ -107,7 +107,7 @@ pub struct TopicConfig {
     pub priority: Priority,
     /// `edge.when_full`.
     pub when_full: TopicWhenFull,
-    /// The settings that were set explicitly for this topic, by name. Stored from level 6 on.
+    /// The settings that were set explicitly for this topic, by name. Stored from log level 6 on.
     #[serde(skip)]
     pub given: BTreeMap<String, String>,
 }
@@ -144,7 +144,7 @@ impl TopicConfig {
 /// The dead-letter topic, which holds the records that central rejected individually.
 ///
 /// It is meant for operators and is never forwarded. Its `forwarded` offset instead marks how far
-/// they have seen it.
+/// an operator has read it.
 pub const LETTERS: &str = "_dead_letter";
 
 /// The internal topic of retained MQTT messages.

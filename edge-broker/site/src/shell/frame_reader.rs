@@ -166,6 +166,7 @@ fn frame_of(entry: &Entry, own: u64) -> Option<WithProposal> {
         last_append: 0,
         batches: batches.collect(),
     };
+    // `first_intake` is the number of the frame's proposal.
     let own_proposal = (header.store_id == own).then_some(header.first_intake);
     (!frame.batches.is_empty()).then(|| (Arc::new(frame), own_proposal.unwrap_or(0)))
 }

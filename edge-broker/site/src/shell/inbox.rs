@@ -37,7 +37,8 @@ use crate::shell::ticket::{Spender, Ticket, TicketSpender, ticket};
 /// Outcome of a topic operation.
 pub(crate) type TopicOutcome = Result<Option<Arc<Topic>>, TopicError>;
 
-/// The caller that waits for an outcome of the core.
+/// The caller that waits for an outcome of the core. A *spender* is the half of a ticket that
+/// completes it.
 pub(crate) enum Waiter {
     /// An append.
     Append(TicketSpender),
@@ -58,7 +59,8 @@ pub(crate) type Query = Box<dyn FnOnce(&Applied) + Send>;
 /// An event for the site thread, besides appends.
 pub(crate) enum Event {
     Topic(Spender<TopicOutcome>, SiteOp),
-    /// Requests a provisional topic with this name and these settings.
+    /// Requests a provisional topic with this name and these settings. It stands in for the real
+    /// topic until a leader has created that.
     Provisional(
         Spender<Result<Arc<Topic>, TopicError>>,
         String,

@@ -418,9 +418,9 @@ impl Site {
         }
     }
 
-    /// Records that all frames before `to` were scanned for messages to device sessions. `waiting`
-    /// is the sorted list of clients with pending messages. The update is stored with one of the
-    /// next frames.
+    /// Records that all frames before `to` were scanned for commands to devices. `waiting` is the
+    /// sorted list of clients with pending commands. The update is stored with one of the next
+    /// frames.
     pub fn note_looked(&self, to: u64, waiting: Vec<String>) {
         self.note(Control::Looked { to, waiting });
     }

@@ -77,8 +77,8 @@ impl<D: Disk> Spool<D> {
         Ok(spool)
     }
 
-    /// The numbers of the first and last proposal that the log may lack. If either cannot be read,
-    /// it is given as 0 or `u64::MAX` respectively.
+    /// The numbers of the first and last proposal (parcel) that the log may lack. If either cannot
+    /// be read, it is given as 0 or `u64::MAX` respectively.
     pub fn parcels(&self) -> Option<(u64, u64)> {
         let number = |index| self.number_from(index).ok().flatten();
         (self.first < self.next).then(|| {
@@ -158,8 +158,8 @@ impl<D: Disk> Spool<D> {
 
     /// Deletes the last slice of an empty spool, so that no copies remain of messages that the log
     /// may have to delete. A store always keeps its newest slice, so an empty entry is written to
-    /// start a new one. Released versions do not expect such an entry, so this requires the barrier
-    /// against them.
+    /// start a new one. Versions before 0.4 do not expect such an entry, so this requires the
+    /// *barrier*, a marker that stops them from opening the folder.
     fn remove_last_slice_if_due(&mut self) {
         let disk = self.store.disk();
         let now_ms = disk.now_ms();
@@ -231,6 +231,7 @@ impl<D: Disk> Spool<D> {
     }
 }
 
+/// The number of an encoded proposal, which its header stores as `first_intake`.
 fn number_of(proposal: &Bytes) -> Option<u64> {
     Some(FrameHeader::decode(proposal).ok()?.first_intake)
 }

@@ -32,7 +32,7 @@ pub(super) fn is_rsa(key: &KeyPair) -> bool {
     key.algorithm() == &rcgen::PKCS_RSA_SHA256
 }
 
-/// Reads the key in a file, or returns `None` if the file does not exist. `otherwise` is the last
+/// Reads the key in a file, or returns `None` if the file does not exist. `last_fix` is the last
 /// remedy to suggest for an unusable key.
 pub(super) fn read(
     folder: &Folder,

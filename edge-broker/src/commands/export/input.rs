@@ -80,8 +80,8 @@ fn unit_of(first: &[u8], path: &Path) -> Result<Option<Unit>, Failure> {
     })
 }
 
-/// Copies the input to a temporary file as UTF-8. `wrong` builds the failure for input that cannot
-/// be decoded.
+/// Copies the input to a temporary file as UTF-8. `undecodable` builds the failure for input that
+/// cannot be decoded.
 fn copied(
     from: impl BufRead,
     unit: Option<Unit>,

@@ -34,6 +34,7 @@ pub fn read(line: &[u8], unit: Option<TimeUnit>) -> Result<(Row, Vec<String>), M
     let mut fields = Fields::of(line)?;
     let is_of_log = fields.take("offset").is_some();
     let times = Times { unit, is_of_log };
+    // kcat and mosquitto_sub call the value `payload`.
     let is_of_tool = fields.has("payload") && !fields.has("value");
     let row = if is_of_tool && fields.has("tst") {
         of_mosquitto_sub(&mut fields)?

@@ -58,6 +58,7 @@ impl<T> Rpc<T> {
         replica: &Replica,
         out: &mut Outbox<T>,
     ) {
+        // Below log level 7, the leader may not understand the `Call::Of` wrapper.
         let call = Some(match call {
             Call::Of(_, call) if replica.state.level < Level::SEVENTH => *call,
             call => call,

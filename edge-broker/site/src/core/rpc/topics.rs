@@ -29,7 +29,7 @@ pub type TopicOutcome = Result<Option<Arc<Topic>>, TopicError>;
 /// An operation that was requested at this gateway.
 pub struct Operation<T> {
     /// The caller's ticket, or `None` if the core itself needs a real topic to replace a
-    /// provisional one.
+    /// provisional one, which only this gateway knows.
     ticket: Option<T>,
     op: SiteOp,
     since_ms: u64,

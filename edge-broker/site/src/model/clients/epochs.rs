@@ -38,7 +38,7 @@ pub enum SessionStart {
     Clean,
 }
 
-/// The frames in which a session last changed hands. All are 0 below level 7.
+/// The frames in which a session last changed hands. All are 0 below log level 7.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Epoch {

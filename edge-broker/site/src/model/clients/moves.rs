@@ -212,13 +212,13 @@ mod tests {
         );
         assert_eq!(given, [(B, SessionMove::Given)]);
         assert_eq!(place(&clients), (B, Some(8)));
-        // Too late: it would look as if the client were away.
+        // A late `Left` from the old gateway is ignored, or the client would appear to be offline.
         said(&mut clients, A, ClientChange::Left);
         said(&mut clients, A, ClientChange::Ended);
         assert_eq!(clients.get("hmi").unwrap().away_since, None);
     }
 
-    /// One mark for all said that a client at another gateway had what it had not.
+    /// A gateway's mark says nothing about what the clients of other gateways have received.
     #[test]
     fn each_gateway_speaks_for_its_own_clients() {
         let mut clients = clients(A);
@@ -245,7 +245,8 @@ mod tests {
         );
     }
 
-    /// It was back at the gateway that takes care of it, and its new session ended.
+    /// An adoption, and the changes that follow it, do not apply if the client has reconnected
+    /// since.
     #[test]
     fn a_client_that_came_back_in_time_is_left_alone() {
         let mut clients = clients(A);

@@ -22,7 +22,7 @@ impl Owner {
     }
 }
 
-/// The owners of groups and transactional ids, by id. Only named users are listed. Stored from
+/// The owners of groups and transactional ids, by id. Only named users are listed. Stored from log
 /// level 7 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Owners {

@@ -34,16 +34,16 @@ use crate::model::link_usage::LinkMonth;
 use crate::model::resend::ResendState;
 use crate::model::rule_checkpoint::RulePlace;
 
-/// All cursors of the site, stored from level 8 on.
+/// All cursors of the site, stored from log level 8 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Cursors {
     by_name: BTreeMap<String, CursorState>,
     /// Whether the most recently logged configuration lacks `central`.
     is_central_dropped: bool,
-    /// Stored from level 10 on.
+    /// Stored from log level 10 on.
     #[serde(skip)]
     pub(super) late: LateDeliveries,
-    /// Stored from level 10 on.
+    /// Stored from log level 10 on.
     #[serde(skip)]
     pub(super) resend: ResendState,
 }

@@ -21,7 +21,7 @@ pub(super) const LATE_MS: i64 = RETENTION_MS_DEFAULT - 2 * GRACE_MS as i64;
 /// Deliveries within a period of this length share an entry, so a partition has at most 25 entries.
 const PERIOD_MS: u64 = 3_600_000;
 
-/// The recent late deliveries of each partition, stored from level 10 on.
+/// The recent late deliveries of each partition, stored from log level 10 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LateDeliveries(BTreeMap<TopicPartition, Vec<LateDelivery>>);
 

@@ -14,10 +14,10 @@ pub struct PartitionState {
     pub end: i64,
     /// The first offset that central does not have. It moves with `start` if that overtakes it.
     pub forwarded: i64,
-    /// The offset ranges `from..to` that have no records, in ascending order. They were either
-    /// skipped by a jump or lost by the disk. Below `start`, only jumps are remembered. If the site
-    /// has continued without a gateway, they show that gateway which of its records the site lacks,
-    /// however late it returns.
+    /// The offset ranges `from..to` that have no records, in ascending order. They were either lost
+    /// by the disk, or skipped by a jump of all offsets (see `INCARNATION_JUMP`). Below `start`,
+    /// only jumps are remembered. If the site has continued without a gateway, they show that
+    /// gateway which of its records the site lacks, however late it returns.
     pub gaps: Vec<(i64, i64)>,
     /// Samples of (offset, site time), for estimating how long a record has waited. They are
     /// thinned out as the list grows.

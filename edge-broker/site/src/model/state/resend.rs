@@ -1,5 +1,8 @@
 //! Finds and counts the records that an uplink will no longer send after a change to its settings
 //! or to a topic. This module does no I/O.
+//!
+//! Such records are *abandoned*. A configuration *on trial* may still be rolled back, so changes
+//! are compared with an uplink's `lasting` selection, the last one that was not on trial.
 
 use edge_log::TopicId;
 

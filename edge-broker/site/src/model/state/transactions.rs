@@ -33,7 +33,7 @@ impl Aborted {
     }
 }
 
-/// The open and aborted transactions in the replicated state, stored from level 6 on.
+/// The open and aborted transactions in the replicated state, stored from log level 6 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Transactions {
     /// The first offset of each open transaction, by partition and producer id.

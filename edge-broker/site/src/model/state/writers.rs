@@ -13,9 +13,9 @@
 //!
 //! The table is limited by size, and entries do not expire with time. At 30,000 writers, the half
 //! of the producers or of the devices that wrote least recently is forgotten. A forgotten writer is
-//! treated as new, so if it resends its last records just then, they are stored twice. From level 7
-//! on, a topic that has an eighth of all rows loses its rows first, so that many producers in one
-//! topic do not evict other writers.
+//! treated as new, so if it resends its last records just then, they are stored twice. From log
+//! level 7 on, a topic that has an eighth of all rows loses its rows first, so that many producers
+//! in one topic do not evict other writers.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

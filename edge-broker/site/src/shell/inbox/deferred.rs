@@ -125,7 +125,7 @@ mod tests {
         items.map(|item| item.payload_bytes).collect()
     }
 
-    /// The same after two deferred requests and this action.
+    /// Like the previous helper, after two deferred requests and this action.
     fn after(action: fn(&Inbox)) -> Vec<usize> {
         let inbox = Inbox::new(Arc::new(Gauge::new(1 << 20)), 1000);
         (1..=2).for_each(|bytes| enter(&inbox, bytes, true));

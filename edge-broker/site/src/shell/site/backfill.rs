@@ -107,7 +107,7 @@ impl Site {
     }
 
     /// Like `take_spool`, for a copy of a store whose original kept running. Both gave the same
-    /// numbers to different proposals, so the numbers do not show which ones the log has. `parted`
+    /// numbers to different proposals, so the numbers do not show which ones the log has. `fork`
     /// holds the id of that store and the number of the first proposal that the copy made itself.
     pub async fn take_spool_of_copy(
         &self,
@@ -168,6 +168,7 @@ impl Site {
                 .await
                 .map_err(|why| stopped(&why))?;
             // The table of writers has a row for each boot of a store, and knows its last request.
+            // The bits of a proposal number from 40 up are the boot count.
             let writer = match of_copy {
                 true => format!("copy {own} {}", number >> 40),
                 false => format!("spool {store_id} {}", number >> 40),
@@ -293,7 +294,8 @@ mod tests {
     use super::*;
     use crate::SiteConfig;
 
-    /// The second folder is the first one after a power cut, with one more proposal to go.
+    /// The second folder simulates the first one after a power cut, with one more proposal to
+    /// submit.
     #[test]
     fn an_old_spool_that_is_submitted_again_doubles_nothing() {
         let (folder, config) = (tempfile::tempdir().unwrap(), SiteConfig::default());

@@ -175,7 +175,7 @@ impl Piece {
         matches!(self.gap, Some(ReadError::Storage(_)))
     }
 
-    /// Calls `show` for each record within `offsets` that can be decoded.
+    /// Calls `visit` for each record within `offsets` that can be decoded.
     pub fn each_record(&self, show: &mut dyn FnMut(RecordView<'_>)) {
         for batch in &self.batches {
             for (offset, record) in Unpacked::new(batch, self.offsets.start).records() {

@@ -16,7 +16,7 @@ const RETRY: Duration = Duration::from_secs(1);
 impl Site {
     /// Like [`ensure_topic_with`](Site::ensure_topic_with), but waits for a leader no longer than
     /// an append does, and then returns a provisional topic. Such a topic cannot be read. It
-    /// accepts single records, which later move to the real topic's partitions by key.
+    /// accepts only unbatched records, which later move to the real topic's partitions by key.
     pub async fn ensure_topic_soon(
         &self,
         name: &str,

@@ -1,5 +1,8 @@
 //! Lets local readers get records from the spool before they are in the log.
 //!
+//! The spool holds *proposals*: numbered groups of this gateway's append requests, each of which
+//! becomes one frame of the log. The public API calls a proposal a *parcel*.
+//!
 //! A spooled record appears again later in a frame. Its proposal number is the same in both
 //! ([`FrameReader::own_parcel`](crate::FrameReader::own_parcel)), so a reader can skip the
 //! duplicate.
@@ -19,13 +22,18 @@ use crate::shell::jobs::Job;
 use crate::shell::notify::Listener;
 use crate::shell::shared::Shared;
 
-/// The single records of a proposal in the spool. Batches of Kafka clients are left out.
+/// A proposal (parcel) that was read from the spool.
+///
+/// It has the records that were appended one by one (`AppendRequest::items`), such as MQTT
+/// messages. The ready-made batches of Kafka clients are left out.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct SpooledParcel {
     /// The proposal number. The numbers increase but may have gaps.
     pub number: u64,
-    /// One batch per partition, each starting at offset 0. The topic may be provisional.
+    /// Those records, collected into one batch per partition. They have no offsets yet, so each
+    /// batch starts at 0. A topic may be provisional: a local stand-in for one that no leader has
+    /// created yet.
     pub batches: Vec<(TopicPartition, RecordBatch)>,
 }
 
@@ -35,6 +43,7 @@ impl SpooledParcel {
             Proposal::decode(data).map_err(|error| ReadError::Storage(error.to_string()))?;
         let mut builders = BTreeMap::new();
         let requests = proposal.requests.iter();
+        // `parts` is a record's encoded key, value and headers.
         for (item, parts) in requests.flat_map(|request| request.items.written()) {
             let builder = builders.entry(item.partition);
             let builder = builder.or_insert_with(|| BatchBuilder::new(Compression::None));
