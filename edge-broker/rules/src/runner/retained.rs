@@ -108,6 +108,7 @@ fn bytes_max(site: &Site) -> u64 {
     BYTES_MAX.min(config.store.bytes_max / 100 * config.compacted_percent_max / 2)
 }
 
+/// The size that a copy of `bytes` counts for against the limit.
 fn counted(bytes: usize) -> u64 {
     bytes.max(COPY_BYTES_MIN) as u64
 }

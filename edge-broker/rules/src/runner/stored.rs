@@ -41,7 +41,7 @@ pub fn timers_of(rule: &str) -> String {
     format!("{rule}/timer")
 }
 
-/// Calls `take` with each state record stored under the name `rule`.
+/// Calls `visit` with each state record stored under the name `rule`.
 pub async fn load(
     site: &Site,
     tp: TopicPartition,

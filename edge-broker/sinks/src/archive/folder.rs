@@ -284,8 +284,8 @@ fn mount_point(folder: &Path) -> &Path {
     border.map_or(folder, |(path, _)| path)
 }
 
-/// Converts an I/O error into a fault with a remedy. `is_of_marker` means that reading the marker
-/// file failed.
+/// Converts an I/O error into a fault with a remedy. `in_marker` means that reading the marker file
+/// failed.
 fn fault(folder: &Path, label: &Label, error: &io::Error, is_of_marker: bool) -> Fault {
     let (root, name) = (folder.display(), label.name());
     // Without the minus sign, the service would not start while the disk is absent. With a path

@@ -213,7 +213,7 @@ impl Bucket {
         }
     }
 
-    /// Converts an error response into a fault. `right` is the permission that the request needs.
+    /// Converts an error response into a fault. `permission` is the one that the request needs.
     fn refusal(&self, response: &Response, right: &str) -> Fault {
         let text = response.text();
         let field = |name| xml::text_of(&text, name).filter(|it| !it.is_empty());

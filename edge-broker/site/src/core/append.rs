@@ -41,6 +41,7 @@ pub struct Appender<T> {
     linger: Linger,
     uncommitted: Uncommitted<T>,
     spool: SpoolState,
+    /// Topics that were created without a leader, and are not in the log yet.
     provisional: Provisional,
     notes: Notes,
     /// Recent drops on this gateway that the log cannot mark, because the site's format level is
@@ -67,6 +68,7 @@ impl<T> Appender<T> {
     /// Starts a new range of proposal numbers for this boot, because proposals of earlier boots may
     /// still be in flight.
     pub fn begin_numbers(&mut self, replica: &Replica) {
+        // `intake` holds the next proposal number that the log expects from each gateway.
         let seen = replica.state.intake.get(&replica.store_id);
         let seen = seen.map_or(0, |next| next.saturating_sub(1));
         self.uncommitted =

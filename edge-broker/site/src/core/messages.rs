@@ -116,7 +116,7 @@ pub enum PeerMessage {
         /// The reply.
         outcome: Outcome,
     },
-    /// The sender is about to stop on purpose. Only gateways that read level 7 get this.
+    /// The sender is about to stop on purpose. Only gateways that support format level 7 get this.
     Stopping {
         /// How often the sender's store has been opened. The notice expires when the sender next
         /// starts.
@@ -124,8 +124,8 @@ pub enum PeerMessage {
         /// The sender does not lead, and waits for the other gateway of a pair to go on without it.
         leaves: bool,
     },
-    /// The sender cannot ask the referee, so it would not go on if the other gateway of the pair
-    /// failed. Only sent to programs of level 7 or later.
+    /// The sender cannot reach the referee, so it could not continue alone if the other gateway of
+    /// the pair failed. Only gateways that support format level 7 get this.
     NoReferee,
 }
 

@@ -59,7 +59,7 @@ impl<T> Outbox<T> {
         self.queue.pop_front()
     }
 
-    /// Queues a committed frame for readers if it contains records. `own` is the id of this
+    /// Queues a committed frame for readers if it contains records. `own_id` is the id of this
     /// gateway.
     pub fn push_committed(
         &mut self,

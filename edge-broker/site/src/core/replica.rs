@@ -99,7 +99,7 @@ impl Replica {
         })
     }
 
-    /// The selections that this gateway writes to the log when it leads.
+    /// The uplinks' topic selections, which this gateway writes to the log when it leads.
     pub fn declared_selections(&self) -> Option<Cow<'_, Selections>> {
         let mut selections = Cow::Borrowed(self.config.site.selections.as_ref()?);
         if let Some(cursor) = self.missing_central() {

@@ -1,6 +1,7 @@
 //! Records the state of this gateway's wall clock in the log, once per boot and after each jump.
 //!
-//! An offset in this module is the wall-clock time minus the time since boot.
+//! An offset in this module is the wall-clock time minus the time since boot. A `Stretch` is a
+//! period in which the offset, and the trust in it, stay the same.
 
 use super::Appender;
 use crate::core::{Consensus, Replica};

@@ -39,6 +39,7 @@ impl<T> Appender<T> {
         // Keep spooling while the spool has a backlog, because new requests would queue behind it.
         self.spool.stands_still &= self.uncommitted.has_next_in_spool();
         self.spool.unwritable = None;
+        // `applied.parcel` is the number of the proposal in this frame.
         let frame = (&applied.left_out[..], &applied.batches[..]);
         while let Some(own) = self.uncommitted.settled(applied.parcel) {
             last_append = own.last_append.max(last_append);

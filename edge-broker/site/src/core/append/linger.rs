@@ -36,8 +36,8 @@ use crate::core::{Disk, Replica};
 use crate::model::append::Urgency;
 use crate::model::{AckLevel, Now};
 
-/// The write duration from which frames wait for senders. A faster write finishes before a sender
-/// could send again.
+/// Frames wait for senders only if the last write took at least this long. A faster write finishes
+/// before a sender could send again.
 const SLOW_MS: u64 = 5;
 
 /// The longest wait for senders. A Java client needs most of this time to refill its window.

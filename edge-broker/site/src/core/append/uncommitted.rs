@@ -1,4 +1,5 @@
-//! Tracks this gateway's proposals until it sees them committed in the log.
+//! Tracks this gateway's proposals until it sees them committed in the log. A proposal is *sent* to
+//! the leader, *taken* once the leader confirms receipt, and *seen* once it is committed.
 //!
 //! ```text
 //! seen    17      18      19      20      21      22      23

@@ -1,9 +1,13 @@
 //! Sends and tracks hellos ([`Hello`]), the heartbeats in which each gateway reports its state to
 //! the others.
 //!
-//! Hellos go to every member three times a second, independently of Raft, because a gateway that is
-//! copying the log and a leader that has dropped it exchange no other messages. All times are
+//! Hellos go to every member three times a second. They are independent of Raft, so they still flow
+//! while a gateway is copying the log and exchanges no Raft messages with the leader. All times are
 //! measured by this gateway's own clock.
+//!
+//! A hello includes the sender's *reign*: the number of times, according to its log, that an
+//! operator has promoted a gateway. A gateway with a lower reign than another has missed a
+//! promotion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,6 +51,7 @@ pub(super) struct Heartbeats {
     helped_ms: u64,
     /// The member list as reported by another gateway, with the index of its last change.
     gateways: (u64, BTreeMap<u64, Member>),
+    /// When the next hello is due.
     due_ms: u64,
     /// When a working leader was last seen, counting only time in which this process was running.
     led_at_ms: u64,

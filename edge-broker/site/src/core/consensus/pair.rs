@@ -10,9 +10,10 @@
 //!                  A demotes B, and continues
 //! B is back        it copies the log, then it votes    A gives the line back: nobody is alone
 //! ```
-//! `Control::Line` records in the log which line both gateways know. A gateway may request the line
-//! only if its log has the referee's current one, so a gateway that lacks commits never does. The
-//! table shows who should hold the line:
+//! `Control::Line` records in the log which line both gateways know. Its `held` flag means that the
+//! line was set without a referee. A gateway may request the line only if its log has the referee's
+//! current one, so a gateway that lacks commits never does. The table shows who should hold the
+//! line:
 //!
 //! | voters | with a referee | without one |
 //! |---|---|---|
@@ -367,7 +368,8 @@ impl Consensus {
             .collect()
     }
 
-    /// Whether an operator has promoted this gateway, and the referee does not know that yet.
+    /// Whether an operator has promoted this gateway, and the referee does not know that yet. A
+    /// line's *reign* counts such promotions.
     fn must_report_promotion(&self, replica: &Replica) -> bool {
         let line = replica.state.members.line;
         let known = self.pair.line.map(Line::reign);

@@ -19,7 +19,8 @@ const PAUSE_MS: u64 = 200;
 /// The delay before the next request after an error, or while the line names the other gateway.
 const AGAIN_MS: u64 = 1000;
 
-/// The delay before the next request while both gateways are present.
+/// The delay between reads once the referee has been failing for `SILENT_MS_MAX`, or while it
+/// reports an older generation than the site has seen.
 const CALM_AGAIN_MS: u64 = 20_000;
 
 /// The line is read this often, so that the status shows the loss of the referee within a minute.

@@ -225,6 +225,7 @@ impl Disk {
         active.is_some_and(|active| active.job.number == number)
     }
 
+    /// Handles the success of the write in flight.
     pub fn persisted<T>(
         &mut self,
         now: Now,

@@ -110,7 +110,8 @@ impl<T> SiteCore<T> {
         let (leads, replica, consensus) = (self.leads(), &self.replica, &mut self.consensus);
         let term = consensus.term();
         let is_due = !leads && consensus.is_elected() && replica.state.applied_term == term;
-        // If there is news to announce first, this function runs again when that entry is applied.
+        // A new store id or format level is announced first. This function then runs again when
+        // that entry is applied.
         if is_due && !self.proposer.announce_news(now, replica, consensus) {
             let leader = self.leader.get_or_insert_with(Leader::new);
             leader.begin(&replica.state);

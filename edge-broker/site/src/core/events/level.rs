@@ -7,6 +7,7 @@
 use crate::core::SiteCore;
 use crate::model::{Level, Now};
 
+/// How long the old level is kept once all gateways support a higher one.
 const KEEP_MS: u64 = 3_600_000;
 
 impl<T> SiteCore<T> {

@@ -147,7 +147,8 @@ impl<T> SiteCore<T> {
         leader.plan_operation(op, &mut self.ids, &self.replica, &mut self.consensus)
     }
 
-    /// Returns the topic with this name, or a provisional topic if it does not exist yet.
+    /// Returns the topic with this name. If it does not exist yet, returns a provisional topic,
+    /// which accepts records on this gateway until a leader creates the real one.
     pub(crate) fn provisional_topic(
         &mut self,
         name: &str,

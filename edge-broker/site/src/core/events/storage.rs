@@ -184,7 +184,7 @@ impl<T> SiteCore<T> {
 
     /// Releases the queue capacity of spooled requests whose senders have stopped waiting for the
     /// commit. They would otherwise block requests that the spool can acknowledge. They are still
-    /// submitted later.
+    /// submitted later, unless they are withdrawable.
     pub(crate) fn forget_senders(&mut self, is_gone: impl Fn(&T) -> bool) {
         self.appender
             .forget_senders(is_gone, &self.consensus, &mut self.out);

@@ -79,8 +79,8 @@ impl BatchAccumulator {
         }
     }
 
-    /// Adds a request, except for the parts in `left`. `end_and_batch_limit` returns a partition's next offset and
-    /// maximum batch size.
+    /// Adds a request, except for the parts in `omitted`. `end_and_batch_limit` returns a
+    /// partition's next offset and maximum batch size.
     pub(super) fn take(
         &mut self,
         request: &AppendRequest,

@@ -38,8 +38,8 @@ impl Omitted {
 }
 
 impl<T> Leader<T> {
-    /// Adds a request's duplicates to `left.items`, and the state changes of its other records to
-    /// `left.changes`. Fails if a batch is neither its producer's next one nor a duplicate.
+    /// Adds a request's duplicates to `omitted.items`, and the state changes of its other records
+    /// to `omitted.changes`. Fails if a batch is neither its producer's next one nor a duplicate.
     pub(super) fn leave_out_repeats(
         &self,
         request: &AppendRequest,

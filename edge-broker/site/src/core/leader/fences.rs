@@ -69,7 +69,7 @@ impl<T> Leader<T> {
         }
     }
 
-    /// Adds a request's fenced records to `left`. Fails if the whole request is fenced.
+    /// Adds a request's fenced records to `omitted`. Fails if the whole request is fenced.
     pub(super) fn fence(
         &self,
         by: u64,

@@ -159,7 +159,8 @@ impl<T> Leader<T> {
     }
 
     /// Finds the records to omit from a request of the gateway `by`: duplicates, records of
-    /// outdated connections, and those of deleted topics. Returns an error if nothing remains.
+    /// outdated connections, and those of deleted topics. Returns an error if the request is
+    /// refused as a whole.
     fn leave_out(
         &self,
         by: u64,

@@ -61,7 +61,7 @@ impl<T> Leader<T> {
         Ok(joins)
     }
 
-    /// Refuses a name that is taken, or a sixth gateway. `itself` is the joining gateway's previous
+    /// Refuses a name that is taken, or a sixth gateway. `old_id` is the joining gateway's previous
     /// id, if it is rejoining.
     fn check_name_and_count(
         &self,

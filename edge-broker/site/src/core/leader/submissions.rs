@@ -27,6 +27,7 @@ const EARLY_BYTES_MAX: usize = 4 << 20;
 pub(super) struct Submissions {
     /// The number of the last proposal accepted from each gateway in this term.
     last: BTreeMap<u64, u64>,
+    /// The accepted proposals that wait for a frame, each with its encoded size.
     queue: VecDeque<(Proposal, usize)>,
     bytes: usize,
     since_ms: Option<u64>,
@@ -51,8 +52,8 @@ impl Submissions {
         std::mem::take(&mut self.early)
     }
 
-    /// The number of a gateway's last proposal that was accepted or is in the log. `seen` is the
-    /// first number that is not in the log.
+    /// The number of a gateway's last proposal that was accepted or is in the log. `first_unlogged`
+    /// is the number that follows its last proposal in the log.
     pub(super) fn known(&self, gateway: u64, seen: u64) -> u64 {
         let taken = self.last.get(&gateway).copied().unwrap_or(0);
         taken.max(seen.saturating_sub(1))
@@ -87,8 +88,8 @@ impl Submissions {
 }
 
 impl<T> Leader<T> {
-    /// Accepts a proposal if it follows its gateway's previous one, and acknowledges the last
-    /// number accepted.
+    /// Accepts a new proposal from gateway `from` if its predecessor, number `after`, has been
+    /// accepted. Replies with the last number accepted.
     pub fn handle_submission(
         &mut self,
         now: Now,
@@ -98,6 +99,7 @@ impl<T> Leader<T> {
         consensus: &Consensus,
         out: &mut Outbox<T>,
     ) {
+        // A proposal is encoded as a frame, with its number in `first_intake`.
         let header = FrameHeader::decode(&data);
         let number = match header {
             Ok(header) if header.store_id == from => header.first_intake,
@@ -106,6 +108,7 @@ impl<T> Leader<T> {
         if !self.is_ready {
             return self.submissions.keep_early(from, after, data);
         }
+        // `intake` holds the number that follows each gateway's last proposal in the log.
         let seen = replica.state.intake.get(&from).copied().unwrap_or(0);
         let known = self.submissions.known(from, seen);
         if after <= known && number > known {

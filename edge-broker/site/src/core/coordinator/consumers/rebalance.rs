@@ -65,7 +65,7 @@ impl Consumers {
 }
 
 impl ConsumersChange {
-    /// Estimates the memory of the group's members and targets.
+    /// Estimates the memory of the members and targets in this change.
     pub(super) fn bytes(&self) -> usize {
         let members = self.members.iter();
         let members = members.filter_map(|(id, member)| Some(member.as_ref()?.bytes(id)));

@@ -140,7 +140,7 @@ impl Group {
         self.replies.push((call, Ok(Reply::Joined(joined))));
     }
 
-    /// Returns the assignment of member `before`, if it is still valid for the client that replaces
+    /// Returns the assignment of member `old_id`, if it is still valid for the client that replaces
     /// it.
     fn share_of(&self, before: &str, join: &Join) -> Option<Bytes> {
         let generation = &self.generation;
