@@ -155,7 +155,7 @@ impl Commands {
         self.count_too_large(&mut mailboxes);
     }
 
-    /// Calls `show` for each message of a non-internal topic, starting at `from`, until it returns
+    /// Calls `visit` for each message of a non-internal topic, starting at `from`, until it returns
     /// false.
     fn walk(
         &self,
@@ -245,7 +245,8 @@ impl Commands {
     }
 
     /// Takes over the session of a device that has executed commands at another gateway. Returns
-    /// the frame at which the log lost its end, if that happened since the session was stored.
+    /// the last frame before the log jumped, if it has since the session was stored. The log jumps
+    /// when a restore or data loss removes its newest frames.
     async fn follow_device(&self, name: &str) -> Option<u64> {
         let client = client(name);
         let found = self.site.ask(move |state| {

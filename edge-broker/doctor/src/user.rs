@@ -73,6 +73,7 @@ impl User {
             return true;
         };
         let given = self.given_folder.as_ref().filter(|it| path.starts_with(it));
+        // systemd gives the service access to its state folder, whatever the folders above allow.
         let is_passed = |folder: &&Path| given.is_none_or(|given| folder.starts_with(given));
         let mut folders = path.ancestors().skip(1).filter(is_passed);
         self.is_granted(&path, rights) && folders.all(|folder| self.is_granted(folder, ENTER))
@@ -245,7 +246,7 @@ mod tests {
         );
     }
 
-    /// systemd keeps the folder of the service below /var/lib/private, which only root may enter.
+    /// systemd keeps the service's folder below /var/lib/private, which only root may enter.
     #[test]
     fn a_closed_folder_hides_a_file_unless_systemd_hands_it_over() {
         let top = tempfile::tempdir().unwrap();

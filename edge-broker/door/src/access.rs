@@ -2,7 +2,7 @@
 //!
 //! These functions are pure. Each door identifies its clients and stores their filters itself.
 
-/// Whether a topic matches a valid filter. `found` is called with the text that each wildcard
+/// Whether a topic matches a valid filter. `on_capture` is called with the text that each wildcard
 /// matched.
 ///
 /// The filter `a/+/#` finds `b` and `c/d` in `a/b/c/d`. In a subscription, a wildcard at the first

@@ -219,7 +219,7 @@ mod tests {
         TcpStream::connect((Ipv4Addr::LOCALHOST, bound[0].0.port())).unwrap();
     }
 
-    /// HTTP did not start there, MQTT did.
+    /// A failure to bind the IPv6 address must not stop a listener.
     #[test]
     fn a_machine_without_ipv6_is_served_by_ipv4() {
         let bound = |address: &str| {

@@ -5,9 +5,10 @@
 //! chosen by people       $argon2id$v=19$m=7168,t=5,p=1$SALT$HASH
 //! files of Mosquitto     $argon2id$…    $7$ITERATIONS$SALT$HASH (PBKDF2)    $6$SALT$HASH (SHA-512)
 //! ```
-//! A drawn password has 128 random bits and cannot be brute-forced, so one fast hash is enough.
-//! After a power cut thousands of devices log in at once, and each check costs a microsecond. A
-//! password that a person chose can be guessed, so its hash has to be slow.
+//! A drawn password is one that `draw` generated. It has 128 random bits and cannot be
+//! brute-forced, so one fast hash is enough. After a power cut thousands of devices log in at once,
+//! and each check costs a microsecond. A password that a person chose can be guessed, so its hash
+//! has to be slow.
 //!
 //! The functions here are pure, and take random bytes as arguments. [`crate::accounts`] limits how
 //! many slow hashes are computed at a time.

@@ -6,7 +6,7 @@
 //!          files ─▶ newest certificate ──┘   read again when they changed
 //! ```
 //! A handshake takes up to a tenth of a second on a small processor. Only a few are therefore
-//! computed at a time, and not on the thread that serves connected clients. A client takes a turn
+//! computed at a time, and not on the thread that serves connected clients. A client takes a permit
 //! only once it has sent its ClientHello. The caller is responsible for the timeout.
 
 mod faults;

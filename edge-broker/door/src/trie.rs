@@ -61,7 +61,7 @@ impl<V> Trie<V> {
         Some(value)
     }
 
-    /// Calls `found` for each subscription that matches the topic.
+    /// Calls `on_match` for each subscription that matches the topic.
     pub fn matches<'a>(&'a self, topic: &[u8], mut found: impl FnMut(u64, &'a V)) {
         self.lists(topic, |list| {
             list.iter().for_each(|(id, value)| found(*id, value));
@@ -78,7 +78,7 @@ impl<V> Trie<V> {
         });
     }
 
-    /// Calls `found` with the subscriptions of each filter that matches the topic.
+    /// Calls `on_match` with the subscriptions of each filter that matches the topic.
     fn lists<'a>(&'a self, topic: &[u8], mut found: impl FnMut(&'a [(u64, V)])) {
         if self.len == 0 {
             return;
@@ -88,7 +88,8 @@ impl<V> Trie<V> {
         visit(&self.root, Some(topic), wildcards, &mut found);
     }
 
-    /// Whether `found` returns true for any filter. This walks the whole tree, so use it sparingly.
+    /// Whether `predicate` returns true for any filter. This walks the whole tree, so use it
+    /// sparingly.
     pub fn any_filter(&self, mut found: impl FnMut(&[u8]) -> bool) -> bool {
         self.any(|filter, _| found(filter))
     }

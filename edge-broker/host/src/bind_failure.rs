@@ -136,7 +136,7 @@ mod tests {
         assert_eq!(failure.fixes, fixes);
     }
 
-    /// The hint was to kill the gateway that had just ended.
+    /// The remedy must not be to kill this gateway's own process.
     #[test]
     fn a_port_that_two_doors_ask_for_blames_no_other_process() {
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -291,7 +291,7 @@ mod tests {
         assert_eq!(inode("10.0.0.1:1883"), None);
     }
 
-    /// With chrony and a date of yesterday from fake-hwclock the clock counted as right at once.
+    /// With chrony, a plausible date such as one from fake-hwclock does not count as synchronised.
     #[test]
     fn the_kernel_is_asked_where_a_time_service_tells_it() {
         let run = tempfile::tempdir().unwrap();

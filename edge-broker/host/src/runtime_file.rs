@@ -120,8 +120,8 @@ fn fnv1a(bytes: &[u8]) -> u64 {
 mod tests {
     use super::*;
 
-    /// A service has no XDG_RUNTIME_DIR, and `/tmp` lay on the card that had turned read-only: the
-    /// gateway did not start.
+    /// A service has no XDG_RUNTIME_DIR, and `/tmp` may be on the read-only card, so unwritable
+    /// folders must be skipped.
     #[test]
     fn the_first_folder_that_takes_a_file_gets_it() {
         let folder = tempfile::tempdir().unwrap();

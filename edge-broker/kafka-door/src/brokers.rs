@@ -126,7 +126,8 @@ impl Brokers {
             let mut others: Vec<u64> = site.members().list.keys().copied().collect();
             others.retain(|gateway| *gateway != site.store_id());
             lock(&self.directory).handle_members(&others);
-            // Version 0.2 would log a warning for each announcement.
+            // Announce only from log level 7 on, because version 0.2 would log a warning for each
+            // announcement.
             let is_understood = || site.ask(|state| state.level >= Level::SEVENTH);
             if !others.is_empty() && is_understood().await.unwrap_or(false) {
                 let networks = networks::attached();

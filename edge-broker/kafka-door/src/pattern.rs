@@ -42,6 +42,7 @@ pub(super) async fn matching(
         let (regex, _turn) = (compile(&pattern), turn);
         let regex = regex.map_err(|why| format!("the pattern {pattern:.200} is refused: {why}"))?;
         let until = Instant::now() + TIMEOUT;
+        // A topic that is reached after the deadline becomes `None`, and so does the whole result.
         let in_time = topics
             .into_iter()
             .map(|one| (Instant::now() < until).then_some(one));

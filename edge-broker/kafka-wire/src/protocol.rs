@@ -13,8 +13,8 @@
 //!
 //! These bytes come from a network, so a hostile count must not allocate.
 //!
-//! - `kafka-protocol` 0.18 allocates by the count on the wire: a Metadata body of four bytes asked
-//!   for 154 GB and ended the process. It also merges record headers of one name; Kafka keeps them.
+//! - `kafka-protocol` 0.18 allocates by the count on the wire: a Metadata body of four bytes asks
+//!   for 154 GB and ends the process. It also merges record headers of one name; Kafka keeps them.
 //! - `kacrab-protocol` 0.4 bounds every count by the bytes that are left. It has both directions of
 //!   Kafka 4.3's messages, five small dependencies, no runtime and no `unsafe`.
 //! - `rdkafka` brings a C library, its threads and OpenSSL. `rskafka` is tied to tokio and has no

@@ -287,8 +287,9 @@ impl Mailbox {
         first.or(self.resume_from)
     }
 
-    /// Takes a message if it is for this device. Returns false if it does not fit, and the log must
-    /// be read again from there. With `always`, one message fits whatever other mailboxes hold.
+    /// Queues a message if it is for this device. Returns false if it does not fit, and the log
+    /// must be read again from there. With `force_first`, an empty mailbox accepts it whatever the
+    /// others hold.
     fn take(
         &mut self,
         position: LogPosition,

@@ -61,7 +61,7 @@ fn read(key: &str, path: &str, subject: &Subject, settings: &Settings) -> Option
     let all = is_dated(key).then(|| door::certificates(path, key).ok())??;
     let ends = all.iter().filter_map(|one| door::not_after(one));
     let section = key.strip_suffix(".cert_file");
-    // A chain fails when its first certificate expires, and a CA bundle when its last one does.
+    // A chain fails as soon as any of its certificates expires, and a CA bundle only when all have.
     let end_s = if section.is_some() {
         ends.min()
     } else {

@@ -14,7 +14,7 @@ const CHECK: &str = "files";
 /// systemd fills this folder for a service while it runs.
 pub const CREDENTIALS: &str = "/run/credentials/";
 
-/// Checks the files. `dated` are the lines about certificates, which are not repeated here.
+/// Checks the files. Those that `certificate_lines` already cover get no second warning.
 pub fn check(subject: &Subject, settings: &Settings, dated: &[Line]) -> Vec<Line> {
     if matches!(subject.state, State::Hidden) && !settings.files.is_empty() {
         return vec![Line::skipped(CHECK, "the gateway runs as another user")];

@@ -162,7 +162,7 @@ mod tests {
         accounts
     }
 
-    /// A whole login; `spoil` may change the client's last words.
+    /// Runs a whole login. `spoil` may alter the client's final message.
     fn log_in(
         hash: Hash,
         user: &str,

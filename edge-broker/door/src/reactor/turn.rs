@@ -41,7 +41,7 @@ impl Turn {
 mod tests {
     use super::*;
 
-    /// The number of looks at the sockets, a millisecond apart, that a turn outlasts.
+    /// How many polls of the sockets, a millisecond apart, a turn outlasts.
     fn looks(calls: &[usize]) -> Option<usize> {
         let mut turn = Turn::default();
         let mut now = Instant::now();

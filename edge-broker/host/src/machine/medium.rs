@@ -83,7 +83,7 @@ mod tests {
 
     use super::*;
 
-    /// A tree as the kernel's: devices by path, each with its number and what lies below it.
+    /// Builds a tree like /sys, with each device's path, number and underlying devices.
     fn sys(devices: &[(&str, &str, &[&str])]) -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         let numbers = root.path().join("dev/block");

@@ -4,8 +4,8 @@
 //! uncompressed, because no client chose that codec and many cannot read it without an extra
 //! package. The request's limits apply to the sizes as served.
 //!
-//! Offsets before the start of the log are read from the archive, if one serves reads. So are
-//! those that a restore has jumped over, because the lost gateway may have archived them.
+//! Offsets before the start of the log are read from the archive, if one serves reads. So are the
+//! offsets that a restore skips (a jump), because the lost gateway may have archived records there.
 
 use std::ops::Range;
 use std::sync::Arc;

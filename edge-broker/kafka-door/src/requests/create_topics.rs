@@ -60,7 +60,7 @@ pub async fn answer(client: &Client, _: i16, request: CreateTopicsRequest) -> Cr
     response
 }
 
-/// Creates a topic. With `only_checks`, it only validates the request and returns the topic that
+/// Creates a topic. With `validate_only`, it only validates the request and returns the topic that
 /// would be created.
 async fn create(
     client: &Client,
