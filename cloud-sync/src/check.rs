@@ -161,7 +161,7 @@ impl Checker<'_> {
         dialed
     }
 
-    /// Runs the steps that follow the login. `any` is a connection to any broker.
+    /// Runs the steps that follow the login.
     async fn cluster(
         &mut self,
         any: &mut Connection,

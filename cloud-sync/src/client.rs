@@ -138,7 +138,7 @@ impl Client {
         let answer = control.ask(&self.dialer, query).await;
         if let Some((at, connection)) = control.connection.take() {
             // Count the broker as failed until a leader has proved to work. A broker that is cut
-            // off from its cluster keeps naming a leader that does not.
+            // off from its cluster keeps naming a leader that no longer works.
             control.turns.handle_failure(&at);
             self.idle.retain(|it| it.0 != at);
             self.idle.push((at, connection));

@@ -187,7 +187,7 @@ impl CentralConfig {
         self.problems_with_prefix("central.")
     }
 
-    /// Like `problems`, but keys mentioned in the reasons get the prefix `own`.
+    /// Like `problems`, but keys mentioned in the reasons start with `prefix`.
     #[doc(hidden)]
     pub fn problems_with_prefix(&self, own: &str) -> Vec<ConfigError> {
         let addresses = self.bootstrap.iter();

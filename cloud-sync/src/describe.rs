@@ -107,7 +107,7 @@ impl CentralTopic {
         Some(self.settings.get("message.timestamp.type")? == "LogAppendTime")
     }
 
-    /// Whether `cleanup.policy` includes `compact` or `delete`.
+    /// Whether `cleanup.policy` includes `policy`, which is `compact` or `delete`.
     pub fn has_policy(&self, policy: &str) -> Option<bool> {
         Some(self.settings.get("cleanup.policy")?.contains(policy))
     }

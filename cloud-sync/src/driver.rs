@@ -6,7 +6,8 @@
 //! has more in flight than they can hold.
 //!
 //! In a site of several gateways, only the leader forwards. Each term gets a new core, which starts
-//! from the offsets and batch plans stored in the log.
+//! from the offsets and plans stored in the log. A *plan* lists a partition's batches before they
+//! are sent, so that the next leader can avoid duplicating them.
 
 mod notes;
 mod perhaps_twice;

@@ -97,9 +97,12 @@ pub(crate) struct Forwarder {
     cluster: Option<u32>,
     /// Until this time, a topic retry counts as part of clearing the alarm `central.lost`.
     clearing_until: Ms,
+    /// The lists of batches that are written to the site's log before they are sent.
     plans: Plans,
+    /// The open inquiries, which ask a leader which batches it has stored.
     inquiries: BTreeMap<LinkId, inquiry::Open>,
     asking: QueryState,
+    /// Whether central is reachable.
     reach: Reach,
     tokens: Tokens,
     waits: Backoff,

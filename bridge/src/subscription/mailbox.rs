@@ -420,9 +420,9 @@ impl Mailbox {
 
     /// Switches to noting frames when the client of a persistent session disconnects.
     ///
-    /// `earlier` lists the frames of messages that have left the queue and must be sent again.
-    /// `passed` is the frame up to which the connection has read the log, if it was catching up.
-    /// `dispatching` returns the dispatcher's current frame.
+    /// `resend_frames` lists the frames of messages that have left the queue and must be sent
+    /// again. `passed` is the frame up to which the connection has read the log, if it was catching
+    /// up. `dispatching` returns the dispatcher's current frame.
     pub(crate) fn leave(
         &self,
         earlier: impl Iterator<Item = u64>,

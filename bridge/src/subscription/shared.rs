@@ -54,6 +54,7 @@ pub(crate) struct Group {
     pub(crate) watched: Mutex<Option<Checkpoint>>,
     members: Mutex<Members>,
     router: Arc<Router>,
+    /// The group's charge against the memory budget, released on drop.
     _held: Held,
 }
 
@@ -207,7 +208,7 @@ impl Group {
         (members.sessions.len(), members.here.len())
     }
 
-    /// Calls `found` with the client id and the subscription of each connected member.
+    /// Calls `visit` with the client id and the subscription of each connected member.
     pub(crate) fn each_here(&self, mut found: impl FnMut(&Bytes, &Subscription)) {
         let members = lock(&self.members);
         let here = members.here.iter();
@@ -440,7 +441,7 @@ impl Group {
 }
 
 impl Member {
-    /// Whether the client's current rights allow it to read `what`.
+    /// Whether the client's current rights allow it to read `resource`.
     fn may(&mut self, what: Resource<'_>) -> bool {
         let access = self.access.as_mut();
         access.is_none_or(|access| access.renew() && access.allows(Action::Read, what))

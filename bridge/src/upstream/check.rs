@@ -1,4 +1,5 @@
-//! The steps of `central check` for an MQTT uplink.
+//! The steps of `central check` for an MQTT uplink. The *in lines* and *out lines* are the entries
+//! of its `in` and `out` settings.
 //!
 //! A gateway may be running, and a broker disconnects a client when another one connects with the
 //! same id. The check therefore logs in with its own id and without a will. It publishes nothing

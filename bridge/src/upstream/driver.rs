@@ -44,6 +44,7 @@ enum Event {
     Dialed(Result<(Dialed, Login), ConnectError>),
     Read(ReadRequest, Result<Read, String>),
     Retained(u64, Option<RetainedPage>),
+    /// The result of writing dead letters.
     Letters(TopicPartition, Result<(), String>),
     Stored,
     /// The session was changed from outside.
@@ -105,7 +106,9 @@ struct Driver {
     progress_at: Option<Ms>,
     /// When the link's traffic count is due to be recorded.
     link_at: Ms,
+    /// The timer, and the deadline that it is set to.
     timer: (Ms, Timer),
+    /// The session's charge against the memory budget.
     held: Held,
 }
 

@@ -30,7 +30,7 @@ pub(super) struct Batches {
     /// The offsets that the read covers. `list` has every batch in this range.
     pub(super) offsets: Range<i64>,
     pub(super) list: Vec<RecordBatch>,
-    /// The partition's `Marks`, taken before the read.
+    /// The partition's watermarks, taken before the read.
     pub(super) marks: Marks,
     /// The transactions that had been aborted as of `marks`.
     pub(super) committed: Committed,

@@ -93,13 +93,16 @@ pub(super) struct Session {
     has_gap: bool,
     /// A counter that identifies the current pass over the retained messages.
     retained_passes: u64,
+    /// The outgoing messages in flight.
     window: Window,
+    /// Decides whether a failure is the fault of a message.
     evidence: Evidence,
+    /// Suspect messages that are held back and cannot be reread from the log.
     aside: Aside,
     resend: Resend,
     /// The keep-alive to announce in the next CONNECT. Pings still use the configured interval.
     announced_keep_alive_s: u16,
-    /// A lower limit for the window, set when the broker reports that its Receive Maximum was
+    /// A reduced limit for the window, set when the broker reports that its Receive Maximum was
     /// exceeded.
     in_flight_max: usize,
     rate: Rate,
@@ -107,10 +110,12 @@ pub(super) struct Session {
     throttled: Option<(Ms, String)>,
     subscriptions: Subscriptions,
     inbox: Inbox,
+    /// What is known about whether the broker keeps sessions.
     persistence: Persistence,
     sample: Option<Sample>,
     /// The session expiry in the last CONNACK.
     granted_expiry_s: Option<u32>,
+    /// Resolves conflicts between retained values that cross in transit.
     newest: Newest,
     /// Until this deadline, messages that clear a retained value wait for the broker to deliver its
     /// queued messages. It persists across reconnects.
@@ -222,6 +227,7 @@ impl Session {
         }
     }
 
+    /// Handles the result of writing a partition's dead letters.
     pub(super) fn handle_letters(
         &mut self,
         tp: TopicPartition,

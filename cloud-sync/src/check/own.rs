@@ -55,7 +55,7 @@ impl Checker<'_> {
     }
 
     /// Checks that central allows our user the transactions that the referee needs. A failure is
-    /// reported with the outcome `worst`.
+    /// reported with the outcome `severity`.
     pub(super) async fn transactions(
         &self,
         any: &mut Connection,

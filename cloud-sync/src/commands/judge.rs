@@ -44,7 +44,7 @@ pub type Encoder = fn(&Command<'_>) -> Result<Record, &'static str>;
 pub(super) struct Step {
     pub records: Vec<(TopicPartition, Record)>,
     pub counts: CommandCounts,
-    /// How far in the future the timestamp was of the last command refused for that reason.
+    /// For the last command that was refused for a future timestamp: how far ahead it was.
     pub future_ms: Option<i64>,
     bytes: usize,
 }

@@ -19,9 +19,9 @@ pub(super) struct ReadPosition {
 }
 
 impl ReadPosition {
-    /// Encodes the topic's name at central, its id, and the next offset. If `level` shows that all
-    /// gateways can read the newer format, `last` is appended, and the cluster id replaces a
-    /// missing topic id.
+    /// Encodes the topic's name at central, its id, and the next offset. If the log level shows
+    /// that all gateways can read the newer format, `last` is appended, and the cluster id replaces
+    /// a missing topic id.
     pub fn to_bytes(self, partition: &Partition, level: Level) -> Bytes {
         let is_new = level > Level::NINTH;
         let id = match &partition.cluster_id {

@@ -68,7 +68,7 @@ settings::choice! {
 
 impl Mechanism {
     /// Returns why this mechanism must not be used on an unencrypted connection, or `None` if it
-    /// may. `own` is the prefix of the uplink's keys.
+    /// may. The uplink's keys start with `prefix`.
     pub(crate) fn exposure(self, own: &str) -> Option<String> {
         match self {
             Mechanism::Plain => Some(format!(

@@ -237,7 +237,7 @@ mod tests {
         all.join(" ")
     }
 
-    /// A null value deletes its key here; at central it was one more record.
+    /// A null value must delete its key at central, as it does locally.
     #[test]
     fn a_topic_that_is_compacted_here_is_created_compacted() {
         let policy = |policy| {
@@ -272,7 +272,8 @@ mod tests {
             ("max.message.bytes", "100000"),
             ("cleanup.policy", "compact"),
             ("message.timestamp.before.max.ms", "3600000"),
-            // It stays, and keeps out the stamps of a clock that is ahead until they are corrected.
+            // This default stays, so central rejects timestamps from a fast clock until they are
+            // corrected.
             ("message.timestamp.after.max.ms", "3600000"),
         ];
         assert_eq!(

@@ -156,8 +156,8 @@ mod tests {
         }
     }
 
-    /// A broker that hangs takes connections: it was dialled again first, and cost its silence
-    /// three times.
+    /// A hanging broker still accepts connections, so dialling it first again would cost another
+    /// timeout.
     #[test]
     fn a_broker_that_failed_goes_last() {
         let mut turns = three_brokers();

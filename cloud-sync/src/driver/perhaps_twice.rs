@@ -30,8 +30,8 @@ struct Newest {
 }
 
 impl Counted {
-    /// Counts possible duplicates in the partition named `partition_name`. A run with the same cause logs
-    /// only one warning.
+    /// Counts possible duplicates in the partition named `partition_name`. A run with the same
+    /// cause logs only one warning.
     pub fn add(
         &mut self,
         label: &Label,

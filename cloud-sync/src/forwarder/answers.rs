@@ -115,7 +115,7 @@ impl Forwarder {
 
     /// Keeps the batches of a request with an unknown outcome, to be sent again unchanged.
     ///
-    /// After many attempts, a batch larger than `cut_bytes` is reread instead, to split it.
+    /// After many attempts, a batch larger than `split_bytes` is reread instead, to split it.
     fn lose_answers(&mut self, request: &InFlight, cut_bytes: usize, is_timeout: bool, now: Ms) {
         for tp in &request.parts {
             let Some(partition) = self.partitions.get_mut(tp) else {

@@ -184,8 +184,8 @@ impl Forwarder {
         Some(self.metadata_query(wanted_at.is_some()))
     }
 
-    /// Builds a metadata query for the topics that wait for their brokers. If `of_wanted` is set,
-    /// it also covers all topics with records to send.
+    /// Builds a metadata query for the topics that wait for their brokers. If `with_pending` is
+    /// set, it also covers all topics with records to send.
     fn metadata_query(&self, of_wanted: bool) -> Control {
         let wanted = self.scheduler.wanted.iter().filter(|_| of_wanted).copied();
         let parked = self.scheduler.queue(None, Need::Brokers).map(|tp| tp.topic);

@@ -104,7 +104,7 @@ impl Forwarder {
         refused: &[(u32, String)],
         now: Ms,
     ) -> bool {
-        // Central lists records that it refuses for something else as well.
+        // The list may include records that were refused for other reasons.
         let taken = refused.iter().find_map(|(_, why)| accepted_timestamps(why));
         let Some(wait) = self.wait_for_clock(tp, taken.as_ref(), now) else {
             return false;

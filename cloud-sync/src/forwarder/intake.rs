@@ -189,6 +189,7 @@ impl Forwarder {
             self.park_for(tp, reason, now);
             return true;
         }
+        // Read nothing from this record on until the earlier ones are sent.
         partition.barrier = Some(offset);
         false
     }

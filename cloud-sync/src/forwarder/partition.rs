@@ -60,9 +60,12 @@ pub(crate) struct Partition {
     pub is_inherited: bool,
     /// Whether the stored plan still lists batches that have been dropped.
     pub plan_is_outdated: bool,
+    /// The state of the search for batches that central may have stored without acknowledging them.
     pub proof: Proof,
+    /// The state of the check that central still has what it acknowledged.
     pub continuity: Continuity,
     pub repetitions: Vec<Repetition>,
+    /// Counts the records that may reach central twice.
     pub tally: Tally,
     pub next_sequence: i32,
     pub leader: Option<i32>,
@@ -85,7 +88,7 @@ pub(crate) struct Partition {
     /// Batches that begin before this offset are decoded locally before they are sent, because
     /// central failed on one of them.
     pub decode_before: i64,
-    /// Offset of a batch that will park the topic. Everything before it is sent first.
+    /// The offset of a record that will park the partition. Everything before it is sent first.
     pub barrier: Option<i64>,
     /// The offset of the last rejected record that parked the partition.
     pub rejected: Option<i64>,
@@ -151,6 +154,7 @@ pub(crate) struct Held {
     pub unchecked: Option<Cause>,
     /// How many times central returned an unexpected error for the batch.
     pub failed: u32,
+    /// When the chunk was packed.
     pub since: Ms,
 }
 

@@ -34,8 +34,8 @@ use super::{
 const GATHER_MS: Ms = 20;
 /// How long the update of an outdated plan waits to be combined with another write.
 const OUTDATED_MS: Ms = 1_000;
-/// A receipt is stored with the next plan, or separately once its partition has been idle for this
-/// long.
+/// A receipt, which identifies a partition's newest acknowledged batch, is stored with the next
+/// plan, or separately once its partition has been idle for this long.
 const IDLE_MS: Ms = 60_000;
 
 /// The state of plan writes, and the plans of partitions that are not currently forwarded.
@@ -262,7 +262,7 @@ impl Partition {
     }
 
     /// Builds the plan up to the last chunk that is acknowledged or whose `Planned` state satisfies
-    /// `counts`.
+    /// `is_included`.
     fn plan(&self, counts: impl Fn(Planned) -> bool) -> Plan {
         let entry = |held: &Held| Entry {
             next: held.chunk.next,

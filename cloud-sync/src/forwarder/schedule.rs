@@ -1,7 +1,8 @@
 //! The scheduling pass, which decides which queries, connections, requests and reads to start next.
 //!
 //! A pass runs after every event. It examines only the partitions in the queues of
-//! [`super::scheduler`], and serves high-priority links first.
+//! [`super::scheduler`], and serves high-priority links first. The partitions that use one link
+//! form its *lane*.
 
 use edge_site::TopicPartition;
 use uplink::{pace::Pace, timeout::transit_ms};

@@ -60,7 +60,8 @@ impl Partition {
             }
     }
 
-    /// Frees the data of all chunks. They are later repacked with the same offset ranges.
+    /// Frees the data of all chunks. They are later repacked with the same offset ranges. Always
+    /// returns false, because no new producer id is needed.
     fn drop_records(&mut self) -> bool {
         for held in &mut self.held {
             held.chunk.batch = None;

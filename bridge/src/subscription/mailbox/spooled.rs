@@ -1,5 +1,5 @@
 //! Tracks a session's position in the spool: which proposals are pending for it, and which it has
-//! already received.
+//! already received. A proposal is a numbered batch of messages on its way into the log.
 //!
 //! ```text
 //! proposals  17   18   19   20   21
@@ -251,7 +251,7 @@ mod tests {
         let _ = mailbox.push_all([(source, delivery)].into_iter());
     }
 
-    /// Takes the next proposal, of which the log has those up to 16.
+    /// Takes the next proposal. Proposals up to 16 are already in the log.
     fn take(mailbox: &Mailbox) -> Lease {
         let mut contents = mailbox.lock();
         let proposal = contents.next_spooled().unwrap();

@@ -1,5 +1,5 @@
-//! Tracks which messages of the log a group has finished, so that none is distributed twice. This
-//! module does no I/O.
+//! Tracks which messages of the log a group has finished, so that none is distributed twice. A
+//! message is *open* from when it is first read until it is finished. This module does no I/O.
 //!
 //! ```text
 //! messages    0   1   2   3   4   5   6
@@ -143,7 +143,7 @@ mod tests {
         }
     }
 
-    /// Reads so many messages and finishes some. Returns those that were given out.
+    /// Reads a number of messages and finishes some. Returns those that were distributed.
     fn work(group: &mut Acknowledged, count: i64, finishes: fn(i64) -> bool) -> Vec<i64> {
         let given = Vec::from_iter((0..count).filter(|it| group.handle_read(at(*it))));
         let finished = given.iter().filter(|it| finishes(**it));

@@ -1,5 +1,5 @@
 //! Validates the settings of an MQTT uplink, and reports each problem with the key that it
-//! concerns.
+//! concerns. A *line* is one entry of its `in` or `out` setting.
 
 use std::fmt;
 

@@ -29,6 +29,7 @@ pub(in crate::upstream) struct Shared {
     pub(in crate::upstream) hub: Arc<Hub>,
     pub(super) cursor: Cursor,
     pub(super) meter: Arc<Meter>,
+    /// Catches a panic of the uplink's tasks, so that the report can show it.
     pub(super) guard: Guard,
     /// The session, which exists only while this gateway leads.
     pub(super) session: Mutex<Option<Session>>,
@@ -37,7 +38,9 @@ pub(in crate::upstream) struct Shared {
     pub(super) events: (Sender<Event>, Receiver<Event>),
     /// Dead letters are written for one partition at a time, because each write takes memory.
     pub(super) letters_turn: smol::lock::Mutex<()>,
+    /// Keeps new records from overtaking older ones that are being resent.
     pub(super) gate: Gate,
+    /// A cache of the current retained values.
     pub(super) values: Mutex<Values>,
     pub(super) replayed: Mutex<Replayed>,
     /// Messages that were not sent because they had left this site before.

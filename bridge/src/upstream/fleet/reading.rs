@@ -33,6 +33,7 @@ pub(super) struct Reading {
     waiting: Vec<Bytes>,
     /// The exact topics of this round.
     subscribed: Vec<Bytes>,
+    /// The number of SUBSCRIBE and UNSUBSCRIBE packets that await their acknowledgement.
     unanswered: u16,
     quiet_at: Ms,
     round_ends_at: Ms,

@@ -1,5 +1,6 @@
 //! Handles incoming messages from the broker: maps their topics, drops echoes, and queues them for
-//! storage.
+//! storage. An *echo* is a message of this site that the broker sends back. A *replay* is the
+//! broker's delivery of its retained messages after a SUBSCRIBE.
 
 use door::filter_matches;
 use edge_site::LossCause;

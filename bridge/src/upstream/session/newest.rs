@@ -56,7 +56,7 @@ struct Entry {
     sent_at: Option<Ms>,
     /// The broker has sent a retained message for the topic.
     came_in: bool,
-    /// The identity of the last such message.
+    /// The fingerprint of the last such message.
     last_in: u32,
     /// Whether a missing local value may be due to the uplink itself clearing the topic.
     may_be_cleared: bool,

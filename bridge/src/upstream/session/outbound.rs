@@ -1,4 +1,5 @@
-//! Sends messages to the broker and handles its acknowledgements.
+//! Sends messages to the broker and handles its acknowledgements. A message *passes* when the
+//! broker acknowledges it, and is *settled* once it has any outcome.
 
 use uplink::Ms;
 

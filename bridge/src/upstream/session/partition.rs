@@ -4,8 +4,9 @@
 //!  mark                                 position                end
 //!   │ in flight, held, letters │ waiting │ only in the log       │
 //! ```
-//! The *mark* is the first unsettled offset, so it advances with the contiguous run of PUBACKs. It
-//! also stays at the first record of an open transaction while later records are sent.
+//! A message is *settled* once the broker has it, or it has expired or become a dead letter. The
+//! *mark* is the first unsettled offset, so it advances with the contiguous run of PUBACKs. It also
+//! stays at the first record of an open transaction while later records are sent.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,4 +1,5 @@
-//! Decides when the next connection is made, to which address, and in which dialect.
+//! Decides when the next connection is made, to which address, and in which dialect. The dialects,
+//! best first, are MQTT 5, MQTT 3.1.1 as a bridge, and plain MQTT 3.1.1.
 //!
 //! Some old brokers refuse a dialect by closing the connection, which looks the same as a bad link.
 //! MQTT 3.1.1 can lose messages silently, so after such a close a lower dialect is used only once

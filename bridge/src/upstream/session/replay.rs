@@ -66,7 +66,7 @@ pub(in crate::upstream) struct Replayed {
 }
 
 impl Replayed {
-    /// Whether an incoming message should be stored. `known` is the local retained message of its
+    /// Whether an incoming message should be stored. `current` is the local retained message of its
     /// topic, and `sender` is the name under which this uplink stores messages.
     pub(in crate::upstream) fn admits(
         &mut self,

@@ -43,7 +43,7 @@ pub(super) enum Step {
 }
 
 impl Search {
-    /// Creates a search that follows `earlier` unsuccessful ones.
+    /// Creates a search that follows `failed_searches` unsuccessful ones.
     pub(super) fn new(cause: Cause, earlier: u32) -> Search {
         let (probes, similar) = match cause {
             Cause::Denied => (DENIED_PROBES, 0),

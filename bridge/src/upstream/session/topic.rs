@@ -66,6 +66,7 @@ pub(super) struct Topic {
     pub(super) refusal: Option<String>,
 }
 
+/// A denied message that is held back.
 struct Held {
     partition: u32,
     offset: i64,

@@ -229,6 +229,7 @@ pub(super) struct Suspicion {
     pub(super) awaits_pass: bool,
     /// The number of times that the connection closed after the message was sent.
     pub(super) closes: u8,
+    /// The number of failures that count against the message, such as closes after a similar delay.
     pub(super) strikes: u8,
     /// The number of unspecific error codes that the broker has returned for the message.
     pub(super) codes: u8,

@@ -30,6 +30,7 @@ pub(super) struct Window {
     /// The size of the packets in flight.
     pub(super) bytes: usize,
     bytes_max: usize,
+    /// Estimates the link's rate, and sizes the window from it.
     pace: Pace,
     /// How many times timeouts have halved the rate that `pace` assumes.
     slowdowns: u32,

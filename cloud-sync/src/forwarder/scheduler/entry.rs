@@ -1,4 +1,5 @@
-//! The needs of one partition, as they follow from its state and that of its topic.
+//! The needs of one partition, as they follow from its state and that of its topic. A *lane* is the
+//! set of partitions that use one link.
 
 use crate::forwarder::{
     Forwarder,
