@@ -62,8 +62,8 @@ pub fn close_data_folder(config: &Config) {
     }
 }
 
-/// Makes as much as possible private, and returns the first error. `has_door` means that other
-/// users' clients must still be able to reach a socket in the folder.
+/// Makes as much as possible private, and returns the first error. If the folder holds a listener's
+/// socket, other users' clients must still be able to reach it.
 fn close(data: &Path, has_door: bool) -> io::Result<()> {
     let mut outcome = Ok(());
     let mut is_shared = fs::metadata(data)?.permissions().mode() & STICKY != 0;

@@ -123,8 +123,8 @@ enum Order {
     Signal(Request),
     /// A reload request with its reply channel, or `None` if the request channel has closed.
     Command(Option<(ReloadRequest, Sender<Reloaded>)>),
-    /// A trial has expired, or the configuration has run for a minute and can be saved as the last
-    /// good one.
+    /// A trial (an unconfirmed `reload --try`) has expired, or the configuration has run for a
+    /// minute and can be saved as the last good one.
     Time,
 }
 

@@ -73,6 +73,7 @@ fn choose(config: &Config, args: &FleetArgs) -> Result<UplinkConfig, Failure> {
     Ok(uplink)
 }
 
+/// Waits until the reader has caught up, showing its progress, and returns the rows.
 fn first_rows(reader: &Reader) -> Result<Vec<Row>, Failure> {
     let display = Display::new();
     loop {

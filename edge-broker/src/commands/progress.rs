@@ -71,7 +71,7 @@ impl ByteProgress {
         }
     }
 
-    /// Shows that `done` bytes of an estimated total `of` are complete. Updates are rate-limited.
+    /// Shows that `done` bytes of an estimated total are complete. Updates are rate-limited.
     pub fn show(&mut self, done: u64, of: u64) {
         let text = || {
             let total = show_bytes(of.max(done));

@@ -87,6 +87,7 @@ fn summary(answer: &Reloaded, is_dry_run: bool) -> String {
     }
 }
 
+/// Describes a trial: a reload that is undone after a time unless it is confirmed.
 fn on_trial(left_s: u64) -> String {
     let left = show_age(left_s * 1000);
     format!("on trial; it goes back in {left} unless you run edge-broker reload --keep")

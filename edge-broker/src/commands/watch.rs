@@ -15,7 +15,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// Moves the cursor to the top left and clears the screen.
 const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
 
-/// Repeatedly calls `ask` and prints the result. Keeps retrying while the server is unavailable.
+/// Repeatedly fetches a result and prints it. Keeps retrying while the server is unavailable.
 pub fn run<T: Serialize>(
     command: &str,
     json: bool,

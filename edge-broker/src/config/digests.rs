@@ -185,7 +185,7 @@ mod tests {
         Config::from_text(text, &Source::BuiltIn, &ServeArgs::default()).unwrap()
     }
 
-    /// Whether a file has the same digests with each of two texts in the place of its `%`.
+    /// Whether a file has the same digests whichever of two texts replaces its `%`.
     fn agree((file, one, other): (&str, &str, &str)) -> bool {
         let digests = |text| config(&file.replace('%', text)).digests(false);
         digests(one) == digests(other)

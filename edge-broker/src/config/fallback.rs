@@ -105,8 +105,8 @@ fn overlay_files(table: &mut Table, keys: &Keys) {
     }
 }
 
-/// Restricts `allow_anonymous` to be no more permissive than `most`. An invalid value counts as the
-/// strictest.
+/// Restricts `allow_anonymous` to be no more permissive than the given limit. An invalid value
+/// counts as the strictest.
 fn restrict_anonymous(listener: &mut Table, most: &str) {
     let rank = |value: &str| ANONYMOUS.iter().position(|it| *it == value).unwrap_or(0);
     let own = rank(text(listener, "allow_anonymous").unwrap_or_default());

@@ -27,8 +27,8 @@ pub const HOME_DATA: &str = ".local/state/edge-broker";
 /// The environment variable that names the configuration file.
 const VARIABLE: &str = "EDGE_BROKER_CONFIG";
 
-/// A file in the default data folder that records the path of a configuration file and the data
-/// folder that it uses instead.
+/// A file in the default data folder. It records the path of a configuration file, and the other
+/// data folder that this configuration uses.
 const POINTER: &str = "data-folder.json";
 
 /// The file that `service --install` writes.
@@ -200,7 +200,7 @@ pub fn data_dir_by_default() -> PathBuf {
 mod tests {
     use super::*;
 
-    /// As with a folder of mode 0700: a look at it says neither yes nor no.
+    /// The file's existence cannot be determined, as in another user's folder of mode 0700.
     #[test]
     fn a_file_that_cannot_be_looked_at_is_not_taken_for_none() {
         let folder = tempfile::tempdir().unwrap();

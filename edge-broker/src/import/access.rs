@@ -72,7 +72,8 @@ impl<'l> Access<'l> {
     }
 
     /// Returns the line that names the password or ACL file, and closes the listener if several
-    /// files apply. Only the last `option` line counts, but each `of_plugin` line adds a file.
+    /// files apply. Only the last `option` line counts, but each line with the plugin's option adds
+    /// a file.
     fn file(
         &mut self,
         lines: impl Iterator<Item = &'l Line> + Clone,

@@ -66,8 +66,8 @@ fn issuers<'l>(own: &Line, ca_lines: [Option<&'l Line>; 2]) -> Option<&'l Line> 
 }
 
 impl Files<'_> {
-    /// Sets `legacy_certificates` if a version 1 certificate is found, and otherwise adds the note
-    /// `unseen`. Also reports unusable files.
+    /// Sets `legacy_certificates` if a version 1 certificate is found, and otherwise adds the given
+    /// note. Also reports unusable files.
     pub fn take(&self, draft: &mut Draft, section: &mut Section, unseen: &str) {
         if let Some(line) = self.authorities {
             match self.version_1(&line.value) {

@@ -5,8 +5,8 @@
 //! 15 bytes that name it    checksum, always 0    version
 //! kind    length    content                                    repeated to the end
 //! ```
-//! Numbers of up to four bytes begin with the highest one. Those of eight bytes, ids of messages
-//! and times, are as the machine had them: little-endian on ARM and x86.
+//! Integers of up to four bytes are big-endian. Those of eight bytes (message ids and times) are in
+//! the writer's native byte order, which is little-endian on ARM and x86.
 //!
 //! Strings borrow from the file, so a corrupt length cannot cause an allocation.
 

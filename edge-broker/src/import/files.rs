@@ -96,8 +96,8 @@ fn has_name(filter: &str) -> bool {
     filter.contains("%c") || filter.contains("%u")
 }
 
-/// Checks the file that `line` names and reports any problems, including those that `about` finds
-/// in its content. Returns the content if it is readable.
+/// Checks the file that `line` names and reports any problems, including those that the callback
+/// finds in its content. Returns the content if it is readable.
 fn check_file(draft: &mut Draft, line: &Line, about: fn(&str) -> Vec<String>) -> Option<String> {
     let (path, mut remedies) = (&line.value, Vec::new());
     if path.starts_with("/etc/mosquitto/") {

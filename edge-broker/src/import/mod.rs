@@ -9,8 +9,9 @@
 //!                                                  └─ advice: options without a counterpart
 //!  mosquitto.db ─▶ database: its parts ─▶ stored: messages and sessions ─▶ a running gateway
 //! ```
-//! Changes nothing. The command saves the passwords of bridges, a person reads the configuration
-//! and starts a gateway with it, and the command `import mosquitto-db` hands over what is stored.
+//! This module writes nothing. `import mosquitto` saves the passwords of bridges, the operator
+//! reviews the configuration and starts a gateway with it, and `import mosquitto-db` then sends it
+//! the stored messages and sessions.
 
 mod access;
 mod advice;

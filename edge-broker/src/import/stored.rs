@@ -5,7 +5,8 @@
 //! on its way to a client       the message is queued for that client alone
 //! from a client, at QoS 2      it is queued for all subscribers, and its packet id is remembered
 //! ```
-//! So a client that says such a message again does not publish it twice.
+//! Because its packet id is remembered, a QoS 2 message that the client retransmits is not
+//! published twice.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
 //! Chooses the configuration that a gateway starts with, and maintains the fallback copy
-//! `last-good.toml`.
+//! `last-good.toml`. A file is on trial from `reload --try` until it is confirmed or rolled back.
 //!
 //! | The file | The gateway runs |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! Stores records that an uplink's server rejects individually in the local topic `_dead_letter`.
+//! Stores dead letters in the local topic `_dead_letter`. A dead letter is a copy of a record that
+//! was rejected individually on its way to an uplink's server.
 //!
 //! A dead letter keeps the record's key, value, headers and timestamp, and gains the headers
 //! `edge-error`, `edge-src` and `edge-uplink`. It is written at level `disk` before the uplink
@@ -18,7 +19,8 @@ use crate::Label;
 
 /// The local topic.
 const TOPIC: &str = edge_site::LETTERS;
-/// The header that says why the server refused a letter.
+/// The header that says why the original record was not delivered. It also notes if the letter's
+/// value was left out to fit the topic's size limit.
 pub const ERROR_HEADER: &str = headers::text(headers::ERROR);
 /// The header with `site/topic/partition/offset`. With `central.source_headers`, forwarded records
 /// carry it too.
@@ -29,7 +31,7 @@ pub const UPLINK_HEADER: &str = headers::text(headers::UPLINK);
 /// The topic's `max.message.bytes`. It is the largest allowed value, because records from any topic
 /// can end up here.
 const LETTER_BYTES_MAX: u32 = *MESSAGE_BYTES.end();
-/// The maximum total size of the letters that are batched into one append.
+/// The size up to which letters are batched into one append. A larger letter is appended alone.
 const APPEND_BYTES_MAX: usize = 512 << 10;
 
 /// Writes a dead letter for each offset and reason in `letters`. `source` is `site/topic`. After an
@@ -78,8 +80,9 @@ pub async fn write(
     }
 }
 
-/// Returns the dead-letter topic, creating it or raising its default size limit if necessary. A
-/// limit set by the operator is not changed.
+/// Returns the dead-letter topic, creating it if necessary. If its size limit equals the default,
+/// even one that the operator set, this tries to raise it to `LETTER_BYTES_MAX`. Any other limit is
+/// kept.
 async fn target(site: &Site) -> Result<Arc<Topic>, String> {
     let key = "max.message.bytes".to_owned();
     let size_limit = BTreeMap::from([(key, LETTER_BYTES_MAX.to_string())]);
@@ -255,8 +258,7 @@ mod tests {
         }
     }
 
-    /// `_dead_letter` took a megabyte and topics up to eight: the letter was tried again without
-    /// end, and nothing of its partition moved.
+    /// `_dead_letter` must accept records above the default size limit, because other topics may.
     #[test]
     fn a_record_larger_than_the_default_becomes_a_letter_as_it_is() {
         let dir = tempfile::tempdir().unwrap();

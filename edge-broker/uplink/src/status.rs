@@ -1,7 +1,6 @@
 //! The status of an uplink, for `edge-broker status` and the metrics.
 //!
-//! These types are snapshots and do not update. Fields ending in `_mono_ms` are instants on this
-//! process's monotonic clock. Other times are durations unless stated otherwise.
+//! These types are snapshots and do not update. Times are durations unless stated otherwise.
 
 use edge_site::state::INCARNATION_JUMP;
 use serde::{Deserialize, Serialize};

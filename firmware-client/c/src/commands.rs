@@ -24,7 +24,7 @@ impl Fixed {
     }
 }
 
-/// Passes the pending command, if any, to the line's callback, if one is set.
+/// Passes the pending command, if any, to the command callback in `line`, if one is set.
 ///
 /// # Safety
 ///

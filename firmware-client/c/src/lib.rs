@@ -62,7 +62,7 @@ const CLOSED: c_int = -2;
 const INVALID: c_int = -3;
 const TOO_LARGE: c_int = -4;
 
-/// Callbacks of the C program.
+/// The C program's callbacks for the line, which is its connection to the gateway.
 #[repr(C)]
 pub struct Line {
     context: *mut c_void,

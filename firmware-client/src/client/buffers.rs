@@ -137,8 +137,8 @@ impl<const N: usize> Outgoing<N> {
         self.sent = 1;
     }
 
-    /// Starts a new frame at the end of the buffer. `is_inside` marks a frame that belongs to a
-    /// session, unlike HELLO.
+    /// Starts a new frame at the end of the buffer. The flag says whether the frame belongs to a
+    /// session, which HELLO does not.
     pub(super) fn begin(&mut self, link: &Link, is_inside: bool) -> Frame<'_> {
         link.begin(
             self.bytes.get_mut(self.end..).unwrap_or_default(),

@@ -198,6 +198,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         });
     }
 
+    /// Aligns the outbox and the send position with `next`, the number that the gateway expects.
     fn go_on_from(&mut self, next: Number) {
         let ever_sent_to = self.marks.ever_sent_to;
         if next > ever_sent_to {

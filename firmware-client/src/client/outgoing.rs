@@ -68,6 +68,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     }
 
     fn fill_open<const N: usize>(&mut self, out: &mut Outgoing<N>) {
+        // GOT confirms a command to the gateway.
         if self.owes_got {
             let id = self.received;
             let mut frame = out.begin(&self.link, true);

@@ -75,7 +75,7 @@ struct Slot {
     skip: u32,
     /// The current backoff in rounds, which roughly doubles with each missed turn.
     skipped: u32,
-    /// Whether the last turn of the device ended without OVER.
+    /// Whether the device's last turn ended without OVER, although the gateway was not stalled.
     has_timed_out: bool,
 }
 

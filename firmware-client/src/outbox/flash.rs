@@ -379,8 +379,8 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         self.next = self.next.max(!word(bytes, 21));
     }
 
-    /// Ensures that there is space for a record, starting a new sector if necessary. `and_free`
-    /// further sectors must remain free.
+    /// Ensures that there is space for a record, starting a new sector if necessary. The given
+    /// number of further sectors must remain free.
     fn make_room(&mut self, len: usize, and_free: u32) -> Result<(), Full> {
         let size = Self::SECTOR;
         let fits = self.end + Self::size(len) <= self.newest + size;

@@ -56,8 +56,8 @@ impl Cobs {
     }
 }
 
-/// Returns how many bytes to leave free before a frame of up to `frame_bytes` bytes, so that `encode` can
-/// work in place.
+/// Returns how many bytes to leave free before a frame of up to `frame_bytes` bytes, so that
+/// `encode` can work in place.
 pub fn gap(frame_bytes: usize) -> usize {
     1 + frame_bytes / 254
 }

@@ -42,7 +42,7 @@ impl Link {
         }
     }
 
-    /// Starts a frame at the front of `buffer`. `is_inside` means that it belongs to the session.
+    /// Starts a frame at the front of `buffer`. The flag says whether it belongs to the session.
     pub fn begin<'b>(&self, buffer: &'b mut [u8], is_inside: bool) -> Frame<'b> {
         let frame = Frame::new(buffer, self.address);
         #[cfg(feature = "seal")]

@@ -29,8 +29,8 @@ pub struct Installed {
     earlier_data: Vec<PathBuf>,
 }
 
-/// Installs a unit that runs `program`. If that is not `own`, the running binary, `own` is copied
-/// there first.
+/// Installs a unit that runs `program`. If the running binary is elsewhere, it is copied there
+/// first.
 pub fn install(own: &Path, program: &Path, unit: &str) -> Result<Installed, Failure> {
     check_machine(own, program)?;
     let earlier_data = earlier_data();
