@@ -195,6 +195,7 @@ impl<'a> Packer<'a> {
         self.stopped
     }
 
+    /// Returns how many more bytes may be packed from this read.
     fn left(&self) -> usize {
         (PACKED_CHUNKS_MAX * self.request.chunk_bytes_max).saturating_sub(self.packed_bytes)
     }

@@ -1,4 +1,5 @@
-//! Runs one link, which pipelines Produce requests and inquiries to one broker.
+//! Runs one link, which pipelines Produce requests and inquiries to one broker. An inquiry is a
+//! read-only request that finds out what central already has.
 //!
 //! Each link has a task that connects, notifies the driver, and then writes requests as they arrive
 //! and reads the responses in the same order. The task keeps no state for retries, because the
@@ -56,7 +57,7 @@ const PIPELINE_MAX: usize = 16;
 /// How often to check whether a request has been transferred while its response is outstanding.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A connection may always send its first Produce request within this time, however short its lease
-/// is.
+/// (the time for which it may be used) is.
 const LEASE_MIN: Duration = Duration::from_secs(10);
 
 /// The plausible log append times, from 2020 to 2200. Most topics return -1.

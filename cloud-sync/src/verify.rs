@@ -265,9 +265,12 @@ impl Run<'_> {
         Ok(surveyed)
     }
 
-    /// Compares one partition. The comparison is repeated if it counted records as expired, but the
-    /// partition's size rules that out. If the very first records are missing, their timestamps at
-    /// central may be older than the local ones, so it is repeated from further back.
+    /// Compares one partition. The comparison is repeated in two cases:
+    ///
+    /// - It counted records as expired, although the partition is too small to have reached
+    ///   central's size limit.
+    /// - The very first records are missing. Their timestamps at central may be older than the
+    ///   local ones, so central is read from further back.
     async fn partition(&mut self, job: Job, letters: &mut Letters) -> Result<Findings, Problem> {
         let Some(job) = &mut self.renew(job).await? else {
             return Ok(Findings::default());

@@ -1,4 +1,5 @@
-//! Packs the offsets of a planned batch again, into exactly one batch.
+//! Packs the offsets of a planned batch again, into exactly one batch. A batch is planned once its
+//! offsets and sequence numbers are fixed, so central may already have it.
 //!
 //! The batch's bytes may differ from the first time, for example because of another codec, but its
 //! records must be the same. The forwarder checks this by their count, which is enough because

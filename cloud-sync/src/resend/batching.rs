@@ -114,7 +114,8 @@ mod tests {
     use crate::forwarder::outcome::*;
     use uplink::resend::Outcome;
 
-    /// The outcomes of 20 records at a server that answers a range of them so.
+    /// Returns the outcomes of 20 records, given a function that answers each batch in place of the
+    /// server.
     fn outcomes(server: impl Fn(&[u32], Compression) -> (i16, Vec<i32>)) -> Result<String, String> {
         let mut batching = Batching::new(&CentralConfig::default());
         let mut all = String::new();

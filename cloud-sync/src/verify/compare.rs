@@ -159,6 +159,7 @@ pub(super) struct Comparison {
 impl Comparison {
     pub fn new(scope: Scope) -> Self {
         let Range { start, end } = scope.central;
+        // Offsets skip `INCARNATION_JUMP` after a data loss, and that gap holds no records.
         let records = (scope.local.end - scope.local.start) % INCARNATION_JUMP;
         Self {
             evicted: Sample::new(scope.reach),

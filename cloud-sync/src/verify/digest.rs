@@ -126,6 +126,7 @@ impl Digester {
         let key = hasher.finish();
         record.value.hash(&mut hasher);
         let mut source = None;
+        // The uplink appends `edge-id` and then `edge-src`, so its id is the second last header.
         let mut last_two = [None; 2];
         for header in record.headers() {
             source = self.source_offset(header);

@@ -182,7 +182,7 @@ fn retention(topic: &CentralTopic, key: &str, default: i64) -> Option<i64> {
 
 impl Job {
     /// The number of offsets to read at central. If central is itself an edge-broker, its offsets
-    /// may contain jumps, which are not counted.
+    /// skip `INCARNATION_JUMP` after a data loss. Such gaps are not counted.
     pub fn central_offsets(&self) -> i64 {
         (self.central.end - self.central.start) % INCARNATION_JUMP
     }

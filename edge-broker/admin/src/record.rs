@@ -185,7 +185,7 @@ mod tests {
         }
     }
 
-    /// A megabyte of zeros was six in JSON, and refused for it.
+    /// JSON takes six bytes for a zero, which must not push a payload over the body limit.
     #[test]
     fn the_compact_form_is_at_most_about_twice_the_bytes() {
         let json = |blob: Blob| serde_json::to_string(&blob).unwrap();

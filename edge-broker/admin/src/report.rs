@@ -59,8 +59,8 @@ pub struct Report {
     /// The progress of forwarding to central, if this gateway forwards.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub forward: Option<Forward>,
-    /// All uplinks. If any of them sends to Kafka, so does the first, and `forward` and `link`
-    /// describe that one.
+    /// All uplinks. If there are Kafka uplinks, one of them comes first, and `forward` and `link`
+    /// describe it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub uplinks: Vec<Uplink>,
     /// The configured rules, and those that only have a cursor left in the log.

@@ -24,7 +24,7 @@
 //!
 //! Live forwarding of a compacted partition pauses while one of the job's requests is in flight,
 //! and for 15 s after a request to Kafka goes unanswered. On an MQTT uplink, a retained message
-//! from before an offset jump is counted as `unchecked`.
+//! from before a restore or a repair of the log is counted as `unchecked`.
 
 mod abandoned;
 mod job;

@@ -279,7 +279,7 @@ mod tests {
         assert!(!data.join("admin.path").exists());
     }
 
-    /// With a socket of its own name, the commands did not find a gateway on a read-only card.
+    /// Commands must find a socket at a custom path even if the data folder is read-only.
     #[test]
     fn a_folder_that_takes_no_file_has_its_socket_named_outside() {
         let folder = tempfile::tempdir().unwrap();

@@ -239,7 +239,7 @@ impl Uplink {
     }
 }
 
-/// All configured uplinks. If any of them sends to Kafka, so does the first, which counts as
+/// All configured uplinks. If there are Kafka uplinks, one of them comes first and counts as
 /// "central".
 pub struct Uplinks {
     pub(crate) site: Site,

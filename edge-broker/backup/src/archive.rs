@@ -25,8 +25,8 @@ use crate::spool::SpoolCount;
 const STATE_GROWTH_MAX: u64 = 48;
 /// The size limit of the state if the machine has plenty of memory, or the amount is unknown.
 const STATE_BYTES_MAX: u64 = 256 << 20;
-/// The upper bound for indexes, terms and offsets. It ensures that a restore's jump cannot
-/// overflow.
+/// The upper bound for indexes, terms and offsets. It ensures that they cannot overflow when a
+/// restore advances them.
 const NUMBER_MAX: u64 = 1 << 61;
 /// Kafka's limit for the name of a topic.
 const TOPIC_BYTES_MAX: usize = 249;
@@ -243,7 +243,8 @@ fn check_memory(state_bytes: u64) -> Result<(), Failure> {
     Err(Failure::new(Exit::UNAVAILABLE, text).fix("use a machine with more memory"))
 }
 
-/// Checks the invariants of the state that a restore relies on.
+/// Checks the invariants of the state that a restore relies on. `intake` holds the number of each
+/// gateway's next proposal.
 fn is_possible(state: &State) -> bool {
     let is_offset = |offset: i64| (0..NUMBER_MAX.cast_signed()).contains(&offset);
     let is_valid = |it: &PartitionState| {

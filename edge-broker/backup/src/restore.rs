@@ -23,8 +23,8 @@ use crate::{Progress, last};
 /// Added to the restored Raft term. The old gateway began a new term at each start, and Kafka
 /// clients ignore a leader with an older term.
 const TERM_JUMP: u64 = 1 << 16;
-/// The maximum number of offset jumps in one restore, which keeps offsets exactly representable in
-/// JavaScript.
+/// The maximum number of offset jumps in one restore. Each advances all offsets by
+/// `INCARNATION_JUMP`, and the limit keeps them exactly representable in JavaScript.
 const JUMPS_MAX: i64 = 1 << 20;
 /// 2025-01-01. A clock that shows an earlier time has never been set.
 const CLOCK_SET_MS: i64 = 1_735_689_600_000;
@@ -60,7 +60,7 @@ pub struct Restored {
     pub offset_jump: i64,
     /// The configuration of the backup, in the data folder.
     pub configuration: Option<PathBuf>,
-    /// The cursors of the rules whose next output the old gateway may have written already.
+    /// The cursor names of rules that may repeat output which the old gateway has already written.
     pub unfinished_rules: Vec<String>,
     /// Whether an uplink writes an archive, which may contain records that are newer than the
     /// backup.
@@ -175,8 +175,8 @@ fn new_store<R>(
 ) -> Result<(Store<SledDisk>, u64), Failure> {
     let config = store_config(archive.manifest.slice_bytes);
     let disk = SledDisk::open(folder, &config).map_err(|error| write_failure(folder, &error))?;
-    // Allow packed slices. The original log may be packed, and the copy has to fit into the same
-    // space.
+    // The barrier keeps older versions from opening the store, which allows packed slices. The
+    // original log may be packed, and the copy has to fit into the same space.
     disk.write_barrier()
         .map_err(|error| write_failure(folder, &error))?;
     let (mut store, recovery) = Store::open(disk, config).map_err(Failure::io)?;

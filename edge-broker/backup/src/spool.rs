@@ -1,5 +1,5 @@
-//! Reads the spool for a backup. It holds proposals that were acknowledged but are not yet in the
-//! site's log.
+//! Reads the spool for a backup. The spool holds proposals that were acknowledged but are not yet
+//! in the site's log. A proposal's number is the `first_intake` of its header.
 //!
 //! The spool drops a proposal once it is in the log, which may happen after the backup has captured
 //! the state. So the first proposals are read before the state, and each later read checks that

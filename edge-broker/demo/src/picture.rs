@@ -13,7 +13,7 @@ use super::watch::Watch;
 const BAR_CELLS: usize = 54;
 const SPARK: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// The options of this run.
+/// The options of this run, which the display's header shows.
 #[derive(Debug, Clone)]
 pub struct Head {
     /// The number of devices.

@@ -93,7 +93,9 @@ pub struct Client {
 struct Open {
     device: Arc<Device>,
     rights: Rights,
+    /// The device's name and boot id, within which its messages are numbered.
     numbers: Numbers,
+    /// The exclusive claim to the device's name, which a newer connection takes over.
     lease: Lease,
     has_filters: bool,
     /// The command that was sent to the device but is not yet confirmed, with its id.

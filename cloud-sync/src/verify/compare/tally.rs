@@ -70,6 +70,7 @@ impl Tally {
     /// Counts the waiting records that did not have to be read, and the keys that central lacks.
     pub fn end_first_round(&mut self, unread: Option<Range<i64>>) {
         let counts = &mut self.findings.counts;
+        // Offsets skip `INCARNATION_JUMP` after a data loss, and that gap holds no records.
         let records = unread.map_or(0, |it| (it.end - it.start).max(0) % INCARNATION_JUMP);
         counts.waiting += records as u64;
         for offset in self.keys.take().iter().flat_map(Keys::missing) {

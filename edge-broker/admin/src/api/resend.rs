@@ -11,7 +11,7 @@ pub const REPEATED_MAX: u64 = 1000;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ResendMode {
-    /// All messages since a given time that the uplink's cursor has passed.
+    /// The messages from `since_ms` on, up to the uplink's cursor.
     #[default]
     Since,
     /// The messages that the server lacks when it is read back.
@@ -40,7 +40,7 @@ pub struct ResendRequest {
     pub dry_run: bool,
     /// Cancel the running job.
     pub cancel: bool,
-    /// Records are sent even if the server may have newer values.
+    /// Send records even if the server may have newer values for their keys.
     pub force: bool,
 }
 
@@ -84,7 +84,9 @@ pub struct Resent {
     pub refusal: Option<String>,
     /// Why the job is stalled, or why a dry run ended early.
     pub problem: Option<String>,
-    /// The last topic of which the server may also lack records from before the start of the log.
+    /// A topic whose oldest records have already left the log, so the job cannot resend them
+    /// although the server may lack them too. If there are several such topics, this is the last
+    /// one.
     pub may_lack_earlier: Option<String>,
     /// Whether the job skips the check for newer values at the server.
     pub force: bool,

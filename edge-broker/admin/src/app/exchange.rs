@@ -37,8 +37,8 @@ impl App {
         others.all(|member| drift.agrees(member, &own.digests, sections))
     }
 
-    /// Notifies the site whether another member has the uplink `central`, for which records must
-    /// wait.
+    /// Tells the site whether another member has the uplink `central`. If one does, records must be
+    /// kept until they are forwarded.
     pub fn report_peer_central(&self) {
         let others = self.other_members();
         if !others.is_empty() {
@@ -60,7 +60,8 @@ impl App {
         ids
     }
 
-    /// Locks the drift state, and updates it with the latest statuses of the other members.
+    /// Locks the record of how the members' configurations differ, and updates it from their latest
+    /// statuses.
     fn drift(&self) -> MutexGuard<'_, Drift> {
         let mut drift = lock(&self.drift);
         drift.handle_members(&self.site.members());

@@ -149,8 +149,8 @@ async fn next_progress(app: &App, last: &Resent) -> Option<Resent> {
     known.into_iter().find(|it| it.job == last.job)
 }
 
-/// Gives up on an uplink's abandoned records, which clears their alarm. They remain counted in the
-/// ledger.
+/// Gives up on an uplink's abandoned records, which a configuration change left unsent. This clears
+/// their alarm, but they remain counted in the ledger.
 pub async fn forget_abandoned(app: &App, ByName { name }: ByName) -> Result<Forgotten, Refused> {
     let state = app.resends.refresh().await;
     let mut changes = Vec::new();

@@ -149,6 +149,7 @@ impl Skipping {
         Ok(())
     }
 
+    /// Lets the uplink turn the step's records into dead letters if the server rejects them.
     async fn permit(&self, step: &Step) {
         let topics = self.app.site.topics();
         for &(tp, end) in &step.ends {

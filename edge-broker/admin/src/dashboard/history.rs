@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::report::{Report, Uplink};
 
 /// The points per series: an hour in steps of 5 s, or a day in steps of 2 min. Both series together
-/// take 58 kB.
+/// take 82 kB, because each deque grows to a capacity of 1024 points of 40 bytes.
 const POINTS_MAX: usize = 720;
 const STEPS_S: [u64; 2] = [5, 120];
 

@@ -45,7 +45,7 @@ impl<T> Tokens<T> {
         });
     }
 
-    /// Removes the oldest entry that matches `is_of_kind`, if at least `count_max` entries match.
+    /// Removes the oldest entry that matches `predicate`, if at least `count_max` entries match.
     pub fn evict_if_full(&mut self, count_max: usize, is_of_kind: impl Fn(&T) -> bool) {
         let entries = self.entries.iter().enumerate();
         let mut of_kind = entries.filter(|(_, entry)| is_of_kind(&entry.value));

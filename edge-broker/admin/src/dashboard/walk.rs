@@ -22,13 +22,14 @@ use crate::App;
 const WINDOW_BYTES: usize = 256 << 10;
 /// A window that exceeds this size is abandoned and retried with fewer offsets.
 const WINDOW_BYTES_MAX: usize = 1 << 20;
-/// The maximum factor by which the stride grows from one window to the next.
+/// The maximum factor by which a window's number of offsets grows from one window to the next.
 const GROWTH: i64 = 8;
 
 const TIME_MAX: Duration = Duration::from_secs(4);
 
 /// While messages are arriving, the walk pauses for this multiple of the time that it has worked.
 const REST_FACTOR: u32 = 3;
+/// The walk considers a pause each time it has worked for this long.
 const WORK_MAX: Duration = Duration::from_millis(5);
 
 /// An offset for each partition of each topic.

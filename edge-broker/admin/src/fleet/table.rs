@@ -199,7 +199,7 @@ impl Row {
 mod tests {
     use super::*;
 
-    /// The state after one record from each of these starts, a minute apart.
+    /// Returns the state after one record from each of these runs, a minute apart.
     fn state(runs: &str, later_s: i64) -> State {
         let mut table = Table::default();
         for (minute, run) in (0..).zip(runs.chars()) {

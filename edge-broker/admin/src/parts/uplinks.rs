@@ -206,7 +206,7 @@ pub(crate) fn topic(status: &uplink::TopicStatus) -> UplinkTopic {
 fn topic_in_log(cursor: &Cursor, topic: &edge_site::Topic) -> UplinkTopic {
     let marks = (0..topic.partitions).filter_map(|at| cursor.marks(topic.partition(at)));
     let behind = marks.filter_map(|it| Some(it.committed_end - it.forwarded?));
-    // The modulo removes offset jumps, which contain no records.
+    // Offsets skip `INCARNATION_JUMP` after a data loss, and that gap holds no records.
     let waiting = behind.map(|it| (it.max(0) % INCARNATION_JUMP) as u64).sum();
     let state = match waiting {
         0 => TopicState::Idle,
@@ -220,7 +220,7 @@ fn topic_in_log(cursor: &Cursor, topic: &edge_site::Topic) -> UplinkTopic {
     }
 }
 
-/// Copies the forwarding state from `taken` to the matching entries of `topics`.
+/// Copies the forwarding state from `forwarded` to the matching entries of `topics`.
 fn describe_topics(topics: &mut [Topic], taken: &[UplinkTopic]) {
     let by_name: HashMap<_, _> = taken.iter().map(|one| (&*one.name, one)).collect();
     for topic in topics {

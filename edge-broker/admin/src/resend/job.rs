@@ -141,7 +141,7 @@ impl Job {
         }
     }
 
-    /// Restricts `filters` to those that are also among the uplink's `present` filters.
+    /// Restricts `filters` to those that are also among the uplink's `current` filters.
     pub fn narrow(&mut self, present: Option<Vec<String>>) {
         match (&mut self.filters, present) {
             (Some(filters), Some(present)) => filters.retain(|it| present.contains(it)),
@@ -177,7 +177,8 @@ impl Part {
     }
 }
 
-/// The number of offsets in `from..to`, excluding the jump that a restore causes.
+/// The number of offsets in `from..to`, excluding the gap of `INCARNATION_JUMP` that a restore
+/// leaves.
 pub fn offsets_between(from: i64, to: i64) -> u64 {
     ((to - from).max(0) % INCARNATION_JUMP).unsigned_abs()
 }

@@ -85,7 +85,7 @@ fn whole(site: &Site, topic: &Topic) -> Part {
     }
 }
 
-/// A part that covers the offsets since `since_ms` that the cursor has passed, including those from
+/// A part that covers the offsets from `since_ms` on, up to the cursor. That includes those from
 /// before the uplink was added.
 async fn passed(
     site: &Site,

@@ -24,7 +24,8 @@ use crate::http::{Body, Peer, Refused, body, full, json, ok, parse, respond};
 pub enum Door {
     /// The Unix socket. Anyone who can open it may run every command.
     Socket,
-    /// The TCP address, with the [`super::state::Rules::generation`] of its listener.
+    /// The TCP address, with the `generation` that the settings had when the connection was
+    /// accepted.
     Http(Peer, u64),
 }
 

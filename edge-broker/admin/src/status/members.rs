@@ -241,7 +241,7 @@ mod tests {
         };
         let mut members = vec![member(1, true), member(2, true)];
         assert_eq!(may_fail(&members), [true, true]);
-        // Without a referee only the one that leads goes on.
+        // Without a referee, only the leader can continue alone.
         members[1].may_go_on = false;
         assert_eq!(may_fail(&members), [false, true]);
         members.push(member(3, false));

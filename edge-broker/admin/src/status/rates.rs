@@ -98,7 +98,7 @@ impl Rates {
         let first = ends(first);
         let appended = |(at, end): (usize, u64)| {
             let before = first.get(at).copied().unwrap_or(0);
-            // The modulo removes the offset jump of a new incarnation, which contains no records.
+            // Offsets skip `INCARNATION_JUMP` after a data loss, and that gap holds no records.
             end.saturating_sub(before) % INCARNATION_JUMP.unsigned_abs()
         };
         let appended = ends(last).into_iter().enumerate().map(appended).sum();
@@ -182,7 +182,7 @@ mod tests {
         assert_eq!(rates.received_per_s(), 0.0);
     }
 
-    /// After a loss offsets go on 4 294 967 296 higher: the column showed that as messages.
+    /// After a data loss, offsets skip `INCARNATION_JUMP`. That gap must not count as messages.
     #[test]
     fn a_jump_of_the_offsets_is_no_rate() {
         let mut rates = Rates::default();

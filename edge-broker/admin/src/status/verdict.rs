@@ -307,7 +307,7 @@ mod tests {
         assert!(text.contains("; 1 message queued on disk;"), "{text}");
     }
 
-    /// It said "central unreachable, check the uplink" while two of three brokers took records.
+    /// Central must not be called unreachable while some of its brokers accept records.
     #[test]
     fn a_central_that_answers_in_part_is_told_with_its_brokers_and_topics() {
         let what = "kafka-2:9092: no connection: connection refused, 12 tries";
@@ -342,7 +342,7 @@ mod tests {
         );
     }
 
-    /// It was "degraded, full in 0.0 days" for ever.
+    /// A log that is full of deletable records is normal, and must not degrade the verdict.
     #[test]
     fn a_log_full_of_what_may_go_is_well_and_says_how_far_it_reaches_back() {
         let mut report = report(vec![]);
@@ -392,7 +392,7 @@ mod tests {
         );
     }
 
-    /// Twenty records lay in `_dead_letter`, and the verdict was "central has everything".
+    /// The verdict must not claim that central has everything while there are unseen dead letters.
     #[test]
     fn records_that_central_refused_are_said_whatever_else_is_the_matter() {
         let refused = alarm(
