@@ -239,17 +239,15 @@ pub fn leads(gateway: &Gateway) -> bool {
 }
 
 /// Waits until one of the gateways leads, and returns its index.
-pub fn leader_among<'a>(all: impl IntoIterator<Item = &'a Gateway> + Clone) -> usize {
-    eventually("a leader", AGREED, || {
-        all.clone().into_iter().position(leads)
-    })
+pub fn leader_among<'a>(all: impl IntoIterator<Item = &'a Gateway> + Copy) -> usize {
+    eventually("a leader", AGREED, || all.into_iter().position(leads))
 }
 
 /// Returns the leader of a pair and then its follower, each with its number. A stalled disk can
 /// move the lead away from the first gateway.
 pub fn by_role((first, second): (Gateway, Gateway)) -> [(u8, Gateway); 2] {
     let mut pair = [(1, first), (2, second)];
-    let leader = leader_among(pair.iter().map(|it| &it.1));
+    let leader = leader_among([&pair[0].1, &pair[1].1]);
     pair.swap(0, leader);
     pair
 }
