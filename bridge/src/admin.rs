@@ -71,15 +71,15 @@ const KICK_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl ClientOrder {
     fn compare(self, one: &ClientInfo, other: &ClientInfo) -> Ordering {
-        let figure = |client: &ClientInfo| match self {
+        let sort_key = |client: &ClientInfo| match self {
             ClientOrder::Id => Reverse(0),
             ClientOrder::Newest => Reverse(u64::MAX - client.connected_ms),
             ClientOrder::In => Reverse(client.messages_in),
             ClientOrder::Out => Reverse(client.messages_out),
             ClientOrder::Held => Reverse(client.held_bytes),
         };
-        let by_figure = figure(one).cmp(&figure(other));
-        by_figure.then_with(|| one.client_id.cmp(&other.client_id))
+        let by_key = sort_key(one).cmp(&sort_key(other));
+        by_key.then_with(|| one.client_id.cmp(&other.client_id))
     }
 }
 
@@ -110,15 +110,15 @@ impl Bridge {
     /// Returns the shared subscriptions with the largest backlogs, each with its message count.
     #[doc(hidden)]
     pub fn shared_backlogs(&self, count_max: usize) -> Vec<(String, u64)> {
-        let mut first = TopN::new(count_max, |one: &(String, u64), other: &(String, u64)| {
+        let mut top = TopN::new(count_max, |one: &(String, u64), other: &(String, u64)| {
             (other.1, &one.0).cmp(&(one.1, &other.0))
         })
         .sized_by(|one| one.0.len());
         self.hub
             .sessions
             .group_backlogs()
-            .for_each(|one| first.add(one));
-        first.listed().rows
+            .for_each(|one| top.add(one));
+        top.listed().rows
     }
 
     /// Lists the subscriptions whose filter or client id matches `pattern`. If `topic` is given,
@@ -183,9 +183,9 @@ impl Bridge {
         let clients = hub
             .clients
             .select(|client_id| stands_for(pattern, client_id));
-        let is_meant =
+        let is_match =
             |client_id: &[u8]| filter_of(client_id).is_none() && stands_for(pattern, client_id);
-        let sessions = hub.sessions.select(is_meant);
+        let sessions = hub.sessions.select(is_match);
         Concerned {
             clients: clients.len() as u64,
             sessions: sessions.len() as u64,
@@ -206,15 +206,15 @@ impl Bridge {
             }
             false => log::info!("{pattern:?}: {clients} clients are sent away by command"),
         }
-        let is_meant = |client_id: &[u8]| stands_for(pattern, client_id);
-        let leaving = hub.clients.kick(is_meant, forget);
+        let is_match = |client_id: &[u8]| stands_for(pattern, client_id);
+        let leaving = hub.clients.kick(is_match, forget);
         let all_gone = async {
             for one in leaving {
                 one.given().await;
             }
         };
         within(KICK_TIMEOUT, all_gone).await;
-        for client_id in hub.sessions.away(|client_id| forget && is_meant(client_id)) {
+        for client_id in hub.sessions.away(|client_id| forget && is_match(client_id)) {
             let (cause, why) = (LossCause::SessionDeleted, "it was ended by command");
             let will = hub.sessions.end_away(&client_id, cause, why);
             if let Some(will) = will {
@@ -230,15 +230,15 @@ impl Bridge {
 /// Lists the connected clients whose ids match `pattern`.
 fn clients(hub: &Hub, pattern: &str, order: ClientOrder, count_max: usize) -> Listed<ClientInfo> {
     let now_ms = hub.monitor.now_ms();
-    let mut first = TopN::new(count_max, |one, other| order.compare(one, other))
+    let mut top = TopN::new(count_max, |one, other| order.compare(one, other))
         .sized_by(|one| one.client_id.len() + one.user.as_ref().map_or(0, String::len));
     for client in hub
         .clients
         .select(|client_id| stands_for(pattern, client_id))
     {
-        first.add(client.info(now_ms));
+        top.add(client.info(now_ms));
     }
-    first.listed()
+    top.listed()
 }
 
 /// Lists the matching persistent sessions, sorted by the number of queued messages and then by time
@@ -248,19 +248,20 @@ fn sessions(hub: &Hub, pattern: &str, count_max: usize) -> Listed<SessionInfo> {
         SessionState::Away { away_ms, .. } => away_ms,
         _ => 0,
     };
-    let mut first = TopN::new(count_max, |one: &SessionInfo, other: &SessionInfo| {
-        let figures = |session: &SessionInfo| (Reverse(session.waiting), Reverse(away_ms(session)));
-        let by_figures = figures(one).cmp(&figures(other));
-        by_figures.then_with(|| one.client_id.cmp(&other.client_id))
+    let mut top = TopN::new(count_max, |one: &SessionInfo, other: &SessionInfo| {
+        let sort_key =
+            |session: &SessionInfo| (Reverse(session.waiting), Reverse(away_ms(session)));
+        let by_key = sort_key(one).cmp(&sort_key(other));
+        by_key.then_with(|| one.client_id.cmp(&other.client_id))
     })
     .sized_by(|one| one.client_id.len());
     let found = hub
         .sessions
         .select(|client_id| stands_for(pattern, name_of(client_id)));
     for session in found {
-        first.add(hub.sessions.info(&session));
+        top.add(hub.sessions.info(&session));
     }
-    first.listed()
+    top.listed()
 }
 
 /// The display name of a session: its client id, or the filter in the case of a shared
@@ -278,29 +279,29 @@ fn subscriptions(
     count_max: usize,
 ) -> Listed<SubscriptionInfo> {
     let wanted = |filter: &[u8], inner: &[u8], client_id: &[u8]| {
-        let is_theirs = stands_for(pattern, filter) || stands_for(pattern, client_id);
-        is_theirs && topic.is_none_or(|topic| filter_matches(inner, topic.as_bytes()))
+        let matches_pattern = stands_for(pattern, filter) || stands_for(pattern, client_id);
+        matches_pattern && topic.is_none_or(|topic| filter_matches(inner, topic.as_bytes()))
     };
     let order = |one: &SubscriptionInfo, other: &SubscriptionInfo| {
         (&one.filter, &one.client_id).cmp(&(&other.filter, &other.client_id))
     };
     let size = |one: &SubscriptionInfo| one.filter.len() + one.client_id.len();
-    let mut first = TopN::new(count_max, order).sized_by(size);
+    let mut top = TopN::new(count_max, order).sized_by(size);
     // Skip the single entry of each shared subscription group. Its members are listed below.
-    let of_client = |filter: &[u8], client_id: &Bytes| {
+    let is_listed = |filter: &[u8], client_id: &Bytes| {
         filter_of(client_id).is_none() && wanted(filter, filter, client_id)
     };
     let subscriptions = &hub.subscriptions;
-    subscriptions.each(of_client, |subscription| first.add(subscription));
+    subscriptions.each(is_listed, |subscription| top.add(subscription));
     hub.sessions.each_shared(|client_id, subscription| {
         let filter = &subscription.filter.filter;
         let name = String::from_utf8_lossy(filter);
         let inner = shared(&name).map_or("", |(_, inner)| inner);
         if wanted(filter, inner.as_bytes(), client_id) {
-            first.add(SubscriptionInfo::of_shared(client_id, subscription));
+            top.add(SubscriptionInfo::of_shared(client_id, subscription));
         }
     });
-    first.listed()
+    top.listed()
 }
 
 async fn clear(hub: Arc<Hub>, topic: Bytes) -> Result<(), TopicError> {

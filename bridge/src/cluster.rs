@@ -37,7 +37,7 @@ use crate::session::{Basis, Fetched, View, will};
 use crate::subscription::shared::filter_of;
 
 /// How long an older connection may take to end.
-const END_MAX: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a newly started gateway checks whether the log contains everything that it submitted
 /// before the restart.
 const SYNC_POLL: Duration = Duration::from_millis(10);
@@ -46,10 +46,10 @@ const SYNC_POLL: Duration = Duration::from_millis(10);
 pub(crate) async fn follow(hub: Arc<Hub>) {
     let mut moves = hub.site.watch_sessions();
     loop {
-        for (client, what) in moves.next().await {
+        for (client, movement) in moves.next().await {
             let client_id = Bytes::from(client);
             let was_awaited = hub.sessions.wake_handover_waiter(&client_id);
-            match (what, filter_of(&client_id)) {
+            match (movement, filter_of(&client_id)) {
                 (SessionMove::Taken | SessionMove::Adopted, Some(filter)) => {
                     let group = lock(&hub.sessions.groups).get(filter).cloned();
                     group.into_iter().for_each(|group| group.lose());
@@ -57,7 +57,7 @@ pub(crate) async fn follow(hub: Arc<Hub>) {
                 (_, Some(_)) => {}
                 (SessionMove::Given, _) if was_awaited => {}
                 (SessionMove::Wanted { by, ends }, _) => {
-                    door::spawn(give(hub.clone(), client_id, by, ends)).detach();
+                    door::spawn(close_and_hand_over(hub.clone(), client_id, by, ends)).detach();
                 }
                 _ => hub.sessions.claims.invalidate(&client_id),
             }
@@ -67,11 +67,11 @@ pub(crate) async fn follow(hub: Arc<Hub>) {
 
 /// Closes a client's connection here and hands its session over to the gateway `to`. `ends` is set
 /// if the client has asked for a clean start there.
-async fn give(hub: Arc<Hub>, client_id: Bytes, to: u64, ends: bool) {
+async fn close_and_hand_over(hub: Arc<Hub>, client_id: Bytes, to: u64, ends: bool) {
     let (sessions, client_id) = (&hub.sessions, &client_id);
     // A newly started gateway knows which wills it has to send only once it is in sync with the
     // log.
-    if within(END_MAX, await_sync(&hub)).await.is_none() {
+    if within(CLOSE_TIMEOUT, await_sync(&hub)).await.is_none() {
         return sessions.claims.invalidate(client_id);
     }
     let locked = sessions.claims.lock(client_id).await;
@@ -154,7 +154,7 @@ async fn hand_over(hub: &Arc<Hub>, client_id: &Bytes, view: &View, to: u64, ends
     );
     request.changes = vec![Change::client(None, &client, handed_over)];
     // If it is refused, the other gateway takes the session after a while.
-    within(END_MAX, hub.site.append(request)).await;
+    within(CLOSE_TIMEOUT, hub.site.append(request)).await;
 }
 
 /// Closes the connection of a client, and waits until it has ended. False if there is none.
@@ -162,7 +162,7 @@ async fn close(hub: &Hub, client_id: &Bytes, signal: Signal) -> bool {
     let Some(ended) = hub.clients.request_close(client_id, signal) else {
         return false;
     };
-    within(END_MAX, ended.given()).await;
+    within(CLOSE_TIMEOUT, ended.given()).await;
     true
 }
 
@@ -176,7 +176,7 @@ async fn fetch(hub: &Hub, client_id: &Bytes) -> Option<Fetched> {
 
 async fn await_dispatcher(hub: &Hub) {
     let committed = Moment::after(hub.site.committed_index());
-    within(END_MAX, hub.retained.caught_up(committed)).await;
+    within(CLOSE_TIMEOUT, hub.retained.caught_up(committed)).await;
 }
 
 /// Replaces the in-memory copy of a session with the version in the log.
@@ -207,7 +207,7 @@ pub(crate) async fn announce(hub: Arc<Hub>) {
     }
     let groups: Vec<_> = lock(&hub.sessions.groups).values().cloned().collect();
     for group in groups.iter().filter(|group| group.counts().1 == 0) {
-        hub.sessions.give_back(group).await;
+        hub.sessions.release_group(group).await;
     }
 }
 
@@ -220,26 +220,26 @@ pub(crate) async fn create_topics(hub: Arc<Hub>) {
 
 /// The leader's failure detection state for the other gateways. A membership change resets it.
 #[derive(Default)]
-pub(crate) struct Absent {
+pub(crate) struct FailureDetector {
     changed_index: Option<u64>,
     gateways: HashMap<u64, Absence>,
 }
 
 /// On the leader, detects failed gateways and takes over their sessions. Runs once a second.
-pub(crate) fn detect_failed_gateways(hub: &Arc<Hub>, known: &mut Absent) {
-    let (members, own) = (hub.site.members(), hub.site.store_id());
+pub(crate) fn detect_failed_gateways(hub: &Arc<Hub>, detector: &mut FailureDetector) {
+    let (members, own_id) = (hub.site.members(), hub.site.store_id());
     if !hub.sessions.has_leader() || members.list.is_empty() || !hub.site.lead().is_here {
-        return *known = Absent::default();
+        return *detector = FailureDetector::default();
     }
-    if known.changed_index.replace(members.changed_index) != Some(members.changed_index) {
-        known.gateways.clear();
+    if detector.changed_index.replace(members.changed_index) != Some(members.changed_index) {
+        detector.gateways.clear();
         // 0 stands for the gateways that have left the site.
         door::spawn(take_over_from(hub.clone(), 0)).detach();
     }
     let will_after_s = hub.config.get().mqtt.will_after_s;
-    for gateway in members.list.keys().copied().filter(|id| *id != own) {
+    for gateway in members.list.keys().copied().filter(|id| *id != own_id) {
         let silent_ms = hub.site.silent_for(gateway).as_millis() as u64;
-        let absence = known.gateways.entry(gateway).or_default();
+        let absence = detector.gateways.entry(gateway).or_default();
         if absence.handle_check(hub.monitor.now_ms(), silent_ms, will_after_s) {
             door::spawn(take_over_from(hub.clone(), gateway)).detach();
         }

@@ -48,7 +48,7 @@ use self::batcher::{Batch, Batcher, Sent};
 use self::blocked::{Blocked, BlockedAppend, is_delivery_ack};
 pub(crate) use self::memory::footprint;
 use self::rate_limit::RateLimits;
-pub(crate) use self::reload::{Entrance, Origin};
+pub(crate) use self::reload::{ListenerPolicy, Origin};
 use self::retained::RetainedStream;
 use self::takeover::Takeover;
 use self::throttle::{Throttle, is_publish};
@@ -63,8 +63,8 @@ use crate::publish::large::is_large;
 use crate::publish::unstored;
 use crate::queue::push_sparingly;
 use crate::retained::refuse_together;
-use crate::session::clients::{About, Registered};
-use crate::subscription::mailbox::{Mailbox, PUT_BYTES_MAX};
+use crate::session::clients::{ConnectionDetails, Registered};
+use crate::subscription::mailbox::{Mailbox, PUSH_BYTES_MAX};
 
 /// The byte stream of a connection.
 pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin {}
@@ -97,10 +97,10 @@ pub(crate) struct Connection<S> {
     took_only_publishes: bool,
     write_failed: bool,
     /// The length of `received` when publishes were last parsed from it.
-    read_together_bytes: usize,
+    parsed_buffer_bytes: usize,
     /// The bytes of QoS 0 messages accepted in this turn, which may now be in subscribers'
     /// mailboxes.
-    put_bytes: usize,
+    qos0_bytes: usize,
     /// A run of consecutive messages of one topic that bypass the log. `parse` delivers them
     /// together.
     unstored: Vec<Publish>,
@@ -141,7 +141,7 @@ struct InFlightAppend {
 /// The maximum number of rounds in one poll before the task yields.
 const ROUNDS_MAX: usize = 8;
 /// How many bytes are read ahead to find the pings of a client that is under backpressure.
-const AHEAD_BYTES_MAX: usize = 128 << 10;
+const LOOKAHEAD_BYTES_MAX: usize = 128 << 10;
 
 /// The maximum size of one socket read.
 const READ_BYTES: usize = 64 << 10;
@@ -151,7 +151,7 @@ const READ_BYTES: usize = 64 << 10;
 const RUN_BYTES_MAX: usize = 16 << 10;
 
 /// Batched publishes are submitted at this size, even if more have already been received.
-const GATHER_BYTES_MAX: usize = 512 << 10;
+const BATCH_BYTES_MAX: usize = 512 << 10;
 
 /// A client that is silent for this long after an acknowledgement was not waiting for it, so its
 /// next message may linger a few milliseconds for a group commit. The value is several times that
@@ -197,8 +197,8 @@ impl<S: Transport> Connection<S> {
             is_socket_drained: false,
             took_only_publishes: false,
             write_failed: false,
-            read_together_bytes: 0,
-            put_bytes: 0,
+            parsed_buffer_bytes: 0,
+            qos0_bytes: 0,
             unstored: Vec::new(),
             batcher: Batcher::default(),
             batches: VecDeque::new(),
@@ -241,23 +241,23 @@ impl<S: Transport> Connection<S> {
         self.mailbox.metrics.waits.clear();
         if let Some(registered) = &self.registered {
             let access = self.protocol.session().access.as_ref();
-            let about = About {
+            let details = ConnectionDetails {
                 user: access.and_then(|access| access.user()).map(Box::from),
                 version: self.protocol.version(),
                 keep_alive_s: self.protocol.keep_alive_s(),
                 since_ms: self.hub.monitor.now_ms(),
             };
-            self.hub.clients.introduce(registered, about);
+            self.hub.clients.introduce(registered, details);
         }
     }
 
     /// Runs one turn, which does all the work that is possible without waiting.
     fn poll(&mut self, cx: &mut Context) -> Poll<Close> {
-        (self.is_socket_drained, self.put_bytes) = (false, 0);
+        (self.is_socket_drained, self.qos0_bytes) = (false, 0);
         for _ in 0..ROUNDS_MAX {
             match self.round(cx) {
                 Err(close) => return Poll::Ready(close),
-                Ok(true) if self.has_put_enough() => break,
+                Ok(true) if self.is_qos0_budget_spent() => break,
                 Ok(true) => {}
                 Ok(false) => {
                     self.rest();
@@ -270,8 +270,8 @@ impl<S: Transport> Connection<S> {
     }
 
     /// Whether the subscribers should empty their mailboxes before more QoS 0 messages are taken.
-    fn has_put_enough(&self) -> bool {
-        self.put_bytes >= PUT_BYTES_MAX
+    fn is_qos0_budget_spent(&self) -> bool {
+        self.qos0_bytes >= PUSH_BYTES_MAX
     }
 
     /// Runs each step once. Returns whether a step may have created work for an earlier one.
@@ -297,14 +297,14 @@ impl<S: Transport> Connection<S> {
             self.note_held();
         }
         // Packets that arrived before EOF are handled first, since one may be a DISCONNECT.
-        let has_moved = parsed || was_read;
-        if self.eof && !has_moved && !self.is_full() && !self.is_paced(now_ms) {
+        let had_input = parsed || was_read;
+        if self.eof && !had_input && !self.is_full() && !self.is_paced(now_ms) {
             return Err(self
                 .takeover
                 .as_ref()
                 .map_or_else(lost, |it| it.close.clone()));
         }
-        self.check_takeover(now_ms, self.is_socket_drained && !has_moved)?;
+        self.check_takeover(now_ms, self.is_socket_drained && !had_input)?;
         // Check timeouts only after a read found nothing, so that a stall of this task is not
         // mistaken for a silent client.
         if polls_socket && !was_read {
@@ -346,8 +346,8 @@ impl<S: Transport> Connection<S> {
         let is_full = self.is_full() || self.is_paced(now_ms);
         let answered = is_full && self.look_ahead(now_ms);
         let may_read = match is_full {
-            true => self.received.len() < AHEAD_BYTES_MAX,
-            false => !self.has_put_enough() && self.protocol.is_read_by_client(),
+            true => self.received.len() < LOOKAHEAD_BYTES_MAX,
+            false => !self.is_qos0_budget_spent() && self.protocol.client_keeps_up(),
         };
         let bytes_max = self.read_bytes_max(cx, is_full);
         if self.eof || self.is_socket_drained || !may_read || bytes_max == 0 {
@@ -386,15 +386,15 @@ impl<S: Transport> Connection<S> {
             self.wait_for_old_routes();
             return Ok(true);
         }
-        self.read_together_bytes = self.received.len();
+        self.parsed_buffer_bytes = self.received.len();
         let wall_ms = wall_ms();
         let has_quota = self.quota().is_some_and(QuotaLease::limits_publishing);
         let mut end = Ok(());
         self.took_only_publishes = true;
         while !self.is_blocked()
             && !self.awaits_answers()
-            && self.batcher.bytes() < GATHER_BYTES_MAX
-            && !self.has_put_enough()
+            && self.batcher.bytes() < BATCH_BYTES_MAX
+            && !self.is_qos0_budget_spent()
             && !self.is_paced(now_ms)
         {
             let before = self.received.len();
@@ -419,8 +419,8 @@ impl<S: Transport> Connection<S> {
     }
 
     fn parse_one(&mut self, now_ms: u64, wall_ms: i64, has_quota: bool) -> Polled {
-        let was_seen = self.looked_ahead > 0;
-        if !was_seen && let Some(pkid) = take_plain_puback(&mut self.received) {
+        let was_looked_ahead = self.looked_ahead > 0;
+        if !was_looked_ahead && let Some(pkid) = take_plain_puback(&mut self.received) {
             self.protocol.handle_puback(now_ms, pkid);
             return Ok(true);
         }
@@ -435,9 +435,9 @@ impl<S: Transport> Connection<S> {
             return Ok(false);
         }
         self.looked_ahead = self.looked_ahead.saturating_sub(length);
-        let was_taken = was_seen && is_delivery_ack(self.received[0]);
+        let was_handled = was_looked_ahead && is_delivery_ack(self.received[0]);
         let packet = decode(version, &mut self.received, header, length)?;
-        if was_taken {
+        if was_handled {
             return Ok(true);
         }
         if matches!(packet, Packet::Subscribe(_)) {
@@ -450,7 +450,7 @@ impl<S: Transport> Connection<S> {
         match self.protocol.handle_packet(now_ms, packet) {
             Step::Idle => {}
             Step::Append(publish) => return self.take(now_ms, publish, wall_ms),
-            Step::Again(publish) => self.take_again(&publish),
+            Step::Duplicate(publish) => self.handle_duplicate(&publish),
             Step::Refused(publish) => self.count_refused_one(&publish),
             Step::Change(changes, pending) => {
                 if let PendingAck::SubAck(_, _, granted) = &pending {
@@ -494,7 +494,7 @@ impl<S: Transport> Connection<S> {
                 && publish.topic == last.topic
                 && (self.unstored.len() + 1) * (ENTRY_BYTES + publish.bytes()) <= RUN_BYTES_MAX
             {
-                self.put_bytes += ENTRY_BYTES + publish.bytes();
+                self.qos0_bytes += ENTRY_BYTES + publish.bytes();
                 self.unstored.push(publish);
                 return Ok(true);
             }
@@ -512,7 +512,7 @@ impl<S: Transport> Connection<S> {
             hub.retained.limit(&mut publish, client_id);
         }
         if publish.qos == QoS::AtMostOnce {
-            self.put_bytes += ENTRY_BYTES + publish.bytes();
+            self.qos0_bytes += ENTRY_BYTES + publish.bytes();
         }
         let mut turn = None;
         if publish.qos > QoS::AtMostOnce {
@@ -535,7 +535,7 @@ impl<S: Transport> Connection<S> {
             && !is_large(&publish)
             && self.batcher.find_target(hub, &publish, client_id)
         {
-            return self.gather(now_ms, publish, wall_ms);
+            return self.add_to_batch(now_ms, publish, wall_ms);
         }
         self.wait_for_target(publish, turn);
         Ok(true)
@@ -556,7 +556,7 @@ impl<S: Transport> Connection<S> {
     }
 
     /// Adds a publish whose target is known to the current batch.
-    fn gather(&mut self, now_ms: u64, publish: Publish, wall_ms: i64) -> Polled {
+    fn add_to_batch(&mut self, now_ms: u64, publish: Publish, wall_ms: i64) -> Polled {
         let protocol = &mut self.protocol;
         let added = self.batcher.add(&self.hub, protocol, publish, wall_ms);
         match added {
@@ -637,7 +637,7 @@ impl<S: Transport> Connection<S> {
     }
 
     /// Propagates a refusal to the QoS 0 messages that were in an append or are queued after it.
-    fn settle_others(&self, sent: &Sent, outcome: &Outcome) {
+    fn settle_qos0(&self, sent: &Sent, outcome: &Outcome) {
         self.count_refused(sent, outcome);
         if let Some(in_line) = &sent.in_line
             && !outcome.as_ref().is_ok_and(|done| done.refused.is_empty())
@@ -653,7 +653,7 @@ impl<S: Transport> Connection<S> {
         sent: &Sent,
         mut outcome: Outcome,
     ) -> Result<(), Close> {
-        self.settle_others(sent, &outcome);
+        self.settle_qos0(sent, &outcome);
         refuse_together(&mut outcome, sent.retained);
         let Some(append) = sent.append else {
             return Ok(());
@@ -672,12 +672,12 @@ impl<S: Transport> Connection<S> {
         for step in self.protocol.take_ready() {
             self.apply_subscription_step(step);
         }
-        let left_line = (before - self.protocol.in_line()) as u64;
+        let released = (before - self.protocol.in_line()) as u64;
         let counters = &self.hub.monitor.counters;
         if is_refused {
-            counters.refused.add(left_line);
-        } else if left_line > 0 {
-            counters.add_acked(left_line, sent.since.elapsed().as_micros() as u64);
+            counters.refused.add(released);
+        } else if released > 0 {
+            counters.add_acked(released, sent.since.elapsed().as_micros() as u64);
         }
         close.map_or(Ok(()), Err)
     }

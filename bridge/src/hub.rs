@@ -33,7 +33,7 @@ use crate::metrics::{BridgeStats, Monitor};
 use crate::presence::{Policy, Presence};
 use crate::qos0::Sequencer;
 use crate::qos0::relay::Relay;
-use crate::read_ahead::Orders;
+use crate::read_ahead::ReadRequests;
 use crate::retained::Retained;
 use crate::router::Router;
 use crate::session::SessionStore;
@@ -61,7 +61,7 @@ pub(crate) struct Hub {
     pub(crate) relay: Arc<Relay>,
     pub(crate) sequencer: Sequencer,
     pub(crate) sys: Sys,
-    pub(crate) orders: Orders,
+    pub(crate) requests: ReadRequests,
     submit: Waker,
 }
 
@@ -126,7 +126,7 @@ impl Hub {
             relay,
             sequencer,
             sys: Sys::default(),
-            orders: Orders::default(),
+            requests: ReadRequests::default(),
         };
         hub.set_presence(&hub.config.get());
         hub

@@ -87,7 +87,7 @@ pub struct Bridge {
     gate: Arc<listener::Gate>,
     /// The listeners and routes as they were at startup, for the deprecated methods that borrow
     /// them.
-    first: (Vec<ClientDoor>, Arc<Routes>),
+    at_startup: (Vec<ClientDoor>, Arc<Routes>),
     /// The background tasks, which are cancelled when dropped.
     housekeeping: Mutex<Vec<Task<()>>>,
     /// Publishes presence. It outlasts the connections.
@@ -152,13 +152,13 @@ async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
         hub,
         listeners,
         gate,
-        first: (Vec::new(), routes),
+        at_startup: (Vec::new(), routes),
         alive: Mutex::new(Some(alive)),
         all_gone,
         _dispatcher: dispatcher,
     };
     bridge.listen(bound);
-    bridge.first.0 = bridge.open_doors();
+    bridge.at_startup.0 = bridge.open_doors();
     Ok(bridge)
 }
 
@@ -168,18 +168,18 @@ async fn restore(hub: &Arc<Hub>) -> (Task<()>, u64) {
     let frames = hub.site.frames(None).read_committed();
     let committed = frames.next_index().saturating_sub(1);
     hub.spool.note_logged(hub.spool.committed().await);
-    let asked = hub.sessions.load(committed).await;
+    let awaiting_retained = hub.sessions.load(committed).await;
     hub.wills.load(false).await;
-    let has_spool = Arc::new(door::Signal::default());
-    let dispatcher = delivery::dispatcher::run(hub.clone(), frames, has_spool.clone());
+    let spool_dispatched = Arc::new(door::Signal::default());
+    let dispatcher = delivery::dispatcher::run(hub.clone(), frames, spool_dispatched.clone());
     let dispatcher = hub.spawn("dispatcher", dispatcher);
-    hub.retained.load(committed, asked).await;
+    hub.retained.load(committed, awaiting_retained).await;
     within(
         BACKLOG_SCAN_TIMEOUT,
         hub.sessions.scan_recent_backlogs(committed),
     )
     .await;
-    within(SPOOL_TIMEOUT, has_spool.given()).await;
+    within(SPOOL_TIMEOUT, spool_dispatched.given()).await;
     (dispatcher, committed)
 }
 
@@ -205,27 +205,27 @@ impl BridgeConfig {
 
 /// Spawns the background tasks.
 fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
-    let own = || hub.clone();
-    let (shared, retained) = (own(), hub.retained.clone());
+    let clone_hub = || hub.clone();
+    let (shared, retained) = (clone_hub(), hub.retained.clone());
     let release = async move { shared.sequencer.release_overdue().await };
     let maintain = async move { retained.maintain().await };
-    let shared = own();
-    let note_ends = async move { shared.wills.note_ends().await };
-    let shared = own();
+    let shared = clone_hub();
+    let sample_end_offsets = async move { shared.wills.sample_end_offsets().await };
+    let shared = clone_hub();
     let check_groups = async move { shared.sessions.check_idle_groups().await };
     vec![
-        hub.spawn("bridge's housekeeping", run_housekeeping(own())),
+        hub.spawn("bridge's housekeeping", run_housekeeping(clone_hub())),
         hub.spawn("delivery of messages that waited", release),
         hub.spawn("upkeep of retained messages", maintain),
         hub.spawn(
             "counting of waiting messages",
-            scan_backlogs(own(), committed),
+            scan_backlogs(clone_hub(), committed),
         ),
-        hub.spawn("moves of sessions", cluster::follow(own())),
-        hub.spawn("check of sessions", cluster::reconcile(own())),
+        hub.spawn("moves of sessions", cluster::follow(clone_hub())),
+        hub.spawn("check of sessions", cluster::reconcile(clone_hub())),
         hub.spawn("check of shared subscriptions", check_groups),
-        hub.spawn("watch over wills", note_ends),
-        hub.spawn("founding of a site", cluster::announce(own())),
+        hub.spawn("watch over wills", sample_end_offsets),
+        hub.spawn("founding of a site", cluster::announce(clone_hub())),
     ]
 }
 
@@ -273,7 +273,7 @@ async fn scan_backlogs(hub: Arc<Hub>, committed: u64) {
 async fn run_housekeeping(hub: Arc<Hub>) {
     let accounts = &hub.accounts;
     let mut version = accounts.version();
-    let mut absent = cluster::Absent::default();
+    let mut detector = cluster::FailureDetector::default();
     for second in 0_u64.. {
         let interval_s = hub.config.get().mqtt.sys_interval_s;
         if interval_s > 0 && second.is_multiple_of(interval_s) {
@@ -289,7 +289,7 @@ async fn run_housekeeping(hub: Arc<Hub>) {
         hub.router.report_shed().await;
         hub.expiry.watch(&hub.monitor);
         hub.relay.release();
-        cluster::detect_failed_gateways(&hub, &mut absent);
+        cluster::detect_failed_gateways(&hub, &mut detector);
         let mut wills = hub.wills.take_due(&hub.sessions).await;
         wills.extend(hub.sessions.tick());
         for (client_id, will) in wills {
@@ -321,7 +321,7 @@ impl Bridge {
     /// The listeners as they were at startup.
     #[deprecated(note = "use `open_doors`, which follows a reload")]
     pub fn doors(&self) -> &[ClientDoor] {
-        &self.first.0
+        &self.at_startup.0
     }
 
     /// The listeners that are currently open.
@@ -382,7 +382,7 @@ impl Bridge {
     /// Like `mqtt_topic_of` for many records, using the routes that the door was started with.
     #[deprecated(note = "use `routes_at(frame).mqtt_topics(topic)`, which follows a reload")]
     pub fn mqtt_topics<'t>(&'t self, topic: &'t str) -> MqttTopics<'t> {
-        self.first.1.mqtt_topics(topic)
+        self.at_startup.1.mqtt_topics(topic)
     }
 
     /// The routes at the time of a frame. They give the records of Kafka clients their MQTT topics.
@@ -414,12 +414,12 @@ impl Bridge {
     /// `speak` must not block. A message has at most 64 KiB and need not arrive. The receiving
     /// gateway passes it to `hear_live`.
     pub fn speak_live_by(&self, speak: impl Fn(u64, Bytes) -> bool + Send + Sync + 'static) {
-        self.hub.relay.speak_by(speak);
+        self.hub.relay.set_forwarder(speak);
     }
 
     /// Handles a QoS 0 message from another gateway. Each gateway's messages arrive in order.
     pub fn hear_live(&self, message: Bytes) {
-        self.hub.relay.hear(message);
+        self.hub.relay.handle_relayed(message);
     }
 
     /// The present value of `mqtt.packet_bytes_max`.
@@ -438,11 +438,11 @@ impl Bridge {
         user: Vec<(Bytes, Bytes)>,
         retain: bool,
     ) -> Result<Published, TopicError> {
-        let bad = codec::topic::check_name(mqtt_topic.as_bytes()).is_err();
+        let is_invalid = codec::topic::check_name(mqtt_topic.as_bytes()).is_err();
         let is_refused = self.hub.config.get().mqtt.refuse_control_characters
             && !codec::text::is_accepted(mqtt_topic.as_bytes());
         let is_refused = is_refused || self.is_presence_topic(mqtt_topic);
-        if bad || is_refused || mqtt_topic.len() > usize::from(u16::MAX) {
+        if is_invalid || is_refused || mqtt_topic.len() > usize::from(u16::MAX) {
             return Err(TopicError::InvalidName(mqtt_topic.to_owned()));
         }
         let properties = PublishProperties {
@@ -476,7 +476,7 @@ impl Bridge {
 
     /// Returns the limiting setting if the index of retained messages is full.
     pub fn retained_full_by(&self) -> Option<&'static str> {
-        self.hub.retained.full_by()
+        self.hub.retained.limiting_setting()
     }
 
     /// The payload that is retained for an MQTT topic.

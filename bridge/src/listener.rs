@@ -53,7 +53,7 @@ use crate::session::clients::{NoSlot, no_memory};
 const CONNECT_BYTES_MAX: usize = 72 << 10;
 
 /// A larger CONNECT is charged to the gateway's memory while it arrives.
-const CONNECT_BYTES_FREE: usize = 4 << 10;
+const CONNECT_BYTES_UNCHARGED: usize = 4 << 10;
 
 const TOO_LARGE: Violation = Violation::new(
     Reason::PACKET_TOO_LARGE,
@@ -69,14 +69,20 @@ pub(crate) async fn accept(
     alive: Sender<()>,
 ) {
     // The set of pending connections survives a reload, so the initial settings suffice.
-    let first = listener.settings();
-    let free_slot = |()| first.pending().room(hub.config.get().mqtt.pre_auth_max);
+    let initial = listener.settings();
+    let free_slot = |()| initial.pending().room(hub.config.get().mqtt.pre_auth_max);
     let serve = |stream: Stream, peer: Peer| {
-        if let Some((address_permit, permit)) = let_in(&hub, &listener.settings(), &peer) {
+        if let Some((address_permit, permit)) = acquire_permits(&hub, &listener.settings(), &peer) {
             let held = (alive.clone(), address_permit);
             let address = peer.address;
             // Box the large, short-lived handshake so that the long-lived task stays small.
-            let greeting = Box::pin(greet(hub.clone(), stream, peer, listener.clone(), permit));
+            let greeting = Box::pin(handshake(
+                hub.clone(),
+                stream,
+                peer,
+                listener.clone(),
+                permit,
+            ));
             door::spawn(serve(address, greeting, held)).detach();
         }
     };
@@ -112,7 +118,7 @@ async fn serve<T>(
 
 /// Acquires the permits for a new connection. If a limit forbids it, logs the refusal and returns
 /// `None`.
-pub(crate) fn let_in(
+pub(crate) fn acquire_permits(
     hub: &Hub,
     door: &ClientDoor,
     peer: &Peer,
@@ -149,7 +155,7 @@ fn refuse_layer<T>(hub: &Hub, peer: &Peer, refused: &Refused) -> Option<T> {
 }
 
 /// Runs the handshake from the first byte on. Returns `None` if no MQTT connection results.
-async fn greet(
+async fn handshake(
     hub: Arc<Hub>,
     stream: Stream,
     mut peer: Peer,
@@ -157,7 +163,7 @@ async fn greet(
     permit: PendingPermit,
 ) -> Option<Box<Connection<Stream>>> {
     let door = listener.settings();
-    let waiting = Waiting::begin(hub.clone(), permit);
+    let waiting = HandshakeGuard::begin(hub.clone(), permit);
     let open = async { Some(Ok(door.open(stream, &mut peer, &waiting.permit).await?)) };
     let opened = waiting.wait(open);
     let stream = match opened.await? {
@@ -182,21 +188,21 @@ async fn greet(
         Box::pin(pending.serve_http(waiting)).await;
         return None;
     }
-    pending.greet(waiting).await
+    pending.handshake(waiting).await
 }
 
 /// The permit of a socket that has not sent CONNECT yet, and the deadline for its whole handshake.
-struct Waiting {
+struct HandshakeGuard {
     hub: Arc<Hub>,
     permit: PendingPermit,
     until: Instant,
 }
 
-impl Waiting {
-    fn begin(hub: Arc<Hub>, permit: PendingPermit) -> Waiting {
+impl HandshakeGuard {
+    fn begin(hub: Arc<Hub>, permit: PendingPermit) -> HandshakeGuard {
         let limit = Duration::from_secs(hub.config.get().mqtt.connect_timeout_s);
         let until = Instant::now() + limit;
-        Waiting { hub, permit, until }
+        HandshakeGuard { hub, permit, until }
     }
 
     /// Runs `work`, and fails if the deadline passes or the socket is evicted. Returns `None` if
@@ -237,7 +243,7 @@ struct PendingConnection<S> {
 impl<S: Transport> PendingConnection<S> {
     /// Reads the CONNECT and admits the client. The later steps are boxed, so that thousands of
     /// silent sockets do not each hold memory for them.
-    async fn greet(mut self, waiting: Waiting) -> Option<Box<Connection<S>>> {
+    async fn handshake(mut self, waiting: HandshakeGuard) -> Option<Box<Connection<S>>> {
         let admitted = match waiting.wait(self.read_connect()).await? {
             Ok(connect) => Box::pin(self.admit(connect, &waiting.permit)).await?,
             Err(refusal) => {
@@ -273,7 +279,7 @@ impl<S: Transport> PendingConnection<S> {
         let (hub, connect) = (self.hub.clone(), &admitted.connect);
         match self.find_slot(&hub, &admitted).await {
             Ok(accepted) => Some(self.begin(admitted, accepted).await),
-            Err(NoSlot::GaveWay) => {
+            Err(NoSlot::Superseded) => {
                 let client_id = name(&admitted.client_id);
                 log::debug!("client {client_id} connected again meanwhile, or gave up");
                 None
@@ -294,12 +300,12 @@ impl<S: Transport> PendingConnection<S> {
     ) -> Result<Accepted<'h>, NoSlot> {
         let (connect, client_id) = (&admitted.connect, &admitted.client_id);
         let (sessions, mqtt) = (&hub.sessions, &hub.config.get().mqtt);
-        let who = Identity::of(&admitted.access);
+        let identity = Identity::of(&admitted.access);
         let expiry_s = Limits::of(mqtt).expiry_s(connect);
         let ownership = sessions.ownership(client_id, expiry_s > 0).await;
-        let other = ownership.other_than(&who);
+        let other = ownership.other_than(&identity);
         // Check this before the owner's connection is told to close.
-        let take = |owner| self.take_from(owner, &who, client_id);
+        let take = |owner| self.take_from(owner, &identity, client_id);
         let taken_from = other.map(take).transpose()?;
         if !sessions.admit(client_id, expiry_s, connect.will.as_ref()) {
             return Err(NoSlot::Full(no_memory()));
@@ -309,7 +315,12 @@ impl<S: Transport> PendingConnection<S> {
         opened.session.taken_from = taken_from.filter(|_| opened.is_present);
         if expiry_s > 0 {
             sessions
-                .note_owner(client_id, &who, &ownership, mqtt.bind_sessions_to_users)
+                .note_owner(
+                    client_id,
+                    &identity,
+                    &ownership,
+                    mqtt.bind_sessions_to_users,
+                )
                 .await;
         }
         Ok(accepted)
@@ -320,7 +331,7 @@ impl<S: Transport> PendingConnection<S> {
     fn take_from(
         &self,
         owner: &Identity,
-        who: &Identity,
+        identity: &Identity,
         client_id: &Bytes,
     ) -> Result<Box<Rights>, NoSlot> {
         const KEY: &str = "mqtt.bind_sessions_to_users";
@@ -333,7 +344,9 @@ impl<S: Transport> PendingConnection<S> {
         }
         if self.hub.monitor.should_log(client_id, "taken") {
             let name = name(client_id);
-            log::warn!("client {name}: {who} takes the session of {owner}; {KEY} refuses that");
+            log::warn!(
+                "client {name}: {identity} takes the session of {owner}; {KEY} refuses that"
+            );
         }
         let rights = config
             .accounts
@@ -362,16 +375,16 @@ impl<S: Transport> PendingConnection<S> {
         drop(accepted.locked);
         let mut opened = found.opened;
         opened.session.access = Some(admitted.access);
-        let is_nameless = connect.client_id.is_empty();
+        let has_assigned_id = connect.client_id.is_empty();
         let (limits, now_ms) = (Limits::of(&hub.config.get().mqtt), hub.monitor.now_ms());
-        let mut protocol = Protocol::open(connect, opened, is_nameless, limits, now_ms);
+        let mut protocol = Protocol::open(connect, opened, has_assigned_id, limits, now_ms);
         protocol.sender = admitted.sender.map(Box::new);
         let (stream, received, mailbox) = (self.stream, self.received, found.mailbox);
         let (listener, is_local) = (self.listener, self.peer.is_local);
         let origin = Some(Origin {
             listener,
             is_local,
-            is_nameless,
+            has_assigned_id,
             quota: accepted.quota,
         });
         Connection::new(
@@ -421,8 +434,8 @@ impl<S: Transport> PendingConnection<S> {
         };
         self.log_refused(&connect.client_id, &connect, &violation);
         // Delay the refusal of a client that retries at once and fails again.
-        let who = self.peer.address.ip().to_string();
-        let hold_ms = self.hub.monitor.hold_ms(who.as_bytes());
+        let address = self.peer.address.ip().to_string();
+        let hold_ms = self.hub.monitor.hold_ms(address.as_bytes());
         within(Duration::from_millis(hold_ms), permit.lost()).await;
         Some(Err(violation))
     }
@@ -518,7 +531,7 @@ async fn read_connect<S: Transport>(
             Ok(Some((header, length))) if length <= received.len() => {
                 return Some(decode_connect(received.split_to(length), header));
             }
-            Ok(Some((_, length))) if length > CONNECT_BYTES_FREE && held.is_none() => {
+            Ok(Some((_, length))) if length > CONNECT_BYTES_UNCHARGED && held.is_none() => {
                 held = memory.admit_connection(length);
                 if held.is_none() {
                     return Some(Err(refuse_unread(received, no_memory())));

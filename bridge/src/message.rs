@@ -89,7 +89,7 @@ pub(crate) struct Delivery {
 pub(crate) struct Lease {
     /// Whether the message comes from the spool. If so, messages from the log wait until the lease
     /// ends.
-    pub(crate) is_of_spool: bool,
+    pub(crate) is_from_spool: bool,
     /// The delivery attempt, which only the leases of shared subscriptions have.
     pub(crate) attempt: Option<Arc<Attempt>>,
     is_done: AtomicBool,
@@ -99,9 +99,12 @@ pub(crate) struct Lease {
 impl Lease {
     /// Creates a lease. When it is dropped, `end` is called with whether the client has the
     /// message.
-    pub(crate) fn new(is_of_spool: bool, end: impl FnOnce(bool) + Send + Sync + 'static) -> Lease {
+    pub(crate) fn new(
+        is_from_spool: bool,
+        end: impl FnOnce(bool) + Send + Sync + 'static,
+    ) -> Lease {
         Lease {
-            is_of_spool,
+            is_from_spool,
             attempt: None,
             is_done: AtomicBool::new(false),
             end: Some(Box::new(end)),
@@ -241,7 +244,7 @@ impl<'a> AsRecord<'a> {
     }
 
     /// A cheap upper bound for `bytes`.
-    pub(crate) fn bytes_at_most(&self) -> usize {
+    pub(crate) fn bytes_upper_bound(&self) -> usize {
         let publish = self.headers.as_ref().map(|headers| headers.publish);
         // This covers the names and lengths of the broker's headers. For a user property,
         // `Publish::bytes` already counts a struct that is larger than that overhead.
@@ -283,10 +286,10 @@ impl<'a> AsRecord<'a> {
     /// Key, value and headers.
     pub(crate) fn parts(&self) -> RecordParts<'_, impl Iterator<Item = (&[u8], Option<&[u8]>)>> {
         let headers = self.headers.as_ref();
-        let ours = headers.map(Headers::ours).unwrap_or_default();
-        let ours = ours.into_iter().flatten();
+        let broker_headers = headers.map(Headers::broker_headers).unwrap_or_default();
+        let broker_headers = broker_headers.into_iter().flatten();
         let user = headers.map_or(&[][..], |headers| &headers.user).iter();
-        let all = ours.chain(user.map(|(name, value)| (&name[..], &value[..])));
+        let all = broker_headers.chain(user.map(|(name, value)| (&name[..], &value[..])));
         RecordParts {
             key: Some(self.key),
             value: self.value,
@@ -309,7 +312,7 @@ impl Headers<'_> {
     }
 
     /// The broker's own headers in order, without the user properties.
-    fn ours(&self) -> [Option<(&'static [u8], &[u8])>; 10] {
+    fn broker_headers(&self) -> [Option<(&'static [u8], &[u8])>; 10] {
         let publish = self.publish;
         let retain = publish.retain.then_some((RETAIN, &b"1"[..]));
         let qos = match publish.qos {
@@ -345,7 +348,7 @@ const LIVE_BYTES_MAX: usize = 48 << 10;
 
 /// Whether a QoS 0 message reaches other gateways through the log, like a QoS 1 message. Retained
 /// messages do because they must not be lost, and large ones because they would hold up others.
-pub(crate) fn comes_by_log(is_retained: bool, topic: &[u8], payload: &[u8]) -> bool {
+pub(crate) fn travels_via_log(is_retained: bool, topic: &[u8], payload: &[u8]) -> bool {
     is_retained || topic.len() + payload.len() > LIVE_BYTES_MAX
 }
 
@@ -421,11 +424,11 @@ impl<'r> MqttRecord<'r> {
 
     /// The expiry interval of a message that came by MQTT, if it has one.
     pub(crate) fn expiry_s(&self) -> Option<u32> {
-        let mut ours = self
+        let mut broker_headers = self
             .record
             .headers()
             .take_while(|(name, _)| *name != CLIENT_ID);
-        number(ours.find(|(name, _)| *name == EXPIRY_S)?.1?)
+        number(broker_headers.find(|(name, _)| *name == EXPIRY_S)?.1?)
     }
 
     /// Whether this client is in the message's audience.
@@ -444,14 +447,14 @@ impl<'r> MqttRecord<'r> {
     /// Texts and payload are copied, so that a message waiting for a slow subscriber does not keep
     /// its whole batch in memory.
     pub(crate) fn message(&self) -> Option<Message> {
-        self.copied(&mut Copies::sized(self.bytes))
+        self.copied(&mut Arena::sized(self.bytes))
     }
 
-    fn copied(&self, copies: &mut Copies) -> Option<Message> {
+    fn copied(&self, arena: &mut Arena) -> Option<Message> {
         match self.kind {
-            Kind::Published => copied(&self.record, self.proposal, copies),
-            Kind::Produced => Some(produced::copied(&self.record, &self.topic, copies)),
-            _ => Some(self.copied_for_bridge(copies)),
+            Kind::Published => copied(&self.record, self.proposal, arena),
+            Kind::Produced => Some(produced::copied(&self.record, &self.topic, arena)),
+            _ => Some(self.copied_for_bridge(arena)),
         }
     }
 
@@ -463,12 +466,12 @@ impl<'r> MqttRecord<'r> {
 
     /// Builds the message of a plain record, sharing the topic and client id of `other`, which must
     /// be the same.
-    fn copied_like(&self, other: &Message, copies: &mut Copies) -> Arc<Message> {
+    fn copied_like(&self, other: &Message, arena: &mut Arena) -> Arc<Message> {
         Arc::new(Message {
             publish: Publish {
                 qos: QoS::AtLeastOnce,
                 topic: other.publish.topic.clone(),
-                payload: copies.copy(self.record.value.unwrap_or_default()),
+                payload: arena.copy(self.record.value.unwrap_or_default()),
                 ..Publish::default()
             },
             client_id: other.client_id.clone(),
@@ -483,9 +486,9 @@ impl<'r> MqttRecord<'r> {
     }
 
     /// Whether other gateways deliver it from the log, though it was published at QoS 0.
-    pub(crate) fn comes_by_log(&self) -> bool {
+    pub(crate) fn travels_via_log(&self) -> bool {
         let payload = self.record.value.unwrap_or_default();
-        comes_by_log(self.is_retained, &self.topic, payload)
+        travels_via_log(self.is_retained, &self.topic, payload)
     }
 }
 
@@ -500,21 +503,21 @@ pub(crate) fn messages_of<P>(
     map_position: impl Fn(LogPosition) -> P,
 ) -> Vec<(P, Arc<Message>)> {
     let mut left: usize = records.iter().map(|(_, record)| record.bytes).sum();
-    let mut copies = Copies::sized(0);
+    let mut arena = Arena::sized(0);
     let mut messages: Vec<(P, Arc<Message>)> = Vec::with_capacity(records.len());
     let mut follows_plain = false;
     for (at, found) in records {
-        if copies.0.capacity() < found.bytes {
-            copies = Copies::sized(left.min(SHARED_BYTES).max(found.bytes));
+        if arena.0.capacity() < found.bytes {
+            arena = Arena::sized(left.min(SHARED_BYTES).max(found.bytes));
             // Sharing the previous message's strings would keep its allocation alive too.
             follows_plain = false;
         }
         left -= found.bytes;
         let message = match messages.last() {
             Some((_, last)) if follows_plain && found.is_plain() => {
-                Some(found.copied_like(last, &mut copies))
+                Some(found.copied_like(last, &mut arena))
             }
-            _ => found.copied(&mut copies).map(Arc::new),
+            _ => found.copied(&mut arena).map(Arc::new),
         };
         debug_assert_eq!(message.as_deref(), found.message().as_ref());
         follows_plain = message.is_some() && found.is_plain();
@@ -525,8 +528,8 @@ pub(crate) fn messages_of<P>(
     messages
 }
 
-/// Decodes a record that the MQTT door wrote, copying its strings and payload into `copies`.
-fn copied(record: &RecordView, proposal: u64, copies: &mut Copies) -> Option<Message> {
+/// Decodes a record that the MQTT door wrote, copying its strings and payload into `arena`.
+fn copied(record: &RecordView, proposal: u64, arena: &mut Arena) -> Option<Message> {
     let mut headers = record.headers();
     let mut properties = PublishProperties::default();
     let mut message = Message {
@@ -539,35 +542,35 @@ fn copied(record: &RecordView, proposal: u64, copies: &mut Copies) -> Option<Mes
     for (name, value) in headers.by_ref() {
         let value = value?;
         match name {
-            TOPIC => message.publish.topic = copies.copy(value),
-            CONTENT_TYPE => properties.content_type = Some(copies.copy(value)),
-            RESPONSE_TOPIC => properties.response_topic = Some(copies.copy(value)),
-            CORRELATION_DATA => properties.correlation_data = Some(copies.copy(value)),
+            TOPIC => message.publish.topic = arena.copy(value),
+            CONTENT_TYPE => properties.content_type = Some(arena.copy(value)),
+            RESPONSE_TOPIC => properties.response_topic = Some(arena.copy(value)),
+            CORRELATION_DATA => properties.correlation_data = Some(arena.copy(value)),
             PAYLOAD_FORMAT => properties.payload_format = number(value),
             EXPIRY_S => properties.expiry_s = number(value),
             RETAIN => message.publish.retain = true,
             ONLY_FOR => {}
             CLIENT_ID => {
-                message.client_id = copies.copy(value);
+                message.client_id = arena.copy(value);
                 break;
             }
             _ => return None,
         }
     }
-    let mut users = headers;
+    let mut user_headers = headers;
     if let Some((QOS, value)) = headers.next() {
         match value {
             Some(b"0") => message.publish.qos = QoS::AtMostOnce,
             Some(b"2") => message.publish.qos = QoS::ExactlyOnce,
             _ => {}
         }
-        users = headers;
+        user_headers = headers;
     }
-    for (name, value) in users.filter(|(name, _)| *name != STAMP && *name != PRESENCE) {
-        let value = copies.copy(value.unwrap_or_default());
-        properties.user.push((copies.copy(unescaped(name)), value));
+    for (name, value) in user_headers.filter(|(name, _)| *name != STAMP && *name != PRESENCE) {
+        let value = arena.copy(value.unwrap_or_default());
+        properties.user.push((arena.copy(unescaped(name)), value));
     }
-    message.publish.payload = copies.copy(record.value.unwrap_or_default());
+    message.publish.payload = arena.copy(record.value.unwrap_or_default());
     if properties != PublishProperties::default() {
         message.publish.properties = Some(Box::new(properties));
     }
@@ -605,11 +608,11 @@ fn number<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
 }
 
 /// An allocation that parts of messages are copied into; another one follows when it is full.
-struct Copies(BytesMut);
+struct Arena(BytesMut);
 
-impl Copies {
-    fn sized(bytes: usize) -> Copies {
-        Copies(BytesMut::with_capacity(bytes))
+impl Arena {
+    fn sized(bytes: usize) -> Arena {
+        Arena(BytesMut::with_capacity(bytes))
     }
 
     #[inline]

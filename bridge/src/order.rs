@@ -31,18 +31,18 @@ pub(crate) use self::held::{Held, Next, Waiting};
 /// then be held unnecessarily for a few milliseconds.
 pub(crate) struct TopicOrder {
     hasher: RandomState,
-    slots: Box<[Busy]>,
+    slots: Box<[SlotState]>,
     /// Messages of all appends up to this number are in the mailboxes.
     delivered: AtomicU64,
 }
 
 /// Messages at QoS 1 and 2 of a topic that are in flight.
 #[derive(Default)]
-struct Busy {
+struct SlotState {
     /// The number of the last append that contains such a message.
     number: AtomicU64,
     /// How many appends have no number yet, because they are being batched or wait for capacity.
-    in_line: AtomicU32,
+    unnumbered: AtomicU32,
     /// The deadline until which QoS 0 messages wait for these appends.
     until_ms: AtomicU64,
 }
@@ -62,7 +62,7 @@ impl Default for TopicOrder {
     fn default() -> TopicOrder {
         TopicOrder {
             hasher: RandomState::new(),
-            slots: (0..SLOTS).map(|_| Busy::default()).collect(),
+            slots: (0..SLOTS).map(|_| SlotState::default()).collect(),
             delivered: AtomicU64::new(0),
         }
     }
@@ -73,7 +73,7 @@ impl TopicOrder {
         TopicSlot((self.hasher.hash_one(topic) % SLOTS as u64) as u16)
     }
 
-    fn at(&self, TopicSlot(slot): TopicSlot) -> &Busy {
+    fn at(&self, TopicSlot(slot): TopicSlot) -> &SlotState {
         &self.slots[usize::from(slot)]
     }
 
@@ -92,8 +92,8 @@ impl TopicOrder {
     pub(crate) fn busy_until_ms(&self, slot: TopicSlot) -> Option<u64> {
         let busy = self.at(slot);
         // The order of the loads matters, since an append sets `number` before it decrements
-        // `in_line`.
-        let is_busy = busy.in_line.load(Ordering::Acquire) > 0
+        // `unnumbered`.
+        let is_busy = busy.unnumbered.load(Ordering::Acquire) > 0
             || busy.number.load(Ordering::Acquire) > self.delivered.load(Ordering::Acquire);
         is_busy.then(|| busy.until_ms.load(Ordering::Relaxed))
     }
@@ -101,7 +101,7 @@ impl TopicOrder {
 
 /// Marks the topics of an append's QoS 1 and 2 messages as in flight. Dropping it before the append
 /// is submitted removes the marks.
-pub(crate) struct InLine {
+pub(crate) struct OrderGuard {
     order: Arc<TopicOrder>,
     /// Most appends have only this topic, and allocate nothing.
     last_topic: Option<TopicSlot>,
@@ -131,9 +131,9 @@ impl AppendNumber {
     }
 }
 
-impl InLine {
-    pub(crate) fn new(order: &Arc<TopicOrder>, now_ms: u64) -> InLine {
-        InLine {
+impl OrderGuard {
+    pub(crate) fn new(order: &Arc<TopicOrder>, now_ms: u64) -> OrderGuard {
+        OrderGuard {
             order: order.clone(),
             last_topic: None,
             earlier_topics: Vec::new(),
@@ -165,7 +165,7 @@ impl InLine {
         if self.last_topic != Some(topic) {
             let busy = self.order.at(topic);
             busy.until_ms.store(self.until_ms, Ordering::Relaxed);
-            busy.in_line.fetch_add(1, Ordering::AcqRel);
+            busy.unnumbered.fetch_add(1, Ordering::AcqRel);
             self.earlier_topics.extend(self.last_topic.replace(topic));
         }
     }
@@ -193,12 +193,15 @@ impl InLine {
 
     fn leave(&self) {
         for topic in self.topics() {
-            self.order.at(*topic).in_line.fetch_sub(1, Ordering::AcqRel);
+            self.order
+                .at(*topic)
+                .unnumbered
+                .fetch_sub(1, Ordering::AcqRel);
         }
     }
 }
 
-impl Drop for InLine {
+impl Drop for OrderGuard {
     fn drop(&mut self) {
         if self.number.load(Ordering::Relaxed) == AppendNumber::UNKNOWN {
             self.leave();

@@ -40,7 +40,7 @@ pub(crate) enum Door {
 /// The presence table, shared by the connections and the publishing task.
 pub(crate) struct Presence {
     monitor: Arc<Monitor>,
-    is_on: AtomicBool,
+    is_enabled: AtomicBool,
     table: Mutex<Table>,
     /// The members that this gateway, as leader, has declared failed and has not heard from since.
     pub(crate) lost: Mutex<Vec<u64>>,
@@ -61,7 +61,7 @@ impl Presence {
     pub(crate) fn new(monitor: Arc<Monitor>) -> Presence {
         Presence {
             monitor,
-            is_on: AtomicBool::new(false),
+            is_enabled: AtomicBool::new(false),
             table: Mutex::default(),
             lost: Mutex::default(),
             wakeup: smol::channel::bounded(1),
@@ -87,14 +87,14 @@ impl Presence {
 
     /// Applies new settings. `None` turns presence off, and its messages are cleared.
     pub(crate) fn set_policy(&self, policy: Option<Policy>) {
-        self.is_on.store(policy.is_some(), Ordering::Relaxed);
+        self.is_enabled.store(policy.is_some(), Ordering::Relaxed);
         self.change(|table| table.set_policy(policy));
     }
 
     /// Whether only the gateway may publish to a topic.
     pub(crate) fn reserves(&self, topic: &[u8]) -> bool {
         let fits = |policy: &Policy| door::fits(policy.filter().as_bytes(), topic, |_| ());
-        self.is_on.load(Ordering::Relaxed) && self.table().policy().is_some_and(fits)
+        self.is_enabled.load(Ordering::Relaxed) && self.table().policy().is_some_and(fits)
     }
 
     /// Marks a connection as online according to the current settings. Call it again whenever they
@@ -106,7 +106,7 @@ impl Presence {
         client: &[u8],
         user: Option<&str>,
     ) {
-        let topic = match self.is_on.load(Ordering::Relaxed) {
+        let topic = match self.is_enabled.load(Ordering::Relaxed) {
             true => self.table().policy().and_then(|it| it.topic_of(client)),
             false => None,
         };

@@ -58,7 +58,7 @@ pub(crate) enum Step {
     Append(Publish),
     /// The log already has this QoS 2 publish. Acknowledge it once it reaches its route's ack
     /// level.
-    Again(Publish),
+    Duplicate(Publish),
     /// Count this permanently refused publish. The client is told as far as its MQTT version
     /// allows.
     Refused(Publish),
@@ -95,7 +95,7 @@ pub(crate) struct Protocol {
     space_check_at_ms: Option<u64>,
     /// Whether a publish went unacknowledged. Later ones are then not acknowledged either, so that
     /// the client resends them in order.
-    is_silent: bool,
+    withholds_acks: bool,
     aliases: Vec<Bytes>,
     alias_bytes: usize,
     /// The topic aliases for messages to the client.
@@ -237,7 +237,7 @@ impl Protocol {
         {
             return self.handle_repeat(*mark, publish);
         }
-        if publish.qos == QoS::ExactlyOnce && !self.can_remember_mark() {
+        if publish.qos == QoS::ExactlyOnce && !self.has_memory_for_qos2() {
             let what = "the gateway has no memory for more unreleased messages at QoS 2";
             let close = Close::gateway(Reason::QUOTA_EXCEEDED, what);
             return Step::Close(close.by(Limit::of(MEMORY_BYTES_MAX)));
@@ -250,8 +250,8 @@ impl Protocol {
         match mark {
             // The original is still being stored, and is acknowledged afterwards.
             Mark::Storing => {}
-            Mark::Stored => return Step::Again(publish),
-            Mark::Releasing => self.answer_again(publish.pkid),
+            Mark::Stored => return Step::Duplicate(publish),
+            Mark::Releasing => self.repeat_pubrec(publish.pkid),
         }
         Step::Idle
     }
@@ -265,7 +265,7 @@ impl Protocol {
     }
 
     /// Repeats the PUBREC of a QoS 2 publish.
-    pub(crate) fn answer_again(&mut self, pkid: u16) {
+    pub(crate) fn repeat_pubrec(&mut self, pkid: u16) {
         self.reply(&Reply::PubRec(pkid, Reason::SUCCESS));
     }
 
@@ -298,12 +298,12 @@ impl Protocol {
         }
         let alias_index = usize::from(alias) - 1;
         if publish.topic.is_empty() {
-            let known = self
+            let aliased = self
                 .aliases
                 .get(alias_index)
                 .filter(|topic| !topic.is_empty());
             let unknown = || Violation::protocol("topic alias is not set");
-            publish.topic = known.ok_or_else(unknown)?.clone();
+            publish.topic = aliased.ok_or_else(unknown)?.clone();
         } else {
             if self.aliases.len() <= alias_index {
                 self.aliases.resize(alias_index + 1, Bytes::new());

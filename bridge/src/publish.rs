@@ -26,7 +26,7 @@ use crate::codec::packet::{Publish, QoS, Will};
 use crate::codec::topic::level_count;
 use crate::hub::Hub;
 use crate::message::{AsRecord, name};
-use crate::order::InLine;
+use crate::order::OrderGuard;
 use crate::protocol::{RIGHTS, TOPIC_LEVELS_MAX};
 use crate::retained::level_of;
 use crate::router::cause_of;
@@ -111,7 +111,7 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
         None => {
             hub.monitor.count_limit("mqtt.hold_s_max", 1);
             let what = format!("the store had no room within mqtt.hold_s_max, {timeout_s} s");
-            return lost(hub, &publish, client_id, LossCause::QueueLimit, &what);
+            return count_lost_will(hub, &publish, client_id, LossCause::QueueLimit, &what);
         }
     };
     // A fence keeps out the will of a client that has connected to another gateway since.
@@ -120,11 +120,11 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
             TopicError::Refused(refused) => cause_of(refused),
             _ => LossCause::QueueLimit,
         };
-        lost(hub, &publish, client_id, cause, &error.to_string());
+        count_lost_will(hub, &publish, client_id, cause, &error.to_string());
     }
 }
 
-fn lost(hub: &Hub, will: &Publish, client_id: &Bytes, cause: LossCause, what: &str) {
+fn count_lost_will(hub: &Hub, will: &Publish, client_id: &Bytes, cause: LossCause, what: &str) {
     if hub.monitor.should_log(client_id, "will") {
         let name = name(client_id);
         log::warn!("the will of client {name} is not stored: {what}");
@@ -181,10 +181,10 @@ pub(crate) async fn submit(
     audience: Audience<'_>,
     is_indexed: &mut bool,
 ) -> Result<Submitted, TopicError> {
-    let new_in_line = || InLine::new(&hub.sequencer.order, hub.monitor.now_ms());
-    let mut in_line = match publish.qos {
-        QoS::AtMostOnce => new_in_line(),
-        _ => hub.sequencer.line_up(&publish.topic).await,
+    let new_guard = || OrderGuard::new(&hub.sequencer.order, hub.monitor.now_ms());
+    let mut guard = match publish.qos {
+        QoS::AtMostOnce => new_guard(),
+        _ => hub.sequencer.reserve_order(&publish.topic).await,
     };
     let target = large::ensure_target(hub, publish, client_id).await?;
     let now_ms = wall_ms();
@@ -209,23 +209,27 @@ pub(crate) async fn submit(
     request.items.push(target.partition, now_ms, record.parts());
     let mut appends = Vec::new();
     if publish.retain && !matches!(audience, Audience::Only(_)) {
-        let log = hub.retained.create_topic().await?;
-        let record = hub.retained.record(&log, publish, client_id);
-        let goes_apart = bytes + record.bytes() > FRAME_BYTES_MAX;
-        let mut apart = goes_apart.then(new_in_line);
-        let number = apart.as_mut().unwrap_or(&mut in_line).number();
+        let retained_topic = hub.retained.create_topic().await?;
+        let record = hub.retained.record(&retained_topic, publish, client_id);
+        let needs_own_append = bytes + record.bytes() > FRAME_BYTES_MAX;
+        let mut apart = needs_own_append.then(new_guard);
+        let number = apart.as_mut().unwrap_or(&mut guard).number();
         hub.sequencer.begin_retained(publish, client_id, number);
         *is_indexed = true;
         if let Some(apart) = apart {
-            let mut alone = AppendRequest::records(Vec::new(), level);
-            alone.changes.clone_from(&request.changes);
-            alone.items.push(log.partition(0), now_ms, record.parts());
-            appends.push(append(hub, alone, apart).await?);
+            let mut separate = AppendRequest::records(Vec::new(), level);
+            separate.changes.clone_from(&request.changes);
+            separate
+                .items
+                .push(retained_topic.partition(0), now_ms, record.parts());
+            appends.push(append(hub, separate, apart).await?);
         } else {
-            request.items.push(log.partition(0), now_ms, record.parts());
+            request
+                .items
+                .push(retained_topic.partition(0), now_ms, record.parts());
         }
     }
-    appends.push(append(hub, request, in_line).await?);
+    appends.push(append(hub, request, guard).await?);
     Ok(Submitted {
         topic: target.topic,
         partition: target.partition.partition,
@@ -237,12 +241,12 @@ pub(crate) async fn submit(
 async fn append(
     hub: &Hub,
     request: AppendRequest,
-    mut in_line: InLine,
-) -> Result<(Ticket, InLine), TopicError> {
+    mut guard: OrderGuard,
+) -> Result<(Ticket, OrderGuard), TopicError> {
     let ticket = hub.site.append(request).await;
     let ticket = ticket.map_err(TopicError::Refused)?;
-    in_line.submitted(ticket.number());
-    Ok((ticket, in_line))
+    guard.submitted(ticket.number());
+    Ok((ticket, guard))
 }
 
 /// A submitted message whose outcome is pending.
@@ -253,17 +257,17 @@ pub(crate) struct Submitted {
     pub(crate) level: AckLevel,
     /// The last append holds the message's record. A large retained record has its own append
     /// before it.
-    appends: Vec<(Ticket, InLine)>,
+    appends: Vec<(Ticket, OrderGuard)>,
 }
 
 impl Submitted {
     /// Waits until the message is stored.
     pub(crate) async fn stored(self) -> Result<Published, TopicError> {
         let mut outcome = Err(Refused::Unknown);
-        for (ticket, in_line) in self.appends {
+        for (ticket, guard) in self.appends {
             outcome = ticket.await;
             if outcome.is_err() {
-                in_line.refused();
+                guard.refused();
                 break;
             }
         }

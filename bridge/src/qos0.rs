@@ -17,12 +17,12 @@ use crate::codec::packet::{Publish, QoS};
 use crate::message::{Message, unpinned};
 use crate::metrics::Monitor;
 use crate::order::{
-    AppendNumber, Held, InLine, Next, ORDER_TIMEOUT_MS, TopicOrder, TopicSlot, Waiting,
+    AppendNumber, Held, Next, ORDER_TIMEOUT_MS, OrderGuard, TopicOrder, TopicSlot, Waiting,
 };
 use crate::qos0::relay::Relay;
 use crate::retained::{Moment, Retained};
 use crate::subscription::Subscriptions;
-use crate::subscription::mailbox::Relief;
+use crate::subscription::mailbox::PauseEnd;
 
 /// How often the held messages are checked, in case no frame arrives.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -35,7 +35,7 @@ pub(crate) struct Sequencer {
     retained: Arc<Retained>,
     relay: Arc<Relay>,
     pub(crate) order: Arc<TopicOrder>,
-    held: Mutex<Held<Sender<InLine>>>,
+    held: Mutex<Held<Sender<OrderGuard>>>,
     /// The size of `held`, so that nobody takes its lock while it is empty.
     count: AtomicUsize,
     /// Signals when `held` is not empty.
@@ -68,13 +68,13 @@ impl Sequencer {
 
     /// Delivers a QoS 0 message: at once, or when earlier ones of its topic are delivered.
     /// Returns the pause that its publisher should make for a subscriber.
-    pub(crate) fn deliver(&self, publish: &Publish, client_id: &Bytes) -> Option<Relief> {
+    pub(crate) fn deliver(&self, publish: &Publish, client_id: &Bytes) -> Option<PauseEnd> {
         let topic = &publish.topic;
         let slot = self.order.slot(topic);
         let make = || Arc::new(unpinned(publish, client_id, wall_ms()));
         if self.is_free(slot) && !self.holds(topic) {
             let last = self.order.last_append(slot);
-            self.relay.speak(publish, client_id, last);
+            self.relay.forward(publish, client_id, last);
             let all = Moment::MAX;
             return self.subscriptions.deliver_live(topic, client_id, all, make);
         }
@@ -82,15 +82,16 @@ impl Sequencer {
     }
 
     /// Like `deliver`, but for messages of one topic that other gateways cannot get from the log.
-    pub(crate) fn deliver_unstored(&self, run: &[Publish], client_id: &Bytes) -> Option<Relief> {
+    pub(crate) fn deliver_unstored(&self, run: &[Publish], client_id: &Bytes) -> Option<PauseEnd> {
         let (topic, now_ms) = (&run.first()?.topic, wall_ms());
         let slot = self.order.slot(topic);
         let messages = run
             .iter()
             .map(|it| Arc::new(unpinned(it, client_id, now_ms)));
         if !self.is_free(slot) || self.holds(topic) {
-            let hold =
-                |it: Arc<Message>| self.take_turn(it.publish.topic.clone(), Next::Unstored(it));
+            let hold = |it: Arc<Message>| {
+                self.proceed_or_hold(it.publish.topic.clone(), Next::Unstored(it))
+            };
             return messages.map(hold).fold(None, Option::or);
         }
         if self.site.members().list.len() > 1 {
@@ -123,31 +124,31 @@ impl Sequencer {
         &self,
         message: Arc<Message>,
         retained: Option<AppendNumber>,
-    ) -> Option<Relief> {
+    ) -> Option<PauseEnd> {
         let topic = message.publish.topic.clone();
-        self.take_turn(topic, Next::Message { message, retained })
+        self.proceed_or_hold(topic, Next::Message { message, retained })
     }
 
     /// Queues a QoS 1 or 2 publish after any held QoS 0 message of its topic. Returns a channel
     /// that signals its turn, or `None` if it need not wait.
-    pub(crate) fn turn_after(&self, topic: &Bytes) -> Option<Receiver<InLine>> {
+    pub(crate) fn turn_after(&self, topic: &Bytes) -> Option<Receiver<OrderGuard>> {
         if !self.holds(topic) {
             return None;
         }
-        let (turn, comes) = smol::channel::bounded(1);
+        let (turn, receiver) = smol::channel::bounded(1);
         let topic = Bytes::copy_from_slice(topic);
-        self.take_turn(topic, Next::Publish(turn));
-        Some(comes)
+        self.proceed_or_hold(topic, Next::Publish(turn));
+        Some(receiver)
     }
 
     /// Waits for the turn of a QoS 1 or 2 publish, and marks its topic as in flight.
-    pub(crate) async fn line_up(&self, topic: &Bytes) -> InLine {
+    pub(crate) async fn reserve_order(&self, topic: &Bytes) -> OrderGuard {
         if let Some(turn) = self.turn_after(topic)
-            && let Ok(in_line) = turn.recv().await
+            && let Ok(guard) = turn.recv().await
         {
-            return in_line;
+            return guard;
         }
-        self.in_line(self.order.slot(topic))
+        self.guard(self.order.slot(topic))
     }
 
     /// Whether any message is held, which is rare.
@@ -155,10 +156,10 @@ impl Sequencer {
         self.count.load(Ordering::Acquire) > 0
     }
 
-    fn in_line(&self, slot: TopicSlot) -> InLine {
-        let mut in_line = InLine::new(&self.order, self.monitor.now_ms());
-        in_line.add(slot);
-        in_line
+    fn guard(&self, slot: TopicSlot) -> OrderGuard {
+        let mut guard = OrderGuard::new(&self.order, self.monitor.now_ms());
+        guard.add(slot);
+        guard
     }
 
     fn holds(&self, topic: &Bytes) -> bool {
@@ -179,7 +180,7 @@ impl Sequencer {
         self.delivered.load(Ordering::Acquire) < self.site.committed_index()
     }
 
-    fn take_turn(&self, topic: Bytes, next: Next<Sender<InLine>>) -> Option<Relief> {
+    fn proceed_or_hold(&self, topic: Bytes, next: Next<Sender<OrderGuard>>) -> Option<PauseEnd> {
         let slot = self.order.slot(&topic);
         let waiting = Waiting {
             topic,
@@ -190,12 +191,12 @@ impl Sequencer {
         let mut held = lock(&self.held);
         let is_publish = matches!(waiting.next, Next::Publish(_));
         if (is_publish || self.is_free(slot)) && !held.has(&waiting.topic, slot) {
-            return self.go(waiting);
+            return self.proceed(waiting);
         }
         held.push(waiting);
         let mut relief = None;
         while let Some(oldest) = held.take_excess() {
-            relief = self.go(oldest).or(relief);
+            relief = self.proceed(oldest).or(relief);
         }
         self.count.store(held.len(), Ordering::Release);
         // If the channel is full, a wake-up is already pending.
@@ -204,13 +205,14 @@ impl Sequencer {
     }
 
     /// Delivers a QoS 0 message, or lets a waiting publish proceed.
-    fn go(&self, waiting: Waiting<Sender<InLine>>) -> Option<Relief> {
+    fn proceed(&self, waiting: Waiting<Sender<OrderGuard>>) -> Option<PauseEnd> {
         match waiting.next {
             Next::Message { message, retained } => {
                 let last = self.order.last_append(waiting.slot);
-                self.relay.speak(&message.publish, &message.client_id, last);
-                let show = |append| self.retained.show(&message, append);
-                let since = retained.map_or(Moment::MAX, show);
+                self.relay
+                    .forward(&message.publish, &message.client_id, last);
+                let make_visible = |append| self.retained.make_visible(&message, append);
+                let since = retained.map_or(Moment::MAX, make_visible);
                 let client_id = message.client_id.clone();
                 self.subscriptions
                     .deliver_live(&waiting.topic, &client_id, since, || message)
@@ -224,9 +226,9 @@ impl Sequencer {
                 self.subscriptions
                     .deliver_live(&waiting.topic, &it.client_id, Moment::MAX, || it.clone())
             }
-            // If the publisher has given up, dropping the unsent `InLine` unmarks the topic.
+            // If the publisher has given up, dropping the unsent `OrderGuard` unmarks the topic.
             Next::Publish(turn) => {
-                drop(turn.try_send(self.in_line(waiting.slot)));
+                drop(turn.try_send(self.guard(waiting.slot)));
                 None
             }
         }
@@ -268,8 +270,8 @@ impl Sequencer {
             true => 0,
             false => (self.monitor.now_ms() + 1).saturating_sub(ORDER_TIMEOUT_MS),
         };
-        for waiting in held.take_free(overdue_ms, |slot| self.is_free(slot)) {
-            self.go(waiting);
+        for waiting in held.take_unblocked(overdue_ms, |slot| self.is_free(slot)) {
+            self.proceed(waiting);
         }
         self.count.store(held.len(), Ordering::Release);
     }

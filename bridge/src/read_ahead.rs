@@ -1,5 +1,5 @@
-//! The read-ahead requests of sessions that catch up (`Order`), and the messages they get back
-//! (`Share`).
+//! The read-ahead requests of sessions that catch up (`ReadRequest`), and the messages they get
+//! back (`Share`).
 //!
 //! `delivery::catch_up::walk` serves the requests.
 
@@ -15,16 +15,16 @@ use crate::message::Delivery;
 /// The requests that wait for a walk. A session has one at most, and a walk drops those of sessions
 /// that have gone.
 #[derive(Default)]
-pub(crate) struct Orders(pub(crate) Mutex<Waiting>);
+pub(crate) struct ReadRequests(pub(crate) Mutex<Waiting>);
 
 #[derive(Default)]
 pub(crate) struct Waiting {
     /// The pending requests, oldest first.
-    pub(crate) orders: Vec<Order>,
+    pub(crate) requests: Vec<ReadRequest>,
     pub(crate) is_walking: bool,
 }
 
-pub(crate) struct Order {
+pub(crate) struct ReadRequest {
     pub(crate) session: u64,
     pub(crate) filters: Vec<Bytes>,
     /// The first and last frame of each requested span. There is at least one span.
@@ -32,7 +32,7 @@ pub(crate) struct Order {
     pub(crate) answer: Sender<Share>,
 }
 
-impl Order {
+impl ReadRequest {
     pub(crate) fn first(&self) -> u64 {
         self.spans.first().map_or(0, |(from, _)| *from)
     }

@@ -137,7 +137,9 @@ impl Retained {
         let log = self.topic().map(|topic| topic.id);
         let batches = frame.batches.iter();
         let batches = batches.filter(|(partition, _)| Some(partition.topic) == log);
-        let found: Vec<_> = batches.flat_map(|(_, batch)| found_in(batch)).collect();
+        let found: Vec<_> = batches
+            .flat_map(|(_, batch)| decode_records(batch))
+            .collect();
         let mut index = self.index();
         if let Some(log) = log.filter(|_| !found.is_empty()) {
             index.follow(log);
@@ -212,15 +214,15 @@ impl Retained {
 
     /// Makes a retained QoS 0 message visible before it is stored. Subscriptions made before the
     /// returned moment get it live, and later ones get it from the index.
-    pub(crate) fn show(&self, message: &Arc<Message>, append: AppendNumber) -> Moment {
+    pub(crate) fn make_visible(&self, message: &Arc<Message>, append: AppendNumber) -> Moment {
         // Read the committed frame under the index lock, so that moments are monotonic.
         let mut index = self.index();
-        index.show(self.site.committed_index(), message, append)
+        index.make_visible(self.site.committed_index(), message, append)
     }
 }
 
 /// The records of a batch of `_retained`.
-fn found_in(batch: &RecordBatch) -> Vec<Found> {
+fn decode_records(batch: &RecordBatch) -> Vec<Found> {
     let Ok(records) = batch.decompress(DECOMPRESSED_BYTES_MAX) else {
         log::error!("a batch of retained messages cannot be decoded, it is left out");
         return Vec::new();

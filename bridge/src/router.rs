@@ -108,8 +108,8 @@ impl Router {
             match self.create_topic_for(&routes, &decision, needs_log).await {
                 Ok(topic) => return Ok(target_in(&routes, &topic, decision)),
                 Err(error) => {
-                    let again = self.decide_again(&routes, &decision, mqtt_topic, &error);
-                    decision = again.ok_or(error)?;
+                    let fallback = self.decide_fallback(&routes, &decision, mqtt_topic, &error);
+                    decision = fallback.ok_or(error)?;
                 }
             }
         }
@@ -141,18 +141,18 @@ impl Router {
         name: &str,
         before: Option<&Routes>,
     ) -> Result<Arc<Topic>, TopicError> {
-        let mut other = self.routes().values_of(name);
+        let mut settings = self.routes().values_of(name);
         let Some(topic) = self.site.topics().get(name).cloned() else {
-            return self.site.ensure_topic_with(name, &other).await;
+            return self.site.ensure_topic_with(name, &settings).await;
         };
-        let has = topic.config.to_map();
-        other.retain(|setting, value| has.get(setting.as_str()) != Some(value));
+        let current = topic.config.to_map();
+        settings.retain(|setting, value| current.get(setting.as_str()) != Some(value));
         let unchanged = before.map(|it| it.values_of(name)).unwrap_or_default();
-        other.retain(|setting, value| unchanged.get(setting) != Some(value));
-        if other.is_empty() {
+        settings.retain(|setting, value| unchanged.get(setting) != Some(value));
+        if settings.is_empty() {
             return Ok(topic);
         }
-        let changed: Vec<_> = other
+        let changed: Vec<_> = settings
             .iter()
             .map(|(name, to)| format!("{name}={to}"))
             .collect();
@@ -160,7 +160,7 @@ impl Router {
             "topic {name} has {} from now on: its route says so",
             changed.join(" ")
         );
-        self.site.alter_topic(name, None, &other).await
+        self.site.alter_topic(name, None, &settings).await
     }
 
     /// Chooses a fallback for a message whose topic cannot be created, or returns `None` to refuse
@@ -168,7 +168,7 @@ impl Router {
     ///
     /// A name from a template may be invalid, and any name may collide under Kafka's rules, as
     /// `living_room.x` does with `living.room.x`. Such messages take the built-in default route.
-    fn decide_again(
+    fn decide_fallback(
         &self,
         routes: &Routes,
         decision: &Decision,
@@ -176,20 +176,20 @@ impl Router {
         error: &TopicError,
     ) -> Option<Decision> {
         self.count_topic_error(error);
-        let last = routes.decide_builtin(mqtt_topic);
-        let may_be_the_name = match error {
+        let builtin = routes.decide_builtin(mqtt_topic);
+        let is_name_suspect = match error {
             TopicError::Refused(_) => false,
             TopicError::Collides { .. } => true,
             _ => decision.is_templated,
         };
         let topic = &decision.topic;
-        if !may_be_the_name || last.topic == *topic {
+        if !is_name_suspect || builtin.topic == *topic {
             return None;
         }
         if self.monitor.should_log(topic.as_bytes(), "fallback") {
             log::warn!("topic {topic} cannot be created, messages go to the last route: {error}");
         }
-        Some(last)
+        Some(builtin)
     }
 
     /// Counts a topic that a setting keeps from being created.

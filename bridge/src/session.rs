@@ -38,8 +38,8 @@ use edge_site::{Held, LossCause, Refused, Site};
 use smol::channel::Sender;
 
 pub(crate) use self::claims::{Claims, ClientLock};
+use self::handover::DIRTY_POSITION;
 pub(crate) use self::handover::Fetched;
-use self::handover::NOT_AS_IN_THE_LOG;
 pub use self::listing::{SessionInfo, SessionState};
 pub(crate) use self::replica::{Basis, Logged, OpenClaim, View};
 use crate::codec::packet::Will;
@@ -60,7 +60,7 @@ pub(crate) struct SessionStore {
     subscriptions: Arc<Subscriptions>,
     pub(crate) limits: limits::SessionLimits,
     /// The sessions by client id.
-    known: Mutex<HashMap<Bytes, Known>>,
+    known: Mutex<HashMap<Bytes, SessionEntry>>,
     /// The groups of shared subscriptions.
     pub(crate) groups: Groups,
     last_leaves: shared_subscription::LastLeaves,
@@ -79,7 +79,7 @@ pub(crate) struct SessionStore {
 }
 
 /// A persistent session.
-struct Known {
+struct SessionEntry {
     mailbox: Arc<Mailbox>,
     /// The offline state, or `None` while a connection is using the session.
     away: Option<Box<Away>>,
@@ -92,10 +92,10 @@ struct Known {
     basis: Basis,
 }
 
-impl Known {
+impl SessionEntry {
     /// Creates the entry for a session that a connection or a group is using.
-    fn new(mailbox: Arc<Mailbox>, position: Option<u64>) -> Known {
-        Known {
+    fn new(mailbox: Arc<Mailbox>, position: Option<u64>) -> SessionEntry {
+        SessionEntry {
             mailbox,
             away: None,
             position,
@@ -137,7 +137,7 @@ pub(crate) struct Found {
 
 /// Messages that a connection took from the mailbox or read from the log, but did not deliver.
 #[derive(Default)]
-pub(crate) struct TakenOut {
+pub(crate) struct Undelivered {
     /// Frames with such messages.
     pub(crate) frames: Vec<u64>,
     /// The frame up to which the connection had read the log, or 0 if it was not catching up.
@@ -179,46 +179,49 @@ impl SessionStore {
 
     /// Resumes or creates the session of a connecting client. Returns `None` if another connection
     /// is still using it.
-    pub(crate) async fn open(&self, client_id: &Bytes, asked: SessionRequest) -> Option<Found> {
+    pub(crate) async fn open(&self, client_id: &Bytes, request: SessionRequest) -> Option<Found> {
         let found = match self.take(client_id) {
             Taken::InUse => return None,
-            Taken::Nothing => self.open_new(client_id, asked, None),
-            Taken::Waiting(mailbox, session) if !asked.is_clean => {
-                self.resume(mailbox, *session, asked.expiry_s)
+            Taken::Nothing => self.open_new(client_id, request, None),
+            Taken::Waiting(mailbox, session) if !request.is_clean => {
+                self.resume(mailbox, *session, request.expiry_s)
             }
             Taken::Waiting(mailbox, mut session) => {
-                let cause = match asked.is_taken {
+                let cause = match request.is_taken {
                     true => LossCause::SessionTaken,
                     false => LossCause::CleanStart,
                 };
                 self.end(&mailbox, &session, cause);
-                if !asked.is_claimed {
+                if !request.is_claimed {
                     self.store_end(client_id).await;
                 }
-                self.open_new(client_id, asked, session.take_will())
+                self.open_new(client_id, request, session.take_will())
             }
         };
         // In a site every connection is recorded, so that other gateways close the client's older
         // one.
-        let is_logged = asked.expiry_s > 0 || found.opened.is_present || self.are_shared();
-        if is_logged && !asked.is_claimed {
-            let set_expiry = ClientChange::Kept(asked.expiry_s);
+        let is_logged = request.expiry_s > 0 || found.opened.is_present || self.are_shared();
+        if is_logged && !request.is_claimed {
+            let set_expiry = ClientChange::Kept(request.expiry_s);
             self.site.note_client(&string(client_id), set_expiry);
         }
         Some(found)
     }
 
-    fn open_new(&self, client_id: &Bytes, asked: SessionRequest, will: Option<Will>) -> Found {
+    fn open_new(&self, client_id: &Bytes, request: SessionRequest, will: Option<Will>) -> Found {
         let mailbox = self.mailbox(client_id);
-        if asked.expiry_s > 0 {
+        if request.expiry_s > 0 {
             self.evict_if_full();
             // The previous session's position may have been recorded after the claim, so overwrite
             // it.
-            let position = asked.is_claimed.then_some(NOT_AS_IN_THE_LOG);
-            lock(&self.known).insert(client_id.clone(), Known::new(mailbox.clone(), position));
+            let position = request.is_claimed.then_some(DIRTY_POSITION);
+            lock(&self.known).insert(
+                client_id.clone(),
+                SessionEntry::new(mailbox.clone(), position),
+            );
         }
         Found {
-            opened: Opened::new(Session::new(client_id.clone(), asked.expiry_s)),
+            opened: Opened::new(Session::new(client_id.clone(), request.expiry_s)),
             mailbox,
             will,
         }
@@ -260,9 +263,9 @@ impl SessionStore {
 
     /// Ends a session and counts its queued messages as dropped. Returns how many are known so far.
     fn end(&self, mailbox: &Arc<Mailbox>, session: &Session, cause: LossCause) -> u64 {
-        let waited = self.discard(mailbox, session, cause);
+        let queued = self.discard(mailbox, session, cause);
         lock(&self.known).remove(&session.client_id);
-        waited
+        queued
     }
 
     /// Stops delivery to a session that continues at another gateway.
@@ -299,7 +302,7 @@ impl SessionStore {
     }
 
     /// Keeps or ends the session of a client that leaves.
-    pub(crate) fn keep(&self, mut session: Session, mailbox: &Arc<Mailbox>, taken: &TakenOut) {
+    pub(crate) fn keep(&self, mut session: Session, mailbox: &Arc<Mailbox>, taken: &Undelivered) {
         let client_id = session.client_id.clone();
         if !session.is_persistent() {
             self.end(mailbox, &session, session.cause_of_end());
@@ -366,9 +369,9 @@ impl SessionStore {
         let Taken::Waiting(mailbox, mut session) = self.take(client_id) else {
             return None;
         };
-        let waited = self.end(&mailbox, &session, cause);
+        let queued = self.end(&mailbox, &session, cause);
         log::info!(
-            "the session of client {} is over, {why}; {waited} messages waited for it",
+            "the session of client {} is over, {why}; {queued} messages waited for it",
             name(client_id)
         );
         self.site
@@ -396,17 +399,17 @@ impl SessionStore {
     pub(crate) fn tick(&self) -> Vec<DueWill> {
         let now_ms = self.monitor.now_ms() as i64;
         let mut wills = std::mem::take(&mut *lock(&self.evicted_wills));
-        let mut over = Vec::new();
+        let mut expired = Vec::new();
         for (client_id, one) in lock(&self.known).iter_mut() {
             let Some(away) = &mut one.away else { continue };
             let away_s = (now_ms - away.since_ms).unsigned_abs() / 1000;
             let expiry_s = away.session.expiry_s;
             // An unchecked copy does not expire, since its client may have used another gateway.
-            let is_over = expiry_s < u32::MAX
+            let is_expired = expiry_s < u32::MAX
                 && away_s >= u64::from(expiry_s)
                 && !matches!(one.basis, Basis::Loaded(_))
                 && !self.claims.may_have_moved(client_id);
-            let will = match is_over {
+            let will = match is_expired {
                 true => away.session.take_will(),
                 false => away.session.take_will_after(away_s),
             };
@@ -414,14 +417,14 @@ impl SessionStore {
                 away.charge();
             }
             wills.extend(will.map(|will| (client_id.clone(), will)));
-            if is_over {
+            if is_expired {
                 away.has_expired = true;
-                over.push(client_id.clone());
+                expired.push(client_id.clone());
             }
         }
         // This comes first, because no positions are noted while a session awaits its check.
         self.note_positions();
-        for client_id in over {
+        for client_id in expired {
             // A session with an open claim was created or resumed here while the log was
             // unreachable.
             match self.are_shared() && self.claims.claim_of(&client_id).is_none() {
@@ -435,7 +438,8 @@ impl SessionStore {
 
     /// Ends a session that `tick` has found expired, unless it has to be checked first.
     pub(crate) fn end_if_expired(&self, client_id: &Bytes) {
-        let has_expired = |one: &Known| one.away.as_ref().is_some_and(|away| away.has_expired);
+        let has_expired =
+            |one: &SessionEntry| one.away.as_ref().is_some_and(|away| away.has_expired);
         let has_expired = lock(&self.known).get(client_id).is_some_and(has_expired);
         if has_expired && !self.claims.may_have_moved(client_id) {
             let why = "its client was away for too long";
@@ -468,9 +472,9 @@ impl SessionStore {
                 positions.push((string(client_id), position));
             }
         }
-        let is_news = !positions.is_empty() || (mark > before && !known.is_empty());
+        let has_changed = !positions.is_empty() || (mark > before && !known.is_empty());
         drop(known);
-        if is_news {
+        if has_changed {
             self.mark.fetch_max(mark, Ordering::Relaxed);
             self.site.note_delivered(mark, positions);
         }

@@ -56,8 +56,8 @@ struct Recent {
 }
 
 impl Recent {
-    fn trim(&mut self, goes: impl Fn(&Recent, &SpooledProposal) -> bool) {
-        while let Some(oldest) = self.proposals.front().filter(|one| goes(self, one)) {
+    fn trim(&mut self, should_evict: impl Fn(&Recent, &SpooledProposal) -> bool) {
+        while let Some(oldest) = self.proposals.front().filter(|one| should_evict(self, one)) {
             self.bytes -= bytes_of(oldest);
             self.proposals.pop_front();
         }
@@ -145,13 +145,15 @@ impl Spool {
 
     /// Records that the log is about to deliver a message ahead of those in the spool.
     pub(crate) fn note_overtaking(&self, topic: &[u8]) {
-        lock(&self.recent).last.handle_other(topic, self.logged());
+        lock(&self.recent)
+            .last
+            .handle_overtaking(topic, self.logged());
     }
 
     /// Whether this proposal's message is redelivered from the log to subscribers that had it from
     /// the spool.
-    pub(crate) fn comes_again(&self, topic: &[u8], proposal: u64) -> bool {
-        lock(&self.recent).last.comes_again(topic, proposal)
+    pub(crate) fn is_redelivered(&self, topic: &[u8], proposal: u64) -> bool {
+        lock(&self.recent).last.is_redelivered(topic, proposal)
     }
 
     /// Whether the topic's last spooled message has QoS 0 and has not reached the log yet.

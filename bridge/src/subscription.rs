@@ -22,7 +22,7 @@ use edge_site::heap::slot_bytes;
 use edge_site::{Gauge, Held, LogPosition};
 
 pub use self::listing::SubscriptionInfo;
-use self::mailbox::{Mailbox, Put, Relief, Source};
+use self::mailbox::{Mailbox, PauseEnd, PushOutcome, Source};
 use self::starting::Starting;
 use crate::codec::packet::QoS;
 use crate::codec::topic::check_name;
@@ -169,8 +169,8 @@ impl Subscriptions {
             since,
             since_proposal,
         };
-        let known = tree.mailboxes.entry(mailbox.id);
-        known.or_insert_with(|| mailbox.clone());
+        let entry = tree.mailboxes.entry(mailbox.id);
+        entry.or_insert_with(|| mailbox.clone());
         tree.subscribers
             .insert(&filter.filter, mailbox.id, subscriber);
         tree.charge();
@@ -230,12 +230,12 @@ impl Subscriptions {
     }
 
     /// Whether `predicate` returns true for any subscribed filter.
-    pub(crate) fn any_filter(&self, found: impl FnMut(&[u8]) -> bool) -> bool {
-        self.tree().subscribers.any_filter(found)
+    pub(crate) fn any_filter(&self, predicate: impl FnMut(&[u8]) -> bool) -> bool {
+        self.tree().subscribers.any_filter(predicate)
     }
 
     /// Delivers a QoS 0 message immediately to the subscriptions made before `moment`. The
-    /// mailboxes of slow subscribers may shed messages. Returns a `Relief` to wait for if the
+    /// mailboxes of slow subscribers may shed messages. Returns a `PauseEnd` to wait for if the
     /// publisher should pause.
     pub(crate) fn deliver_live(
         &self,
@@ -243,7 +243,7 @@ impl Subscriptions {
         client_id: &[u8],
         moment: Moment,
         make: impl FnOnce() -> Arc<Message>,
-    ) -> Option<Relief> {
+    ) -> Option<PauseEnd> {
         let receivers = self.receivers(topic, client_id, None, |s| !s.since.includes(moment));
         if receivers.is_empty() {
             return None;
@@ -258,7 +258,7 @@ impl Subscriptions {
         topic: &[u8],
         client_id: &[u8],
         messages: impl Iterator<Item = Arc<Message>>,
-    ) -> Option<Relief> {
+    ) -> Option<PauseEnd> {
         let receivers = self.receivers(topic, client_id, None, |_| true);
         if receivers.is_empty() {
             return None;
@@ -274,7 +274,7 @@ impl Subscriptions {
         &self,
         receivers: &[Receiver],
         messages: &[(Source, Arc<Message>)],
-    ) -> Option<Relief> {
+    ) -> Option<PauseEnd> {
         let mut relief = None;
         for receiver in receivers {
             if self.put(receiver, messages).is_backed_up {
@@ -299,7 +299,7 @@ impl Subscriptions {
     }
 
     /// Puts messages into one mailbox, and counts those that it sheds.
-    fn put(&self, receiver: &Receiver, messages: &[(Source, Arc<Message>)]) -> Put {
+    fn put(&self, receiver: &Receiver, messages: &[(Source, Arc<Message>)]) -> PushOutcome {
         let messages = messages.iter();
         let deliveries = messages
             .map(|(source, message)| (*source, receiver.delivery(message, source.position())));
@@ -307,8 +307,9 @@ impl Subscriptions {
         if !put.shed.is_empty() {
             // A leased message goes back to its group.
             let shed = put.shed.iter().filter(|one| one.lease.is_none());
-            shed.for_each(|one| self.router.lost_by_slow(&one.message));
-            self.router.warn_of_slow(&receiver.mailbox.client_id);
+            shed.for_each(|one| self.router.count_slow_loss(&one.message));
+            self.router
+                .warn_slow_subscriber(&receiver.mailbox.client_id);
         }
         put
     }
@@ -341,7 +342,7 @@ impl Subscriptions {
         }
         let is_earlier = |one: &Subscriber| {
             (1..=one.since_proposal).contains(&record.proposal)
-                && !self.spool.comes_again(&record.topic, record.proposal)
+                && !self.spool.is_redelivered(&record.topic, record.proposal)
         };
         let wants = |one: &Subscriber| one.since.frame < frame && !is_earlier(one);
         let mut all = self.receivers(&record.topic, record.client_id, only, wants);
@@ -438,7 +439,7 @@ mod tests {
 
     /// The memory of a subscription must not grow with the number of topics that it matches.
     #[test]
-    fn a_subscription_remembers_a_moment_and_nothing_on_the_heap() {
+    fn the_moment_of_a_subscription_is_small_and_needs_no_heap() {
         fn is_plain<T: Copy>(_: &T) {}
         let since = Moment::MAX;
         is_plain(&since);

@@ -62,20 +62,20 @@ impl CallError {
 /// Sends a request, and retries it while the broker is busy. `code` extracts the error code from
 /// the response.
 pub(crate) async fn call<M: Request>(
-    to: &mut Connection,
+    connection: &mut Connection,
     version_max: i16,
     message: &M,
     code: impl Fn(&M::Response) -> i16,
 ) -> Result<M::Response, CallError> {
     let refused = |code| CallError::Refused(M::KEY, code);
-    let version = to.versions.pick::<M>(version_max);
+    let version = connection.versions.pick::<M>(version_max);
     let version = version.ok_or(refused(ErrorCode::UNSUPPORTED_VERSION))?;
     let mut pauses = 0;
     loop {
-        let answer = to.call(version, message).await?;
-        let code = ErrorCode(code(&answer));
+        let response = connection.call(version, message).await?;
+        let code = ErrorCode(code(&response));
         if !code.is_error() {
-            return Ok(answer);
+            return Ok(response);
         }
         if !is_busy(code) || pauses == PAUSES_MAX {
             return Err(refused(code));

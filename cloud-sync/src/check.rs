@@ -92,10 +92,10 @@ pub async fn check_with_referee(
         referee: referee.filter(|_| name == edge_site::CENTRAL),
         check: Check::default(),
     };
-    if let Some(mut any) = checker.bootstrap().await
-        && let Err(error) = checker.cluster(&mut any, site_name, topics).await
+    if let Some(mut any_broker) = checker.bootstrap().await
+        && let Err(error) = checker.cluster(&mut any_broker, site_name, topics).await
     {
-        checker.push_broken(&error);
+        checker.push_metadata_failure(&error);
     }
     checker.check
 }
@@ -109,7 +109,7 @@ struct Checker<'a> {
 }
 
 /// A topic that the gateway needs at central.
-struct Wanted {
+struct RequiredTopic {
     /// The topic's name at central.
     name: String,
     local: CheckedTopic,
@@ -152,8 +152,8 @@ impl Checker<'_> {
             background::spawn(async move { dialer.dial(&host, port).await })
         };
         let mut dialed = Vec::new();
-        for some in addresses.chunks(DIALS_MAX) {
-            let tasks: Vec<_> = some.iter().cloned().map(dial).collect();
+        for chunk in addresses.chunks(DIALS_MAX) {
+            let tasks: Vec<_> = chunk.iter().cloned().map(dial).collect();
             for task in tasks {
                 dialed.push(task.await);
             }
@@ -164,23 +164,23 @@ impl Checker<'_> {
     /// Runs the steps that follow the login.
     async fn cluster(
         &mut self,
-        any: &mut Connection,
+        any_broker: &mut Connection,
         site_name: &str,
         topics: &[CheckedTopic],
     ) -> Result<(), ConnectError> {
         let mut topics = self.central_names(site_name, topics);
         topics.append(&mut self.own_topics(site_name));
         let names: Vec<_> = topics.iter().map(|it| it.name.clone()).collect();
-        let cluster = describe(any, &names).await?;
-        let grants = Grants::learn(any, self.config).await?;
+        let cluster = describe(any_broker, &names).await?;
+        let grants = Grants::learn(any_broker, self.config).await?;
         let mut brokers = self.brokers(&cluster).await;
-        let producer = self.producer_id(any, &grants).await?;
+        let producer = self.producer_id(any_broker, &grants).await?;
         let can_send = !brokers.is_empty() && producer != Outcome::Failed;
         let controller = brokers.iter_mut().find(|it| it.0 == cluster.controller);
-        let controller = controller.map_or(&mut *any, |it| &mut it.1);
+        let controller = controller.map_or(&mut *any_broker, |it| &mut it.1);
         let creations = self.creations(controller, &cluster, &topics).await?;
         let mut checks = Vec::new();
-        for Wanted { name, local, role } in &topics {
+        for RequiredTopic { name, local, role } in &topics {
             let central = cluster.topics.get(name).cloned().unwrap_or_default();
             let mut check = TopicCheck::new(self.config, &self.label, &grants, local, name);
             check.role = *role;
@@ -194,8 +194,8 @@ impl Checker<'_> {
         let lacks_read = checks.iter().any(|(_, lacks_read)| *lacks_read);
         let guarantee = self.guarantee(producer == Outcome::Ok, lacks_read);
         self.check.guarantee = (can_send && !is_blocked).then_some(guarantee);
-        if let Some(worst) = self.referee.filter(|_| can_send) {
-            let step = self.transactions(any, &grants, worst).await;
+        if let Some(severity) = self.referee.filter(|_| can_send) {
+            let step = self.transactions(any_broker, &grants, severity).await;
             self.check.push(step);
         }
         Ok(())
@@ -203,12 +203,12 @@ impl Checker<'_> {
 
     /// Resolves each topic's name at central. Adds a failed step for a topic that has no valid
     /// name.
-    fn central_names(&mut self, site_name: &str, topics: &[CheckedTopic]) -> Vec<Wanted> {
+    fn central_names(&mut self, site_name: &str, topics: &[CheckedTopic]) -> Vec<RequiredTopic> {
         let template = TopicTemplate::parse(&self.config.topic).map_err(|error| error.reason);
         let mut named = Vec::new();
         for topic in topics {
             match (template.clone()).and_then(|it| it.fill(&topic.name, site_name)) {
-                Ok(name) => named.push(Wanted {
+                Ok(name) => named.push(RequiredTopic {
                     name,
                     local: topic.clone(),
                     role: Role::Forwarded,
@@ -253,10 +253,10 @@ impl Checker<'_> {
     /// failure means that it could not send at all.
     async fn producer_id(
         &mut self,
-        any: &mut Connection,
+        any_broker: &mut Connection,
         grants: &Grants,
     ) -> Result<Outcome, ConnectError> {
-        let step = match control::producer_id(any, None).await {
+        let step = match control::producer_id(any_broker, None).await {
             Ok(_) => Step::ok(PRODUCER_ID, "the cluster allows idempotent producers"),
             Err(CallError::Connect(error)) => return Err(error),
             Err(refusal) => {
@@ -275,10 +275,11 @@ impl Checker<'_> {
         &self,
         controller: &mut Connection,
         cluster: &Cluster,
-        topics: &[Wanted],
+        topics: &[RequiredTopic],
     ) -> Result<Vec<CreateAnswer>, ConnectError> {
         let mut absent = Vec::new();
-        for Wanted { name, local, .. } in topics.iter().filter(|_| self.config.create_topics) {
+        for RequiredTopic { name, local, .. } in topics.iter().filter(|_| self.config.create_topics)
+        {
             let error = cluster.topics.get(name).map(|topic| topic.error());
             if error == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {
                 absent.push(NewTopic {
@@ -288,8 +289,8 @@ impl Checker<'_> {
             }
         }
         let mut creations = Vec::new();
-        for some in absent.chunks(CREATIONS_MAX) {
-            creations.extend(control::validate(controller, some, cluster.brokers.len()).await?);
+        for chunk in absent.chunks(CREATIONS_MAX) {
+            creations.extend(control::validate(controller, chunk, cluster.brokers.len()).await?);
         }
         Ok(creations)
     }
@@ -306,7 +307,7 @@ impl Checker<'_> {
 
     /// Adds a failed metadata step. A broker that wants a login answers ApiVersions, and closes at
     /// the next request.
-    fn push_broken(&mut self, error: &ConnectError) {
+    fn push_metadata_failure(&mut self, error: &ConnectError) {
         let mut step = Step::of_error("metadata", error, &self.label);
         if error.stage == Stage::Broken && self.config.sasl.user.is_empty() {
             let key = self.label.key("sasl.mechanism");

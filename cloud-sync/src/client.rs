@@ -45,7 +45,7 @@ pub(crate) struct Leader {
     pub partition: Partition,
     /// The number of partitions of its topic.
     pub partitions: usize,
-    at: Address,
+    address: Address,
 }
 
 impl Client {
@@ -73,29 +73,34 @@ impl Client {
         new: Option<&'a NewTopic>,
     ) -> BoxFuture<'a, Result<Leader, CallError>> {
         Box::pin(async move {
-            let known = locate(&self.metadata, topic, index).ok().map(|it| it.0);
-            if !self.idle.iter().any(|(at, _)| Some(at) == known.as_ref()) {
-                self.look_up(topic, index, new).await?;
+            let cached_address = locate(&self.metadata, topic, index).ok().map(|it| it.0);
+            if !self
+                .idle
+                .iter()
+                .any(|(address, _)| Some(address) == cached_address.as_ref())
+            {
+                self.refresh_metadata(topic, index, new).await?;
             }
             let refused = |code| CallError::Refused(ApiKey::Metadata, ErrorCode(code));
-            let (at, partition) = locate(&self.metadata, topic, index).map_err(refused)?;
-            let connection = match self.idle.iter().position(|it| it.0 == at) {
+            let (address, partition) = locate(&self.metadata, topic, index).map_err(refused)?;
+            let connection = match self.idle.iter().position(|it| it.0 == address) {
                 Some(idle_index) => self.idle.remove(idle_index).1,
-                None => (self.dialer.dial(&at.0, at.1).await).map_err(ConnectError::advertised)?,
+                None => (self.dialer.dial(&address.0, address.1).await)
+                    .map_err(ConnectError::advertised)?,
             };
             Ok(Leader {
                 connection,
                 partition,
                 partitions: self.metadata.topics.iter().map(|it| it.leaders.len()).sum(),
-                at,
+                address,
             })
         })
     }
 
     /// Returns a working connection to the pool. Its broker is asked first from now on.
     pub fn keep(&mut self, leader: Leader) {
-        self.control.turns.handle_success(&leader.at);
-        self.idle.push((leader.at, leader.connection));
+        self.control.turns.handle_success(&leader.address);
+        self.idle.push((leader.address, leader.connection));
     }
 
     /// Closes all connections.
@@ -104,7 +109,7 @@ impl Client {
         self.idle.clear();
     }
 
-    async fn look_up(
+    async fn refresh_metadata(
         &mut self,
         topic: &str,
         index: u32,
@@ -112,7 +117,7 @@ impl Client {
     ) -> Result<(), CallError> {
         let query = Control::Metadata {
             topics: vec![topic.to_owned()],
-            elsewhere: false,
+            switch_broker: false,
             silent: Vec::new(),
         };
         for tries in 0..=LEADER_TRIES {
@@ -136,12 +141,12 @@ impl Client {
         let control = &mut self.control;
         control.connection = control.connection.take().or_else(|| self.idle.pop());
         let answer = control.ask(&self.dialer, query).await;
-        if let Some((at, connection)) = control.connection.take() {
+        if let Some((address, connection)) = control.connection.take() {
             // Count the broker as failed until a leader has proved to work. A broker that is cut
             // off from its cluster keeps naming a leader that no longer works.
-            control.turns.handle_failure(&at);
-            self.idle.retain(|it| it.0 != at);
-            self.idle.push((at, connection));
+            control.turns.handle_failure(&address);
+            self.idle.retain(|it| it.0 != address);
+            self.idle.push((address, connection));
         }
         match answer {
             ControlAnswer::Failed(error) => return Err(error.into()),

@@ -115,9 +115,11 @@ impl Commands {
             failure: Mutex::default(),
             guard: Guard::default(),
         });
-        let own = shared.clone();
+        let task = shared.clone();
         let _task =
-            background::spawn(async move { own.guard.run("reader of commands", own.run()).await });
+            background::spawn(
+                async move { task.guard.run("reader of commands", task.run()).await },
+            );
         Self { shared, _task }
     }
 
@@ -136,14 +138,15 @@ impl Commands {
             site,
             ..
         } = &*self.shared;
-        let ended = guard.failure(topic.dialer.label());
-        let ended = ended.map(|it| TopicFailure::new(it.message, it.hint));
+        let panicked = guard.failure(topic.dialer.label());
+        let panicked = panicked.map(|it| TopicFailure::new(it.message, it.hint));
         let lacks_cursor =
             !cursor.is_ready() && site.lead().is_here && site.members().list.len() > 1;
-        let old = || TopicFailure::new("a gateway of the site is too old", "update every gateway");
-        ended
+        let too_old =
+            || TopicFailure::new("a gateway of the site is too old", "update every gateway");
+        panicked
             .or_else(|| lock(failure).clone())
-            .or(lacks_cursor.then(old))
+            .or(lacks_cursor.then(too_old))
     }
 }
 
@@ -182,11 +185,11 @@ impl Shared {
         let position = resume(&mut leader, &partition, position).await;
         let mut position = position.map_err(|error| self.topic.failure(error))?;
         let mut wait = Duration::ZERO;
-        let mut checked = Instant::now();
+        let mut checked_at = Instant::now();
         loop {
-            if checked.elapsed() >= PARTITIONS_CHECK_INTERVAL {
+            if checked_at.elapsed() >= PARTITIONS_CHECK_INTERVAL {
                 self.topic.check_partitions(&mut leader).await?;
-                checked = Instant::now();
+                checked_at = Instant::now();
             }
             self.check_clock().await?;
             let polled = poll(&mut leader, &partition, &mut position, wait).await;

@@ -189,30 +189,33 @@ impl CentralConfig {
 
     /// Like `problems`, but keys mentioned in the reasons start with `prefix`.
     #[doc(hidden)]
-    pub fn problems_with_prefix(&self, own: &str) -> Vec<ConfigError> {
+    pub fn problems_with_prefix(&self, prefix: &str) -> Vec<ConfigError> {
         let addresses = self.bootstrap.iter();
         let addresses = addresses.map(|address| split_host_port(address).map(drop));
         let others = [
             TopicTemplate::parse(&self.topic).map(drop),
-            self.validate_retries(own),
-            self.validate_tls(own),
-            self.validate_login(own),
+            self.validate_retries(prefix),
+            self.validate_tls(prefix),
+            self.validate_login(prefix),
             self.proxy().map(drop),
             self.commands.validate(),
             self.validate_status_topic(),
         ];
-        let outside = self.outside().into_iter();
-        let outside =
-            outside.map(|what| ConfigError::new(format!("central.{}", what.key), what.to_string()));
+        let out_of_range = self.outside().into_iter();
+        let out_of_range = out_of_range
+            .map(|what| ConfigError::new(format!("central.{}", what.key), what.to_string()));
         let all = addresses.chain(others).filter_map(Result::err);
-        all.chain(outside).collect()
+        all.chain(out_of_range).collect()
     }
 
-    fn validate_retries(&self, own: &str) -> Result<(), ConfigError> {
+    fn validate_retries(&self, prefix: &str) -> Result<(), ConfigError> {
         if self.retry_ms_max >= self.retry_ms_min {
             return Ok(());
         }
-        let reason = format!("must not be below {own}retry_ms_min: {}", self.retry_ms_max);
+        let reason = format!(
+            "must not be below {prefix}retry_ms_min: {}",
+            self.retry_ms_max
+        );
         Err(ConfigError::new("central.retry_ms_max", reason))
     }
 
@@ -226,7 +229,7 @@ impl CentralConfig {
         Err(ConfigError::new("central.status_topic", reason))
     }
 
-    fn validate_tls(&self, own: &str) -> Result<(), ConfigError> {
+    fn validate_tls(&self, prefix: &str) -> Result<(), ConfigError> {
         let tls = &self.tls;
         if tls.cert_file.is_empty() != tls.key_file.is_empty() {
             return Err(ConfigError::new(
@@ -237,7 +240,7 @@ impl CentralConfig {
         if !tls.enabled && *tls != TlsConfig::default() {
             return Err(ConfigError::new(
                 "central.tls.enabled",
-                format!("is false, but other keys of [{own}tls] are set: set it to true"),
+                format!("is false, but other keys of [{prefix}tls] are set: set it to true"),
             ));
         }
         match tls.options().and_then(|tls| tls.contradiction()) {
@@ -256,8 +259,8 @@ impl CentralConfig {
 /// Splits `host:port` or `[v6]:port`. Both the host and the port are required.
 pub(crate) fn split_host_port(address: &str) -> Result<(String, u16), ConfigError> {
     let parsed = door::parse_address(address).ok();
-    let whole = parsed.filter(|(host, port)| !host.is_empty() && *port > 0);
-    whole.ok_or_else(|| {
+    let valid = parsed.filter(|(host, port)| !host.is_empty() && *port > 0);
+    valid.ok_or_else(|| {
         let text = format!("host:port is needed, as in kafka-1.example.com:9092: {address}");
         ConfigError::new("central.bootstrap", text)
     })

@@ -45,7 +45,7 @@ use crate::{
 const FRAME_BYTES_MAX: usize = 8 << 20;
 /// The error for a response with the wrong correlation id, after which the connection cannot be
 /// trusted.
-pub(crate) const WRONG_ANSWER: &str = "an answer to another request";
+pub(crate) const CORRELATION_MISMATCH: &str = "an answer to another request";
 /// The client id sent in every request.
 const CLIENT_ID: &str = "edge-broker";
 /// The error code for an `ApiVersions` request in a version that the broker does not support.
@@ -165,8 +165,8 @@ impl Dialer {
     /// Refuses a login that would send its secret unencrypted over the network. The bootstrap
     /// addresses are validated for this too, but brokers may advertise other addresses.
     fn protect_secret(&self, dialed: &Dialed) -> Result<(), ConnectError> {
-        let exposure = self.login.exposure(&self.label().key(""));
-        let Some(reason) = exposure.filter(|_| !dialed.is_private) else {
+        let plaintext_risk = self.login.plaintext_risk(&self.label().key(""));
+        let Some(reason) = plaintext_risk.filter(|_| !dialed.is_private) else {
             return Ok(());
         };
         Err(ConnectError::new(Stage::Sasl, &dialed.address, reason))
@@ -177,7 +177,7 @@ impl Lease {
     /// Whether the connection may still be used for a request. If so, its idle timer is reset.
     pub fn admits_request(&mut self) -> bool {
         let now = Instant::now();
-        let is_idle = (self.dialer.idle_max).is_some_and(|most| now >= self.used_at + most);
+        let is_idle = (self.dialer.idle_max).is_some_and(|max| now >= self.used_at + max);
         let admits = !is_idle && self.expires_at.is_none_or(|end| now < end);
         if admits {
             self.used_at = now;
@@ -193,7 +193,7 @@ impl Lease {
 
 /// Whether a slow link could explain a request's timeout. A small request arrives in time even at
 /// the lowest assumed rate.
-fn blames_rate(key: ApiKey, bytes: usize) -> bool {
+fn may_be_slow_link(key: ApiKey, bytes: usize) -> bool {
     key == ApiKey::Produce && Duration::from_millis(transit_ms(bytes, u32::MAX)) > ANSWER_TIMEOUT
 }
 
@@ -224,11 +224,11 @@ impl Connection {
         version: i16,
         message: &M,
     ) -> Result<M::Response, ConnectError> {
-        self.keep_leased().await?;
+        self.renew_if_expired().await?;
         self.ask(version, message).await
     }
 
-    async fn keep_leased(&mut self) -> Result<(), ConnectError> {
+    async fn renew_if_expired(&mut self) -> Result<(), ConnectError> {
         if !self.lease.admits_request() {
             *self = self.lease.renew().await?;
         }
@@ -238,7 +238,7 @@ impl Connection {
     /// Extends the timeout of the next response by `wait`, for a request that asks the broker to
     /// wait.
     pub async fn expect_wait(&mut self, wait: Duration) -> Result<(), ConnectError> {
-        self.keep_leased().await?;
+        self.renew_if_expired().await?;
         self.traffic.expect_silence(wait);
         Ok(())
     }
@@ -253,9 +253,13 @@ impl Connection {
         let lost = |error: io::Error| ConnectError::of_io(&address, &error);
         let frame = self.writer.frame(version, message).map_err(protocol)?;
         let frame = self.exchange(M::KEY, &frame).await.map_err(lost)?;
-        let (number, response) = parse_response::<M>(version, frame).map_err(protocol)?;
-        if number != self.writer.correlation {
-            return Err(ConnectError::new(Stage::Protocol, &address, WRONG_ANSWER));
+        let (correlation_id, response) = parse_response::<M>(version, frame).map_err(protocol)?;
+        if correlation_id != self.writer.correlation {
+            return Err(ConnectError::new(
+                Stage::Protocol,
+                &address,
+                CORRELATION_MISMATCH,
+            ));
         }
         Ok(response)
     }
@@ -269,12 +273,15 @@ impl Connection {
             self.writer.send(frame).await?;
             self.reader.next().await
         };
-        let late = async {
+        let timeout = async {
             stalled(&self.traffic, limit).await;
-            timeouts.fetch_add(u32::from(blames_rate(key, frame.len())), Ordering::Relaxed);
+            timeouts.fetch_add(
+                u32::from(may_be_slow_link(key, frame.len())),
+                Ordering::Relaxed,
+            );
             Err(io::ErrorKind::TimedOut.into())
         };
-        answer.or(late).await
+        answer.or(timeout).await
     }
 
     /// Extends the timeout of the next response by the `throttle_time_ms` of the last one.

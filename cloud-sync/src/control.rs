@@ -21,7 +21,7 @@ use crate::{
     call::{CallError, call},
     config::split_host_port,
     connection::{Connection, Dialer},
-    control::turns::{Address, Turns},
+    control::turns::{Address, BrokerOrder},
     error::{ConnectError, Stage},
     forwarder::{
         outcome::NOT_CONTROLLER,
@@ -31,7 +31,7 @@ use crate::{
 
 /// The connection for queries.
 pub(crate) struct ControlLink {
-    pub turns: Turns,
+    pub turns: BrokerOrder,
     pub connection: Option<(Address, Connection)>,
 }
 
@@ -40,7 +40,7 @@ impl ControlLink {
         // An invalid address was already rejected when the configuration was loaded.
         let addresses = bootstrap.iter().filter_map(|at| split_host_port(at).ok());
         Self {
-            turns: Turns::new(addresses.collect()),
+            turns: BrokerOrder::new(addresses.collect()),
             connection: None,
         }
     }
@@ -111,8 +111,8 @@ impl ControlLink {
             match dialer.dial(&at.0, at.1).await {
                 Ok(connection) => return Ok((at, connection)),
                 Err(error) => {
-                    let further = |known: &ConnectError| known.is_early() && !error.is_early();
-                    if failure.as_ref().is_none_or(further) {
+                    let got_further = |best: &ConnectError| best.is_early() && !error.is_early();
+                    if failure.as_ref().is_none_or(got_further) {
                         let advertised = self.turns.is_advertised(&at);
                         failure = Some(if advertised {
                             error.advertised()
@@ -128,36 +128,36 @@ impl ControlLink {
 }
 
 async fn send_query(
-    to: &mut Connection,
+    connection: &mut Connection,
     query: &Control,
     brokers: usize,
 ) -> Result<ControlAnswer, ConnectError> {
     match query {
-        Control::Metadata { topics, .. } => metadata(to, topics).await,
-        Control::InitProducerId => match producer_id(to, None).await {
+        Control::Metadata { topics, .. } => metadata(connection, topics).await,
+        Control::InitProducerId => match producer_id(connection, None).await {
             Ok(identity) => Ok(ControlAnswer::ProducerId(Ok(identity))),
             Err(CallError::Connect(error)) => Err(error),
             Err(refusal) => Ok(ControlAnswer::ProducerId(Err(refusal.code().0))),
         },
-        Control::CreateTopics { topics } => create::create(to, topics, brokers)
+        Control::CreateTopics { topics } => create::create(connection, topics, brokers)
             .await
             .map(ControlAnswer::Created),
-        Control::DescribeConfigs { topics } => configs::limits(to, topics)
+        Control::DescribeConfigs { topics } => configs::limits(connection, topics)
             .await
             .map(ControlAnswer::Configs),
     }
 }
 
 /// Asks for the brokers and these topics, and creates none.
-pub(crate) async fn ask_metadata(
-    to: &mut Connection,
+pub(crate) async fn fetch_metadata(
+    connection: &mut Connection,
     topics: &[String],
     with_rights: bool,
 ) -> Result<MetadataResponse, ConnectError> {
-    let version = to.version::<MetadataRequest>(12)?;
+    let version = connection.version::<MetadataRequest>(12)?;
     let mut request = metadata_request(topics);
     request.include_topic_authorized_operations = with_rights && version >= 8;
-    to.call(version, &request).await
+    connection.call(version, &request).await
 }
 
 pub(crate) fn metadata_request(topics: &[String]) -> MetadataRequest {
@@ -169,12 +169,19 @@ pub(crate) fn metadata_request(topics: &[String]) -> MetadataRequest {
         .with_allow_auto_topic_creation(false)
 }
 
-async fn metadata(to: &mut Connection, topics: &[String]) -> Result<ControlAnswer, ConnectError> {
-    let answer = ask_metadata(to, topics, false).await?;
+async fn metadata(
+    connection: &mut Connection,
+    topics: &[String],
+) -> Result<ControlAnswer, ConnectError> {
+    let answer = fetch_metadata(connection, topics, false).await?;
     // Top-level errors are rare (version 13 on); a cluster without brokers cannot be used.
     if answer.brokers.is_empty() {
         let reason = "the cluster names no brokers".to_owned();
-        return Err(ConnectError::new(Stage::Protocol, &to.address, reason));
+        return Err(ConnectError::new(
+            Stage::Protocol,
+            &connection.address,
+            reason,
+        ));
     }
     Ok(ControlAnswer::Metadata(convert_metadata(answer)))
 }
@@ -223,7 +230,7 @@ fn missing(partition: &MetadataResponsePartition, alive: &[i32]) -> Vec<i32> {
 /// Requests a producer id. A transactional producer passes its transactional id and transaction
 /// timeout.
 pub(crate) async fn producer_id(
-    to: &mut Connection,
+    connection: &mut Connection,
     transactions: Option<(&KafkaString, Duration)>,
 ) -> Result<Identity, CallError> {
     let request = InitProducerIdRequest::default()
@@ -231,10 +238,10 @@ pub(crate) async fn producer_id(
         .with_transaction_timeout_ms(transactions.map_or(i32::MAX, |it| it.1.as_millis() as i32))
         .with_producer_id(-1)
         .with_producer_epoch(-1);
-    let given = call(to, 4, &request, |answer| answer.error_code).await?;
+    let granted = call(connection, 4, &request, |answer| answer.error_code).await?;
     Ok(Identity {
-        producer_id: given.producer_id,
-        epoch: given.producer_epoch,
+        producer_id: granted.producer_id,
+        epoch: granted.producer_epoch,
     })
 }
 

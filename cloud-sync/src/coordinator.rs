@@ -24,14 +24,14 @@ use crate::{
 };
 
 /// The FindCoordinator key type for transactions, as opposed to groups.
-const OF_TRANSACTIONS: i8 = 1;
+const KEY_TYPE_TRANSACTION: i8 = 1;
 
 /// Asks any broker for the address of a transactional id's coordinator.
-pub(crate) async fn find(any: &mut Connection, id: &str) -> Result<Address, CallError> {
+pub(crate) async fn find(any_broker: &mut Connection, id: &str) -> Result<Address, CallError> {
     let request = FindCoordinatorRequest::default()
         .with_key(id.to_owned().into())
-        .with_key_type(OF_TRANSACTIONS);
-    let found = call(any, 3, &request, |answer| answer.error_code).await?;
+        .with_key_type(KEY_TYPE_TRANSACTION);
+    let found = call(any_broker, 3, &request, |answer| answer.error_code).await?;
     Ok((found.host.to_string(), found.port as u16))
 }
 
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_partition_that_is_refused_speaks_for_those_that_were_not_tried() {
+    fn a_refusal_takes_precedence_over_operation_not_attempted() {
         let answer = |codes: &[i16]| {
             let result = |code: &i16| {
                 AddPartitionsToTxnPartitionResult::default().with_partition_error_code(*code)

@@ -24,7 +24,7 @@ pub(crate) const AGE_LIMITS: [&str; 2] = [
     "message.timestamp.difference.max.ms",
 ];
 /// This version of Fetch came with Kafka 3.7.
-const FETCH_OF_3_7: i16 = 16;
+const FETCH_VERSION_3_7: i16 = 16;
 /// The settings that are asked for.
 const SETTINGS: [&str; 8] = [
     "cleanup.policy",
@@ -115,16 +115,16 @@ impl CentralTopic {
 
 /// Describes the brokers and these topics.
 pub(crate) async fn describe(
-    any: &mut Connection,
+    any_broker: &mut Connection,
     topics: &[String],
 ) -> Result<Cluster, ConnectError> {
     let mut cluster = Cluster::default();
     if topics.is_empty() {
-        add_metadata(any, topics, &mut cluster).await?;
+        add_metadata(any_broker, topics, &mut cluster).await?;
     }
     for topics in topics.chunks(TOPICS_MAX) {
-        add_metadata(any, topics, &mut cluster).await?;
-        for (name, settings) in control::settings(any, topics, &SETTINGS).await? {
+        add_metadata(any_broker, topics, &mut cluster).await?;
+        for (name, settings) in control::settings(any_broker, topics, &SETTINGS).await? {
             let topic = cluster.topics.entry(name);
             topic.and_modify(|topic| topic.settings = settings);
         }
@@ -133,11 +133,11 @@ pub(crate) async fn describe(
 }
 
 async fn add_metadata(
-    any: &mut Connection,
+    any_broker: &mut Connection,
     topics: &[String],
     cluster: &mut Cluster,
 ) -> Result<(), ConnectError> {
-    let answer = control::ask_metadata(any, topics, true).await?;
+    let answer = control::fetch_metadata(any_broker, topics, true).await?;
     cluster.controller = answer.controller_id;
     for broker in &answer.brokers {
         let address = (broker.host.to_string(), broker.port as u16);
@@ -165,9 +165,12 @@ pub(crate) struct Grants {
 impl Grants {
     /// Detects what kind of server central is. An edge-broker names itself in the error with which
     /// it refuses DescribeAcls.
-    pub async fn learn(any: &mut Connection, config: &CentralConfig) -> Result<Self, ConnectError> {
+    pub async fn learn(
+        any_broker: &mut Connection,
+        config: &CentralConfig,
+    ) -> Result<Self, ConnectError> {
         let mut is_edge_broker = false;
-        if let Some(version) = any.versions.pick::<DescribeAclsRequest>(3) {
+        if let Some(version) = any_broker.versions.pick::<DescribeAclsRequest>(3) {
             // The value 1 means "any", and no resource has the name ".".
             let request = DescribeAclsRequest::default()
                 .with_resource_type_filter(1)
@@ -175,23 +178,23 @@ impl Grants {
                 .with_pattern_type_filter(1)
                 .with_operation(1)
                 .with_permission_type(1);
-            let message = any.call(version, &request).await?.error_message;
+            let message = any_broker.call(version, &request).await?.error_message;
             is_edge_broker = message.is_some_and(|text| text.as_str().contains("edge-broker"));
         }
-        let fetch = any.versions.pick::<FetchRequest>(FETCH_OF_3_7);
+        let fetch = any_broker.versions.pick::<FetchRequest>(FETCH_VERSION_3_7);
         Ok(Self {
-            address: any.address.clone(),
+            address: any_broker.address.clone(),
             user: Some(config.sasl.user.clone()).filter(|user| !user.is_empty()),
             has_certificate: !config.tls.cert_file.is_empty(),
             is_edge_broker,
-            is_before_3_7: !is_edge_broker && fetch != Some(FETCH_OF_3_7),
+            is_before_3_7: !is_edge_broker && fetch != Some(FETCH_VERSION_3_7),
         })
     }
 
     /// The command that allows operations on a topic.
     pub fn on_topic(&self, topic: &str, operations: &[Operation]) -> String {
         if self.is_edge_broker {
-            return self.at_edge_broker();
+            return self.edge_broker_command();
         }
         let flags = operations.iter().map(|it| format!("--operation {it:?} "));
         self.kafka_acls(&format!("{}--topic {topic}", flags.collect::<String>()))
@@ -228,7 +231,7 @@ impl Grants {
     /// Returns the grant command for a central that is an edge-broker. Writing there also needs the
     /// right to the messages' MQTT topics. Each flag replaces a whole list, so one command has to
     /// cover all topics.
-    fn at_edge_broker(&self) -> String {
+    fn edge_broker_command(&self) -> String {
         let account = match &self.user {
             Some(user) => format!("user set {}", quoted(user)),
             None if self.has_certificate => "user set NAME_IN_THE_CERTIFICATE".into(),

@@ -32,7 +32,7 @@ use smol::{
 };
 use uplink::{Guard, Label, Meter, Report, clock::ServerClock, resend::Gate};
 
-use self::perhaps_twice::Counted;
+use self::perhaps_twice::DuplicateCount;
 use crate::{
     config::{CentralConfig, Delivery},
     connection::Dialer,
@@ -53,7 +53,7 @@ use crate::{
 const PRODUCER_IDLE_MS: Ms = 600_000;
 /// Kafka uplinks share one memory budget. Each may always use the budget divided by this number,
 /// whatever the others hold.
-const OWN_MEMORY_PART: usize = 4;
+const GUARANTEED_MEMORY_DIVISOR: usize = 4;
 /// The capacity of the event queue to the main loop. Senders wait while it is full.
 const EVENTS_MAX: usize = 256;
 /// How long `stop` waits for answers in flight.
@@ -64,7 +64,7 @@ pub(crate) struct Shared {
     label: Label,
     core: Mutex<Forwarder>,
     /// The count of records that may have reached central twice.
-    perhaps_twice: Mutex<Counted>,
+    perhaps_twice: Mutex<DuplicateCount>,
     meter: Arc<Meter>,
     pub dialer: Dialer,
     pub clock: Arc<ServerClock>,
@@ -126,9 +126,9 @@ impl Shared {
         // Read the time after locking the core, so that none of its timestamps is later.
         let now = self.now();
         let (reachable, since_ms, failure) = core.reachability(now);
-        let ended = self.guard.failure(&self.label);
-        let reachable = reachable && ended.is_none();
-        let failure = ended.or(failure);
+        let panicked = self.guard.failure(&self.label);
+        let reachable = reachable && panicked.is_none();
+        let failure = panicked.or(failure);
         CentralStatus {
             configured: self.configured,
             reachable,
@@ -166,7 +166,7 @@ pub(crate) struct Driver {
     dialer: Arc<Dialer>,
     control: Arc<AsyncMutex<ControlLink>>,
     events: Sender<Event>,
-    links: HashMap<LinkId, Running>,
+    links: HashMap<LinkId, LinkTask>,
     topics: Option<Arc<TopicTable>>,
     progress: HashMap<TopicPartition, i64>,
     lost: Vec<(TopicPartition, u64)>,
@@ -176,7 +176,7 @@ pub(crate) struct Driver {
 }
 
 /// A link's task and the channel that carries requests to it.
-struct Running {
+struct LinkTask {
     requests: Sender<Request>,
     _task: Task<()>,
 }
@@ -271,7 +271,7 @@ impl Driver {
                 && (!self.shared.core().is_sending() || Instant::now() >= *until)
             {
                 self.shared.core().write_last_plans();
-                self.carry_out();
+                self.execute_outputs();
                 self.record_link_usage();
                 let _ = reply.try_send(());
                 return true;
@@ -298,15 +298,15 @@ impl Driver {
     /// Updates the core's clock and memory limit, executes its outputs, and stores its progress.
     fn pass(&mut self) {
         let (now, wall_ms) = (self.shared.now(), wall_ms());
-        let is_right = self.site.clock_trust(wall_ms) == ClockTrust::Right;
-        let share = self.site.memory().forwarder();
-        let of_others = share.bytes().saturating_sub(self.memory.bytes());
-        let left = share.bytes_max().saturating_sub(of_others);
+        let is_clock_trusted = self.site.clock_trust(wall_ms) == ClockTrust::Right;
+        let budget = self.site.memory().forwarder();
+        let used_by_others = budget.bytes().saturating_sub(self.memory.bytes());
+        let available = budget.bytes_max().saturating_sub(used_by_others);
         let mut core = self.shared.core();
-        core.handle_clock(wall_ms, is_right, now);
-        core.set_held_bytes_max(left.max(share.bytes_max() / OWN_MEMORY_PART));
+        core.handle_clock(wall_ms, is_clock_trusted, now);
+        core.set_held_bytes_max(available.max(budget.bytes_max() / GUARANTEED_MEMORY_DIVISOR));
         drop(core);
-        self.carry_out();
+        self.execute_outputs();
         let held_bytes = self.shared.core().held_bytes();
         self.memory.set(held_bytes);
         self.store_progress();
@@ -330,7 +330,7 @@ impl Driver {
     fn handle(&mut self, event: Event) {
         let now = self.shared.now();
         match event {
-            Event::Committed(changes) => return self.take_changes(changes),
+            Event::Committed(changes) => return self.apply_changes(changes),
             Event::Deposed => self.term = None,
             Event::Disconnected(link, _) | Event::Expired(link) => drop(self.links.remove(&link)),
             _ => {}
@@ -356,7 +356,7 @@ impl Driver {
                 core.handle_disconnected(link, error, now);
             }
             Event::Expired(link) => core.handle_expired(link, now),
-            Event::Left(link, number) => core.handle_left(link, number, now),
+            Event::Transmitted(link, number) => core.handle_transmitted(link, number, now),
             Event::Answered {
                 link,
                 number,
@@ -394,7 +394,7 @@ impl Driver {
     }
 
     /// Passes changed topics and partition offsets to the core.
-    fn take_changes(&mut self, changes: CursorChanges) {
+    fn apply_changes(&mut self, changes: CursorChanges) {
         let now = self.shared.now();
         let mut core = self.shared.core();
         if let Some(table) = changes.topics {

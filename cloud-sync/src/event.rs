@@ -19,7 +19,7 @@ pub(crate) enum Event {
     /// The connection's lease has expired. All requests written to it were answered.
     Expired(LinkId),
     /// The peer's TCP stack has acknowledged all requests up to this number.
-    Left(LinkId, u64),
+    Transmitted(LinkId, u64),
     /// The response to a Produce request.
     Answered {
         link: LinkId,

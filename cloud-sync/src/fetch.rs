@@ -76,13 +76,13 @@ pub(crate) async fn offset(
 ) -> Result<i64, CallError> {
     let topics = vec![(partition.topic.clone(), vec![partition.index])];
     let request = offsets_request(topics, timestamp_ms);
-    let answers = |answer: &ListOffsetsResponse| {
+    let code_and_offset = |answer: &ListOffsetsResponse| {
         let partition = answer.topics.first()?.partitions.first()?;
         Some((partition.error_code, partition.offset))
     };
-    let code = |answer: &_| answers(answer).map_or(NO_ANSWER, |(code, _)| code);
+    let code = |answer: &_| code_and_offset(answer).map_or(NO_ANSWER, |(code, _)| code);
     let answer = call(leader, 7, &request, code).await?;
-    Ok(answers(&answer).map_or(0, |(_, offset)| offset))
+    Ok(code_and_offset(&answer).map_or(0, |(_, offset)| offset))
 }
 
 /// A ListOffsets for these partitions of each topic.
@@ -109,7 +109,7 @@ pub(crate) async fn fetch(
     from: i64,
     bytes_max: usize,
 ) -> Result<Fetched, CallError> {
-    let answer = ask(leader, partition, &request(partition, from, bytes_max)).await?;
+    let answer = send_fetch(leader, partition, &request(partition, from, bytes_max)).await?;
     let bytes = answer.records.as_ref().map_or(0, Bytes::len);
     let batches = batches_of(leader, answer.records)?;
     Ok(Fetched { batches, bytes })
@@ -126,7 +126,7 @@ pub(crate) async fn poll(
     let request = request(partition, from, bytes_max).with_isolation_level(READ_COMMITTED);
     let request = request.with_max_wait_ms(wait.as_millis() as i32);
     leader.expect_wait(wait).await?;
-    let answer = ask(leader, partition, &request).await?;
+    let answer = send_fetch(leader, partition, &request).await?;
     let mut batches = batches_of(leader, answer.records)?;
     let next = batches
         .last()
@@ -146,12 +146,12 @@ pub(crate) async fn poll(
 fn keep_committed(batches: &mut Vec<RecordBatch>, mut aborted: Vec<(i64, i64)>) {
     batches.retain(|batch| {
         let header = batch.header();
-        let is_of =
+        let contains_batch =
             |&(id, first): &(i64, i64)| id == header.producer_id && first <= header.base_offset;
         if header.is_control() {
-            aborted.retain(|transaction| !is_of(transaction));
+            aborted.retain(|transaction| !contains_batch(transaction));
         }
-        !(header.is_control() || header.is_transactional() && aborted.iter().any(is_of))
+        !(header.is_control() || header.is_transactional() && aborted.iter().any(contains_batch))
     });
 }
 
@@ -163,7 +163,7 @@ fn batches_of(
     batches.map_err(|error| ConnectError::new(Stage::Protocol, &leader.address, error))
 }
 
-async fn ask(
+async fn send_fetch(
     leader: &mut Connection,
     partition: &Partition,
     request: &FetchRequest,
@@ -185,14 +185,14 @@ async fn ask(
 /// A Fetch for one partition.
 pub(crate) fn request(partition: &Partition, from: i64, bytes_max: usize) -> FetchRequest {
     let bytes_max = i32::try_from(bytes_max).unwrap_or(i32::MAX);
-    let asked = FetchPartition::default()
+    let requested = FetchPartition::default()
         .with_partition(partition.index)
         .with_fetch_offset(from)
         .with_partition_max_bytes(bytes_max);
     let topic = FetchTopic::default()
         .with_topic(partition.topic.clone().into())
         .with_topic_id(partition.topic_id)
-        .with_partitions(vec![asked]);
+        .with_partitions(vec![requested]);
     FetchRequest::default()
         .with_max_wait_ms(FETCH_WAIT_MS_MAX)
         .with_min_bytes(1)

@@ -89,7 +89,7 @@ pub(crate) struct Forwarder {
     brokers: BTreeMap<i32, Broker>,
     /// Every broker that the cluster has named since the start, so that messages can show the
     /// address of one that is down.
-    seen: BTreeMap<i32, Broker>,
+    all_brokers: BTreeMap<i32, Broker>,
     producer: Producer,
     /// Whether a new connection has been made since the producer id was assigned.
     is_producer_stale: bool,
@@ -101,17 +101,17 @@ pub(crate) struct Forwarder {
     plans: Plans,
     /// The open inquiries, which ask a leader which batches it has stored.
     inquiries: BTreeMap<LinkId, inquiry::Open>,
-    asking: QueryState,
+    queries: QueryState,
     /// Whether central is reachable.
     reach: Reach,
-    tokens: Tokens,
+    tokens: TokenBucket,
     waits: Backoff,
     outputs: VecDeque<Output>,
     /// Whether an event has occurred since the last scheduling pass.
     dirty: bool,
     wake_at: Option<Ms>,
     /// The counter behind `next_number`.
-    numbers: u64,
+    last_number: u64,
     /// The cached result of checking whether central refuses most topics, and the time of that
     /// check.
     most_refused: Option<(bool, Ms)>,
@@ -134,7 +134,7 @@ enum Producer {
 
 /// The token bucket that enforces `bytes_per_s_max`.
 #[derive(Debug, Default)]
-struct Tokens {
+struct TokenBucket {
     level: i64,
     at: Ms,
 }
@@ -159,20 +159,20 @@ impl Forwarder {
             scheduler: Scheduler::default(),
             links: BTreeMap::new(),
             brokers: BTreeMap::new(),
-            seen: BTreeMap::new(),
+            all_brokers: BTreeMap::new(),
             producer: Producer::Wanted,
             is_producer_stale: false,
             cluster: None,
             clearing_until: 0,
             plans: Plans::default(),
             inquiries: BTreeMap::new(),
-            asking: QueryState::new(),
+            queries: QueryState::new(),
             reach: Reach::new(now),
-            tokens: Tokens::default(),
+            tokens: TokenBucket::default(),
             outputs: VecDeque::new(),
             dirty: true,
             wake_at: None,
-            numbers: 0,
+            last_number: 0,
             most_refused: None,
             stopped: false,
             clock_awaited_since: None,
@@ -190,7 +190,7 @@ impl Forwarder {
         self.remove_partitions(|tp| !kept.contains_key(&tp.topic), now);
         for (id, local) in kept {
             if self.topics.get(&id).is_none_or(|it| it.local != local) {
-                self.take_topic(local, now);
+                self.upsert_topic(local, now);
             }
         }
         let names = self.topics.iter();
@@ -200,11 +200,11 @@ impl Forwarder {
     }
 
     /// Adds a new topic or updates a changed one.
-    fn take_topic(&mut self, local: LocalTopic, now: Ms) {
-        let (id, refused) = (local.id, local.central.as_ref().err().cloned());
+    fn upsert_topic(&mut self, local: LocalTopic, now: Ms) {
+        let (id, name_error) = (local.id, local.central.as_ref().err().cloned());
         match self.topics.get_mut(&id) {
             Some(topic) => {
-                topic.was_there &= topic.local.central == local.central;
+                topic.has_existed &= topic.local.central == local.central;
                 topic.local = local;
                 topic.resume();
             }
@@ -213,9 +213,9 @@ impl Forwarder {
         for partition in partitions_of(&mut self.partitions, id) {
             partition.try_now(now);
             // If the priority class has changed, the partition now uses another link.
-            partition.check_again(now);
+            partition.restart_check(now);
         }
-        if let Some(reason) = refused {
+        if let Some(reason) = name_error {
             self.park(id, reason, now);
         }
     }
@@ -242,14 +242,14 @@ impl Forwarder {
         if !self.topics.contains_key(&tp.topic) {
             return;
         }
-        let Some(known) = self.partitions.get(&tp) else {
+        let Some(existing) = self.partitions.get(&tp) else {
             let mut partition = Partition::new(tp, marks, self.settings.is_exactly_once);
             self.plans.hand_over(&mut partition);
             self.partitions.insert(tp, partition);
             self.dirty = true;
             return self.settle(tp);
         };
-        if (known.start, known.stable_end, known.committed_end)
+        if (existing.start, existing.stable_end, existing.committed_end)
             != (marks.start, marks.stable_end, marks.committed_end)
             && let Some(partition) = self.partitions.get_mut(&tp)
         {
@@ -312,8 +312,8 @@ impl Forwarder {
     }
 
     fn next_number(&mut self) -> u64 {
-        self.numbers += 1;
-        self.numbers
+        self.last_number += 1;
+        self.last_number
     }
 
     fn idempotent(&self) -> bool {

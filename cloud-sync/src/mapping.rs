@@ -7,7 +7,7 @@ use settings::{Piece, pieces};
 use crate::error::ConfigError;
 
 /// The supported placeholders.
-const NAMES: [&str; 2] = ["topic", "site"];
+const PLACEHOLDERS: [&str; 2] = ["topic", "site"];
 
 /// Kafka's limit for topic names.
 const NAME_BYTES_MAX: usize = 249;
@@ -21,7 +21,8 @@ impl TopicTemplate {
     pub(crate) fn parse(text: &str) -> Result<Self, ConfigError> {
         let bad = |why: &str| ConfigError::new("central.topic", format!("{why}: {text}"));
         let pieces = pieces(text).ok_or_else(|| bad("`{` without `}`"))?;
-        let allowed = |piece: &Piece| !matches!(piece, Piece::Name(name) if !NAMES.contains(name));
+        let allowed =
+            |piece: &Piece| !matches!(piece, Piece::Name(name) if !PLACEHOLDERS.contains(name));
         if !pieces.iter().all(allowed) {
             return Err(bad("only {topic} and {site} are allowed"));
         }

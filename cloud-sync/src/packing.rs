@@ -121,11 +121,11 @@ pub(crate) fn pack(
         .iter()
         .filter(|batch| batch.next_offset() > request.from)
     {
-        if packer.stops() {
+        if packer.should_stop() {
             break;
         }
         packer.packed.waits_for_clock |=
-            packer.needs(batch, |correction| correction.add_ms.is_none());
+            packer.has_correction(batch, |correction| correction.add_ms.is_none());
         if packer.is_plain(batch) {
             plain.push(batch.clone());
         } else {
@@ -172,7 +172,7 @@ impl<'a> Packer<'a> {
     fn finish(mut self, batches: &[RecordBatch]) -> Packed {
         let last = batches.last();
         if last.is_none_or(|last| last.next_offset() <= self.pos) {
-            self.pass_to(self.packing.read_to);
+            self.skip_to(self.packing.read_to);
         }
         let used = batches.iter().filter(|b| b.base_offset() < self.pos);
         self.packed.stored_bytes = used.map(|batch| batch.bytes().len()).sum();
@@ -180,7 +180,7 @@ impl<'a> Packer<'a> {
     }
 
     /// Covers offsets that have nothing for central, so that progress moves past them.
-    fn pass_to(&mut self, next: i64) {
+    fn skip_to(&mut self, next: i64) {
         match self.packed.chunks.last_mut() {
             Some(last) => last.next = last.next.max(next),
             None => self.push(next, Vec::new(), None),
@@ -189,9 +189,10 @@ impl<'a> Packer<'a> {
 
     /// Whether enough has been packed. Once true it stays true, because packing later records would
     /// leave a gap.
-    fn stops(&mut self) -> bool {
-        let cut = self.request.chunk_records_max < u32::MAX;
-        self.stopped |= self.left() == 0 || cut && self.packed.chunks.len() >= PACKED_CHUNKS_MAX;
+    fn should_stop(&mut self) -> bool {
+        let limits_records = self.request.chunk_records_max < u32::MAX;
+        self.stopped |=
+            self.left() == 0 || limits_records && self.packed.chunks.len() >= PACKED_CHUNKS_MAX;
         self.stopped
     }
 
@@ -210,7 +211,7 @@ impl<'a> Packer<'a> {
             && batch.bytes().len() <= self.bytes_max(batch)
             && first >= self.request.decode_before
             && self.packing.source.is_none()
-            && !self.needs(batch, |correction| {
+            && !self.has_correction(batch, |correction| {
                 correction.add_ms.is_some_and(|add| add != 0)
             })
             && self.request.skip.range(first..next).next().is_none()
@@ -220,24 +221,24 @@ impl<'a> Packer<'a> {
     /// limit.
     fn bytes_max(&self, batch: &RecordBatch) -> usize {
         if batch.record_count() > 1 {
-            self.request.taken_bytes_max
+            self.request.accepted_bytes_max
         } else {
             self.request.batch_bytes_max
         }
     }
 
     /// Whether a timestamp correction that satisfies the predicate may apply to records of `batch`.
-    fn needs(&self, batch: &RecordBatch, predicate: impl Fn(&Correction) -> bool) -> bool {
+    fn has_correction(&self, batch: &RecordBatch, predicate: impl Fn(&Correction) -> bool) -> bool {
         let (first, next) = (batch.base_offset(), batch.next_offset());
         // The header has the newest timestamp, but not the oldest.
         let newest_ms = batch.max_timestamp_ms();
-        let about = |correction: &&Correction| {
+        let overlaps = |correction: &&Correction| {
             correction.from < next
                 && first < correction.to
                 && correction.stamped_from_ms <= newest_ms
         };
         let corrections = corrections_of(batch, &self.packing.corrections);
-        corrections.iter().filter(about).any(predicate)
+        corrections.iter().filter(overlaps).any(predicate)
     }
 
     /// Merges adjacent batches. A result that is too large for central is merged again in smaller
@@ -251,7 +252,7 @@ impl<'a> Packer<'a> {
     }
 
     fn merge_to(&mut self, batches: &[RecordBatch], bytes_max: usize) {
-        if self.stops() {
+        if self.should_stop() {
             return;
         }
         let total_bytes_max = self.left();
@@ -260,20 +261,20 @@ impl<'a> Packer<'a> {
                 .merge_within(batches, bytes_max, DECOMPRESSED_BYTES_MAX, total_bytes_max);
         let mut sources = batches.iter();
         for batch in merged {
-            if self.stops() {
+            if self.should_stop() {
                 return;
             }
-            let (of_this, runs) = sources_of(&batch, &mut sources);
-            let taken_bytes_max = self.request.taken_bytes_max;
+            let (inputs, runs) = sources_of(&batch, &mut sources);
+            let accepted_bytes_max = self.request.accepted_bytes_max;
             if batch.bytes().len() <= self.bytes_max(&batch) {
-                let next = of_this.last().map_or(self.pos, RecordBatch::next_offset);
+                let next = inputs.last().map_or(self.pos, RecordBatch::next_offset);
                 self.push(next, runs, Some(batch));
-            } else if of_this.len() > 1 && bytes_max > taken_bytes_max {
+            } else if inputs.len() > 1 && bytes_max > accepted_bytes_max {
                 // This only helps with several sources, since a single one would compress to the
                 // same size again.
-                self.merge_to(&of_this, taken_bytes_max);
+                self.merge_to(&inputs, accepted_bytes_max);
             } else {
-                of_this.iter().for_each(|source| self.rebuild(source));
+                inputs.iter().for_each(|source| self.rebuild(source));
             }
         }
         self.stopped |= sources.next().is_some();
@@ -281,7 +282,7 @@ impl<'a> Packer<'a> {
 
     /// Rebuilds a batch record by record, splitting it as needed and omitting skipped records.
     fn rebuild(&mut self, batch: &RecordBatch) {
-        if self.stops() {
+        if self.should_stop() {
             return;
         }
         let mut building = Building {
@@ -305,7 +306,7 @@ impl<'a> Packer<'a> {
         batch: &RecordBatch,
     ) -> Result<i64, (i64, BatchError)> {
         let mut next = batch.base_offset();
-        let mut fresh = true;
+        let mut none_added = true;
         let records = batch.records(DECOMPRESSED_BYTES_MAX);
         for item in records.map_err(|error| (next, error))? {
             let (offset, record) = item.map_err(|error| (next, error))?;
@@ -313,12 +314,12 @@ impl<'a> Packer<'a> {
                 return Err((next, BatchError::Record("offset not after the one before")));
             }
             next = offset + 1;
-            if offset < self.pos && fresh || self.request.skip.contains(&offset) {
+            if offset < self.pos && none_added || self.request.skip.contains(&offset) {
                 continue;
             }
-            fresh = false;
+            none_added = false;
             self.add(building, offset, &self.as_sent(batch, offset, record));
-            if self.stops() {
+            if self.should_stop() {
                 return Ok(next);
             }
         }
@@ -331,9 +332,9 @@ impl<'a> Packer<'a> {
             // Give the record its own chunk, so that the records before it can be sent without it.
             self.flush(building, offset);
             building.builder.push(record);
-            let alone = building.builder.build(0, -1);
-            if alone.bytes().len() <= self.request.batch_bytes_max {
-                return self.push(offset + 1, vec![(offset, 1)], Some(alone));
+            let single = building.builder.build(0, -1);
+            if single.bytes().len() <= self.request.batch_bytes_max {
+                return self.push(offset + 1, vec![(offset, 1)], Some(single));
             }
             self.push(offset + 1, Vec::new(), None);
             return self.packed.oversized.push((offset, bytes));
@@ -418,15 +419,15 @@ fn sources_of<'a>(
     batch: &RecordBatch,
     sources: &mut impl Iterator<Item = &'a RecordBatch>,
 ) -> (Vec<RecordBatch>, Vec<(i64, u32)>) {
-    let (mut of_this, mut runs) = (Vec::new(), Vec::new());
+    let (mut inputs, mut runs) = (Vec::new(), Vec::new());
     let mut left = batch.record_count();
     while left > 0 {
         let Some(source) = sources.next() else { break };
         left = left.saturating_sub(source.record_count());
         extend_runs(&mut runs, source.base_offset(), source.record_count());
-        of_this.push(source.clone());
+        inputs.push(source.clone());
     }
-    (of_this, runs)
+    (inputs, runs)
 }
 
 fn extend_runs(runs: &mut Vec<(i64, u32)>, first: i64, count: u32) {

@@ -37,7 +37,9 @@ use uplink::{
 
 use crate::{
     call::{CallError, call},
-    connection::{Connection, Dialer, FrameReader, FrameWriter, Lease, Versions, WRONG_ANSWER},
+    connection::{
+        CORRELATION_MISMATCH, Connection, Dialer, FrameReader, FrameWriter, Lease, Versions,
+    },
     coordinator::TransactionalProducer,
     error::ConnectError,
     event::Event,
@@ -61,7 +63,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const LEASE_MIN: Duration = Duration::from_secs(10);
 
 /// The plausible log append times, from 2020 to 2200. Most topics return -1.
-const DATES_MS: std::ops::Range<i64> = 1_577_836_800_000..7_258_118_400_000;
+const PLAUSIBLE_TIMES_MS: std::ops::Range<i64> = 1_577_836_800_000..7_258_118_400_000;
 
 /// A request for a link.
 pub(crate) enum Request {
@@ -108,15 +110,15 @@ pub(crate) async fn run(
     requests: Receiver<Request>,
     events: Sender<Event>,
 ) {
-    let last = match dialer.dial(&host, port).await {
+    let end = match dialer.dial(&host, port).await {
         Ok(connection) => {
             let _ = events.send(Event::Connected(link)).await;
             serve(connection, link, requests, &events).await
         }
         Err(error) => Err(error),
     };
-    let last = last.unwrap_or_else(|error| Event::Disconnected(link, Some(error)));
-    let _ = events.send(last).await;
+    let end = end.unwrap_or_else(|error| Event::Disconnected(link, Some(error)));
+    let _ = events.send(end).await;
 }
 
 /// Serves one connection, and returns the event that reports its end. Reconnecting is left to the
@@ -191,10 +193,14 @@ async fn write_requests(
 type Framed = (u64, Answer, Bytes);
 
 impl Wire<'_> {
-    fn frame_produce(&self, request: ProduceRequest, to: &mut FrameWriter) -> io::Result<Framed> {
+    fn frame_produce(
+        &self,
+        request: ProduceRequest,
+        writer: &mut FrameWriter,
+    ) -> io::Result<Framed> {
         let topic_and_partition = |part: &Part| (part.central_topic.clone(), part.tp.partition);
         let parts = request.parts.iter().map(topic_and_partition).collect();
-        let frame = to.frame(self.version, &encode(request.parts, self.acks_timeout_ms));
+        let frame = writer.frame(self.version, &encode(request.parts, self.acks_timeout_ms));
         let frame = frame.map_err(|e| invalid(&e))?;
         Ok((
             request.number,
@@ -208,7 +214,7 @@ impl Wire<'_> {
     async fn frame_inquiry(
         &self,
         inquiry: Inquiry,
-        to: &mut FrameWriter,
+        writer: &mut FrameWriter,
     ) -> io::Result<Option<Framed>> {
         let number = inquiry.number;
         let Some(version) = inquiry::version(inquiry.query, &self.versions) else {
@@ -221,7 +227,7 @@ impl Wire<'_> {
             let _ = self.events.send(event).await;
             return Ok(None);
         };
-        let frame = inquiry::frame(&inquiry, version, to).map_err(|e| invalid(&e))?;
+        let frame = inquiry::frame(&inquiry, version, writer).map_err(|e| invalid(&e))?;
         Ok(Some((number, Answer::Found(inquiry, version), frame)))
     }
 
@@ -234,7 +240,7 @@ impl Wire<'_> {
                 let event = Event::Answered {
                     link,
                     number,
-                    throttle_ms: self.take_throttle(response.throttle_time_ms),
+                    throttle_ms: self.apply_throttle(response.throttle_time_ms),
                     answers: in_order(response, parts),
                 };
                 Ok((correlation, event))
@@ -246,7 +252,7 @@ impl Wire<'_> {
                     link,
                     number,
                     findings,
-                    throttle_ms: self.take_throttle(throttle_time_ms),
+                    throttle_ms: self.apply_throttle(throttle_time_ms),
                 };
                 Ok((correlation, event))
             }
@@ -255,7 +261,7 @@ impl Wire<'_> {
 
     /// Extends the timeout by the throttle time, because a throttling broker reads nothing for that
     /// long.
-    fn take_throttle(&self, throttle_time_ms: i32) -> Ms {
+    fn apply_throttle(&self, throttle_time_ms: i32) -> Ms {
         let throttle_ms = throttle_time_ms.max(0) as Ms;
         (self.traffic).expect_silence(Duration::from_millis(throttle_ms));
         throttle_ms
@@ -294,7 +300,7 @@ pub(crate) async fn append(
     let answer = call(leader, VERSION_MAX, &request, code).await?;
     let mut answers = answer.responses.iter().flat_map(|t| &t.partition_responses);
     let stamp_ms = answers.next().map(|answer| answer.log_append_time_ms);
-    Ok(stamp_ms.filter(|ms| DATES_MS.contains(ms)))
+    Ok(stamp_ms.filter(|ms| PLAUSIBLE_TIMES_MS.contains(ms)))
 }
 
 /// Sends one batch without a producer id, and returns the answer whatever its code is.
@@ -384,15 +390,18 @@ async fn read_answers(
         let frame = async { reader.next().await }.or(watch).await?;
         let (correlation, event) = wire.parse(&expected, frame).map_err(|e| invalid(&e))?;
         if correlation != expected.correlation {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, WRONG_ANSWER));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                CORRELATION_MISMATCH,
+            ));
         }
         let _ = wire.events.send(event).await;
     }
 }
 
 impl Wire<'_> {
-    /// Watches the socket while a response is awaited, and sends `Event::Left` once everything
-    /// written has been transferred.
+    /// Watches the socket while a response is awaited, and sends `Event::Transmitted` once
+    /// everything written has been transferred.
     ///
     /// Returns a timeout error once no bytes have moved for `limit`, counted from the request's
     /// write or from the previous response.
@@ -404,11 +413,14 @@ impl Wire<'_> {
             // Load this before checking the socket, because a request written later may still be in
             // its buffer.
             let written = self.written.load(Ordering::Relaxed);
-            if written > reported && self.traffic.has_left() {
+            if written > reported && self.traffic.is_drained() {
                 reported = written;
-                let _ = self.events.send(Event::Left(self.link, written)).await;
+                let _ = self
+                    .events
+                    .send(Event::Transmitted(self.link, written))
+                    .await;
             }
-            if idle_timer.quiet_on(&self.traffic, Instant::now()) >= limit {
+            if idle_timer.idle_time_on(&self.traffic, Instant::now()) >= limit {
                 return io::ErrorKind::TimedOut.into();
             }
         }
@@ -421,15 +433,18 @@ async fn next_expected(
     reader: &mut FrameReader,
     expected: &Receiver<Expected>,
 ) -> io::Result<Option<Expected>> {
-    let asked = async { Ok(expected.recv().await.ok()) };
-    let unasked = async {
+    let requested = async { Ok(expected.recv().await.ok()) };
+    let unsolicited = async {
         match reader.next().await {
-            Ok(_) => Err(io::Error::new(io::ErrorKind::InvalidData, WRONG_ANSWER)),
+            Ok(_) => Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                CORRELATION_MISMATCH,
+            )),
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
             Err(error) => Err(error),
         }
     };
-    asked.or(unasked).await
+    requested.or(unsolicited).await
 }
 
 /// Returns the answers in the order of the request's parts. A part that the response omits gets
@@ -439,7 +454,7 @@ fn in_order(response: ProduceResponse, parts: &[(Arc<str>, u32)]) -> Vec<PartAns
     for topic in response.responses {
         for answer in topic.partition_responses {
             let errors = answer.record_errors.into_iter();
-            let plain = PartAnswer {
+            let converted = PartAnswer {
                 error_code: answer.error_code,
                 base_offset: (answer.base_offset >= 0).then_some(answer.base_offset),
                 append_time_ms: Some(answer.log_append_time_ms).filter(|ms| *ms > 0),
@@ -453,17 +468,17 @@ fn in_order(response: ProduceResponse, parts: &[(Arc<str>, u32)]) -> Vec<PartAns
                     })
                     .collect(),
             };
-            found.insert((topic.name.to_string(), answer.index), plain);
+            found.insert((topic.name.to_string(), answer.index), converted);
         }
     }
-    let silent = || PartAnswer {
+    let missing = || PartAnswer {
         error_code: NO_ANSWER,
         ..PartAnswer::default()
     };
     let answer = |(name, partition): &(Arc<str>, u32)| {
         found
             .remove(&(name.to_string(), *partition as i32))
-            .unwrap_or_else(silent)
+            .unwrap_or_else(missing)
     };
     parts.iter().map(answer).collect()
 }

@@ -47,7 +47,7 @@ pub(crate) const TOPIC: &str = "edge-site";
 const PARTITION: i32 = 0;
 /// The topic's replication factor, regardless of the cluster's default. If a line were lost, both
 /// gateways could be allowed to continue alone.
-const COPIES: i16 = 3;
+const REPLICATION_FACTOR: i16 = 3;
 const POLICY: &str = "cleanup.policy";
 /// How long a request may take.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -87,7 +87,7 @@ struct Brokers {
 }
 
 /// Exclusive write access to the line, until another producer takes over the transactional id.
-struct Taken {
+struct WriteAccess {
     brokers: Brokers,
     producer: TransactionalProducer,
 }
@@ -163,37 +163,37 @@ impl Seat {
 
     async fn try_ask(&self, request: Question) -> Result<Line, SeatError> {
         let cache = &mut *self.cache.lock().await;
-        let mut taken = self.take(cache).await?;
+        let mut access = self.take(cache).await?;
         let line = self.line(&cache.table)?;
         if line.generation < request.generation {
             return Err(self.stale_line_error(line.generation, request.generation));
         }
         let next = line.asked(request);
         if next != line {
-            taken.write(self.record(next)).await?;
+            access.write(self.record(next)).await?;
         }
-        cache.keep(taken.brokers);
+        cache.keep(access.brokers);
         Ok(next)
     }
 
     async fn try_probe(&self) -> Result<(), SeatError> {
         let cache = &mut *self.cache.lock().await;
         cache.coordinator = None; // somebody may have changed something at central
-        let mut taken = self.take(cache).await?;
+        let mut access = self.take(cache).await?;
         self.line(&cache.table)?;
-        let leader = &mut taken.brokers.leader.connection;
+        let leader = &mut access.brokers.leader.connection;
         let topic_settings = control::settings(leader, &[TOPIC.into()], &[POLICY]).await?;
         let policy = topic_settings.get(TOPIC).and_then(|it| it.get(POLICY));
         check_policy(policy.map(String::as_str))?;
-        taken.begin().await?;
-        taken.producer.abort().await?;
-        cache.keep(taken.brokers);
+        access.begin().await?;
+        access.producer.abort().await?;
+        cache.keep(access.brokers);
         Ok(())
     }
 
     /// Takes over the transactional id, which fences off other writers, and reads the current line
     /// into `cache.table`.
-    async fn take(&self, cache: &mut Cache) -> Result<Taken, SeatError> {
+    async fn take(&self, cache: &mut Cache) -> Result<WriteAccess, SeatError> {
         loop {
             match Box::pin(self.try_take(cache)).await {
                 Err(error) if error.is_moved() => smol::Timer::after(MOVED_PAUSE).await,
@@ -204,18 +204,18 @@ impl Seat {
 
     /// Makes one attempt at `take`. To save time, it contacts the cached coordinator while the
     /// leader is still being looked up.
-    async fn try_take(&self, cache: &mut Cache) -> Result<Taken, CallError> {
+    async fn try_take(&self, cache: &mut Cache) -> Result<WriteAccess, CallError> {
         cache.client.close();
-        let known = cache.coordinator.clone();
-        let early = async { Some(self.take_over(known.as_ref()?).await) };
+        let cached = cache.coordinator.clone();
+        let early = async { Some(self.take_over(cached.as_ref()?).await) };
         let (brokers, early) = zip(self.brokers(cache), early).await;
         let mut brokers = brokers?;
-        let producer = match early.filter(|_| known.as_ref() == Some(&brokers.coordinator)) {
+        let producer = match early.filter(|_| cached.as_ref() == Some(&brokers.coordinator)) {
             Some(producer) => producer?,
             None => self.take_over(&brokers.coordinator).await?,
         };
         cache.catch_up(&mut brokers.leader).await?;
-        Ok(Taken { brokers, producer })
+        Ok(WriteAccess { brokers, producer })
     }
 
     async fn take_over(&self, (host, port): &Address) -> Result<TransactionalProducer, CallError> {
@@ -228,7 +228,7 @@ impl Seat {
     /// topic or the cluster has been replaced, even by one with the same address and number of
     /// records.
     async fn brokers(&self, cache: &mut Cache) -> Result<Brokers, CallError> {
-        let mut known = cache.coordinator.take();
+        let mut cached = cache.coordinator.take();
         let new = self.creates_topics.then(new_topic);
         let found = cache.client.leader(TOPIC, PARTITION as u32, new.as_ref());
         let mut leader = found.await.map_err(|error| match error.code() {
@@ -240,9 +240,9 @@ impl Seat {
         if cache.partition.as_ref() != Some(&leader.partition) {
             cache.partition = Some(leader.partition.clone());
             cache.table.clear();
-            known = None;
+            cached = None;
         }
-        let coordinator = match known {
+        let coordinator = match cached {
             Some(address) => address,
             None => coordinator::find(&mut leader.connection, &self.transactional_id).await?,
         };
@@ -265,13 +265,13 @@ impl Seat {
 
     /// The error for a line at central that is older than the generation this gateway knows. Such a
     /// stale line could name a gateway that is no longer allowed to continue alone.
-    fn stale_line_error(&self, shown: u64, known: u64) -> SeatError {
+    fn stale_line_error(&self, stored: u64, known: u64) -> SeatError {
         let both = Line {
             generation: known,
             alone: None,
         };
         let reason =
-            format!("{TOPIC} shows change {shown} of this site's line, and there were {known}");
+            format!("{TOPIC} shows change {stored} of this site's line, and there were {known}");
         let remedy = format!(
             "if it stays so, the topic was deleted or restored: where both gateways run, write a \
              record there with the key {} and the value {}",
@@ -297,7 +297,7 @@ impl Seat {
 
 fn new_topic() -> NewTopic {
     NewTopic {
-        copies: Some(COPIES),
+        copies: Some(REPLICATION_FACTOR),
         ..NewTopic::single(TOPIC, CleanupPolicy::Compact, &[])
     }
 }
@@ -315,7 +315,7 @@ impl Cache {
     }
 }
 
-impl Taken {
+impl WriteAccess {
     async fn begin(&mut self) -> Result<(), SeatError> {
         let partitions = vec![(TOPIC.to_owned(), vec![PARTITION])];
         Ok(self.producer.add(partitions).await?)

@@ -63,8 +63,8 @@ impl RemoteTopic {
     /// Fails if partitions have been added to the topic since the connection was made.
     pub async fn check_partitions(&self, leader: &mut Connection) -> Result<(), TopicFailure> {
         let names = std::slice::from_ref(&self.topic.name);
-        let answer = control::ask_metadata(leader, names, false).await;
-        let topics = answer.map_err(|error| self.of_connection(&error))?.topics;
+        let answer = control::fetch_metadata(leader, names, false).await;
+        let topics = answer.map_err(|error| self.connect_failure(&error))?.topics;
         self.require_one_partition(topics.first().map_or(0, |it| it.partitions.len()))
     }
 
@@ -79,7 +79,7 @@ impl RemoteTopic {
         }
     }
 
-    fn of_connection(&self, error: &ConnectError) -> TopicFailure {
+    fn connect_failure(&self, error: &ConnectError) -> TopicFailure {
         let label = self.dialer.label();
         TopicFailure {
             code: Some(error.alarm_code()),
@@ -90,7 +90,7 @@ impl RemoteTopic {
     pub fn failure(&self, error: CallError) -> TopicFailure {
         let name = &self.topic.name;
         match error {
-            CallError::Connect(error) => self.of_connection(&error),
+            CallError::Connect(error) => self.connect_failure(&error),
             CallError::NotCreated(why) => TopicFailure::new(why, self.if_missing),
             CallError::Refused(_, ErrorCode::TOPIC_AUTHORIZATION_FAILED) => TopicFailure::new(
                 format!("central refuses our user the topic {name}"),

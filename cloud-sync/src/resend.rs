@@ -73,7 +73,7 @@ impl KafkaResender {
     }
 
     /// Sends a prefix of the chunk's records, and returns one outcome for each record in it.
-    async fn send_first(&mut self, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
+    async fn send_prefix(&mut self, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
         self.is_unanswered = false;
         let name = self.central_name(&chunk.topic)?;
         let config = &chunk.topic.config;
@@ -138,7 +138,7 @@ impl KafkaResender {
                 ..PartAnswer::default()
             });
         }
-        self.keep_rate().await;
+        self.throttle().await;
         let new = self.config.create_topics.then_some(topic);
         let mut leader = self.client.leader(&topic.name, partition, new).await?;
         // An expired connection is replaced here, so that the option is set on the right socket.
@@ -148,7 +148,7 @@ impl KafkaResender {
         let answer = producer::offer(&mut leader.connection, &topic.name, partition, batch).await;
         let round_trip_ms = began.elapsed().as_millis() as u64;
         self.batching
-            .handle_way(bytes, answer.is_ok().then_some(round_trip_ms));
+            .handle_round_trip(bytes, answer.is_ok().then_some(round_trip_ms));
         self.is_unanswered = answer.is_err();
         let answer = answer?;
         leader.connection.traffic.set_discard_at_close(false);
@@ -158,7 +158,7 @@ impl KafkaResender {
 
     /// Waits as long as needed to stay within `bytes_per_s_max`. Live forwarding counts towards the
     /// limit too, which gives it priority over resending.
-    async fn keep_rate(&mut self) {
+    async fn throttle(&mut self) {
         let rate = self.config.bytes_per_s_max;
         if rate == 0 {
             return;
@@ -186,23 +186,23 @@ impl KafkaResender {
         }
     }
 
-    async fn ask_compaction(
+    async fn query_compaction(
         &mut self,
         name: &str,
-        is_on_here: bool,
+        compacts_locally: bool,
     ) -> Result<Compaction, CallError> {
-        let any = self.client.any().await?;
-        let cluster = describe(any, &[name.to_owned()]).await?;
-        let there = cluster.topics.get(name).cloned().unwrap_or_default();
-        let is_on_there = match there.error() {
-            ErrorCode::NONE => there.has_policy("compact"),
+        let broker = self.client.any().await?;
+        let cluster = describe(broker, &[name.to_owned()]).await?;
+        let remote = cluster.topics.get(name).cloned().unwrap_or_default();
+        let central_compacts = match remote.error() {
+            ErrorCode::NONE => remote.has_policy("compact"),
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Some(false),
             code => return Err(CallError::Refused(ApiKey::Metadata, code)),
         };
-        let is_on = is_on_here || is_on_there == Some(true);
-        let (fault, right) = if is_on && there.allows(Operation::Read) == Some(false) {
+        let is_on = compacts_locally || central_compacts == Some(true);
+        let (fault, right) = if is_on && remote.allows(Operation::Read) == Some(false) {
             ("the user may not read", Operation::Read)
-        } else if !is_on && is_on_there.is_none() {
+        } else if !is_on && central_compacts.is_none() {
             (
                 "the server does not tell whether it compacts",
                 Operation::DescribeConfigs,
@@ -210,14 +210,14 @@ impl KafkaResender {
         } else {
             return Ok(Compaction { is_on, doubt: None });
         };
-        let grant = Grants::learn(any, &self.config)
+        let grant = Grants::learn(broker, &self.config)
             .await?
             .on_topic(name, &[right]);
         let doubt = Some(format!("{fault} {name}; allow it there: {grant}"));
         Ok(Compaction { is_on, doubt })
     }
 
-    async fn ask_offsets(
+    async fn query_offsets(
         &mut self,
         name: &str,
         partition: u32,
@@ -234,7 +234,7 @@ impl KafkaResender {
         Ok(if from < 0 { end } else { from }..end)
     }
 
-    async fn ask_batches(
+    async fn fetch_batches(
         &mut self,
         name: &str,
         partition: u32,
@@ -304,7 +304,7 @@ fn as_sent(stored: Stored, source: Option<&str>, tp: TopicPartition) -> Record {
 
 impl Resender for KafkaResender {
     fn send<'a>(&'a mut self, chunk: &'a Chunk) -> Answer<'a, Vec<Outcome>> {
-        Box::pin(self.send_first(chunk))
+        Box::pin(self.send_prefix(chunk))
     }
 
     fn may_arrive_late(&self) -> bool {
@@ -314,8 +314,8 @@ impl Resender for KafkaResender {
     fn compaction<'a>(&'a mut self, topic: &'a Topic) -> Answer<'a, Compaction> {
         Box::pin(async move {
             let name = self.central_name(topic)?;
-            let is_on_here = topic.config.cleanup_policy.compacts();
-            let answer = self.ask_compaction(&name, is_on_here).await;
+            let compacts_locally = topic.config.cleanup_policy.compacts();
+            let answer = self.query_compaction(&name, compacts_locally).await;
             answer.map_err(|error| self.explain(&name, error))
         })
     }
@@ -328,7 +328,7 @@ impl Resender for KafkaResender {
     ) -> Answer<'a, Range<i64>> {
         Box::pin(async move {
             let name = self.central_name(topic)?;
-            let answer = self.ask_offsets(&name, partition, since_ms).await;
+            let answer = self.query_offsets(&name, partition, since_ms).await;
             answer.map_err(|error| self.explain(&name, error))
         })
     }
@@ -341,7 +341,7 @@ impl Resender for KafkaResender {
     ) -> Answer<'a, Vec<RecordBatch>> {
         Box::pin(async move {
             let name = self.central_name(topic)?;
-            let answer = self.ask_batches(&name, partition, from).await;
+            let answer = self.fetch_batches(&name, partition, from).await;
             answer.map_err(|error| self.explain(&name, error))
         })
     }

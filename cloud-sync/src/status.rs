@@ -22,7 +22,7 @@ pub(crate) struct Failing {
 
 /// Combines the failures of several brokers into one. If other brokers still respond
 /// (`others_answer`), central is reported as degraded rather than unreachable.
-pub(crate) fn of_brokers(
+pub(crate) fn broker_failure(
     failing: &[&Failing],
     others_answer: bool,
     label: &Label,
@@ -41,7 +41,7 @@ pub(crate) fn of_brokers(
 
 /// The failure for a topic whose records the brokers cannot currently accept, although they
 /// respond.
-pub(crate) fn of_topic(name: &str, message: String) -> Failure {
+pub(crate) fn topic_failure(name: &str, message: String) -> Failure {
     Failure {
         stage: Stage::Refused,
         message,

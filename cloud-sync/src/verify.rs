@@ -40,9 +40,9 @@ pub use self::findings::{Counts, Findings, PartitionReport, Problem, Progress, R
 use self::{
     compare::{Comparison, Need, Scope},
     digest::Digester,
-    local::{Letters, LocalReader},
+    local::{DeadLetters, LocalReader},
     remote::{Remote, RemoteReader},
-    survey::{AHEAD_MS, Job},
+    survey::{CLOCK_MARGINS_MS, Job},
 };
 use crate::{client::Client, config::CentralConfig, connection::Dialer, mapping::TopicTemplate};
 
@@ -104,7 +104,7 @@ pub(crate) fn run<'a>(
         cursor,
         selection,
         remote: Remote::new(config, client),
-        progress: Pacer::new(progress),
+        progress: ProgressReporter::new(progress),
     };
     Box::pin(async move { run.all().await })
 }
@@ -121,7 +121,7 @@ impl Drop for LinkMeter {
 }
 
 /// Reports progress at most once per `PROGRESS_EVERY`.
-struct Pacer<'a> {
+struct ProgressReporter<'a> {
     on_progress: &'a (dyn Fn(Progress) + Sync),
     reported_at: Instant,
     /// The number of offsets at central in the partitions that are finished.
@@ -130,7 +130,7 @@ struct Pacer<'a> {
     total: i64,
 }
 
-impl<'a> Pacer<'a> {
+impl<'a> ProgressReporter<'a> {
     fn new(on_progress: &'a (dyn Fn(Progress) + Sync)) -> Self {
         Self {
             on_progress,
@@ -168,12 +168,13 @@ impl<'a> Pacer<'a> {
 type Surveyed = (PartitionReport, Option<Job>);
 
 /// A local topic, and its name at central.
-type Named = (Arc<Topic>, String);
+type NamedTopic = (Arc<Topic>, String);
 
 /// Lists every partition of `topics` with its mark, the first offset not yet forwarded.
-fn marks<'t>(cursor: &Cursor, topics: &'t [Named]) -> Vec<(&'t Named, u32, i64)> {
-    let partitions = |named: &'t Named| (0..named.0.partitions).map(move |index| (named, index));
-    let with_mark = |(named, index): (&'t Named, u32)| {
+fn marks<'t>(cursor: &Cursor, topics: &'t [NamedTopic]) -> Vec<(&'t NamedTopic, u32, i64)> {
+    let partitions =
+        |named: &'t NamedTopic| (0..named.0.partitions).map(move |index| (named, index));
+    let with_mark = |(named, index): (&'t NamedTopic, u32)| {
         let marks = cursor.marks(named.0.partition(index))?;
         Some((named, index, marks.forwarded?))
     };
@@ -190,7 +191,7 @@ struct Run<'a> {
     cursor: &'a Cursor,
     selection: &'a Selection,
     remote: Remote<'a>,
-    progress: Pacer<'a>,
+    progress: ProgressReporter<'a>,
 }
 
 impl Run<'_> {
@@ -202,12 +203,12 @@ impl Run<'_> {
         let surveyed = self.survey().await?;
         let jobs: Vec<_> = surveyed.iter().filter_map(|it| it.1.as_ref()).collect();
         self.progress.announce(&jobs);
-        let mut letters = Letters::read(self.site, self.cursor.name(), jobs).await?;
+        let mut dead_letters = DeadLetters::read(self.site, self.cursor.name(), jobs).await?;
         let (mut verified, mut adopted) = (Verified::default(), Vec::new());
         for (mut report, job) in surveyed {
             if let Some(job) = job {
                 let (tp, offsets) = (job.tp, job.central_offsets());
-                match Box::pin(self.partition(job, &mut letters)).await {
+                match Box::pin(self.partition(job, &mut dead_letters)).await {
                     Ok(findings) => report.findings = findings,
                     Err(problem) => report.problem = Some(problem),
                 }
@@ -226,12 +227,12 @@ impl Run<'_> {
     }
 
     /// The selected topics, with their names at central.
-    fn topics(&self) -> Vec<Named> {
+    fn topics(&self) -> Vec<NamedTopic> {
         let template = TopicTemplate::parse(&self.config.topic).ok();
         let (table, site_name) = (self.site.topics(), self.site.name());
         let wanted = self.selection.topic.as_deref();
-        let taken = table.iter().filter(|topic| self.cursor.takes(topic));
-        let selected = taken.filter(|topic| wanted.is_none_or(|name| *topic.name == *name));
+        let forwarded = table.iter().filter(|topic| self.cursor.takes(topic));
+        let selected = forwarded.filter(|topic| wanted.is_none_or(|name| *topic.name == *name));
         // A topic without a valid name at central is parked, so none of it has been forwarded.
         let named = |topic: &Arc<Topic>| {
             let name = template.as_ref()?.fill(&topic.name, &site_name).ok()?;
@@ -247,9 +248,9 @@ impl Run<'_> {
         partitions.retain(|it| self.selection.partition.is_none_or(|index| index == it.1));
         let names: Vec<_> = topics.iter().map(|(_, name)| name.clone()).collect();
         self.remote.describe(&names).await?;
-        let (mut surveyed, of) = (Vec::new(), partitions.len());
+        let (mut surveyed, total) = (Vec::new(), partitions.len());
         for (done, ((topic, name), index, mark)) in partitions.into_iter().enumerate() {
-            self.progress.offer(Progress::Surveying { done, of });
+            self.progress.offer(Progress::Surveying { done, of: total });
             let partition = self.remote.partition(name, index);
             if let Some(job) = self.job(topic, partition, mark).await.transpose() {
                 let report = PartitionReport {
@@ -271,20 +272,24 @@ impl Run<'_> {
     ///   central's size limit.
     /// - The very first records are missing. Their timestamps at central may be older than the
     ///   local ones, so central is read from further back.
-    async fn partition(&mut self, job: Job, letters: &mut Letters) -> Result<Findings, Problem> {
+    async fn partition(
+        &mut self,
+        job: Job,
+        letters: &mut DeadLetters,
+    ) -> Result<Findings, Problem> {
         let Some(job) = &mut self.renew(job).await? else {
             return Ok(Findings::default());
         };
         let letters = letters.take(job.tp)?;
         let mut from = job.central.start;
-        let mut margins = AHEAD_MS.into_iter();
+        let mut margins = CLOCK_MARGINS_MS.into_iter();
         let mut findings = 'compare: loop {
             let (findings, bytes) = self.compare(job, job.scope(from, letters.clone())).await?;
-            if findings.counts.expired > 0 && job.rules_out_size(bytes) {
+            if findings.counts.expired > 0 && job.rule_out_size_limit(bytes) {
                 continue;
             }
             for ahead_ms in margins.by_ref() {
-                let earlier = self.look_back(job, &findings, ahead_ms).await?;
+                let earlier = self.earlier_start(job, &findings, ahead_ms).await?;
                 if let Some(earlier) = earlier.filter(|it| *it < from) {
                     from = earlier;
                     continue 'compare;
@@ -338,16 +343,16 @@ async fn adopt(cursor: &Cursor, marks: Vec<(TopicPartition, i64)>) -> Result<(),
     if marks.is_empty() {
         return Ok(());
     }
-    let refused = |error| {
+    let to_problem = |error| {
         let message = format!("the forwarded offsets cannot be stored: {error}");
         Problem::new(
             message,
             "check that the disk takes writes, and run it again",
         )
     };
-    let term = cursor.plans().await.map_err(refused)?.term;
+    let term = cursor.plans().await.map_err(to_problem)?.term;
     let moved = cursor.plan(term, marks, Vec::new(), true);
-    moved.await.map_err(refused)
+    moved.await.map_err(to_problem)
 }
 
 #[cfg(test)]

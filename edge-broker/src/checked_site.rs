@@ -15,7 +15,7 @@ pub fn of_gateway(gateway: &Gateway) -> Option<CheckedSite> {
     let topics: Vec<TopicInfo> = gateway.ask(path::TOPICS, &()).ok()?;
     let report: Report = gateway.get(path::STATUS).ok()?;
     let topic = |info: TopicInfo| {
-        let config = with(TopicConfig::default(), info.settings);
+        let config = with_settings(TopicConfig::default(), info.settings);
         CheckedTopic::new(&info.name, info.partitions.len() as u32, config)
     };
     Some(CheckedSite {
@@ -33,7 +33,7 @@ pub fn of_routes(config: &Config) -> CheckedSite {
     // Invalid routes were already rejected when the configuration was loaded.
     if let Ok(routes) = Routes::compile(&config.site.name, &config.bridge.routes) {
         for name in routes.fixed_topics() {
-            let settings = with(site.topic_defaults.clone(), routes.values_of(name));
+            let settings = with_settings(site.topic_defaults.clone(), routes.values_of(name));
             topics.push(CheckedTopic::new(name, site.partitions_default, settings));
         }
     }
@@ -46,7 +46,7 @@ pub fn of_routes(config: &Config) -> CheckedSite {
 }
 
 /// Applies settings to a topic's configuration, ignoring any that only a newer gateway knows.
-fn with(
+fn with_settings(
     mut config: TopicConfig,
     settings: impl IntoIterator<Item = (String, String)>,
 ) -> TopicConfig {

@@ -35,7 +35,7 @@ mod users;
 pub use delivery::{CheckArgs, VerifyArgs};
 pub use parse::{VARIABLE_PREFIX, parse, variables};
 pub use site::{JoinArgs, RefereeArgs, SiteCommand};
-pub use users::{AddUserArgs, GroupCommand, SetUserArgs, UserCommand, given};
+pub use users::{AddUserArgs, GroupCommand, SetUserArgs, UserCommand, replacement_list};
 
 pub use clients::{ClientsArgs, KickArgs, RetainedArgs, SessionsArgs, SubscriptionsArgs};
 
@@ -426,13 +426,13 @@ pub enum ImportCommand {
     },
     /// Import Mosquitto's retained messages, sessions and queued messages into the running gateway.
     #[command(after_help = examples::IMPORT_MOSQUITTO_DB)]
-    MosquittoDb(TakeOverArgs),
+    MosquittoDb(MosquittoDbArgs),
     Messages(export::ImportMessagesArgs),
 }
 
 /// Flags of `import mosquitto-db`.
 #[derive(Debug, Clone, Args)]
-pub struct TakeOverArgs {
+pub struct MosquittoDbArgs {
     #[command(flatten)]
     pub common: Common,
     /// The database that Mosquitto wrote when it stopped
@@ -559,7 +559,7 @@ pub enum CertificateCommand {
 }
 
 /// Prints clap's message, and returns the exit code: 64 for wrong usage, or 0 for help and version.
-pub fn wrong_usage(error: &clap::Error) -> ExitCode {
+pub fn report_parse_error(error: &clap::Error) -> ExitCode {
     // If the terminal is closed, there is nowhere to report the failure.
     let _ = error.print();
     if error.use_stderr() {

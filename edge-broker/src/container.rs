@@ -28,14 +28,14 @@ const SHORT_ID_DIGITS: usize = 12;
 /// Returns the image's own defaults for a section, or nothing outside the image.
 pub fn defaults(section: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
     let changed = DEFAULTS.into_iter();
-    let changed = changed.filter(move |(of, ..)| *of == section && is_image());
+    let changed = changed.filter(move |(name, ..)| *name == section && is_image());
     changed.map(|(_, key, value)| (key, value))
 }
 
 /// Returns the prefix that runs a command in this container, such as `docker exec ID`, or `None`
 /// outside the image.
 pub fn exec_prefix() -> Option<String> {
-    is_image().then(|| exec_prefix_by(&Mounts::read()))
+    is_image().then(|| exec_prefix_from(&Mounts::read()))
 }
 
 /// Returns a warning if the data folder would be lost when the container is replaced.
@@ -52,8 +52,8 @@ pub fn volume_warning(data: &Path) -> Option<String> {
 /// because the image has no shell and no `chown`.
 pub fn owner_fix(data: &Path) -> Option<String> {
     let nearest = data.ancestors().find(|folder| folder.exists())?;
-    let is_closed = rustix::fs::access(nearest, Access::WRITE_OK) == Err(Errno::ACCESS);
-    (is_image() && is_closed).then(|| {
+    let is_denied = rustix::fs::access(nearest, Access::WRITE_OK) == Err(Errno::ACCESS);
+    (is_image() && is_denied).then(|| {
         let (user, data) = (rustix::process::geteuid().as_raw(), data.display());
         format!(
             "in a container, run sudo chown -R {user} on the host, for the folder that is mounted \
@@ -75,7 +75,7 @@ fn id_below<'t>(mount: &Mount<'t>, ending: &str) -> Option<&'t str> {
 
 /// Derives the `exec` prefix from the mounts. Docker and Podman mount `/etc/hostname` from a folder
 /// named after the container's id.
-fn exec_prefix_by(mounts: &Mounts) -> String {
+fn exec_prefix_from(mounts: &Mounts) -> String {
     let hostname = mounts.of(Path::new("/etc/hostname"));
     let found = hostname.and_then(|mount| {
         let id = id_below(&mount, "containers")?.get(..SHORT_ID_DIGITS)?;
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn the_hint_names_the_engine_and_the_container() {
-        let words = |source| exec_prefix_by(&table(&[(source, "/etc/hostname", "ext4")]));
+        let words = |source| exec_prefix_from(&table(&[(source, "/etc/hostname", "ext4")]));
         let of_docker = "/var/lib/docker/containers/ID/hostname";
         let of_podman = "/containers/overlay-containers/ID/userdata/hostname";
         assert_eq!(words(of_docker), "docker exec 0123456789ab");

@@ -27,18 +27,18 @@ const CHECK: &str = "configuration";
 /// Runs the checks inside a running gateway. `read` reads the configuration file as a reload would.
 /// `request` holds what the `doctor` command observed with its own privileges, or is null. Blocks
 /// for up to [`doctor::TIME_MAX`].
-pub fn of_running(
+pub fn examine_running(
     config: &Arc<Config>,
     read: impl FnOnce() -> (Source, Result<Config, Rejection>) + Send + 'static,
     report: Report,
     request: serde_json::Value,
 ) -> Examination {
-    let (until, running) = (Instant::now() + doctor::TIME_MAX, config.clone());
+    let (deadline, running) = (Instant::now() + doctor::TIME_MAX, config.clone());
     let file = Task::start(move || {
         let (source, read) = read();
-        judge_file(&source, &read, Some(&running))
+        check_file(&source, &read, Some(&running))
     });
-    let runs = runs(&report);
+    let running_line = running_line(&report);
     let subject = Subject {
         data: absolute(&config.storage.dir),
         config_flag: None,
@@ -47,9 +47,12 @@ pub fn of_running(
         settings: Some(settings(config, true)),
         seen: serde_json::from_value(request).unwrap_or_else(|_| Seen::gather()),
     };
-    let file = file.wait(until - doctor::TIME_MAX / 2);
-    let first = vec![runs, file.unwrap_or_else(|| hangs(&config.source))];
-    doctor::examine(subject, first, until)
+    let file = file.wait(deadline - doctor::TIME_MAX / 2);
+    let first = vec![
+        running_line,
+        file.unwrap_or_else(|| timeout_line(&config.source)),
+    ];
+    doctor::examine(subject, first, deadline)
 }
 
 /// Makes a path absolute, so that a suggested command works from any folder.
@@ -58,7 +61,7 @@ pub fn absolute(path: &Path) -> PathBuf {
 }
 
 /// The result line for a gateway that is running.
-pub fn runs(report: &Report) -> Line {
+pub fn running_line(report: &Report) -> Line {
     let (version, pid, age) = (&report.version, report.pid, show_age(report.up_s * 1000));
     Line::ok(
         "gateway",
@@ -67,21 +70,21 @@ pub fn runs(report: &Report) -> Line {
 }
 
 /// The result line for a configuration file whose read timed out.
-pub fn hangs(source: &Source) -> Line {
+pub fn timeout_line(source: &Source) -> Line {
     let fix = "make it an ordinary file on a local disk";
     Line::fail(CHECK, format!("reading {source} hangs"), fix).about(&source.to_string())
 }
 
 /// Reports whether the configuration file is valid, and whether it matches the running settings.
-pub fn judge_file(
+pub fn check_file(
     source: &Source,
     read: &Result<Config, Rejection>,
     running: Option<&Config>,
 ) -> Line {
     let line = match (read, running) {
-        (Err(rejection), _) => mistaken(source, rejection),
+        (Err(rejection), _) => rejection_line(source, rejection),
         (Ok(_), None) => Line::ok(CHECK, format!("no errors in {source}")),
-        (Ok(config), Some(running)) => compared(source, config, running),
+        (Ok(config), Some(running)) => comparison_line(source, config, running),
     };
     match source.path() {
         Some(_) => line.about(&source.to_string()),
@@ -91,7 +94,7 @@ pub fn judge_file(
 
 /// Reports a summary of the first mistake. The details may quote the file, so they are left to
 /// `check-config`.
-fn mistaken(source: &Source, rejection: &Rejection) -> Line {
+fn rejection_line(source: &Source, rejection: &Rejection) -> Line {
     let failure = &rejection.failure;
     let nearest = rejection
         .mistakes()
@@ -110,7 +113,7 @@ fn mistaken(source: &Source, rejection: &Rejection) -> Line {
     Line::fail(CHECK, rejection.summary(), fix)
 }
 
-fn compared(source: &Source, config: &Config, running: &Config) -> Line {
+fn comparison_line(source: &Source, config: &Config, running: &Config) -> Line {
     let changes = config.changes_since(running);
     if changes.is_empty() {
         return Line::ok(CHECK, format!("the gateway runs with {source}"));
@@ -164,17 +167,17 @@ fn listeners(config: &Config) -> Vec<Listener> {
     let mut all = Vec::new();
     for (at, it) in config.bridge.mqtt.listener.iter().enumerate() {
         let section = format!("mqtt.listener[{at}]");
-        let is_open = takes_anybody(
+        let is_open = allows_anonymous(
             it.allow_anonymous,
             &it.client_ca_file,
             it.client_certificate,
         );
         all.extend(it.socket.is_empty().then(|| Listener {
-            takes_anybody: is_open,
+            allows_anonymous: is_open,
             ..listener("mqtt", &section, "address", &it.address)
         }));
     }
-    all.extend(config.kafka.listener.iter().enumerate().map(of_kafka));
+    all.extend(config.kafka.listener.iter().enumerate().map(kafka_listener));
     all.push(listener(
         "device",
         "device",
@@ -186,10 +189,10 @@ fn listeners(config: &Config) -> Vec<Listener> {
     all
 }
 
-fn of_kafka((at, it): (usize, &KafkaListener)) -> Listener {
+fn kafka_listener((at, it): (usize, &KafkaListener)) -> Listener {
     let section = format!("kafka.listener[{at}]");
     Listener {
-        takes_anybody: takes_anybody(
+        allows_anonymous: allows_anonymous(
             it.allow_anonymous,
             &it.client_ca_file,
             it.client_certificate,
@@ -211,7 +214,7 @@ fn listener(door: &'static str, section: &str, key: &str, address: &str) -> List
 }
 
 /// Whether a listener admits clients from anywhere without a login or a certificate.
-fn takes_anybody(anonymous: Anonymous, authority: &str, certificate: ClientCertificate) -> bool {
+fn allows_anonymous(anonymous: Anonymous, authority: &str, certificate: ClientCertificate) -> bool {
     let needs_certificate = !authority.is_empty() && certificate == ClientCertificate::Required;
     anonymous == Anonymous::Yes && !needs_certificate
 }

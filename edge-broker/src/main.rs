@@ -28,11 +28,11 @@ use host::failure::Failure;
 use crate::cli::{Cli, Command};
 
 fn main() -> ExitCode {
-    heap::keep_little();
+    heap::limit_retained_memory();
     private::set_umask();
     let cli = match cli::parse(std::env::args_os()) {
         Ok(cli) => cli,
-        Err(error) => return cli::wrong_usage(&error),
+        Err(error) => return cli::report_parse_error(&error),
     };
     // The demo installs its own signal handlers.
     if !matches!(cli.command, Command::Demo(_)) {

@@ -33,7 +33,7 @@ const OTHER_NAMES: [&str; 11] = [
 /// The permissions of the group and of everybody else.
 const OTHERS: u32 = 0o077;
 /// The permission bits that let somebody reach a socket in a folder, without listing the folder.
-const PASSING: u32 = 0o011;
+const TRAVERSE: u32 = 0o011;
 const STICKY: u32 = 0o1000;
 
 /// Makes every file and folder that this process creates private to its user.
@@ -43,17 +43,17 @@ pub fn set_umask() {
 
 /// Makes the data folder private. A failure is logged but does not prevent the start, because the
 /// disk may be read-only or have a file system without permissions.
-pub fn close_data_folder(config: &Config) {
+pub fn restrict_data_folder(config: &Config) {
     let data = &config.storage.dir;
     let listeners = config.bridge.mqtt.listener.iter();
     let sockets = listeners.map(|listener| &listener.socket);
     let sockets = sockets.chain([&config.device.socket]);
     let mut sockets = sockets.filter(|socket| !socket.starts_with('@'));
-    let has_door = sockets.any(|socket| {
+    let has_socket = sockets.any(|socket| {
         let folder = Path::new(socket).parent().map(|at| Path::new(".").join(at));
         folder.is_some_and(|at| at.canonicalize().is_ok_and(|at| at.starts_with(data)))
     });
-    if let Err(error) = close(data, has_door) {
+    if let Err(error) = restrict(data, has_socket) {
         log::warn!(
             "other users of this machine may be able to read messages and keys in the data \
              folder: {error}; run chmod -R go-rwx {}",
@@ -64,7 +64,7 @@ pub fn close_data_folder(config: &Config) {
 
 /// Makes as much as possible private, and returns the first error. If the folder holds a listener's
 /// socket, other users' clients must still be able to reach it.
-fn close(data: &Path, has_door: bool) -> io::Result<()> {
+fn restrict(data: &Path, has_socket: bool) -> io::Result<()> {
     let mut outcome = Ok(());
     let mut is_shared = fs::metadata(data)?.permissions().mode() & STICKY != 0;
     for entry in fs::read_dir(data)? {
@@ -73,15 +73,15 @@ fn close(data: &Path, has_door: bool) -> io::Result<()> {
         let name = name.to_string_lossy();
         let name = name.strip_suffix(".tmp").unwrap_or(&name);
         if STORE_NAMES.contains(&name) || OTHER_NAMES.contains(&name) {
-            outcome = outcome.and(close_tree(&entry.path()));
+            outcome = outcome.and(restrict_tree(&entry.path()));
         } else {
             is_shared |= name != "lost+found" && !entry.file_type()?.is_socket();
         }
     }
-    match (is_shared, has_door) {
+    match (is_shared, has_socket) {
         (true, _) => outcome,
-        (false, true) => outcome.and(take_away(data, OTHERS & !PASSING)),
-        (false, false) => outcome.and(take_away(data, OTHERS)),
+        (false, true) => outcome.and(clear_mode_bits(data, OTHERS & !TRAVERSE)),
+        (false, false) => outcome.and(clear_mode_bits(data, OTHERS)),
     }
 }
 
@@ -89,7 +89,7 @@ fn close(data: &Path, has_door: bool) -> io::Result<()> {
 ///
 /// A folder that is already private protects its contents and is skipped, so a normal start does
 /// not walk the tree.
-fn close_tree(path: &Path) -> io::Result<()> {
+fn restrict_tree(path: &Path) -> io::Result<()> {
     let found = fs::symlink_metadata(path)?;
     if found.is_symlink() || found.permissions().mode() & OTHERS == 0 {
         return Ok(());
@@ -97,15 +97,15 @@ fn close_tree(path: &Path) -> io::Result<()> {
     let mut outcome = Ok(());
     if found.is_dir() {
         for entry in fs::read_dir(path)? {
-            outcome = outcome.and(entry.and_then(|entry| close_tree(&entry.path())));
+            outcome = outcome.and(entry.and_then(|entry| restrict_tree(&entry.path())));
         }
     }
-    outcome.and(take_away(path, OTHERS))
+    outcome.and(clear_mode_bits(path, OTHERS))
 }
 
 /// Clears permission bits and verifies the result, because FAT may report success without changing
 /// anything.
-fn take_away(path: &Path, bits: u32) -> io::Result<()> {
+fn clear_mode_bits(path: &Path, bits: u32) -> io::Result<()> {
     let mode = || fs::metadata(path).map(|found| found.permissions().mode());
     let failed = |why: String| io::Error::other(format!("{}: {why}", path.display()));
     let before = mode()?;

@@ -78,7 +78,7 @@ async fn serve(
     signals: Signals,
     begun: Instant,
 ) -> Result<End, Failure> {
-    let files = machine::raise_file_limit();
+    let file_limit = machine::raise_file_limit();
     let mut parts = Parts::default();
     let status = parts.add(Stage::Admin, Arc::new(StatusPart::new(args, choice)));
     let config = &*status.running();
@@ -98,38 +98,38 @@ async fn serve(
     if args.common.json {
         banner::print_json(&doors);
     }
-    banner::warn_about_files(files, config.bridge.mqtt.connections_max as u64);
+    banner::warn_about_file_limit(file_limit, config.bridge.mqtt.connections_max as u64);
     door::within(FIRST_WRITE_MAX, app.first_write()).await;
     banner::print(&format!("ready in {}", show_duration(begun.elapsed())));
     systemd::notify("READY=1");
-    let alive = app
+    let watchdog = app
         .site
         .spawn("watchdog", systemd::feed_watchdog(app.site.clone()));
-    let told = follow_orders(signals, reloader, &app);
-    let end = Box::pin(or(told, or(joined(&app), failed(&app)))).await;
+    let events = handle_events(signals, reloader, &app);
+    let end = Box::pin(or(events, or(joined(&app), failed(&app)))).await;
     let restarts = matches!(end, Ok(End::Restart));
     systemd::notify(if restarts {
         "RELOADING=1"
     } else {
         "STOPPING=1"
     });
-    alive.cancel().await;
+    watchdog.cancel().await;
     stop(&app, parts, restarts).await;
     end
 }
 
 /// Something that the gateway has to act on.
-enum Order {
+enum Event {
     Signal(Request),
     /// A reload request with its reply channel, or `None` if the request channel has closed.
     Command(Option<(ReloadRequest, Sender<Reloaded>)>),
     /// A trial (an unconfirmed `reload --try`) has expired, or the configuration has run for a
     /// minute and can be saved as the last good one.
-    Time,
+    Deadline,
 }
 
 /// Handles reloads one at a time, until a stop signal arrives.
-async fn follow_orders(
+async fn handle_events(
     mut signals: Signals,
     mut reloader: Reloader,
     app: &App,
@@ -140,18 +140,20 @@ async fn follow_orders(
                 .deadline()
                 .map_or_else(Timer::never, Timer::at)
                 .await;
-            Order::Time
+            Event::Deadline
         };
-        let signal = async { Order::Signal(signals.next().await) };
-        let command = async { Order::Command(app.next_reload().await) };
+        let signal = async { Event::Signal(signals.next().await) };
+        let command = async { Event::Command(app.next_reload().await) };
         match or(time, or(signal, command)).await {
-            Order::Signal(Request::Stop) | Order::Command(None) => break,
-            Order::Signal(Request::Reload) => drop(reloader.handle(ReloadRequest::Apply).await),
-            Order::Signal(Request::Nothing(name)) => {
+            Event::Signal(Request::Stop) | Event::Command(None) => break,
+            Event::Signal(Request::Reload) => drop(reloader.handle(ReloadRequest::Apply).await),
+            Event::Signal(Request::Nothing(name)) => {
                 log::warn!("{name} means nothing here: going on");
             }
-            Order::Command(Some((ask, reply))) => drop(reply.try_send(reloader.handle(ask).await)),
-            Order::Time => reloader.handle_deadline().await,
+            Event::Command(Some((request, reply))) => {
+                drop(reply.try_send(reloader.handle(request).await))
+            }
+            Event::Deadline => reloader.handle_deadline().await,
         }
     }
     log::info!("stopping");

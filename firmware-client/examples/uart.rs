@@ -54,13 +54,13 @@ fn device<U: Read + ReadReady + Write>(mut uart: U, clock: fn() -> u64, random: 
 
 /// A fake UART that first reports a framing error, prints what the device sends, and closes after
 /// HELLO.
-struct Printed(bool);
+struct FakeUart(bool);
 
-impl embedded_io::ErrorType for Printed {
+impl embedded_io::ErrorType for FakeUart {
     type Error = embedded_io::ErrorKind;
 }
 
-impl ReadReady for Printed {
+impl ReadReady for FakeUart {
     fn read_ready(&mut self) -> Result<bool, Self::Error> {
         if self.0 {
             Ok(true)
@@ -70,13 +70,13 @@ impl ReadReady for Printed {
     }
 }
 
-impl Read for Printed {
+impl Read for FakeUart {
     fn read(&mut self, _: &mut [u8]) -> Result<usize, Self::Error> {
         Ok(0)
     }
 }
 
-impl Write for Printed {
+impl Write for FakeUart {
     fn write(&mut self, bytes: &[u8]) -> Result<usize, Self::Error> {
         println!("{bytes:02x?}");
         self.0 = true;
@@ -89,5 +89,5 @@ impl Write for Printed {
 }
 
 fn main() {
-    device(Printed(false), || 0, [1, 2, 3, 4, 5, 6, 7, 8]);
+    device(FakeUart(false), || 0, [1, 2, 3, 4, 5, 6, 7, 8]);
 }

@@ -177,7 +177,7 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
         }
         let topic = session::KnownTopic {
             name,
-            is_named: false,
+            name_sent: false,
         };
         self.session
             .topics
@@ -253,7 +253,7 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
 
     /// Returns the pending command, if any. Call `command_done` once it has been carried out.
     pub fn command(&self) -> Option<Command<'_>> {
-        match Down::parse(self.inbox.waiting()?)? {
+        match Down::parse(self.inbox.pending_command()?)? {
             Down::Command { id, topic, payload } => Some(Command { id, topic, payload }),
             _ => None,
         }

@@ -197,24 +197,24 @@ pub struct Session {
     held: Vec<u8>,
     attempt: Option<Attempt>,
     open: Option<Open>,
-    command: Option<Waiting>,
+    command: Option<PendingCommand>,
     /// When WHO, which makes the device restart its handshake, was last sent.
     who_at: Option<u64>,
     outputs: VecDeque<Output>,
     out: Vec<u8>,
     is_watched: bool,
     /// Whether the device ended its turn.
-    is_over: bool,
+    turn_ended: bool,
     counters: Counters,
 }
 
 /// Command that the device has not confirmed.
-struct Waiting {
+struct PendingCommand {
     id: u32,
     topic: String,
     payload: Vec<u8>,
     /// When the command is next sent.
-    again_at: u64,
+    retry_at: u64,
     /// The current retransmission interval.
     wait_ms: u64,
 }
@@ -243,7 +243,7 @@ impl Session {
             outputs: VecDeque::new(),
             out: Vec::new(),
             is_watched: false,
-            is_over: false,
+            turn_ended: false,
             counters: Counters::default(),
         }
     }
@@ -297,7 +297,7 @@ impl Session {
     pub fn handle_stored(&mut self, to: u64, level: Level, is_final: bool) {
         if let Some(open) = &mut self.open {
             open.note_stored(to, level, is_final);
-            let acks = open.settle();
+            let acks = open.take_due_acks();
             acks.into_iter()
                 .for_each(|ack| self.send_packet(&Down::Ack(ack)));
         }
@@ -345,12 +345,12 @@ impl Session {
             return Err(CommandError::TooLarge);
         }
         let (topic, payload) = (topic.into(), payload.to_vec());
-        let again_at = self.now_ms;
-        self.command = Some(Waiting {
+        let retry_at = self.now_ms;
+        self.command = Some(PendingCommand {
             id,
             topic,
             payload,
-            again_at,
+            retry_at,
             wait_ms: 1000,
         });
         self.repeat_command();
@@ -369,11 +369,11 @@ impl Session {
     /// Moment at which `handle_tick` should be called.
     pub fn deadline_ms(&self) -> Option<u64> {
         let silent_at = self.silent_at()?;
-        let again_at = self
+        let retry_at = self
             .command
             .as_ref()
-            .map_or(silent_at, |command| command.again_at);
-        Some(again_at.min(silent_at))
+            .map_or(silent_at, |command| command.retry_at);
+        Some(retry_at.min(silent_at))
     }
 
     /// Returns the next output for the door to handle.
@@ -403,7 +403,7 @@ impl Session {
 
     /// Whether the device ended its turn since the last call.
     fn take_turn_ended(&mut self) -> bool {
-        core::mem::take(&mut self.is_over)
+        core::mem::take(&mut self.turn_ended)
     }
 
     fn silent_at(&self) -> Option<u64> {
@@ -422,12 +422,12 @@ impl Session {
         let due = self
             .command
             .as_ref()
-            .is_some_and(|command| command.again_at <= self.now_ms);
+            .is_some_and(|command| command.retry_at <= self.now_ms);
         if !due || self.open.is_none() {
             return;
         }
         if let Some(mut command) = self.command.take() {
-            let Waiting {
+            let PendingCommand {
                 id, topic, payload, ..
             } = &command;
             self.send_packet(&Down::Command {
@@ -435,7 +435,7 @@ impl Session {
                 topic: topic.as_bytes(),
                 payload,
             });
-            command.again_at = self.now_ms + command.wait_ms;
+            command.retry_at = self.now_ms + command.wait_ms;
             command.wait_ms = (command.wait_ms * 2).min(30_000);
             self.command = Some(command);
         }

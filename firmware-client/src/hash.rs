@@ -5,7 +5,7 @@
 
 use sha2::block_api::compress256;
 
-const START: [u32; 8] = [
+const INITIAL_STATE: [u32; 8] = [
     0x6a09_e667,
     0xbb67_ae85,
     0x3c6e_f372,
@@ -27,7 +27,7 @@ impl Hash {
     /// Starts a hash with HMAC's 64-byte key block, which is the zero-padded key XOR `pad`.
     fn new(key: &[u8], pad: u8) -> Self {
         let mut hash = Self {
-            state: START,
+            state: INITIAL_STATE,
             block: [0; 64],
             len: 0,
         };
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_length_is_as_the_crate_hmac_has_it() {
+    fn matches_the_hmac_crate_at_every_length() {
         let bytes: [u8; 200] = core::array::from_fn(|at| at as u8);
         for len in 0..200 {
             let key = &bytes[..len % 65];

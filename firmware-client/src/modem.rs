@@ -40,7 +40,7 @@ enum Step {
     /// Ready for the next command.
     Open,
     /// Waiting for the modem's prompt to write this many bytes.
-    Asking(usize),
+    AwaitingPrompt(usize),
     /// Waiting for the modem to confirm that it has sent this many bytes.
     Sending(usize),
     /// The modem's send buffer is full.
@@ -48,7 +48,7 @@ enum Step {
 }
 
 /// The result of parsing one byte from the modem.
-enum Heard {
+enum Parsed {
     Nothing,
     Data(u8),
     Prompt,
@@ -68,7 +68,7 @@ pub struct Modem<'a> {
     deadline: u64,
     line: Vec<u8, LINE_BYTES>,
     /// The number of data bytes from the gateway still to come before the next response line.
-    data: usize,
+    data_left: usize,
 }
 
 impl<'a> Modem<'a> {
@@ -80,7 +80,7 @@ impl<'a> Modem<'a> {
             step: Step::Closed,
             deadline: 0,
             line: Vec::new(),
-            data: 0,
+            data_left: 0,
         }
     }
 
@@ -114,40 +114,40 @@ impl<'a> Modem<'a> {
             if uart.read(&mut byte)? == 0 {
                 return Err(LineError::Closed);
             }
-            let heard = self.parse_byte(byte);
-            self.handle(&heard, uart, client, now_ms)?;
+            let parsed = self.parse_byte(byte);
+            self.handle(&parsed, uart, client, now_ms)?;
         }
         self.send_next_command(uart, client, now_ms)
     }
 
     fn handle<U: Write, O: Outbox, const F: usize, const T: usize>(
         &mut self,
-        heard: &Heard,
+        parsed: &Parsed,
         uart: &mut U,
         client: &mut Client<'_, O, F, T>,
         now_ms: u64,
     ) -> Result<(), U::Error> {
-        match (heard, self.step) {
-            (Heard::Data(byte), _) => client.receive(&[*byte], now_ms),
-            (Heard::Prompt, Step::Asking(len)) => {
+        match (parsed, self.step) {
+            (Parsed::Data(byte), _) => client.receive(&[*byte], now_ms),
+            (Parsed::Prompt, Step::AwaitingPrompt(len)) => {
                 write_pieces(
                     uart,
                     &[client.transmit(now_ms).get(..len).unwrap_or_default()],
                 )?;
                 self.wait(Step::Sending(len), now_ms + ANSWER_MS);
             }
-            (Heard::Sent(is_sent), _) => self.handle_sent(*is_sent, client, now_ms),
-            (Heard::Connected(true), _) => {
+            (Parsed::Sent(is_sent), _) => self.handle_sent(*is_sent, client, now_ms),
+            (Parsed::Connected(true), _) => {
                 self.wait(Step::Open, now_ms);
                 client.connect(now_ms);
             }
-            (Heard::Connected(false) | Heard::Closed, _) => {
+            (Parsed::Connected(false) | Parsed::Closed, _) => {
                 self.wait(Step::Closed, now_ms + PAUSE_MS);
             }
-            (Heard::Done(is_done), _) => {
-                return self.handle_done(*is_done, uart, client.is_idle(), now_ms);
+            (Parsed::Done(is_ok), _) => {
+                return self.handle_done(*is_ok, uart, client.is_idle(), now_ms);
             }
-            (Heard::Prompt | Heard::Nothing, _) => {}
+            (Parsed::Prompt | Parsed::Nothing, _) => {}
         }
         Ok(())
     }
@@ -159,15 +159,15 @@ impl<'a> Modem<'a> {
         client: &mut Client<'_, O, F, T>,
         now_ms: u64,
     ) -> Result<(), LineError<U::Error>> {
-        let is_over = now_ms >= self.deadline;
-        if self.step == Step::Full && is_over {
+        let is_due = now_ms >= self.deadline;
+        if self.step == Step::Full && is_due {
             self.step = Step::Open;
         }
-        let has_failed = !matches!(self.step, Step::Open | Step::Closed) && is_over;
-        let is_needed = self.step == Step::Closed && is_over && !client.is_idle();
-        let is_useless = self.step == Step::Open && client.is_idle();
-        if has_failed || is_needed || is_useless {
-            self.data = 0;
+        let has_failed = !matches!(self.step, Step::Open | Step::Closed) && is_due;
+        let is_needed = self.step == Step::Closed && is_due && !client.is_idle();
+        let is_unused = self.step == Step::Open && client.is_idle();
+        if has_failed || is_needed || is_unused {
+            self.data_left = 0;
             self.line.clear();
             self.wait(Step::Closing, now_ms + ANSWER_MS);
             write_pieces(uart, &[b"AT+QICLOSE=0\r"])?;
@@ -175,7 +175,7 @@ impl<'a> Modem<'a> {
         if self.step == Step::Open {
             let len = client.transmit(now_ms).len();
             if len > 0 {
-                self.wait(Step::Asking(len), now_ms + ANSWER_MS);
+                self.wait(Step::AwaitingPrompt(len), now_ms + ANSWER_MS);
                 write_pieces(uart, &[b"AT+QISEND=0,", digits(len).text(), b"\r"])?;
             }
         }
@@ -206,7 +206,7 @@ impl<'a> Modem<'a> {
     /// Handles an OK or ERROR response.
     fn handle_done<U: Write>(
         &mut self,
-        is_done: bool,
+        is_ok: bool,
         uart: &mut U,
         is_idle: bool,
         now_ms: u64,
@@ -228,21 +228,21 @@ impl<'a> Modem<'a> {
                     ],
                 )?;
             }
-            Step::Opening if !is_done => self.wait(Step::Closed, now_ms + PAUSE_MS),
-            Step::Asking(_) if !is_done => self.wait(Step::Full, now_ms + FULL_MS),
+            Step::Opening if !is_ok => self.wait(Step::Closed, now_ms + PAUSE_MS),
+            Step::AwaitingPrompt(_) if !is_ok => self.wait(Step::Full, now_ms + FULL_MS),
             _ => {}
         }
         Ok(())
     }
 
     /// Parses one byte from the modem.
-    fn parse_byte(&mut self, [byte]: [u8; 1]) -> Heard {
-        if self.data > 0 {
-            self.data -= 1;
-            return Heard::Data(byte);
+    fn parse_byte(&mut self, [byte]: [u8; 1]) -> Parsed {
+        if self.data_left > 0 {
+            self.data_left -= 1;
+            return Parsed::Data(byte);
         }
         if byte == b'>' && self.line.is_empty() {
-            return Heard::Prompt;
+            return Parsed::Prompt;
         }
         if byte != b'\n' {
             // Drop spaces, because one follows the prompt. Lines that overflow the buffer are
@@ -250,27 +250,27 @@ impl<'a> Modem<'a> {
             if !matches!(byte, b'\r' | b' ') {
                 let _ = self.line.push(byte);
             }
-            return Heard::Nothing;
+            return Parsed::Nothing;
         }
         self.end_line()
     }
 
     /// Parses a complete response line.
-    fn end_line(&mut self) -> Heard {
+    fn end_line(&mut self) -> Parsed {
         let line = core::mem::take(&mut self.line);
         match &line[..] {
-            b"OK" => Heard::Done(true),
-            b"ERROR" => Heard::Done(false),
-            b"SENDOK" => Heard::Sent(true),
-            b"SENDFAIL" => Heard::Sent(false),
-            b"+QIOPEN:0,0" => Heard::Connected(true),
-            b"+QIURC:\"closed\",0" => Heard::Closed,
-            line if line.starts_with(b"+QIOPEN:0,") => Heard::Connected(false),
+            b"OK" => Parsed::Done(true),
+            b"ERROR" => Parsed::Done(false),
+            b"SENDOK" => Parsed::Sent(true),
+            b"SENDFAIL" => Parsed::Sent(false),
+            b"+QIOPEN:0,0" => Parsed::Connected(true),
+            b"+QIURC:\"closed\",0" => Parsed::Closed,
+            line if line.starts_with(b"+QIOPEN:0,") => Parsed::Connected(false),
             line => {
                 let len = line.strip_prefix(b"+QIURC:\"recv\",0,").unwrap_or_default();
                 let digits = len.iter().map(|digit| usize::from(digit & 15));
-                self.data = digits.fold(0, |sum, digit| sum * 10 + digit);
-                Heard::Nothing
+                self.data_left = digits.fold(0, |sum, digit| sum * 10 + digit);
+                Parsed::Nothing
             }
         }
     }

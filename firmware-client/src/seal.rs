@@ -33,9 +33,9 @@ const NO_CONTEXT: &[u8] = &[0xf6];
 pub struct Sealer {
     is_device: bool,
     /// The key for sending.
-    ours: Key,
+    send_key: Key,
     /// The key for receiving.
-    theirs: Key,
+    receive_key: Key,
     common_iv: [u8; 13],
     /// Counter of our next frame.
     counter: u32,
@@ -65,8 +65,8 @@ impl Sealer {
         };
         Self {
             is_device,
-            ours: derive(key, &salt, us, NO_CONTEXT, b"\x63Key\x10"),
-            theirs: derive(key, &salt, them, NO_CONTEXT, b"\x63Key\x10"),
+            send_key: derive(key, &salt, us, NO_CONTEXT, b"\x63Key\x10"),
+            receive_key: derive(key, &salt, them, NO_CONTEXT, b"\x63Key\x10"),
             common_iv: derive(key, &salt, &[], NO_CONTEXT, b"\x62IV\x0d"),
             counter: 0,
             seen_to: 0,
@@ -90,7 +90,7 @@ impl Sealer {
         let piv = Piv::new(counter);
         let aad = Aad::new(id, piv.bytes());
         Some(ccm::seal(
-            &self.ours,
+            &self.send_key,
             &nonce(&self.common_iv, id, &piv),
             aad.bytes(),
             packet,
@@ -116,11 +116,11 @@ impl Sealer {
         let piv = Piv::new(counter);
         let aad = Aad::new(id, piv.bytes());
         let nonce = nonce(&self.common_iv, id, &piv);
-        let is_right = ccm::open(&self.theirs, &nonce, aad.bytes(), packet, tag);
-        if is_right {
+        let is_authentic = ccm::open(&self.receive_key, &nonce, aad.bytes(), packet, tag);
+        if is_authentic {
             self.note_seen(counter);
         }
-        is_right
+        is_authentic
     }
 
     fn is_new(&self, counter: u32) -> bool {
@@ -147,7 +147,7 @@ fn derive<const N: usize>(
     context: &[u8],
     kind: &[u8],
 ) -> [u8; N] {
-    let random = hmac(salt, &[secret]);
+    let prk = hmac(salt, &[secret]);
     let (name, len) = kind
         .split_at_checked(kind.len().saturating_sub(1))
         .unwrap_or_default();
@@ -161,9 +161,9 @@ fn derive<const N: usize>(
         len,
         &[1],
     ];
-    let long = hmac(&random, &info);
+    let okm = hmac(&prk, &info);
     let mut key = [0; N];
-    key.iter_mut().zip(long).for_each(|(to, from)| *to = from);
+    key.iter_mut().zip(okm).for_each(|(to, from)| *to = from);
     key
 }
 

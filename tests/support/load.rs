@@ -188,7 +188,7 @@ impl Load {
 
     /// How long it took, once it came.
     pub fn first_ack_took(&self) -> Option<Duration> {
-        self.field.book().awaited_took
+        self.field.book().first_ack_after
     }
 
     /// Lets devices publish nothing new, and waits until all they sent is acknowledged.

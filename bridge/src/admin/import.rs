@@ -69,8 +69,8 @@ impl Bridge {
         hub.retained.caught_up(moment).await;
         let mut in_flight = Vec::with_capacity(messages.len());
         for message in &messages {
-            let known = hub.retained.index().find(message.topic.as_bytes(), moment);
-            in_flight.push(match known {
+            let existing = hub.retained.index().find(message.topic.as_bytes(), moment);
+            in_flight.push(match existing {
                 Some(_) => Err(TakenOver::Known),
                 None => retain(hub, message).await.map_err(TakenOver::Refused),
             });
@@ -97,7 +97,7 @@ impl Bridge {
         // Import the sessions concurrently, so that the writes are batched.
         let adopting = sessions.into_iter().map(|(client, imported)| {
             let hub = hub.clone();
-            door::spawn(async move { session(&hub, client, imported).await })
+            door::spawn(async move { import_session(&hub, client, imported).await })
         });
         let adopting: Vec<_> = adopting.collect();
         let mut outcomes = Vec::with_capacity(adopting.len());
@@ -114,7 +114,7 @@ impl Bridge {
         let hub = &self.hub;
         let mut in_flight = Vec::with_capacity(messages.len());
         for message in &messages {
-            in_flight.push(hand_over(hub, message).await);
+            in_flight.push(submit_queued(hub, message).await);
         }
         let mut outcomes = Vec::with_capacity(messages.len());
         for one in in_flight {
@@ -128,7 +128,10 @@ impl Bridge {
 }
 
 async fn retain(hub: &Arc<Hub>, message: &StoredMessage) -> Result<Submitted, String> {
-    let (mut publish, sender) = (read(hub, message)?, Bytes::from(message.sender.clone()));
+    let (mut publish, sender) = (
+        to_publish(hub, message)?,
+        Bytes::from(message.sender.clone()),
+    );
     publish.retain = true;
     if let Some(refused) = hub.retained.refusal(&publish) {
         return Err(refused.to_string());
@@ -138,8 +141,11 @@ async fn retain(hub: &Arc<Hub>, message: &StoredMessage) -> Result<Submitted, St
 }
 
 /// Submits a queued message for its recipients, as one record per `CLIENTS_MAX` of them.
-async fn hand_over(hub: &Arc<Hub>, message: &StoredMessage) -> Result<Vec<Submitted>, String> {
-    let (mut publish, sender) = (read(hub, message)?, Bytes::from(message.sender.clone()));
+async fn submit_queued(hub: &Arc<Hub>, message: &StoredMessage) -> Result<Vec<Submitted>, String> {
+    let (mut publish, sender) = (
+        to_publish(hub, message)?,
+        Bytes::from(message.sender.clone()),
+    );
     let chunks = message.only_for.chunks(CLIENTS_MAX);
     let mut records: Vec<Option<String>> = chunks.map(|ids| Some(ids.join("\0"))).collect();
     if records.is_empty() {
@@ -167,7 +173,7 @@ async fn stored(records: Vec<Submitted>) -> TakenOver {
 }
 
 /// Converts the message to a PUBLISH, and validates it as if a client had sent it.
-fn read(hub: &Hub, message: &StoredMessage) -> Result<Publish, String> {
+fn to_publish(hub: &Hub, message: &StoredMessage) -> Result<Publish, String> {
     let StoredMessage { qos, retain, .. } = *message;
     let (topic, properties) = (message.topic.as_bytes(), &message.properties);
     let publish = publish_of((qos, retain), topic, properties, &message.payload);
@@ -187,7 +193,7 @@ fn check_levels(hub: &Hub, topic: &[u8]) -> Result<(), String> {
     }
 }
 
-async fn session(hub: &Hub, client: String, mut imported: ClientSession) -> TakenOver {
+async fn import_session(hub: &Hub, client: String, mut imported: ClientSession) -> TakenOver {
     imported.expiry_s = imported
         .expiry_s
         .min(hub.config.get().mqtt.session_expiry_s_max);

@@ -95,7 +95,7 @@ mod tests {
     use super::TopN;
 
     #[test]
-    fn the_first_are_kept_and_all_are_counted() {
+    fn keeps_the_first_rows_and_counts_all() {
         let mut first = TopN::new(3, Ord::cmp);
         (0..100).rev().for_each(|number| first.add(number));
         let listed = first.listed();

@@ -13,7 +13,7 @@ const CHECKS_MAX: u64 = 15;
 pub(super) struct Absence {
     checked_ms: Option<u64>,
     silent_checks: u64,
-    is_given_up: bool,
+    is_failed: bool,
 }
 
 impl Absence {
@@ -22,13 +22,13 @@ impl Absence {
     pub(super) fn handle_check(&mut self, now_ms: u64, silent_ms: u64, will_after_s: u64) -> bool {
         let checked_ms = self.checked_ms.replace(now_ms);
         if checked_ms.is_none_or(|checked_ms| checked_ms + silent_ms < now_ms) {
-            (self.silent_checks, self.is_given_up) = (0, false);
+            (self.silent_checks, self.is_failed) = (0, false);
             return false;
         }
         self.silent_checks += 1;
         let has_listened = self.silent_checks >= will_after_s.min(CHECKS_MAX);
         let is_gone = has_listened && silent_ms >= will_after_s * 1000;
-        is_gone && !std::mem::replace(&mut self.is_given_up, true)
+        is_gone && !std::mem::replace(&mut self.is_failed, true)
     }
 }
 
@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_is_new_or_stood_still_listens_first() {
+    fn a_new_or_stalled_leader_waits_before_declaring_a_failure() {
         let absence = &mut Absence::default();
         assert_eq!(given_up(absence, 500..600, 0), [515]);
         assert_eq!(given_up(absence, 9000..9100, 600), [9015]);

@@ -27,9 +27,9 @@ use crate::session::{Basis, Logged, OpenClaim, View};
 
 /// How long a client waits for another gateway to hand over its session. That gateway may first
 /// have to close the old connection and send its will.
-const HAND_OVER_MAX: Duration = Duration::from_secs(3);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a client waits for its claim to be committed or spooled.
-const CLAIM_MAX: Duration = Duration::from_secs(2);
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
 /// The log and the other gateways are checked this often while a client waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -80,17 +80,17 @@ impl Arrival<'_> {
         let Some(logged) = view.foreign() else {
             return Some(view);
         };
-        let lives = logged.gateway != 0 && hub.sessions.lives(logged.gateway);
-        if lives && hub.sessions.has_leader() {
+        let is_alive = logged.gateway != 0 && hub.sessions.is_gateway_alive(logged.gateway);
+        if is_alive && hub.sessions.has_leader() {
             self.ask_owner(&view, logged).await;
             view = sessions.view(self.client_id).await;
-            if let Some(now) = &mut view.logged
-                && now.epoch.claimed == logged.epoch.claimed
+            if let Some(current) = &mut view.logged
+                && current.epoch.claimed == logged.epoch.claimed
             {
-                now.left_in = now.left_in.or(logged.left_in);
+                current.left_in = current.left_in.or(logged.left_in);
             }
         }
-        let is_overtaken = |now: Logged| now.epoch.claimed != logged.epoch.claimed;
+        let is_overtaken = |current: Logged| current.epoch.claimed != logged.epoch.claimed;
         (!view.foreign().is_some_and(is_overtaken)).then_some(view)
     }
 
@@ -110,10 +110,10 @@ impl Arrival<'_> {
             true => ClientChange::Requested { seen, ends },
             false => ClientChange::Wanted { ends },
         };
-        let given = async { drop(hub.sessions.ask_for(client_id, request).await) };
-        let in_vain = async {
+        let handed_over = async { drop(hub.sessions.request_handover(client_id, request).await) };
+        let abandoned = async {
             let is_same = |now: Logged| now.epoch.claimed == logged.epoch.claimed;
-            while hub.sessions.lives(logged.gateway) && hub.sessions.has_leader() {
+            while hub.sessions.is_gateway_alive(logged.gateway) && hub.sessions.has_leader() {
                 smol::Timer::after(POLL_INTERVAL).await;
                 let view = hub.sessions.view(client_id).await;
                 if !view.foreign().is_some_and(is_same) {
@@ -121,7 +121,7 @@ impl Arrival<'_> {
                 }
             }
         };
-        within(HAND_OVER_MAX, or(given, in_vain)).await;
+        within(HANDOVER_TIMEOUT, or(handed_over, abandoned)).await;
         hub.sessions.wake_handover_waiter(client_id);
     }
 
@@ -197,10 +197,10 @@ impl Arrival<'_> {
         request.in_log = in_log;
         let stored = async { hub.site.append(request).await?.await };
         let outcome = match in_log {
-            true => within(CLAIM_MAX, hub.sessions.while_led(stored))
+            true => within(CLAIM_TIMEOUT, hub.sessions.unless_leader_lost(stored))
                 .await
                 .flatten(),
-            false => within(CLAIM_MAX, stored).await,
+            false => within(CLAIM_TIMEOUT, stored).await,
         };
         match outcome {
             Some(Ok(_)) if in_log => Ok(None),

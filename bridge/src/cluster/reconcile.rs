@@ -26,7 +26,7 @@ use crate::session::{Basis, Logged, View};
 /// The delay before retrying when there is no leader or the log refuses a request.
 const RETRY: Duration = Duration::from_millis(100);
 /// How long to wait for a closing connection to release its session.
-const ENDING: Duration = Duration::from_millis(50);
+const RELEASE_WAIT: Duration = Duration::from_millis(50);
 /// The number of clients that are checked concurrently.
 const CHECKED_AT_ONCE: usize = 1024;
 
@@ -37,7 +37,7 @@ pub(crate) async fn reconcile(hub: Arc<Hub>) {
         await_log(&hub).await;
         hub.sessions.refresh_mark().await;
         hub.wills.load(true).await;
-        let all = hub.sessions.all_own().await;
+        let all = hub.sessions.owned_clients().await;
         all.iter()
             .for_each(|client_id| claims.invalidate(client_id));
         claims.note_in_sync();
@@ -70,9 +70,9 @@ async fn await_log(hub: &Hub) {
 }
 
 async fn check_all(hub: &Arc<Hub>, clients: &[Bytes], round: u64) {
-    for some in clients.chunks(CHECKED_AT_ONCE) {
+    for chunk in clients.chunks(CHECKED_AT_ONCE) {
         let spawn = |client_id: &Bytes| door::spawn(check(hub.clone(), client_id.clone(), round));
-        for task in some.iter().map(spawn).collect::<Vec<_>>() {
+        for task in chunk.iter().map(spawn).collect::<Vec<_>>() {
             task.await;
         }
     }
@@ -124,7 +124,7 @@ async fn replace(hub: &Hub, client_id: &Bytes, view: &View) {
     }
     let was_connected = close(hub, client_id, signal).await;
     if sessions.is_in_use(client_id) {
-        smol::Timer::after(ENDING).await;
+        smol::Timer::after(RELEASE_WAIT).await;
     }
     sessions.forget(client_id);
     if was_connected || sessions.knows(client_id) {
@@ -133,13 +133,13 @@ async fn replace(hub: &Hub, client_id: &Bytes, view: &View) {
         return sessions.claims.invalidate(client_id);
     }
     if let Some(logged) = view.logged.filter(|logged| logged.is_ours) {
-        take_up(hub, client_id, logged).await;
+        load_offline(hub, client_id, logged).await;
     }
 }
 
 /// Loads a session that the log assigns to this gateway while its client is not connected. A
 /// session that is not persistent is ended instead.
-async fn take_up(hub: &Hub, client_id: &Bytes, logged: Logged) {
+async fn load_offline(hub: &Hub, client_id: &Bytes, logged: Logged) {
     let client = String::from_utf8_lossy(client_id);
     if logged.expiry_s == 0 {
         return hub.site.note_client(&client, ClientChange::Ended);

@@ -6,7 +6,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use super::connect::{LEVEL_OF_BRIDGES, put_length};
+use super::connect::{BRIDGE_LEVEL, put_length};
 use super::lengths;
 use super::packet::{Connect, Publish, QoS, Reason, SubscribeFilter, Version, Violation};
 use super::publishing::{put_text, read_publish};
@@ -193,7 +193,7 @@ fn control(version: Version, first: u8, mut walk: Walk) -> Result<ServerPacket, 
 
 fn connack(mut walk: Walk) -> Result<ServerConnAck, Violation> {
     let (flags, code) = (walk.u8()?, walk.u8()?);
-    let is_old = walk.is_empty() && code < 0x80;
+    let is_v4 = walk.is_empty() && code < 0x80;
     let reason = match code {
         1 => Reason::UNSUPPORTED_VERSION,
         2 => Reason::CLIENT_ID_INVALID,
@@ -204,7 +204,7 @@ fn connack(mut walk: Walk) -> Result<ServerConnAck, Violation> {
         _ => Reason(code),
     };
     Ok(ServerConnAck {
-        form: if is_old { Version::V4 } else { Version::V5 },
+        form: if is_v4 { Version::V4 } else { Version::V5 },
         reason,
         session_present: flags & 1 != 0,
         properties: match walk.is_empty() {
@@ -258,7 +258,7 @@ pub(crate) fn encode_connect(connect: &Connect, buffer: &mut BytesMut) {
     put_text(&mut body, b"MQTT");
     body.put_u8(match (connect.version, connect.is_bridge) {
         (Version::V5, _) => 5,
-        (_, true) => LEVEL_OF_BRIDGES,
+        (_, true) => BRIDGE_LEVEL,
         (_, false) => 4,
     });
     body.put_u8(connect_flags(connect));
@@ -282,13 +282,13 @@ pub(crate) fn encode_connect(connect: &Connect, buffer: &mut BytesMut) {
 }
 
 fn connect_flags(connect: &Connect) -> u8 {
-    let of_will = |will: &Publish| 0x04 | ((will.qos as u8) << 3) | (u8::from(will.retain) << 5);
+    let will_flags = |will: &Publish| 0x04 | ((will.qos as u8) << 3) | (u8::from(will.retain) << 5);
     (u8::from(connect.user.is_some()) << 7)
         | (u8::from(connect.password.is_some()) << 6)
         | connect
             .will
             .as_ref()
-            .map_or(0, |will| of_will(&will.publish))
+            .map_or(0, |will| will_flags(&will.publish))
         | (u8::from(connect.clean) << 1)
 }
 

@@ -7,7 +7,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::guard::is_over;
+use super::guard::expect_end;
 use super::packet::{Reason, Version, Violation};
 use super::property;
 use super::topic::check_name;
@@ -22,7 +22,7 @@ const RESERVED: u8 = 0x01;
 
 /// The protocol level of 3.1.1 with the high bit set, which is how a Mosquitto bridge identifies
 /// itself.
-pub(super) const LEVEL_OF_BRIDGES: u8 = 0x84;
+pub(super) const BRIDGE_LEVEL: u8 = 0x84;
 
 /// The protocol name of MQTT 3.1, with its length.
 pub(super) const NAME_OF_3_1: &[u8] = b"\0\x06MQIsdp";
@@ -56,7 +56,7 @@ impl ConnectRefusal {
 
     /// A refusal for a protocol violation. An MQTT 5 client gets a reason code, while a 3.1.1
     /// client gets no CONNACK (MQTT-3.1.4-1).
-    pub(super) fn against_rule(version: Version, violation: Violation) -> ConnectRefusal {
+    pub(super) fn for_violation(version: Version, violation: Violation) -> ConnectRefusal {
         ConnectRefusal {
             version: (version == Version::V5).then_some(version),
             violation,
@@ -71,10 +71,12 @@ impl ConnectRefusal {
 pub(crate) fn refuse_unread(received: &[u8], violation: Violation) -> ConnectRefusal {
     let lengths = super::lengths(received).ok().flatten();
     let head = lengths.map(|(header, _)| &received[header..]);
-    let spoken = head.and_then(|head| version(&mut Walk::new(head)).ok());
+    let protocol = head.and_then(|head| version(&mut Walk::new(head)).ok());
     let is_too_large = violation.reason == Reason::PACKET_TOO_LARGE;
     ConnectRefusal {
-        version: spoken.filter(|_| is_too_large).map(|(version, _)| version),
+        version: protocol
+            .filter(|_| is_too_large)
+            .map(|(version, _)| version),
         violation,
     }
 }
@@ -82,8 +84,9 @@ pub(crate) fn refuse_unread(received: &[u8], violation: Violation) -> ConnectRef
 /// Validates the body of a CONNECT, which follows the fixed header.
 pub(super) fn check(body: &Bytes) -> Result<Checked, ConnectRefusal> {
     let mut walk = Walk::new(body);
-    let spoken = version(&mut walk)?;
-    rest(spoken, walk, body).map_err(|violation| ConnectRefusal::against_rule(spoken.0, violation))
+    let protocol = version(&mut walk)?;
+    rest(protocol, walk, body)
+        .map_err(|violation| ConnectRefusal::for_violation(protocol.0, violation))
 }
 
 /// Reads the protocol version, and whether the client is a bridge.
@@ -94,7 +97,7 @@ fn version(walk: &mut Walk) -> Result<(Version, bool), ConnectRefusal> {
         (b"MQIsdp", 3) => Ok((Version::V3, false)),
         (b"MQIsdp", 0x83) => Ok((Version::V3, true)),
         (b"MQTT", 4) => Ok((Version::V4, false)),
-        (b"MQTT", LEVEL_OF_BRIDGES) => Ok((Version::V4, true)),
+        (b"MQTT", BRIDGE_LEVEL) => Ok((Version::V4, true)),
         (b"MQTT", 5) => Ok((Version::V5, false)),
         // Answer in 3.1.1 format, which clients of all other versions understand (MQTT-3.1.2-2).
         (b"MQTT" | b"MQIsdp", _) => Err(ConnectRefusal {
@@ -111,8 +114,8 @@ fn version(walk: &mut Walk) -> Result<(Version, bool), ConnectRefusal> {
 }
 
 /// Validates everything after the protocol name and level.
-fn rest(spoken: (Version, bool), mut walk: Walk, body: &Bytes) -> Result<Checked, Violation> {
-    let (version, is_bridge) = spoken;
+fn rest(protocol: (Version, bool), mut walk: Walk, body: &Bytes) -> Result<Checked, Violation> {
+    let (version, is_bridge) = protocol;
     let flags = check_flags(version, walk.u8()?)?;
     let keep_alive_at = body.len() - walk.left();
     walk.u16()?;
@@ -171,7 +174,7 @@ fn login(version: Version, flags: u8, mut walk: Walk<'_>) -> Result<Login<'_>, V
     let has = |flag, walk: &Walk| flags & flag != 0 && !(version == Version::V3 && walk.is_empty());
     let user = has(USER, &walk).then(|| walk.text()).transpose()?;
     let password = has(PASSWORD, &walk).then(|| walk.binary()).transpose()?;
-    is_over(&walk)?;
+    expect_end(&walk)?;
     let user = user.filter(|user| !user.is_empty());
     Ok((user.map(str::as_bytes), password))
 }

@@ -12,17 +12,17 @@ use super::packet::{
 };
 
 /// The error for a packet that passed validation but that `rumqttd::protocol` rejects.
-pub(super) const CODEC: Violation = Violation::malformed("packet cannot be decoded");
+pub(super) const UNDECODABLE: Violation = Violation::malformed("packet cannot be decoded");
 
 /// Decodes one whole CONNECT (`header` bytes of fixed header included).
 pub(crate) fn decode_connect(frame: BytesMut, header: usize) -> Result<Connect, ConnectRefusal> {
     let body = frame.freeze().split_off(header);
     let mut checked = connect::check(&body)?;
     let version = checked.version;
-    let refuse = |violation| ConnectRefusal::against_rule(version, violation);
+    let refuse = |violation| ConnectRefusal::for_violation(version, violation);
     let packet = read(version, &mut checked.without_login).map_err(refuse)?;
     let theirs::Packet::Connect(head, properties, will, will_properties, _) = packet else {
-        return Err(refuse(CODEC));
+        return Err(refuse(UNDECODABLE));
     };
     Ok(Connect {
         version,
@@ -50,7 +50,7 @@ pub(super) fn subscribing(version: Version, mut frame: BytesMut) -> Result<Packe
             pkid: unsubscribe.pkid,
             filters: unsubscribe.filters.into_iter().map(Bytes::from).collect(),
         }),
-        _ => Err(CODEC),
+        _ => Err(UNDECODABLE),
     }
 }
 
@@ -60,7 +60,7 @@ pub(super) fn read(version: Version, frame: &mut BytesMut) -> Result<theirs::Pac
         Version::V3 | Version::V4 => theirs::v4::V4.read_mut(frame, bytes_max),
         Version::V5 => theirs::v5::V5.read_mut(frame, bytes_max),
     };
-    packet.map_err(|_| CODEC)
+    packet.map_err(|_| UNDECODABLE)
 }
 
 /// Decodes a DISCONNECT. The reason code is read here, because `rumqttd::protocol` misreads the

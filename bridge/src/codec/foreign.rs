@@ -18,7 +18,7 @@ const PROXY: &str = "this is the PROXY protocol of a load balancer: switch it of
 
 /// The first bytes of other protocols, each with its error message. A TLS handshake record begins
 /// with 0x16, followed by version 3.
-const OTHERS: [(&[u8], &str); 10] = [
+const OTHER_PROTOCOLS: [(&[u8], &str); 10] = [
     (b"\x16\x03", TLS),
     (b"GET ", HTTP),
     (b"HEAD ", HTTP),
@@ -33,10 +33,12 @@ const OTHERS: [(&[u8], &str); 10] = [
 
 /// Refuses everything that does not begin as a CONNECT does; `bytes` is what has come so far.
 pub(super) fn check(bytes: &[u8]) -> Result<(), Violation> {
-    let other = OTHERS.iter().find(|(begin, _)| bytes.starts_with(begin));
+    let other = OTHER_PROTOCOLS
+        .iter()
+        .find(|(prefix, _)| bytes.starts_with(prefix));
     match (other, bytes.first()) {
         (_, None | Some(0x10)) => Ok(()),
-        (Some((_, what)), _) => Err(Violation::protocol(what)),
+        (Some((_, advice)), _) => Err(Violation::protocol(advice)),
         (None, Some(0x11..=0x1f)) if may_be_3_1(bytes) => Ok(()),
         (None, Some(0x11..=0x1f)) => Err(Violation::malformed(
             "the flags of CONNECT are wrong: this is no MQTT client",
@@ -49,5 +51,6 @@ pub(super) fn check(bytes: &[u8]) -> Result<(), Violation> {
 fn may_be_3_1(bytes: &[u8]) -> bool {
     let length = bytes.iter().skip(1);
     let body = length.skip_while(|byte| **byte & 0x80 != 0).skip(1);
-    body.zip(NAME_OF_3_1).all(|(came, name)| came == name)
+    body.zip(NAME_OF_3_1)
+        .all(|(received, name)| received == name)
 }

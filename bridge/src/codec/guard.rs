@@ -23,11 +23,11 @@ pub(super) fn check(version: Version, first: u8, body: &[u8]) -> Result<(), Viol
         14 => disconnect(version, &mut walk)?,
         _ => return Err(Violation::protocol("packet of a type that is not expected")),
     }
-    is_over(&walk)
+    expect_end(&walk)
 }
 
 /// Fails if the packet has trailing bytes.
-pub(super) fn is_over(walk: &Walk) -> Result<(), Violation> {
+pub(super) fn expect_end(walk: &Walk) -> Result<(), Violation> {
     match walk.is_empty() {
         true => Ok(()),
         false => Err(Violation::malformed("packet is longer than its content")),
@@ -109,11 +109,11 @@ fn disconnect(version: Version, walk: &mut Walk) -> Result<(), Violation> {
     if version != Version::V5 || walk.is_empty() {
         return Ok(());
     }
-    let known = matches!(
+    let is_allowed = matches!(
         walk.u8()?,
         0x00 | 0x04 | 0x80..=0x83 | 0x90 | 0x93..=0x99
     );
-    if !known {
+    if !is_allowed {
         return Err(Violation::malformed(
             "DISCONNECT has a reason code that no client may send",
         ));

@@ -26,7 +26,7 @@ use bytes::{Buf, BufMut, BytesMut};
 
 use self::packet::{Limit, Packet, Reason, Reply, Version, Violation};
 use self::publishing::{encode_ack, read_ack, read_publish};
-use self::walk::LONG;
+use self::walk::OVERLONG_VARINT;
 
 pub(crate) use connect::{ConnectRefusal, put_length, refuse_unread};
 pub(crate) use decode::decode_connect;
@@ -54,7 +54,7 @@ pub(crate) fn frame_bytes(
     };
     // Only MQTT 5 requires the shortest encoding of the remaining length.
     if header > 2 && buffer[header - 1] == 0 && version == Some(Version::V5) {
-        return Err(Violation::malformed(LONG));
+        return Err(Violation::malformed(OVERLONG_VARINT));
     }
     if length > bytes_max {
         return Err(too_large(length, bytes_max));

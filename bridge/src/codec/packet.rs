@@ -107,10 +107,10 @@ impl Limit {
     }
 
     /// A numeric limit that was exceeded.
-    pub const fn passed(key: &'static str, came: usize, allowed: usize) -> Limit {
+    pub const fn passed(key: &'static str, actual: usize, allowed: usize) -> Limit {
         Limit {
             key,
-            numbers: Some((came, allowed)),
+            numbers: Some((actual, allowed)),
         }
     }
 }
@@ -118,7 +118,7 @@ impl Limit {
 impl std::fmt::Display for Limit {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.numbers {
-            Some((came, allowed)) => write!(f, "{came}, {} is {allowed}", self.key),
+            Some((actual, allowed)) => write!(f, "{actual}, {} is {allowed}", self.key),
             None => write!(f, "see {}", self.key),
         }
     }

@@ -63,7 +63,7 @@ pub(super) fn walk(packet: &mut Walk, allowed: Allowed) -> Result<Seen, Violatio
     let length = packet.varint()?;
     let mut properties = packet.part(length as usize)?;
     let mut seen = Seen::default();
-    let mut users = 0;
+    let mut user_properties = 0;
     while !properties.is_empty() {
         let id = properties.varint()?;
         if !allowed.has(id) {
@@ -73,8 +73,8 @@ pub(super) fn walk(packet: &mut Walk, allowed: Allowed) -> Result<Seen, Violatio
             return Err(Violation::protocol("a property comes twice"));
         }
         seen.bits |= 1 << id;
-        users += usize::from(id == USER);
-        if users > USER_COUNT_MAX {
+        user_properties += usize::from(id == USER);
+        if user_properties > USER_COUNT_MAX {
             return Err(Violation::quota("more than 1000 user properties"));
         }
         value(&mut properties, id)?;

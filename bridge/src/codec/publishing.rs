@@ -9,8 +9,8 @@ use bytes::{Buf, BufMut, BytesMut};
 use rumqttd::protocol as theirs;
 
 use super::connect::put_length;
-use super::decode::{CODEC, publish_properties, read};
-use super::guard::{is_over, packet_id};
+use super::decode::{UNDECODABLE, publish_properties, read};
+use super::guard::{expect_end, packet_id};
 use super::packet::{Publish, PublishProperties, QoS, Reason, Version, Violation};
 use super::property;
 use super::topic::check_name;
@@ -36,11 +36,11 @@ fn check(version: Version, first: u8, body: &[u8]) -> Result<Parts, Violation> {
         0 => 0,
         _ => packet_id(&mut walk)?,
     };
-    let (mut alias, before) = (false, walk.left());
+    let (mut has_alias, before) = (false, walk.left());
     if version == Version::V5 {
-        alias = property::walk(&mut walk, property::PUBLISH)?.has(35);
+        has_alias = property::walk(&mut walk, property::PUBLISH)?.has(35);
     }
-    if !(topic.is_empty() && alias) {
+    if !(topic.is_empty() && has_alias) {
         check_name(topic)?;
     }
     Ok(Parts {
@@ -69,7 +69,7 @@ pub(super) fn read_publish(
     };
     if parts.has_properties {
         let theirs::Packet::Publish(read, properties) = read(version, &mut frame)? else {
-            return Err(CODEC);
+            return Err(UNDECODABLE);
         };
         (publish.topic, publish.payload) = (read.topic, read.payload);
         publish.properties = properties.map(|from| Box::new(publish_properties(from)));
@@ -125,17 +125,17 @@ pub(super) fn read_ack(
     let mut walk = Walk::new(body);
     let pkid = packet_id(&mut walk)?;
     if version != Version::V5 || walk.is_empty() {
-        return is_over(&walk).map(|()| (pkid, Reason::SUCCESS));
+        return expect_end(&walk).map(|()| (pkid, Reason::SUCCESS));
     }
     let reason = walk.u8()?;
-    let known = match kind {
+    let is_allowed = match kind {
         4 | 5 => matches!(
             reason,
             0x00 | 0x10 | 0x80 | 0x83 | 0x87 | 0x90 | 0x91 | 0x97 | 0x99
         ),
         _ => matches!(reason, 0x00 | 0x92),
     };
-    if !known {
+    if !is_allowed {
         return Err(Violation::malformed(
             "acknowledgement has a reason code that does not exist",
         ));
@@ -143,7 +143,7 @@ pub(super) fn read_ack(
     if !walk.is_empty() {
         property::walk(&mut walk, property::ACK)?;
     }
-    is_over(&walk).map(|()| (pkid, Reason(reason)))
+    expect_end(&walk).map(|()| (pkid, Reason(reason)))
 }
 
 /// The size of a PUBACK that has only its packet id. It is the same in all versions.
@@ -239,20 +239,25 @@ impl Delivered<'_> {
 }
 
 /// Returns the encoded size of the packet, including the fixed header.
-pub(crate) fn publish_bytes(version: Version, publish: &Publish, how: Delivered) -> usize {
-    let remaining = publish_remaining(version, publish, how).0;
+pub(crate) fn publish_bytes(version: Version, publish: &Publish, delivery: Delivered) -> usize {
+    let remaining = publish_remaining(version, publish, delivery).0;
     1 + length_bytes(remaining) + remaining
 }
 
 /// Returns the packet's Remaining Length and the length of its properties.
-fn publish_remaining(version: Version, publish: &Publish, how: Delivered) -> (usize, usize) {
-    let id = if how.qos == QoS::AtMostOnce { 0 } else { 2 };
-    let base = 2 + how.topic(publish).len() + id + publish.payload.len();
+fn publish_remaining(version: Version, publish: &Publish, delivery: Delivered) -> (usize, usize) {
+    let id = if delivery.qos == QoS::AtMostOnce {
+        0
+    } else {
+        2
+    };
+    let base = 2 + delivery.topic(publish).len() + id + publish.payload.len();
     if version != Version::V5 {
         return (base, 0);
     }
-    let alias = how.alias.map_or(0, |_| 3);
-    let properties = alias + properties_bytes(publish.properties.as_deref(), how.subscription_ids);
+    let alias = delivery.alias.map_or(0, |_| 3);
+    let properties =
+        alias + properties_bytes(publish.properties.as_deref(), delivery.subscription_ids);
     (base + length_bytes(properties) + properties, properties)
 }
 
@@ -260,26 +265,27 @@ fn publish_remaining(version: Version, publish: &Publish, how: Delivered) -> (us
 pub(crate) fn encode_publish(
     version: Version,
     publish: &Publish,
-    how: Delivered,
+    delivery: Delivered,
     buffer: &mut BytesMut,
 ) {
-    let (remaining, properties) = publish_remaining(version, publish, how);
+    let (remaining, properties) = publish_remaining(version, publish, delivery);
     buffer.reserve(5 + remaining);
-    let flags = u8::from(how.retain) | ((how.qos as u8) << 1) | (u8::from(how.dup) << 3);
+    let flags =
+        u8::from(delivery.retain) | ((delivery.qos as u8) << 1) | (u8::from(delivery.dup) << 3);
     // The methods of `BufMut` are not inlined, and would call `memcpy` for each byte.
     buffer.extend_from_slice(&[0x30 | flags]);
     put_length(buffer, remaining);
-    put_text(buffer, how.topic(publish));
-    if how.qos != QoS::AtMostOnce {
-        buffer.extend_from_slice(&how.pkid.to_be_bytes());
+    put_text(buffer, delivery.topic(publish));
+    if delivery.qos != QoS::AtMostOnce {
+        buffer.extend_from_slice(&delivery.pkid.to_be_bytes());
     }
     if version == Version::V5 {
         put_length(buffer, properties);
-        if let Some(alias) = how.alias {
+        if let Some(alias) = delivery.alias {
             buffer.put_u8(35);
             buffer.put_u16(alias.number);
         }
-        put_properties(publish.properties.as_deref(), how, buffer);
+        put_properties(publish.properties.as_deref(), delivery, buffer);
     }
     buffer.extend_from_slice(&publish.payload);
 }
@@ -299,14 +305,18 @@ fn properties_bytes(properties: Option<&PublishProperties>, ids: &[u32]) -> usiz
         + text(&from.correlation_data)
 }
 
-fn put_properties(properties: Option<&PublishProperties>, how: Delivered, buffer: &mut BytesMut) {
+fn put_properties(
+    properties: Option<&PublishProperties>,
+    delivery: Delivered,
+    buffer: &mut BytesMut,
+) {
     if let Some(from) = properties {
         if let Some(format) = from.payload_format {
             buffer.put_slice(&[1, format]);
         }
         if let Some(seconds) = from.expiry_s {
             buffer.put_u8(2);
-            buffer.put_u32(how.expiry_s.unwrap_or(seconds));
+            buffer.put_u32(delivery.expiry_s.unwrap_or(seconds));
         }
         let texts = [
             (3, &from.content_type),
@@ -325,7 +335,7 @@ fn put_properties(properties: Option<&PublishProperties>, how: Delivered, buffer
             put_text(buffer, value);
         }
     }
-    for id in how.subscription_ids {
+    for id in delivery.subscription_ids {
         buffer.put_u8(11);
         put_length(buffer, *id as usize);
     }

@@ -55,8 +55,8 @@ pub(crate) fn shared(filter: &str) -> Option<(&str, &str)> {
 fn check_levels(filter: &str) -> Result<(), Violation> {
     let mut levels = filter.split('/').peekable();
     while let Some(level) = levels.next() {
-        let wild = level.bytes().any(|b| b == b'+' || b == b'#');
-        if wild && level.len() > 1 {
+        let has_wildcard = level.bytes().any(|b| b == b'+' || b == b'#');
+        if has_wildcard && level.len() > 1 {
             return Err(Violation::malformed(
                 "a wildcard shares its level with other characters",
             ));

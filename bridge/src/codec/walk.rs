@@ -9,8 +9,8 @@ pub(super) struct Walk<'a> {
 }
 
 /// The error message for a variable byte integer that is not in its shortest encoding.
-pub(super) const LONG: &str = "a variable byte integer has more bytes than it needs";
-const SHORT: Violation = Violation::malformed("a field reaches past the end of its packet");
+pub(super) const OVERLONG_VARINT: &str = "a variable byte integer has more bytes than it needs";
+const TRUNCATED: Violation = Violation::malformed("a field reaches past the end of its packet");
 
 impl<'a> Walk<'a> {
     pub(super) fn new(bytes: &'a [u8]) -> Self {
@@ -26,7 +26,7 @@ impl<'a> Walk<'a> {
     }
 
     pub(super) fn take(&mut self, count: usize) -> Result<&'a [u8], Violation> {
-        let (taken, rest) = self.rest.split_at_checked(count).ok_or(SHORT)?;
+        let (taken, rest) = self.rest.split_at_checked(count).ok_or(TRUNCATED)?;
         self.rest = rest;
         Ok(taken)
     }
@@ -52,7 +52,7 @@ impl<'a> Walk<'a> {
             let byte = self.u8()?;
             value |= u32::from(byte & 0x7f) << shift;
             if byte == 0 && shift > 0 {
-                return Err(Violation::malformed(LONG));
+                return Err(Violation::malformed(OVERLONG_VARINT));
             }
             if byte & 0x80 == 0 {
                 return Ok(value);

@@ -3,11 +3,11 @@
 use super::{ListenerConfig, MqttConfig};
 use crate::error::StartError;
 
-const NO_NETWORK: &str = "is for TLS, and nobody listens in on a Unix socket: leave out cert_file \
-                          and key_file, or socket";
-const NOT_BOTH: &str =
+const TLS_ON_SOCKET: &str = "is for TLS, and nobody listens in on a Unix socket: leave out \
+                          cert_file and key_file, or socket";
+const HTTP_WITH_WEBSOCKET: &str =
     "cannot be combined with websocket: give each a [[mqtt.listener]] of its own";
-const NO_MODE: &str = "must be a mode as chmod takes it, such as 0660 or 0666";
+const INVALID_MODE: &str = "must be a mode as chmod takes it, such as 0660 or 0666";
 
 impl ListenerConfig {
     /// The file mode of the Unix socket, or `None` if the setting is not a valid octal mode.
@@ -18,14 +18,14 @@ impl ListenerConfig {
 
     /// Keys that contradict others, each with the remedy.
     fn contradictions(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        let is_needless = !self.socket.is_empty() && !self.cert_file.is_empty();
-        let has_no_mode = self.socket_mode().is_none();
-        let of_tls = self.tls().contradictions().into_iter();
-        of_tls
+        let has_tls_on_socket = !self.socket.is_empty() && !self.cert_file.is_empty();
+        let is_mode_invalid = self.socket_mode().is_none();
+        let tls_problems = self.tls().contradictions().into_iter();
+        tls_problems
             .chain(self.tls_files(0).contradictions())
-            .chain(is_needless.then_some(("cert_file", NO_NETWORK)))
-            .chain(has_no_mode.then_some(("socket_mode", NO_MODE)))
-            .chain((self.http && self.websocket).then_some(("http", NOT_BOTH)))
+            .chain(has_tls_on_socket.then_some(("cert_file", TLS_ON_SOCKET)))
+            .chain(is_mode_invalid.then_some(("socket_mode", INVALID_MODE)))
+            .chain((self.http && self.websocket).then_some(("http", HTTP_WITH_WEBSOCKET)))
     }
 
     /// Formats the value of a key that `contradictions` returned.

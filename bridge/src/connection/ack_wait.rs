@@ -38,7 +38,7 @@ impl<S: Transport> Connection<S> {
             return self.handle_outcome(now_ms, &sent, outcome);
         };
         // QoS 0 messages wait only for the log, not for the ack level.
-        self.settle_others(&sent, &outcome);
+        self.settle_qos0(&sent, &outcome);
         (sent.in_line, sent.sheddable) = (None, Vec::new());
         let reached = Box::pin(self.hub.site.reach(*goal, appended.clone()));
         let ticket = Ticket::spent(outcome);
@@ -62,14 +62,14 @@ impl<S: Transport> Connection<S> {
     /// Handles a retransmitted QoS 2 publish that is already in the log. Its offset is no longer
     /// known, so if its route needs an ack level above `disk`, it waits for the last record of its
     /// partition to reach that level.
-    pub(super) fn take_again(&mut self, publish: &Publish) {
+    pub(super) fn handle_duplicate(&mut self, publish: &Publish) {
         let (site, pkid) = (&self.hub.site, publish.pkid);
         let target = self
             .hub
             .router
             .target(&publish.topic, self.protocol.sender());
         let Some(target) = target.filter(|target| target.ack > AckLevel::Disk) else {
-            return self.protocol.answer_again(pkid);
+            return self.protocol.repeat_pubrec(pkid);
         };
         let mut goal = site.goal();
         goal.add(0, target.partition, target.ack);

@@ -17,7 +17,7 @@ use edge_site::{
 use crate::codec::packet::{Publish, QoS};
 use crate::hub::Hub;
 use crate::message::AsRecord;
-use crate::order::{InLine, TopicSlot};
+use crate::order::{OrderGuard, TopicSlot};
 use crate::protocol::{PendingAck, Protocol, Queued, Session};
 use crate::retained::{RetainedRecord, level_of};
 use crate::router::Target;
@@ -40,7 +40,7 @@ pub(super) struct Sent {
     pub(super) retained: Option<TopicId>,
     /// Registers the topics of the append's QoS 1 and 2 messages, so that QoS 0 messages do not
     /// overtake them.
-    pub(super) in_line: Option<InLine>,
+    pub(super) in_line: Option<OrderGuard>,
     /// The QoS 2 packet ids that the append adds to a persistent session, each with the index of
     /// its record.
     pub(super) marks: Vec<(u16, usize)>,
@@ -95,7 +95,7 @@ impl CachedTarget {
     }
 
     /// Whether the target is small enough to stay cached after the current turn.
-    fn is_cached(&self) -> bool {
+    fn is_cacheable(&self) -> bool {
         self.mqtt_topic.len().max(self.target.key.len()) <= CACHED_TOPIC_BYTES_MAX
     }
 }
@@ -105,9 +105,9 @@ impl CachedTarget {
 pub(super) struct Batcher {
     /// The target of the next publish to be batched.
     next: Option<Arc<CachedTarget>>,
-    known: HashMap<Bytes, Arc<CachedTarget>>,
+    cached: HashMap<Bytes, Arc<CachedTarget>>,
     /// The memory of the cached targets.
-    known_bytes: usize,
+    cached_bytes: usize,
     /// The topic table of the cached targets. It is weak, so that idle clients pin no old tables.
     table: Weak<TopicTable>,
     /// The version of the routes that produced the cached targets, or `None` before the first
@@ -167,20 +167,20 @@ impl Batcher {
 
     /// Frees memory that an idle connection does not need.
     pub(super) fn rest(&mut self) {
-        if self.next.as_ref().is_some_and(|next| !next.is_cached()) {
+        if self.next.as_ref().is_some_and(|next| !next.is_cacheable()) {
             self.next = None;
         }
     }
 
     /// Clears the cache of targets.
     pub(super) fn forget_targets(&mut self) {
-        (self.known, self.known_bytes) = (HashMap::new(), 0);
+        (self.cached, self.cached_bytes) = (HashMap::new(), 0);
     }
 
     /// The memory used by the cached targets.
-    pub(super) fn remembered_bytes(&self) -> usize {
-        let long = self.next.as_ref().filter(|next| !next.is_cached());
-        self.known_bytes + long.map_or(0, |next| next.bytes())
+    pub(super) fn heap_bytes(&self) -> usize {
+        let long = self.next.as_ref().filter(|next| !next.is_cacheable());
+        self.cached_bytes + long.map_or(0, |next| next.bytes())
     }
 
     /// Records the version of the routes. Call it before routing, so that a later reload is
@@ -204,8 +204,8 @@ impl Batcher {
         {
             return true;
         }
-        if let Some(known) = self.known.get(topic) {
-            self.next = Some(known.clone());
+        if let Some(cached) = self.cached.get(topic) {
+            self.next = Some(cached.clone());
             return true;
         }
         let target = hub.router.target(topic, client_id);
@@ -216,7 +216,7 @@ impl Batcher {
 
     /// Sets the target of the next publish to be batched.
     pub(super) fn set_target(&mut self, hub: &Hub, mqtt_topic: &Bytes, target: Target) {
-        let known = Arc::new(CachedTarget {
+        let cached = Arc::new(CachedTarget {
             // Copy the strings, because slices would keep the whole read buffer alive.
             mqtt_topic: Bytes::copy_from_slice(mqtt_topic),
             target: Target {
@@ -225,20 +225,20 @@ impl Batcher {
             },
             slot: hub.sequencer.order.slot(mqtt_topic),
         });
-        if known.is_cached() {
-            self.keep(&known);
+        if cached.is_cacheable() {
+            self.cache(&cached);
         }
-        self.next = Some(known);
+        self.next = Some(cached);
     }
 
-    fn keep(&mut self, known: &Arc<CachedTarget>) {
-        if self.known.len() >= CACHED_TOPICS_MAX {
-            self.known.clear();
-            self.known_bytes = 0;
+    fn cache(&mut self, cached: &Arc<CachedTarget>) {
+        if self.cached.len() >= CACHED_TOPICS_MAX {
+            self.cached.clear();
+            self.cached_bytes = 0;
         }
-        let name = known.mqtt_topic.clone();
-        if self.known.insert(name, known.clone()).is_none() {
-            self.known_bytes += known.bytes();
+        let name = cached.mqtt_topic.clone();
+        if self.cached.insert(name, cached.clone()).is_none() {
+            self.cached_bytes += cached.bytes();
         }
     }
 
@@ -251,41 +251,41 @@ impl Batcher {
         publish: Publish,
         wall_ms: i64,
     ) -> Result<(), (Publish, Refused)> {
-        let Some(known) = self.next.take() else {
+        let Some(cached) = self.next.take() else {
             debug_assert!(
                 false,
                 "the target of a publish is found before it is gathered"
             );
             return Ok(());
         };
-        let added = self.add_for(&known, hub, protocol, &publish, wall_ms);
-        self.next = Some(known);
+        let added = self.add_for(&cached, hub, protocol, &publish, wall_ms);
+        self.next = Some(cached);
         added.map_err(|refused| (publish, refused))
     }
 
     fn add_for(
         &mut self,
-        known: &CachedTarget,
+        cached: &CachedTarget,
         hub: &Hub,
         protocol: &mut Protocol,
         publish: &Publish,
         wall_ms: i64,
     ) -> Result<(), Refused> {
-        let target = &known.target;
+        let target = &cached.target;
         let client_id = protocol.sender().clone();
         let record = AsRecord::new(publish, &client_id, &target.key, &target.topic.config);
         let bytes_max = target.topic.config.max_message_bytes as usize;
-        let mut bytes = record.bytes_at_most();
+        let mut bytes = record.bytes_upper_bound();
         if bytes > bytes_max {
             bytes = record.bytes();
             if bytes > bytes_max {
                 return Err(Refused::TooLarge { bytes, bytes_max });
             }
         }
-        let log = publish.retain.then(|| hub.retained.topic()).flatten();
-        let retained = log.map(|log| {
-            let record = hub.retained.record(&log, publish, &client_id);
-            (log.partition(0), record)
+        let retained_topic = publish.retain.then(|| hub.retained.topic()).flatten();
+        let retained = retained_topic.map(|retained_topic| {
+            let record = hub.retained.record(&retained_topic, publish, &client_id);
+            (retained_topic.partition(0), record)
         });
         let retained_bytes = retained.as_ref().map_or(0, |(_, record)| record.bytes());
         self.bytes += bytes + retained_bytes;
@@ -301,7 +301,7 @@ impl Batcher {
             }
             retained => (self.batch(class, bytes + retained_bytes), retained),
         };
-        batch.push(hub, protocol, known, publish, apart);
+        batch.push(hub, protocol, cached, publish, apart);
         record.push_to(&mut batch.request.items, target.partition, wall_ms);
         if let Some(retained) = retained {
             batch.push_retained(hub, &client_id, publish, wall_ms, &retained);
@@ -432,11 +432,11 @@ impl Batch {
         &mut self,
         hub: &Hub,
         protocol: &mut Protocol,
-        known: &CachedTarget,
+        cached: &CachedTarget,
         publish: &Publish,
         apart: Option<u64>,
     ) {
-        let CachedTarget { target, slot, .. } = known;
+        let CachedTarget { target, slot, .. } = cached;
         if publish.qos == QoS::AtMostOnce {
             self.count_sheddable(target.partition);
             if publish.retain {
@@ -444,7 +444,7 @@ impl Batch {
             }
             return;
         }
-        let in_line = || InLine::new(&hub.sequencer.order, hub.monitor.now_ms());
+        let in_line = || OrderGuard::new(&hub.sequencer.order, hub.monitor.now_ms());
         let in_line = self.sent.in_line.get_or_insert_with(in_line);
         in_line.add(*slot);
         let reports_position = protocol.wants_positions();
@@ -493,7 +493,7 @@ impl Batch {
         wall_ms: i64,
         (partition, record): &(TopicPartition, RetainedRecord),
     ) {
-        let in_line = || InLine::new(&hub.sequencer.order, hub.monitor.now_ms());
+        let in_line = || OrderGuard::new(&hub.sequencer.order, hub.monitor.now_ms());
         let number = self.sent.in_line.get_or_insert_with(in_line).number();
         hub.sequencer.begin_retained(publish, client_id, number);
         self.sent.retained = Some(partition.topic);

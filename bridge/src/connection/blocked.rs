@@ -15,7 +15,7 @@ use super::{Connection, Polled, Transport};
 use crate::codec::packet::{Publish, QoS, Version};
 use crate::codec::{decode, frame_bytes};
 use crate::message::Outcome;
-use crate::order::InLine;
+use crate::order::OrderGuard;
 use crate::protocol::Step;
 use crate::publish::large::ensure_target;
 use crate::router::{Target, cause_of};
@@ -46,7 +46,7 @@ pub(super) struct AwaitedTarget {
 }
 
 /// The target of a publish and, if it waited for its turn, its position in the topic's ordering.
-type Found = (Target, Option<InLine>);
+type Found = (Target, Option<OrderGuard>);
 
 /// The limit on a connection's unacknowledged bytes. Beyond it, the socket is not read.
 const IN_FLIGHT_BYTES_MAX: usize = 1 << 20;
@@ -110,7 +110,7 @@ impl<S: Transport> Connection<S> {
     }
 
     /// Blocks a publish until its `turn` has come, if it has one, and its topics exist.
-    pub(super) fn wait_for_target(&mut self, publish: Publish, turn: Option<Receiver<InLine>>) {
+    pub(super) fn wait_for_target(&mut self, publish: Publish, turn: Option<Receiver<OrderGuard>>) {
         let (hub, client_id) = (self.hub.clone(), self.protocol.sender().clone());
         let waiting = publish.clone();
         self.batcher.note_routes(&hub);
@@ -172,7 +172,7 @@ impl<S: Transport> Connection<S> {
             Ok((target, _in_line)) => {
                 self.batcher.refresh(&self.hub, 0);
                 self.batcher.set_target(&self.hub, &publish.topic, target);
-                self.gather(now_ms, publish, wall_ms())?;
+                self.add_to_batch(now_ms, publish, wall_ms())?;
                 self.append_batches(now_ms)
             }
             Err(TopicError::Refused(refused)) => self.refuse(now_ms, &publish, &refused),
@@ -198,8 +198,8 @@ impl<S: Transport> Connection<S> {
         let before = self.protocol.in_line() + 1;
         let (pkid, qos) = (publish.pkid, publish.qos);
         let close = self.protocol.handle_refused(now_ms, pkid, qos, refused);
-        let left_line = (before - self.protocol.in_line()) as u64;
-        self.hub.monitor.counters.refused.add(left_line);
+        let released = (before - self.protocol.in_line()) as u64;
+        self.hub.monitor.counters.refused.add(released);
         close.map_or(Ok(true), Err)
     }
 

@@ -19,7 +19,7 @@ use crate::message::{Outcome, name};
 use crate::protocol::{Mark, PendingAck, Session};
 use crate::publish::send_will;
 use crate::retained::refuse_together;
-use crate::session::TakenOut;
+use crate::session::Undelivered;
 use crate::session::clients::Registered;
 use crate::subscription::mailbox::Mailbox;
 
@@ -38,7 +38,7 @@ pub(super) struct Cleanup {
 struct PersistentSession {
     session: Session,
     mailbox: Arc<Mailbox>,
-    taken: TakenOut,
+    taken: Undelivered,
     /// The acknowledgements that were never sent, each with the number of the append it waited for.
     pending_acks: Vec<(u64, PendingAck)>,
 }
@@ -103,9 +103,9 @@ impl<S> Connection<S> {
             return None;
         }
         let catch_up = self.catch_up.take();
-        let found = catch_up.as_deref().map(CatchUp::frames).unwrap_or_default();
-        let taken = TakenOut {
-            frames: found,
+        let frames = catch_up.as_deref().map(CatchUp::frames).unwrap_or_default();
+        let taken = Undelivered {
+            frames,
             passed: catch_up.map_or(0, |catch_up| catch_up.passed()),
         };
         (self.retained, self.spool) = Default::default();
@@ -185,11 +185,11 @@ impl Cleanup {
         }
         drop(self.registered);
         let outcomes = async {
-            for last in self.in_flight {
-                let _ = last.outcome().await;
+            for append in self.in_flight {
+                let _ = append.outcome().await;
             }
         };
-        door::within(OUTCOMES_MAX, outcomes).await;
+        door::within(OUTCOMES_TIMEOUT, outcomes).await;
     }
 
     /// Brings the session in line with the messages and changes that the log has stored, because a
@@ -198,20 +198,20 @@ impl Cleanup {
         if !persistent.pending_acks.is_empty() {
             // An empty append flushes relaxed changes, which would otherwise wait for more traffic.
             // They must be stored before the session can end.
-            let nothing = AppendRequest::records(Vec::new(), AckLevel::Disk);
-            let _ = self.hub.site.append(nothing).await;
+            let flush = AppendRequest::records(Vec::new(), AckLevel::Disk);
+            let _ = self.hub.site.append(flush).await;
         }
-        let until = Instant::now() + SETTLE_MAX;
-        for last in std::mem::take(&mut self.in_flight) {
-            let append = last.sent.append;
+        let until = Instant::now() + SETTLE_TIMEOUT;
+        for in_flight in std::mem::take(&mut self.in_flight) {
+            let append = in_flight.sent.append;
             let is_for = |(number, _): &mut (u64, PendingAck)| Some(*number) == append;
             let pending_acks: Vec<_> = persistent.pending_acks.extract_if(.., is_for).collect();
-            if last.sent.marks.is_empty() && pending_acks.is_empty() {
-                self.in_flight.push(last);
+            if in_flight.sent.marks.is_empty() && pending_acks.is_empty() {
+                self.in_flight.push(in_flight);
                 continue;
             }
-            let marks = last.sent.marks.clone();
-            let outcome = persistent.outcome_of(last, until).await;
+            let marks = in_flight.sent.marks.clone();
+            let outcome = persistent.outcome_of(in_flight, until).await;
             persistent.settle_marks(marks, &outcome);
             for (_, pending) in pending_acks {
                 persistent.settle(&self.hub, pending, outcome.is_ok());
@@ -229,21 +229,21 @@ impl Cleanup {
 }
 
 /// How long a fenced session, whose appends the leader checks, waits for its last outcomes.
-const SETTLE_MAX: Duration = Duration::from_secs(1);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait for the appends of a closed connection. If the site has no leader, they are
 /// then dropped from its queue.
-const OUTCOMES_MAX: Duration = Duration::from_secs(30);
+const OUTCOMES_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl PersistentSession {
     /// Waits for the outcome of an append. A fenced session gives up at `until`, so that a stalled
     /// log does not block the next connection. This is safe because the client resends whatever was
     /// not answered, and the leader detects duplicates.
-    async fn outcome_of(&self, last: InFlightAppend, until: Instant) -> Outcome {
+    async fn outcome_of(&self, append: InFlightAppend, until: Instant) -> Outcome {
         if !self.session.is_fenced {
-            return last.outcome().await;
+            return append.outcome().await;
         }
         let left = until.saturating_duration_since(Instant::now());
-        let outcome = door::within(left, last.outcome()).await;
+        let outcome = door::within(left, append.outcome()).await;
         outcome.unwrap_or(Err(Refused::Unknown))
     }
 
@@ -266,9 +266,9 @@ impl PersistentSession {
             PendingAck::SubAck(_, _, granted) if is_stored => {
                 let since = hub.site.committed_index();
                 for one in granted {
-                    let asked = one.wants_retained().then_some(since);
+                    let retained_at = one.wants_retained().then_some(since);
                     let sessions = &hub.sessions;
-                    sessions.add_subscription(mailbox, session, one, since, asked);
+                    sessions.add_subscription(mailbox, session, one, since, retained_at);
                 }
             }
             PendingAck::SubAck(_, _, granted) => {
@@ -311,13 +311,13 @@ impl InFlightAppend {
 
 impl<S> Drop for Connection<S> {
     fn drop(&mut self) {
-        if let Some(left) = self.leave() {
+        if let Some(cleanup) = self.leave() {
             log::error!(
                 "the connection of client {} ended by an error of the gateway, the line about a \
                  panic says where; what was not acknowledged has to be sent again",
-                name(&left.client_id)
+                name(&cleanup.client_id)
             );
-            door::spawn(left.settle()).detach();
+            door::spawn(cleanup.settle()).detach();
         }
     }
 }

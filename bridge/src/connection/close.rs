@@ -42,20 +42,20 @@ impl<S: Transport> Connection<S> {
             self.finish_acks().await;
         }
         if close.cause == Cause::Refused {
-            self.hold_for_repeating(&close).await;
+            self.delay_repeated_refusal(&close).await;
         }
         self.protocol.handle_close(&close);
         self.flush().await;
         if close.cause != Cause::Client && !self.eof {
             linger(&mut self.stream, b"").await;
         }
-        if let Some(left) = self.leave() {
+        if let Some(cleanup) = self.leave() {
             // Close the socket now, because the remaining cleanup may have to wait.
             drop(self);
             if let Some(will) = will {
                 will.await;
             }
-            left.settle().await;
+            cleanup.settle().await;
         }
     }
 
@@ -74,7 +74,7 @@ impl<S: Transport> Connection<S> {
     }
 
     /// Delays the close of a client that is refused repeatedly, which slows its reconnects.
-    async fn hold_for_repeating(&mut self, close: &Close) {
+    async fn delay_repeated_refusal(&mut self, close: &Close) {
         let hold_ms = self.hub.monitor.hold_ms(self.protocol.client_id());
         if hold_ms > 0 {
             log::debug!(
@@ -85,7 +85,7 @@ impl<S: Transport> Connection<S> {
             if let Some(registered) = &self.registered {
                 within(
                     Duration::from_millis(hold_ms),
-                    registered.signal_slot.heard(),
+                    registered.signal_slot.signalled(),
                 )
                 .await;
             }

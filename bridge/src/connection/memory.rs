@@ -36,16 +36,17 @@ use crate::subscription::mailbox::Mailbox;
 
 /// The memory of a connection's task, its socket and timer in the reactor, and its entry in the
 /// client table. The test `memory` measures this.
-const SURROUNDINGS_BYTES: usize = 1000;
+const OVERHEAD_BYTES: usize = 1000;
 
 /// The largest transmit buffer that an idle connection keeps allocated.
 const IDLE_BYTES_MAX: usize = 1024;
 
 /// The fixed memory cost of a connection with these rights and transport layers.
 pub(crate) fn footprint(rights: &Rights, layers: &Layers) -> Footprint {
-    let own = block_bytes(size_of::<Connection<Stream>>()) + block_bytes(size_of::<Mailbox>());
+    let struct_bytes =
+        block_bytes(size_of::<Connection<Stream>>()) + block_bytes(size_of::<Mailbox>());
     Footprint {
-        bytes: own + SURROUNDINGS_BYTES + rights.held_bytes() + layers.held_bytes(),
+        bytes: struct_bytes + OVERHEAD_BYTES + rights.held_bytes() + layers.held_bytes(),
         layers: usize::from(layers.tls.is_some()) + usize::from(layers.websocket),
     }
 }
@@ -59,7 +60,7 @@ impl<S: Transport> Connection<S> {
         metrics.in_flight.set(self.protocol.in_flight() as u64);
         self.charge_session();
         if self.mailbox.note_held(self.held_bytes()) {
-            self.hub.clients.relieve();
+            self.hub.clients.disconnect_largest();
         }
     }
 
@@ -67,15 +68,15 @@ impl<S: Transport> Connection<S> {
     /// free.
     pub(super) fn charge_session(&mut self) {
         self.session_memory
-            .set(self.protocol.session().remembered_bytes());
+            .set(self.protocol.session().heap_bytes());
         let free_bytes = self.hub.site.memory().kept_room();
         self.protocol.set_free_bytes(free_bytes);
     }
 
     pub(super) fn held_bytes(&self) -> usize {
         let protocol = &self.protocol;
-        let in_flight = protocol.line_bytes()
-            + protocol.owed_bytes()
+        let in_flight = protocol.ack_queue_bytes()
+            + protocol.pending_bytes()
             + self.in_flight.capacity() * size_of::<InFlightAppend>();
         self.received_bytes
             + self.sending_bytes()
@@ -86,7 +87,7 @@ impl<S: Transport> Connection<S> {
             + self.spool.as_deref().map_or(0, SpoolReader::held_bytes)
             + self.retained.held_bytes()
             + protocol.alias_bytes()
-            + self.batcher.remembered_bytes()
+            + self.batcher.heap_bytes()
     }
 
     /// The memory of the outgoing bytes. Each layer has its own copy of the piece that it is
@@ -110,7 +111,7 @@ impl<S: Transport> Connection<S> {
             .iter()
             .map(|batch| batch.request.items.held_bytes())
             .sum();
-        let read_bytes = self.read_together_bytes;
+        let read_bytes = self.parsed_buffer_bytes;
         batches
             + append.map_or(0, |waiting| waiting.bytes)
             + target.map_or(0, |waiting| waiting.publish.bytes().max(read_bytes))

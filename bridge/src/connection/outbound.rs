@@ -9,7 +9,7 @@ use edge_site::state::ClientChange;
 use super::{Connection, Polled, Transport};
 use crate::codec::packet::{Limit, Reason, Version};
 use crate::codec::text::is_accepted;
-use crate::delivery::catch_up::{CatchUp, Caught, SpoolReader};
+use crate::delivery::catch_up::{CatchUp, CatchUpStep, SpoolReader};
 use crate::delivery::shared;
 use crate::message::{Delivery, Message, name};
 use crate::protocol::{Close, Subscription, TooLarge};
@@ -112,7 +112,7 @@ impl<S: Transport> Connection<S> {
         }
         let session = self.protocol.session();
         let will_topic = session.retained_will_topic();
-        if will_topic.is_some_and(|topic| self.hub.retained.is_of_another_gateway(topic)) {
+        if will_topic.is_some_and(|topic| self.hub.retained.is_from_other_gateway(topic)) {
             // The retained message may be the client's last status and not its will, so the will is
             // still needed.
             self.defer_will();
@@ -212,17 +212,17 @@ impl<S: Transport> Connection<S> {
             return;
         }
         if !hub.expiry.apply(&hub.site, &hub.monitor, &mut mail) {
-            return self.lost_for_client(LossCause::Expired, &mail);
+            return self.count_dropped(LossCause::Expired, &mail);
         }
         if !mail.message.publish.is_accepted() && !self.make_acceptable(&mut mail) {
-            return self.lost_for_client(LossCause::ControlCharacters, &mail);
+            return self.count_dropped(LossCause::ControlCharacters, &mail);
         }
         match self.protocol.deliver(&mail) {
             Ok(()) => {
                 self.hub.monitor.counters.publishes_out.add(1);
                 self.mailbox.metrics.sent.add_one();
             }
-            Err(TooLarge) => self.lost_for_client(LossCause::TooLarge, &mail),
+            Err(TooLarge) => self.count_dropped(LossCause::TooLarge, &mail),
         }
     }
 
@@ -237,7 +237,7 @@ impl<S: Transport> Connection<S> {
                 cause.words()
             );
         }
-        self.lost_for_client(cause, mail);
+        self.count_dropped(cause, mail);
     }
 
     /// Drops the message that waits for its packet id, if the client may no longer read it.
@@ -276,7 +276,7 @@ impl<S: Transport> Connection<S> {
         is_deliverable
     }
 
-    fn lost_for_client(&self, cause: LossCause, mail: &Delivery) {
+    fn count_dropped(&self, cause: LossCause, mail: &Delivery) {
         // Complete the lease, or a shared subscription would redeliver the message for ever.
         mail.lease.iter().for_each(|lease| lease.done());
         let Message {
@@ -297,13 +297,13 @@ impl<S: Transport> Connection<S> {
             let (hub, filters) = (&self.hub, || session.filters());
             match catch_up.poll_next(hub, &self.mailbox, cursor, may_want, filters, cx) {
                 Poll::Pending => break,
-                Poll::Ready(Caught::Delivery(mail)) => self.deliver_live_one(mail),
-                Poll::Ready(Caught::Live) => {
+                Poll::Ready(CatchUpStep::Delivery(mail)) => self.deliver_live_one(mail),
+                Poll::Ready(CatchUpStep::Live) => {
                     self.catch_up = None;
                     self.protocol.handle_caught_up();
                 }
-                Poll::Ready(Caught::MailFirst) => return true,
-                Poll::Ready(Caught::Gap { partitions }) => {
+                Poll::Ready(CatchUpStep::MailFirst) => return true,
+                Poll::Ready(CatchUpStep::Gap { partitions }) => {
                     let filters = self.protocol.session().filters();
                     if self.hub.router.count_gap(filters, &partitions) {
                         log::warn!(
@@ -313,7 +313,7 @@ impl<S: Transport> Connection<S> {
                         );
                     }
                 }
-                Poll::Ready(Caught::Failed(what)) => {
+                Poll::Ready(CatchUpStep::Failed(what)) => {
                     if self.should_log("behind") {
                         log::warn!("client {}: cannot catch up: {what}", self.name());
                     }

@@ -19,21 +19,21 @@ const OLD_ROUTES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The listener through which a client connected, and how it was admitted.
 pub(crate) struct Origin {
-    pub(crate) listener: Arc<dyn Entrance>,
+    pub(crate) listener: Arc<dyn ListenerPolicy>,
     /// Whether the client runs on this machine.
     pub(crate) is_local: bool,
     /// Whether the client came without a client id, and was assigned one.
-    pub(crate) is_nameless: bool,
+    pub(crate) has_assigned_id: bool,
     pub(crate) quota: QuotaLease,
 }
 
 /// The settings of a listener that still apply to its clients after they have connected.
-pub(crate) trait Entrance: Send + Sync {
+pub(crate) trait ListenerPolicy: Send + Sync {
     /// The listener's policy for anonymous clients and its realm, or `None` once it is closed.
     fn rules(&self) -> Option<(Anonymous, Realm)>;
 }
 
-impl<S: Entrance> Entrance for Listener<S> {
+impl<S: ListenerPolicy> ListenerPolicy for Listener<S> {
     fn rules(&self) -> Option<(Anonymous, Realm)> {
         self.settings().rules().filter(|_| !self.is_closed())
     }
@@ -54,7 +54,7 @@ impl<S: Transport> Connection<S> {
     }
 
     fn follow_presence(&mut self) {
-        if self.origin.as_ref().is_some_and(|it| !it.is_nameless) {
+        if self.origin.as_ref().is_some_and(|it| !it.has_assigned_id) {
             let session = self.protocol.session();
             let user = session.access.as_ref().and_then(|access| access.user());
             let presence = &self.hub.presence;
@@ -78,13 +78,13 @@ impl<S: Transport> Connection<S> {
         if access.realm() != realm {
             let what = "its login is no good by the new files of its listener";
             let moved = access.moved_to(realm);
-            self.take_access(moved.ok_or_else(|| refusal(what, RIGHTS))?);
+            self.apply_access(moved.ok_or_else(|| refusal(what, RIGHTS))?);
         }
         Ok(())
     }
 
     /// Applies new rights, and rejoins the shared subscriptions, which have copies of the old ones.
-    fn take_access(&mut self, access: Access) {
+    fn apply_access(&mut self, access: Access) {
         self.protocol.set_access(access);
         for subscription in &self.protocol.session().shared {
             shared::join(&self.hub, &self.mailbox, subscription, &self.protocol);

@@ -88,27 +88,27 @@ impl RetainedStream {
     pub(crate) fn next_qos(&self) -> Option<QoS> {
         let next = self.current.as_ref();
         let next = next.or_else(|| self.subscriptions.values().next());
-        next.map(|asked| asked.subscription.filter.qos)
+        next.map(|lookup| lookup.subscription.filter.qos)
     }
 
     /// Adds the retained messages of a subscription that was made at this moment.
     pub(crate) fn add(&mut self, subscription: &Subscription, client_id: &Bytes, moment: Moment) {
         let filter = subscription.filter.filter.clone();
-        let asked = Lookup {
+        let lookup = Lookup {
             subscription: subscription.clone(),
             client_id: client_id.clone(),
             moment,
             after: None,
             is_last: false,
         };
-        self.subscriptions.insert(filter, asked);
+        self.subscriptions.insert(filter, lookup);
     }
 
     /// Forgets the retained messages of a subscription.
     pub(crate) fn remove(&mut self, filter: &Bytes) {
         self.subscriptions.remove(filter);
         let current = self.current.as_ref();
-        if current.is_some_and(|asked| asked.subscription.filter.filter == *filter) {
+        if current.is_some_and(|lookup| lookup.subscription.filter.filter == *filter) {
             let subscriptions = std::mem::take(&mut self.subscriptions);
             *self = RetainedStream {
                 subscriptions,
@@ -120,9 +120,9 @@ impl RetainedStream {
     /// The memory that the stream holds.
     pub(crate) fn held_bytes(&self) -> usize {
         let reading = self.reading.as_ref().map_or(0, |_| READ_BYTES_MAX);
-        let asked = self.subscriptions.len() * size_of::<(Bytes, Lookup)>();
+        let lookups = self.subscriptions.len() * size_of::<(Bytes, Lookup)>();
         let wanted = self.wanted.len() * size_of::<Wanted>();
-        asked + wanted + self.topic_bytes + self.message_bytes + reading
+        lookups + wanted + self.topic_bytes + self.message_bytes + reading
     }
 
     /// Returns the next retained message, or `None` if there are no more.
@@ -148,7 +148,7 @@ impl RetainedStream {
                 if let Some(delivery) = self.take_first(hub) {
                     return Poll::Ready(Some(delivery));
                 }
-            } else if self.turn_page(hub, session) {
+            } else if self.next_page(hub, session) {
                 if self.reading.is_none() && !self.is_on_last_page() {
                     // Looking up a page is slow, so yield to other connections.
                     cx.waker().wake_by_ref();
@@ -163,36 +163,36 @@ impl RetainedStream {
     }
 
     fn is_on_last_page(&self) -> bool {
-        self.subscriptions.is_empty() && self.current.as_ref().is_some_and(|asked| asked.is_last)
+        self.subscriptions.is_empty() && self.current.as_ref().is_some_and(|lookup| lookup.is_last)
     }
 
     /// Looks up the next page, or starts waiting for the dispatcher if the index lags. Returns
     /// false if there are no more pages.
-    fn turn_page(&mut self, hub: &Hub, session: u64) -> bool {
-        let current = self.current.take().filter(|asked| !asked.is_last);
-        let next = || self.subscriptions.pop_first().map(|(_, asked)| asked);
-        let Some(mut asked) = current.or_else(next) else {
+    fn next_page(&mut self, hub: &Hub, session: u64) -> bool {
+        let current = self.current.take().filter(|lookup| !lookup.is_last);
+        let next = || self.subscriptions.pop_first().map(|(_, lookup)| lookup);
+        let Some(mut lookup) = current.or_else(next) else {
             return false;
         };
-        if hub.retained.index().frame < asked.moment.frame {
-            let (retained, moment) = (hub.retained.clone(), asked.moment);
+        if hub.retained.index().frame < lookup.moment.frame {
+            let (retained, moment) = (hub.retained.clone(), lookup.moment);
             self.reading = Some(Box::pin(async move {
                 retained.caught_up(moment).await;
                 Read::Log(Ok(Vec::new()))
             }));
         } else {
-            let start = hub.subscriptions.start_of(session, &asked.subscription);
-            asked.moment = start.map_or(asked.moment, |start| start.min(asked.moment));
-            let (index, filter) = (hub.retained.index(), &asked.subscription.filter.filter);
-            let page = index.page(filter, asked.moment, asked.after.as_ref(), &PAGE);
-            asked.is_last = page.rest_after.is_none();
-            asked.after = page.rest_after;
+            let start = hub.subscriptions.start_of(session, &lookup.subscription);
+            lookup.moment = start.map_or(lookup.moment, |start| start.min(lookup.moment));
+            let (index, filter) = (hub.retained.index(), &lookup.subscription.filter.filter);
+            let page = index.page(filter, lookup.moment, lookup.after.as_ref(), &PAGE);
+            lookup.is_last = page.rest_after.is_none();
+            lookup.after = page.rest_after;
             self.topic_bytes = page.topic_bytes;
             self.wanted = page.found.into_iter().map(Wanted::new).collect();
             let by_offset = |wanted: &Wanted| wanted.offset.unwrap_or(i64::MAX);
             self.wanted.make_contiguous().sort_by_key(by_offset);
         }
-        self.current = Some(asked);
+        self.current = Some(lookup);
         true
     }
 
@@ -200,8 +200,8 @@ impl RetainedStream {
     /// topic has a newer one by now, because that is delivered live and must not be followed by an
     /// older state.
     fn take_first(&mut self, hub: &Hub) -> Option<Delivery> {
-        let (asked, first) = (self.current.as_ref()?, self.wanted.front_mut()?);
-        let location = hub.retained.index().find(&first.topic, asked.moment);
+        let (lookup, first) = (self.current.as_ref()?, self.wanted.front_mut()?);
+        let location = hub.retained.index().find(&first.topic, lookup.moment);
         let message = match (location, first.message.clone()) {
             (Some(_), Some(message)) | (Some(Source::Memory(message)), None) => Some(message),
             (Some(Source::Logged(offset)), None) => {
@@ -219,7 +219,7 @@ impl RetainedStream {
         };
         let location = first.offset.zip(hub.retained.index().log);
         let location = location.map(|(offset, topic)| position_of(topic, offset));
-        let delivery = message.and_then(|message| asked.delivery(message, location));
+        let delivery = message.and_then(|message| lookup.delivery(message, location));
         self.pop();
         delivery
     }
@@ -234,10 +234,10 @@ impl RetainedStream {
     /// Skips the first entry in `wanted` if the read did not return its message, unless the message
     /// has been replaced meanwhile.
     fn skip_unreadable(&mut self, hub: &Hub, error: Option<ReadError>) {
-        let (Some(asked), Some(first)) = (&self.current, self.wanted.front()) else {
+        let (Some(lookup), Some(first)) = (&self.current, self.wanted.front()) else {
             return;
         };
-        let location = hub.retained.index().find(&first.topic, asked.moment);
+        let location = hub.retained.index().find(&first.topic, lookup.moment);
         if first.message.is_some() || location != first.offset.map(Source::Logged) {
             return;
         }
@@ -252,10 +252,10 @@ impl RetainedStream {
     /// Stores a message from the spool in the first entry of `wanted`, or skips that entry if the
     /// message cannot be read.
     fn fill_in_spooled(&mut self, hub: &Hub, proposal: u64, message: Option<Arc<Message>>) {
-        let (Some(asked), Some(first)) = (&self.current, self.wanted.front_mut()) else {
+        let (Some(lookup), Some(first)) = (&self.current, self.wanted.front_mut()) else {
             return;
         };
-        let location = hub.retained.index().find(&first.topic, asked.moment);
+        let location = hub.retained.index().find(&first.topic, lookup.moment);
         if let Some(message) = message {
             self.message_bytes += message.bytes();
             (first.message, first.offset) = (Some(message), None);
@@ -280,13 +280,13 @@ impl RetainedStream {
                 let offset = record.offset;
                 let is_before = |wanted: &&mut Wanted| wanted.offset.is_some_and(|at| at < offset);
                 while wanted.next_if(is_before).is_some() {}
-                let Some(here) = wanted.next_if(|wanted| wanted.offset == Some(offset)) else {
+                let Some(entry) = wanted.next_if(|wanted| wanted.offset == Some(offset)) else {
                     continue;
                 };
                 // Check the MQTT topic, since the offset may be from a log topic that was deleted.
                 let Some(message) = MqttRecord::new(record)
                     .and_then(|record| record.message())
-                    .filter(|message| message.publish.topic == here.topic)
+                    .filter(|message| message.publish.topic == entry.topic)
                 else {
                     continue;
                 };
@@ -295,7 +295,7 @@ impl RetainedStream {
                     return;
                 }
                 self.message_bytes = bytes;
-                here.message = Some(Arc::new(message));
+                entry.message = Some(Arc::new(message));
             }
         }
     }
@@ -303,7 +303,7 @@ impl RetainedStream {
 
 impl Lookup {
     /// Builds the delivery, or returns `None` if No Local excludes the client's own message.
-    fn delivery(&self, message: Arc<Message>, location: Option<LogPosition>) -> Option<Delivery> {
+    fn delivery(&self, message: Arc<Message>, position: Option<LogPosition>) -> Option<Delivery> {
         let filter = &self.subscription.filter;
         let is_own = message.client_id == self.client_id;
         (!filter.no_local || !is_own).then(|| Delivery {
@@ -311,7 +311,7 @@ impl Lookup {
             message,
             retain: true,
             subscription_ids: self.subscription.subscription_id.into_iter().collect(),
-            position: location,
+            position,
             ..Delivery::default()
         })
     }

@@ -89,8 +89,8 @@ impl<S: Transport> Connection<S> {
         let (quantum, mut charged) = (quota.quantum(), Cost::default());
         for packet in self.packets().filter(|packet| is_publish(packet[0])) {
             let bytes = charged.bytes + packet.len() as u64;
-            let is_enough = charged.messages >= quantum.messages || bytes > quantum.bytes;
-            if charged.messages > 0 && is_enough {
+            let is_full = charged.messages >= quantum.messages || bytes > quantum.bytes;
+            if charged.messages > 0 && is_full {
                 break;
             }
             let messages = charged.messages + 1;

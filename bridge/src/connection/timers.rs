@@ -11,13 +11,13 @@ use crate::protocol::Close;
 impl<S: Transport> Connection<S> {
     pub(super) fn check_time(&mut self, now_ms: u64) -> Result<(), Close> {
         // The keep-alive does not expire while the gateway itself makes the client wait.
-        let is_read = !self.is_full() && !self.is_paced(now_ms) && !self.awaits_permit();
+        let is_reading = !self.is_full() && !self.is_paced(now_ms) && !self.awaits_permit();
         if let Some(deadline) = self.protocol.deadline_ms()
             && now_ms >= deadline
             && let Some(close) = (self
                 .protocol
                 .handle_space(now_ms, self.hub.site.has_space()))
-            .or_else(|| self.protocol.handle_tick(now_ms, is_read))
+            .or_else(|| self.protocol.handle_tick(now_ms, is_reading))
         {
             if close.why.reason == Reason::KEEP_ALIVE_TIMEOUT {
                 self.hub.monitor.counters.keep_alive_expired.add(1);

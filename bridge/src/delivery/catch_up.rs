@@ -29,7 +29,7 @@ use edge_site::{
 };
 use smol::future::Boxed;
 
-pub(crate) use self::spool::{SpoolReader, open_from};
+pub(crate) use self::spool::{SpoolReader, decode_from};
 use crate::hub::Hub;
 use crate::message::Delivery;
 use crate::read_ahead::Share;
@@ -46,11 +46,11 @@ pub(crate) struct CatchUp {
     reader: Option<FrameReader>,
     reading: Option<Pin<Box<dyn Future<Output = Read> + Send>>>,
     /// A pending request to the shared walk for the next frames.
-    order: Option<Boxed<Option<Share>>>,
+    request: Option<Boxed<Option<Share>>>,
     /// The messages that the shared walk has read for this session.
     share: Option<Share>,
     /// The session reads by itself up to this frame, because its last request returned nothing.
-    alone_until: u64,
+    unshared_until: u64,
     /// Deliveries from the current frame that have not been returned yet.
     found: VecDeque<Delivery>,
     found_bytes: usize,
@@ -70,17 +70,17 @@ const PIECE_BYTES_MAX: usize = 256 << 10;
 const PIECE_BYTES_MIN: usize = 16 << 10;
 
 /// The maximum number of backlog spans in one request.
-const ORDER_SPANS_MAX: usize = 16;
+const REQUEST_SPANS_MAX: usize = 16;
 /// A session with more filters than this does not use the shared walk.
-const ORDER_FILTERS_MAX: usize = 32;
+const REQUEST_FILTERS_MAX: usize = 32;
 /// The number of frames that a session reads by itself after a request returned nothing.
-const ALONE_FRAMES: u64 = 16;
+const UNSHARED_FRAMES: u64 = 16;
 
 /// The delay between attempts to read a failing store.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The next step of a session that catches up.
-pub(crate) enum Caught {
+pub(crate) enum CatchUpStep {
     /// The next message to deliver.
     Delivery(Delivery),
     /// The session is live again.
@@ -117,9 +117,9 @@ impl CatchUp {
             from,
             reader: Some(reader_at(hub, from, READ_BYTES)),
             reading: None,
-            order: None,
+            request: None,
             share: None,
-            alone_until: 0,
+            unshared_until: 0,
             found: VecDeque::new(),
             found_bytes: 0,
             passed: from.frame.saturating_sub(1),
@@ -143,10 +143,10 @@ impl CatchUp {
         may_want: impl Fn(&[u8]) -> bool,
         filters: impl Fn() -> F,
         cx: &mut Context,
-    ) -> Poll<Caught> {
+    ) -> Poll<CatchUpStep> {
         loop {
             if let Some(delivery) = self.take_found() {
-                return Poll::Ready(Caught::Delivery(delivery));
+                return Poll::Ready(CatchUpStep::Delivery(delivery));
             }
             if mailbox.lock().has_spooled_in_flight() {
                 return Poll::Pending;
@@ -163,11 +163,11 @@ impl CatchUp {
                 Ok(frame) => self.take_piece(hub, mailbox, &may_want, &frame),
                 Err(FrameReadError::Gone { mut partitions }) => {
                     partitions.retain(|gone| !hub.sessions.has_counted(mailbox, gone.topic));
-                    return Poll::Ready(Caught::Gap { partitions });
+                    return Poll::Ready(CatchUpStep::Gap { partitions });
                 }
                 Err(error) => {
                     self.pause = Some(smol::Timer::after(PAUSE));
-                    return Poll::Ready(Caught::Failed(error.to_string()));
+                    return Poll::Ready(CatchUpStep::Failed(error.to_string()));
                 }
             }
         }
@@ -192,32 +192,32 @@ impl CatchUp {
         self.share.take_if(|share| share.until <= self.passed);
         let is_in_frame = self.from > LogPosition::start_of(self.passed + 1)
             || self.reader.as_ref().is_some_and(FrameReader::is_midway);
-        let is_served = self.share.is_some() || self.order.is_some() || self.reading.is_some();
-        let may_order = (1..=ORDER_FILTERS_MAX).contains(&filters.len());
-        let is_alone = self.passed < self.alone_until || !may_order;
-        if is_in_frame || is_served || is_alone || mailbox.is_memory_short() {
+        let is_served = self.share.is_some() || self.request.is_some() || self.reading.is_some();
+        let may_request = (1..=REQUEST_FILTERS_MAX).contains(&filters.len());
+        let is_unshared = self.passed < self.unshared_until || !may_request;
+        if is_in_frame || is_served || is_unshared || mailbox.is_memory_short() {
             return;
         }
         // A subscription that is made from now on gets nothing of these frames.
         let dispatched = hub.subscriptions.next_frame().saturating_sub(1);
         let contents = mailbox.lock();
         let spans = contents.backlog.spans_until(dispatched);
-        let spans: Vec<_> = spans.take(ORDER_SPANS_MAX).collect();
+        let spans: Vec<_> = spans.take(REQUEST_SPANS_MAX).collect();
         if contents.state == DeliveryState::Noted && !spans.is_empty() {
             drop(contents);
             let filters = filters.cloned().collect();
-            self.order = Some(walk::order(hub, mailbox.id, filters, spans));
+            self.request = Some(walk::request(hub, mailbox.id, filters, spans));
         }
     }
 
     /// Moves the next frame's messages from the share to `found`, or skips ahead if it has none.
     /// Returns false if there is no share.
     fn poll_share(&mut self, hub: &Hub, mailbox: &Mailbox, cx: &mut Context) -> Poll<bool> {
-        if let Some(order) = &mut self.order {
-            let share = std::task::ready!(order.as_mut().poll(cx));
-            (self.order, self.share) = (None, share.filter(|share| share.until > self.passed));
+        if let Some(request) = &mut self.request {
+            let share = std::task::ready!(request.as_mut().poll(cx));
+            (self.request, self.share) = (None, share.filter(|share| share.until > self.passed));
             if self.share.is_none() {
-                self.alone_until = self.passed + ALONE_FRAMES;
+                self.unshared_until = self.passed + UNSHARED_FRAMES;
             }
         }
         let Some(mut share) = self.share.take() else {
@@ -244,7 +244,7 @@ impl CatchUp {
 
     /// Forgets what was read ahead for subscriptions that may have ended.
     pub(crate) fn forget_share(&mut self) {
-        (self.order, self.share) = (None, None);
+        (self.request, self.share) = (None, None);
     }
 
     fn add_found(&mut self, delivery: Delivery) {
@@ -267,17 +267,17 @@ impl CatchUp {
         frame: &CommittedFrame,
     ) {
         let (bytes_max, table) = (piece_bytes_max(mailbox), hub.site.topics());
-        let is_open = |TopicPartition { topic, .. }| match table.by_id(topic) {
+        let is_relevant = |TopicPartition { topic, .. }| match table.by_id(topic) {
             Some(known) => !known.is_internal(),
             None => !hub.sessions.has_counted(mailbox, topic),
         };
         let proposal = self.reader.as_ref().map_or(0, FrameReader::own_parcel);
         let routes = hub.router.routes_at(frame.index);
-        for (first, batch) in frame.batches_from(self.from, is_open) {
-            let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
-            let opened = opened.of_proposal(proposal, &hub.spool);
+        for (first, batch) in frame.batches_from(self.from, is_relevant) {
+            let decoded = DecodedBatch::committed(&routes, &table, frame, first, batch);
+            let decoded = decoded.of_proposal(proposal, &hub.spool);
             let is_deleted = table.by_id(first.partition.topic).is_none();
-            for (at, record) in opened.messages(false).filter(|one| may_want(&one.1.topic)) {
+            for (at, record) in decoded.messages(false).filter(|one| may_want(&one.1.topic)) {
                 if self.found_bytes >= bytes_max {
                     (self.from, self.reader) = (at, Some(reader_at(hub, at, READ_BYTES)));
                     return;
@@ -364,7 +364,7 @@ impl CatchUp {
         hub: &Hub,
         mailbox: &Mailbox,
         cursor: Option<u64>,
-    ) -> Option<Caught> {
+    ) -> Option<CatchUpStep> {
         let mut contents = mailbox.lock();
         // Set the cursor first, so that no position recorded from now on skips messages in flight.
         (contents.cursor, contents.read_to) = (cursor, self.passed);
@@ -388,10 +388,10 @@ impl CatchUp {
         };
         if is_live {
             mailbox.go_live(&mut contents, self.passed);
-            return Some(Caught::Live);
+            return Some(CatchUpStep::Live);
         }
         let mail = contents.next_qos(Some(self.passed));
-        mail.map(|_| Caught::MailFirst)
+        mail.map(|_| CatchUpStep::MailFirst)
     }
 
     /// The last frame that has been searched completely.

@@ -30,7 +30,7 @@ use crate::hub::Hub;
 use crate::message::{MqttRecord, messages_of};
 use crate::router::DecodedBatch;
 use crate::subscription::Receiver;
-use crate::subscription::mailbox::{PUT_BYTES_MAX, Source};
+use crate::subscription::mailbox::{PUSH_BYTES_MAX, Source};
 use smol::future::or;
 
 /// A disk that cannot be read is tried again after this time.
@@ -52,14 +52,14 @@ pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader, caught_up: Arc<S
     hub.sequencer.frame_delivered(committed, 0);
     hub.relay.frame_delivered(committed, 0);
     let (mut dispatcher, mut spool) = (Dispatcher::default(), hub.site.watch_spool());
-    let mut goes_on = dispatcher.follow_spool(&hub, &mut frames, &spool).await;
+    let mut is_running = dispatcher.follow_spool(&hub, &mut frames, &spool).await;
     caught_up.give();
-    while goes_on {
+    while is_running {
         let grown = async {
             spool.grown().await;
             None
         };
-        goes_on = match or(grown, async { Some(frames.next().await) }).await {
+        is_running = match or(grown, async { Some(frames.next().await) }).await {
             Some(read) => dispatcher.handle(&hub, read, &mut frames).await,
             None => dispatcher.follow_spool(&hub, &mut frames, &spool).await,
         };
@@ -72,9 +72,9 @@ fn needs_records(hub: &Hub) -> bool {
 }
 
 /// Counts misrouted records. Only the dispatcher does so, because it sees each record once.
-fn count_misrouted(hub: &Hub, opened: &DecodedBatch<'_>) {
+fn count_misrouted(hub: &Hub, decoded: &DecodedBatch<'_>) {
     if hub.config.get().mqtt.withhold_misrouted
-        && let count @ 1.. = opened.misrouted()
+        && let count @ 1.. = decoded.misrouted()
     {
         hub.monitor.count_limit("mqtt.withhold_misrouted", count);
     }
@@ -168,17 +168,17 @@ impl Dispatcher {
             }
             let copy = hub.site.take_uncompressed(first.partition, batch);
             let batch = copy.as_ref().unwrap_or(batch);
-            let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
-            count_misrouted(hub, &opened);
+            let decoded = DecodedBatch::committed(&routes, &table, frame, first, batch);
+            count_misrouted(hub, &decoded);
             deliver_batch(
                 hub,
-                &opened.of_proposal(proposal, &hub.spool),
+                &decoded.of_proposal(proposal, &hub.spool),
                 is_foreign,
                 &mut burst,
             )
             .await;
             burst.count += batch.record_count() as usize / INSPECTIONS_PER_DELIVERY;
-            if burst.is_over() {
+            if burst.should_yield() {
                 burst = Burst::default();
                 smol::future::yield_now().await;
             }
@@ -197,12 +197,12 @@ impl Dispatcher {
     }
 
     fn wants(&mut self, hub: &Hub, table: &TopicTable, id: TopicId, batch: &RecordBatch) -> bool {
-        let Some(known) = table.by_id(id) else {
+        let Some(topic) = table.by_id(id) else {
             // The topic was deleted after this batch was acknowledged. The batch is still
             // delivered.
             return batch.is_of_client() || self.topics.contains_key(&id);
         };
-        if known.is_internal() {
+        if topic.is_internal() {
             return false;
         }
         if batch.is_of_client() {
@@ -212,24 +212,26 @@ impl Dispatcher {
         let interest = self.topics.entry(id).or_default();
         let records = batch.record_count() as usize;
         interest.wants(records, hub.subscriptions.len(), || {
-            let filters = hub.router.history.get().filters_of(&known.name);
+            let filters = hub.router.history.get().filters_of(&topic.name);
             let filters = filters.filter(|_| !has_peers);
             hub.subscriptions.any_filter(|subscribed| match &filters {
-                Some(filters) => filters.iter().any(|led| filters_overlap(led, subscribed)),
+                Some(filters) => filters
+                    .iter()
+                    .any(|routed| filters_overlap(routed, subscribed)),
                 None => true,
             })
         })
     }
 }
 
-async fn deliver_batch(hub: &Hub, opened: &DecodedBatch<'_>, is_foreign: bool, burst: &mut Burst) {
+async fn deliver_batch(hub: &Hub, decoded: &DecodedBatch<'_>, is_foreign: bool, burst: &mut Burst) {
     let mut run = Run::default();
-    for (position, record) in opened.messages(is_foreign) {
+    for (position, record) in decoded.messages(is_foreign) {
         burst.count += 1;
         if record.was_live && hub.spool.ends_at_qos_0(&record.topic) {
             continue;
         }
-        if !run.takes(&record) {
+        if !run.accepts(&record) {
             run.deliver(hub, burst);
             run = Run {
                 // Reuse the allocation of the previous run, which is now empty.
@@ -241,7 +243,7 @@ async fn deliver_batch(hub: &Hub, opened: &DecodedBatch<'_>, is_foreign: bool, b
         if run.is_long(burst) {
             run.deliver(hub, burst);
         }
-        if burst.is_over() {
+        if burst.should_yield() {
             run.deliver(hub, burst);
             // Subscriptions may change meanwhile.
             (run, *burst) = Default::default();
@@ -264,8 +266,8 @@ struct Burst {
 impl Burst {
     /// Whether the connections should have their turn now. They must not wait long, and at QoS 0
     /// no mailbox may overflow while its client keeps up.
-    fn is_over(&self) -> bool {
-        self.count >= DELIVERED_AT_ONCE || (self.is_crowded && self.bytes >= PUT_BYTES_MAX)
+    fn should_yield(&self) -> bool {
+        self.count >= DELIVERED_AT_ONCE || (self.is_crowded && self.bytes >= PUSH_BYTES_MAX)
     }
 }
 
@@ -299,10 +301,10 @@ impl<'r> Run<'r> {
         }
     }
 
-    fn takes(&self, record: &MqttRecord) -> bool {
-        let same_way = record.topic == self.topic && record.client_id == self.client_id;
+    fn accepts(&self, record: &MqttRecord) -> bool {
+        let same_origin = record.topic == self.topic && record.client_id == self.client_id;
         let same_kind = record.was_live == self.was_live && record.proposal == self.proposal;
-        same_way && same_kind && record.only_for == self.only_for
+        same_origin && same_kind && record.only_for == self.only_for
     }
 
     fn add(&mut self, position: LogPosition, record: MqttRecord<'r>) {
@@ -318,7 +320,7 @@ impl<'r> Run<'r> {
 
     /// Whether the run should be delivered now, even though more records may follow.
     fn is_long(&self, burst: &Burst) -> bool {
-        self.bytes >= PUT_BYTES_MAX || burst.count + self.deliveries() >= DELIVERED_AT_ONCE
+        self.bytes >= PUSH_BYTES_MAX || burst.count + self.deliveries() >= DELIVERED_AT_ONCE
     }
 
     /// Delivers the records so far.
@@ -328,12 +330,12 @@ impl<'r> Run<'r> {
         }
         burst.count += self.deliveries();
         burst.bytes += std::mem::take(&mut self.bytes);
-        let here: Vec<&Receiver> = self
+        let online: Vec<&Receiver> = self
             .receivers
             .iter()
             .filter(|one| self.was_live || !self.note(hub, one))
             .collect();
-        if !here.is_empty() {
+        if !online.is_empty() {
             let source = |at: LogPosition| match self.was_live {
                 true => Source::Live {
                     after_frame: at.frame,
@@ -341,7 +343,7 @@ impl<'r> Run<'r> {
                 false => Source::Log(at),
             };
             let messages = messages_of(&self.records, source);
-            burst.is_crowded |= hub.subscriptions.deliver(here, &messages);
+            burst.is_crowded |= hub.subscriptions.deliver(online, &messages);
         }
         self.records.clear();
     }

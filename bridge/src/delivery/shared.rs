@@ -11,7 +11,7 @@ use std::time::Duration;
 use door::lock;
 use edge_site::{Held, LossCause};
 
-use crate::delivery::catch_up::{CatchUp, Caught, SpoolReader};
+use crate::delivery::catch_up::{CatchUp, CatchUpStep, SpoolReader};
 use crate::hub::Hub;
 use crate::message::name;
 use crate::poll::until;
@@ -20,7 +20,7 @@ use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared::Group;
 
 /// The number of messages distributed before the task yields.
-const GIVEN_AT_ONCE: usize = 256;
+const DISTRIBUTED_AT_ONCE: usize = 256;
 
 /// The memory of a distributor's task and of its list of members. The test `memory` measures it.
 const DISTRIBUTOR_BYTES: usize = 1700;
@@ -65,7 +65,7 @@ async fn distribute(hub: Arc<Hub>, group: Arc<Group>) {
     // Boxed, because the task would keep its memory for as long as the group is served.
     while Box::pin(hub.sessions.claim(&group)).await {
         distribute_here(&hub, &group).await;
-        hub.sessions.give_back(&group).await;
+        hub.sessions.release_group(&group).await;
         if !group.is_lost() {
             return;
         }
@@ -142,7 +142,7 @@ fn poll(
     cx: &mut Context,
 ) -> Poll<()> {
     group.mailbox.lock().cursor = group.cursor();
-    for _ in 0..GIVEN_AT_ONCE {
+    for _ in 0..DISTRIBUTED_AT_ONCE {
         if group.is_over(cx) || group.is_lost() {
             return Poll::Ready(());
         }
@@ -155,7 +155,7 @@ fn poll(
         let is_in_proposal = SpoolReader::is_delivering(spool.as_deref());
         let progress = !is_in_proposal && take_mail(hub, group, catch_up, cx)
             || match catch_up {
-                Some(_) => read_on(hub, group, catch_up, cx),
+                Some(_) => read_log(hub, group, catch_up, cx),
                 None => read_spool(hub, group, spool, cx),
             };
         if !progress {
@@ -203,7 +203,7 @@ fn take_mail(
 }
 
 /// Distributes the next message from the log. Returns false while a read is pending.
-fn read_on(
+fn read_log(
     hub: &Arc<Hub>,
     group: &Arc<Group>,
     catch_up: &mut Option<CatchUp>,
@@ -219,14 +219,14 @@ fn read_on(
         cx,
     ) {
         Poll::Pending => return false,
-        Poll::Ready(Caught::Delivery(mail)) => group.give_unless_finished(&mail),
-        Poll::Ready(Caught::Live) => *catch_up = None,
-        Poll::Ready(Caught::MailFirst) => {}
-        Poll::Ready(Caught::Gap { partitions }) => {
+        Poll::Ready(CatchUpStep::Delivery(mail)) => group.give_unless_finished(&mail),
+        Poll::Ready(CatchUpStep::Live) => *catch_up = None,
+        Poll::Ready(CatchUpStep::MailFirst) => {}
+        Poll::Ready(CatchUpStep::Gap { partitions }) => {
             hub.router
                 .count_gap([&group.topic_filter()].into_iter(), &partitions);
         }
-        Poll::Ready(Caught::Failed(what)) => {
+        Poll::Ready(CatchUpStep::Failed(what)) => {
             if hub.monitor.should_log(&group.filter, "behind") {
                 log::warn!("{}: the log cannot be read: {what}", name(&group.filter));
             }

@@ -12,7 +12,7 @@ use door::{
 use super::gate::Gate;
 use super::peer::Peer;
 use crate::config::{ListenerConfig, MqttConfig};
-use crate::connection::Entrance;
+use crate::connection::ListenerPolicy;
 
 /// An open listener and its settings.
 #[derive(Clone, Debug)]
@@ -37,8 +37,8 @@ pub struct ClientDoor {
     pub(super) gate: Arc<Gate>,
 }
 
-const NAMELESS: &str = "the certificate of the client has no name that could be its user name: see \
-                        client_identity in [[mqtt.listener]]";
+const NO_NAME_IN_CERTIFICATE: &str = "the certificate of the client has no name that could be its \
+                        user name: see client_identity in [[mqtt.listener]]";
 
 impl ClientDoor {
     /// Creates the settings for one address of `mqtt.listener[at]`. `before` holds the previous
@@ -50,7 +50,7 @@ impl ClientDoor {
         gate: &Arc<Gate>,
     ) -> ClientDoor {
         let config = &mqtt.listener[at];
-        let asks = !config.client_ca_file.is_empty();
+        let requests_certificate = !config.client_ca_file.is_empty();
         let layers = Layers {
             tls: config.tls_files(at).reopen(before.and_then(Self::tls)),
             websocket: config.websocket,
@@ -65,7 +65,7 @@ impl ClientDoor {
             url: url.unwrap_or_else(|| config.socket.clone()),
             address,
             anonymous: config.allow_anonymous,
-            client_certificate: asks.then_some(config.client_certificate),
+            client_certificate: requests_certificate.then_some(config.client_certificate),
             layers,
             is_http: config.http,
             realm: mqtt.realm_of(config),
@@ -109,14 +109,14 @@ impl ClientDoor {
         if let Some(certificate) = opened.certificate {
             peer.identity = self.identity.name_in(&certificate);
             if peer.identity.is_none() {
-                return Some(Err(Refused::new(NAMELESS)));
+                return Some(Err(Refused::new(NO_NAME_IN_CERTIFICATE)));
             }
         }
         Some(Ok(opened.stream))
     }
 }
 
-impl Entrance for ClientDoor {
+impl ListenerPolicy for ClientDoor {
     fn rules(&self) -> Option<(Anonymous, Realm)> {
         Some((self.anonymous, self.realm))
     }

@@ -23,7 +23,7 @@ use smol::io::AsyncWriteExt;
 use self::request::{Refusal, Request};
 use self::response::Response;
 use super::session::lease_quota;
-use super::{Admitted, PendingConnection, Waiting, refuse_early, refuse_layer, should_log};
+use super::{Admitted, HandshakeGuard, PendingConnection, refuse_early, refuse_layer, should_log};
 use crate::codec::packet::{Connect, ConnectProperties, Limit, Reason, Version, Violation};
 use crate::codec::topic::check_name;
 use crate::codec::{frame_bytes, put_length};
@@ -41,7 +41,7 @@ const NO_LOGIN: &str = "log in with Basic authentication, as in http://USER:PASS
 
 impl PendingConnection<Stream> {
     /// Answers one request. It returns `None` if the client has left or was too slow.
-    pub(super) async fn serve_http(mut self, waiting: Waiting) -> Option<()> {
+    pub(super) async fn serve_http(mut self, waiting: HandshakeGuard) -> Option<()> {
         let head = async { Some(Ok(self.read_head().await?)) };
         let head = waiting.wait(head).await?;
         let head = head.inspect_err(|late| refuse_early(&self.hub, &self.peer, &late.violation));
@@ -85,7 +85,7 @@ impl PendingConnection<Stream> {
     async fn log_in(
         &mut self,
         request: &Request,
-        waiting: &Waiting,
+        waiting: &HandshakeGuard,
     ) -> Option<Result<Admitted, Response>> {
         self.peer.is_local &= !request.is_proxied;
         if request.is_get {

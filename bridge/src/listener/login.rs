@@ -21,10 +21,10 @@ pub(crate) async fn log_in(
         let limit = Limit::of(denied.why.decided_by());
         Violation::new(reason(denied.why), denied.why.words()).by(limit)
     })?;
-    let may_leave = |will: &Will| {
+    let is_permitted = |will: &Will| {
         access.are_silent() || access.allows(Action::Write, Resource::Topic(&will.publish.topic))
     };
-    let Some(will) = will.filter(|will| !may_leave(will)) else {
+    let Some(will) = will.filter(|will| !is_permitted(will)) else {
         return Ok(access);
     };
     let what = "the client may not publish its will";

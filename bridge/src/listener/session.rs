@@ -17,7 +17,7 @@ use crate::session::{ClientLock, Found, SessionRequest};
 
 /// The maximum number of claim attempts. A claim fails only if this gateway lagged behind the log,
 /// and it has caught up by the next attempt.
-const CLAIMS_MAX: usize = 4;
+const CLAIM_ATTEMPTS_MAX: usize = 4;
 
 /// How many connections of one user may still wait for its quota after their clients have hung up.
 const HUNG_UP_MAX: u64 = 64;
@@ -93,13 +93,13 @@ impl<S: Transport> PendingConnection<S> {
         let registered = registered.await?;
         let expiry_s = Limits::of(&hub.config.get().mqtt).expiry_s(connect);
         let (locked, claimed) = self.claim(hub, admitted, expiry_s).await?.unzip();
-        let asked = SessionRequest {
+        let request = SessionRequest {
             is_clean: connect.clean,
             expiry_s,
             is_taken,
             is_claimed: claimed.is_some(),
         };
-        let found = hub.sessions.open(client_id, asked).await;
+        let found = hub.sessions.open(client_id, request).await;
         let mut found = found.ok_or_else(still_in_use)?;
         claimed.inspect(|claimed| claimed.apply(hub, &mut found.opened.session));
         Ok(Accepted {
@@ -140,12 +140,12 @@ impl<S: Transport> PendingConnection<S> {
     }
 
     async fn try_claims(&mut self, arrival: &Arrival<'_>) -> Result<Claimed, NoSlot> {
-        for attempt in 0..CLAIMS_MAX {
+        for attempt in 0..CLAIM_ATTEMPTS_MAX {
             let view = arrival.request().await;
             // A client that has hung up may be at another gateway by now. If it sent messages
             // without waiting for the CONNACK, it is still served, unless another claim came first.
             if self.has_closed().await && (attempt > 0 || self.received.is_empty()) {
-                return Err(NoSlot::GaveWay);
+                return Err(NoSlot::Superseded);
             }
             if let Some(view) = view
                 && let Some(claimed) = arrival.claim(&view).await

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use edge_site::{COMMANDS_SENDER, Header, Record, RecordView, headers};
 
-use super::{AsRecord, Copies, produced};
+use super::{Arena, AsRecord, produced};
 use crate::codec::packet::QoS;
 
 /// Builds the record that delivers a command to the subscribers of `topic`, without a timestamp.
@@ -18,7 +18,7 @@ pub fn command_record(
     if !produced::is_topic(topic) || topic.starts_with(b"$") {
         return Err("no client could publish to its MQTT topic");
     }
-    let mut publish = produced::copied(command, topic, &mut Copies::sized(0)).publish;
+    let mut publish = produced::copied(command, topic, &mut Arena::sized(0)).publish;
     // Use at least QoS 1, because a stored QoS 0 record is assumed to be delivered already.
     publish.qos = publish.qos.max(QoS::AtLeastOnce);
     publish.properties.get_or_insert_default().expiry_s = Some(expiry_s);

@@ -14,7 +14,7 @@ use edge_site::{MESSAGE_BYTES, RecordView};
 use routes::{Kind, Origin, View};
 
 use super::{
-    CONTENT_TYPE, CORRELATION_DATA, Copies, EXPIRY_S, Message, MqttRecord, PAYLOAD_FORMAT, QOS,
+    Arena, CONTENT_TYPE, CORRELATION_DATA, EXPIRY_S, Message, MqttRecord, PAYLOAD_FORMAT, QOS,
     RESPONSE_TOPIC, number,
 };
 use crate::codec::packet::{Publish, PublishProperties, QoS};
@@ -49,10 +49,10 @@ impl<'r> MqttRecord<'r> {
     }
 
     /// Builds the message for a rule's output or a copied record, without the internal headers.
-    pub(super) fn copied_for_bridge(&self, copies: &mut Copies) -> Message {
-        let mut message = copied(&self.record, &self.topic, copies);
+    pub(super) fn copied_for_bridge(&self, arena: &mut Arena) -> Message {
+        let mut message = copied(&self.record, &self.topic, arena);
         message.publish.retain = self.is_retained;
-        message.client_id = copies.copy(self.client_id);
+        message.client_id = arena.copy(self.client_id);
         let is_escaped = self.kind == Kind::Output && self.client_id != PRODUCER;
         if let Some(properties) = &mut message.publish.properties {
             let user = &mut properties.user;
@@ -65,16 +65,16 @@ impl<'r> MqttRecord<'r> {
     }
 }
 
-pub(super) fn copied(record: &RecordView, topic: &[u8], copies: &mut Copies) -> Message {
-    let properties = properties(record, copies);
+pub(super) fn copied(record: &RecordView, topic: &[u8], arena: &mut Arena) -> Message {
+    let properties = properties(record, arena);
     let publish = Publish {
         qos: match record.header(QOS) {
             Some(b"0") => QoS::AtMostOnce,
             Some(b"2") => QoS::ExactlyOnce,
             _ => QoS::AtLeastOnce,
         },
-        topic: copies.copy(topic),
-        payload: copies.copy(record.value.unwrap_or_default()),
+        topic: arena.copy(topic),
+        payload: arena.copy(record.value.unwrap_or_default()),
         properties: (properties != PublishProperties::default()).then(|| Box::new(properties)),
         ..Publish::default()
     };
@@ -86,30 +86,30 @@ pub(super) fn copied(record: &RecordView, topic: &[u8], copies: &mut Copies) -> 
     }
 }
 
-fn properties(record: &RecordView, copies: &mut Copies) -> PublishProperties {
+fn properties(record: &RecordView, arena: &mut Arena) -> PublishProperties {
     let mut copy = |name, is_allowed: fn(&[u8]) -> bool| {
         let value = record.header(name).filter(|value| is_allowed(value));
-        value.map(|value| copies.copy(value))
+        value.map(|value| arena.copy(value))
     };
     let is_utf8 = || std::str::from_utf8(record.value.unwrap_or_default()).is_ok();
     let format = record.header(PAYLOAD_FORMAT).and_then(number::<u8>);
     PublishProperties {
         content_type: copy(CONTENT_TYPE, is_text),
         response_topic: copy(RESPONSE_TOPIC, is_topic),
-        correlation_data: copy(CORRELATION_DATA, is_short),
+        correlation_data: copy(CORRELATION_DATA, fits_u16_length),
         payload_format: format.filter(|format| *format == 0 || *format == 1 && is_utf8()),
         expiry_s: record.header(EXPIRY_S).and_then(number),
-        user: user_properties(record, copies),
+        user: user_properties(record, arena),
         ..PublishProperties::default()
     }
 }
 
-fn user_properties(record: &RecordView, copies: &mut Copies) -> Vec<(Bytes, Bytes)> {
+fn user_properties(record: &RecordView, arena: &mut Arena) -> Vec<(Bytes, Bytes)> {
     let headers = record.headers();
     let all = headers.map(|(name, value)| (name, value.unwrap_or_default()));
     all.filter(|(name, value)| !name.starts_with(MQTT_PREFIX) && is_text(name) && is_text(value))
         .take(USER_COUNT_MAX)
-        .map(|(name, value)| (copies.copy(name), copies.copy(value)))
+        .map(|(name, value)| (arena.copy(name), arena.copy(value)))
         .collect()
 }
 
@@ -119,9 +119,9 @@ pub(super) fn is_topic(name: &[u8]) -> bool {
 
 /// Whether the bytes fit into a string of MQTT that every client accepts.
 fn is_text(bytes: &[u8]) -> bool {
-    is_short(bytes) && is_accepted(bytes)
+    fits_u16_length(bytes) && is_accepted(bytes)
 }
 
-fn is_short(bytes: &[u8]) -> bool {
+fn fits_u16_length(bytes: &[u8]) -> bool {
     bytes.len() <= usize::from(u16::MAX)
 }

@@ -44,7 +44,7 @@ impl Stored {
         let mut written = Vec::new();
         record.parts().put(&mut written);
         assert_eq!(record.bytes(), record_bytes(written.len()));
-        assert!(record.bytes() <= record.bytes_at_most());
+        assert!(record.bytes() <= record.bytes_upper_bound());
         let mut builder = BatchBuilder::new(Compression::None);
         builder.push_written(17, &written);
         Stored(builder.build(0, 0).decompress(1 << 20).unwrap())

@@ -65,7 +65,7 @@ mod tests {
     use super::AckTimes;
 
     #[test]
-    fn a_bound_belongs_to_its_bucket_and_percentiles_are_of_the_period() {
+    fn bounds_are_inclusive_and_percentiles_cover_only_the_period() {
         let mut times = AckTimes::default();
         times.add(250, 2);
         times.add(251, 1);

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_append_is_in_the_first_frame_that_goes_so_far() {
+    fn an_append_maps_to_the_first_frame_that_covers_it() {
         let mut frames = AppendFrames::default();
         for (frame, last_append) in [(10, 3), (11, 0), (14, 7)] {
             frames.note(frame, last_append);

@@ -105,22 +105,22 @@ impl<P> Held<P> {
 
     /// Removes and returns, in order, the entries that are no longer blocked or that were queued
     /// before `overdue_ms`.
-    pub(crate) fn take_free(
+    pub(crate) fn take_unblocked(
         &mut self,
         overdue_ms: u64,
         is_free: impl Fn(TopicSlot) -> bool,
     ) -> Vec<Waiting<P>> {
         let mut free = Vec::new();
-        // `stay` has the topics with an entry that remains queued, and `busy` those with a publish
-        // that is being released.
-        let (mut stay, mut busy) = (HashSet::new(), HashSet::new());
+        // `blocked` has the topics with an entry that remains queued, and `busy` those with a
+        // publish that is being released.
+        let (mut blocked, mut busy) = (HashSet::new(), HashSet::new());
         for waiting in std::mem::take(&mut self.queue) {
             let topic = &waiting.topic;
             let is_publish = matches!(waiting.next, Next::Publish(_));
             // Publishes do not wait for each other.
             let is_next = is_publish || !busy.contains(topic) && is_free(waiting.slot);
-            if waiting.since_ms >= overdue_ms && (stay.contains(topic) || !is_next) {
-                stay.insert(topic.clone());
+            if waiting.since_ms >= overdue_ms && (blocked.contains(topic) || !is_next) {
+                blocked.insert(topic.clone());
                 self.queue.push_back(waiting);
                 continue;
             }

@@ -6,8 +6,8 @@ use super::*;
 use crate::codec::packet::Publish;
 use crate::message::Message;
 
-fn in_line(order: &Arc<TopicOrder>, topic: TopicSlot, now_ms: u64) -> InLine {
-    let mut in_line = InLine::new(order, now_ms);
+fn in_line(order: &Arc<TopicOrder>, topic: TopicSlot, now_ms: u64) -> OrderGuard {
+    let mut in_line = OrderGuard::new(order, now_ms);
     in_line.add(topic);
     in_line
 }
@@ -101,7 +101,7 @@ fn waiting(topic: &'static str, since_ms: u64, next: Next<u32>) -> Waiting<u32> 
 
 /// Takes out all that goes, and tells it by its time.
 fn free(held: &mut Held<u32>, overdue_ms: u64, is_free: impl Fn(TopicSlot) -> bool) -> Vec<u64> {
-    let free = held.take_free(overdue_ms, is_free).into_iter();
+    let free = held.take_unblocked(overdue_ms, is_free).into_iter();
     free.map(|waiting| waiting.since_ms).collect()
 }
 

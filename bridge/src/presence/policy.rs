@@ -74,14 +74,14 @@ fn filter_of(template: &str, site: &str) -> Result<String, &'static str> {
     if levels != 1 || template.matches(CLIENT).count() != 1 || template == CLIENT {
         return Err("needs {client} as one whole level beside others, as in \"presence/{client}\"");
     }
-    let no_other = "knows only {client} and {site} between braces";
+    let unknown_name = "knows only {client} and {site} between braces";
     let mut filter = String::new();
-    for piece in pieces(template).ok_or(no_other)? {
+    for piece in pieces(template).ok_or(unknown_name)? {
         match piece {
             Piece::Text(text) => filter.push_str(text),
             Piece::Name("client") => filter.push('+'),
             Piece::Name("site") => push_encoded(&mut filter, site),
-            Piece::Name(_) => return Err(no_other),
+            Piece::Name(_) => return Err(unknown_name),
         }
     }
     Ok(filter)

@@ -62,7 +62,7 @@ pub(crate) struct SiteView {
 }
 
 impl SiteView {
-    fn answers_for(&self, gateway: u64) -> bool {
+    fn is_responsible_for(&self, gateway: u64) -> bool {
         let is_gone = self.lost.contains(&gateway) || !self.members.contains(&gateway);
         self.is_current && (gateway == self.own || self.leads && is_gone)
     }
@@ -353,8 +353,8 @@ impl Table {
         }
         let mut writes = Vec::new();
         while writes.is_empty() && !self.changed.is_empty() {
-            let some = self.changed.extract_if(|_| true).take(WRITES_MAX);
-            let topics: Vec<Bytes> = some.collect();
+            let batch = self.changed.extract_if(|_| true).take(WRITES_MAX);
+            let topics: Vec<Bytes> = batch.collect();
             writes.extend(topics.into_iter().filter_map(|it| self.advance(it, now)));
         }
         writes
@@ -383,7 +383,7 @@ impl Table {
         }
         let offline_since = |entry: &Entry| {
             let last = entry.last().filter(|_| entry.local.is_none())?;
-            (!last.is_online && self.view.answers_for(last.gateway)).then_some(last.ran_ms)
+            (!last.is_online && self.view.is_responsible_for(last.gateway)).then_some(last.ran_ms)
         };
         let all = self.entries.values().filter_map(|it| offline_since(it));
         let mut times: Vec<u64> = all.collect();
@@ -394,11 +394,11 @@ impl Table {
         let newest_ms = times[last];
         // The messages of one poll share a timestamp, so only some of the tied entries may be
         // surplus.
-        let mut of_newest = last + 1 - times.partition_point(|ms| *ms < newest_ms);
+        let mut ties_left = last + 1 - times.partition_point(|ms| *ms < newest_ms);
         for entry in self.entries.values_mut() {
             let since_ms = offline_since(entry).unwrap_or(u64::MAX);
-            let is_tied = since_ms == newest_ms && of_newest > 0;
-            of_newest -= usize::from(is_tied);
+            let is_tied = since_ms == newest_ms && ties_left > 0;
+            ties_left -= usize::from(is_tied);
             let is_surplus = since_ms < newest_ms || is_tied;
             self.evicted += u64::from(is_surplus && !entry.is_surplus);
             entry.is_surplus |= is_surplus;
@@ -406,7 +406,7 @@ impl Table {
     }
 
     fn step(&self, entry: &Entry, now: Now) -> Step {
-        match self.owed(entry, now) {
+        match self.due_step(entry, now) {
             step @ (Step::WaitUntil(_) | Step::Forget) => step,
             _ if now.mono_ms < entry.retry_ms => Step::WaitUntil(entry.retry_ms),
             step => step,
@@ -414,7 +414,7 @@ impl Table {
     }
 
     /// Chooses the next step for an entry, following the table at the top of this file.
-    fn owed(&self, entry: &Entry, now: Now) -> Step {
+    fn due_step(&self, entry: &Entry, now: Now) -> Step {
         let at = |due_ms: u64, step| match now.mono_ms >= due_ms {
             true => step,
             false => Step::WaitUntil(due_ms),
@@ -443,7 +443,7 @@ impl Table {
             let is_needed = is_connected || entry.assumed.is_some();
             return if is_needed { IDLE } else { Step::Forget };
         };
-        if !self.view.answers_for(last.gateway) || self.is_stopping {
+        if !self.view.is_responsible_for(last.gateway) || self.is_stopping {
             return IDLE;
         }
         match self.policy.as_ref().filter(|_| entry.is_wanted) {

@@ -14,7 +14,7 @@ const CHECK_MS: u64 = 30_000;
 /// are sent again after a restart.
 const SKIPPED_MS_MAX: u64 = 24 * 3_600_000;
 /// How many later messages may overtake a skipped one.
-const SKIPPED_BY_MAX: u32 = 1_000_000;
+const OVERTAKES_MAX: u32 = 1_000_000;
 
 /// The findings of the last check.
 pub(super) struct AckTimeout {
@@ -52,11 +52,11 @@ impl Protocol {
 
     /// Checks the messages in flight if a check is due. `is_reading` is whether the socket is being
     /// read, so that acknowledgements could have been seen.
-    pub(super) fn check_acks(&mut self, now_ms: u64, is_read: bool) -> Option<Close> {
+    pub(super) fn check_acks(&mut self, now_ms: u64, is_reading: bool) -> Option<Close> {
         if now_ms < self.ack_deadline_ms()? {
             return None;
         }
-        let is_blocked = is_read && self.is_blocked();
+        let is_blocked = is_reading && self.is_blocked();
         let is_overdue = self.is_skipped_too_long(now_ms);
         let timeout = &mut self.ack_timeout;
         timeout.check_at_ms = now_ms + CHECK_MS;
@@ -74,7 +74,7 @@ impl Protocol {
             || outbox.leases().count() >= GROUP_WINDOW;
         lacks_id
             || is_full && outbox.skipped().is_some()
-            || outbox.leases().any(|lease| lease.is_of_spool)
+            || outbox.leases().any(|lease| lease.is_from_spool)
     }
 
     fn is_skipped_too_long(&mut self, now_ms: u64) -> bool {
@@ -90,6 +90,6 @@ impl Protocol {
         let same = before.filter(|(pkid, _)| *pkid == skipped.pkid);
         let since_ms = same.map_or(now_ms, |(_, since_ms)| since_ms);
         self.ack_timeout.skipped = Some((skipped.pkid, since_ms));
-        now_ms - since_ms >= SKIPPED_MS_MAX || skipped.overtakes >= SKIPPED_BY_MAX
+        now_ms - since_ms >= SKIPPED_MS_MAX || skipped.overtakes >= OVERTAKES_MAX
     }
 }

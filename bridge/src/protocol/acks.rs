@@ -73,7 +73,7 @@ struct Append {
 /// The queue of unacknowledged publishes, and the appends that they wait for.
 #[derive(Default)]
 pub(super) struct AckQueue {
-    line: VecDeque<Waiting>,
+    entries: VecDeque<Waiting>,
     appends: VecDeque<Append>,
     /// Number of the first of `appends`.
     first_append: u64,
@@ -146,10 +146,10 @@ impl Protocol {
         while let Some((pkid, qos, answer)) = self.acks.next_answered() {
             match answer {
                 // The client will resend it, and it is then recognised as a duplicate.
-                Answer::Done(_) if self.is_silent && qos == QoS::ExactlyOnce => {
+                Answer::Done(_) if self.withholds_acks && qos == QoS::ExactlyOnce => {
                     self.session.marks.insert(pkid, Mark::Stored);
                 }
-                _ if self.is_silent => {}
+                _ if self.withholds_acks => {}
                 Answer::Done(user) => self.acknowledge(pkid, qos, Reason::SUCCESS, user),
                 Answer::Code(reason) => self.acknowledge(pkid, qos, reason, Vec::new()),
                 Answer::Later { .. } if self.version == Version::V5 => {
@@ -157,20 +157,20 @@ impl Protocol {
                 }
                 Answer::Later { is_from_disk } => {
                     self.session.marks.remove(&pkid);
-                    self.is_silent = true;
+                    self.withholds_acks = true;
                     self.held_since_ms.get_or_insert(now_ms);
                     self.space_check_at_ms = is_from_disk.then_some(now_ms + SPACE_CHECK_MS);
                 }
-                Answer::Never(because)
+                Answer::Never(refusal)
                     if self.version == Version::V5
-                        && because.why.reason != Reason::PACKET_TOO_LARGE =>
+                        && refusal.why.reason != Reason::PACKET_TOO_LARGE =>
                 {
-                    self.acknowledge(pkid, qos, because.why.reason, Vec::new());
+                    self.acknowledge(pkid, qos, refusal.why.reason, Vec::new());
                 }
-                Answer::Never(because) => close = Some(because),
+                Answer::Never(refusal) => close = Some(refusal),
                 Answer::Lost(reason, what) => close = Some(Close::gateway(reason, what)),
             }
-            self.is_silent |= close.is_some();
+            self.withholds_acks |= close.is_some();
         }
         close
     }
@@ -179,7 +179,7 @@ impl Protocol {
     /// the head of the queue get a PUBACK without properties.
     fn flush_plain_acks(&mut self) {
         let AckQueue {
-            line,
+            entries,
             appends,
             first_append,
         } = &mut self.acks;
@@ -190,7 +190,7 @@ impl Protocol {
         else {
             return;
         };
-        if self.is_silent || !appended.refused.is_empty() {
+        if self.withholds_acks || !appended.refused.is_empty() {
             return;
         }
         self.transmit
@@ -199,13 +199,13 @@ impl Protocol {
             pkid,
             qos: QoS::AtLeastOnce,
             stage: Stage::Queued(queued),
-        }) = line.front()
+        }) = entries.front()
             && queued.append == *first_append
             && queued.apart.is_none()
             && queued.destination.is_none()
         {
             put_plain_puback(*pkid, &mut self.transmit);
-            line.pop_front();
+            entries.pop_front();
             *waiting -= 1;
         }
         self.acks.forget_done();
@@ -230,8 +230,8 @@ impl Protocol {
 
     /// Frees memory that an idle connection does not need.
     pub(crate) fn rest(&mut self) {
-        if self.acks.line.is_empty() {
-            self.acks.line = VecDeque::new();
+        if self.acks.entries.is_empty() {
+            self.acks.entries = VecDeque::new();
         }
         if self.acks.appends.is_empty() {
             self.acks.appends = VecDeque::new();
@@ -246,9 +246,11 @@ impl Protocol {
     }
 
     /// The memory of the acknowledgement queue.
-    pub(crate) fn line_bytes(&self) -> usize {
-        let AckQueue { line, appends, .. } = &self.acks;
-        line.capacity() * size_of::<Waiting>() + appends.capacity() * size_of::<Append>()
+    pub(crate) fn ack_queue_bytes(&self) -> usize {
+        let AckQueue {
+            entries, appends, ..
+        } = &self.acks;
+        entries.capacity() * size_of::<Waiting>() + appends.capacity() * size_of::<Append>()
     }
 
     /// Appends that have no outcome yet.
@@ -259,7 +261,7 @@ impl Protocol {
     /// The number of publishes in the acknowledgement queue, including any that will not be
     /// answered.
     pub(crate) fn in_line(&self) -> usize {
-        self.acks.line.len()
+        self.acks.entries.len()
     }
 
     /// Whether the client has more publishes in flight than the CONNACK allowed, as MQTT.js does. A
@@ -271,7 +273,11 @@ impl Protocol {
 
     /// Publishes whose acknowledgement may still come.
     pub(crate) fn unacked(&self) -> usize {
-        if self.is_silent { 0 } else { self.in_line() }
+        if self.withholds_acks {
+            0
+        } else {
+            self.in_line()
+        }
     }
 }
 
@@ -283,11 +289,11 @@ impl Queued {
 
     /// The first refusal among the publish's appends, or else the result of the last one. Returns
     /// `None` while that is undecided.
-    fn answer(&self, line: &AckQueue) -> Option<Answer> {
+    fn answer(&self, entries: &AckQueue) -> Option<Answer> {
         let mut last = None;
         for number in self.appends() {
-            let at = number.checked_sub(line.first_append)? as usize;
-            match line.appends.get(at)?.outcome.as_ref()? {
+            let at = number.checked_sub(entries.first_append)? as usize;
+            match entries.appends.get(at)?.outcome.as_ref()? {
                 Ok(appended) => last = Some(appended),
                 Err(refused) => return Some(answer_of(refused)),
             }
@@ -299,30 +305,30 @@ impl Queued {
     fn answer_in(&self, appended: &Appended) -> Answer {
         match appended.refusal_of(self.item) {
             Some(refused) => answer_of(refused),
-            None => Answer::Done(self.texts(appended)),
+            None => Answer::Done(self.user_properties(appended)),
         }
     }
 
     /// The `edge-*` user properties that report where the message is stored.
-    fn texts(&self, appended: &Appended) -> Vec<(String, String)> {
+    fn user_properties(&self, appended: &Appended) -> Vec<(String, String)> {
         let Some((topic, partition)) = &self.destination else {
             return Vec::new();
         };
-        let mut texts = vec![
+        let mut user_properties = vec![
             ("edge-ack".to_owned(), appended.level.as_str().to_owned()),
             ("edge-topic".to_owned(), topic.to_string()),
             ("edge-partition".to_owned(), partition.to_string()),
         ];
         if let Some(offset) = appended.offsets.get(self.item) {
-            texts.push(("edge-offset".to_owned(), offset.to_string()));
+            user_properties.push(("edge-offset".to_owned(), offset.to_string()));
         }
-        texts
+        user_properties
     }
 }
 
 impl AckQueue {
     fn push(&mut self, pkid: u16, qos: QoS, stage: Stage) {
-        push_sparingly(&mut self.line, Waiting { pkid, qos, stage });
+        push_sparingly(&mut self.entries, Waiting { pkid, qos, stage });
     }
 
     fn append(&mut self, number: u64) -> Option<&mut Append> {
@@ -332,11 +338,11 @@ impl AckQueue {
 
     /// Pops the head of the queue if its answer is known.
     fn next_answered(&mut self) -> Option<(u16, QoS, Answer)> {
-        let answer = match &self.line.front()?.stage {
+        let answer = match &self.entries.front()?.stage {
             Stage::Queued(queued) => Some(queued.answer(self)?),
             Stage::Answered(_) => None,
         };
-        let Waiting { pkid, qos, stage } = self.line.pop_front()?;
+        let Waiting { pkid, qos, stage } = self.entries.pop_front()?;
         let answer = match stage {
             Stage::Queued(queued) => {
                 for number in queued.appends() {

@@ -24,7 +24,7 @@ pub(crate) const CLIENT_ID_BYTES_MAX: usize = 1024;
 /// The default number of QoS 1 and 2 messages in flight to a client, if its Receive Maximum allows
 /// that many. A window of 64 costs a fast client a sixth of its throughput in waiting for
 /// acknowledgements.
-const WINDOW_USUAL: u16 = 256;
+const WINDOW_DEFAULT: u16 = 256;
 /// A larger `mqtt.in_flight_max` widens the window up to this size. It is bounded because each
 /// message is compared with the others in flight.
 const WINDOW_MAX: u16 = 4096;
@@ -74,20 +74,20 @@ impl Limits {
     /// The limits to announce to an MQTT 5 client.
     fn granted(&self, connect: &Connect, session: &Session, assigned: bool) -> Granted {
         let keep_alive_s = self.keep_alive_s(connect);
-        let is_as_wanted = session.expiry_s == connect.properties.session_expiry_s;
+        let is_as_requested = session.expiry_s == connect.properties.session_expiry_s;
         Granted {
             receive_maximum: self.in_flight_max,
             packet_bytes_max: self.packet_bytes_max as u32,
             topic_alias_max: TOPIC_ALIAS_MAX,
             assigned_client_id: assigned.then(|| string(&session.client_id)),
-            session_expiry_s: (!is_as_wanted).then_some(session.expiry_s),
+            session_expiry_s: (!is_as_requested).then_some(session.expiry_s),
             keep_alive_s: (keep_alive_s != connect.keep_alive_s).then_some(keep_alive_s),
         }
     }
 
     /// How many messages may be in flight to a client with this Receive Maximum.
     fn window(&self, receive_maximum: u16) -> usize {
-        let allowed = self.in_flight_max.clamp(WINDOW_USUAL, WINDOW_MAX);
+        let allowed = self.in_flight_max.clamp(WINDOW_DEFAULT, WINDOW_MAX);
         receive_maximum.min(allowed).into()
     }
 
@@ -199,7 +199,7 @@ impl Protocol {
             last_packet_ms: now_ms,
             held_since_ms: None,
             space_check_at_ms: None,
-            is_silent: false,
+            withholds_acks: false,
             aliases: Vec::new(),
             alias_bytes: 0,
             aliases_out: Aliases::new(properties.topic_alias_max),

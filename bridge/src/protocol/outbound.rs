@@ -28,7 +28,7 @@ const TRANSMIT_BYTES_MAX: usize = 1 << 20;
 impl Protocol {
     /// Whether the client reads its acknowledgements fast enough for the gateway to keep reading
     /// from it.
-    pub(crate) fn is_read_by_client(&self) -> bool {
+    pub(crate) fn client_keeps_up(&self) -> bool {
         self.transmit.len() < TRANSMIT_BYTES_MAX
     }
 
@@ -77,7 +77,7 @@ impl Protocol {
     pub(crate) fn deliver(&mut self, delivery: &Delivery) -> Result<(), TooLarge> {
         let publish = &delivery.message.publish;
         let alias = self.aliases_out.find(&publish.topic);
-        let mut how = Delivered {
+        let mut fields = Delivered {
             qos: delivery.qos,
             pkid: 1,
             retain: delivery.retain,
@@ -86,21 +86,21 @@ impl Protocol {
             expiry_s: delivery.expiry_s,
             alias,
         };
-        if publish_bytes(self.version, publish, how) > self.packet_bytes_max {
+        if publish_bytes(self.version, publish, fields) > self.packet_bytes_max {
             return Err(TooLarge);
         }
         let Some((pkid, dup)) = self.packet_id(delivery) else {
             return Ok(());
         };
-        (how.pkid, how.dup) = (pkid, dup);
+        (fields.pkid, fields.dup) = (pkid, dup);
         if let Some(Alias {
             number,
             is_known: false,
         }) = alias
         {
-            self.aliases_out.know(&publish.topic, number);
+            self.aliases_out.register(&publish.topic, number);
         }
-        encode_publish(self.version, publish, how, &mut self.transmit);
+        encode_publish(self.version, publish, fields, &mut self.transmit);
         Ok(())
     }
 
@@ -114,7 +114,7 @@ impl Protocol {
             return outbox.pass(position).then_some((0, false));
         }
         match outbox.send(position, qos, delivery.lease.as_ref()) {
-            Sending::Now { pkid, again } => return Some((pkid, again)),
+            Sending::Now { pkid, is_resend } => return Some((pkid, is_resend)),
             Sending::Never => return None,
             Sending::Later => {}
             Sending::NextConnection => self.ack_timeout.expire(),
@@ -208,7 +208,7 @@ impl Aliases {
         self.by_topic.len() * ALIAS_TOPIC_BYTES_MAX
     }
 
-    fn know(&mut self, topic: &Bytes, number: u16) {
+    fn register(&mut self, topic: &Bytes, number: u16) {
         let topic = Bytes::copy_from_slice(topic);
         self.by_topic.insert(topic, number);
     }

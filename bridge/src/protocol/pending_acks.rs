@@ -154,7 +154,7 @@ impl Protocol {
 
     /// Queues an acknowledgement whose session change is about to be submitted in `append`.
     pub(crate) fn handle_pending_ack(&mut self, append: u64, pending: PendingAck) {
-        self.count_owed(&pending);
+        self.count_pending(&pending);
         self.pending_acks.push_back((append, pending));
     }
 

@@ -9,7 +9,7 @@ use crate::protocol::Subscription;
 pub(crate) const MEMORY_BYTES_MAX: &str = "memory.bytes_max";
 
 /// Parsing pauses while the session changes that wait for the log use more memory than this.
-const OWED_BYTES_MAX: usize = 64 << 10;
+const PENDING_BYTES_MAX: usize = 64 << 10;
 /// The in-flight window while the memory budget for sessions is exhausted. Each message in flight
 /// adds to its session's state.
 const WINDOW_MIN: usize = 8;
@@ -22,14 +22,14 @@ pub(super) struct Quota {
     /// The free bytes in the memory budget for sessions.
     pub(super) bytes: usize,
     /// The memory of the subscription changes since `pending_acks` was last empty.
-    owed_bytes: usize,
+    pending_bytes: usize,
 }
 
 impl Default for Quota {
     fn default() -> Quota {
         Quota {
             bytes: usize::MAX,
-            owed_bytes: 0,
+            pending_bytes: 0,
         }
     }
 }
@@ -49,12 +49,12 @@ impl Protocol {
     }
 
     /// Whether the session has memory for the packet id of another incoming QoS 2 message.
-    pub(super) fn can_remember_mark(&self) -> bool {
+    pub(super) fn has_memory_for_qos2(&self) -> bool {
         self.budget.bytes > 0 || self.session.unreleased() < UNRELEASED_MIN
     }
 
-    /// Adds the memory of a new pending acknowledgement and its changes to `owed_bytes`.
-    pub(super) fn count_owed(&mut self, pending: &PendingAck) {
+    /// Adds the memory of a new pending acknowledgement and its changes to `pending_bytes`.
+    pub(super) fn count_pending(&mut self, pending: &PendingAck) {
         let each = size_of::<Subscription>() + size_of::<Change>() + 256 + self.client_id().len();
         let bytes = |filter: &[u8]| each + 2 * filter.len();
         let added = match pending {
@@ -64,27 +64,27 @@ impl Protocol {
             PendingAck::UnsubAck(_, _, removed) => removed.iter().map(|one| bytes(one)).sum(),
             _ => 0,
         };
-        self.budget.owed_bytes = self.owed_bytes() + added;
+        self.budget.pending_bytes = self.pending_bytes() + added;
     }
 
     /// Memory of the changes of subscriptions that wait for the log.
-    pub(crate) fn owed_bytes(&self) -> usize {
+    pub(crate) fn pending_bytes(&self) -> usize {
         match self.pending_acks.is_empty() {
             true => 0,
-            false => self.budget.owed_bytes,
+            false => self.budget.pending_bytes,
         }
     }
 
     /// Whether a SUBSCRIBE or an UNSUBSCRIBE waits for the log, and so has no effect yet.
     pub(crate) fn changes_subscriptions(&self) -> bool {
         let mut pending = self.pending_acks.iter().map(|(_, pending)| pending);
-        self.owed_bytes() > 0
+        self.pending_bytes() > 0
             && pending.any(|it| matches!(it, PendingAck::SubAck(..) | PendingAck::UnsubAck(..)))
     }
 
     /// Whether the pending changes use so much memory that the client must wait until they are
     /// stored.
     pub(crate) fn exceeds_pending_bytes(&self) -> bool {
-        self.owed_bytes() > OWED_BYTES_MAX
+        self.pending_bytes() > PENDING_BYTES_MAX
     }
 }

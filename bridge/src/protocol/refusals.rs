@@ -38,8 +38,8 @@ impl fmt::Display for Refusal {
 
 impl Refusals {
     pub(super) fn add(&mut self, what: &'static str, about: &Bytes, limit: Option<Limit>) {
-        let known = self.0.iter_mut().find(|refusal| refusal.what == what);
-        match known {
+        let existing = self.0.iter_mut().find(|refusal| refusal.what == what);
+        match existing {
             Some(refusal) => {
                 (refusal.about, refusal.limit) = (about.clone(), limit);
                 refusal.count += 1;

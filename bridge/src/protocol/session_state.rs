@@ -211,9 +211,9 @@ impl Session {
 
     /// Whether its client may get a message.
     pub(crate) fn may_read(&self, message: &Message) -> bool {
-        let is_open = |topic| self.allows(Action::Read, Resource::Records(topic));
+        let is_readable = |topic| self.allows(Action::Read, Resource::Records(topic));
         self.allows(Action::Read, Resource::Topic(&message.publish.topic))
-            && (message.publish.properties.is_none() || message.input_topics().all(is_open))
+            && (message.publish.properties.is_none() || message.input_topics().all(is_readable))
     }
 
     /// Whether its client may subscribe to a filter.
@@ -305,8 +305,8 @@ impl Session {
     /// The number of stored QoS 2 messages whose release is not complete. They still count against
     /// the client's send quota (MQTT 5 §4.9).
     pub(crate) fn unreleased(&self) -> usize {
-        let known = self.marks.values().filter(|mark| **mark != Mark::Storing);
-        known.count()
+        let stored = self.marks.values().filter(|mark| **mark != Mark::Storing);
+        stored.count()
     }
 
     /// The oldest frame of the log with something that the client has not acknowledged.

@@ -459,7 +459,7 @@ fn a_repeated_qos_2_publish_waits_for_the_first() {
     protocol.handle_outcome(0, append, done());
     assert_eq!(said(&mut protocol), [0x50, 2, 0, 5]);
     let again = protocol.handle_packet(0, publish(2, 5));
-    assert!(matches!(again, Step::Again(_)), "{again:?}");
+    assert!(matches!(again, Step::Duplicate(_)), "{again:?}");
 }
 
 /// A byte not counted here is one that a client can take ten thousand times.
@@ -477,7 +477,7 @@ fn all_that_a_session_remembers_of_its_client_is_counted_and_given_back() {
         },
     });
     let mut protocol = open(connect);
-    let bytes = |protocol: &Protocol| protocol.session().remembered_bytes();
+    let bytes = |protocol: &Protocol| protocol.session().heap_bytes();
     let empty = bytes(&protocol);
     assert!((51_000..51_200).contains(&empty), "{empty}");
 

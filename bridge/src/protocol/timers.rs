@@ -58,8 +58,8 @@ impl Protocol {
 
     /// Checks the timers. `is_reading` says that the socket is being read, so that any silence is
     /// the client's.
-    pub(crate) fn handle_tick(&mut self, now_ms: u64, is_read: bool) -> Option<Close> {
-        if !is_read {
+    pub(crate) fn handle_tick(&mut self, now_ms: u64, is_reading: bool) -> Option<Close> {
+        if !is_reading {
             self.last_packet_ms = now_ms;
         }
         if self
@@ -74,6 +74,6 @@ impl Protocol {
             let what = "silent for 1.5 times its keep-alive";
             return Some(Close::gateway(Reason::KEEP_ALIVE_TIMEOUT, what));
         }
-        self.check_acks(now_ms, is_read)
+        self.check_acks(now_ms, is_reading)
     }
 }

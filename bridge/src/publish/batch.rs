@@ -9,26 +9,26 @@ use edge_site::{AppendRequest, Refused, Ticket, TopicError};
 use crate::codec::packet::Publish;
 use crate::hub::Hub;
 use crate::message::{AsRecord, Outcome};
-use crate::order::InLine;
+use crate::order::OrderGuard;
 
 /// An append that is being filled.
 pub(super) struct Batch {
     pub(super) request: AppendRequest,
     /// Each MQTT topic's position in the ordering. A topic is registered only once, or the batch
     /// could wait for a QoS 0 message that is itself waiting for the batch.
-    lines: BTreeMap<Bytes, InLine>,
+    guards: BTreeMap<Bytes, OrderGuard>,
 }
 
 /// An append that the site has accepted or refused.
 pub(super) struct Submitted {
     ticket: Result<Ticket, Refused>,
-    lines: BTreeMap<Bytes, InLine>,
+    guards: BTreeMap<Bytes, OrderGuard>,
 }
 
 impl Batch {
     pub(super) fn new(request: AppendRequest) -> Batch {
-        let lines = BTreeMap::new();
-        Batch { request, lines }
+        let guards = BTreeMap::new();
+        Batch { request, guards }
     }
 
     /// Adds the records of a message, and returns the number of the first.
@@ -44,38 +44,42 @@ impl Batch {
             .router
             .ensure_target(&publish.topic, sender, self.request.in_log);
         let target = target.await?;
-        let log = match publish.retain {
+        let retained_topic = match publish.retain {
             true => Some(hub.retained.create_topic().await?),
             false => None,
         };
-        let line = match self.lines.entry(publish.topic.clone()) {
+        let guard = match self.guards.entry(publish.topic.clone()) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(hub.sequencer.line_up(&publish.topic).await),
+            Entry::Vacant(new) => new.insert(hub.sequencer.reserve_order(&publish.topic).await),
         };
         let items = &mut self.request.items;
         let item = items.len();
         let record = AsRecord::new(publish, sender, &target.key, &target.topic.config);
         items.push(target.partition, timestamp_ms, record.parts());
-        if let Some(log) = log {
-            hub.sequencer.begin_retained(publish, sender, line.number());
-            let retained = hub.retained.record(&log, publish, sender);
+        if let Some(retained_topic) = retained_topic {
+            hub.sequencer
+                .begin_retained(publish, sender, guard.number());
+            let retained = hub.retained.record(&retained_topic, publish, sender);
             let retained = retained.marked(presence_mark);
-            items.push(log.partition(0), timestamp_ms, retained.parts());
+            items.push(retained_topic.partition(0), timestamp_ms, retained.parts());
         }
         Ok(item)
     }
 
     /// Gives the append to the site, and waits while its queue is full.
     pub(super) async fn submit(self, hub: &Hub) -> Submitted {
-        let Batch { request, mut lines } = self;
-        let ticket = match lines.is_empty() && request.changes.is_empty() {
+        let Batch {
+            request,
+            mut guards,
+        } = self;
+        let ticket = match guards.is_empty() && request.changes.is_empty() {
             true => Err(Refused::Unknown),
             false => hub.site.append(request).await,
         };
         if let Ok(ticket) = &ticket {
-            (lines.values_mut()).for_each(|line| line.submitted(ticket.number()));
+            (guards.values_mut()).for_each(|guard| guard.submitted(ticket.number()));
         }
-        Submitted { ticket, lines }
+        Submitted { ticket, guards }
     }
 }
 
@@ -84,7 +88,7 @@ impl Submitted {
     pub(super) async fn outcome(self) -> Outcome {
         let appended = async { self.ticket?.await }.await;
         if appended.is_err() {
-            self.lines.values().for_each(InLine::refused);
+            self.guards.values().for_each(OrderGuard::refused);
         }
         appended
     }

@@ -33,14 +33,14 @@ pub(crate) async fn ensure_target(
         return Ok(target);
     }
     let record = AsRecord::new(publish, client_id, &target.key, &target.topic.config);
-    let bytes = record.bytes_at_most();
+    let bytes = record.bytes_upper_bound();
     if bytes > target.topic.config.max_message_bytes as usize {
         // A provisional topic, which exists only in the spool so far, cannot be altered.
         target = (hub.router.ensure_target(&publish.topic, client_id, true)).await?;
         target.topic = raise_limit(hub, target.topic, bytes).await?;
     }
     if publish.retain {
-        let bytes = AsRecord::retained(publish, client_id).bytes_at_most();
+        let bytes = AsRecord::retained(publish, client_id).bytes_upper_bound();
         raise_limit(hub, hub.retained.create_topic().await?, bytes).await?;
     }
     Ok(target)

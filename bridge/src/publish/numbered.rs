@@ -20,7 +20,7 @@ use crate::codec::text::is_accepted;
 use crate::codec::topic::{check_name, level_count};
 use crate::hub::Hub;
 use crate::message::AsRecord;
-use crate::order::InLine;
+use crate::order::OrderGuard;
 use crate::router::Target;
 
 /// The sender of numbered messages.
@@ -50,7 +50,7 @@ pub struct Numbered {
 /// A submitted append of numbered messages, which are stored atomically.
 pub struct UnderWay {
     ticket: Ticket,
-    in_line: Vec<InLine>,
+    in_line: Vec<OrderGuard>,
     partitions: Vec<TopicPartition>,
     /// The sequence numbers of permanently refused messages, which are not part of the append.
     pub refused: Vec<(u64, TopicError)>,
@@ -71,7 +71,7 @@ struct Batch {
     partitions: Vec<TopicPartition>,
     refused: Vec<(u64, TopicError)>,
     not_permitted: Vec<u64>,
-    lines: BTreeMap<Bytes, InLine>,
+    guards: BTreeMap<Bytes, OrderGuard>,
 }
 
 /// Submits messages of one device to the site, in their order; waits for capacity. `in_log` says
@@ -100,11 +100,11 @@ pub(crate) async fn append(
         Err(TryAppendError::Busy(request)) => hub.site.append(request).await?,
         Err(TryAppendError::Refused(why)) => return Err(why),
     };
-    let mut in_line: Vec<InLine> = batch.lines.into_values().collect();
-    (in_line.iter_mut()).for_each(|line| line.submitted(ticket.number()));
+    let mut order_guards: Vec<OrderGuard> = batch.guards.into_values().collect();
+    (order_guards.iter_mut()).for_each(|guard| guard.submitted(ticket.number()));
     Ok(UnderWay {
         ticket,
-        in_line,
+        in_line: order_guards,
         partitions: batch.partitions,
         refused: batch.refused,
         not_permitted: batch.not_permitted,
@@ -121,7 +121,7 @@ impl Batch {
             partitions: Vec::new(),
             refused: Vec::new(),
             not_permitted: Vec::new(),
-            lines: BTreeMap::new(),
+            guards: BTreeMap::new(),
         }
     }
 
@@ -152,7 +152,7 @@ impl Batch {
         let config = &target.topic.config;
         let record = AsRecord::new(&publish, &self.client_id, &target.key, config);
         check_size(record.bytes(), config.max_message_bytes as usize)?;
-        line_up(&mut self.lines, hub, &publish.topic).await;
+        reserve_order(&mut self.guards, hub, &publish.topic).await;
         let (item, number) = (self.request.items.len(), message.number as i64);
         let writer = (&*numbers.device, numbers.boot);
         let change = Change::numbered((item, target.partition), writer, number);
@@ -169,9 +169,9 @@ impl Batch {
         topic: &Bytes,
         key: Option<Bytes>,
     ) -> Result<Target, TopicError> {
-        let is_deep = level_count(topic) > hub.config.get().mqtt.topic_levels_max;
+        let is_too_deep = level_count(topic) > hub.config.get().mqtt.topic_levels_max;
         let is_refused = hub.config.get().mqtt.refuse_control_characters && !is_accepted(topic);
-        if check_name(topic).is_err() || is_deep || is_refused {
+        if check_name(topic).is_err() || is_too_deep || is_refused {
             let name = String::from_utf8_lossy(topic);
             return Err(TopicError::InvalidName(name.into_owned()));
         }
@@ -199,8 +199,9 @@ fn replaces_foreign(hub: &Hub, rights: &Rights, target: &Target) -> bool {
     };
     target.topic.config.cleanup_policy.compacts() && {
         let routes = hub.router.routes();
-        let ways = routes.reverse(&target.topic.name);
-        ways.denied_key(Some(&target.key), true, &may_write)
+        let reverse = routes.reverse(&target.topic.name);
+        reverse
+            .denied_key(Some(&target.key), true, &may_write)
             .is_some()
     }
 }
@@ -214,7 +215,8 @@ impl Future for UnderWay {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let appended = ready!(Pin::new(&mut self.ticket).poll(cx));
-        let appended = appended.inspect_err(|_| self.in_line.iter().for_each(InLine::refused))?;
+        let appended =
+            appended.inspect_err(|_| self.in_line.iter().for_each(OrderGuard::refused))?;
         let mut ends = Ends::new();
         for (partition, offset) in self.partitions.iter().zip(&appended.offsets) {
             let end = ends.entry(*partition).or_insert(0);
@@ -225,10 +227,10 @@ impl Future for UnderWay {
 }
 
 /// Registers the append in the ordering of an MQTT topic, unless it is registered already.
-async fn line_up(lines: &mut BTreeMap<Bytes, InLine>, hub: &Hub, topic: &Bytes) {
-    if !lines.contains_key(topic) {
-        let in_line = hub.sequencer.line_up(topic).await;
-        lines.insert(topic.clone(), in_line);
+async fn reserve_order(guards: &mut BTreeMap<Bytes, OrderGuard>, hub: &Hub, topic: &Bytes) {
+    if !guards.contains_key(topic) {
+        let reserved = hub.sequencer.reserve_order(topic).await;
+        guards.insert(topic.clone(), reserved);
     }
 }
 

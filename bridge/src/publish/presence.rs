@@ -17,7 +17,7 @@ use crate::presence::{Mark, Now, Outcome, SiteView, Write};
 use crate::session::will::GRACE_MS;
 
 /// The minimum interval between queries of the site's running time.
-const CLOCK_ASKED_MS: u64 = 1000;
+const CLOCK_QUERY_MS: u64 = 1000;
 
 /// While many clients connect or disconnect, their messages are batched for this long. Each commit
 /// wears the SD card, and makes new subscriptions wait for the dispatcher.
@@ -35,7 +35,7 @@ pub(crate) async fn run(hub: Arc<Hub>) {
         if has_spooled && hub.sessions.has_leader() {
             let synced = hub
                 .sessions
-                .while_led(hub.sessions.commit_changes(Vec::new()))
+                .unless_leader_lost(hub.sessions.commit_changes(Vec::new()))
                 .await;
             has_spooled = synced != Some(Ok(()));
             if !has_spooled {
@@ -99,15 +99,15 @@ fn view(hub: &Hub) -> SiteView {
 struct Clock {
     /// The running time, less the time since the start of this process.
     offset_ms: Option<i64>,
-    asked_ms: u64,
+    queried_ms: u64,
 }
 
 impl Clock {
     async fn now(&mut self, hub: &Hub) -> Now {
-        if self.offset_ms.is_none() || hub.monitor.now_ms() >= self.asked_ms + CLOCK_ASKED_MS {
+        if self.offset_ms.is_none() || hub.monitor.now_ms() >= self.queried_ms + CLOCK_QUERY_MS {
             let ran_ms = hub.site.ask(|state| state.ages.ran_until_last_ms()).await;
-            self.asked_ms = hub.monitor.now_ms();
-            let offset_ms = ran_ms.map(|ms| ms.cast_signed() - self.asked_ms.cast_signed());
+            self.queried_ms = hub.monitor.now_ms();
+            let offset_ms = ran_ms.map(|ms| ms.cast_signed() - self.queried_ms.cast_signed());
             self.offset_ms = self.offset_ms.max(offset_ms.ok());
         }
         let mono_ms = hub.monitor.now_ms();

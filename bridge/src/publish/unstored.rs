@@ -8,7 +8,7 @@ use crate::codec::packet::{Publish, QoS};
 use crate::hub::Hub;
 use crate::message::name;
 use crate::retained::Moment;
-use crate::subscription::mailbox::Relief;
+use crate::subscription::mailbox::PauseEnd;
 
 /// Whether a message on such a route skips the log. An acknowledgement promises storage, and an
 /// empty retained message has to clear its topic, so both kinds are stored.
@@ -29,7 +29,7 @@ pub(crate) fn applies(hub: &Hub, publish: &Publish, client_id: &Bytes) -> bool {
 
 /// Delivers messages of one topic to the connected subscribers. Only the first may have the retain
 /// flag. Returns the pause for their publisher, if any.
-pub(crate) fn deliver(hub: &Hub, mut run: Vec<Publish>, client_id: &Bytes) -> Option<Relief> {
+pub(crate) fn deliver(hub: &Hub, mut run: Vec<Publish>, client_id: &Bytes) -> Option<PauseEnd> {
     let first = run.first_mut()?;
     if std::mem::take(&mut first.retain) {
         clear_retained(hub, &first.topic, client_id);

@@ -21,7 +21,7 @@ use edge_site::{Compression, LossCause, RecordBatch, Site, Unpacked};
 use kafka_wire::BatchBuilder;
 
 use crate::codec::packet::Publish;
-use crate::message::{AsRecord, Message, MqttRecord, comes_by_log};
+use crate::message::{AsRecord, Message, MqttRecord, travels_via_log};
 use crate::metrics::Monitor;
 use crate::order::{AppendFrames, ORDER_TIMEOUT_MS};
 use crate::retained::Moment;
@@ -38,7 +38,7 @@ const WAITING_BYTES_MAX: usize = 1 << 20;
 const SILENT_MAX: Duration = Duration::from_secs(1);
 
 /// Sends a message to the gateway with this store id. Returns false if the message was dropped.
-type Speak = dyn Fn(u64, Bytes) -> bool + Send + Sync;
+type Forwarder = dyn Fn(u64, Bytes) -> bool + Send + Sync;
 
 /// Exchanges QoS 0 messages with the other gateways of the site.
 pub(crate) struct Relay {
@@ -46,7 +46,7 @@ pub(crate) struct Relay {
     monitor: Arc<Monitor>,
     router: Arc<Router>,
     subscriptions: Arc<Subscriptions>,
-    speak: RwLock<Option<Arc<Speak>>>,
+    forward: RwLock<Option<Arc<Forwarder>>>,
     waiting: Mutex<Waiting>,
 }
 
@@ -79,40 +79,45 @@ impl Relay {
             monitor,
             router,
             subscriptions,
-            speak: RwLock::default(),
+            forward: RwLock::default(),
             waiting: Mutex::default(),
         }
     }
 
     /// Sets the callback that sends messages to other gateways.
-    pub(crate) fn speak_by(&self, speak: impl Fn(u64, Bytes) -> bool + Send + Sync + 'static) {
-        let slot = self.speak.write();
-        *slot.unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(speak));
+    pub(crate) fn set_forwarder(
+        &self,
+        forward: impl Fn(u64, Bytes) -> bool + Send + Sync + 'static,
+    ) {
+        let slot = self.forward.write();
+        *slot.unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(forward));
     }
 
     /// Relays a message to the other gateways, unless they get it from the log. `append` is the
     /// last append with a message of the same topic.
-    pub(crate) fn speak(&self, publish: &Publish, client_id: &[u8], append: u64) {
-        if !comes_by_log(publish.retain, &publish.topic, &publish.payload) {
+    pub(crate) fn forward(&self, publish: &Publish, client_id: &[u8], append: u64) {
+        if !travels_via_log(publish.retain, &publish.topic, &publish.payload) {
             self.send(publish, client_id, append);
         }
     }
 
     /// Relays a message to the other gateways, even if it is retained or large.
     pub(crate) fn send(&self, publish: &Publish, client_id: &[u8], append: u64) {
-        let speak = self.speak.read().unwrap_or_else(PoisonError::into_inner);
-        let Some(speak) = speak.clone() else { return };
+        let forward = self.forward.read().unwrap_or_else(PoisonError::into_inner);
+        let Some(forward) = forward.clone() else {
+            return;
+        };
         let (members, own) = (self.site.members(), self.site.store_id());
         let others = members.list.keys().filter(|id| **id != own);
-        let there = others.filter(|id| self.site.silent_for(**id) < SILENT_MAX);
-        let there: Vec<u64> = there.copied().collect();
-        if there.is_empty() {
+        let reachable = others.filter(|id| self.site.silent_for(**id) < SILENT_MAX);
+        let reachable: Vec<u64> = reachable.copied().collect();
+        if reachable.is_empty() {
             return;
         }
         let after_frame = lock(&self.waiting).frames.frame_of(append);
         let bytes = encode(after_frame, publish, client_id);
-        for gateway in there {
-            if bytes.len() > MESSAGE_BYTES_MAX || !speak(gateway, bytes.clone()) {
+        for gateway in reachable {
+            if bytes.len() > MESSAGE_BYTES_MAX || !forward(gateway, bytes.clone()) {
                 let client_id = Bytes::copy_from_slice(client_id);
                 let cause = match bytes.len() > MESSAGE_BYTES_MAX {
                     true => LossCause::TooLarge,
@@ -124,7 +129,7 @@ impl Relay {
     }
 
     /// Delivers a message of another gateway to the subscribers here, now or after its frame.
-    pub(crate) fn hear(&self, bytes: Bytes) {
+    pub(crate) fn handle_relayed(&self, bytes: Bytes) {
         let Some((after_frame, message)) = decode(bytes) else {
             return log::warn!("another gateway sent a message that cannot be read");
         };
@@ -146,7 +151,7 @@ impl Relay {
             && let Some(oldest) = waiting.queue.pop_front()
         {
             waiting.bytes -= oldest.message.bytes();
-            self.router.lost_by_slow(&oldest.message);
+            self.router.count_slow_loss(&oldest.message);
         }
     }
 
@@ -214,7 +219,7 @@ mod tests {
     use crate::codec::packet::{PublishProperties, QoS};
 
     #[test]
-    fn a_message_is_the_same_at_another_gateway() {
+    fn a_relayed_message_survives_a_round_trip() {
         let properties = PublishProperties {
             content_type: Some("text".into()),
             user: vec![("unit".into(), "°C".into())],

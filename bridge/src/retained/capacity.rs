@@ -35,7 +35,7 @@ const BUDGET_BYTES_MIN: usize = 8 << 20;
 const EXPIRED_BYTES_MAX: usize = 512 << 10;
 
 /// The index counts as full when a topic of this length no longer fits.
-const USUAL_TOPIC: &[u8] = b"plant/line/machine/state";
+const TYPICAL_TOPIC: &[u8] = b"plant/line/machine/state";
 
 impl Retained {
     /// The most memory that the index may take, and the setting that decides it.
@@ -59,11 +59,11 @@ impl Retained {
     }
 
     /// Returns the limiting setting if the index is full.
-    pub(crate) fn full_by(&self) -> Option<&'static str> {
+    pub(crate) fn limiting_setting(&self) -> Option<&'static str> {
         let wanted = self
             .refused_bytes
             .load(Ordering::Relaxed)
-            .max(bytes_of(USUAL_TOPIC));
+            .max(bytes_of(TYPICAL_TOPIC));
         let (bytes_max, key) = self.bytes_max();
         (self.index().bytes + wanted > bytes_max).then_some(key)
     }
@@ -142,7 +142,7 @@ impl Retained {
             }
         };
         let upkeep = smol::future::zip(expire, self.maintain_in_site());
-        smol::future::zip(self.complete(), upkeep).await;
+        smol::future::zip(self.retry_missing(), upkeep).await;
     }
 
     /// Takes some expired messages out of the index. Returns whether there were any.

@@ -98,7 +98,7 @@ pub(crate) struct RetainedIndex {
     pub(super) missing: Vec<Range<i64>>,
     /// The moments, in order, of subscriptions from before the restart that still await retained
     /// messages.
-    asked: Vec<RetainedBy>,
+    awaiting: Vec<RetainedBy>,
     /// Whether cleared topics are remembered, because other gateways may have older messages in
     /// their spools.
     pub(super) keeps_cleared: bool,
@@ -281,16 +281,16 @@ impl RetainedIndex {
 
     /// Sets the moments of the subscriptions from before the restart that still await retained
     /// messages.
-    pub(super) fn set_asked(&mut self, mut asked: Vec<RetainedBy>) {
-        asked.sort_unstable_by_key(|moment| moment.frame);
-        self.asked = asked;
+    pub(super) fn set_awaiting(&mut self, mut awaiting: Vec<RetainedBy>) {
+        awaiting.sort_unstable_by_key(|moment| moment.frame);
+        self.awaiting = awaiting;
     }
 
     /// Approximates the frame of a record from before the restart. It only has to be later than the
     /// frames of all subscriptions that were made before the record.
     pub(super) fn frame_of(&self, offset: i64) -> u64 {
         let before = self
-            .asked
+            .awaiting
             .iter()
             .rev()
             .find(|moment| moment.offset <= offset);
@@ -332,7 +332,7 @@ impl RetainedIndex {
         if self.next_expiry_ms.is_none_or(|at_ms| now_ms < at_ms) {
             return Vec::new();
         }
-        self.end_passed();
+        self.drop_settled();
         let busy: HashSet<&[u8]> = self.in_flight.iter().map(|(topic, _)| &topic[..]).collect();
         let (mut next_ms, mut bytes) = (i64::MAX, 0);
         let expired = self.entries.extract_if(.., |topic, entry| {
@@ -342,12 +342,12 @@ impl RetainedIndex {
             let at_ms = expires_ms(corrected(logged.offset, logged.stored_ms), logged.expiry_s);
             let is_busy = || busy.contains(&**topic) || self.spooled.contains_key(topic);
             let must_stay = || is_busy() || lacks_older(&self.missing, logged.offset);
-            let goes = at_ms <= now_ms && bytes < bytes_max && !must_stay();
-            match goes {
+            let is_removed = at_ms <= now_ms && bytes < bytes_max && !must_stay();
+            match is_removed {
                 true => bytes += bytes_of(topic),
                 false => next_ms = next_ms.min(at_ms),
             }
-            goes
+            is_removed
         });
         let topics: Vec<_> = expired.map(|(topic, _)| topic).collect();
         (self.bytes, self.message_count) = (self.bytes - bytes, self.message_count - topics.len());
@@ -433,12 +433,12 @@ impl RetainedIndex {
     pub(crate) fn pass(&mut self, frame: u64, last_append: u64) {
         self.frame = self.frame.max(frame);
         self.append = self.append.max(last_append);
-        self.end_passed();
+        self.drop_settled();
     }
 
     /// Reserves an entry for the topic of a publish that is about to be appended.
     pub(crate) fn expect(&mut self, topic: &Bytes, append: AppendNumber) {
-        self.end_passed();
+        self.drop_settled();
         self.entry(topic);
         let topic = Bytes::copy_from_slice(topic);
         self.in_flight.push_back((topic, append));
@@ -450,7 +450,7 @@ impl RetainedIndex {
     }
 
     /// Forgets the publishes in flight that have been applied, refused or abandoned.
-    fn end_passed(&mut self) {
+    fn drop_settled(&mut self) {
         let last = self.append;
         let is_passed = |(_, append): &mut (_, AppendNumber)| append.is_up_to(last);
         while let Some((topic, _)) = self.in_flight.pop_front_if(is_passed) {
@@ -466,7 +466,7 @@ impl RetainedIndex {
 
     /// Makes a QoS 0 message visible. Subscriptions made before the returned moment get it live,
     /// and later ones get it as retained.
-    pub(crate) fn show(
+    pub(crate) fn make_visible(
         &mut self,
         committed: u64,
         message: &Arc<Message>,
@@ -541,10 +541,10 @@ impl Entry {
     /// Builds the index data for a new record in `frame`. `last` is the last append that was
     /// applied.
     fn next_logged(&self, found: &Found, frame: u64, last: u64) -> Logged {
-        let known = self.logged.as_ref();
+        let current = self.logged.as_ref();
         // A QoS 0 message or a copy keeps the moment at which it first became visible.
         let ahead = self.ahead(last).filter(|_| found.was_live);
-        let original = known.filter(|known| found.stamp.is_copy_of(known.stamp()));
+        let original = current.filter(|current| found.stamp.is_copy_of(current.stamp()));
         let since = original.map(|one| one.since).or(ahead.map(|one| one.since));
         Logged {
             offset: found.offset,
@@ -554,7 +554,10 @@ impl Entry {
             payload_bytes: found.payload_bytes,
             is_message: found.is_message,
             is_presence: found.presence.is_some(),
-            site_ms: found.stamp.site_ms.max(known.map_or(0, |one| one.site_ms)),
+            site_ms: found
+                .stamp
+                .site_ms
+                .max(current.map_or(0, |one| one.site_ms)),
             gateway: found.stamp.gateway,
         }
     }

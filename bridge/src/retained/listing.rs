@@ -29,7 +29,7 @@ pub struct RetainedContent {
 }
 
 /// The maximum number of payload bytes that are shown.
-const BEGIN_BYTES_MAX: usize = 200;
+const PREVIEW_BYTES_MAX: usize = 200;
 /// A list is truncated once its topic names reach this total size.
 const TOPIC_BYTES_MAX: usize = 4 << 20;
 /// One read of the log fetches about this much.
@@ -43,11 +43,11 @@ pub(crate) const PAGE: PageLimits = PageLimits {
 
 impl RetainedContent {
     fn new(payload: &[u8], stored_ms: i64) -> RetainedContent {
-        let begin = &payload[..payload.len().min(BEGIN_BYTES_MAX)];
+        let preview = &payload[..payload.len().min(PREVIEW_BYTES_MAX)];
         RetainedContent {
             stored_ms,
             payload_bytes: payload.len() as u64,
-            payload_begins: Bytes::copy_from_slice(begin),
+            payload_begins: Bytes::copy_from_slice(preview),
         }
     }
 }

@@ -13,7 +13,7 @@ use edge_site::state::RetainedBy;
 use edge_site::{OnDamage, Piece, ReadError, RecordBatch};
 
 use super::index::RetainedIndex;
-use super::{Retained, found_in};
+use super::{Retained, decode_records};
 
 const READ_BYTES_MAX: usize = 1 << 20;
 /// The interval between attempts to read missing records.
@@ -23,11 +23,11 @@ const MISSING_COUNT_MAX: usize = 64;
 
 impl Retained {
     /// Fills the index from the frames up to `committed`, before the first connection is accepted.
-    /// `asked` has the moments of the subscriptions that still await their retained messages.
-    pub(crate) async fn load(&self, committed: u64, asked: Vec<RetainedBy>) {
+    /// `awaiting` has the moments of the subscriptions that still await their retained messages.
+    pub(crate) async fn load(&self, committed: u64, awaiting: Vec<RetainedBy>) {
         self.index().pass(committed, 0);
         self.check_site().await;
-        self.index().set_asked(asked);
+        self.index().set_awaiting(awaiting);
         let Some(partition) = self.topic().map(|topic| topic.partition(0)) else {
             return;
         };
@@ -48,7 +48,7 @@ impl Retained {
     }
 
     /// Retries the missing records until none are left.
-    pub(super) async fn complete(&self) {
+    pub(super) async fn retry_missing(&self) {
         while !self.index().missing.is_empty() {
             smol::Timer::after(RETRY).await;
             self.read_missing().await;
@@ -104,7 +104,7 @@ async fn read_missing<R: Future<Output = Result<Piece, ReadError>>>(
 }
 
 fn apply(index: &Mutex<RetainedIndex>, batches: &[RecordBatch], end: i64) {
-    let found: Vec<_> = batches.iter().flat_map(found_in).collect();
+    let found: Vec<_> = batches.iter().flat_map(decode_records).collect();
     let mut index = lock(index);
     // The dispatcher applies the records from `end` on.
     for found in found.iter().filter(|found| found.offset < end) {

@@ -45,23 +45,23 @@ impl Retained {
         if !self.has_stamps.load(Ordering::Relaxed) {
             return None;
         }
-        let known = self.index().newest(topic);
-        let known_ms = known.map_or(0, |(.., stamp)| stamp.site_ms);
+        let newest = self.index().newest(topic);
+        let newest_ms = newest.map_or(0, |(.., stamp)| stamp.site_ms);
         Some(Stamp {
-            site_ms: self.site_ms().max(known_ms + 1),
-            gateway: self.own_mark(),
+            site_ms: self.site_ms().max(newest_ms + 1),
+            gateway: self.own_stamp_id(),
         })
     }
 
     /// This gateway's identifier in stamps, which is never 0.
-    fn own_mark(&self) -> u16 {
+    fn own_stamp_id(&self) -> u16 {
         (self.site.store_id() % u64::from(u16::MAX)) as u16 + 1
     }
 
     /// Whether the retained message of a topic has the stamp of another gateway.
-    pub(crate) fn is_of_another_gateway(&self, topic: &[u8]) -> bool {
+    pub(crate) fn is_from_other_gateway(&self, topic: &[u8]) -> bool {
         let stamp = self.index().newest(topic).map(|(.., stamp)| stamp);
-        stamp.is_some_and(|stamp| stamp.site_ms != 0 && stamp.gateway != self.own_mark())
+        stamp.is_some_and(|stamp| stamp.site_ms != 0 && stamp.gateway != self.own_stamp_id())
     }
 
     /// Fetches the site time, and whether the site uses stamps.
@@ -69,10 +69,10 @@ impl Retained {
         if self.site.members().list.len() < 2 {
             return;
         }
-        let asked = self
+        let query = self
             .site
             .ask(|state| (state.monotonic_time_ms(), state.has_epochs()));
-        let (site_ms, has_stamps) = asked.await.unwrap_or_default();
+        let (site_ms, has_stamps) = query.await.unwrap_or_default();
         self.note_site_time(site_ms, false);
         self.has_stamps.store(has_stamps, Ordering::Relaxed);
         self.index().keeps_cleared = has_stamps;
@@ -84,22 +84,22 @@ impl Retained {
         while self.site.members().list.len() < 2 && !self.index().has_spooled() {
             members.changed().await;
         }
-        let mut together_since_ms = self.site_ms();
+        let mut contact_since_ms = self.site_ms();
         loop {
             door::tick::next().await;
             self.check_site().await;
-            if !self.are_all_heard() {
-                together_since_ms = self.site_ms();
-            } else if self.site_ms() >= together_since_ms + CLEARED_MS {
-                self.index().forget_cleared(together_since_ms);
-                together_since_ms = self.site_ms();
+            if !self.are_all_in_contact() {
+                contact_since_ms = self.site_ms();
+            } else if self.site_ms() >= contact_since_ms + CLEARED_MS {
+                self.index().forget_cleared(contact_since_ms);
+                contact_since_ms = self.site_ms();
             }
-            self.forget_left_out().await;
-            while self.site.lead().is_here && self.write_again().await {}
+            self.forget_discarded().await;
+            while self.site.lead().is_here && self.rewrite_superseded().await {}
         }
     }
 
-    fn are_all_heard(&self) -> bool {
+    fn are_all_in_contact(&self) -> bool {
         let (members, own) = (self.site.members(), self.site.store_id());
         let mut ids = members.list.keys();
         ids.all(|id| *id == own || self.site.silent_for(*id) < SILENT_MAX)
@@ -107,7 +107,7 @@ impl Retained {
 
     /// Rewrites some of the messages that are followed in the log by an older one. Returns whether
     /// any were stored.
-    async fn write_again(&self) -> bool {
+    async fn rewrite_superseded(&self) -> bool {
         let Some(partition) = self.topic().map(|log| log.partition(0)) else {
             return false;
         };

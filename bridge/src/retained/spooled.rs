@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use edge_site::{RecordBatch, SpooledProposal, Unpacked};
 
-use super::{Moment, Retained, found_in};
+use super::{Moment, Retained, decode_records};
 use crate::message::{Message, MqttRecord};
 
 const DISPATCH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,7 +26,10 @@ impl Retained {
 
     /// Applies a proposal to the index and marks it as dispatched. It is called before delivery.
     pub(crate) fn follow_spool(&self, proposal: &Arc<SpooledProposal>) {
-        let found = self.batch_in(proposal).map(found_in).unwrap_or_default();
+        let found = self
+            .batch_in(proposal)
+            .map(decode_records)
+            .unwrap_or_default();
         let mut index = self.index();
         index.apply_spooled(proposal.number, &found, self.site.committed_index());
         // Under the lock, so that a new subscription gets each message either live or retained.
@@ -49,7 +52,7 @@ impl Retained {
             .front()
             .filter(|proposal| proposal.number == number)
         else {
-            self.forget_left_out().await;
+            self.forget_discarded().await;
             return None;
         };
         let unpacked = Unpacked::new(self.batch_in(proposal)?, 0);
@@ -61,7 +64,7 @@ impl Retained {
     }
 
     /// Forgets the spooled messages that the leader has discarded, such as an outdated will.
-    pub(super) async fn forget_left_out(&self) {
+    pub(super) async fn forget_discarded(&self) {
         if self.index().has_spooled() {
             let proposal = self.spool.committed().await;
             self.caught_up(self.now()).await;

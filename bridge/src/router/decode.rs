@@ -90,8 +90,8 @@ impl<'b> DecodedBatch<'b> {
                 );
             });
             let found = self.message(record.ok()?)?;
-            let comes_now = !found.was_live || is_foreign && found.comes_by_log();
-            comes_now.then_some((LogPosition { offset, ..first }, found))
+            let is_deliverable = !found.was_live || is_foreign && found.travels_via_log();
+            is_deliverable.then_some((LogPosition { offset, ..first }, found))
         })
     }
 

@@ -79,7 +79,7 @@ impl Router {
     }
 
     /// Counts a QoS 0 message that was lost because a subscriber's mailbox was full.
-    pub(crate) fn lost_by_slow(&self, message: &Message) {
+    pub(crate) fn count_slow_loss(&self, message: &Message) {
         let cause = LossCause::SlowSubscriber;
         self.dropped_one(cause, &message.publish, &message.client_id);
     }
@@ -102,7 +102,7 @@ impl Router {
     }
 
     /// Logs a warning about a subscriber that has just missed QoS 0 messages.
-    pub(crate) fn warn_of_slow(&self, client_id: &[u8]) {
+    pub(crate) fn warn_slow_subscriber(&self, client_id: &[u8]) {
         if self.monitor.should_log(client_id, "slow") {
             let name = name(client_id);
             log::warn!("client {name} does not read fast enough, and misses messages at QoS 0");
@@ -118,7 +118,11 @@ impl Router {
     ) -> bool {
         let filters: Vec<_> = filters.collect();
         let mut is_missed = false;
-        let leads = |led: &Bytes| filters.iter().any(|filter| filters_overlap(led, filter));
+        let overlaps = |route_filter: &Bytes| {
+            filters
+                .iter()
+                .any(|filter| filters_overlap(route_filter, filter))
+        };
         for topic in self
             .site
             .topics()
@@ -126,7 +130,7 @@ impl Router {
             .filter(|topic| !topic.is_internal())
         {
             let routed = self.history.get().filters_of(&topic.name);
-            if routed.is_none_or(|routed| routed.iter().any(leads))
+            if routed.is_none_or(|routed| routed.iter().any(overlaps))
                 && gone.iter().any(|partition| partition.topic == topic.id)
             {
                 self.site.count_gap(topic.id);

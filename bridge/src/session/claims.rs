@@ -34,7 +34,7 @@ pub(crate) struct Claims {
     /// The most recent value of `has_epochs` in a [`View`](super::View).
     pub(super) has_epochs: AtomicBool,
     /// When the site was last seen with a leader. Initially this is the gateway's start time.
-    pub(super) led_at_ms: AtomicU64,
+    pub(super) leader_seen_ms: AtomicU64,
 }
 
 /// A lock that keeps anybody else from moving the session of a client.
@@ -59,7 +59,7 @@ impl Claims {
             locked: Mutex::default(),
             is_in_sync: AtomicBool::new(is_in_sync),
             has_epochs: AtomicBool::new(false),
-            led_at_ms: AtomicU64::new(0),
+            leader_seen_ms: AtomicU64::new(0),
         }
     }
 

@@ -15,8 +15,8 @@ use door::lock;
 use edge_site::{Held, Pressure, Site};
 use smol::lock::Semaphore;
 
-pub(crate) use self::listing::About;
 pub use self::listing::ClientInfo;
+pub(crate) use self::listing::ConnectionDetails;
 use crate::codec::packet::{Limit, Reason, Violation};
 use crate::message::name;
 use crate::metrics::Monitor;
@@ -78,8 +78,8 @@ pub(crate) struct SignalSlot {
 impl SignalSlot {
     fn notify(&self, signal: Signal) {
         let waker = {
-            let (heard, waker) = &mut *lock(&self.signal);
-            heard.get_or_insert(signal);
+            let (signalled, waker) = &mut *lock(&self.signal);
+            signalled.get_or_insert(signal);
             waker.take()
         };
         waker.into_iter().for_each(Waker::wake);
@@ -103,8 +103,8 @@ impl SignalSlot {
 
     /// Returns the signal once there is one. Only the task that polled last is woken.
     pub(crate) fn poll(&self, cx: &Context<'_>) -> Poll<Signal> {
-        let (heard, waker) = &mut *lock(&self.signal);
-        if let Some(signal) = heard {
+        let (signalled, waker) = &mut *lock(&self.signal);
+        if let Some(signal) = signalled {
             return Poll::Ready(*signal);
         }
         match waker {
@@ -115,7 +115,7 @@ impl SignalSlot {
     }
 
     /// Waits for a signal.
-    pub(crate) async fn heard(&self) {
+    pub(crate) async fn signalled(&self) {
         std::future::poll_fn(|cx| self.poll(cx)).await;
     }
 }
@@ -127,7 +127,7 @@ struct Client {
     /// The mailbox of the client's session, once the client is accepted.
     mailbox: Option<Arc<Mailbox>>,
     /// The details for client lists, set once the connection is running.
-    about: Option<About>,
+    details: Option<ConnectionDetails>,
     peer: SocketAddr,
     /// The takeovers of this client id, including those before this connection.
     takeovers: Takeovers,
@@ -143,7 +143,7 @@ pub(crate) enum NoSlot {
     /// A setting allows no more clients.
     Full(Violation),
     /// Another connection of the same client came while this one waited, or the gateway stops.
-    GaveWay,
+    Superseded,
 }
 
 /// A connection's entry in the client table, which is removed on drop.
@@ -224,19 +224,19 @@ impl Clients {
     ) -> Result<Registered, NoSlot> {
         let (registered, older_ended) = self.enter(client_id, peer, footprint)?;
         if let Some(older_ended) = older_ended {
-            let either = smol::future::or(registered.signal_slot.heard(), older_ended.given());
+            let either = smol::future::or(registered.signal_slot.signalled(), older_ended.given());
             door::within(TAKE_OVER_WAIT, either).await;
         }
         match self.begin(&registered) {
             true => Ok(registered),
-            false => Err(NoSlot::GaveWay),
+            false => Err(NoSlot::Superseded),
         }
     }
 
     /// Waits for an older connection of the client whose last messages wait for its quota.
     pub(crate) async fn await_drained(&self, client_id: &Bytes) {
-        let of_older = |it: &Client| (it.signal_slot.clone(), it.ended.clone());
-        let Some((older, ended)) = lock(&self.connected).get(client_id).map(of_older) else {
+        let signals_of = |it: &Client| (it.signal_slot.clone(), it.ended.clone());
+        let Some((older, ended)) = lock(&self.connected).get(client_id).map(signals_of) else {
             return;
         };
         door::within(LAST_READ_WAIT, ended.given()).await;
@@ -273,7 +273,7 @@ impl Clients {
             number,
             signal_slot: signal_slot.clone(),
             mailbox: None,
-            about: None,
+            details: None,
             peer,
             takeovers,
             ended: ended.clone(),
@@ -353,7 +353,7 @@ impl Clients {
     }
 
     /// Disconnects the client that holds the most memory, as a last resort under memory pressure.
-    pub(crate) fn relieve(&self) {
+    pub(crate) fn disconnect_largest(&self) {
         if self.site.memory().pressure() < Pressure::CloseSlow {
             return;
         }
@@ -363,12 +363,12 @@ impl Clients {
         }
         let clients = lock(&self.connected);
         let held = |client: &&Client| client.mailbox.as_ref().map_or(0, |one| one.held_bytes());
-        let most = clients.values().max_by_key(held);
+        let largest = clients.values().max_by_key(held);
         // Disconnecting a client that holds nothing would free no memory.
-        if let Some(most) = most.filter(|client| held(client) > 0) {
+        if let Some(largest) = largest.filter(|client| held(client) > 0) {
             let due_ms = now_ms + RELIEF_MS;
             self.relief_due_ms.store(due_ms, Ordering::Relaxed);
-            most.signal_slot.notify(Signal::HoldsMost);
+            largest.signal_slot.notify(Signal::HoldsMost);
         }
     }
 

@@ -59,8 +59,8 @@ impl SessionStore {
             return;
         };
         let since = |filter: &Bytes| (filter.clone(), saved.filters.get(filter).copied());
-        let own = filters.filter(|filter| !filter.starts_with(b"$share/"));
-        saved.cursor.carry_over(own.map(since));
+        let unshared = filters.filter(|filter| !filter.starts_with(b"$share/"));
+        saved.cursor.carry_over(unshared.map(since));
         mailbox.continue_cursor(*saved.cursor);
     }
 

@@ -12,13 +12,13 @@ use edge_site::state::{ClientChange, ClientSession};
 use edge_site::{AckLevel, AppendRequest, Change, Refused, Ticket};
 use smol::channel::bounded;
 
-use super::{Basis, Known, Logged, SessionStore, Taken, View, string};
+use super::{Basis, Logged, SessionEntry, SessionStore, Taken, View, string};
 use crate::codec::packet::Will;
 use crate::subscription::shared::{filter_of, is_group};
 
 /// A placeholder that differs from every position in the log, so that `note_positions` writes the
 /// real one.
-pub(super) const NOT_AS_IN_THE_LOG: u64 = 0;
+pub(super) const DIRTY_POSITION: u64 = 0;
 
 /// A session as the log has it, and the milliseconds for which its client has been away.
 pub(crate) type Fetched = (ClientSession, u64);
@@ -33,7 +33,7 @@ impl SessionStore {
     }
 
     /// The id under which the log records this gateway as a session's owner.
-    pub(super) fn own_name(&self) -> u64 {
+    pub(super) fn owner_id(&self) -> u64 {
         match self.are_shared() {
             true => self.site.store_id(),
             false => 0,
@@ -48,7 +48,7 @@ impl SessionStore {
     /// Looks a client up in the log and in memory.
     pub(crate) async fn view(&self, client_id: &Bytes) -> View {
         let (client, own) = (string(client_id), self.site.store_id());
-        let asked = self.site.ask(move |state| View {
+        let query = self.site.ask(move |state| View {
             seen: state.applied_index,
             site_ms: state.monotonic_time_ms(),
             has_epochs: state.has_epochs(),
@@ -56,7 +56,7 @@ impl SessionStore {
             ..View::default()
         });
         // The query fails only if the site is stopping.
-        let view = asked.await.unwrap_or_default();
+        let view = query.await.unwrap_or_default();
         let has_epochs = &self.claims.has_epochs;
         has_epochs.fetch_or(view.has_epochs, Ordering::Relaxed);
         View {
@@ -101,7 +101,7 @@ impl SessionStore {
     }
 
     /// The clients whose sessions this gateway owns according to the log, or holds in memory.
-    pub(crate) async fn all_own(&self) -> HashSet<Bytes> {
+    pub(crate) async fn owned_clients(&self) -> HashSet<Bytes> {
         let own = self.site.store_id();
         let logged = self.site.ask(move |state| {
             let ours = state.clients.iter().filter(|(_, one)| one.gateway == own);
@@ -125,7 +125,7 @@ impl SessionStore {
 
     /// Like `commit_changes`, but does not wait for the commit. Unlike `note_client`, it stays
     /// ordered after earlier requests.
-    pub(super) async fn tell(
+    pub(super) async fn submit_changes(
         &self,
         client: String,
         changes: Vec<ClientChange>,
@@ -157,23 +157,23 @@ impl SessionStore {
 
     /// Requests a session from another gateway, and waits for the handover. If the call is
     /// cancelled, the handover may still happen.
-    pub(crate) async fn ask_for(
+    pub(crate) async fn request_handover(
         &self,
         client_id: &Bytes,
         request: ClientChange,
     ) -> Result<(), Refused> {
-        let (tell, told) = bounded(1);
-        lock(&self.awaited).insert(client_id.clone(), tell);
+        let (sender, receiver) = bounded(1);
+        lock(&self.awaited).insert(client_id.clone(), sender);
         self.commit_changes(vec![(string(client_id), vec![request])])
             .await?;
-        told.recv().await.map_err(|_| Refused::Unknown)
+        receiver.recv().await.map_err(|_| Refused::Unknown)
     }
 
     /// Wakes the task that waits for this session's handover, whether or not that succeeded.
     /// Returns false if no task was waiting.
     pub(crate) fn wake_handover_waiter(&self, client_id: &Bytes) -> bool {
         let awaited = lock(&self.awaited).remove(client_id);
-        awaited.is_some_and(|tell| tell.try_send(()).is_ok())
+        awaited.is_some_and(|sender| sender.try_send(()).is_ok())
     }
 
     /// Reads a session from the log, for [`SessionStore::restore_fetched`].
@@ -194,8 +194,8 @@ impl SessionStore {
     /// position explicitly, because the log may have it sharing a gateway's mark, which would
     /// advance past its messages.
     pub(crate) fn restore_fetched(&self, client_id: &Bytes, fetched: &Fetched, basis: Basis) {
-        let known = Known {
-            position: Some(NOT_AS_IN_THE_LOG),
+        let known = SessionEntry {
+            position: Some(DIRTY_POSITION),
             ..self.copy_of(client_id, fetched, basis, 0)
         };
         lock(&self.known).insert(client_id.clone(), known);
@@ -228,10 +228,10 @@ impl SessionStore {
     pub(crate) async fn adopt_from(&self, gone: u64) -> Vec<Bytes> {
         let client_changes = self.adoptions(gone).await;
         let mut adopted = Vec::new();
-        for some in client_changes.chunks(MOVED_AT_ONCE) {
+        for chunk in client_changes.chunks(MOVED_AT_ONCE) {
             // Continue after an error, because the log may have stored the changes anyway.
-            let _ = self.commit_changes(some.to_vec()).await;
-            let clients = some.iter().filter(|(client, _)| !is_group(client));
+            let _ = self.commit_changes(chunk.to_vec()).await;
+            let clients = chunk.iter().filter(|(client, _)| !is_group(client));
             adopted.extend(clients.map(|(client, _)| Bytes::from(client.clone())));
         }
         adopted

@@ -10,7 +10,7 @@ use door::lock;
 use edge_site::state::{ClientChange, ClientSession};
 use edge_site::{AckLevel, AppendRequest, Change, Refused};
 
-use super::{Basis, Known, SessionStore, string};
+use super::{Basis, SessionEntry, SessionStore, string};
 
 /// Reserves the client id of a session that is being stored. Dropping it early frees the id.
 struct Reservation<'s> {
@@ -64,7 +64,7 @@ impl SessionStore {
         let mailbox = self.mailbox(client_id);
         match lock(&self.known).entry(client_id.clone()) {
             Entry::Occupied(_) => return None,
-            Entry::Vacant(reservation) => reservation.insert(Known::new(mailbox, None)),
+            Entry::Vacant(reservation) => reservation.insert(SessionEntry::new(mailbox, None)),
         };
         Some(Reservation {
             sessions: self,
@@ -81,7 +81,7 @@ impl SessionStore {
 
 /// The changes that create this session from scratch.
 fn changes(imported: &ClientSession) -> Vec<ClientChange> {
-    let begins = [ClientChange::Kept(imported.expiry_s)];
+    let set_expiry = [ClientChange::Kept(imported.expiry_s)];
     let subscriptions = imported.subscriptions.iter();
     let subscribed =
         subscriptions.map(|(filter, one)| ClientChange::Subscribed(filter.clone(), *one));
@@ -90,7 +90,7 @@ fn changes(imported: &ClientSession) -> Vec<ClientChange> {
         .iter()
         .copied()
         .map(ClientChange::Received);
-    begins
+    set_expiry
         .into_iter()
         .chain(subscribed)
         .chain(received)

@@ -15,30 +15,30 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl SessionStore {
     /// Whether another gateway has been heard from recently.
-    pub(crate) fn lives(&self, gateway: u64) -> bool {
+    pub(crate) fn is_gateway_alive(&self, gateway: u64) -> bool {
         self.site.silent_for(gateway) < SILENT_MAX
     }
 
-    /// Whether there is a live leader. If so, this also updates `led_at_ms`.
+    /// Whether there is a live leader. If so, this also updates `leader_seen_ms`.
     pub(crate) fn has_leader(&self) -> bool {
         let has_leader = self.site.has_leader();
         if has_leader {
-            let led_at_ms = &self.claims.led_at_ms;
-            led_at_ms.store(self.monitor.now_ms(), Ordering::Relaxed);
+            let leader_seen_ms = &self.claims.leader_seen_ms;
+            leader_seen_ms.store(self.monitor.now_ms(), Ordering::Relaxed);
         }
         has_leader
     }
 
     /// Waits for the end of an election, unless the last leader has been gone for long.
     pub(crate) async fn await_leader(&self) {
-        let until_ms = self.claims.led_at_ms.load(Ordering::Relaxed) + ELECTION_MS;
+        let until_ms = self.claims.leader_seen_ms.load(Ordering::Relaxed) + ELECTION_MS;
         while !self.has_leader() && self.monitor.now_ms() < until_ms {
             smol::Timer::after(POLL_INTERVAL).await;
         }
     }
 
     /// Runs `work`, or returns `None` if the leader is lost first.
-    pub(crate) async fn while_led<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn unless_leader_lost<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let leader_gone = async {
             while self.has_leader() {
                 smol::Timer::after(POLL_INTERVAL).await;

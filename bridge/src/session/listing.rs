@@ -135,7 +135,7 @@ impl SessionStore {
     pub(crate) fn each_shared(&self, mut found: impl FnMut(&Bytes, &Subscription)) {
         let groups: Vec<_> = lock(&self.groups).values().cloned().collect();
         for group in groups {
-            group.each_here(&mut found);
+            group.for_each_connected(&mut found);
         }
         for (client_id, one) in lock(&self.known).iter() {
             let shared = one.away.iter().flat_map(|away| &away.session.shared);

@@ -5,28 +5,29 @@ use edge_site::Held;
 use edge_site::heap::{block_bytes, slot_bytes};
 use edge_site::state::ClientSession;
 
-use super::{Away, Known, SessionStore};
+use super::{Away, SessionEntry, SessionStore};
 use crate::codec::packet::Will;
 use crate::protocol::{Session, text_bytes, will_bytes};
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared::Group;
 
 /// The memory of a mailbox and its entry in the session table.
-const KNOWN_BYTES: usize = block_bytes(size_of::<Mailbox>() + 16) + slot_bytes::<(Bytes, Known)>();
+const ENTRY_BYTES: usize =
+    block_bytes(size_of::<Mailbox>() + 16) + slot_bytes::<(Bytes, SessionEntry)>();
 /// The memory of an empty offline session, both here and in the site's state.
 const SESSION_BYTES: usize =
-    KNOWN_BYTES + block_bytes(size_of::<Away>()) + 2 * size_of::<ClientSession>();
+    ENTRY_BYTES + block_bytes(size_of::<Away>()) + 2 * size_of::<ClientSession>();
 /// A will up to this size is never a reason to refuse a client.
-const WILL_BYTES_FREE: usize = 1 << 10;
+const WILL_BYTES_EXEMPT: usize = 1 << 10;
 
 impl Away {
     /// Updates the session's memory charge after a change.
     pub(super) fn charge(&mut self) {
         let access = self.session.access.as_ref();
         let rights = access.map_or(0, |access| access.held_bytes());
-        let own = KNOWN_BYTES + block_bytes(size_of::<Away>());
+        let fixed_bytes = ENTRY_BYTES + block_bytes(size_of::<Away>());
         self.held
-            .set(own + rights + self.session.remembered_bytes());
+            .set(fixed_bytes + rights + self.session.heap_bytes());
     }
 }
 
@@ -47,9 +48,9 @@ impl SessionStore {
     /// Charges a new group of a shared subscription.
     pub(super) fn hold_group(&self, filter: &[u8]) -> Held {
         let mut held = Held::of(self.site.memory().kept());
-        let own = block_bytes(size_of::<Group>() + 16) + slot_bytes::<(Bytes, usize)>();
+        let fixed_bytes = block_bytes(size_of::<Group>() + 16) + slot_bytes::<(Bytes, usize)>();
         // The last two terms are the group's name and the minimum size of its member table.
-        held.set(KNOWN_BYTES + own + text_bytes(filter) + 64);
+        held.set(ENTRY_BYTES + fixed_bytes + text_bytes(filter) + 64);
         held
     }
 
@@ -59,7 +60,7 @@ impl SessionStore {
         let memory = self.site.memory();
         let will_bytes = will.map_or(0, will_bytes);
         let is_new = expiry_s > 0 && !self.knows(client_id);
-        (will_bytes <= WILL_BYTES_FREE || memory.admit(will_bytes, "a will"))
+        (will_bytes <= WILL_BYTES_EXEMPT || memory.admit(will_bytes, "a will"))
             && (!is_new || memory.admit(SESSION_BYTES + 3 * client_id.len(), "a session"))
     }
 

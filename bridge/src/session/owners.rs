@@ -36,7 +36,7 @@ impl SessionStore {
             return Ownership::default();
         }
         let client = string(client_id);
-        let asked = self.site.ask(move |state| {
+        let query = self.site.ask(move |state| {
             let is_persistent = state
                 .clients
                 .get(&client)
@@ -47,7 +47,7 @@ impl SessionStore {
                 can_be_stored: state.level >= Level::SEVENTH,
             }
         });
-        asked.await.unwrap_or_default()
+        query.await.unwrap_or_default()
     }
 
     /// Records `who` as the owner of a persistent session. If sessions are bound to users
@@ -83,7 +83,7 @@ impl SessionStore {
         filter: &Bytes,
     ) -> Option<Vec<(String, Option<Identity>)>> {
         let filter = string(filter);
-        let asked = self.site.ask(move |state| {
+        let query = self.site.ask(move |state| {
             let all = state.clients.iter().filter(|(_, one)| one.expiry_s > 0);
             let subscribers = all.filter(|(_, one)| one.subscriptions.contains_key(&filter));
             let owner = |client: &str| state.clients.owner_of(client).and_then(Identity::parse);
@@ -91,6 +91,6 @@ impl SessionStore {
                 .map(|(client, _)| (client.to_owned(), owner(client)))
                 .collect()
         });
-        asked.await.ok()
+        query.await.ok()
     }
 }

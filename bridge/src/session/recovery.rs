@@ -18,7 +18,7 @@ use door::lock;
 use edge_site::state::{ClientChange, ClientSession, Clients, RetainedBy, Subscribed};
 use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition, TopicTable};
 
-use super::{Basis, Fetched, Known, SessionStore};
+use super::{Basis, Fetched, SessionEntry, SessionStore};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};
 use crate::protocol::{Mark, Session, Subscription};
 use crate::router::DecodedBatch;
@@ -37,17 +37,17 @@ const PAGE_BYTES: usize = 1 << 20;
 type StoredGroups = BTreeMap<String, (u64, Option<u64>)>;
 
 /// The backlog found for each session, by mailbox id.
-type Found = HashMap<u64, Backlog>;
+type Backlogs = HashMap<u64, Backlog>;
 
 impl SessionStore {
     /// Loads the sessions from the site's state, before the dispatcher starts after frame
     /// `committed`. Returns the moments of the subscriptions that still await their retained
     /// messages.
     pub(crate) async fn load(&self, committed: u64) -> Vec<RetainedBy> {
-        let own = self.own_name();
+        let own_id = self.owner_id();
         let overview = self.site.ask(move |state| {
-            let groups = (own == 0).then(|| groups_of(&state.clients));
-            let mark = state.clients.mark_of(own);
+            let groups = (own_id == 0).then(|| groups_of(&state.clients));
+            let mark = state.clients.mark_of(own_id);
             (groups.unwrap_or_default(), mark, state.has_epochs())
         });
         // The query fails only if the site is stopping.
@@ -60,24 +60,29 @@ impl SessionStore {
             let from = position.unwrap_or(mark).max(since + 1);
             group.mailbox.restore(Backlog::unknown(from, committed));
         }
-        let (mut asked, mut page) = (Vec::new(), self.stored(own, None).await);
+        let (mut awaiting, mut page) = (Vec::new(), self.stored(own_id, None).await);
         while let Some(last) = page.last().map(|(client, ..)| client.clone()) {
             for stored in page {
                 let subscriptions = stored.1.0.subscriptions.values();
-                asked.extend(subscriptions.filter_map(|one| one.wants_retained));
-                self.load_one(stored, (own, mark), committed);
+                awaiting.extend(subscriptions.filter_map(|one| one.wants_retained));
+                self.load_one(stored, (own_id, mark), committed);
             }
-            page = self.stored(own, Some(last)).await;
+            page = self.stored(own_id, Some(last)).await;
         }
-        asked
+        awaiting
     }
 
-    fn load_one(&self, (client, fetched, basis): Stored, (own, mark): (u64, u64), committed: u64) {
+    fn load_one(
+        &self,
+        (client, fetched, basis): Stored,
+        (own_id, mark): (u64, u64),
+        committed: u64,
+    ) {
         let session = &fetched.0;
         let is_known = lock(&self.known).contains_key(client.as_bytes());
         match session.expiry_s {
             _ if is_known => debug_assert!(shared::is_group(&client)),
-            _ if own != 0 && shared::is_group(&client) => {
+            _ if own_id != 0 && shared::is_group(&client) => {
                 self.free_group(&client, session.place.unwrap_or(mark));
             }
             // This session depended on connections, which ended when the gateway stopped.
@@ -87,7 +92,7 @@ impl SessionStore {
             _ => {
                 // Record the disconnect, or expiry would start again with each restart. In a site,
                 // `reconcile` does this.
-                if own == 0 && session.away_since.is_none() {
+                if own_id == 0 && session.away_since.is_none() {
                     self.site.note_client(&client, ClientChange::Left);
                 }
                 self.restore(client.into(), &fetched, basis, committed);
@@ -170,7 +175,7 @@ impl SessionStore {
         fetched: &Fetched,
         basis: Basis,
         committed: u64,
-    ) -> Known {
+    ) -> SessionEntry {
         let (persistent, away_ms) = fetched;
         let mailbox = self.mailbox(client_id);
         // Start a backlog first, so that it records every frame dispatched once a subscription
@@ -179,8 +184,10 @@ impl SessionStore {
         let mut session = Session::new(client_id.clone(), persistent.expiry_s);
         for (filter, subscribed) in &persistent.subscriptions {
             let (one, since) = (subscription(filter, subscribed), subscribed.since);
-            let asked = subscribed.wants_retained.map(|asked| asked.frame);
-            self.add_subscription(&mailbox, &mut session, one, since, asked);
+            let retained_at = subscribed
+                .wants_retained
+                .map(|retained_at| retained_at.frame);
+            self.add_subscription(&mailbox, &mut session, one, since, retained_at);
         }
         self.continue_cursor(&mailbox, session.filters());
         restore_qos_2(&mut session, persistent);
@@ -191,11 +198,11 @@ impl SessionStore {
         mailbox.prepend_unscanned(self.first_frame(persistent), dispatching);
         session.shrink();
         let since_ms = self.monitor.now_ms() as i64 - *away_ms as i64;
-        Known {
+        SessionEntry {
             away: Some(self.hold_away(session, since_ms)),
             floor: persistent.place.filter(|_| self.are_shared()).unwrap_or(0),
             basis,
-            ..Known::new(mailbox, persistent.place)
+            ..SessionEntry::new(mailbox, persistent.place)
         }
     }
 
@@ -207,7 +214,7 @@ impl SessionStore {
         session: &mut Session,
         subscription: Subscription,
         since: u64,
-        asked: Option<u64>,
+        retained_at: Option<u64>,
     ) {
         let filter = &subscription.filter.filter;
         session.subscribe(filter);
@@ -216,7 +223,7 @@ impl SessionStore {
             return session.share(&subscription);
         }
         self.subscriptions.restore(mailbox, &subscription, since);
-        let wants_retained = asked.map(|frame| (subscription, frame));
+        let wants_retained = retained_at.map(|frame| (subscription, frame));
         session.wants_retained.extend(wants_retained);
     }
 
@@ -225,14 +232,14 @@ impl SessionStore {
     pub(crate) async fn scan_recent_backlogs(&self, committed: u64) {
         let mark = self.mark.load(Ordering::Relaxed);
         let sharing = self.sessions(|one| one.position.is_none());
-        self.find(sharing, mark, committed).await;
+        self.scan_backlogs(sharing, mark, committed).await;
     }
 
     /// Like `scan_recent_backlogs`, but for sessions that were further behind.
     pub(crate) async fn scan_older_backlogs(&self, committed: u64) {
         let behind = self.sessions(|one| one.position.is_some());
         if let Some(first) = self.first_position() {
-            self.find(behind, first, committed).await;
+            self.scan_backlogs(behind, first, committed).await;
         }
     }
 
@@ -241,19 +248,19 @@ impl SessionStore {
         known.values().filter_map(|one| one.position).min()
     }
 
-    fn sessions(&self, wanted: impl Fn(&Known) -> bool) -> HashSet<u64> {
+    fn sessions(&self, wanted: impl Fn(&SessionEntry) -> bool) -> HashSet<u64> {
         let known = lock(&self.known);
         let wanted = known.values().filter(|one| wanted(one));
         wanted.map(|one| one.mailbox.id).collect()
     }
 
     /// Scans the frames `from..=to` to compute the exact backlogs of these sessions.
-    async fn find(&self, sessions: HashSet<u64>, from: u64, to: u64) {
+    async fn scan_backlogs(&self, sessions: HashSet<u64>, from: u64, to: u64) {
         if sessions.is_empty() || from > to {
             return;
         }
         let empty = |id| (id, Backlog::default());
-        let mut found: Found = sessions.into_iter().map(empty).collect();
+        let mut found: Backlogs = sessions.into_iter().map(empty).collect();
         let mut frames = self.site.frames(Some(from)).read_committed();
         // A topic that is deleted meanwhile still counts here, so that its loss is noticed.
         let topics = self.site.topics();
@@ -281,13 +288,13 @@ impl SessionStore {
         }
     }
 
-    fn scan_frame(&self, topics: &TopicTable, frame: &CommittedFrame, found: &mut Found) {
-        let is_open = |partition: TopicPartition| topics.is_ordinary(partition.topic);
+    fn scan_frame(&self, topics: &TopicTable, frame: &CommittedFrame, found: &mut Backlogs) {
+        let is_ordinary = |partition: TopicPartition| topics.is_ordinary(partition.topic);
         let start = LogPosition::start_of(frame.index);
         let routes = self.router.routes_at(frame.index);
-        for (first, batch) in frame.batches_from(start, is_open) {
-            let opened = DecodedBatch::committed(&routes, topics, frame, first, batch);
-            for (_, record) in opened.messages(false) {
+        for (first, batch) in frame.batches_from(start, is_ordinary) {
+            let decoded = DecodedBatch::committed(&routes, topics, frame, first, batch);
+            for (_, record) in decoded.messages(false) {
                 let receivers = self
                     .subscriptions
                     .receivers_of_record(frame.index, &record, None);
@@ -323,8 +330,8 @@ fn groups_of(clients: &Clients) -> StoredGroups {
     for (filter, subscribed) in persistent.flat_map(|one| &one.subscriptions) {
         if filter.starts_with("$share/") {
             let name = shared::client_id(filter.as_bytes());
-            let known = clients.get(&String::from_utf8_lossy(&name));
-            let position = known.and_then(|one| one.place);
+            let stored = clients.get(&String::from_utf8_lossy(&name));
+            let position = stored.and_then(|one| one.place);
             let (since, _) = groups.entry(filter.clone()).or_insert((u64::MAX, position));
             *since = subscribed.since.min(*since);
         }

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_is_out_of_date_once_the_session_was_elsewhere_or_changed_behind_the_start() {
+    fn a_copy_is_stale_if_the_session_moved_or_changed_after_loading() {
         assert!(view(true, (9, 5, 12), Basis::Held(5)).is_confirmed());
         assert!(!view(true, (9, 9, 12), Basis::Held(5)).is_confirmed());
         assert!(!view(false, (9, 5, 12), Basis::Held(5)).is_confirmed());
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_returns_while_nobody_leads_keeps_its_copy_until_the_log_knows_better() {
+    fn a_copy_stays_usable_without_a_leader_until_the_log_has_a_newer_claim() {
         let mut view = view(false, (9, 9, 9), Basis::Provisional);
         assert!(!view.is_copy_usable());
         view.claim = Some(OpenClaim::Proposed(9));

@@ -18,8 +18,8 @@ use edge_site::{LossCause, Refused};
 
 pub(super) use self::idle::LastLeaves;
 use self::stored::StoredGroup;
-use super::handover::NOT_AS_IN_THE_LOG;
-use super::{Known, SessionStore, string};
+use super::handover::DIRTY_POSITION;
+use super::{SessionEntry, SessionStore, string};
 use crate::codec::packet::{RetainHandling, SubscribeFilter};
 use crate::codec::topic::shared;
 use crate::poll::until;
@@ -53,8 +53,8 @@ fn subscription(filter: &Bytes) -> Subscription {
 impl SessionStore {
     /// Returns the group of a shared filter, creating it if necessary.
     pub(crate) fn group(&self, filter: &Bytes) -> Arc<Group> {
-        let known = lock(&self.groups).get(filter).cloned();
-        known.unwrap_or_else(|| self.add_group(filter, None, None))
+        let existing = lock(&self.groups).get(filter).cloned();
+        existing.unwrap_or_else(|| self.add_group(filter, None, None))
     }
 
     /// The group whose session has this name.
@@ -72,23 +72,23 @@ impl SessionStore {
         position: Option<u64>,
     ) -> Arc<Group> {
         let client_id = client_id(filter);
-        let begins = since.unwrap_or_else(|| self.site.committed_index());
-        let group = self.new_group(filter, begins);
+        let start_after = since.unwrap_or_else(|| self.site.committed_index());
+        let group = self.new_group(filter, start_after);
         self.continue_cursor(&group.mailbox, std::iter::empty());
         lock(&self.groups).insert(filter.clone(), group.clone());
         if self.are_shared() {
             return group;
         }
-        self.serve(&group, begins, position);
+        self.serve(&group, start_after, position);
         // This session stores only the group's position. Its filter is derived from its members.
         let set_expiry = ClientChange::Kept(u32::MAX);
         self.site.note_client(&string(&client_id), set_expiry);
         group
     }
 
-    fn new_group(&self, filter: &Bytes, begins: u64) -> Arc<Group> {
+    fn new_group(&self, filter: &Bytes, start_after: u64) -> Arc<Group> {
         let (mailbox, held) = (self.mailbox(&client_id(filter)), self.hold_group(filter));
-        Group::new(filter, mailbox, begins, self.router.clone(), held)
+        Group::new(filter, mailbox, start_after, self.router.clone(), held)
     }
 
     /// Sets a group's backlog to all messages after a checkpoint. If the group was already watched
@@ -100,17 +100,17 @@ impl SessionStore {
         self.stop_serving(group);
         group.merge(checkpoint);
         group.mailbox.restore(Backlog::default());
-        let begins = checkpoint.frame.saturating_sub(1);
-        self.serve(group, begins, Some(NOT_AS_IN_THE_LOG));
-        (group.mailbox).prepend_unscanned(begins + 1, || self.subscriptions.dispatching());
+        let start_after = checkpoint.frame.saturating_sub(1);
+        self.serve(group, start_after, Some(DIRTY_POSITION));
+        (group.mailbox).prepend_unscanned(start_after + 1, || self.subscriptions.dispatching());
     }
 
-    /// Starts delivering the messages of frames after `begins` to the group at this gateway.
-    fn serve(&self, group: &Group, begins: u64, position: Option<u64>) {
+    /// Starts delivering the messages of frames after `start_after` to the group at this gateway.
+    fn serve(&self, group: &Group, start_after: u64, position: Option<u64>) {
         let subscription = subscription(&group.filter);
         self.subscriptions
-            .restore(&group.mailbox, &subscription, begins);
-        let known = Known::new(group.mailbox.clone(), position);
+            .restore(&group.mailbox, &subscription, start_after);
+        let known = SessionEntry::new(group.mailbox.clone(), position);
         lock(&self.known).insert(group.mailbox.client_id.clone(), known);
     }
 
@@ -136,11 +136,11 @@ impl SessionStore {
                 && let Some(checkpoint) = self.claim_once(group).await
             {
                 group.begin();
-                let new = || Checkpoint::new(group.begins + 1, std::iter::empty());
+                let new = || Checkpoint::new(group.start_after + 1, std::iter::empty());
                 self.load_backlog(group, &checkpoint.unwrap_or_else(new));
                 if let Some(known) = lock(&self.known).get_mut(&group.mailbox.client_id) {
                     // The log ignored the position updates while the group was only watched.
-                    known.position = Some(NOT_AS_IN_THE_LOG);
+                    known.position = Some(DIRTY_POSITION);
                 }
                 self.attach(&group.mailbox, None);
                 return true;
@@ -159,7 +159,7 @@ impl SessionStore {
     async fn claim_once(&self, group: &Group) -> Option<Option<Checkpoint>> {
         self.await_leader().await;
         match self.has_leader() {
-            true => self.while_led(self.claim_in_log(group)).await?,
+            true => self.unless_leader_lost(self.claim_in_log(group)).await?,
             false => self.claim_without_leader(group).await,
         }
     }
@@ -173,14 +173,14 @@ impl SessionStore {
             return None;
         }
         let name = string(&group.mailbox.client_id);
-        self.tell(name, vec![ClientChange::Kept(u32::MAX)])
+        self.submit_changes(name, vec![ClientChange::Kept(u32::MAX)])
             .await
             .ok()?;
         Some(stored.map(|stored| stored.checkpoint))
     }
 
     async fn claim_in_log(&self, group: &Group) -> Option<Option<Checkpoint>> {
-        let (name, since) = (string(&group.mailbox.client_id), Some(group.begins));
+        let (name, since) = (string(&group.mailbox.client_id), Some(group.start_after));
         // This gateway may have just released the group, so wait until the log reflects that.
         self.commit_changes(Vec::new()).await.ok()?;
         loop {
@@ -232,7 +232,7 @@ impl SessionStore {
     }
 
     /// Releases a group whose distribution has ended here, so that another gateway may continue.
-    pub(crate) async fn give_back(&self, group: &Group) {
+    pub(crate) async fn release_group(&self, group: &Group) {
         if !self.are_shared() {
             return;
         }
@@ -243,7 +243,7 @@ impl SessionStore {
             false => *lock(&group.watched) = Some(checkpoint),
         }
         let name = string(&group.mailbox.client_id);
-        if let Err(error) = self.tell(name, free).await {
+        if let Err(error) = self.submit_changes(name, free).await {
             log::debug!("a group is given back when its gateway starts: {error}");
         }
     }

@@ -143,7 +143,7 @@ impl Pending {
     /// Takes a session's pending recount, together with the number of the last removal.
     fn take_due(&mut self, session: u64) -> Option<(Due, u64)> {
         let mut due = self.due.remove(&session)?;
-        if let Some((first, false)) = due.mailbox.backlog_of_absent() {
+        if let Some((first, false)) = due.mailbox.offline_backlog() {
             due.topics.extend(self.uncounted(&due.mailbox, first));
         }
         Some((due, self.removal))
@@ -189,8 +189,8 @@ impl Count {
             self.found.note(position.frame, bytes as u64, SPANS_MAX);
             self.found_again += u64::from(was_counted);
         } else {
-            let is_news = self.topics.contains(&position.partition.topic);
-            self.deleted += u64::from(is_news && !was_counted);
+            let is_newly_deleted = self.topics.contains(&position.partition.topic);
+            self.deleted += u64::from(is_newly_deleted && !was_counted);
         }
     }
 }
@@ -210,22 +210,22 @@ impl SessionStore {
             true => 0,
             false => progress.count_in_flight(),
         };
-        let waited = self.abandon(mailbox, session.filters(), in_flight, progress, cause);
-        if waited.is_some() {
+        let queued = self.abandon(mailbox, session.filters(), in_flight, progress, cause);
+        if queued.is_some() {
             self.leave_groups_for(Some(cause), mailbox.id, session.filters());
         }
-        waited.unwrap_or(0)
+        queued.unwrap_or(0)
     }
 
     /// Like `discard`, but for a group whose last session has left.
     pub(super) fn discard_group(&self, group: &Group, cause: LossCause) {
-        let (returned, given) = group.unsettled();
+        let (returned, in_flight) = group.unsettled();
         // A member that unsubscribes still acknowledges the messages that it has.
         let held = returned
             + if cause == LossCause::Unsubscribed {
                 0
             } else {
-                given
+                in_flight
             };
         let filter = group.topic_filter();
         self.abandon(
@@ -250,12 +250,12 @@ impl SessionStore {
         // Include all committed frames, since messages are acknowledged before they are dispatched.
         let committed = self.site.committed_index();
         let abandoned = mailbox.abandon(|| self.subscriptions.dispatching().max(committed))?;
-        let known = abandoned.counted + held;
-        self.count_ended(mailbox, cause, known);
+        let counted = abandoned.counted + held;
+        self.count_ended(mailbox, cause, counted);
         let head = abandoned.uncounted;
         let Some((first, _)) = head.ranges().next() else {
             self.subscriptions.leave(mailbox.id, filters);
-            return Some(known);
+            return Some(counted);
         };
         let filters: Vec<Bytes> = filters.cloned().collect();
         self.poll_removals();
@@ -264,7 +264,7 @@ impl SessionStore {
         progress.next = progress.next.max(Some(abandoned.from));
         let purpose = Purpose::Ended(cause, filters);
         self.count_later(Count::new(mailbox, head, progress, purpose, topics));
-        Some(known)
+        Some(counted)
     }
 
     /// Counts gaps of unknown size for the messages that these filters matched before the removals.
@@ -342,7 +342,7 @@ impl SessionStore {
             removals.to = removals.to.max(*to);
         }
         for one in lock(&self.known).values() {
-            let Some((first, _)) = one.mailbox.backlog_of_absent() else {
+            let Some((first, _)) = one.mailbox.offline_backlog() else {
                 continue;
             };
             for (topic, to) in changed.iter().filter(|(_, to)| **to >= first) {
@@ -357,7 +357,7 @@ impl SessionStore {
     fn schedule_uncounted(&self) {
         let mut pending = lock(&self.unread.pending);
         for one in lock(&self.known).values() {
-            if let Some((_, false)) = one.mailbox.backlog_of_absent() {
+            if let Some((_, false)) = one.mailbox.offline_backlog() {
                 pending.due(&one.mailbox);
             }
         }
@@ -366,16 +366,16 @@ impl SessionStore {
     /// Starts recounting the affected part of a backlog. `session` is `None` for a group.
     fn begin_recount(&self, due: Due, removal: u64, session: Option<&Session>) -> Option<Count> {
         let mailbox = &due.mailbox;
-        let (_, is_counted) = mailbox.backlog_of_absent()?;
+        let (_, is_counted) = mailbox.offline_backlog()?;
         let head = mailbox.begin_recount(due.to, removal)?;
         let group = self.group_named(&mailbox.client_id);
         if !is_counted {
-            let of_group = group.as_ref().map(|group| group.topic_filter());
+            let group_filter = group.as_ref().map(|group| group.topic_filter());
             let filters = session.into_iter().flat_map(Session::filters);
-            self.count_gaps(filters.chain(&of_group), &due.topics);
+            self.count_gaps(filters.chain(&group_filter), &due.topics);
         }
-        let of_session = session.map(|session| session.outbox.progress());
-        let progress = of_session
+        let session_progress = session.map(|session| session.outbox.progress());
+        let progress = session_progress
             .or_else(|| Some(group?.progress()))
             .unwrap_or_default();
         let purpose = Purpose::Recount(due.to);
@@ -391,8 +391,8 @@ impl SessionStore {
                 self.schedule_uncounted();
             }
             self.count_unread().await;
-            let rung = async { self.unread.wakeup.1.recv().await.unwrap_or_default() };
-            smol::future::or(rung, door::tick::next()).await;
+            let woken = async { self.unread.wakeup.1.recv().await.unwrap_or_default() };
+            smol::future::or(woken, door::tick::next()).await;
         }
     }
 
@@ -403,8 +403,8 @@ impl SessionStore {
         let ready = std::mem::take(&mut lock(&self.unread.pending).ready);
         self.count_all(ready).await;
         let due: Vec<u64> = lock(&self.unread.pending).due.keys().copied().collect();
-        for some in due.chunks(COUNTS_MAX) {
-            let counts = some.iter().filter_map(|id| self.take_due(*id));
+        for chunk in due.chunks(COUNTS_MAX) {
+            let counts = chunk.iter().filter_map(|id| self.take_due(*id));
             self.count_all(counts.collect()).await;
         }
     }
@@ -461,14 +461,14 @@ impl SessionStore {
     fn count_frame(&self, frame: &CommittedFrame, counts: &mut HashMap<u64, Vec<&mut Count>>) {
         let only = counts.keys().next().copied().filter(|_| counts.len() == 1);
         let topics = self.site.topics();
-        let is_open = |TopicPartition { topic, .. }| {
+        let is_public = |TopicPartition { topic, .. }| {
             topics.by_id(topic).is_none_or(|known| !known.is_internal())
         };
         let routes = self.router.routes_at(frame.index);
-        for (first, batch) in frame.batches_from(LogPosition::start_of(frame.index), is_open) {
-            let opened = DecodedBatch::committed(&routes, &topics, frame, first, batch);
+        for (first, batch) in frame.batches_from(LogPosition::start_of(frame.index), is_public) {
+            let decoded = DecodedBatch::committed(&routes, &topics, frame, first, batch);
             let is_deleted = topics.by_id(first.partition.topic).is_none();
-            for (position, record) in opened.messages(false) {
+            for (position, record) in decoded.messages(false) {
                 let subscriptions = &self.subscriptions;
                 for receiver in subscriptions.receivers_of_record(frame.index, &record, only) {
                     let theirs = counts.get_mut(&receiver.mailbox.id).into_iter().flatten();
@@ -497,9 +497,9 @@ impl SessionStore {
         topics.extend(later.unwrap_or_default());
         if !mailbox.finish_recount(&count.head, count.found) {
             let mut pending = lock(&self.unread.pending);
-            let again = pending.due(mailbox);
-            again.to = again.to.max(to);
-            return again.topics.extend(topics);
+            let retry = pending.due(mailbox);
+            retry.to = retry.to.max(to);
+            return retry.topics.extend(topics);
         }
         let missing = count.head.counted().saturating_sub(count.found_again) + count.deleted;
         if missing > 0 {

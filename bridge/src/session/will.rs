@@ -59,9 +59,9 @@ pub(crate) struct Wills {
     monitor: Arc<Monitor>,
     claims: Arc<Claims>,
     /// The wall clock at the start.
-    begun_ms: i64,
+    started_ms: i64,
     /// The end offset of `_wills` at startup.
-    begun_offset: AtomicI64,
+    startup_offset: AtomicI64,
     /// The clients that have a stored will. The will itself is held only if it predates the
     /// restart.
     stored: Mutex<HashMap<Bytes, Option<Box<Loaded>>>>,
@@ -98,8 +98,8 @@ impl Wills {
             site,
             monitor,
             claims,
-            begun_ms: wall_ms(),
-            begun_offset: AtomicI64::new(0),
+            started_ms: wall_ms(),
+            startup_offset: AtomicI64::new(0),
             stored: Mutex::default(),
             deferred: Mutex::default(),
             returns: Mutex::default(),
@@ -185,7 +185,7 @@ impl Wills {
 
     /// Loads the wills of the clients that were connected when this gateway went down. In a site,
     /// this is repeated with `is_reload` once the gateway's spool has reached the log.
-    pub(crate) async fn load(&self, again: bool) {
+    pub(crate) async fn load(&self, is_reload: bool) {
         let own = self.site.store_id();
         let others = self.site.ask(move |state| {
             let all = state.clients.iter();
@@ -195,10 +195,10 @@ impl Wills {
         });
         let others = others.await.unwrap_or_default();
         let is_alone = self.site.members().list.len() <= 1;
-        if !again {
-            self.begun_offset.store(self.end(), Ordering::Relaxed);
+        if !is_reload {
+            self.startup_offset.store(self.end(), Ordering::Relaxed);
         }
-        let mut ours = self.read(self.begun_offset.load(Ordering::Relaxed)).await;
+        let mut ours = self.read(self.startup_offset.load(Ordering::Relaxed)).await;
         ours.wills.retain(|client_id, logged| {
             (is_alone || logged.gateway == own) && !others.contains(&client_id[..])
         });
@@ -209,7 +209,7 @@ impl Wills {
             lock(&self.returns).forget(&client_id);
         }
         ours.wills.retain(|client_id, logged| {
-            !stored.contains_key(client_id) && (!again || logged.stored_ms < self.begun_ms)
+            !stored.contains_key(client_id) && (!is_reload || logged.stored_ms < self.started_ms)
         });
         self.await_returns(&ours);
         for (client_id, Logged { will, .. }) in ours.wills {
@@ -225,14 +225,14 @@ impl Wills {
     pub(crate) async fn of_gateway(&self, gateway: u64, sessions: &SessionStore) -> Vec<DueWill> {
         // The gateway was alive when it stored its last will, even if that was after it was last
         // heard.
-        let heard_at = self.end_when_heard(gateway);
+        let heard_at = self.end_at_last_contact(gateway);
         let mut failed_at = heard_at;
-        let pass_own = |_, record: RecordView| {
+        let advance = |_, record: RecordView| {
             if logged(record).is_some_and(|logged| logged.gateway == gateway) {
                 failed_at = record.offset + 1;
             }
         };
-        self.each_record(heard_at, pass_own).await;
+        self.each_record(heard_at, advance).await;
         let mut theirs = self.read(failed_at).await;
         theirs.wills.retain(|_, logged| logged.gateway == gateway);
         self.await_returns(&theirs);
@@ -274,7 +274,7 @@ impl Wills {
     }
 
     /// Calls `visit` with the client id and record of each entry in `_wills` from offset `from` on.
-    async fn each_record(&self, from: i64, mut show: impl FnMut(Bytes, RecordView)) {
+    async fn each_record(&self, from: i64, mut visit: impl FnMut(Bytes, RecordView)) {
         let Some(partition) = self.partition() else {
             return;
         };
@@ -290,7 +290,7 @@ impl Wills {
                 log::warn!("some wills from before the start are lost: {error}");
             }
             piece.each_record(&mut |record| {
-                show(
+                visit(
                     Bytes::copy_from_slice(record.key.unwrap_or_default()),
                     record,
                 );
@@ -383,7 +383,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_will_is_the_same_after_a_power_cut() {
+    fn a_stored_will_survives_a_round_trip() {
         let user = vec![("unit".into(), "°C".into())];
         for user in [Vec::new(), user] {
             let properties = PublishProperties {

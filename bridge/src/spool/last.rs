@@ -65,7 +65,7 @@ impl LastMessages {
     }
 
     /// Records that the log delivers a message that did not come through this spool.
-    pub(crate) fn handle_other(&mut self, topic: &[u8], logged: u64) {
+    pub(crate) fn handle_overtaking(&mut self, topic: &[u8], logged: u64) {
         let last = self.topics.get_mut(&self.key(topic));
         match (last, self.full_from) {
             (Some(last), _) => last.is_overtaken |= last.proposal > logged,
@@ -85,7 +85,7 @@ impl LastMessages {
 
     /// Whether this proposal's message is redelivered from the log to subscribers that had it from
     /// the spool.
-    pub(crate) fn comes_again(&self, topic: &[u8], proposal: u64) -> bool {
+    pub(crate) fn is_redelivered(&self, topic: &[u8], proposal: u64) -> bool {
         let last = self.topics.get(&self.key(topic));
         let is_due = |last: &Last| last.proposal == proposal && last.is_overtaken && !last.is_qos_0;
         last.is_some_and(is_due) || self.repeated.contains(&proposal)
@@ -112,26 +112,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_message_behind_the_logged_spool_overtakes_nothing() {
+    fn a_message_cannot_overtake_a_proposal_that_is_already_logged() {
         let mut all = LastMessages::default();
         all.handle_spooled(b"a", 17, false, 16);
         all.handle_spooled(b"b", 18, false, 16);
-        all.handle_other(b"a", 17);
-        all.handle_other(b"b", 17);
+        all.handle_overtaking(b"a", 17);
+        all.handle_overtaking(b"b", 17);
         all.handle_all_logged(18);
-        assert!(!all.comes_again(b"a", 17) && all.comes_again(b"b", 18));
+        assert!(!all.is_redelivered(b"a", 17) && all.is_redelivered(b"b", 18));
     }
 
     #[test]
-    fn beyond_the_limit_the_rest_of_the_spool_comes_again() {
+    fn beyond_the_topic_limit_the_rest_of_the_spool_is_redelivered() {
         let (mut all, full) = (LastMessages::default(), TOPICS_MAX as u64);
         for proposal in 1..=full + 2 {
             all.handle_spooled(&proposal.to_le_bytes(), proposal, false, 0);
         }
-        assert!(all.held_bytes() < 1 << 20 && !all.comes_again(b"a", full + 1));
-        all.handle_other(b"a", 0);
+        assert!(all.held_bytes() < 1 << 20 && !all.is_redelivered(b"a", full + 1));
+        all.handle_overtaking(b"a", 0);
         all.handle_all_logged(full + 2);
-        let again = [0, 1, 2, 3].map(|more| all.comes_again(b"a", full + more));
+        let again = [0, 1, 2, 3].map(|more| all.is_redelivered(b"a", full + more));
         assert_eq!((again, all.held_bytes()), ([false, true, true, false], 0));
     }
 }

@@ -109,7 +109,7 @@ impl Backlog {
             bytes,
         });
         if self.spans.len() > spans_max {
-            self.join_neighbours(spans_max);
+            self.merge_neighbours(spans_max);
         }
     }
 
@@ -135,7 +135,7 @@ impl Backlog {
 
     /// Merges neighbouring spans into about half as many. They are made about equal in size,
     /// because `drop_oldest` drops a whole span at a time.
-    fn join_neighbours(&mut self, spans_max: usize) {
+    fn merge_neighbours(&mut self, spans_max: usize) {
         let messages_max = (4 * self.messages).div_ceil(spans_max as u64);
         let mut joined: VecDeque<Span> = VecDeque::with_capacity(spans_max / 2 + 2);
         for span in std::mem::take(&mut self.spans) {
@@ -206,21 +206,21 @@ impl Backlog {
 
     /// Adds one pending message for each of `frames`, which must be in ascending order.
     pub(crate) fn add(&mut self, frames: impl Iterator<Item = u64>) {
-        let mut known = std::mem::take(&mut self.spans).into_iter().peekable();
+        let mut existing = std::mem::take(&mut self.spans).into_iter().peekable();
         (self.messages, self.bytes) = (0, 0);
-        let mut known_to = None;
+        let mut existing_to = None;
         for frame in frames {
-            while let Some(span) = known.next_if(|span| span.from <= frame) {
-                known_to = Some(span.to);
+            while let Some(span) = existing.next_if(|span| span.from <= frame) {
+                existing_to = Some(span.to);
                 self.append(span);
             }
-            if known_to >= Some(frame) {
+            if existing_to >= Some(frame) {
                 // The span may have counted this message already.
                 self.uncounted_to = self.uncounted_to.max(frame);
             }
             self.note(frame, 0, SPANS_MAX);
         }
-        known.for_each(|span| self.append(span));
+        existing.for_each(|span| self.append(span));
     }
 
     /// Drops the oldest spans while the backlog exceeds `limits`, and returns the number of
@@ -267,12 +267,12 @@ impl Backlog {
             return true;
         };
         let count = self.spans.partition_point(|span| span.to <= last.to);
-        let now: u64 = self.spans.range(..count).map(|span| span.messages).sum();
-        let then: u64 = head.spans.iter().map(|span| span.messages).sum();
+        let current: u64 = self.spans.range(..count).map(|span| span.messages).sum();
+        let snapshot: u64 = head.spans.iter().map(|span| span.messages).sum();
         let is_same = self.first() == Some(head.spans[0].from)
             && (self.sealed_to, self.uncounted_to) == (last.to, head.uncounted_to)
             && count > 0
-            && (self.spans[count - 1].to, now) == (last.to, then);
+            && (self.spans[count - 1].to, current) == (last.to, snapshot);
         if is_same {
             let newer = std::mem::replace(self, found).spans.into_iter().skip(count);
             newer.for_each(|span| self.append(span));
@@ -318,7 +318,7 @@ mod tests {
     /// When a broken connection returns its unacknowledged frames, the unscanned frames between
     /// them stay in the backlog.
     #[test]
-    fn frames_that_wait_between_others_are_not_forgotten() {
+    fn adding_frames_keeps_the_spans_between_them() {
         let mut backlog = Backlog::unknown(3, 6);
         backlog.add([2, 5].into_iter());
         assert_eq!(read(backlog), [2, 3, 4, 5, 6]);
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_frames_are_read_until_somebody_looked_at_them() {
+    fn unscanned_frames_are_all_read_until_a_scan_refines_them() {
         let mut backlog = Backlog::unknown(3, 6);
         backlog.note(9, 1, SPANS_MAX);
         // Another session was further behind, so the scan covered older frames, too.
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_that_nobody_counted_are_not_dropped_before_they_are() {
+    fn messages_are_not_dropped_until_they_are_counted() {
         let mut backlog = Backlog::unknown(3, 6);
         (7..10).for_each(|frame| backlog.note(frame, 1, SPANS_MAX));
         let limits = BacklogLimits {
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_go_when_there_are_too_many() {
+    fn the_oldest_messages_are_dropped_at_the_limit() {
         let mut backlog = of([1, 2, 2, 3]);
         let limits = BacklogLimits {
             messages_max: 2,

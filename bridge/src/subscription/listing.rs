@@ -57,7 +57,7 @@ impl Subscriptions {
     pub(crate) fn each(
         &self,
         wanted: impl Fn(&[u8], &Bytes) -> bool,
-        mut found: impl FnMut(SubscriptionInfo),
+        mut visit: impl FnMut(SubscriptionInfo),
     ) {
         let tree = self.tree();
         tree.subscribers.any(|filter, subscribers| {
@@ -65,7 +65,7 @@ impl Subscriptions {
                 let mailbox = tree.mailboxes.get(session);
                 let client_id = mailbox.map(|mailbox| &mailbox.client_id);
                 if let Some(client_id) = client_id.filter(|client_id| wanted(filter, client_id)) {
-                    found(subscriber.info(filter, client_id));
+                    visit(subscriber.info(filter, client_id));
                 }
             }
             false

@@ -37,7 +37,7 @@ use bytes::Bytes;
 use edge_site::{Gauge, LogPosition};
 
 use self::backpressure::Backpressure;
-pub(crate) use self::backpressure::Relief;
+pub(crate) use self::backpressure::PauseEnd;
 use self::metrics::ClientMetrics;
 pub(crate) use self::spooled::{InFlight, SpoolCursor};
 use crate::codec::packet::QoS;
@@ -59,8 +59,8 @@ pub(crate) enum DeliveryState {
 /// How a message comes into a mailbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// Directly from its publisher. All earlier messages of its topic are in frame `after_frame` of the
-    /// log or before it.
+    /// Directly from its publisher. All earlier messages of its topic are in frame `after_frame` of
+    /// the log or before it.
     Live { after_frame: u64 },
     /// From the log, where it has this position.
     Log(LogPosition),
@@ -98,7 +98,7 @@ pub(crate) struct Mailbox {
 /// The outcome of `push_all`.
 #[derive(Default)]
 #[must_use]
-pub(crate) struct Put {
+pub(crate) struct PushOutcome {
     /// Messages at QoS 0 that were dropped for lack of space.
     pub(crate) shed: Vec<Delivery>,
     /// Whether the mailbox has just become crowded, so that the caller should yield to its owner
@@ -166,7 +166,7 @@ const SHED_EXTRA_BYTES: usize = QUEUE_BYTES_MAX / 4;
 /// A mailbox with more than this many bytes of QoS 0 messages is crowded.
 const CROWDED_BYTES: usize = QUEUE_BYTES_MAX / 2;
 /// The most bytes to put into a mailbox at once. They fit into any mailbox that is not crowded.
-pub(crate) const PUT_BYTES_MAX: usize = QUEUE_BYTES_MAX / 4;
+pub(crate) const PUSH_BYTES_MAX: usize = QUEUE_BYTES_MAX / 4;
 /// Mailboxes stop accepting messages at this percentage of the doors' memory budget. Slow readers
 /// therefore fall behind and read the log before any client is refused or disconnected for lack of
 /// memory.
@@ -240,10 +240,13 @@ impl Mailbox {
     /// Adds deliveries to the queue in order.
     ///
     /// Skips messages from the log that the connection will read itself.
-    pub(crate) fn push_all(&self, deliveries: impl Iterator<Item = (Source, Delivery)>) -> Put {
+    pub(crate) fn push_all(
+        &self,
+        deliveries: impl Iterator<Item = (Source, Delivery)>,
+    ) -> PushOutcome {
         let mut contents = self.lock();
         let was_crowded = contents.is_crowded();
-        let (mut put, mut is_news) = (Put::default(), false);
+        let (mut outcome, mut should_wake) = (PushOutcome::default(), false);
         if contents.queue.is_empty() {
             contents.queue = VecDeque::with_capacity(deliveries.size_hint().0);
         }
@@ -252,15 +255,15 @@ impl Mailbox {
             let Some(after_frame) = self.admit_after(&mut contents, source, &delivery) else {
                 continue;
             };
-            is_news = true;
+            should_wake = true;
             guaranteed_capacity = guaranteed_capacity.saturating_sub(delivery.bytes());
             match guaranteed_capacity > 0 || source == Source::Group {
                 true => contents.add(after_frame, delivery),
-                false => self.put_if_fits(
+                false => self.push_if_fits(
                     &mut contents,
                     (source, after_frame),
                     delivery,
-                    &mut put.shed,
+                    &mut outcome.shed,
                 ),
             }
         }
@@ -268,23 +271,27 @@ impl Mailbox {
             contents.queue.shrink_to_fit();
         }
         contents.count_queue();
-        put.is_crowded = contents.is_crowded() && !was_crowded;
-        put.is_backed_up = contents.live_bytes() > CROWDED_BYTES;
-        let waker = if is_news { contents.waker.take() } else { None };
+        outcome.is_crowded = contents.is_crowded() && !was_crowded;
+        outcome.is_backed_up = contents.live_bytes() > CROWDED_BYTES;
+        let waker = if should_wake {
+            contents.waker.take()
+        } else {
+            None
+        };
         drop(contents);
         wake(waker);
-        put
+        outcome
     }
 
     /// Returns how many bytes are certain to pass `has_capacity_for`, whatever the kind of message.
     fn guaranteed_capacity(&self, contents: &Contents) -> usize {
         let all_bytes_max = self.all_bytes.bytes_max() / 100 * LOGGED_PERCENT;
-        let own = QUEUE_BYTES_MAX.saturating_sub(contents.queued_bytes());
-        own.min(all_bytes_max.saturating_sub(self.all_bytes.bytes()))
+        let queue_capacity = QUEUE_BYTES_MAX.saturating_sub(contents.queued_bytes());
+        queue_capacity.min(all_bytes_max.saturating_sub(self.all_bytes.bytes()))
     }
 
     /// Adds a message near a limit. If it does not fit, the mailbox falls behind or sheds messages.
-    fn put_if_fits(
+    fn push_if_fits(
         &self,
         contents: &mut Contents,
         (source, after_frame): (Source, u64),
@@ -403,8 +410,8 @@ impl Mailbox {
     /// unscanned. The dispatcher notes later frames itself.
     pub(crate) fn prepend_unscanned(&self, from: u64, dispatching: impl FnOnce() -> u64) {
         let mut contents = self.lock();
-        let before = Backlog::unknown(from, dispatching());
-        let noted = std::mem::replace(&mut contents.backlog, before);
+        let unscanned = Backlog::unknown(from, dispatching());
+        let noted = std::mem::replace(&mut contents.backlog, unscanned);
         contents.backlog.extend(noted);
         contents.count_backlog();
     }
@@ -425,13 +432,13 @@ impl Mailbox {
     /// up. `dispatching` returns the dispatcher's current frame.
     pub(crate) fn leave(
         &self,
-        earlier: impl Iterator<Item = u64>,
+        resend_frames: impl Iterator<Item = u64>,
         passed: u64,
         dispatching: impl FnOnce() -> u64,
     ) {
         let mut contents = self.lock();
         let queued = std::mem::take(&mut contents.queue);
-        let mut frames: Vec<u64> = earlier.collect();
+        let mut frames: Vec<u64> = resend_frames.collect();
         for Waiting { delivery, .. } in queued {
             contents.release(&delivery);
             frames.extend(delivery.position.map(|position| position.frame));
@@ -552,8 +559,8 @@ impl Drop for Mailbox {
 
 impl Drop for Contents {
     fn drop(&mut self) {
-        let left = self.counted_bytes + self.backlog_bytes;
-        self.all_bytes.sub(left);
+        let charged_bytes = self.counted_bytes + self.backlog_bytes;
+        self.all_bytes.sub(charged_bytes);
     }
 }
 
@@ -662,8 +669,8 @@ impl Contents {
     pub(crate) fn is_repeat(&self, delivery: &Delivery, spool: &Spool) -> bool {
         let message = &delivery.message;
         delivery.position.is_some()
-            && self.has_had(message.proposal, &message.publish.topic)
-            && !spool.comes_again(&message.publish.topic, message.proposal)
+            && self.has_received(message.proposal, &message.publish.topic)
+            && !spool.is_redelivered(&message.publish.topic, message.proposal)
     }
 
     fn is_crowded(&self) -> bool {
@@ -701,19 +708,19 @@ impl Contents {
     /// superseded by a later one with the same sender and topic are shed first, then the others. In
     /// both cases the oldest go first.
     fn shed_for(&mut self, delivery: &Delivery) -> Vec<Delivery> {
-        let left_bytes_max = (QUEUE_BYTES_MAX - SHED_EXTRA_BYTES).saturating_sub(delivery.bytes());
+        let kept_bytes_max = (QUEUE_BYTES_MAX - SHED_EXTRA_BYTES).saturating_sub(delivery.bytes());
         let (queued_bytes, sheds_large) = (*self.bytes_of(delivery), is_large(delivery));
-        let excess_bytes = queued_bytes.saturating_sub(left_bytes_max);
+        let excess_bytes = queued_bytes.saturating_sub(kept_bytes_max);
         // If the shared budget is full rather than this mailbox, shed a quarter of the queued
         // bytes.
         let mut excess_bytes = excess_bytes.max(delivery.bytes()).max(queued_bytes / 4);
-        let mut later = HashSet::from([sender_and_topic(delivery)]);
+        let mut seen_topics = HashSet::from([sender_and_topic(delivery)]);
         let mut candidates = Vec::new();
         for (at, Waiting { delivery, .. }) in self.queue.iter().enumerate().rev() {
-            let is_last = later.insert(sender_and_topic(delivery));
+            let is_newest = seen_topics.insert(sender_and_topic(delivery));
             let is_live = delivery.qos == QoS::AtMostOnce && delivery.position.is_none();
             if is_live && is_large(delivery) == sheds_large {
-                candidates.push((is_last, at, delivery.bytes()));
+                candidates.push((is_newest, at, delivery.bytes()));
             }
         }
         candidates.sort_unstable();
@@ -727,8 +734,8 @@ impl Contents {
         }
         let mut is_shed = is_shed.into_iter();
         let all = std::mem::take(&mut self.queue).into_iter();
-        let (shed, left): (VecDeque<_>, _) = all.partition(|_| is_shed.next() == Some(true));
-        self.queue = left;
+        let (shed, kept): (VecDeque<_>, _) = all.partition(|_| is_shed.next() == Some(true));
+        self.queue = kept;
         let shed: Vec<_> = shed.into_iter().map(|one| one.delivery).collect();
         shed.iter().for_each(|delivery| self.release(delivery));
         self.count_queue();

@@ -47,7 +47,7 @@ pub(crate) struct Group {
     pub(crate) filter: Bytes,
     pub(crate) mailbox: Arc<Mailbox>,
     /// If the log stores no position for the group, delivery starts after this frame.
-    pub(crate) begins: u64,
+    pub(crate) start_after: u64,
     /// Held by the distributing task until another gateway may take over.
     pub(crate) turn: smol::lock::Mutex<()>,
     /// While no gateway serves the group, the checkpoint after which the mailbox may note messages.
@@ -63,7 +63,7 @@ struct Members {
     /// The subscribed sessions, whether or not their clients are connected.
     sessions: HashSet<u64>,
     /// The members whose clients are connected here. The first one is served next.
-    here: VecDeque<Member>,
+    connected: VecDeque<Member>,
     /// Messages to be distributed again, because a member did not acknowledge them or none could
     /// take them.
     returned: VecDeque<Delivery>,
@@ -72,10 +72,10 @@ struct Members {
     /// Incremented whenever a member attaches.
     arrivals: u64,
     /// Messages that were given to members and are not yet acknowledged, by lease number.
-    given: HashMap<u64, Given>,
+    leased: HashMap<u64, Leased>,
     acknowledged: Acknowledged,
     /// The counter from which lease numbers are drawn.
-    next: u64,
+    last_lease: u64,
     waker: Option<Waker>,
     /// Whether a distributing task is running.
     is_served: bool,
@@ -84,7 +84,7 @@ struct Members {
 }
 
 /// A message that is leased to a member.
-struct Given {
+struct Leased {
     session: u64,
     position: Option<LogPosition>,
     /// Whether distribution has since ended and put the message back into the backlog.
@@ -99,21 +99,21 @@ struct Member {
     /// The maximum number of unacknowledged messages.
     window: usize,
     /// The current number of unacknowledged messages.
-    given: usize,
+    leased: usize,
 }
 
 impl Group {
     pub(crate) fn new(
         filter: &Bytes,
         mailbox: Arc<Mailbox>,
-        begins: u64,
+        start_after: u64,
         router: Arc<Router>,
         held: Held,
     ) -> Arc<Group> {
         Arc::new(Group {
             filter: filter.clone(),
             mailbox,
-            begins,
+            start_after,
             turn: smol::lock::Mutex::new(()),
             watched: Mutex::default(),
             members: Mutex::default(),
@@ -144,16 +144,16 @@ impl Group {
         window: usize,
     ) -> bool {
         let mut members = lock(&self.members);
-        members.here.retain(|one| one.mailbox.id != mailbox.id);
+        members.connected.retain(|one| one.mailbox.id != mailbox.id);
         // A member that subscribes again still has its messages.
-        let given = members.given.values();
-        let given = given.filter(|one| one.session == mailbox.id).count();
-        members.here.push_back(Member {
+        let leased = members.leased.values();
+        let leased = leased.filter(|one| one.session == mailbox.id).count();
+        members.connected.push_back(Member {
             mailbox: mailbox.clone(),
             subscription: subscription.clone(),
             access,
             window: window.clamp(1, GROUP_WINDOW),
-            given,
+            leased,
         });
         members.arrivals += 1;
         let unreadable = members.unreadable.take();
@@ -167,7 +167,7 @@ impl Group {
     /// dropped.
     pub(crate) fn detach(&self, session: u64) {
         let mut members = lock(&self.members);
-        members.here.retain(|one| one.mailbox.id != session);
+        members.connected.retain(|one| one.mailbox.id != session);
         members.wake();
     }
 
@@ -176,10 +176,10 @@ impl Group {
     pub(crate) fn is_over(&self, cx: &Context) -> bool {
         let mut members = lock(&self.members);
         members.waker = Some(cx.waker().clone());
-        if members.here.is_empty() {
+        if members.connected.is_empty() {
             // A stored waker would keep the distributing task's memory allocated.
             (members.is_served, members.waker) = (false, None);
-            members.here.shrink_to_fit();
+            members.connected.shrink_to_fit();
         }
         !members.is_served
     }
@@ -205,14 +205,14 @@ impl Group {
     /// Returns the number of subscribed sessions and the number of connected members.
     pub(crate) fn counts(&self) -> (usize, usize) {
         let members = lock(&self.members);
-        (members.sessions.len(), members.here.len())
+        (members.sessions.len(), members.connected.len())
     }
 
     /// Calls `visit` with the client id and the subscription of each connected member.
-    pub(crate) fn each_here(&self, mut found: impl FnMut(&Bytes, &Subscription)) {
+    pub(crate) fn for_each_connected(&self, mut visit: impl FnMut(&Bytes, &Subscription)) {
         let members = lock(&self.members);
-        let here = members.here.iter();
-        here.for_each(|one| found(&one.mailbox.client_id, &one.subscription));
+        let connected = members.connected.iter();
+        connected.for_each(|one| visit(&one.mailbox.client_id, &one.subscription));
     }
 
     /// Takes the next message that must be distributed again.
@@ -223,12 +223,12 @@ impl Group {
     /// The oldest frame of the log with a message that no member has acknowledged.
     pub(crate) fn cursor(&self) -> Option<u64> {
         let members = lock(&self.members);
-        let given = members
+        let leased = members
             .in_flight()
             .filter_map(|one| Some(one.position?.frame));
         let frame = |one: &Delivery| Some(one.position?.frame);
         let returned = members.returned.iter().filter_map(frame);
-        given
+        leased
             .chain(returned)
             .chain(members.unreadable.first_frame())
             .filter(|frame| *frame > 0)
@@ -275,8 +275,8 @@ impl Group {
         let mut members = lock(&self.members);
         (members.returned, members.unreadable) = Default::default();
         self.mailbox.note_held(0);
-        for given in members.given.values_mut() {
-            given.is_in_backlog = given.position.is_some();
+        for leased in members.leased.values_mut() {
+            leased.is_in_backlog = leased.position.is_some();
         }
         members.acknowledged.unload()
     }
@@ -286,9 +286,9 @@ impl Group {
         let filter = self.topic_filter();
         let mut members = lock(&self.members);
         members
-            .here
+            .connected
             .iter_mut()
-            .any(|one| one.may(Resource::PartOf(&filter)))
+            .any(|one| one.can_read(Resource::PartOf(&filter)))
     }
 
     /// Whether there are messages that no connected member may read.
@@ -323,14 +323,17 @@ impl Group {
         if members.arrivals != arrivals {
             return Vec::new();
         }
-        let away = members.rights_of_absent(subscribers);
+        let offline_rights = members.rights_of_offline(subscribers);
         let (mut readable, mut unwanted) = (Vec::new(), Vec::new());
         for delivery in members.unreadable.take() {
             let topic = Resource::Topic(&delivery.message.publish.topic);
-            let may_read = |rights: &Rights| rights.allows(Action::Read, topic);
-            if members.here.iter_mut().any(|one| one.may(topic)) {
+            let allows_read = |rights: &Rights| rights.allows(Action::Read, topic);
+            if members.connected.iter_mut().any(|one| one.can_read(topic)) {
                 readable.push(delivery);
-            } else if away.iter().any(|rights| rights.is_none_or(may_read)) {
+            } else if offline_rights
+                .iter()
+                .any(|rights| rights.is_none_or(allows_read))
+            {
                 members.unreadable.push(delivery);
             } else {
                 if let Some(at) = delivery.position {
@@ -360,23 +363,24 @@ impl Group {
     pub(crate) fn give(self: &Arc<Self>, delivery: &Delivery) -> bool {
         let mut members = lock(&self.members);
         let topic = Resource::Topic(&delivery.message.publish.topic);
-        let mut here = members.here.iter_mut();
-        let turn = here.position(|one| one.given < one.window && one.may(topic));
-        let Some(mut member) = turn.and_then(|at| members.take(at)) else {
+        let mut connected = members.connected.iter_mut();
+        let next_member = connected.position(|one| one.leased < one.window && one.can_read(topic));
+        let Some(mut member) = next_member.and_then(|at| members.take(at)) else {
             return self.set_aside(&mut members, delivery);
         };
-        let mut given = member.delivery(delivery);
+        let mut outgoing = member.delivery(delivery);
         // A message that was acknowledged to its publisher is leased even at QoS 0, until it is
         // written to the socket.
-        if given.qos > QoS::AtMostOnce || delivery.position.is_some() || delivery.lease.is_some() {
-            member.given += 1;
-            given.lease = Some(self.lease(&mut members, &member.mailbox, delivery.clone()));
+        if outgoing.qos > QoS::AtMostOnce || delivery.position.is_some() || delivery.lease.is_some()
+        {
+            member.leased += 1;
+            outgoing.lease = Some(self.lease(&mut members, &member.mailbox, delivery.clone()));
         }
         let mailbox = member.mailbox.clone();
-        members.here.push_back(member);
+        members.connected.push_back(member);
         drop(members);
         // If the mailbox drops the message, its lease returns it to the group.
-        let _ = mailbox.push_all([(Source::Group, given)].into_iter());
+        let _ = mailbox.push_all([(Source::Group, outgoing)].into_iter());
         true
     }
 
@@ -384,8 +388,8 @@ impl Group {
     /// too.
     fn set_aside(&self, members: &mut Members, delivery: &Delivery) -> bool {
         let topic = Resource::Topic(&delivery.message.publish.topic);
-        let mut here = members.here.iter_mut();
-        let is_unreadable = here.len() > 0 && !here.any(|one| one.may(topic));
+        let mut connected = members.connected.iter_mut();
+        let is_unreadable = connected.len() > 0 && !connected.any(|one| one.can_read(topic));
         match is_unreadable {
             // QoS 0 messages do not wait for offline clients, and spooled messages will arrive
             // again from the log.
@@ -405,14 +409,14 @@ impl Group {
     fn lease(
         self: &Arc<Self>,
         members: &mut Members,
-        to: &Mailbox,
+        mailbox: &Mailbox,
         delivery: Delivery,
     ) -> Arc<Lease> {
-        members.next += 1;
-        let (number, session, position) = (members.next, to.id, delivery.position);
-        members.given.insert(
+        members.last_lease += 1;
+        let (number, session, position) = (members.last_lease, mailbox.id, delivery.position);
+        members.leased.insert(
             number,
-            Given {
+            Leased {
                 session,
                 position,
                 is_in_backlog: false,
@@ -421,11 +425,14 @@ impl Group {
         let pkid = position.and_then(|at| members.acknowledged.packet_id(at, session));
         let attempt = Arc::new(Attempt::new(position.map(|at| at.frame), pkid));
         let group: Weak<Group> = Arc::downgrade(self);
-        let (outcome, router, member) =
-            (attempt.clone(), self.router.clone(), to.client_id.clone());
+        let (outcome, router, member_id) = (
+            attempt.clone(),
+            self.router.clone(),
+            mailbox.client_id.clone(),
+        );
         let mut lease = Lease::new(delivery.lease.is_some(), move |is_done| {
             if let Some(reason) = outcome.rejection() {
-                router.count_rejected(&delivery.message, &member, reason);
+                router.count_rejected(&delivery.message, &member_id, reason);
             }
             // End the spool's lease first, because the distributor checks it when woken.
             let from_spool = delivery.lease.iter().filter(|_| is_done);
@@ -442,9 +449,9 @@ impl Group {
 
 impl Member {
     /// Whether the client's current rights allow it to read `resource`.
-    fn may(&mut self, what: Resource<'_>) -> bool {
+    fn can_read(&mut self, resource: Resource<'_>) -> bool {
         let access = self.access.as_mut();
-        access.is_none_or(|access| access.renew() && access.allows(Action::Read, what))
+        access.is_none_or(|access| access.renew() && access.allows(Action::Read, resource))
     }
 
     /// Applies this member's subscription options to a delivery. The position is removed because
@@ -464,28 +471,32 @@ impl Member {
 
 impl Members {
     /// Returns the leased messages that have not been put back into the backlog.
-    fn in_flight(&self) -> impl Iterator<Item = &Given> {
-        self.given.values().filter(|one| !one.is_in_backlog)
+    fn in_flight(&self) -> impl Iterator<Item = &Leased> {
+        self.leased.values().filter(|one| !one.is_in_backlog)
     }
 
     /// Records that a member has finished a message, or requeues it if `returned` is set. `pkid` is
     /// the message's packet id, if it was sent.
     fn end_lease(&mut self, number: u64, returned: Option<Delivery>, pkid: Option<u16>) {
-        let Some(given) = self.given.remove(&number) else {
+        let Some(leased) = self.leased.remove(&number) else {
             return;
         };
-        let Given {
+        let Leased {
             session, position, ..
-        } = given;
-        if let Some(member) = self.here.iter_mut().find(|one| one.mailbox.id == session) {
-            member.given = member.given.saturating_sub(1);
+        } = leased;
+        if let Some(member) = self
+            .connected
+            .iter_mut()
+            .find(|one| one.mailbox.id == session)
+        {
+            member.leased = member.leased.saturating_sub(1);
         }
         match (position, &returned, pkid) {
             (Some(at), None, _) => self.acknowledged.handle_finished(at),
             (Some(at), _, Some(pkid)) => self.acknowledged.handle_unanswered(at, session, pkid),
             _ => {}
         }
-        if let Some(returned) = returned.filter(|_| !given.is_in_backlog) {
+        if let Some(returned) = returned.filter(|_| !leased.is_in_backlog) {
             let is_later = |one: &&Delivery| position.is_some() && one.position > position;
             let later = self.returned.iter().rev().take_while(is_later).count();
             self.returned.insert(self.returned.len() - later, returned);
@@ -494,22 +505,22 @@ impl Members {
     }
 
     /// The rights of those subscribers that are not connected.
-    fn rights_of_absent<'a>(
+    fn rights_of_offline<'a>(
         &self,
         subscribers: &'a [(String, Option<Rights>)],
     ) -> Vec<Option<&'a Rights>> {
-        let ids = self.here.iter().map(|one| &one.mailbox.client_id[..]);
-        let here: HashSet<&[u8]> = ids.collect();
+        let ids = self.connected.iter().map(|one| &one.mailbox.client_id[..]);
+        let connected: HashSet<&[u8]> = ids.collect();
         let away = subscribers
             .iter()
-            .filter(|(id, _)| !here.contains(id.as_bytes()));
+            .filter(|(id, _)| !connected.contains(id.as_bytes()));
         away.map(|(_, rights)| rights.as_ref()).collect()
     }
 
     /// Removes the member at index `at`, and moves the members before it to the back of the queue.
     fn take(&mut self, at: usize) -> Option<Member> {
-        self.here.rotate_left(at);
-        self.here.pop_front()
+        self.connected.rotate_left(at);
+        self.connected.pop_front()
     }
 
     /// Puts messages back, so that they are distributed next, in their order.

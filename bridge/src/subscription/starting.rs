@@ -51,24 +51,24 @@ impl Subscriptions {
 
     /// Starts the subscriptions that are stored before `frame`, which is dispatched next.
     pub(crate) async fn start_stored(&self, site: &Site, retained: &Retained, frame: u64) {
-        let mut wanted = Vec::new();
+        let mut pending = Vec::new();
         for (key, it) in &self.tree().starting {
-            wanted.push((
+            pending.push((
                 key.clone(),
                 string(&it.mailbox.client_id),
                 it.is_acknowledged,
             ));
         }
-        if wanted.is_empty() {
+        if pending.is_empty() {
             return;
         }
         let found = site.ask(move |state| {
-            let find = wanted.into_iter().map(|(key, client, is_acknowledged)| {
+            let lookups = pending.into_iter().map(|(key, client, is_acknowledged)| {
                 let session = state.clients.get(&client);
                 let stored = session.and_then(|it| it.subscriptions.get(&string(&key.1)));
                 (key, stored.map_or(0, |it| it.since), is_acknowledged)
             });
-            find.collect::<Vec<_>>()
+            lookups.collect::<Vec<_>>()
         });
         let found = found.await.unwrap_or_default();
         let mut tree = self.tree_mut();

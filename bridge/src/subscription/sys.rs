@@ -30,7 +30,7 @@ struct SysState {
     /// The time in milliseconds and the values of the last periodic sample, for computing rates.
     before: (u64, BridgeStats),
     /// The time in milliseconds and the values of the sample that `messages` shows.
-    described: (u64, BridgeStats),
+    published: (u64, BridgeStats),
 }
 
 /// The maximum age of the sample that a new subscriber receives. Samples are reused because taking
@@ -49,11 +49,11 @@ struct Load {
 const MINUTES: [(&str, f64); 3] = [("1min", 1.0), ("5min", 5.0), ("15min", 15.0)];
 
 impl Load {
-    fn add(&mut self, minutes: f64, passed_s: f64, rates: [f64; 3]) {
-        let keeps = (-passed_s / (60.0 * minutes)).exp();
+    fn add(&mut self, minutes: f64, elapsed_s: f64, rates: [f64; 3]) {
+        let decay = (-elapsed_s / (60.0 * minutes)).exp();
         let all = [&mut self.received, &mut self.sent, &mut self.connections];
         for (average, rate) in all.into_iter().zip(rates) {
-            *average = *average * keeps + rate * (1.0 - keeps);
+            *average = *average * decay + rate * (1.0 - decay);
         }
     }
 }
@@ -62,9 +62,9 @@ impl Sys {
     /// Records a periodic sample and delivers it to the subscribers.
     pub(crate) fn refresh(&self, now_ms: u64, stats: &BridgeStats, subscriptions: &Subscriptions) {
         let messages = {
-            let mut known = lock(&self.0);
-            known.take(now_ms, stats);
-            known.messages.clone()
+            let mut state = lock(&self.0);
+            state.take(now_ms, stats);
+            state.messages.clone()
         };
         if subscriptions.any_filter(|filter| filter.starts_with(PREFIX)) {
             for message in messages {
@@ -77,23 +77,23 @@ impl Sys {
     /// Takes a new sample for a new subscriber if the last one is too old. The number of connected
     /// clients is always updated.
     pub(crate) fn update(&self, now_ms: u64, connected: u64, stats: impl FnOnce() -> BridgeStats) {
-        let (mut taken_ms, mut figures) = lock(&self.0).described;
-        if now_ms >= taken_ms + AGE_MS_MAX {
-            (taken_ms, figures) = (now_ms, stats());
-        } else if connected == figures.connected {
+        let (mut sampled_ms, mut sample) = lock(&self.0).published;
+        if now_ms >= sampled_ms + AGE_MS_MAX {
+            (sampled_ms, sample) = (now_ms, stats());
+        } else if connected == sample.connected {
             return;
         }
-        figures.connected = connected;
-        lock(&self.0).describe(taken_ms, &figures);
+        sample.connected = connected;
+        lock(&self.0).rebuild_messages(sampled_ms, &sample);
     }
 
     /// Sends the latest metrics to a new subscription.
     pub(crate) fn greet(&self, mailbox: &Mailbox, subscription: &Subscription) {
         let filter = &subscription.filter.filter;
         let messages = lock(&self.0).messages.clone();
-        let wanted = messages.into_iter();
-        let wanted = wanted.filter(|message| filter_matches(filter, &message.publish.topic));
-        let deliveries = wanted.map(|message| {
+        let matching = messages.into_iter();
+        let matching = matching.filter(|message| filter_matches(filter, &message.publish.topic));
+        let deliveries = matching.map(|message| {
             let delivery = Delivery {
                 message,
                 qos: QoS::AtMostOnce,
@@ -112,22 +112,22 @@ impl SysState {
     /// Updates the averages and the messages from a periodic sample.
     fn take(&mut self, now_ms: u64, stats: &BridgeStats) {
         let (before_ms, before) = std::mem::replace(&mut self.before, (now_ms, *stats));
-        let passed_s = (now_ms - before_ms).max(1) as f64 / 1000.0;
-        let per_minute = |now: u64, then: u64| (now - then) as f64 * 60.0 / passed_s;
+        let elapsed_s = (now_ms - before_ms).max(1) as f64 / 1000.0;
+        let per_minute = |now: u64, then: u64| (now - then) as f64 * 60.0 / elapsed_s;
         let rates = [
             per_minute(stats.publishes_in, before.publishes_in),
             per_minute(stats.publishes_out, before.publishes_out),
             per_minute(stats.connections, before.connections),
         ];
         for (load, (_, minutes)) in self.loads.iter_mut().zip(MINUTES) {
-            load.add(minutes, passed_s, rates);
+            load.add(minutes, elapsed_s, rates);
         }
-        self.describe(now_ms, stats);
+        self.rebuild_messages(now_ms, stats);
     }
 
     /// Rebuilds the messages from `stats`. The averages do not change until the next interval.
-    fn describe(&mut self, now_ms: u64, stats: &BridgeStats) {
-        self.described = (now_ms, *stats);
+    fn rebuild_messages(&mut self, now_ms: u64, stats: &BridgeStats) {
+        self.published = (now_ms, *stats);
         self.most_connected = self.most_connected.max(stats.connected);
         let all = self
             .figures(now_ms, stats)
@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crowd_of_new_subscribers_has_the_sessions_counted_once_a_second() {
+    fn new_subscribers_trigger_at_most_one_sample_a_second() {
         let (sys, mut counts) = (Sys::default(), 0);
         for connected in 1..=100 {
             sys.update(AGE_MS_MAX + connected, connected, || {
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn averages_follow_the_traffic_the_slower_the_longer_they_are() {
+    fn longer_averages_follow_the_traffic_more_slowly() {
         let mut known = SysState::default();
         let mut stats = BridgeStats::default();
         for ten_s in 1..=6 {

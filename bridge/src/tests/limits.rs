@@ -10,7 +10,7 @@ use super::backpressure::soon;
 use super::client::{
     Client, Door, connect, connect_v4, connect_v5, publish, route, subscribe, text,
 };
-use crate::listener::{Peer, let_in};
+use crate::listener::{Peer, acquire_permits};
 
 #[test]
 fn nobody_without_account_where_it_is_forbidden() {
@@ -61,7 +61,7 @@ fn one_address_cannot_connect_as_often_as_it_likes() {
     });
     let enter = |address: &str| {
         let peer = Peer::at(address.parse().unwrap());
-        let_in(&door.bridge.hub, &door.bridge.open_doors()[0], &peer)
+        acquire_permits(&door.bridge.hub, &door.bridge.open_doors()[0], &peer)
     };
     let entered = |address| (0..130).filter_map(|_| enter(address)).collect::<Vec<_>>();
     assert_eq!(entered("127.0.0.1:5000").len(), 130);

@@ -36,7 +36,7 @@ impl Plant {
             door.bridge.speak_live_by(move |to, message| {
                 let other = others.lock().unwrap().get(&to).cloned();
                 let other = other.filter(|_| passes(own, to));
-                other.map(|hub| hub.relay.hear(message)).is_some()
+                other.map(|hub| hub.relay.handle_relayed(message)).is_some()
             });
             let hub = door.bridge.hub.clone();
             hubs.lock().unwrap().insert(own, hub);

@@ -20,36 +20,40 @@ impl Address {
         if url.contains('@') {
             return Err("must not contain a login: set user and password_file instead".into());
         }
-        let shown = url.split('?').next().unwrap_or_default();
-        let wrong = |what| format!("{what}, {EXAMPLE}: {shown:?}");
+        let without_query = url.split('?').next().unwrap_or_default();
+        let invalid = |what| format!("{what}, {EXAMPLE}: {without_query:?}");
         let (scheme, rest) = url.split_once("://").unwrap_or_default();
         let (has_tls, default_port) = match scheme {
             "mqtt" => (false, 1883),
             "mqtts" => (true, 8883),
             "ws" => (false, 80),
             "wss" => (true, 443),
-            _ => return Err(wrong("must begin with mqtt://, mqtts://, ws:// or wss://")),
+            _ => {
+                return Err(invalid(
+                    "must begin with mqtt://, mqtts://, ws:// or wss://",
+                ));
+            }
         };
         let (rest, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
         let websocket = scheme.starts_with("ws").then(|| path.to_owned());
         if websocket.is_none() && !matches!(path, "" | "/") {
-            return Err(wrong(
+            return Err(invalid(
                 "needs wss:// or ws:// for a WebSocket, or else no path",
             ));
         }
         if !path.bytes().all(|it| it.is_ascii_graphic() && it != b'#') {
             return Err(format!(
-                "needs its path percent-encoded, as in %20 for a space: {shown:?}"
+                "needs its path percent-encoded, as in %20 for a space: {without_query:?}"
             ));
         }
         let parsed = match rest.contains(':') && !rest.ends_with(']') {
             true => door::parse_address(rest),
             false => door::parse_address(&format!("{rest}:{default_port}")),
         };
-        let whole = parsed
+        let valid = parsed
             .ok()
             .filter(|(host, port)| !host.is_empty() && *port > 0);
-        let (host, port) = whole.ok_or_else(|| wrong("needs a host and a port above 0"))?;
+        let (host, port) = valid.ok_or_else(|| invalid("needs a host and a port above 0"))?;
         Ok(Address {
             host,
             port,

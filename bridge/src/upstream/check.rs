@@ -23,9 +23,9 @@ const FOREIGN_SESSION: &str = "the broker has a session for this login, so it se
     client id. The session is left as it is, and the in lines are not tried. A running gateway was \
     disconnected for a moment";
 
-const ONE_CONNECTION: &str = "IoT Hub would close the connection of a running gateway";
-const ONE_SESSION: &str = "Event Grid allows a client one session by default, and that is the \
-    gateway's";
+const IOT_HUB_SKIP_REASON: &str = "IoT Hub would close the connection of a running gateway";
+const EVENT_GRID_SKIP_REASON: &str = "Event Grid allows a client one session by default, and that \
+    is the gateway's";
 
 /// How long Event Grid retains a session, unless its namespace allows more.
 const EVENT_GRID_SESSION_S: u32 = 3600;
@@ -41,8 +41,8 @@ pub async fn check(config: &UpstreamConfig, uplink_name: &str, site_name: &str) 
             check: &mut check,
         };
         let version = match config.profile {
-            Profile::AzureIotHub => checker.check_without_login(ONE_CONNECTION).await,
-            Profile::AzureEventGrid => checker.check_without_login(ONE_SESSION).await,
+            Profile::AzureIotHub => checker.check_without_login(IOT_HUB_SKIP_REASON).await,
+            Profile::AzureEventGrid => checker.check_without_login(EVENT_GRID_SKIP_REASON).await,
             _ => checker.check_with_login().await,
         };
         let guarantee = version.map(|version| guarantee(&settings, version));
@@ -104,20 +104,20 @@ impl Checker<'_> {
 
     /// Warns if the broker grants a shorter session expiry than the uplink requests.
     fn push_expiry(&mut self, broker: &str, granted_s: u32) {
-        let asked_s = self.settings.limits.session_expiry_s;
-        if !self.needs_session() || granted_s >= asked_s {
+        let requested_s = self.settings.limits.session_expiry_s;
+        if !self.needs_session() || granted_s >= requested_s {
             return;
         }
         let key = self.settings.label.key("session_expiry_s");
         let detail = format!(
-            "{broker} keeps it for {granted_s} s instead of {asked_s} s, so a longer outage loses \
-             the messages of the in lines"
+            "{broker} keeps it for {granted_s} s instead of {requested_s} s, so a longer outage \
+             loses the messages of the in lines"
         );
-        let accepted = match granted_s {
+        let setting = match granted_s {
             0 => format!("{} = true", self.settings.label.key("clean_session")),
             _ => format!("{key} = {granted_s}"),
         };
-        let fix = format!("raise the limit at the broker, or accept it with {accepted}");
+        let fix = format!("raise the limit at the broker, or accept it with {setting}");
         self.check.push(Step::warning("session", detail).fix(fix));
     }
 
@@ -137,8 +137,8 @@ impl Checker<'_> {
             let step = Step::warning("password", "everybody on the way can read it");
             self.check.push(step.fix(fix));
         }
-        let spoken = format!("{}, tried with the client id {id}", dialect.name());
-        self.check.push(Step::ok("protocol", spoken));
+        let detail = format!("{}, tried with the client id {id}", dialect.name());
+        self.check.push(Step::ok("protocol", detail));
         self.push_limits(dialect.version(), &connack.properties);
         if let Some(granted_s) = connack.properties.session_expiry_s {
             self.push_expiry("the broker", granted_s);
@@ -222,8 +222,8 @@ impl Checker<'_> {
             (limits.topic_levels_max.into(), "levels in a topic"),
             (limits.topic_bytes_max.into(), "bytes in a topic"),
         ];
-        let known = figures.into_iter().filter(|(figure, _)| *figure > 0);
-        let mut description: Vec<_> = known
+        let nonzero = figures.into_iter().filter(|(figure, _)| *figure > 0);
+        let mut description: Vec<_> = nonzero
             .map(|(figure, unit)| format!("{figure} {unit}"))
             .collect();
         description.extend((!granted.retain).then(|| "no retain flag".to_owned()));

@@ -17,7 +17,7 @@ use super::iot_hub;
 use super::settings::{Login, Settings};
 
 /// The lifetime of a SAS token. It is renewed after four fifths of this time.
-const TOKEN_S: u64 = 3600;
+const TOKEN_LIFETIME_S: u64 = 3600;
 const NO_KEY: &str = "holds neither a device's key in Base64 nor its connection string";
 
 /// One address of an uplink, with the dialer that connects to it.
@@ -55,7 +55,7 @@ pub fn check_files(label: &Label, config: &UpstreamConfig) -> Vec<FileProblem> {
     );
     let (key, path) = ("sas_key_file", &config.sas_key_file);
     problems.extend(check_secret_file(label, key, path));
-    if door::read_secret(path).is_ok_and(|text| iot_hub::key_in(&text).is_none()) {
+    if door::read_secret(path).is_ok_and(|text| iot_hub::parse_key(&text).is_none()) {
         problems.push(FileProblem {
             alarm_code: alarm_codes::AlarmCode::CentralAuth.as_str(),
             key,
@@ -68,11 +68,11 @@ pub fn check_files(label: &Label, config: &UpstreamConfig) -> Vec<FileProblem> {
 /// Converts an I/O error on a connected socket. An unreachable host or network counts as a missing
 /// response rather than a closed connection.
 pub(super) fn socket_error(address: &str, error: &io::Error) -> ConnectError {
-    let mut found = ConnectError::of_io(address, error);
+    let mut converted = ConnectError::of_io(address, error);
     if let io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable = error.kind() {
-        found.stage = Stage::Request;
+        converted.stage = Stage::Request;
     }
-    found
+    converted
 }
 
 impl Endpoint {
@@ -126,10 +126,13 @@ impl Endpoint {
                 .dialer
                 .read_secret("sas_key_file", &config.sas_key_file, &address)
                 .await?;
-            let key = iot_hub::key_in(&text).ok_or_else(|| unusable("sas_key_file", NO_KEY))?;
-            let (hub, expires_s) = (self.hub_name(config), wall_ms() / 1000 + TOKEN_S as i64);
+            let key = iot_hub::parse_key(&text).ok_or_else(|| unusable("sas_key_file", NO_KEY))?;
+            let (hub, expires_s) = (
+                self.hub_name(config),
+                wall_ms() / 1000 + TOKEN_LIFETIME_S as i64,
+            );
             login.password = Some(iot_hub::token(hub, &settings.client_id, &key, expires_s));
-            login.renew_after_ms = Some(TOKEN_S * 800);
+            login.renew_after_ms = Some(TOKEN_LIFETIME_S * 800);
         }
         Ok(login)
     }

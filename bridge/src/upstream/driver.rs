@@ -198,9 +198,7 @@ impl Driver {
                 (!session.is_stopped()).then_some(deadline.min(poll_at)),
             )
         })?;
-        outputs
-            .into_iter()
-            .for_each(|output| self.carry_out(output));
+        outputs.into_iter().for_each(|output| self.execute(output));
         if self.record_at() <= shared.now() {
             self.record();
         }
@@ -219,7 +217,7 @@ impl Driver {
             (&mut *timer).await;
             *timer_at = Ms::MAX;
         };
-        let moved = async {
+        let socket_ready = async {
             let Some(socket) = &mut self.socket else {
                 return pending().await;
             };
@@ -230,7 +228,7 @@ impl Driver {
             .await;
         };
         let woken = async {
-            moved.or(self.watch.changed()).or(timer_fired).await;
+            socket_ready.or(self.watch.changed()).or(timer_fired).await;
             None
         };
         woken.or(async { shared.events.1.recv().await.ok() }).await
@@ -240,16 +238,16 @@ impl Driver {
     fn scan(&mut self, session: &mut Session) {
         let changes = self.watch.take();
         if let Some(table) = changes.topics {
-            let taken = table.iter().filter(|topic| self.shared.cursor.takes(topic));
-            let local = taken.map(|topic| LocalTopic {
+            let forwarded = table.iter().filter(|topic| self.shared.cursor.takes(topic));
+            let local = forwarded.map(|topic| LocalTopic {
                 id: topic.id,
                 name: topic.name.to_string(),
-                is_high: topic.config.priority == Priority::High,
+                is_high_priority: topic.config.priority == Priority::High,
             });
             session.handle_topics(local.collect());
         }
-        for (tp, marks) in changes.partitions {
-            if session.handle_marks(tp, &marks) {
+        for (tp, watermarks) in changes.partitions {
+            if session.handle_marks(tp, &watermarks) {
                 self.moment = self.shared.hub.retained.now();
             }
         }
@@ -265,13 +263,13 @@ impl Driver {
             Event::Dialed(Err(error)) => session.handle_dialed(Err(error), now),
             Event::Read(request, read) => session.handle_read(&request, read, now),
             Event::Retained(number, page) => session.handle_retained(number, page, now),
-            Event::Letters(tp, written) => session.handle_letters(tp, written, now),
+            Event::Letters(tp, written) => session.handle_dead_letters(tp, written, now),
             Event::Stored => session.handle_stored(now),
             Event::Wake => {}
         });
     }
 
-    fn carry_out(&mut self, output: Output) {
+    fn execute(&mut self, output: Output) {
         let (shared, moment) = (self.shared.clone(), self.moment);
         match output {
             Output::Dial(address) => self.spawn(async move {
@@ -301,9 +299,9 @@ impl Driver {
         }
     }
 
-    fn close(&mut self, last: Bytes) {
-        let socket = self.socket.take().filter(|_| !last.is_empty());
-        self.closing = socket.map(|socket| background::spawn(socket.close(last)));
+    fn close(&mut self, last_bytes: Bytes) {
+        let socket = self.socket.take().filter(|_| !last_bytes.is_empty());
+        self.closing = socket.map(|socket| background::spawn(socket.close(last_bytes)));
     }
 
     fn spawn(&mut self, work: impl Future<Output = Event> + Send + 'static) {
@@ -340,7 +338,10 @@ async fn write_letters(
         .topics()
         .by_id(tp.topic)
         .map(|topic| topic.name.to_string());
-    let (topic, _turn) = (topic.unwrap_or_default(), shared.letters_turn.lock().await);
+    let (topic, _guard) = (
+        topic.unwrap_or_default(),
+        shared.dead_letter_lock.lock().await,
+    );
     let source = format!("{}/{topic}", shared.settings.site);
     let written = dead_letter::write(site, label, &source, tp, &letters).await;
     if let (Ok(()), Some((offset, reason))) = (&written, letters.last()) {

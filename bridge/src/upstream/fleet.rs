@@ -10,7 +10,7 @@ use bytes::BytesMut;
 use door::within;
 use uplink::{ConnectError, Stage};
 
-use self::reading::{QUIET_MS, Reading};
+use self::reading::{QUIET_MS, StatusReader};
 use super::config::UpstreamConfig;
 use super::dial::Endpoint;
 use super::probe::Probe;
@@ -72,32 +72,32 @@ async fn follow(
 ) -> Result<Infallible, ConnectError> {
     let client_id = format!("{}-{:08x}", settings.client_id, fastrand::u32(..));
     let (mut probe, _) = Probe::connect(settings, endpoint, &client_id, true).await?;
-    let mut reading = Reading::new(
+    let mut reading = StatusReader::new(
         &settings.config.status_topic,
         sites,
         probe.dialect.version(),
     );
     let interval = Duration::from_secs(settings.config.keep_alive_s.into()) / 2;
     let quiet = Duration::from_millis(QUIET_MS);
-    let [began, mut pinged, mut heard] = [Instant::now(); 3];
-    let now = || began.elapsed().as_millis() as u64;
+    let [started_at, mut pinged_at, mut received_at] = [Instant::now(); 3];
+    let now = || started_at.elapsed().as_millis() as u64;
     loop {
         let mut to_send = BytesMut::new();
         if reading.poll(&mut to_send, now()) {
             on_event(StatusMessage::Complete);
         }
-        if pinged.elapsed() >= interval {
-            pinged = Instant::now();
+        if pinged_at.elapsed() >= interval {
+            pinged_at = Instant::now();
             to_send.extend_from_slice(PINGREQ);
         }
         probe.send(&to_send).await;
         let Some(packet) = within(quiet, probe.receive()).await.transpose()? else {
-            if heard.elapsed() > 3 * interval + quiet {
+            if received_at.elapsed() > 3 * interval + quiet {
                 return Err(probe.error(Stage::Request, "the broker is silent"));
             }
             continue;
         };
-        heard = Instant::now();
+        received_at = Instant::now();
         if let ServerPacket::Publish(record) = &packet {
             if record.retain {
                 on_event(StatusMessage::Retained);

@@ -38,19 +38,28 @@ pub(super) struct Content {
 
 impl Content {
     pub(super) fn of(line: &OutConfig) -> Content {
-        let set = |text: &String| (!text.is_empty()).then(|| text.clone().into());
+        let non_empty = |text: &String| (!text.is_empty()).then(|| text.clone().into());
         Content {
-            r#type: set(&line.content_type),
-            encoding: set(&line.content_encoding),
+            r#type: non_empty(&line.content_type),
+            encoding: non_empty(&line.content_encoding),
         }
     }
 
     /// Appends the content type and encoding to an events topic, unless it already has them.
-    fn add_to(&self, topic: &mut String, own: &PublishProperties) {
-        let user = |name: &[u8]| own.user.iter().find(|it| it.0 == name).map(|it| &it.1[..]);
-        let own_type = own.content_type.as_deref().or(user(CONTENT_TYPE));
-        let marked = (own.payload_format == Some(1)).then_some(&b"utf-8"[..]);
-        let own_encoding = user(CONTENT_ENCODING).or(marked);
+    fn add_to(&self, topic: &mut String, properties: &PublishProperties) {
+        let user_property = |name: &[u8]| {
+            properties
+                .user
+                .iter()
+                .find(|it| it.0 == name)
+                .map(|it| &it.1[..])
+        };
+        let own_type = properties
+            .content_type
+            .as_deref()
+            .or(user_property(CONTENT_TYPE));
+        let format_encoding = (properties.payload_format == Some(1)).then_some(&b"utf-8"[..]);
+        let own_encoding = user_property(CONTENT_ENCODING).or(format_encoding);
         for (name, value) in [
             ("$.ct=", own_type.or(self.r#type.as_deref())),
             ("$.ce=", own_encoding.or(self.encoding.as_deref())),
@@ -111,8 +120,8 @@ impl IotHub {
         );
         content.add_to(&mut topic, &properties);
         // A client must not set the hub's other system properties, or another topic.
-        let is_free = |name: &[u8]| !name.is_empty() && !name.starts_with(b"$") && name != TOPIC;
-        for (name, value) in properties.user.iter().filter(|(name, _)| is_free(name)) {
+        let is_allowed = |name: &[u8]| !name.is_empty() && !name.starts_with(b"$") && name != TOPIC;
+        for (name, value) in properties.user.iter().filter(|(name, _)| is_allowed(name)) {
             topic += &format!("&{}={}", encode(name), encode(value));
         }
         publish.topic = topic.into();
@@ -121,12 +130,12 @@ impl IotHub {
     /// Decodes the MQTT topic and the properties of a cloud-to-device message from its IoT Hub
     /// topic.
     pub(super) fn unwrap(&self, publish: &mut Publish) {
-        let Some(bag) = publish.topic.strip_prefix(self.devicebound.as_bytes()) else {
+        let Some(property_bag) = publish.topic.strip_prefix(self.devicebound.as_bytes()) else {
             return;
         };
         let mut topic = Bytes::from_static(DEFAULT_TOPIC);
         let mut properties = PublishProperties::default();
-        for pair in bag
+        for pair in property_bag
             .split(|byte| *byte == b'&')
             .filter(|pair| !pair.is_empty())
         {
@@ -154,10 +163,10 @@ pub(super) fn user(host: &str, device: &str) -> String {
 }
 
 /// Extracts the key from `text`, which is either the key alone or the device's connection string.
-pub(super) fn key_in(text: &str) -> Option<Vec<u8>> {
+pub(super) fn parse_key(text: &str) -> Option<Vec<u8>> {
     let mut fields = text.trim().split(';');
-    let named = fields.find_map(|field| field.strip_prefix("SharedAccessKey="));
-    let key = STANDARD.decode(named.unwrap_or(text.trim())).ok()?;
+    let key_field = fields.find_map(|field| field.strip_prefix("SharedAccessKey="));
+    let key = STANDARD.decode(key_field.unwrap_or(text.trim())).ok()?;
     (!key.is_empty()).then_some(key)
 }
 

@@ -26,14 +26,16 @@ pub(super) struct Granted {
 
 impl Granted {
     pub(super) fn new(settings: &Settings, version: Version, broker: &ServerProperties) -> Granted {
-        let unset = if version == Version::V5 {
+        let version_default = if version == Version::V5 {
             IN_FLIGHT_V5
         } else {
             IN_FLIGHT_V311
         };
-        let own = settings.limits.in_flight_max.unwrap_or(unset);
+        let configured = settings.limits.in_flight_max.unwrap_or(version_default);
         Granted {
-            in_flight_max: own.min(broker.receive_maximum.unwrap_or(u16::MAX)).into(),
+            in_flight_max: configured
+                .min(broker.receive_maximum.unwrap_or(u16::MAX))
+                .into(),
             retain: settings.limits.retain && !broker.refuses_retain,
             packet_bytes_max: broker.packet_bytes_max,
             keep_alive_s: broker.keep_alive_s.filter(|seconds| *seconds > 0),
@@ -41,7 +43,7 @@ impl Granted {
     }
 
     /// The reason why a message with a packet of this size cannot be sent, if there is one.
-    pub(super) fn breach(
+    pub(super) fn violation(
         &self,
         settings: &Settings,
         publish: &Publish,
@@ -54,33 +56,33 @@ impl Granted {
                        or a control character";
             return Some(why.to_owned());
         }
-        match self.packet_bytes_max.filter(|most| bytes > *most as usize) {
-            Some(most) => Some(format!(
-                "packet too large: it has {bytes} bytes, the broker takes {most}"
+        match self.packet_bytes_max.filter(|max| bytes > *max as usize) {
+            Some(max) => Some(format!(
+                "packet too large: it has {bytes} bytes, the broker takes {max}"
             )),
-            None => breach_of_settings(settings, topic, bytes),
+            None => settings_violation(settings, topic, bytes),
         }
     }
 }
 
-fn breach_of_settings(settings: &Settings, topic: &[u8], bytes: usize) -> Option<String> {
-    let over = |key, most: u64, what, (has, unit): (usize, &str)| {
+fn settings_violation(settings: &Settings, topic: &[u8], bytes: usize) -> Option<String> {
+    let check = |key, max: u64, what, (actual, unit): (usize, &str)| {
         let message = || {
             format!(
-                "{what}: it has {has} {unit}, {} is {most}",
+                "{what}: it has {actual} {unit}, {} is {max}",
                 settings.label.key(key)
             )
         };
-        (most > 0 && has as u64 > most).then(message)
+        (max > 0 && actual as u64 > max).then(message)
     };
     let limits = &settings.limits;
     let levels = (counted_levels(settings.config.profile, topic), "levels");
     let (size, length) = ((bytes, "bytes"), (topic.len(), "bytes"));
     let [levels_max, length_max] = [limits.topic_levels_max, limits.topic_bytes_max].map(u64::from);
     let size_max = limits.packet_bytes_max;
-    over("packet_bytes_max", size_max, "packet too large", size)
-        .or_else(|| over("topic_levels_max", levels_max, "topic too deep", levels))
-        .or_else(|| over("topic_bytes_max", length_max, "topic too long", length))
+    check("packet_bytes_max", size_max, "packet too large", size)
+        .or_else(|| check("topic_levels_max", levels_max, "topic too deep", levels))
+        .or_else(|| check("topic_bytes_max", length_max, "topic too long", length))
 }
 
 /// AWS does not count the prefix `$aws/rules/NAME/` of a message that goes straight to a rule.

@@ -119,7 +119,7 @@ impl Line {
     }
 
     /// The filter that an `in` line subscribes to.
-    fn subscribed(&self) -> Bytes {
+    fn subscribe_filter(&self) -> Bytes {
         match &self.group {
             Some(group) => [b"$share/", group.as_bytes(), b"/", &self.from.filter]
                 .concat()
@@ -194,9 +194,9 @@ impl Mapping {
         let mut all: Vec<Subscription> = Vec::new();
         for (number, line) in self.ins.iter().enumerate() {
             let hub = self.hub.as_ref().filter(|_| !is_native(&line.from.filter));
-            let filter = hub.map_or_else(|| line.subscribed(), IotHub::filter);
-            match all.iter_mut().find(|known| known.filter == filter) {
-                Some(known) => known.qos = known.qos.max(line.qos),
+            let filter = hub.map_or_else(|| line.subscribe_filter(), IotHub::filter);
+            match all.iter_mut().find(|existing| existing.filter == filter) {
+                Some(existing) => existing.qos = existing.qos.max(line.qos),
                 None => all.push(Subscription {
                     line: number,
                     filter,
@@ -237,8 +237,8 @@ impl Mapping {
         }
         self.add_site(&mut publish);
         if let Some(content_type) = &line.content.r#type {
-            let own = &mut publish.properties.get_or_insert_default().content_type;
-            own.get_or_insert_with(|| content_type.clone());
+            let message_type = &mut publish.properties.get_or_insert_default().content_type;
+            message_type.get_or_insert_with(|| content_type.clone());
         }
         publish
     }
@@ -263,7 +263,7 @@ impl Mapping {
     }
 
     /// Whether a message has left this site before, and so has come back in a ring of brokers.
-    pub(super) fn has_circled(&self, publish: &Publish) -> bool {
+    pub(super) fn has_looped(&self, publish: &Publish) -> bool {
         let user = publish.properties.iter().flat_map(|all| &all.user);
         let lists = user.filter(|(name, _)| name == VIA);
         let mut sites = lists.flat_map(|(_, sites)| sites.split(|byte| *byte == b','));
@@ -271,7 +271,7 @@ impl Mapping {
     }
 
     /// Whether an `in` line matches this remote topic.
-    pub(super) fn takes_in(&self, topic: &[u8]) -> bool {
+    pub(super) fn matches_in_line(&self, topic: &[u8]) -> bool {
         self.ins
             .iter()
             .any(|line| filter_matches(&line.from.filter, topic))

@@ -41,7 +41,7 @@ impl ReadPosition {
     pub(super) fn reads_from(&self) -> i64 {
         self.commit
             .as_ref()
-            .map_or(self.next, |(_, left)| left.start)
+            .map_or(self.next, |(_, unread)| unread.start)
     }
 
     /// The first offset that may still have something to read.
@@ -59,9 +59,9 @@ impl ReadPosition {
             self.open.clear();
         }
         let firsts = self.open.values_mut();
-        let firsts = firsts.chain(self.commit.iter_mut().map(|(_, left)| &mut left.start));
+        let firsts = firsts.chain(self.commit.iter_mut().map(|(_, unread)| &mut unread.start));
         firsts.for_each(|first| *first = offset.max(*first));
-        self.commit.take_if(|(_, left)| left.is_empty());
+        self.commit.take_if(|(_, unread)| unread.is_empty());
     }
 
     /// Rewinds so that everything from `offset` on is read again. `offset` must not be greater than
@@ -74,7 +74,7 @@ impl ReadPosition {
     /// Sets the offset of the next read, which may lie within the batch that was just returned.
     pub(super) fn move_to(&mut self, offset: i64) {
         match &mut self.commit {
-            Some((_, left)) => left.start = offset,
+            Some((_, unread)) => unread.start = offset,
             None => self.next = offset,
         }
     }
@@ -83,7 +83,7 @@ impl ReadPosition {
     /// is needed.
     pub(super) fn next_in<'b>(&mut self, read: &'b Batches) -> Option<(&'b RecordBatch, i64)> {
         loop {
-            self.commit.take_if(|(_, left)| left.is_empty());
+            self.commit.take_if(|(_, unread)| unread.is_empty());
             self.end_unmarked(&read.marks);
             let from = self.reads_from();
             if !read.offsets.contains(&from) {
@@ -102,9 +102,9 @@ impl ReadPosition {
     fn pass(&mut self, batch: &RecordBatch, committed: &Committed) -> bool {
         let (header, from) = (batch.header(), self.reads_from());
         self.move_to(batch.next_offset());
-        if let Some((producer_id, left)) = &self.commit {
+        if let Some((producer_id, unread)) = &self.commit {
             let is_in_transaction = header.is_transactional() && header.producer_id == *producer_id;
-            return is_in_transaction && header.base_offset < left.end && committed.counts(batch);
+            return is_in_transaction && header.base_offset < unread.end && committed.counts(batch);
         }
         if header.is_control() {
             let first = self.open.remove(&header.producer_id);

@@ -65,7 +65,7 @@ impl Probe {
             };
             let packet = connect_packet(settings, (dialect, &login), client_id, is_clean);
             probe.send(&packet).await;
-            let (is_about_dialect, mut error) = match probe.answer().await {
+            let (try_next_dialect, mut error) = match probe.answer().await {
                 Ok(ServerPacket::ConnAck(connack)) => {
                     match settings.refusal(&endpoint.address, dialect, &connack) {
                         None => return Ok((probe, connack)),
@@ -78,7 +78,7 @@ impl Probe {
             if error.stage == Stage::Broken {
                 error.stage = Stage::Protocol;
             }
-            if !is_about_dialect || dialects.is_empty() {
+            if !try_next_dialect || dialects.is_empty() {
                 return Err(error);
             }
         }
@@ -119,15 +119,15 @@ impl Probe {
             }
         };
         let answer = within(ANSWER_TIMEOUT, answer).await;
-        answer.unwrap_or_else(|| Err(self.of_io(&io::ErrorKind::TimedOut.into())))
+        answer.unwrap_or_else(|| Err(self.io_error(&io::ErrorKind::TimedOut.into())))
     }
 
     /// Waits for the next packet. Cancel-safe.
     pub async fn receive(&mut self) -> Result<ServerPacket, ConnectError> {
-        self.read().await.map_err(|error| self.of_io(&error))
+        self.read().await.map_err(|error| self.io_error(&error))
     }
 
-    fn of_io(&self, error: &io::Error) -> ConnectError {
+    fn io_error(&self, error: &io::Error) -> ConnectError {
         socket_error(&self.dialed.address, error)
     }
 
@@ -135,7 +135,7 @@ impl Probe {
         let mut chunk = vec![0; 4096];
         loop {
             let decoded = self.decoder.decode(&mut self.received);
-            if let Some(packet) = decoded.map_err(|wrong| io::Error::other(wrong.what))? {
+            if let Some(packet) = decoded.map_err(|error| io::Error::other(error.what))? {
                 return Ok(packet);
             }
             match self.dialed.stream.read(&mut chunk).await? {

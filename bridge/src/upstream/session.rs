@@ -166,7 +166,7 @@ impl Session {
             subscriptions: Subscriptions::new(settings.mapping.subscriptions(), &checkpoint),
             inbox,
             persistence: Persistence {
-                keeps: checkpoint.keeps,
+                session_support: checkpoint.session_support,
                 had_session: checkpoint.had_session && checkpoint.served.has_broker(&settings),
                 is_checking: false,
                 unanswered: Unanswered::new(checkpoint.is_unanswered),
@@ -221,20 +221,25 @@ impl Session {
     }
 
     /// Handles a page of retained messages. `page` is `None` if the read failed.
-    pub(super) fn handle_retained(&mut self, number: u64, page: Option<RetainedPage>, now: Ms) {
+    pub(super) fn handle_retained(
+        &mut self,
+        pass_number: u64,
+        page: Option<RetainedPage>,
+        now: Ms,
+    ) {
         if let Some(retained) = &mut self.retained {
-            retained.handle_page(number, page, now);
+            retained.handle_page(pass_number, page, now);
         }
     }
 
     /// Handles the result of writing a partition's dead letters.
-    pub(super) fn handle_letters(
+    pub(super) fn handle_dead_letters(
         &mut self,
         tp: TopicPartition,
         written: Result<(), String>,
         now: Ms,
     ) {
-        self.outbox.handle_letters(tp, written, now);
+        self.outbox.handle_dead_letters(tp, written, now);
     }
 
     /// Acknowledges the messages of the last [`Output::Store`], which are now on disk.
@@ -342,7 +347,7 @@ impl Session {
         }
     }
 
-    /// Whether a ping is unanswered. If so, the driver calls `handle_moved` when TCP makes
+    /// Whether a ping is unanswered. If so, the driver calls `handle_tcp_progress` when TCP makes
     /// progress.
     pub(super) fn awaits_pong(&self) -> bool {
         self.connection
@@ -350,7 +355,7 @@ impl Session {
             .is_some_and(|connection| connection.keep_alive.awaits_pong())
     }
 
-    pub(super) fn handle_moved(&mut self, now: Ms) {
+    pub(super) fn handle_tcp_progress(&mut self, now: Ms) {
         if let Some(connection) = &mut self.connection {
             connection.keep_alive.moved_at = now;
         }
@@ -384,14 +389,14 @@ impl Session {
             had_session: self.persistence.had_session,
             is_unanswered: self.persistence.unanswered.has_any(),
             has_gap: self.has_gap,
-            keeps: self.persistence.keeps,
+            session_support: self.persistence.session_support,
             ..Checkpoint::default()
         };
         let served = old_lines.unwrap_or(&self.served);
-        let (stored, filters) = (&self.checkpoint, &self.subscriptions.known);
+        let (previous, filters) = (&self.checkpoint, &self.subscriptions.known);
         if (checkpoint.flags(), served, filters)
-            != (stored.flags(), &stored.served, &stored.filters)
-            || self.newest.clearings.all != stored.clearings
+            != (previous.flags(), &previous.served, &previous.filters)
+            || self.newest.clearings.all != previous.clearings
         {
             checkpoint.clearings.clone_from(&self.newest.clearings.all);
             checkpoint.served.clone_from(served);
@@ -411,7 +416,7 @@ impl Session {
                 .chain(self.outbox.deadline())
                 .min();
         };
-        let of_phase = match connection.phase {
+        let phase_deadlines = match connection.phase {
             Phase::Draining(until) => [Some(until), None, None, None],
             Phase::Ready => [
                 connection.renew_at,
@@ -423,18 +428,22 @@ impl Session {
                             .or(it.has_waiting().then(|| connection.quiet_at()))
                     })
                     .filter(|at| *at > now),
-                Some(self.rate.free_at().max(connection.waits_until)).filter(|at| *at > now),
+                Some(self.rate.next_send_at().max(connection.waits_until)).filter(|at| *at > now),
             ],
             Phase::Connecting | Phase::Subscribing => [self.sample_deadline(), None, None, None],
         };
-        let always = [
+        let common_deadlines = [
             connection.ping_at(self.window.oldest_sent_at()),
             connection.dead_at(self.window.way_ms()),
             self.inbox.paused_until(now),
             self.outbox.deadline(),
             self.aside.retry_at,
         ];
-        of_phase.into_iter().chain(always).flatten().min()
+        phase_deadlines
+            .into_iter()
+            .chain(common_deadlines)
+            .flatten()
+            .min()
     }
 
     /// Returns the memory used by the messages that the session holds.

@@ -189,8 +189,8 @@ impl Settings {
             _ => None,
         });
         // Bad user name or password, not authorised, banned, or bad authentication method.
-        let is_login = matches!(connack.reason, Reason(0x86 | 0x87 | 0x8a | 0x8c));
-        let stage = if is_login {
+        let is_auth_failure = matches!(connack.reason, Reason(0x86 | 0x87 | 0x8a | 0x8c));
+        let stage = if is_auth_failure {
             Stage::Sasl
         } else {
             Stage::Refused
@@ -204,7 +204,8 @@ impl Settings {
             return Some("it answers MQTT 5 in the form of 3.1.1".to_owned());
         }
         let (mut outs, key) = (self.mapping.outs.iter(), self.label.key("out"));
-        let is_short = connack.properties.only_qos_0 && outs.any(|it| it.qos != QoS::AtMostOnce);
-        is_short.then(|| format!("it acknowledges no messages; set qos = 0 in each line of {key}"))
+        let lacks_qos_1 = connack.properties.only_qos_0 && outs.any(|it| it.qos != QoS::AtMostOnce);
+        lacks_qos_1
+            .then(|| format!("it acknowledges no messages; set qos = 0 in each line of {key}"))
     }
 }

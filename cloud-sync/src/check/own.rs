@@ -7,7 +7,7 @@ use edge_site::{CleanupPolicy, TopicConfig};
 use kafka_wire::protocol::ErrorCode;
 use uplink::check::{Outcome, Step};
 
-use super::{CheckedTopic, Checker, Wanted, topic::Role};
+use super::{CheckedTopic, Checker, RequiredTopic, topic::Role};
 use crate::{
     call::{CallError, pause},
     connection::Connection,
@@ -27,13 +27,13 @@ const PAUSE_MS_MAX: u64 = 1_000;
 
 impl Checker<'_> {
     /// The topics that the gateway uses for itself.
-    pub(super) fn own_topics(&mut self, site_name: &str) -> Vec<Wanted> {
+    pub(super) fn own_topics(&mut self, site_name: &str) -> Vec<RequiredTopic> {
         let mut topics = Vec::new();
         let mut add = |name: &str, policy, role| {
             let mut local = CheckedTopic::new(name, 1, TopicConfig::default());
             local.config.cleanup_policy = policy;
             let name = name.to_owned();
-            topics.push(Wanted { name, local, role });
+            topics.push(RequiredTopic { name, local, role });
         };
         let commands = &self.config.commands;
         if commands.is_on() && site_name.is_empty() && commands.topic.contains("{site}") {
@@ -48,8 +48,12 @@ impl Checker<'_> {
         if !status.is_empty() {
             add(status, CleanupPolicy::Compact, Role::Status);
         }
-        if let Some(worst) = self.referee {
-            add(referee::TOPIC, CleanupPolicy::Compact, Role::Referee(worst));
+        if let Some(severity) = self.referee {
+            add(
+                referee::TOPIC,
+                CleanupPolicy::Compact,
+                Role::Referee(severity),
+            );
         }
         topics
     }
@@ -58,18 +62,18 @@ impl Checker<'_> {
     /// reported with the outcome `severity`.
     pub(super) async fn transactions(
         &self,
-        any: &mut Connection,
+        any_broker: &mut Connection,
         grants: &Grants,
-        worst: Outcome,
+        severity: Outcome,
     ) -> Step {
         let mut failures = 0;
         let error = loop {
-            let Err(error) = self.take_id(any).await else {
+            let Err(error) = self.take_id(any_broker).await else {
                 return Step::ok("referee", "the cluster allows the transactions of a pair");
             };
             failures += 1;
-            let may_pass = matches!(error, CallError::Refused(_, code) if code.retriable());
-            if failures == TRIES_MAX || !may_pass {
+            let is_retriable = matches!(error, CallError::Refused(_, code) if code.retriable());
+            if failures == TRIES_MAX || !is_retriable {
                 break error;
             }
             pause(PAUSE_MS_MIN, PAUSE_MS_MAX, failures).await;
@@ -78,13 +82,16 @@ impl Checker<'_> {
         let grant = grants.for_referee().filter(|_| lacks_right);
         let error = SeatError::from(error);
         let detail = format!("a pair of gateways cannot fail over: {error}");
-        Step::new(worst, "referee", detail)
+        Step::new(severity, "referee", detail)
             .fix(grant.unwrap_or_else(|| error.hint().to_owned()))
             .fix("or set site.referee to the address of an edge-broker referee, or to \"none\"")
     }
 
-    async fn take_id(&self, any: &mut Connection) -> Result<TransactionalProducer, CallError> {
-        let (host, port) = coordinator::find(any, TRANSACTIONAL_ID).await?;
+    async fn take_id(
+        &self,
+        any_broker: &mut Connection,
+    ) -> Result<TransactionalProducer, CallError> {
+        let (host, port) = coordinator::find(any_broker, TRANSACTIONAL_ID).await?;
         let coordinator = self.dialer.dial(&host, port).await?;
         TransactionalProducer::take_over(coordinator, TRANSACTIONAL_ID, TRANSACTION_MAX).await
     }

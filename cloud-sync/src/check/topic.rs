@@ -80,9 +80,9 @@ impl<'a> TopicCheck<'a> {
 
     pub fn judge(&mut self, central: &CentralTopic, creation: Option<&CreateAnswer>) {
         match central.error() {
-            ErrorCode::TOPIC_AUTHORIZATION_FAILED => self.unauthorized(),
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED => self.report_unauthorized(),
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
-                self.absent(creation);
+                self.report_missing(creation);
                 self.rights(central);
             }
             code if code.is_error() => {
@@ -98,21 +98,23 @@ impl<'a> TopicCheck<'a> {
         }
         self.is_blocked = self.steps.iter().any(|it| it.outcome == Outcome::Failed);
         if self.role == Role::Forwarded {
-            self.size_limit(central);
-            self.age_limit(central);
+            self.check_size_limit(central);
+            self.check_age_limit(central);
             self.retention(central);
         } else {
-            self.own_settings(central);
+            self.check_internal_topic(central);
         }
     }
 
     fn add(&mut self, outcome: Outcome, detail: &str, fixes: &[&str]) {
         let name = self.name;
-        let own = |role, worst| Step::new(outcome.min(worst), role, format!("{name}: {detail}"));
+        let role_step = |role, severity_max| {
+            Step::new(outcome.min(severity_max), role, format!("{name}: {detail}"))
+        };
         let step = match self.role {
-            Role::Commands => own("commands", Outcome::Failed),
-            Role::Status => own("status records", Outcome::Warning),
-            Role::Referee(worst) => own("referee", worst),
+            Role::Commands => role_step("commands", Outcome::Failed),
+            Role::Status => role_step("status records", Outcome::Warning),
+            Role::Referee(severity_max) => role_step("referee", severity_max),
             _ if name == self.local.name => Step::new(outcome, format!("topic {name}"), detail),
             _ => Step::new(
                 outcome,
@@ -125,7 +127,7 @@ impl<'a> TopicCheck<'a> {
 
     /// Reports missing rights. Without Describe, central does not even say whether the topic
     /// exists.
-    fn unauthorized(&mut self) {
+    fn report_unauthorized(&mut self) {
         let mut operations = vec![Operation::Describe];
         operations.extend(self.role.rights());
         operations.extend(self.config.create_topics.then_some(Operation::Create));
@@ -133,7 +135,7 @@ impl<'a> TopicCheck<'a> {
         self.add(Outcome::Failed, "the user has no right to it", &[&fix]);
     }
 
-    fn absent(&mut self, creation: Option<&CreateAnswer>) {
+    fn report_missing(&mut self, creation: Option<&CreateAnswer>) {
         let partitions = self.local.partitions;
         let mut create = self.topic_command("create", partitions);
         let flag = if self.grants.is_edge_broker {
@@ -181,11 +183,11 @@ impl<'a> TopicCheck<'a> {
     }
 
     fn partitions(&mut self, central: &CentralTopic) {
-        let (local, there) = (self.local.partitions, central.partitions.len() as u32);
-        if there < local {
+        let (local, remote) = (self.local.partitions, central.partitions.len() as u32);
+        if remote < local {
             let detail = format!(
                 "central has {}, and {local} are needed",
-                format_partitions(there)
+                format_partitions(remote)
             );
             self.add(
                 Outcome::Failed,
@@ -194,20 +196,20 @@ impl<'a> TopicCheck<'a> {
             );
         }
         match self.role {
-            _ if there <= local => {}
+            _ if remote <= local => {}
             Role::Forwarded => {
                 let detail = format!(
-                    "central has {there} partitions, and this site writes only to the first {}",
+                    "central has {remote} partitions, and this site writes only to the first {}",
                     format_partitions(local)
                 );
                 let fix = format!(
-                    "to use all: edge-broker topic set {} partitions={there}",
+                    "to use all: edge-broker topic set {} partitions={remote}",
                     self.local.name
                 );
                 self.add(Outcome::Warning, &detail, &[&fix]);
             }
             Role::Commands | Role::Status => {
-                let detail = format!("central has {there} partitions, and it must have one");
+                let detail = format!("central has {remote} partitions, and it must have one");
                 let fix = "create it again with one partition, or name another topic";
                 self.add(Outcome::Failed, &detail, &[fix]);
             }
@@ -217,15 +219,16 @@ impl<'a> TopicCheck<'a> {
 
     fn replicas(&mut self, central: &CentralTopic) {
         let replicas = central.replicas as i64;
-        let wanted = central.number("min.insync.replicas").unwrap_or(1);
-        let in_sync_min = wanted.min(replicas);
-        if (1..wanted).contains(&replicas) {
+        let configured = central.number("min.insync.replicas").unwrap_or(1);
+        let in_sync_min = configured.min(replicas);
+        if (1..configured).contains(&replicas) {
             let (outcome, effect) = match self.grants.is_before_3_7 {
                 true => (Outcome::Failed, "Kafka before 3.7 then takes no record"),
                 false => (Outcome::Warning, "central acknowledges with fewer copies"),
             };
             let detail = format!(
-                "min.insync.replicas is {wanted}, and the replication factor {replicas}: {effect}"
+                "min.insync.replicas is {configured}, and the replication factor {replicas}: \
+                 {effect}"
             );
             let fix = self.setting_command("min.insync.replicas", replicas);
             self.add(outcome, &detail, &[&fix]);
@@ -270,22 +273,30 @@ impl<'a> TopicCheck<'a> {
         );
     }
 
-    fn size_limit(&mut self, central: &CentralTopic) {
-        let here = i64::from(self.local.config.max_message_bytes);
-        if let Some(there) = central.number("max.message.bytes").filter(|it| *it < here) {
-            let detail = format!("central rejects messages over {there} bytes; {here} pass here");
-            let fix = self.setting_command("max.message.bytes", here);
+    fn check_size_limit(&mut self, central: &CentralTopic) {
+        let local_max = i64::from(self.local.config.max_message_bytes);
+        if let Some(central_max) = central
+            .number("max.message.bytes")
+            .filter(|it| *it < local_max)
+        {
+            let detail =
+                format!("central rejects messages over {central_max} bytes; {local_max} pass here");
+            let fix = self.setting_command("max.message.bytes", local_max);
             self.add(Outcome::Warning, &detail, &[&fix]);
         }
     }
 
     /// Checks central's limits on the age of records. Records keep their timestamps while they
     /// wait, so they are old after an outage.
-    fn age_limit(&mut self, central: &CentralTopic) {
-        let here = self.local.config.retention_ms;
-        let waits_ms = if here < 0 { i64::MAX } else { here };
+    fn check_age_limit(&mut self, central: &CentralTopic) {
+        let retention_ms = self.local.config.retention_ms;
+        let wait_ms_max = if retention_ms < 0 {
+            i64::MAX
+        } else {
+            retention_ms
+        };
         for key in AGE_LIMITS {
-            let limit = central.number(key).filter(|ms| *ms < waits_ms);
+            let limit = central.number(key).filter(|ms| *ms < wait_ms_max);
             if let Some(ms) = limit.filter(|_| central.restamps() != Some(true)) {
                 let detail = format!(
                     "central rejects messages that are older than {}, as after an outage ({key})",
@@ -297,7 +308,7 @@ impl<'a> TopicCheck<'a> {
         }
     }
 
-    fn own_settings(&mut self, central: &CentralTopic) {
+    fn check_internal_topic(&mut self, central: &CentralTopic) {
         if self.local.config.cleanup_policy.compacts() && central.has_policy("delete") == Some(true)
         {
             let fix = self.setting_command("cleanup.policy", "compact");
@@ -324,15 +335,17 @@ impl<'a> TopicCheck<'a> {
             let fix = self.setting_command("cleanup.policy", "delete");
             self.add(Outcome::Warning, detail, &[&fix]);
         }
-        let here = local.retention_ms;
-        let there = central.number("retention.ms");
-        let there = there.filter(|_| central.has_policy("delete") == Some(true));
-        if let Some(there) = there.filter(|there| *there >= 0 && (here < 0 || *there < here)) {
+        let local_ms = local.retention_ms;
+        let central_ms = central.number("retention.ms");
+        let central_ms = central_ms.filter(|_| central.has_policy("delete") == Some(true));
+        if let Some(central_ms) = central_ms
+            .filter(|central_ms| *central_ms >= 0 && (local_ms < 0 || *central_ms < local_ms))
+        {
             let detail = format!(
                 "messages may wait here for longer than the {} that central keeps them",
-                duration(there)
+                duration(central_ms)
             );
-            let fix = self.setting_command("retention.ms", here);
+            let fix = self.setting_command("retention.ms", local_ms);
             self.add(Outcome::Warning, &detail, &[&fix]);
         }
     }

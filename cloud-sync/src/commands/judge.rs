@@ -105,7 +105,7 @@ impl<'a> Judge<'a> {
                     Err(_) => {
                         let id = format!("{offset}@{}", batch.max_timestamp_ms());
                         let verdict = Verdict::Refused("its batch cannot be decoded");
-                        self.conclude(dates.own_ms, &id, None, verdict);
+                        self.record_verdict(dates.own_ms, &id, None, verdict);
                     }
                 }
             }
@@ -120,7 +120,7 @@ impl<'a> Judge<'a> {
         if record.header(COMMAND_HEADER.as_bytes()).is_none() {
             let id = format!("{}@{}", record.offset, record.timestamp_ms);
             let verdict = self.judge(dates, &id, record);
-            self.conclude(dates.own_ms, &id, Some(record), verdict);
+            self.record_verdict(dates.own_ms, &id, Some(record), verdict);
         }
     }
 
@@ -135,17 +135,17 @@ impl<'a> Judge<'a> {
         let Some(expiry_s) = self.expiry_s(record) else {
             return Verdict::Refused("mqtt.expiry_s is not a whole number of seconds, as text");
         };
-        let (life_ms, age_ms) = (
+        let (lifetime_ms, age_ms) = (
             i64::from(expiry_s) * 1000,
             age_ms(dates, record.timestamp_ms),
         );
-        if !dates.is_known && age_ms < -life_ms.max(AGREED_MS) {
+        if !dates.is_known && age_ms < -lifetime_ms.max(AGREED_MS) {
             // Either clock may be wrong, and by more than the command's lifetime.
             self.step.future_ms = Some(age_ms.saturating_neg());
             return Verdict::Refused(FROM_THE_FUTURE);
         }
         // A timestamp in the future does not extend the lifetime.
-        let expiry_s = match (life_ms - age_ms.max(0)) / 1000 {
+        let expiry_s = match (lifetime_ms - age_ms.max(0)) / 1000 {
             ..=0 => return Verdict::Expired,
             left_s => left_s as u32,
         };
@@ -175,14 +175,14 @@ impl<'a> Judge<'a> {
     }
 
     fn expiry_s(&self, record: &RecordView<'_>) -> Option<u32> {
-        let own = record.header(EXPIRY_S);
-        own.map_or(Some(self.config.expiry_s), |it| {
+        let header = record.header(EXPIRY_S);
+        header.map_or(Some(self.config.expiry_s), |it| {
             str::from_utf8(it).ok()?.trim().parse().ok()
         })
     }
 
     /// Adds the message, if there is one, and the receipt.
-    fn conclude(
+    fn record_verdict(
         &mut self,
         now_ms: i64,
         id: &str,

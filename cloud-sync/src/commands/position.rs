@@ -23,12 +23,12 @@ impl ReadPosition {
     /// that all gateways can read the newer format, `last` is appended, and the cluster id replaces
     /// a missing topic id.
     pub fn to_bytes(self, partition: &Partition, level: Level) -> Bytes {
-        let is_new = level > Level::NINTH;
+        let new_format = level > Level::NINTH;
         let id = match &partition.cluster_id {
-            Some(id) if is_new && partition.topic_id == KafkaUuid::default() => id.clone(),
+            Some(id) if new_format && partition.topic_id == KafkaUuid::default() => id.clone(),
             _ => partition.topic_id.to_string(),
         };
-        let last = self.last.filter(|_| is_new);
+        let last = self.last.filter(|_| new_format);
         let last = last.map_or_else(String::new, |(offset, ms)| format!("/{offset}@{ms}"));
         format!("{} {id} {}{last}", partition.topic, self.next).into()
     }

@@ -32,21 +32,21 @@ impl CommandsConfig {
     }
 
     pub(crate) fn validate(&self) -> Result<(), ConfigError> {
-        let wrong =
+        let invalid =
             |key, why: String| Err(ConfigError::new(format!("central.commands.{key}"), why));
         if !self.is_on() && *self != Self::default() {
             let why =
                 r#"is empty, so no command would pass: name MQTT topics, as in ["dev/+/set"]"#;
-            return wrong("allow", why.into());
+            return invalid("allow", why.into());
         }
         for filter in &self.allow {
             if let Err(why) = door::check_filter(filter) {
-                return wrong("allow", format!("has no MQTT filter in {filter:?}, {why}"));
+                return invalid("allow", format!("has no MQTT filter in {filter:?}, {why}"));
             }
         }
         if check_topic_name(&self.topic.replace("{site}", "site")).is_err() {
             let why = "may have letters, digits, . _ - and {site}";
-            return wrong("topic", format!("{why}: {:?}", self.topic));
+            return invalid("topic", format!("{why}: {:?}", self.topic));
         }
         Ok(())
     }

@@ -69,29 +69,29 @@ settings::choice! {
 impl Mechanism {
     /// Returns why this mechanism must not be used on an unencrypted connection, or `None` if it
     /// may. The uplink's keys start with `prefix`.
-    pub(crate) fn exposure(self, own: &str) -> Option<String> {
+    pub(crate) fn plaintext_risk(self, prefix: &str) -> Option<String> {
         match self {
             Mechanism::Plain => Some(format!(
                 "PLAIN would send the password readable over the network: set \
-                 {own}tls.enabled = true, or use SCRAM-SHA-256 or SCRAM-SHA-512",
+                 {prefix}tls.enabled = true, or use SCRAM-SHA-256 or SCRAM-SHA-512",
             )),
             Mechanism::OAuthBearer => Some(format!(
                 "OAUTHBEARER would send the token readable over the network: set \
-                 {own}tls.enabled = true",
+                 {prefix}tls.enabled = true",
             )),
             _ => None,
         }
     }
 }
 
-const SOURCES: [&str; 4] = [
+const TOKEN_SOURCES: [&str; 4] = [
     "token_url",
     "aws_credentials_file",
     "token_file",
     "token_command",
 ];
 
-fn wrong<T>(key: &str, reason: impl Into<String>) -> Result<T, ConfigError> {
+fn invalid<T>(key: &str, reason: impl Into<String>) -> Result<T, ConfigError> {
     Err(ConfigError::new(
         format!("central.sasl.{key}"),
         reason.into(),
@@ -110,7 +110,7 @@ impl SaslConfig {
 
     /// Returns the token-related keys that are set, each with the token source that it belongs to.
     fn token_keys(&self) -> Vec<(&'static str, Option<&'static str>)> {
-        let [server, aws, file, command] = SOURCES.map(Some);
+        let [server, aws, file, command] = TOKEN_SOURCES.map(Some);
         let keys = [
             ("token_url", server, self.token_url.is_empty()),
             (
@@ -133,11 +133,11 @@ impl SaslConfig {
         set.map(|(key, source, _)| (key, source)).collect()
     }
 
-    fn validate_password(&self, own: &str) -> Result<(), ConfigError> {
+    fn validate_password(&self, prefix: &str) -> Result<(), ConfigError> {
         if let Some((key, _)) = self.token_keys().first() {
-            return wrong(
+            return invalid(
                 key,
-                format!("is for tokens: set {own}sasl.mechanism = \"OAUTHBEARER\""),
+                format!("is for tokens: set {prefix}sasl.mechanism = \"OAUTHBEARER\""),
             );
         }
         match (
@@ -146,12 +146,12 @@ impl SaslConfig {
             self.password_file.is_empty(),
         ) {
             (Mechanism::None, true, true) => Ok(()),
-            (Mechanism::None, ..) => wrong(
+            (Mechanism::None, ..) => invalid(
                 "mechanism",
                 "is empty, but user or password_file is set: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512",
             ),
-            (_, true, _) => wrong("user", "is empty: set the user name"),
-            (.., true) => wrong(
+            (_, true, _) => invalid("user", "is empty: set the user name"),
+            (.., true) => invalid(
                 "password_file",
                 "is empty: name a file that holds the password, mode 0600",
             ),
@@ -163,20 +163,23 @@ impl SaslConfig {
         for (key, value) in [("user", &self.user), ("password_file", &self.password_file)] {
             if !value.is_empty() {
                 let why = "is not used by OAUTHBEARER: use client_id and secret_file";
-                return wrong(key, why);
+                return invalid(key, why);
             }
         }
         let keys = self.token_keys();
-        let Some((source, _)) = keys.first().filter(|(key, _)| SOURCES.contains(key)) else {
-            let why = format!("is OAUTHBEARER, which needs one of {}", SOURCES.join(", "));
-            return wrong("mechanism", why);
+        let Some((source, _)) = keys.first().filter(|(key, _)| TOKEN_SOURCES.contains(key)) else {
+            let why = format!(
+                "is OAUTHBEARER, which needs one of {}",
+                TOKEN_SOURCES.join(", ")
+            );
+            return invalid("mechanism", why);
         };
         if let Some((key, _)) = keys.iter().find(|it| it.1.is_some_and(|it| it != *source)) {
             let why = format!("does not go with {source}: remove one of them");
-            return wrong(key, why);
+            return invalid(key, why);
         }
         match self.extensions.iter().position(|it| !is_extension(it)) {
-            Some(at) => wrong(
+            Some(at) => invalid(
                 "extensions",
                 format!(
                     "needs NAME=VALUE as item {}, with a name of letters only",
@@ -189,12 +192,12 @@ impl SaslConfig {
 
     fn client_credentials(&self, has_proxy: bool) -> Result<ClientCredentials, ConfigError> {
         let client = ClientCredentials::new(&self.token_url, has_proxy);
-        let mut client = client.or_else(|why| wrong("token_url", why))?;
+        let mut client = client.or_else(|why| invalid("token_url", why))?;
         if self.client_id.is_empty() {
-            return wrong("client_id", "is empty: name the client at the token server");
+            return invalid("client_id", "is empty: name the client at the token server");
         }
         if self.secret_file.is_empty() {
-            return wrong(
+            return invalid(
                 "secret_file",
                 "is empty: name a file that holds the secret, mode 0600",
             );
@@ -207,9 +210,9 @@ impl SaslConfig {
             let why = format!(
                 "needs NAME=VALUE as item {}, as in \"audience=kafka\", and none of the names {}",
                 at + 1,
-                OWN_PARAMETERS.join(", ")
+                RESERVED_PARAMETERS.join(", ")
             );
-            return wrong("token_parameters", why);
+            return invalid("token_parameters", why);
         }
         client.parameters.clone_from(&self.token_parameters);
         client.ca_file.clone_from(&self.token_ca_file);
@@ -221,11 +224,11 @@ impl SaslConfig {
 }
 
 /// The parameters of a token request that follow from other keys.
-const OWN_PARAMETERS: [&str; 4] = ["grant_type", "client_id", "client_secret", "scope"];
+const RESERVED_PARAMETERS: [&str; 4] = ["grant_type", "client_id", "client_secret", "scope"];
 
 fn is_parameter(text: &str) -> bool {
     let name = text.split_once('=').map_or("", |(name, _)| name);
-    !name.is_empty() && !name.contains(' ') && !OWN_PARAMETERS.contains(&name)
+    !name.is_empty() && !name.contains(' ') && !RESERVED_PARAMETERS.contains(&name)
 }
 
 /// Whether `text` is a valid extension according to RFC 7628, which reserves the name `auth`.
@@ -238,13 +241,15 @@ fn is_extension(text: &str) -> bool {
 }
 
 impl CentralConfig {
-    pub(super) fn validate_login(&self, own: &str) -> Result<(), ConfigError> {
+    pub(super) fn validate_login(&self, prefix: &str) -> Result<(), ConfigError> {
         match self.sasl.mechanism {
             Mechanism::OAuthBearer => self.token_source().map(drop)?,
-            _ => self.sasl.validate_password(own)?,
+            _ => self.sasl.validate_password(prefix)?,
         }
-        match self.sasl.mechanism.exposure(own) {
-            Some(why) if !self.tls.enabled && !self.is_on_this_machine() => wrong("mechanism", why),
+        match self.sasl.mechanism.plaintext_risk(prefix) {
+            Some(why) if !self.tls.enabled && !self.is_on_this_machine() => {
+                invalid("mechanism", why)
+            }
             _ => Ok(()),
         }
     }
@@ -268,12 +273,12 @@ impl CentralConfig {
     }
 
     fn msk_signer(&self) -> Result<msk::Signer, ConfigError> {
-        let named = self.bootstrap.iter().find_map(|it| msk::region_of(it));
+        let inferred = self.bootstrap.iter().find_map(|it| msk::region_of(it));
         let region = Some(&*self.sasl.aws_region).filter(|it| !it.is_empty());
-        let Some(region) = region.or(named) else {
+        let Some(region) = region.or(inferred) else {
             let why =
                 "is empty, and no broker's address names a region: set it, as in \"eu-west-1\"";
-            return wrong("aws_region", why);
+            return invalid("aws_region", why);
         };
         Ok(msk::Signer {
             credentials_file: self.sasl.aws_credentials_file.clone(),

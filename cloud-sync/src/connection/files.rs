@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_connection_could_use_is_known_without_one() {
+    fn unusable_files_are_reported_without_connecting() {
         let dir = tempfile::tempdir().unwrap();
         let password = dir.path().join("password");
         let config = config(&dir.path().join("missing.pem"), &password);

@@ -40,45 +40,55 @@ impl Login {
     }
 
     /// Returns why this login must not be used on a connection that others can read.
-    pub fn exposure(&self, own: &str) -> Option<String> {
-        self.config.mechanism.exposure(own)
+    pub fn plaintext_risk(&self, prefix: &str) -> Option<String> {
+        self.config.mechanism.plaintext_risk(prefix)
     }
 
     /// Logs in as configured; without a mechanism there is nothing to do.
-    pub async fn run(&self, to: &mut Connection, dialer: &Dialer) -> Result<(), ConnectError> {
+    pub async fn run(
+        &self,
+        connection: &mut Connection,
+        dialer: &Dialer,
+    ) -> Result<(), ConnectError> {
         let hash = match self.config.mechanism {
             Mechanism::None => return Ok(()),
-            Mechanism::OAuthBearer => return self.by_token(to, dialer).await,
+            Mechanism::OAuthBearer => return self.token_log_in(connection, dialer).await,
             Mechanism::Plain => None,
             Mechanism::ScramSha256 => Some(Hash::Sha256),
             Mechanism::ScramSha512 => Some(Hash::Sha512),
         };
         let (user, path) = (&self.config.user, &self.config.password_file);
-        let password = dialer.read_secret(PASSWORD_FILE, path, &to.address).await?;
-        shake_hands(to, self.config.mechanism).await?;
+        let password = dialer
+            .read_secret(PASSWORD_FILE, path, &connection.address)
+            .await?;
+        handshake(connection, self.config.mechanism).await?;
         match hash {
-            None => exchange(to, format!("\0{user}\0{password}").into())
+            None => exchange(connection, format!("\0{user}\0{password}").into())
                 .await
                 .map(drop),
-            Some(hash) => scram_log_in(to, hash, user, &password).await,
+            Some(hash) => scram_log_in(connection, hash, user, &password).await,
         }
     }
 
-    async fn by_token(&self, to: &mut Connection, dialer: &Dialer) -> Result<(), ConnectError> {
-        let address = to.address.clone();
+    async fn token_log_in(
+        &self,
+        connection: &mut Connection,
+        dialer: &Dialer,
+    ) -> Result<(), ConnectError> {
+        let address = connection.address.clone();
         let refused = |reason: String| ConnectError::new(Stage::Sasl, &address, reason);
         let tokens = self.tokens.as_ref();
         let tokens = tokens.ok_or_else(|| refused("no token source is named".into()))?;
         let token = tokens.get(dialer, &address).await?;
-        shake_hands(to, Mechanism::OAuthBearer).await?;
+        handshake(connection, Mechanism::OAuthBearer).await?;
         let mut parts = vec!["n,,".to_owned(), format!("auth=Bearer {token}")];
         parts.extend(self.config.extensions.iter().cloned());
         let message = parts.join(SEPARATOR) + SEPARATOR + SEPARATOR;
-        let reason = match exchange(to, message.into()).await {
+        let reason = match exchange(connection, message.into()).await {
             Ok(challenge) if challenge.is_empty() => return Ok(()),
             // Kafka sends a refusal without an error code, and fails once it is acknowledged.
             Ok(challenge) => {
-                let _ = exchange(to, SEPARATOR.into()).await;
+                let _ = exchange(connection, SEPARATOR.into()).await;
                 String::from_utf8_lossy(&challenge).into_owned()
             }
             Err(error) if error.stage == Stage::Sasl => error.reason,
@@ -90,10 +100,13 @@ impl Login {
     }
 }
 
-async fn shake_hands(to: &mut Connection, mechanism: Mechanism) -> Result<(), ConnectError> {
-    let version = to.version::<SaslHandshakeRequest>(1)?;
+async fn handshake(connection: &mut Connection, mechanism: Mechanism) -> Result<(), ConnectError> {
+    let version = connection.version::<SaslHandshakeRequest>(1)?;
     let request = SaslHandshakeRequest::default().with_mechanism(mechanism.to_string().into());
-    let answer = to.ask(version, &request).await.map_err(closed)?;
+    let answer = connection
+        .ask(version, &request)
+        .await
+        .map_err(close_as_refusal)?;
     let reason = match answer.error_code {
         0 => return Ok(()),
         UNSUPPORTED_SASL_MECHANISM => {
@@ -102,26 +115,27 @@ async fn shake_hands(to: &mut Connection, mechanism: Mechanism) -> Result<(), Co
         }
         code => ErrorCode(code).to_string(),
     };
-    Err(ConnectError::new(Stage::Sasl, &to.address, reason))
+    Err(ConnectError::new(Stage::Sasl, &connection.address, reason))
 }
 
 async fn scram_log_in(
-    to: &mut Connection,
+    connection: &mut Connection,
     hash: Hash,
     user: &str,
     password: &str,
 ) -> Result<(), ConnectError> {
-    let address = to.address.clone();
+    let address = connection.address.clone();
     let refused = |why: String| ConnectError::new(Stage::Sasl, &address, why);
     let mut nonce = [0; NONCE_BYTES];
     let filled = SystemRandom::new().fill(&mut nonce);
     filled.map_err(|_| refused("the system has no randomness".into()))?;
     let (started, first) = scram::start(hash, user, password, &nonce);
-    let challenge = text(&exchange(to, first.into_bytes().into()).await?).map_err(refused)?;
+    let challenge =
+        text(&exchange(connection, first.into_bytes().into()).await?).map_err(refused)?;
     // The derivation takes milliseconds of CPU by design.
     let proving = background::unblock(move || started.prove(&challenge)).await;
     let (proven, last) = proving.map_err(refused)?;
-    let verdict = text(&exchange(to, last.into_bytes().into()).await?).map_err(refused)?;
+    let verdict = text(&exchange(connection, last.into_bytes().into()).await?).map_err(refused)?;
     proven.check(&verdict).map_err(refused)
 }
 
@@ -130,28 +144,31 @@ fn text(bytes: &Bytes) -> Result<String, String> {
 }
 
 /// Sends one token and returns the server's.
-async fn exchange(to: &mut Connection, token: Bytes) -> Result<Bytes, ConnectError> {
-    let version = to.version::<SaslAuthenticateRequest>(2)?;
+async fn exchange(connection: &mut Connection, token: Bytes) -> Result<Bytes, ConnectError> {
+    let version = connection.version::<SaslAuthenticateRequest>(2)?;
     let request = SaslAuthenticateRequest::default().with_auth_bytes(token);
     let sent_at = Instant::now();
-    let answer = to.ask(version, &request).await.map_err(closed)?;
+    let answer = connection
+        .ask(version, &request)
+        .await
+        .map_err(close_as_refusal)?;
     if answer.error_code != 0 {
         let error_text = answer
             .error_message
             .map(|text| format!(": {text}"))
             .unwrap_or_default();
         let reason = format!("{}{error_text}", ErrorCode(answer.error_code));
-        return Err(ConnectError::new(Stage::Sasl, &to.address, reason));
+        return Err(ConnectError::new(Stage::Sasl, &connection.address, reason));
     }
     if answer.session_lifetime_ms > 0 {
         let lifetime = Duration::from_millis(answer.session_lifetime_ms as u64);
-        to.lease.expires_at = Some(sent_at + lifetime * 9 / 10);
+        connection.lease.expires_at = Some(sent_at + lifetime * 9 / 10);
     }
     Ok(answer.auth_bytes)
 }
 
 /// Reports a connection that the broker closed during the login as a refused login.
-fn closed(error: ConnectError) -> ConnectError {
+fn close_as_refusal(error: ConnectError) -> ConnectError {
     match error.stage {
         Stage::Broken => ConnectError {
             stage: Stage::Sasl,

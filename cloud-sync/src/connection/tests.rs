@@ -244,6 +244,7 @@ fn a_secret_goes_readable_to_this_machine_only() {
 
 #[test]
 fn a_status_record_that_times_out_does_not_lower_the_assumed_rate() {
-    let blames = [2_000, 300_000].map(|bytes| super::blames_rate(super::ApiKey::Produce, bytes));
+    let blames =
+        [2_000, 300_000].map(|bytes| super::may_be_slow_link(super::ApiKey::Produce, bytes));
     assert_eq!(blames, [false, true]);
 }

@@ -30,33 +30,33 @@ type Settings = BTreeMap<String, String>;
 
 /// Creates the topics. `brokers` is the size of the cluster.
 pub(super) async fn create(
-    to: &mut Connection,
+    connection: &mut Connection,
     topics: &[NewTopic],
     brokers: usize,
 ) -> Result<Vec<CreateAnswer>, ConnectError> {
-    let version = to.version::<CreateTopicsRequest>(VERSION_MAX)?;
+    let version = connection.version::<CreateTopicsRequest>(VERSION_MAX)?;
     let mut defaults = BTreeMap::new();
     if version >= VERSION_WITH_SETTINGS && topics.iter().any(|topic| topic.accepts.is_some()) {
-        defaults = settings_in(dry_run(to, version, topics, brokers).await?);
+        defaults = settings_in(dry_run(connection, version, topics, brokers).await?);
     }
     let mut wanted = Vec::new();
     for topic in topics {
-        let mut more = overrides(topic, &defaults.remove(&topic.name).unwrap_or_default());
-        more.extend(topic.settings.iter().map(|it| (it.0, it.1.to_owned())));
-        let mut creatable = basic(topic, replication(topic, version, brokers));
-        let needed = creatable.configs.len();
-        creatable.configs.extend(more.into_iter().map(config));
-        wanted.push((creatable, needed));
+        let mut optional = overrides(topic, &defaults.remove(&topic.name).unwrap_or_default());
+        optional.extend(topic.settings.iter().map(|it| (it.0, it.1.to_owned())));
+        let mut creatable = base_topic(topic, replication(topic, version, brokers));
+        let mandatory = creatable.configs.len();
+        creatable.configs.extend(optional.into_iter().map(config));
+        wanted.push((creatable, mandatory));
     }
     let all = wanted.iter().map(|it| it.0.clone()).collect();
-    let mut answers = answers_in(call(to, version, all, false).await?);
-    wanted.retain(|(topic, needed)| {
-        topic.configs.len() > *needed && refusal(&answers, topic).is_some()
+    let mut answers = answers_in(call(connection, version, all, false).await?);
+    wanted.retain(|(topic, mandatory)| {
+        topic.configs.len() > *mandatory && refusal(&answers, topic).is_some()
     });
     if !wanted.is_empty() {
         answers.retain(|it| !wanted.iter().any(|one| one.0.name.as_str() == it.name));
-        let allowed = without_refused(to, version, wanted).await?;
-        answers.extend(answers_in(call(to, version, allowed, false).await?));
+        let allowed = without_refused(connection, version, wanted).await?;
+        answers.extend(answers_in(call(connection, version, allowed, false).await?));
     }
     Ok(answers)
 }
@@ -64,30 +64,38 @@ pub(super) async fn create(
 /// Checks whether central would create the topics. Returns an empty list if it does not support
 /// CreateTopics.
 pub(crate) async fn validate(
-    to: &mut Connection,
+    connection: &mut Connection,
     topics: &[NewTopic],
     brokers: usize,
 ) -> Result<Vec<CreateAnswer>, ConnectError> {
-    let Some(version) = to.versions.pick::<CreateTopicsRequest>(VERSION_MAX) else {
+    let Some(version) = connection.versions.pick::<CreateTopicsRequest>(VERSION_MAX) else {
         return Ok(Vec::new());
     };
-    Ok(answers_in(dry_run(to, version, topics, brokers).await?))
+    Ok(answers_in(
+        dry_run(connection, version, topics, brokers).await?,
+    ))
 }
 
 async fn dry_run(
-    to: &mut Connection,
+    connection: &mut Connection,
     version: i16,
     topics: &[NewTopic],
     brokers: usize,
 ) -> Result<CreateTopicsResponse, ConnectError> {
-    let basic = |topic| basic(topic, replication(topic, version, brokers));
-    call(to, version, topics.iter().map(basic).collect(), true).await
+    let base_topic = |topic| base_topic(topic, replication(topic, version, brokers));
+    call(
+        connection,
+        version,
+        topics.iter().map(base_topic).collect(),
+        true,
+    )
+    .await
 }
 
 /// Removes the optional settings that central refuses, testing one at a time in dry runs. Each
 /// topic is paired with the number of its leading settings that are mandatory.
 async fn without_refused(
-    to: &mut Connection,
+    connection: &mut Connection,
     version: i16,
     mut topics: Vec<(CreatableTopic, usize)>,
 ) -> Result<Vec<CreatableTopic>, ConnectError> {
@@ -101,7 +109,7 @@ async fn without_refused(
         if trials.is_empty() {
             return Ok(topics.into_iter().map(|it| it.0).collect());
         }
-        let answers = answers_in(call(to, version, trials, true).await?);
+        let answers = answers_in(call(connection, version, trials, true).await?);
         for (topic, accepted) in topics.iter_mut().filter(|it| it.0.configs.len() > it.1) {
             let Some(answer) = refusal(&answers, topic) else {
                 *accepted += 1;
@@ -125,7 +133,7 @@ fn refusal<'a>(answers: &'a [CreateAnswer], topic: &CreatableTopic) -> Option<&'
 }
 
 async fn call(
-    to: &mut Connection,
+    connection: &mut Connection,
     version: i16,
     topics: Vec<CreatableTopic>,
     is_dry_run: bool,
@@ -134,8 +142,8 @@ async fn call(
         .with_topics(topics)
         .with_timeout_ms(TIMEOUT_MS)
         .with_validate_only(is_dry_run);
-    let answer = to.call(version, &request).await?;
-    to.throttled(answer.throttle_time_ms);
+    let answer = connection.call(version, &request).await?;
+    connection.throttled(answer.throttle_time_ms);
     Ok(answer)
 }
 
@@ -169,7 +177,7 @@ fn replication(topic: &NewTopic, version: i16, brokers: usize) -> i16 {
 
 /// Builds a topic with the cluster's defaults, except that a locally compacted topic is also
 /// compacted at central.
-fn basic(topic: &NewTopic, replication: i16) -> CreatableTopic {
+fn base_topic(topic: &NewTopic, replication: i16) -> CreatableTopic {
     let policy = Some(topic.cleanup_policy).filter(|policy| policy.compacts());
     let policy = policy.map(|policy| config(("cleanup.policy", policy.to_string())));
     CreatableTopic::default()
@@ -241,7 +249,7 @@ mod tests {
     #[test]
     fn a_topic_that_is_compacted_here_is_created_compacted() {
         let policy = |policy| {
-            let mut configs = basic(&topic(policy, 1, None), 1).configs;
+            let mut configs = base_topic(&topic(policy, 1, None), 1).configs;
             Some(configs.pop()?.value?.to_string())
         };
         assert_eq!(policy(CleanupPolicy::Compact).unwrap(), "compact");
@@ -251,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_that_were_raised_here_are_raised_there_and_never_lowered() {
+    fn local_limits_raise_those_at_central_but_never_lower_them() {
         let usual = topic(CleanupPolicy::Delete, 1_048_588, None);
         assert_eq!(overridden(&usual, &[]), "");
         let raised = topic(CleanupPolicy::Delete, 4_000_000, Some(86_400_000));

@@ -11,11 +11,11 @@ pub(crate) type Address = (String, u16);
 
 /// The brokers that a query may be sent to, and their order.
 #[derive(Debug, Default)]
-pub(crate) struct Turns {
+pub(crate) struct BrokerOrder {
     bootstrap: Vec<Address>,
     /// The brokers from the latest metadata, which are tried in addition to the bootstrap
     /// addresses.
-    known: Vec<Broker>,
+    advertised: Vec<Broker>,
     controller: Option<i32>,
     /// The node ids of the brokers whose links are failing.
     silent: Vec<i32>,
@@ -24,7 +24,7 @@ pub(crate) struct Turns {
     first: usize,
 }
 
-impl Turns {
+impl BrokerOrder {
     pub fn new(bootstrap: Vec<Address>) -> Self {
         Self {
             bootstrap,
@@ -36,23 +36,25 @@ impl Turns {
     /// for it.
     pub fn handle_query(&mut self, query: &Control, at: Option<&Address>) -> bool {
         let Control::Metadata {
-            elsewhere, silent, ..
+            switch_broker,
+            silent,
+            ..
         } = query
         else {
             return true;
         };
         self.silent.clone_from(silent);
-        if *elsewhere && let Some(at) = at {
+        if *switch_broker && let Some(at) = at {
             self.handle_failure(at);
         }
-        !elsewhere && !at.is_some_and(|at| self.is_silent(at))
+        !switch_broker && !at.is_some_and(|at| self.is_silent(at))
     }
 
     /// Records that a broker answered.
     pub fn handle_answer(&mut self, at: &Address, answer: &ControlAnswer) {
         self.handle_success(at);
         if let ControlAnswer::Metadata(metadata) = answer {
-            self.known.clone_from(&metadata.brokers);
+            self.advertised.clone_from(&metadata.brokers);
             self.controller = metadata.controller;
         }
     }
@@ -79,14 +81,14 @@ impl Turns {
 
     /// Returns the controller's address. Before KRaft, only the controller can create topics.
     pub fn controller(&self) -> Option<Address> {
-        let mut known = self.known.iter();
-        let broker = known.find(|broker| Some(broker.node) == self.controller)?;
+        let mut advertised = self.advertised.iter();
+        let broker = advertised.find(|broker| Some(broker.node) == self.controller)?;
         Some(address(broker))
     }
 
     /// Returns the number of brokers in the latest metadata.
     pub fn brokers(&self) -> usize {
-        self.known.len()
+        self.advertised.len()
     }
 
     /// Whether the address is advertised by the cluster, and is not in the configuration.
@@ -96,7 +98,7 @@ impl Turns {
 
     fn all_addresses(&self) -> Vec<Address> {
         let mut list = self.bootstrap.clone();
-        for broker in self.known.iter().map(address) {
+        for broker in self.advertised.iter().map(address) {
             if !list.contains(&broker) {
                 list.push(broker);
             }
@@ -113,8 +115,8 @@ impl Turns {
     }
 
     fn is_silent(&self, at: &Address) -> bool {
-        let mut known = self.known.iter();
-        known.any(|broker| self.silent.contains(&broker.node) && address(broker) == *at)
+        let mut advertised = self.advertised.iter();
+        advertised.any(|broker| self.silent.contains(&broker.node) && address(broker) == *at)
     }
 }
 
@@ -131,8 +133,8 @@ mod tests {
         (format!("b{n}"), 9092)
     }
 
-    fn three_brokers() -> Turns {
-        let mut turns = Turns::new(vec![at(1), at(2)]);
+    fn three_brokers() -> BrokerOrder {
+        let mut turns = BrokerOrder::new(vec![at(1), at(2)]);
         let brokers = [1, 2, 3].map(|node| Broker {
             node,
             host: format!("b{node}"),
@@ -151,7 +153,7 @@ mod tests {
     fn metadata(silent: Vec<i32>) -> Control {
         Control::Metadata {
             topics: Vec::new(),
-            elsewhere: false,
+            switch_broker: false,
             silent,
         }
     }
@@ -179,7 +181,7 @@ mod tests {
 
     #[test]
     fn the_controller_is_known_from_metadata() {
-        assert_eq!(Turns::new(vec![at(1)]).controller(), None);
+        assert_eq!(BrokerOrder::new(vec![at(1)]).controller(), None);
         assert_eq!(three_brokers().controller(), Some(at(3)));
     }
 }

@@ -30,11 +30,11 @@ pub(super) fn log_note(label: &Label, note: &Note) {
         Note::Alarm(alarm) => log::warn!("{}; {}", alarm.message, alarm.hint),
         Note::Deleted {
             central_topic,
-            again_in_ms,
+            recreate_in_ms,
         } => log::warn!(
             "central has no {central_topic} any more; it is created again in {} s, unless somebody \
              creates it there before",
-            again_in_ms / 1000
+            recreate_in_ms / 1000
         ),
         // An alarm already reports this, so individual attempts are logged only for debugging.
         Note::Unreachable(error) => {

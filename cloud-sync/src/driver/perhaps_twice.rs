@@ -17,19 +17,19 @@ const ALARM_MS: Ms = 900_000;
 
 /// The total number of possible duplicates since the start, and the most recent run of them.
 #[derive(Debug, Default)]
-pub(super) struct Counted {
+pub(super) struct DuplicateCount {
     pub records: u64,
-    newest: Option<Newest>,
+    newest: Option<LatestRun>,
 }
 
 #[derive(Debug)]
-struct Newest {
+struct LatestRun {
     at: Ms,
     partition_name: String,
     records: PerhapsTwice,
 }
 
-impl Counted {
+impl DuplicateCount {
     /// Counts possible duplicates in the partition named `partition_name`. A run with the same
     /// cause logs only one warning.
     pub fn add(
@@ -48,21 +48,21 @@ impl Counted {
             describe(label, &partition_name, &records),
             remedy(label, records.cause),
         );
-        let lasts = match records.cause {
+        let suffix = match records.cause {
             Cause::NoWrites | Cause::Level | Cause::PlanTooLarge => {
                 ", and so may those that follow"
             }
             _ => "",
         };
-        log::log!(level, "{text}{lasts}; {remedy}");
-        let before = self.newest.take();
-        if let Some(before) =
-            before.filter(|one| records.continues && one.partition_name == partition_name)
+        log::log!(level, "{text}{suffix}; {remedy}");
+        let previous = self.newest.take();
+        if let Some(previous) =
+            previous.filter(|one| records.continues && one.partition_name == partition_name)
         {
-            records.offsets.start = before.records.offsets.start;
-            records.records += before.records.records;
+            records.offsets.start = previous.records.offsets.start;
+            records.records += previous.records.records;
         }
-        self.newest = Some(Newest {
+        self.newest = Some(LatestRun {
             at: now,
             partition_name,
             records,

@@ -71,7 +71,7 @@ impl Driver {
         self.shared.core().handle_plans(plans, self.shared.now());
         self.packer = PackThread::start(self.config.compression).ok();
         let mut watch = self.cursor.watch();
-        self.take_changes(watch.take());
+        self.apply_changes(watch.take());
         self.spawn(send_changes(watch, self.events.clone()));
     }
 
@@ -79,13 +79,16 @@ impl Driver {
     /// although central may have them.
     fn count_unreadable(&self, tp: TopicPartition, stored: &PartitionPlan) {
         let (topics, shared) = (self.site.topics(), &self.shared);
-        let mark = self.cursor.marks(tp).and_then(|marks| marks.forwarded);
-        let (Some(topic), Some(mark)) = (topics.by_id(tp.topic), mark) else {
+        let forwarded_to = self.cursor.marks(tp).and_then(|marks| marks.forwarded);
+        let (Some(topic), Some(forwarded_to)) = (topics.by_id(tp.topic), forwarded_to) else {
             return;
         };
-        let open = stored.batches.iter().filter(|(_, next)| *next > mark);
+        let open = stored
+            .batches
+            .iter()
+            .filter(|(_, next)| *next > forwarded_to);
         let mut end = None;
-        for offsets in open.map(|&(from, next)| from.max(mark)..next) {
+        for offsets in open.map(|&(from, next)| from.max(forwarded_to)..next) {
             let records = PerhapsTwice {
                 records: (offsets.end - offsets.start) as u64,
                 cause: Cause::PlanUnreadable,

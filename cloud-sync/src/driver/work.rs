@@ -13,7 +13,7 @@ use edge_site::{LossCause, OnDamage, ReadError, RecordBatch, Site, TopicPartitio
 use smol::channel::bounded;
 use uplink::dead_letter;
 
-use super::{Driver, Event, Running, notes::log_note};
+use super::{Driver, Event, LinkTask, notes::log_note};
 use crate::{
     forwarder::types::{Control, LinkId, Note, Output, PartitionNote, ReadOutcome, ReadRequest},
     packing::{PackThread, Packing},
@@ -32,7 +32,7 @@ const THREAD_ENDED: &str =
 
 impl Driver {
     /// Executes all pending outputs of the core.
-    pub(super) fn carry_out(&mut self) {
+    pub(super) fn execute_outputs(&mut self) {
         loop {
             let now = self.shared.now();
             let Some(output) = self.shared.core().poll_output(now) else {
@@ -79,7 +79,7 @@ impl Driver {
         let task = background::spawn(async move { shared.guard.run("producer", produce).await });
         self.links.insert(
             link,
-            Running {
+            LinkTask {
                 requests,
                 _task: task,
             },
@@ -201,9 +201,9 @@ async fn read_batches(
     let reader = site.partition_reader(request.tp, OnDamage::AwaitCopy);
     loop {
         let read = reader.read(from..i64::MAX, request.bytes_max).await;
-        let piece = read?.whole()?;
-        let next = piece.offsets.end;
-        batches.extend(piece.batches);
+        let chunk = read?.whole()?;
+        let next = chunk.offsets.end;
+        batches.extend(chunk.batches);
         if next == from || request.planned_next.is_none_or(|planned| next >= planned) {
             return Ok((batches, next));
         }

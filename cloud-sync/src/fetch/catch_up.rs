@@ -27,15 +27,15 @@ pub(crate) async fn catch_up(
     partition: &Partition,
     leader: &mut Connection,
 ) -> Result<(), CallError> {
-    let done = read_on(table, partition, leader).await;
-    if let Err(CallError::Refused(_, ErrorCode::OFFSET_OUT_OF_RANGE)) = done {
+    let result = read_to_end(table, partition, leader).await;
+    if let Err(CallError::Refused(_, ErrorCode::OFFSET_OUT_OF_RANGE)) = result {
         // Central's log was replaced, or retention has passed our position.
         table.clear();
     }
-    done
+    result
 }
 
-async fn read_on(
+async fn read_to_end(
     table: &mut Table,
     partition: &Partition,
     leader: &mut Connection,
@@ -55,7 +55,7 @@ async fn read_on(
             let read = table.handle_batches(&fetched.batches, next);
             next = read.map_err(|e| ConnectError::new(Stage::Protocol, &leader.address, e))?;
         }
-        if !table.is_undecided() {
+        if !table.has_open_transaction() {
             return Ok(());
         }
         smol::Timer::after(UNDECIDED_PAUSE).await;

@@ -51,7 +51,7 @@ impl Table {
     }
 
     /// Whether an open transaction has written to one of the keys.
-    pub fn is_undecided(&self) -> bool {
+    pub fn has_open_transaction(&self) -> bool {
         !self.open.is_empty()
     }
 
@@ -103,7 +103,7 @@ impl Table {
                     let records = self.open.entry(header.producer_id).or_default();
                     records.push((key.to_vec(), value));
                 } else {
-                    self.settle(key.to_vec(), value);
+                    self.insert_if_newer(key.to_vec(), value);
                 }
             }
         }
@@ -114,14 +114,14 @@ impl Table {
         let records = self.open.remove(&producer_id).unwrap_or_default();
         if commits {
             for (key, value) in records {
-                self.settle(key, value);
+                self.insert_if_newer(key, value);
             }
         }
     }
 
-    fn settle(&mut self, key: Vec<u8>, value: Value) {
-        let known = self.values.get(&key);
-        if known.is_none_or(|known| known.offset < value.offset) {
+    fn insert_if_newer(&mut self, key: Vec<u8>, value: Value) {
+        let current = self.values.get(&key);
+        if current.is_none_or(|current| current.offset < value.offset) {
             self.values.insert(key, value);
         }
     }

@@ -38,7 +38,7 @@ impl Forwarder {
             .map(|p| p.unread() as f64 * p.estimate.bytes_per_record)
             .sum();
         let jitter = self.waits.random_below(self.settings.drain_jitter_ms + 1);
-        let enough = self.settings.request_bytes_max as f64;
+        let request_bytes = self.settings.request_bytes_max as f64;
         let Some(link) = self.links.get_mut(&id) else {
             return self.outputs.push_back(Output::Close(id));
         };
@@ -48,8 +48,9 @@ impl Forwarder {
         link.drain_at = now;
         self.inquiries.remove(&id);
         let down_ms = link.down_since.take().map_or(0, |since| now - since);
-        let long = down_ms >= self.settings.drain_jitter_ms || self.counters.requests == 0;
-        if long && id.class == Class::Normal && backlog_bytes > enough {
+        let was_long_outage =
+            down_ms >= self.settings.drain_jitter_ms || self.counters.requests == 0;
+        if was_long_outage && id.class == Class::Normal && backlog_bytes > request_bytes {
             link.drain_at = now + jitter;
         }
         // A new connection ends the backoff of the partitions that its broker leads.
@@ -58,12 +59,12 @@ impl Forwarder {
             partition.not_before = partition.not_before.min(now);
             let topic = self.topics.get(&partition.tp.topic);
             if topic.is_some_and(|topic| topic.local.class == id.class) {
-                partition.check_again(now);
+                partition.restart_check(now);
             }
         }
         self.is_producer_stale = true;
         self.note_reached(Source::Link(id), now);
-        self.ask_soon(now);
+        self.end_query_backoff(now);
     }
 
     /// Handles a connection that was closed at the end of its lease. Its open requests were never
@@ -96,7 +97,7 @@ impl Forwarder {
             return;
         };
         let unanswered = link.disconnected(now + wait);
-        let cut_bytes = link.pace.request_bytes_max();
+        let split_bytes = link.pace.request_bytes_max();
         match error {
             Some(error) => {
                 link.tries = tries;
@@ -108,7 +109,7 @@ impl Forwarder {
             None => link.tries = tries,
         }
         for request in &unanswered {
-            self.lose_answers(request, cut_bytes, is_timeout, now);
+            self.handle_lost_response(request, split_bytes, is_timeout, now);
         }
         self.settle_lost(id, &unanswered);
     }
@@ -116,7 +117,13 @@ impl Forwarder {
     /// Keeps the batches of a request with an unknown outcome, to be sent again unchanged.
     ///
     /// After many attempts, a batch larger than `split_bytes` is reread instead, to split it.
-    fn lose_answers(&mut self, request: &InFlight, cut_bytes: usize, is_timeout: bool, now: Ms) {
+    fn handle_lost_response(
+        &mut self,
+        request: &InFlight,
+        split_bytes: usize,
+        is_timeout: bool,
+        now: Ms,
+    ) {
         for tp in &request.parts {
             let Some(partition) = self.partitions.get_mut(tp) else {
                 continue;
@@ -134,8 +141,8 @@ impl Forwarder {
             held.sent = Sent::No;
             held.lost_answers += 1;
             held.maybe_stored = true;
-            let gets_smaller = held.chunk.records() > 1 && held.chunk.bytes() > cut_bytes;
-            let rewind = if gets_smaller && held.lost_answers >= LOST_ANSWERS_MAX {
+            let can_split = held.chunk.records() > 1 && held.chunk.bytes() > split_bytes;
+            let rewind = if can_split && held.lost_answers >= LOST_ANSWERS_MAX {
                 Rewind::Reread
             } else {
                 Rewind::Resend
@@ -200,9 +207,9 @@ impl Forwarder {
     ///
     /// This distinguishes a slow link from a slow broker, and may be omitted if the response
     /// arrives quickly.
-    pub fn handle_left(&mut self, id: LinkId, number: u64, now: Ms) {
+    pub fn handle_transmitted(&mut self, id: LinkId, number: u64, now: Ms) {
         if let Some(link) = self.links.get_mut(&id) {
-            link.left(number, now);
+            link.note_transmitted(number, now);
         }
     }
 
@@ -228,18 +235,18 @@ impl Forwarder {
         };
         link.throttle(throttle_ms, now);
         self.note_reached(Source::Link(id), now);
-        let silent = PartAnswer {
+        let no_answer = PartAnswer {
             error_code: outcome::NO_ANSWER,
             ..PartAnswer::default()
         };
         for (index, tp) in request.parts.iter().enumerate() {
-            let answer = answers.get(index).unwrap_or(&silent);
-            self.take_answer(*tp, number, answer, now);
+            let answer = answers.get(index).unwrap_or(&no_answer);
+            self.apply_answer(*tp, number, answer, now);
             self.settle(*tp);
         }
     }
 
-    fn take_answer(&mut self, tp: TopicPartition, number: u64, answer: &PartAnswer, now: Ms) {
+    fn apply_answer(&mut self, tp: TopicPartition, number: u64, answer: &PartAnswer, now: Ms) {
         let Some(topic) = self.topics.get(&tp.topic) else {
             return;
         };
@@ -252,8 +259,8 @@ impl Forwarder {
             return;
         };
         if outcome == Outcome::Appended {
-            if partition.disowns_answer(index, answer) {
-                return partition.check_again(now);
+            if partition.reject_foreign_ack(index, answer) {
+                return partition.restart_check(now);
             }
             partition.note_repeated(index, answer.base_offset, now);
             partition.note_acknowledged(index, answer, now);
@@ -264,7 +271,7 @@ impl Forwarder {
                 partition.note_success(now);
             }
             self.note_progress(tp);
-            return self.taken(tp, was_refused, now);
+            return self.note_accepted(tp, was_refused, now);
         }
         partition.note_refused(index, &outcome, now);
         if follows_refusal && !matches!(outcome, Outcome::Park(_) | Outcome::NoIdempotence) {
@@ -272,10 +279,10 @@ impl Forwarder {
             // matters.
             return;
         }
-        self.take_refusal(tp, outcome, answer.error_code, now);
+        self.apply_refusal(tp, outcome, answer.error_code, now);
     }
 
-    fn take_refusal(&mut self, tp: TopicPartition, outcome: Outcome, code: i16, now: Ms) {
+    fn apply_refusal(&mut self, tp: TopicPartition, outcome: Outcome, code: i16, now: Ms) {
         // A broker that got as far as validating records is the leader and has enough replicas.
         if let Outcome::TooLarge | Outcome::Rejected(_) = outcome
             && let Some(partition) = self.partitions.get_mut(&tp)
@@ -283,26 +290,26 @@ impl Forwarder {
             partition.failing = None;
         }
         let partition = self.partitions.get(&tp);
-        let may_be_there = partition.is_some_and(Partition::is_oldest_in_doubt);
+        let is_in_doubt = partition.is_some_and(Partition::is_oldest_in_doubt);
         match outcome {
             Outcome::Appended => {}
             // Central validates records before it checks for duplicates, so it may refuse records
             // that it already has. If it lacks them, they are sent and refused once more.
-            Outcome::TooLarge | Outcome::Rejected(_) if may_be_there => {
+            Outcome::TooLarge | Outcome::Rejected(_) if is_in_doubt => {
                 self.rewind(tp, Rewind::Reread);
             }
             // The broker may no longer lead other partitions either, so refresh the metadata.
             Outcome::Moved | Outcome::Retry | Outcome::Unknown => {
-                self.fail_for_now(tp, Rewind::Resend, code, now);
+                self.fail_transiently(tp, Rewind::Resend, code, now);
                 self.refresh_metadata(now);
             }
             Outcome::Failed => self.failed_at_central(tp, code, now),
             Outcome::Resequence => self.new_sequence(tp, Rewind::Resequence, code, now),
             Outcome::NewProducer => self.new_sequence(tp, Rewind::NewProducer, code, now),
-            Outcome::NoIdempotence if self.idempotent() => self.go_without_idempotence(now),
+            Outcome::NoIdempotence if self.idempotent() => self.disable_idempotence(now),
             // Idempotence is already off. The batch predates that, or was refused for another
             // reason.
-            Outcome::NoIdempotence => self.fail_for_now(tp, Rewind::NewProducer, code, now),
+            Outcome::NoIdempotence => self.fail_transiently(tp, Rewind::NewProducer, code, now),
             Outcome::CodecRefused(why) => self.codec_refused(tp, why, code, now),
             Outcome::TooLarge => self.too_large(tp, now),
             Outcome::Rejected(records) => self.rejected(tp, &records, code, now),
@@ -323,27 +330,33 @@ impl Forwarder {
             partition.decode_before = front.chunk.next;
             rewind = Rewind::Reread;
         }
-        self.fail_for_now(tp, rewind, code, now);
+        self.fail_transiently(tp, rewind, code, now);
     }
 
     /// Handles a transient failure by rewinding the partition and backing off.
-    pub(super) fn fail_for_now(&mut self, tp: TopicPartition, rewind: Rewind, code: i16, now: Ms) {
+    pub(super) fn fail_transiently(
+        &mut self,
+        tp: TopicPartition,
+        rewind: Rewind,
+        code: i16,
+        now: Ms,
+    ) {
         let Some(partition) = self.partitions.get(&tp) else {
             return;
         };
         // A batch that central may already have must be resent unchanged, so each attempt costs its
         // full size.
-        let stays = partition.held.iter().any(|held| held.maybe_stored);
-        let front = partition.held.front().filter(|_| stays);
-        let whole_ms = front.map_or(0, |held| held.chunk.bytes() as Ms);
+        let must_resend = partition.held.iter().any(|held| held.maybe_stored);
+        let front = partition.held.front().filter(|_| must_resend);
+        let resend_ms = front.map_or(0, |held| held.chunk.bytes() as Ms);
         let failures = partition.failures + 1;
         let for_bytes = match partition.held.front() {
             Some(held) if failures > BRIEF_FAILURES_MAX => Backoff::for_bytes(held.chunk.bytes()),
-            _ => whole_ms.min(RESEND_MS_MAX),
+            _ => resend_ms.min(RESEND_MS_MAX),
         };
         let for_age = Backoff::for_age(partition.failing.map_or(0, |it| now - it.since));
-        let most = for_bytes.min(for_age).max(self.settings.retry_ms_max);
-        let wait = self.waits.wait_within(failures, most);
+        let wait_ms_max = for_bytes.min(for_age).max(self.settings.retry_ms_max);
+        let wait = self.waits.wait_within(failures, wait_ms_max);
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return;
         };
@@ -351,12 +364,12 @@ impl Forwarder {
         partition.rewind(rewind);
         // Records that central certainly lacks need not stay in memory. Retry with a single record
         // as a probe.
-        let is_cut = partition.chunk_records_max == 1 && partition.is_exactly_once;
-        if partition.failures > 1 && !stays && !is_cut {
+        let is_probing = partition.chunk_records_max == 1 && partition.is_exactly_once;
+        if partition.failures > 1 && !must_resend && !is_probing {
             partition.chunk_records_max = 1;
             partition.rewind(Rewind::Reread);
         }
-        self.refused_for_now(tp, code, now);
+        self.note_transient_refusal(tp, code, now);
     }
 
     fn new_sequence(&mut self, tp: TopicPartition, rewind: Rewind, code: i16, now: Ms) {
@@ -377,7 +390,7 @@ impl Forwarder {
         partition.note_failing(code, now);
         partition.rewind(rewind);
         if partition.continuity.history.receipt.is_some() {
-            partition.check_again(now);
+            partition.restart_check(now);
         }
         if partition.is_in_doubt() {
             return; // the batch may well be there, and then the sequence goes on
@@ -432,10 +445,10 @@ impl Forwarder {
             let offset = front.chunk.offset_of(0).unwrap_or(front.chunk.from);
             letters.push((offset, outcome::name(code)));
         }
-        if code == outcome::INVALID_TIMESTAMP && self.waits_for_clock_of(tp, records, now) {
+        if code == outcome::INVALID_TIMESTAMP && self.defer_for_clock(tp, records, now) {
             return;
         }
-        if code != outcome::CORRUPT_MESSAGE || !self.tries_corrupt_again(tp, letters[0].0, now) {
+        if code != outcome::CORRUPT_MESSAGE || !self.retry_corrupt(tp, letters[0].0, now) {
             self.refuse_records(tp, letters, true, now);
         }
     }

@@ -38,7 +38,7 @@ const PRODUCER_FAILURES_TO_REPORT: u32 = 4;
 const UNRESOLVED_MAX: u32 = 3;
 /// After that, the broker is changed only once per this many responses (about a minute), because
 /// each change costs a new connection.
-const UNRESOLVED_MORE: u32 = 12;
+const BROKER_SWITCH_PERIOD: u32 = 12;
 /// How long to wait before asking again after the cluster has refused idempotent producers.
 const REFUSED_PRODUCER_MS: Ms = 900_000;
 
@@ -81,7 +81,7 @@ impl QueryState {
     }
 
     /// Whether no address accepted a connection, in which case the leaders need not be tried.
-    pub fn nobody_answers(&self) -> bool {
+    pub fn is_cluster_unreachable(&self) -> bool {
         self.tries.only_early()
     }
 }
@@ -96,42 +96,42 @@ fn pause_for_parked(parked_ms: Ms) -> Ms {
 impl Forwarder {
     /// Schedules a metadata query, with a backoff if recent ones left leaders unresolved.
     pub(super) fn refresh_metadata(&mut self, now: Ms) {
-        let wait = match self.asking.unresolved {
+        let wait = match self.queries.unresolved {
             0 => 0,
             n => self.backoff(n).min(REFRESH_MS_MAX),
         };
-        let at = self.asking.metadata_at.get_or_insert(now + wait);
+        let at = self.queries.metadata_at.get_or_insert(now + wait);
         *at = (*at).min(now + wait);
         self.dirty = true;
     }
 
     /// Schedules a metadata query unless one is already scheduled or in flight.
     pub(super) fn want_leaders(&mut self, now: Ms) {
-        let asked = matches!(self.asking.outstanding, Some(Control::Metadata { .. }));
-        if !asked && self.asking.metadata_at.is_none() {
+        let is_in_flight = matches!(self.queries.outstanding, Some(Control::Metadata { .. }));
+        if !is_in_flight && self.queries.metadata_at.is_none() {
             self.refresh_metadata(now);
         }
     }
 
     /// Sends the next query if one is due and none is in flight.
     pub(super) fn schedule_control(&mut self, now: Ms) {
-        if self.asking.outstanding.is_some() {
+        if self.queries.outstanding.is_some() {
             return;
         }
-        if self.asking.not_before > now {
+        if self.queries.not_before > now {
             if self.has_query() {
-                self.wake(self.asking.not_before);
+                self.wake(self.queries.not_before);
             }
             return;
         }
         if let Some(query) = self.next_query(now) {
-            self.asking.outstanding = Some(query.clone());
+            self.queries.outstanding = Some(query.clone());
             self.outputs.push_back(Output::Control(query));
         }
     }
 
     fn has_query(&self) -> bool {
-        self.asking.metadata_at.is_some()
+        self.queries.metadata_at.is_some()
             || self.scheduler.has(None, Need::Brokers)
             || !self.scheduler.unready.is_empty()
             || (self.producer == Producer::Wanted && !self.scheduler.wanted.is_empty())
@@ -139,13 +139,13 @@ impl Forwarder {
 
     fn next_query(&mut self, now: Ms) -> Option<Control> {
         let is_unknown = |topic: &Topic| topic.phase == Phase::Unknown;
-        if self.asking.metadata_at.is_none() && self.unready().any(is_unknown) {
+        if self.queries.metadata_at.is_none() && self.unready().any(is_unknown) {
             self.refresh_metadata(now);
         }
-        let first = self.asking.turn;
+        let first = self.queries.turn;
         (first..first + KINDS.len()).find_map(|turn| {
             let query = KINDS[turn % KINDS.len()](self, now)?;
-            self.asking.turn = (turn + 1) % KINDS.len();
+            self.queries.turn = (turn + 1) % KINDS.len();
             Some(query)
         })
     }
@@ -158,8 +158,8 @@ impl Forwarder {
         if !self.links.values().any(Link::is_up) {
             return None;
         }
-        if self.asking.producer_not_before > now {
-            self.wake(self.asking.producer_not_before);
+        if self.queries.producer_not_before > now {
+            self.wake(self.queries.producer_not_before);
             return None;
         }
         Some(Control::InitProducerId)
@@ -168,8 +168,8 @@ impl Forwarder {
     /// Returns a metadata query if one is due. All partitions that are parked until their brokers
     /// return share one query, which covers only their topics unless a refresh is wanted anyway.
     fn query_about_leaders(&mut self, now: Ms) -> Option<Control> {
-        let wanted_at = self.asking.metadata_at;
-        let asked_at = self.asking.leaders_asked_at;
+        let wanted_at = self.queries.metadata_at;
+        let asked_at = self.queries.leaders_asked_at;
         let parked_at = self.scheduler.last_time(None, Need::Brokers).map(|since| {
             let parked_ms = asked_at.saturating_sub(since);
             asked_at + pause_for_parked(parked_ms)
@@ -179,23 +179,28 @@ impl Forwarder {
             self.wake(at);
             return None;
         }
-        self.asking.metadata_at = None;
-        self.asking.leaders_asked_at = now;
+        self.queries.metadata_at = None;
+        self.queries.leaders_asked_at = now;
         Some(self.metadata_query(wanted_at.is_some()))
     }
 
     /// Builds a metadata query for the topics that wait for their brokers. If `with_pending` is
     /// set, it also covers all topics with records to send.
-    fn metadata_query(&self, of_wanted: bool) -> Control {
-        let wanted = self.scheduler.wanted.iter().filter(|_| of_wanted).copied();
+    fn metadata_query(&self, with_pending: bool) -> Control {
+        let wanted = self
+            .scheduler
+            .wanted
+            .iter()
+            .filter(|_| with_pending)
+            .copied();
         let parked = self.scheduler.queue(None, Need::Brokers).map(|tp| tp.topic);
-        let asked: BTreeSet<TopicId> = wanted.chain(parked).collect();
-        let topics = asked.iter().filter_map(|id| self.topics.get(id));
+        let ids: BTreeSet<TopicId> = wanted.chain(parked).collect();
+        let topics = ids.iter().filter_map(|id| self.topics.get(id));
         let topics = topics.map(|topic| topic.central_name().to_owned());
-        let unresolved = self.asking.unresolved;
+        let unresolved = self.queries.unresolved;
         Control::Metadata {
             topics: topics.collect(),
-            elsewhere: unresolved % UNRESOLVED_MORE == UNRESOLVED_MAX,
+            switch_broker: unresolved % BROKER_SWITCH_PERIOD == UNRESOLVED_MAX,
             silent: self.silent(),
         }
     }
@@ -233,47 +238,47 @@ impl Forwarder {
     /// Handles the response to the query in flight.
     pub fn handle_control_answer(&mut self, answer: ControlAnswer, now: Ms) {
         self.dirty = true;
-        let query = self.asking.outstanding.take();
-        let nobody_answered = self.asking.nobody_answers();
+        let query = self.queries.outstanding.take();
+        let nobody_answered = self.queries.is_cluster_unreachable();
         if let ControlAnswer::Failed(error) = answer {
             return self.control_failed(query.as_ref(), error, now);
         }
-        self.asking.tries = Tries::default();
-        self.asking.not_before = 0;
+        self.queries.tries = Tries::default();
+        self.queries.not_before = 0;
         self.note_reached(Source::Control, now);
         if nobody_answered {
             self.links.values_mut().for_each(Link::try_now);
         }
         match answer {
-            ControlAnswer::Metadata(metadata) => self.take_metadata(metadata, now),
-            ControlAnswer::ProducerId(producer) => self.take_producer(producer, now),
-            ControlAnswer::Created(created) => self.take_created(created, now),
-            ControlAnswer::Configs(configs) => self.take_configs(configs, now),
+            ControlAnswer::Metadata(metadata) => self.apply_metadata(metadata, now),
+            ControlAnswer::ProducerId(producer) => self.apply_producer(producer, now),
+            ControlAnswer::Created(created) => self.apply_created(created, now),
+            ControlAnswer::Configs(configs) => self.apply_configs(configs, now),
             ControlAnswer::Failed(_) => {}
         }
     }
 
     /// Ends the wait of queries that were delayed because no broker answered, now that one has.
-    pub(super) fn ask_soon(&mut self, now: Ms) {
-        if self.asking.nobody_answers() {
-            self.asking.not_before = now;
-            self.asking.metadata_at = self.asking.metadata_at.map(|at| at.min(now));
+    pub(super) fn end_query_backoff(&mut self, now: Ms) {
+        if self.queries.is_cluster_unreachable() {
+            self.queries.not_before = now;
+            self.queries.metadata_at = self.queries.metadata_at.map(|at| at.min(now));
         }
     }
 
     fn control_failed(&mut self, query: Option<&Control>, error: ConnectError, now: Ms) {
-        self.asking.tries.failed(error.is_early());
-        let wait = self.waits.wait_after(self.asking.tries, error.is_early());
-        self.asking.not_before = now + wait;
+        self.queries.tries.failed(error.is_early());
+        let wait = self.waits.wait_after(self.queries.tries, error.is_early());
+        self.queries.not_before = now + wait;
         let up = self.links.iter().filter(|(_, link)| link.is_up());
         let up: Vec<i32> = up.map(|(id, _)| id.node).collect();
         self.forget_failing(|p| p.leader.is_none_or(|leader| !up.contains(&leader)));
         // While no broker is reachable, the metadata query also serves as the connectivity probe.
         if error.is_early() || matches!(query, Some(Control::Metadata { .. })) {
-            self.asking.metadata_at = Some(now + wait);
+            self.queries.metadata_at = Some(now + wait);
         }
         if error.is_early() {
-            self.asking.turn = 0;
+            self.queries.turn = 0;
         }
         self.note_unreached(Source::Control, error, now);
     }
@@ -300,36 +305,40 @@ impl Forwarder {
         }
     }
 
-    fn take_metadata(&mut self, metadata: Metadata, now: Ms) {
-        self.take_cluster(metadata.cluster_id.as_deref().map(fingerprint));
+    fn apply_metadata(&mut self, metadata: Metadata, now: Ms) {
+        self.apply_cluster(metadata.cluster_id.as_deref().map(fingerprint));
         self.brokers = metadata
             .brokers
             .into_iter()
             .map(|broker| (broker.node, broker))
             .collect();
-        self.seen.extend(self.brokers.clone());
-        let mut open = false;
+        self.all_brokers.extend(self.brokers.clone());
+        let mut unresolved = false;
         for answer in metadata.topics {
-            open |= self.take_topic_metadata(&answer, now);
+            unresolved |= self.apply_topic_metadata(&answer, now);
         }
-        self.asking.unresolved = if open { self.asking.unresolved + 1 } else { 0 };
-        if open {
+        self.queries.unresolved = if unresolved {
+            self.queries.unresolved + 1
+        } else {
+            0
+        };
+        if unresolved {
             self.refresh_metadata(now);
         }
         self.drop_useless_links(now);
-        self.forgive_idle_links(now);
+        self.clear_idle_link_failures(now);
     }
 
     /// Applies the metadata of one topic. Returns true if some of its leaders are still unresolved.
-    fn take_topic_metadata(&mut self, answer: &TopicMetadata, now: Ms) -> bool {
+    fn apply_topic_metadata(&mut self, answer: &TopicMetadata, now: Ms) -> bool {
         let id = self.central_names.get(&answer.name).copied();
         let Some(id) = id.filter(|id| self.topics.get(id).is_some_and(|it| !it.is_parked())) else {
             return false;
         };
         match answer.error_code {
             outcome::NONE => {
-                self.take_ids(id, TopicIds::new(self.cluster, answer.id), None);
-                self.take_leaders(id, answer, now)
+                self.apply_ids(id, TopicIds::new(self.cluster, answer.id), None);
+                self.apply_leaders(id, answer, now)
             }
             outcome::UNKNOWN_TOPIC_OR_PARTITION => self.topic_is_missing(id, now),
             outcome::TOPIC_AUTHORIZATION_FAILED | outcome::INVALID_TOPIC_EXCEPTION => {
@@ -344,7 +353,7 @@ impl Forwarder {
                     answer.name,
                     outcome::name(code)
                 );
-                self.absent_for(id, why, now);
+                self.note_absent(id, why, now);
                 true
             }
         }
@@ -352,7 +361,7 @@ impl Forwarder {
 
     /// Applies the leaders of an existing topic. Returns true if any of its partitions is still
     /// failing.
-    fn take_leaders(&mut self, id: TopicId, answer: &TopicMetadata, now: Ms) -> bool {
+    fn apply_leaders(&mut self, id: TopicId, answer: &TopicMetadata, now: Ms) -> bool {
         let Some(topic) = self.topics.get_mut(&id) else {
             return false;
         };
@@ -366,18 +375,18 @@ impl Forwarder {
             return false;
         }
         topic.phase = Phase::Known;
-        topic.was_there = true;
+        topic.has_existed = true;
         topic.absent = None;
         let leaders: BTreeMap<_, _> = answer.leaders.iter().map(|it| (it.partition, it)).collect();
         let mut leaderless = Vec::new();
         for partition in partitions_of(&mut self.partitions, id) {
-            partition.take_leader(leaders.get(&partition.tp.partition).copied(), now);
+            partition.apply_leader(leaders.get(&partition.tp.partition).copied(), now);
             if partition.leader.is_none() && partition.has_work() && !partition.is_parked() {
                 leaderless.push(partition.tp);
             }
         }
         for tp in leaderless {
-            self.refused_for_now(tp, outcome::LEADER_NOT_AVAILABLE, now);
+            self.note_transient_refusal(tp, outcome::LEADER_NOT_AVAILABLE, now);
         }
         self.partitions_of(id).any(|p| p.failing.is_some())
     }
@@ -412,7 +421,7 @@ impl Forwarder {
 
     /// Forgets the failures of idle links. A broken connection that is not needed should not make a
     /// responsive cluster look unreachable.
-    fn forgive_idle_links(&mut self, now: Ms) {
+    fn clear_idle_link_failures(&mut self, now: Ms) {
         let needed = |id: &LinkId| {
             let mut partitions = self.partitions.values();
             partitions.any(|p| p.leader == Some(id.node) && p.has_work())
@@ -427,7 +436,7 @@ impl Forwarder {
         }
     }
 
-    fn take_producer(&mut self, producer: Result<Identity, i16>, now: Ms) {
+    fn apply_producer(&mut self, producer: Result<Identity, i16>, now: Ms) {
         match producer {
             Ok(identity) => {
                 self.producer = Producer::Have(identity);
@@ -435,19 +444,19 @@ impl Forwarder {
                 self.outputs
                     .push_back(Output::Note(Note::NewProducer { identity }));
             }
-            Err(code) if outcome::forbids_idempotence(code) => self.go_without_idempotence(now),
+            Err(code) if outcome::forbids_idempotence(code) => self.disable_idempotence(now),
             Err(code) => return self.producer_failed(code, now),
         }
-        self.asking.producer_failures = 0;
+        self.queries.producer_failures = 0;
         self.note_reached(Source::Producer, now);
     }
 
     /// Handles a failed request for a producer id. Nothing is sent meanwhile, so the failure is
     /// reported after some tries.
     fn producer_failed(&mut self, code: i16, now: Ms) {
-        self.asking.producer_failures += 1;
-        let failures = self.asking.producer_failures;
-        self.asking.producer_not_before = now + self.backoff(failures);
+        self.queries.producer_failures += 1;
+        let failures = self.queries.producer_failures;
+        self.queries.producer_not_before = now + self.backoff(failures);
         if failures >= PRODUCER_FAILURES_TO_REPORT && self.producer == Producer::Wanted {
             let why = format!("no producer id: {}", outcome::name(code));
             let error = ConnectError::new(Stage::Refused, "central", why);
@@ -457,8 +466,8 @@ impl Forwarder {
 
     /// Reports that the cluster refuses idempotent producers, continues without idempotence, and
     /// asks again later.
-    pub(super) fn go_without_idempotence(&mut self, now: Ms) {
-        self.asking.producer_not_before = now + REFUSED_PRODUCER_MS;
+    pub(super) fn disable_idempotence(&mut self, now: Ms) {
+        self.queries.producer_not_before = now + REFUSED_PRODUCER_MS;
         if self.producer == Producer::Refused {
             return;
         }
@@ -470,17 +479,17 @@ impl Forwarder {
     }
 
     /// Asks for a refused producer id again at once, because somebody may have repaired the cause.
-    pub(super) fn ask_producer_soon(&mut self, now: Ms) {
+    pub(super) fn retry_producer_id(&mut self, now: Ms) {
         if self.producer == Producer::Refused {
-            self.asking.producer_not_before = now;
+            self.queries.producer_not_before = now;
         }
     }
 
-    fn take_configs(&mut self, configs: Vec<(String, Option<TopicLimits>)>, now: Ms) {
+    fn apply_configs(&mut self, configs: Vec<(String, Option<TopicLimits>)>, now: Ms) {
         for (name, limit) in configs {
             let id = self.central_names.get(&name);
             if let Some(topic) = id.and_then(|id| self.topics.get_mut(id)) {
-                topic.take_limits(limit, now);
+                topic.apply_limits(limit, now);
             }
         }
     }

@@ -41,7 +41,7 @@ const RETRY_MS: Ms = 300_000;
 const POLL_MS: Ms = 5_000;
 /// A rejected timestamp older than this is not blamed on the clock. A clock set to local time is at
 /// most 14 h ahead.
-const OLD_MS: i64 = 86_400_000;
+const CLOCK_ERROR_MS_MAX: i64 = 86_400_000;
 
 /// What the forwarder knows about the wall clock. Until [`Forwarder::handle_clock`] is called, no
 /// rejection is blamed on a clock.
@@ -64,7 +64,7 @@ struct Refused {
 
 impl WallClock {
     /// Returns the wall time at `now`, if known.
-    pub(super) fn shows(&self, now: Ms) -> Option<i64> {
+    pub(super) fn wall_ms_at(&self, now: Ms) -> Option<i64> {
         let (offset_ms, _) = self.baseline?;
         Some(offset_ms.saturating_add_unsigned(now))
     }
@@ -81,8 +81,8 @@ impl Forwarder {
     /// so that a clock step is noticed.
     pub fn handle_clock(&mut self, wall_ms: i64, is_right: bool, now: Ms) {
         let offset_ms = wall_ms.saturating_sub_unsigned(now);
-        let even = |(before, _): &(i64, Ms)| (offset_ms - before).abs() < CLOCK_STEP_MS;
-        if self.clock.baseline.as_ref().is_some_and(even) && self.clock.is_right == is_right {
+        let is_steady = |(before, _): &(i64, Ms)| (offset_ms - before).abs() < CLOCK_STEP_MS;
+        if self.clock.baseline.as_ref().is_some_and(is_steady) && self.clock.is_right == is_right {
             return;
         }
         self.clock = WallClock {
@@ -98,49 +98,51 @@ impl Forwarder {
 
     /// Handles records that were rejected for their timestamps. `refused` has their indices in the
     /// oldest batch. Returns true if a clock is at fault, in which case the partition waits.
-    pub(super) fn waits_for_clock_of(
+    pub(super) fn defer_for_clock(
         &mut self,
         tp: TopicPartition,
         refused: &[(u32, String)],
         now: Ms,
     ) -> bool {
         // The list may include records that were refused for other reasons.
-        let taken = refused.iter().find_map(|(_, why)| accepted_timestamps(why));
-        let Some(wait) = self.wait_for_clock(tp, taken.as_ref(), now) else {
+        let accepted = refused.iter().find_map(|(_, why)| accepted_timestamps(why));
+        let Some(wait) = self.clock_retry_ms(tp, accepted.as_ref(), now) else {
             return false;
         };
         if wait == RETRY_MS {
-            self.blame_clock(taken, now);
+            self.blame_clock(accepted, now);
         }
-        self.refusal_is_over(tp);
-        let ahead = refused.iter().map(|(index, _)| *index).min().unwrap_or(0);
+        self.clear_refusal(tp);
+        let first_refused = refused.iter().map(|(index, _)| *index).min().unwrap_or(0);
         if let Some(partition) = self.partitions.get_mut(&tp) {
             // Send the records before the first rejected one now. If there are none, probe later
             // with a single record.
-            partition.chunk_records_max = ahead.max(1);
+            partition.chunk_records_max = first_refused.max(1);
             partition.rewind(Rewind::Reread);
             partition.failures = 0;
-            partition.not_before = if ahead > 0 { now } else { now + wait };
+            partition.not_before = if first_refused > 0 { now } else { now + wait };
         }
         true
     }
 
     /// Returns how long to wait before a retry, or `None` if no clock is at fault.
-    fn wait_for_clock(
+    fn clock_retry_ms(
         &mut self,
         tp: TopicPartition,
-        taken: Option<&RangeInclusive<i64>>,
+        accepted: Option<&RangeInclusive<i64>>,
         now: Ms,
     ) -> Option<Ms> {
-        let wall_ms = self.clock.shows(now)?;
+        let wall_ms = self.clock.wall_ms_at(now)?;
         let held = self.partitions.get(&tp)?.held.front()?;
         let newest_ms = held.chunk.batch.as_ref()?.max_timestamp_ms();
-        let is_wrong = match taken {
+        let is_wrong = match accepted {
             // A fast clock cannot make a timestamp too old.
-            Some(taken) => *taken.end() < wall_ms.min(newest_ms) || wall_ms < *taken.start(),
+            Some(accepted) => {
+                *accepted.end() < wall_ms.min(newest_ms) || wall_ms < *accepted.start()
+            }
             // If central rejects a timestamp from our recent past, it would reject the current time
             // too.
-            None => (wall_ms - OLD_MS..=wall_ms).contains(&newest_ms),
+            None => (wall_ms - CLOCK_ERROR_MS_MAX..=wall_ms).contains(&newest_ms),
         };
         match self.clock.lacks_corrections(held.since) {
             true => Some(REPACK_MS),
@@ -149,15 +151,15 @@ impl Forwarder {
         }
     }
 
-    fn blame_clock(&mut self, taken: Option<RangeInclusive<i64>>, now: Ms) {
+    fn blame_clock(&mut self, accepted: Option<RangeInclusive<i64>>, now: Ms) {
         if self.clock.refused.is_none() {
             self.outputs.push_back(Output::Note(Note::StampsRefused));
         }
-        let since = self.clock.refused.as_ref().map_or(now, |known| known.since);
+        let since = self.clock.refused.as_ref().map_or(now, |it| it.since);
         self.clock.refused = Some(Refused {
             since,
             last: now,
-            taken_ms: taken.map(RangeInclusive::into_inner),
+            taken_ms: accepted.map(RangeInclusive::into_inner),
         });
     }
 

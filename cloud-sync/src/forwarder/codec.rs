@@ -31,7 +31,7 @@ impl Forwarder {
         if [Some(simpler), Some(Compression::None)].contains(&topic.fallback_codec) {
             // The batch was packed before the last fallback, or cannot be decoded and so keeps its
             // codec.
-            return self.fail_for_now(tp, Rewind::Reread, code, now);
+            return self.fail_transiently(tp, Rewind::Reread, code, now);
         }
         topic.fallback_codec = Some(simpler);
         partition.rewind(Rewind::Reread);

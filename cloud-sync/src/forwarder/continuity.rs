@@ -27,7 +27,9 @@ use super::{
     proof::{Continuity, ProducerIdState, Step},
     sequence::sequence_after,
     stored::{Loss, Receipt},
-    types::{Cause, Finding, Identity, LastBatch, Ms, PartAnswer, Query, Rewind, Seen, Settings},
+    types::{
+        Cause, FetchedHeader, Finding, Identity, LastBatch, Ms, PartAnswer, Query, Rewind, Settings,
+    },
 };
 
 /// If central's log is too short, its end is requested again after this time, because the broker
@@ -72,7 +74,7 @@ impl Continuity {
 
 impl Partition {
     /// Restarts the continuity check.
-    pub fn check_again(&mut self, now: Ms) {
+    pub fn restart_check(&mut self, now: Ms) {
         let check = &mut self.continuity;
         check.fruitless = match check.asked_at.take() {
             Some(at) if now - at < SERIES_MS => check.fruitless + 1,
@@ -84,7 +86,7 @@ impl Partition {
 
     /// Compares the cluster id and topic id that central reports, if any, with the known ones, and
     /// records them.
-    pub fn take_ids(&mut self, cluster: Option<u32>, topic_id: Option<[u8; 16]>) {
+    pub fn apply_ids(&mut self, cluster: Option<u32>, topic_id: Option<[u8; 16]>) {
         let history = &mut self.continuity.history;
         let is_other_cluster = history.cluster.zip(cluster).is_some_and(|(a, b)| a != b);
         // An edge-broker that founds a site gets another cluster id, and keeps its topics.
@@ -112,7 +114,7 @@ impl Partition {
     }
 
     /// Handles the response to a query of the check.
-    pub fn take_check(&mut self, finding: &Finding, now: Ms, settings: &Settings) {
+    pub fn advance_check(&mut self, finding: &Finding, now: Ms, settings: &Settings) {
         let step = self.continuity.step;
         let receipt = self.continuity.history.receipt.clone();
         let Some(receipt) = receipt.filter(|_| step != Step::Topic) else {
@@ -254,12 +256,12 @@ impl Partition {
         };
         // A server that only imitates Kafka may answer every batch with offset 0.
         let reports_offsets = self.identity.is_some() && self.proof.topic_id.is_some();
-        let before = self.continuity.history.receipt.as_ref();
-        let before = before.filter(|it| reports_offsets || it.offsets.start > 0);
-        if !held.maybe_stored && before.is_some_and(|it| offset < it.offsets.end) {
+        let previous = self.continuity.history.receipt.as_ref();
+        let previous = previous.filter(|it| reports_offsets || it.offsets.start > 0);
+        if !held.maybe_stored && previous.is_some_and(|it| offset < it.offsets.end) {
             // The topic was created anew, or truncated, while the connection stayed up.
             self.note_lost(Loss::Truncated);
-            self.check_again(now);
+            self.restart_check(now);
         }
         self.keep_receipt(receipt);
     }
@@ -268,8 +270,8 @@ impl Partition {
     pub fn keep_receipt(&mut self, receipt: Receipt) {
         let check = &mut self.continuity;
         check.asked_at = None;
-        let before = check.history.receipt.as_ref();
-        let is_newer = before.is_none_or(|it| it.offsets.end <= receipt.offsets.start);
+        let previous = check.history.receipt.as_ref();
+        let is_newer = previous.is_none_or(|it| it.offsets.end <= receipt.offsets.start);
         if is_newer && check.id_state != ProducerIdState::Void {
             check.history.receipt = Some(receipt);
             check.is_unsaved = self.is_exactly_once;
@@ -279,7 +281,7 @@ impl Partition {
 
 impl Receipt {
     /// The receipt for a batch of ours that was read back.
-    pub fn of(seen: &Seen) -> Self {
+    pub fn of(seen: &FetchedHeader) -> Self {
         Self {
             offsets: seen.offsets.clone(),
             producer: Some(seen.identity.pair()),
@@ -292,7 +294,7 @@ impl Receipt {
     /// Whether the batch read at the receipt's offset is the receipt's batch. Returns `None` if
     /// that cannot be decided, because compaction has removed the batch, the server rebuilds
     /// batches without their producer ids, or only an unreliable timestamp differs.
-    fn is_same(&self, seen: &Seen) -> Option<bool> {
+    fn is_same(&self, seen: &FetchedHeader) -> Option<bool> {
         if !seen.offsets.contains(&self.offsets.start) || seen.identity.producer_id < 0 {
             return None;
         }

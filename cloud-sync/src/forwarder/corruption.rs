@@ -14,13 +14,13 @@ const REFUSALS_MAX: u32 = 4;
 impl Forwarder {
     /// Handles CORRUPT_MESSAGE for the record at `offset`. Returns true if the record will be
     /// retried.
-    pub(super) fn tries_corrupt_again(&mut self, tp: TopicPartition, offset: i64, now: Ms) -> bool {
+    pub(super) fn retry_corrupt(&mut self, tp: TopicPartition, offset: i64, now: Ms) -> bool {
         let (topic, partition) = (self.topics.get_mut(&tp.topic), self.partitions.get_mut(&tp));
         let (Some(topic), Some(partition)) = (topic, partition) else {
             return false;
         };
-        let before = topic.corrupt.remove(&tp.partition);
-        let refusals = 1 + before.filter(|it| it.0 == offset).map_or(0, |it| it.1);
+        let previous = topic.corrupt.remove(&tp.partition);
+        let refusals = 1 + previous.filter(|it| it.0 == offset).map_or(0, |it| it.1);
         if refusals >= REFUSALS_MAX {
             return false;
         }

@@ -20,7 +20,7 @@ use super::{
 
 /// How long to wait before recreating a topic that was deleted at central, so that an operator can
 /// recreate it with other settings.
-const DELETED_MS: Ms = 60_000;
+const RECREATE_DELAY_MS: Ms = 60_000;
 
 /// The allowance for the headers `edge-id` and `edge-src`, which contains the site and topic names.
 const SOURCE_HEADER_BYTES: i64 = 1_024;
@@ -47,7 +47,7 @@ impl Forwarder {
             return false;
         };
         let name = topic.central_name().to_owned();
-        let deleted = topic.was_there;
+        let deleted = topic.has_existed;
         if !create {
             let key = self.settings.label.key("create_topics");
             let why = format!("create it there, or set {key} = true");
@@ -58,7 +58,7 @@ impl Forwarder {
             return deleted || failures > 0;
         }
         topic.phase = Phase::Missing {
-            not_before: now + if deleted { DELETED_MS } else { 0 },
+            not_before: now + if deleted { RECREATE_DELAY_MS } else { 0 },
             failures: 0,
         };
         // The topic is gone, so its partitions should stop waiting for their brokers.
@@ -71,23 +71,23 @@ impl Forwarder {
     }
 
     fn report_deleted(&mut self, id: TopicId, central_topic: String, now: Ms) {
-        let again_in_ms = DELETED_MS;
+        let recreate_in_ms = RECREATE_DELAY_MS;
         let why = format!(
             "central has no {central_topic} any more: it is created again {} s after it was \
              missed, unless somebody creates it there before",
-            again_in_ms / 1000
+            recreate_in_ms / 1000
         );
-        self.absent_for(id, why, now);
+        self.note_absent(id, why, now);
         self.outputs.push_back(Output::Note(Note::Deleted {
             central_topic,
-            again_in_ms,
+            recreate_in_ms,
         }));
     }
 
     /// Returns a query that creates the missing topics that are due, if any.
     pub(super) fn topics_to_create(&mut self, now: Ms) -> Option<Control> {
         let mut topics = Vec::new();
-        let mut later = None;
+        let mut wake_at = None;
         for topic in self.unready() {
             match topic.phase {
                 Phase::Missing { not_before, .. } if not_before <= now => {
@@ -101,19 +101,19 @@ impl Forwarder {
                     });
                 }
                 Phase::Missing { not_before, .. } => {
-                    later = Some(later.map_or(not_before, |at: Ms| at.min(not_before)));
+                    wake_at = Some(wake_at.map_or(not_before, |at: Ms| at.min(not_before)));
                 }
                 _ => {}
             }
         }
-        if let Some(at) = later {
+        if let Some(at) = wake_at {
             self.wake(at);
         }
         (!topics.is_empty()).then_some(Control::CreateTopics { topics })
     }
 
     /// Handles the outcome of `CreateTopics`, topic by topic.
-    pub(super) fn take_created(&mut self, created: Vec<CreateAnswer>, now: Ms) {
+    pub(super) fn apply_created(&mut self, created: Vec<CreateAnswer>, now: Ms) {
         for answer in created {
             let Some(id) = self.central_names.get(&answer.name).copied() else {
                 continue;
@@ -123,7 +123,7 @@ impl Forwarder {
                     self.outputs.push_back(Output::Note(Note::Created {
                         central_topic: answer.name.clone(),
                     }));
-                    self.ask_again(id);
+                    self.await_metadata(id);
                 }
                 // Not all brokers know the topic or the controller yet, so metadata is requested
                 // again.
@@ -146,12 +146,12 @@ impl Forwarder {
 
     /// Requests the metadata of a topic that was just created. The response may still report it as
     /// missing.
-    fn ask_again(&mut self, id: TopicId) {
+    fn await_metadata(&mut self, id: TopicId) {
         if let Some(topic) = self.topics.get_mut(&id)
             && !topic.is_parked()
         {
             topic.phase = Phase::Unknown;
-            topic.was_there = false;
+            topic.has_existed = false;
         }
     }
 
@@ -168,12 +168,12 @@ impl Forwarder {
             };
         }
         if let Some(why) = why {
-            self.absent_for(id, why, now);
+            self.note_absent(id, why, now);
         }
     }
 
     /// Records why central does not have a topic yet, for `status`.
-    pub(super) fn absent_for(&mut self, id: TopicId, why: String, now: Ms) {
+    pub(super) fn note_absent(&mut self, id: TopicId, why: String, now: Ms) {
         if let Some(topic) = self.topics.get_mut(&id) {
             let since = topic.absent.take().map_or(now, |(_, since)| since);
             topic.absent = Some((why, since));

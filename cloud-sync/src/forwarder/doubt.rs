@@ -27,7 +27,7 @@ use super::{
     proof::{ProducerMemory, Proof, Search},
     sequence::has_reached,
     stored::Receipt,
-    types::{Cause, Finding, Identity, Ms, Query, Rewind, Seen, Settings},
+    types::{Cause, FetchedHeader, Finding, Identity, Ms, Query, Rewind, Settings},
 };
 
 /// After this time, a request from a broken connection or an earlier term is assumed never to
@@ -35,7 +35,7 @@ use super::{
 pub(super) const LATE_MS: Ms = 30_000;
 /// The longest time that a finding stays valid, since central may forget the producer in the
 /// meantime.
-const FRESH_MS_MAX: Ms = 60_000;
+const FINDING_AGE_MS_MAX: Ms = 60_000;
 /// The pause between two checks for a batch that may be on its way over a slow link.
 const TRANSIT_POLL_MS: Ms = 10_000;
 /// After this many consecutive queries without a result, the batches are sent without proof.
@@ -107,7 +107,7 @@ impl Partition {
     /// Whether central has recently shown that a resent batch would not be stored twice.
     pub fn may_repeat(&self, now: Ms, idle_ms: Ms) -> bool {
         let newest = self.proof.checked_at.max(self.proven_at);
-        newest.is_some_and(|at| now - at < idle_ms.min(FRESH_MS_MAX))
+        newest.is_some_and(|at| now - at < idle_ms.min(FINDING_AGE_MS_MAX))
     }
 
     /// The query that central has to answer before the partition can go on.
@@ -128,13 +128,15 @@ impl Partition {
             return None;
         }
         let read_bytes = self.proof.read_bytes;
-        let left = settings.read_back_bytes_max.saturating_sub(read_bytes);
+        let budget_left = settings.read_back_bytes_max.saturating_sub(read_bytes);
         Some(match self.proof.search {
             None => Query::Producers,
             Some(Search { end: None, .. }) => Query::End,
             Some(Search { next, .. }) => Query::Batches {
                 from: next,
-                bytes_max: read_bytes.clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX).min(left),
+                bytes_max: read_bytes
+                    .clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX)
+                    .min(budget_left),
             },
         })
     }
@@ -148,7 +150,7 @@ impl Partition {
         }
         if self.proof.unanswered > UNANSWERED_MAX {
             match self.repetitions.is_empty() {
-                true => self.go_without_proof(Cause::Unanswered, now),
+                true => self.send_unproven(Cause::Unanswered, now),
                 false => self.count_repetition(Cause::Unanswered),
             }
             self.proof.unanswered = 0;
@@ -159,11 +161,11 @@ impl Partition {
     }
 
     /// Handles the response to the partition's query, which was sent at `asked_at`.
-    pub fn take_finding(&mut self, finding: Finding, asked_at: Ms, now: Ms, settings: &Settings) {
+    pub fn apply_finding(&mut self, finding: Finding, asked_at: Ms, now: Ms, settings: &Settings) {
         if !self.continuity.is_checked() {
             let is_same_producer =
                 self.continuity.producer_id() == self.identity.map(|it| it.producer_id);
-            self.take_check(&finding, now, settings);
+            self.advance_check(&finding, now, settings);
             // The next query may be the one that was just answered.
             let answers_next = matches!(finding, Finding::Producer(_))
                 && self.query(now, settings) == Some(Query::Producers);
@@ -176,7 +178,7 @@ impl Partition {
             self.proof.note_answered();
         }
         if !self.repetitions.is_empty() {
-            return self.take_copies(&finding, budget_bytes);
+            return self.scan_for_copy(&finding, budget_bytes);
         }
         let is_first = self.is_in_doubt() && self.proof.search.is_none();
         match finding {
@@ -189,17 +191,17 @@ impl Partition {
                 self.begin_search(ProducerMemory::Unreported, asked_at, now)
             }
             Finding::Refused(outcome::OFFSET_OUT_OF_RANGE) => {
-                self.go_without_proof(Cause::Removed, now);
+                self.send_unproven(Cause::Removed, now);
             }
-            Finding::Refused(code) => self.go_without_proof(Cause::Refused(code), now),
+            Finding::Refused(code) => self.send_unproven(Cause::Refused(code), now),
             Finding::End(end) => match &mut self.proof.search {
                 // The log has been truncated, so its offsets prove nothing.
-                Some(search) if end < search.next => self.go_without_proof(Cause::Removed, now),
+                Some(search) if end < search.next => self.send_unproven(Cause::Removed, now),
                 Some(search) => search.end = Some((end, now)),
                 None => self.proof.there = Some(end),
             },
             Finding::Batches(seen, bytes) => {
-                seen.iter().for_each(|batch| self.take_seen(batch));
+                seen.iter().for_each(|batch| self.apply_seen(batch));
                 self.proof.read_bytes += bytes;
             }
         }
@@ -228,7 +230,7 @@ impl Partition {
             has_gap: false,
         });
         if self.proof.there.is_none() {
-            self.go_without_proof(self.proof.position_error.unwrap_or(Cause::Unanswered), now);
+            self.send_unproven(self.proof.position_error.unwrap_or(Cause::Unanswered), now);
         }
     }
 
@@ -240,14 +242,14 @@ impl Partition {
     /// Whether central has already seen the sequence numbers of a batch in doubt, possibly from
     /// another holder of the producer id.
     fn may_be_foreign(&self, memory: ProducerMemory) -> bool {
-        let is_counted = |it: &Held| it.is_in_doubt() && memory.has(self.identity, it.sequence);
+        let is_covered = |it: &Held| it.is_in_doubt() && memory.has(self.identity, it.sequence);
         matches!(memory, ProducerMemory::Knows(last) if !self.owns_last(&last))
-            && self.held.iter().any(is_counted)
+            && self.held.iter().any(is_covered)
     }
 
     /// Voids an unproven producer id if the search has not shown who used those sequence numbers.
     /// Returns whether it did.
-    fn voids_for(&mut self, memory: ProducerMemory) -> bool {
+    fn void_if_foreign(&mut self, memory: ProducerMemory) -> bool {
         let voids = self.continuity.is_id_unproven && self.may_be_foreign(memory);
         if voids {
             self.void_identity();
@@ -256,7 +258,7 @@ impl Partition {
     }
 
     /// Processes the next batch read from central's log.
-    fn take_seen(&mut self, seen: &Seen) {
+    fn apply_seen(&mut self, seen: &FetchedHeader) {
         let Some(search) = &mut self.proof.search else {
             return;
         };
@@ -294,7 +296,7 @@ impl Partition {
         }
         // The refusal concerned the oldest batch. Since that is stored, the others keep their
         // sequence numbers.
-        if self.is_oldest(index) && !self.renew && self.will_renumber() {
+        if self.is_oldest(index) && !self.needs_new_producer && self.will_renumber() {
             self.rewind = Some(Rewind::Resend);
             self.drop_read_ahead();
         }
@@ -341,24 +343,25 @@ impl Partition {
             self.proof.search = None;
         } else if search.next < end {
             if self.proof.read_bytes >= budget_bytes {
-                self.go_without_proof(Cause::Budget, now);
+                self.send_unproven(Cause::Budget, now);
             }
         } else if search.has_gap {
-            self.go_without_proof(Cause::Removed, now);
-        } else if !self.voids_for(search.memory) {
+            self.send_unproven(Cause::Removed, now);
+        } else if !self.void_if_foreign(search.memory) {
             self.proof.search = None;
-            self.take_absence(&search, reported_at);
+            self.note_not_found(&search, reported_at);
         }
     }
 
     /// Records that the batches in doubt were not in central's log at `reported_at`.
-    fn take_absence(&mut self, search: &Search, reported_at: Ms) {
+    fn note_not_found(&mut self, search: &Search, reported_at: Ms) {
         if !self.will_renumber() {
             let until = self.proof.in_transit_until;
-            let is_known = self.is_recognised(search.memory);
-            if is_known || reported_at >= until {
+            let will_deduplicate = self.is_recognised(search.memory);
+            if will_deduplicate || reported_at >= until {
                 self.proof.checked_at = Some(reported_at);
-                self.proof.has_blind_copy |= !is_known && self.held.iter().any(|it| it.is_slow());
+                self.proof.has_blind_copy |=
+                    !will_deduplicate && self.held.iter().any(|it| it.is_slow());
             } else {
                 // Central may forget the producer between two copies, so give the first one time to
                 // arrive.
@@ -378,21 +381,21 @@ impl Partition {
     }
 
     /// Releases the batches for sending although it is unknown whether central has them.
-    fn go_without_proof(&mut self, cause: Cause, now: Ms) {
+    fn send_unproven(&mut self, cause: Cause, now: Ms) {
         let memory = self.proof.search.take().map(|search| search.memory);
         (self.proof.unanswered, self.proof.asked) = (0, None);
         self.proof.checked_at = Some(now);
         if !self.is_in_doubt() {
             self.proof.position_error = Some(cause);
-        } else if memory.is_some_and(|it| self.voids_for(it)) || self.will_renumber() {
+        } else if memory.is_some_and(|it| self.void_if_foreign(it)) || self.will_renumber() {
             self.give_up_proof(cause);
         } else if !memory.is_some_and(|memory| self.is_recognised(memory)) {
             // Central probably remembers the producer, and its answers may still be proof.
-            let may_show =
+            let ack_may_prove =
                 memory == Some(ProducerMemory::Unreported) && matches!(cause, Cause::Refused(_));
             for held in self.held.iter_mut().filter(|held| held.is_in_doubt()) {
                 let offsets = held.chunk.from..held.chunk.next;
-                if !may_show {
+                if !ack_may_prove {
                     self.tally.count(offsets, held.records, cause);
                 } else if held.unchecked.replace(cause).is_none() {
                     self.tally.note_unchecked(offsets);

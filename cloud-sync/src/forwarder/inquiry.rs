@@ -86,27 +86,27 @@ impl Forwarder {
     fn next_inquiry(&self, id: LinkId, now: Ms) -> Option<(Query, Vec<TopicPartition>)> {
         let queue = self.scheduler.queue(Some(id), Need::Ask).take(LISTED_MAX);
         let partitions = queue.filter_map(|tp| self.partitions.get(&tp));
-        let asking = partitions.filter_map(|p| Some((p, p.query(now, &self.settings)?)));
-        let asking: Vec<_> = asking.collect();
-        let (first, query) = *asking.iter().min_by_key(|(p, _)| p.proof.asked)?;
-        let most = match query {
+        let queries = partitions.filter_map(|p| Some((p, p.query(now, &self.settings)?)));
+        let queries: Vec<_> = queries.collect();
+        let (first, query) = *queries.iter().min_by_key(|(p, _)| p.proof.asked)?;
+        let count_max = match query {
             Query::Producers => DESCRIBED_MAX,
             Query::Topic | Query::End => LISTED_MAX,
             Query::Batches { .. } => 1,
         };
-        let others = asking
+        let others = queries
             .iter()
             .filter(|(p, other)| *other == query && p.tp != first.tp);
         let all = [first.tp].into_iter().chain(others.map(|(p, _)| p.tp));
-        Some((query, all.take(most).collect()))
+        Some((query, all.take(count_max).collect()))
     }
 
     /// Builds a partition's entry for an inquiry. Returns `None` if the partition has given up
     /// asking.
     fn subject(&mut self, tp: TopicPartition, number: u64, now: Ms) -> Option<Subject> {
         let partition = self.partitions.get_mut(&tp)?;
-        let own = partition.identity.map_or(-1, |one| one.producer_id);
-        let producer_id = partition.continuity.producer_id().unwrap_or(own);
+        let current_id = partition.identity.map_or(-1, |one| one.producer_id);
+        let producer_id = partition.continuity.producer_id().unwrap_or(current_id);
         if !partition.note_asked(number, now) {
             self.dirty = true;
             self.settle(tp);
@@ -140,9 +140,9 @@ impl Forwarder {
             };
             let before = partition.forwarded;
             match finding {
-                Finding::Refused(code) if is_transient(code) => self.ask_later(tp, code, now),
-                Finding::Topic(ids) => self.take_ids(tp.topic, ids, Some(id)),
-                finding => partition.take_finding(finding, open.asked_at, now, &self.settings),
+                Finding::Refused(code) if is_transient(code) => self.defer_inquiry(tp, code, now),
+                Finding::Topic(ids) => self.apply_ids(tp.topic, ids, Some(id)),
+                finding => partition.apply_finding(finding, open.asked_at, now, &self.settings),
             }
             self.settle(tp);
             self.report_found(tp, before);
@@ -158,14 +158,14 @@ impl Forwarder {
     }
 
     /// Backs off when the broker is not, or not yet, the partition's leader.
-    fn ask_later(&mut self, tp: TopicPartition, code: i16, now: Ms) {
+    fn defer_inquiry(&mut self, tp: TopicPartition, code: i16, now: Ms) {
         let failures = self.partitions.get(&tp).map_or(0, |p| p.failures);
         let wait = self.backoff(failures + 1);
         if let Some(partition) = self.partitions.get_mut(&tp) {
             partition.note_failure(now, wait);
             partition.proof.note_answered();
         }
-        self.refused_for_now(tp, code, now);
+        self.note_transient_refusal(tp, code, now);
         self.refresh_metadata(now);
     }
 }

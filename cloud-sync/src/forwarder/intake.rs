@@ -40,13 +40,13 @@ impl Forwarder {
         }
         match read {
             ReadOutcome::Packed(packed) if reading.is_repacking => {
-                self.take_repacked(tp, packed, now);
+                self.apply_repacked(tp, packed, now);
             }
             ReadOutcome::OutOfRange { .. } if reading.is_repacking => {
                 self.rewind(tp, Rewind::Reread);
             }
             ReadOutcome::Packed(packed) => {
-                self.take_packed(tp, packed, reading.batch_bytes_max, now);
+                self.queue_packed(tp, packed, reading.batch_bytes_max, now);
             }
             ReadOutcome::OutOfRange { start, end } => self.skip_to(tp, start, end, now),
             ReadOutcome::Gone => self.remove_partitions(|other| *other == tp, now),
@@ -65,7 +65,7 @@ impl Forwarder {
 
     /// Handles the reread records of a planned batch. If some have since been deleted or corrected,
     /// or the batch has become too large, central is searched for it before the rest is sent.
-    fn take_repacked(&mut self, tp: TopicPartition, packed: Packed, now: Ms) {
+    fn apply_repacked(&mut self, tp: TopicPartition, packed: Packed, now: Ms) {
         if packed.waits_for_clock && self.waits_for_clock(tp, now) {
             return;
         }
@@ -91,7 +91,7 @@ impl Forwarder {
 
     /// Queues newly packed chunks. `limit` is the maximum record size as known when the read was
     /// requested.
-    fn take_packed(&mut self, tp: TopicPartition, mut packed: Packed, limit: usize, now: Ms) {
+    fn queue_packed(&mut self, tp: TopicPartition, mut packed: Packed, limit: usize, now: Ms) {
         if packed.waits_for_clock && self.waits_for_clock(tp, now) {
             return;
         }
@@ -101,10 +101,10 @@ impl Forwarder {
         if partition.rewind.is_some() {
             return; // it is read again once nothing is in flight
         }
-        if self.awaits_retention(tp, &packed.chunks, now) || self.asks_for_limit(tp, &packed) {
+        if self.awaits_retention(tp, &packed.chunks, now) || self.recheck_limit(tp, &packed) {
             return;
         }
-        if self.parks_for(tp, &mut packed, limit, now) {
+        if self.park_if_rejected(tp, &mut packed, limit, now) {
             return;
         }
         self.report_unreadable(tp, &mut packed);
@@ -137,7 +137,7 @@ impl Forwarder {
     /// The limit may have been raised, so they are reread once before any is refused.
     ///
     /// An extra query costs less than wrongly withholding a record.
-    fn asks_for_limit(&mut self, tp: TopicPartition, packed: &Packed) -> bool {
+    fn recheck_limit(&mut self, tp: TopicPartition, packed: &Packed) -> bool {
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return false;
         };
@@ -152,7 +152,7 @@ impl Forwarder {
 
     /// Applies `on_rejected = "park"` to a record that cannot be sent. The records before it are
     /// sent first. Returns true if the partition is parked now.
-    fn parks_for(
+    fn park_if_rejected(
         &mut self,
         tp: TopicPartition,
         packed: &mut Packed,
@@ -266,7 +266,7 @@ impl Forwarder {
         &mut self,
         tp: TopicPartition,
         mut letters: Vec<(i64, String)>,
-        held_anew: bool,
+        needs_reread: bool,
         now: Ms,
     ) {
         let Some((offset, reason)) = letters.first().cloned() else {
@@ -283,11 +283,11 @@ impl Forwarder {
             letters.retain(|it| it.0 < partition.skip_before);
             if letters.is_empty() {
                 partition.rejected = Some(offset);
-                let where_ = format!("record {}@{offset}: {reason}", tp.partition);
-                return self.park_for(tp, where_, now);
+                let parking_reason = format!("record {}@{offset}: {reason}", tp.partition);
+                return self.park_for(tp, parking_reason, now);
             }
         }
-        if held_anew {
+        if needs_reread {
             partition.rewind(Rewind::Reread);
         }
         let waiting = partition.letters.get_or_insert(Letters {
@@ -317,7 +317,7 @@ impl Forwarder {
             return;
         };
         if let Err(reason) = written {
-            return self.letters_wait(tp, letters, &reason, now);
+            return self.retry_dead_letters(tp, letters, &reason, now);
         }
         let offsets = letters.letters.iter().map(|(offset, _)| *offset);
         self.counters.dead_lettered += letters.letters.len() as u64;
@@ -327,7 +327,7 @@ impl Forwarder {
 
     /// Schedules a retry of a failed write of dead letters. If the failure lasts, the partition is
     /// parked, which shows in `status` and raises an alarm.
-    fn letters_wait(&mut self, tp: TopicPartition, letters: Letters, reason: &str, now: Ms) {
+    fn retry_dead_letters(&mut self, tp: TopicPartition, letters: Letters, reason: &str, now: Ms) {
         let failures = letters.failures + 1;
         let since = letters.since;
         let not_before = now + self.backoff(failures);

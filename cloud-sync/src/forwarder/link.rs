@@ -58,9 +58,9 @@ pub(crate) struct InFlight {
     pub parts: Vec<TopicPartition>,
     sent_at: Ms,
     /// The bytes in flight when this request was sent, including its own.
-    on_the_way_bytes: usize,
+    bytes_ahead: usize,
     /// When the peer's TCP stack was seen to have acknowledged the whole request.
-    left_at: Option<Ms>,
+    transmitted_at: Option<Ms>,
 }
 
 impl InFlight {
@@ -73,7 +73,7 @@ impl InFlight {
     fn way_ms(&self, answered_at: Ms, now: Ms) -> Ms {
         let total_ms = now - self.sent_at;
         let alone_ms = now - self.sent_at.max(answered_at);
-        match self.left_at {
+        match self.transmitted_at {
             Some(at) if alone_ms <= BROKER_MS_MAX => {
                 total_ms.min((at - self.sent_at).max(WINDOW_MS / 2))
             }
@@ -173,15 +173,15 @@ impl Link {
 
     /// Notes a request that is being sent.
     pub fn push(&mut self, number: u64, bytes: usize, parts: Vec<TopicPartition>, now: Ms) {
-        let on_the_way_bytes = self.in_flight_bytes() + bytes;
+        let bytes_ahead = self.in_flight_bytes() + bytes;
         if let LinkState::Up { in_flight } = &mut self.state {
             in_flight.push(InFlight {
                 number,
                 bytes,
                 parts,
                 sent_at: now,
-                on_the_way_bytes,
-                left_at: None,
+                bytes_ahead,
+                transmitted_at: None,
             });
         }
     }
@@ -193,20 +193,22 @@ impl Link {
     pub fn unanswered_since(&self, number: u64, now: Ms) -> Option<Ms> {
         let mut requests = self.in_flight().iter();
         let request = requests.find(|request| request.number == number)?;
-        let carried_at = request.sent_at + self.pace.way_ms(request.on_the_way_bytes);
-        let there_at = carried_at.max(request.left_at?).max(self.throttled_until);
+        let carried_at = request.sent_at + self.pace.way_ms(request.bytes_ahead);
+        let arrived_at = carried_at
+            .max(request.transmitted_at?)
+            .max(self.throttled_until);
         // Responses arrive in order, so a recent one shows that the broker is making progress.
-        let since = there_at.max(self.answered_at);
+        let since = arrived_at.max(self.answered_at);
         (now >= since + ANSWER_MS_MAX).then_some(since)
     }
 
     /// Records that the peer's TCP stack has acknowledged all requests up to `number`.
-    pub fn left(&mut self, number: u64, now: Ms) {
+    pub fn note_transmitted(&mut self, number: u64, now: Ms) {
         let LinkState::Up { in_flight } = &mut self.state else {
             return;
         };
         for request in in_flight.iter_mut().filter(|r| r.number <= number) {
-            request.left_at.get_or_insert(now);
+            request.transmitted_at.get_or_insert(now);
         }
     }
 
@@ -220,10 +222,10 @@ impl Link {
             .position(|request| request.number == number)?;
         let request = in_flight.remove(index);
         self.tries = Tries::default();
-        let way_ms = request.way_ms(self.answered_at, now);
+        let transfer_ms = request.way_ms(self.answered_at, now);
         self.answered_at = now;
         self.pace
-            .learn(request.on_the_way_bytes, way_ms, window_bytes_max);
+            .learn(request.bytes_ahead, transfer_ms, window_bytes_max);
         Some(request)
     }
 }

@@ -21,10 +21,10 @@ const CLEARING_MS: Ms = 10_000;
 impl Forwarder {
     /// Records the cluster id from a response. If the cluster has changed, missing topics were not
     /// deleted by an operator, so they are created immediately.
-    pub(super) fn take_cluster(&mut self, cluster: Option<u32>) {
+    pub(super) fn apply_cluster(&mut self, cluster: Option<u32>) {
         if self.cluster.zip(cluster).is_some_and(|(a, b)| a != b) {
-            for topic in self.topics.values_mut().filter(|it| it.was_there) {
-                topic.was_there = false;
+            for topic in self.topics.values_mut().filter(|it| it.has_existed) {
+                topic.has_existed = false;
                 topic.resume();
             }
         }
@@ -33,28 +33,28 @@ impl Forwarder {
 
     /// Applies the cluster and topic ids to a topic's partitions. If the ids arrived over `link`,
     /// that link's partitions continue their continuity check.
-    pub(super) fn take_ids(&mut self, id: TopicId, ids: TopicIds, link: Option<LinkId>) {
+    pub(super) fn apply_ids(&mut self, id: TopicId, ids: TopicIds, link: Option<LinkId>) {
         let Some(topic) = self.topics.get(&id) else {
             return;
         };
         let name = fingerprint(topic.central_name());
-        let mut all = Vec::new();
+        let mut updated = Vec::new();
         for partition in partitions_of(&mut self.partitions, id) {
             let history = &mut partition.continuity.history;
             if std::mem::replace(&mut history.name, name) != name {
                 // The operator has chosen another topic, which never had the earlier records.
                 history.receipt = None;
             }
-            partition.take_ids(ids.cluster, ids.topic);
-            let is_of_link =
+            partition.apply_ids(ids.cluster, ids.topic);
+            let uses_link =
                 link.is_some() && link == Self::link_of(topic.local.class, partition.leader);
-            if is_of_link && partition.continuity.query() == Some(Query::Topic) {
+            if uses_link && partition.continuity.query() == Some(Query::Topic) {
                 partition.proof.asked = None;
                 partition.note_ids_compared();
             }
-            all.push(partition.tp);
+            updated.push(partition.tp);
         }
-        for tp in all {
+        for tp in updated {
             self.settle(tp);
         }
     }
@@ -62,11 +62,11 @@ impl Forwarder {
     /// Requests a new producer id if a partition is about to start a sequence with a stale one, and
     /// returns whether it did. An id from before the latest connection may belong to a cluster that
     /// no longer exists.
-    pub(super) fn renews_producer_for(&mut self, tp: TopicPartition) -> bool {
-        let begins = |p: &Partition| p.identity.is_none() || p.is_inherited;
+    pub(super) fn renew_stale_producer(&mut self, tp: TopicPartition) -> bool {
+        let starts_sequence = |p: &Partition| p.identity.is_none() || p.is_inherited;
         let renews = self.is_producer_stale
             && self.idempotent()
-            && self.partitions.get(&tp).is_some_and(begins);
+            && self.partitions.get(&tp).is_some_and(starts_sequence);
         if renews {
             self.producer = Producer::Wanted;
         }

@@ -114,7 +114,12 @@ pub(crate) fn concerns_brokers(code: i16) -> bool {
 
 /// Describes why a partition is temporarily refused, with the remedy. `missing` names the brokers
 /// to check, if they are known.
-pub(crate) fn for_now(code: i16, topic: &str, partition: u32, missing: Option<&str>) -> String {
+pub(crate) fn transient_reason(
+    code: i16,
+    topic: &str,
+    partition: u32,
+    missing: Option<&str>,
+) -> String {
     let what = match code {
         LEADER_NOT_AVAILABLE => {
             let who = missing.unwrap_or("the brokers that have it");

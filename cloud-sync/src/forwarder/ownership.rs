@@ -25,7 +25,7 @@
 use super::{
     partition::{Held, Partition, Sent},
     sequence::sequence_after,
-    types::{LastBatch, PartAnswer, Seen},
+    types::{FetchedHeader, LastBatch, PartAnswer},
 };
 
 impl Held {
@@ -53,20 +53,20 @@ impl Partition {
 
     /// Whether `seen`, which has the same producer id and base sequence as `held`, really is that
     /// batch.
-    pub fn owns_seen(&self, held: &Held, seen: &Seen) -> bool {
+    pub fn owns_seen(&self, held: &Held, seen: &FetchedHeader) -> bool {
         let has_stamp = held
             .stamps
             .is_none_or(|it| it.first_ms == seen.first_stamp_ms || it.max_ms == seen.stamp_ms);
         // Compaction can change both timestamps.
-        let needs_none = !seen.is_as_sent && !self.continuity.is_id_unproven;
+        let may_differ = !seen.is_as_sent && !self.continuity.is_id_unproven;
         seen.offsets.end - seen.offsets.start == i64::from(held.records)
-            && (has_stamp || needs_none)
+            && (has_stamp || may_differ)
     }
 
     /// Returns true if an acknowledgement refers to a foreign batch, in which case ours is resent.
     /// This happens at most once per batch, so that a server with unusual responses cannot cause
     /// endless resends.
-    pub fn disowns_answer(&mut self, index: usize, answer: &PartAnswer) -> bool {
+    pub fn reject_foreign_ack(&mut self, index: usize, answer: &PartAnswer) -> bool {
         if !self.is_foreign(&self.held[index], answer) {
             return false;
         }
@@ -90,8 +90,11 @@ impl Partition {
         let does_stamp_count = check.history.has_append_time == Some(false)
             || check.is_id_unproven && !self.is_exactly_once;
         // A server that only imitates Kafka may answer every batch with offset 0.
-        let there = self.proof.there.filter(|_| self.proof.topic_id.is_some());
-        let is_older = answer.base_offset.zip(there).is_some_and(|(a, b)| a < b);
+        let central_end = self.proof.there.filter(|_| self.proof.topic_id.is_some());
+        let is_older = answer
+            .base_offset
+            .zip(central_end)
+            .is_some_and(|(a, b)| a < b);
         held.maybe_stored && has_other_stamp && does_stamp_count
             || held.sequence == Some(0) && is_older
     }

@@ -36,12 +36,12 @@ impl Forwarder {
         if topic.local.central.is_ok() {
             topic.resume();
             // Create a missing topic now, even if it was deleted at central.
-            topic.was_there = false;
+            topic.has_existed = false;
             topic.expiring = None;
             partitions_of(&mut self.partitions, id).for_each(|p| p.try_now(now));
         }
         self.clear_loss(id, now);
-        self.ask_producer_soon(now);
+        self.retry_producer_id(now);
         true
     }
 
@@ -152,7 +152,7 @@ impl Forwarder {
 
     /// Handles a temporary refusal of a partition. Only that partition waits, and it is parked if
     /// the refusal lasts while most others continue.
-    pub(super) fn refused_for_now(&mut self, tp: TopicPartition, code: i16, now: Ms) {
+    pub(super) fn note_transient_refusal(&mut self, tp: TopicPartition, code: i16, now: Ms) {
         let Some(partition) = self.partitions.get_mut(&tp) else {
             return;
         };
@@ -161,7 +161,7 @@ impl Forwarder {
         if failing_ms < self.settings.park_after_ms || lacks_brokers && self.most_are_refused(now) {
             return;
         }
-        if let Some(why) = self.why_for_now(tp) {
+        if let Some(why) = self.failing_reason(tp) {
             self.park_partition(tp, why, lacks_brokers, now);
         }
     }
@@ -169,33 +169,34 @@ impl Forwarder {
     /// Whether more topics are temporarily refused than have recently had records accepted. The
     /// result is cached for all partitions of one response.
     fn most_are_refused(&mut self, now: Ms) -> bool {
-        if let Some((most, _)) = self.most_refused.filter(|(_, at)| *at == now) {
-            return most;
+        if let Some((is_majority, _)) = self.most_refused.filter(|(_, at)| *at == now) {
+            return is_majority;
         }
-        let lately = now.saturating_sub(self.settings.park_after_ms / 2);
-        let topics = |which: &dyn Fn(&Partition) -> bool| {
-            let mut before = None;
-            let partitions = self.partitions.values().filter(|p| which(p));
-            let topics = partitions.filter(|p| before.replace(p.tp.topic) != Some(p.tp.topic));
-            topics.count()
+        let recent_since = now.saturating_sub(self.settings.park_after_ms / 2);
+        let count_topics = |predicate: &dyn Fn(&Partition) -> bool| {
+            let mut last_topic = None;
+            let partitions = self.partitions.values().filter(|p| predicate(p));
+            let count_topics =
+                partitions.filter(|p| last_topic.replace(p.tp.topic) != Some(p.tp.topic));
+            count_topics.count()
         };
-        let is_working = |p: &Partition| p.failing.is_none() && p.proven_at >= Some(lately);
-        let most = topics(&|p| p.failing.is_some()) > topics(&is_working);
-        self.most_refused = Some((most, now));
-        most
+        let is_working = |p: &Partition| p.failing.is_none() && p.proven_at >= Some(recent_since);
+        let is_majority = count_topics(&|p| p.failing.is_some()) > count_topics(&is_working);
+        self.most_refused = Some((is_majority, now));
+        is_majority
     }
 
     /// Clears the temporary refusals of the selected partitions. They are out of date once the
     /// broker is unreachable.
-    pub(super) fn forget_failing(&mut self, whose: impl Fn(&Partition) -> bool) {
-        for partition in self.partitions.values_mut().filter(|p| whose(p)) {
+    pub(super) fn forget_failing(&mut self, is_selected: impl Fn(&Partition) -> bool) {
+        for partition in self.partitions.values_mut().filter(|p| is_selected(p)) {
             partition.failing = None;
         }
     }
 
     /// Records that central has accepted a partition's records. If it had been refused, other
     /// failing partitions are retried too, since they may have had the same cause.
-    pub(super) fn taken(&mut self, tp: TopicPartition, was_refused: bool, now: Ms) {
+    pub(super) fn note_accepted(&mut self, tp: TopicPartition, was_refused: bool, now: Ms) {
         if was_refused {
             self.update_scheduler(now);
             for tp in self.scheduler.queue(None, Need::Retry) {
@@ -204,15 +205,15 @@ impl Forwarder {
                 }
             }
         }
-        self.refusal_is_over(tp);
+        self.clear_refusal(tp);
     }
 
     /// Clears the refusals of a partition and of its topic, unless they are parked.
-    pub(super) fn refusal_is_over(&mut self, tp: TopicPartition) {
+    pub(super) fn clear_refusal(&mut self, tp: TopicPartition) {
         let partition = self.partitions.get_mut(&tp).map(|p| &mut p.refusal);
         let topic = self.topics.get_mut(&tp.topic).map(|t| &mut t.refusal);
-        let over = |refusal: &mut Option<Refusal>| refusal.take_if(|r| !r.is_parked()).is_some();
-        if partition.is_some_and(over) | topic.is_some_and(over) {
+        let clear = |refusal: &mut Option<Refusal>| refusal.take_if(|r| !r.is_parked()).is_some();
+        if partition.is_some_and(clear) | topic.is_some_and(clear) {
             self.report_resumed(tp.topic);
         }
     }
@@ -259,21 +260,21 @@ impl Forwarder {
         }
         if is_any_due {
             self.want_leaders(now);
-            self.ask_producer_soon(now);
+            self.retry_producer_id(now);
         }
     }
 
     /// Clears the refusals whose records have all been deleted by retention.
     pub(super) fn schedule_resumed(&mut self) {
-        let mut over = Vec::new();
+        let mut resumed = Vec::new();
         for tp in self.scheduler.queue(None, Need::Resume) {
             let Some(partition) = self.partitions.get_mut(&tp) else {
                 continue;
             };
             partition.failing = None;
             let refusal = partition.refusal.take_if(|refusal| !refusal.is_parked());
-            over.extend(refusal.map(|_| partition.tp.topic));
+            resumed.extend(refusal.map(|_| partition.tp.topic));
         }
-        over.into_iter().for_each(|id| self.report_resumed(id));
+        resumed.into_iter().for_each(|id| self.report_resumed(id));
     }
 }

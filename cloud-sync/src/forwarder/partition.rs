@@ -33,7 +33,7 @@ use super::{
 pub(super) const REMEMBERED_BATCHES: usize = 5;
 /// A reduced `chunk_records_max` doubles with each success, and is lifted once it reaches this
 /// value.
-const CUT_RECORDS_MAX: u32 = 4096;
+const REDUCED_RECORDS_MAX: u32 = 4096;
 
 /// State of one partition.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ pub(crate) struct Partition {
     pub held: VecDeque<Held>,
     pub rewind: Option<Rewind>,
     /// Whether the pending rewind also requires a new producer id.
-    pub renew: bool,
+    pub needs_new_producer: bool,
     /// Whether batches are planned before they are sent, and searched for at central if their
     /// outcome is unknown.
     pub is_exactly_once: bool,
@@ -233,7 +233,7 @@ impl Partition {
             reading: None,
             held: VecDeque::new(),
             rewind: None,
-            renew: false,
+            needs_new_producer: false,
             is_exactly_once,
             identity: None,
             is_inherited: false,
@@ -305,12 +305,16 @@ impl Partition {
     /// plan to commit.
     fn ready(&self) -> usize {
         let waits = |held: &&Held| held.sent == Sent::No;
-        let is_written = |held: &&Held| !matches!(held.planned, Planned::Asked(_));
-        self.held.iter().filter(waits).filter(is_written).count()
+        let no_plan_pending = |held: &&Held| !matches!(held.planned, Planned::Asked(_));
+        self.held
+            .iter()
+            .filter(waits)
+            .filter(no_plan_pending)
+            .count()
     }
 
     /// The oldest chunk whose records have to be packed again.
-    pub fn unpacked(&self) -> Option<&Chunk> {
+    pub fn next_to_repack(&self) -> Option<&Chunk> {
         let lacks_records = |held: &&Held| held.is_open() && held.chunk.batch.is_none();
         self.held.iter().find(lacks_records).map(|held| &held.chunk)
     }
@@ -318,7 +322,7 @@ impl Partition {
     /// Whether a read may be requested now.
     pub fn may_read(&self, now: Ms) -> bool {
         let is_free = self.reading.is_none() && self.rewind.is_none() && self.letters.is_none();
-        is_free && self.not_before <= now && (self.unpacked().is_some() || self.wants_more())
+        is_free && self.not_before <= now && (self.next_to_repack().is_some() || self.wants_more())
     }
 
     fn wants_more(&self) -> bool {
@@ -384,9 +388,9 @@ impl Partition {
 
     /// The index of the chunk that went out with a request.
     pub fn in_request(&self, request: u64) -> Option<usize> {
-        let went =
+        let is_in_request =
             |held: &Held| matches!(held.sent, Sent::InFlight { request: r, .. } if r == request);
-        self.held.iter().position(went)
+        self.held.iter().position(is_in_request)
     }
 
     /// Drops the chunks that are neither planned nor sent, to free memory while the partition
@@ -443,7 +447,7 @@ impl Partition {
         self.failing = None;
         self.not_before = 0;
         self.chunk_records_max = match self.chunk_records_max {
-            CUT_RECORDS_MAX.. => u32::MAX,
+            REDUCED_RECORDS_MAX.. => u32::MAX,
             records => records * 2,
         };
     }
@@ -463,16 +467,16 @@ impl Partition {
 
     /// Updates the partition's leader and replicas. A new leader or more in-sync replicas trigger
     /// an immediate retry.
-    pub fn take_leader(&mut self, reported: Option<&Leader>, now: Ms) {
+    pub fn apply_leader(&mut self, reported: Option<&Leader>, now: Ms) {
         let leader = reported.and_then(|reported| reported.node);
         let in_sync = reported.map_or(0, |reported| reported.in_sync);
         self.missing = reported.map_or_else(Vec::new, |reported| reported.missing.clone());
-        let better = leader.is_some() && (leader != self.leader || in_sync > self.in_sync);
+        let has_improved = leader.is_some() && (leader != self.leader || in_sync > self.in_sync);
         if leader != self.leader {
-            self.check_again(now);
+            self.restart_check(now);
         }
         (self.leader, self.in_sync) = (leader, in_sync);
-        if better {
+        if has_improved {
             self.try_now(now);
         }
     }

@@ -112,11 +112,11 @@ impl Forwarder {
         if !may_write || !is_up || self.producer == Producer::Wanted {
             return;
         }
-        let more_come = self.scheduler.has(Some(id), Need::PlanSoon);
+        let expects_more = self.scheduler.has(Some(id), Need::PlanSoon);
         let has_backlog = self.scheduler.has(Some(id), Need::PlanBacklog);
         if let Some(oldest) = self.scheduler.first_time(Some(id), Need::Plan) {
             gathered.lanes.push(id);
-            let wait = if more_come { GATHER_MS } else { 0 };
+            let wait = if expects_more { GATHER_MS } else { 0 };
             gathered.due_at = gathered.due_at.into_iter().chain([oldest + wait]).min();
             gathered.is_urgent |= has_backlog || id.class == Class::High;
         }
@@ -170,7 +170,7 @@ impl Forwarder {
         let number = self.next_number();
         let queue = |id: &LinkId| self.scheduler.queue(Some(*id), Need::Plan);
         let planned: Vec<_> = gathered.lanes.iter().flat_map(queue).collect();
-        if self.is_producer_stale && planned.iter().any(|tp| self.renews_producer_for(*tp)) {
+        if self.is_producer_stale && planned.iter().any(|tp| self.renew_stale_producer(*tp)) {
             return;
         }
         for tp in &planned {
@@ -225,9 +225,9 @@ impl Partition {
         // Without idempotence a crash puts the whole plan in doubt, so it is kept short.
         let may_add = self.identity.is_some() && !self.is_inherited;
         let capacity = if may_add { REMEMBERED_BATCHES } else { 1 };
-        let is_calm =
+        let is_unblocked =
             self.rewind.is_none() && self.letters.is_none() && self.continuity.is_checked();
-        if !is_calm || !self.proof.has_position() || self.planned_batches() >= capacity {
+        if !is_unblocked || !self.proof.has_position() || self.planned_batches() >= capacity {
             return None;
         }
         let is_new = |held: &Held| held.is_open() && held.planned == Planned::No;
@@ -263,7 +263,7 @@ impl Partition {
 
     /// Builds the plan up to the last chunk that is acknowledged or whose `Planned` state satisfies
     /// `is_included`.
-    fn plan(&self, counts: impl Fn(Planned) -> bool) -> Plan {
+    fn plan(&self, is_included: impl Fn(Planned) -> bool) -> Plan {
         let entry = |held: &Held| Entry {
             next: held.chunk.next,
             records: held.records,
@@ -271,7 +271,7 @@ impl Partition {
             stamps: held.stamps,
             state: match held.sequence {
                 _ if held.sent == Sent::Acked => State::Stored,
-                Some(sequence) if counts(held.planned) => State::Numbered(sequence),
+                Some(sequence) if is_included(held.planned) => State::Numbered(sequence),
                 _ => State::Unnumbered,
             },
         };

@@ -41,7 +41,11 @@ impl Reach {
         if first && self.answered_at.is_some() {
             self.since = now;
         }
-        let tries = self.failing.get(&source).map_or(0, |known| known.tries) + 1;
+        let tries = self
+            .failing
+            .get(&source)
+            .map_or(0, |previous| previous.tries)
+            + 1;
         let at = now;
         self.failing.insert(source, Failing { error, tries, at });
         first
@@ -54,9 +58,9 @@ impl Reach {
         if !self.failing.is_empty() || !(failed || first_answer) {
             return None;
         }
-        let lasted = now - self.since;
+        let outage_ms = now - self.since;
         self.since = now;
-        Some(lasted)
+        Some(outage_ms)
     }
 
     /// Forgets a source that is no longer used.
@@ -74,9 +78,9 @@ impl Reach {
     /// Whether any broker has responded since the last failed control query or, without one, since
     /// the failures began.
     pub fn somebody_answers(&self) -> bool {
-        let asked_in_vain = self.failing.get(&Source::Control).map(|failing| failing.at);
+        let query_failed_at = self.failing.get(&Source::Control).map(|failing| failing.at);
         let fails_since = (!self.failing.is_empty()).then_some(self.since);
-        self.answered_at.is_some() && self.answered_at >= asked_in_vain.or(fails_since)
+        self.answered_at.is_some() && self.answered_at >= query_failed_at.or(fails_since)
     }
 
     /// Returns the failures, one per address. If no broker responds at all, returns only the
@@ -86,7 +90,7 @@ impl Reach {
         for failing in self.failing.values() {
             if list
                 .iter()
-                .all(|known| known.error.address != failing.error.address)
+                .all(|listed| listed.error.address != failing.error.address)
             {
                 list.push(failing);
             }

@@ -48,25 +48,27 @@ impl Partition {
     }
 
     /// Handles the response to the query of the latest `Repetition`.
-    pub fn take_copies(&mut self, finding: &Finding, budget_bytes: usize) {
+    pub fn scan_for_copy(&mut self, finding: &Finding, budget_bytes: usize) {
         let (seen, bytes) = match finding {
             Finding::Batches(seen, bytes) => (seen, bytes),
             Finding::Refused(code) => return self.count_repetition(Cause::Refused(*code)),
             _ => return,
         };
-        let Some(it) = self.repetitions.last_mut() else {
+        let Some(repetition) = self.repetitions.last_mut() else {
             return;
         };
         self.proof.read_bytes += bytes;
         for batch in seen {
-            if batch.offsets.start > it.unread.start {
+            if batch.offsets.start > repetition.unread.start {
                 return self.count_repetition(Cause::Removed);
             }
-            if (it.identity, it.sequence) == (Some(batch.identity), Some(batch.base_sequence)) {
+            if (repetition.identity, repetition.sequence)
+                == (Some(batch.identity), Some(batch.base_sequence))
+            {
                 return self.count_repetition(Cause::Expired);
             }
-            it.unread.start = batch.offsets.end;
-            if it.unread.is_empty() {
+            repetition.unread.start = batch.offsets.end;
+            if repetition.unread.is_empty() {
                 self.repetitions.pop();
                 return;
             }

@@ -18,7 +18,7 @@ use crate::status::{self, Failure, Guarantee, TopicState, TopicStatus};
 /// A stall is reported only after this time, which is longer than a normal leader change takes.
 const REPORT_AFTER_MS: Ms = 2_000;
 /// After a single record has lost this many connections, its size is reported as a possible cause.
-const CUTS_TO_REPORT: u32 = 4;
+const CLOSES_TO_REPORT: u32 = 4;
 
 impl Forwarder {
     /// Returns the number of records that wait to be forwarded, across all topics.
@@ -47,19 +47,21 @@ impl Forwarder {
     /// Returns whether any broker responds, how long the current state has lasted, and the current
     /// failure. Connection failures take precedence over stalled topics.
     pub fn reachability(&self, now: Ms) -> (bool, Ms, Option<Failure>) {
-        let answers = self.reach.somebody_answers();
+        let is_reachable = self.reach.somebody_answers();
         let failures = self.reach.failures();
-        let held_up = self.topics.iter().filter_map(|(id, topic)| {
-            let (why, since) = self.held_up(*id, now)?;
+        let stall = self.topics.iter().filter_map(|(id, topic)| {
+            let (why, since) = self.stall(*id, now)?;
             Some((&topic.local.name, why, since))
         });
-        match held_up.min_by_key(|(.., since)| *since) {
-            Some((name, why, since)) if failures.is_empty() => {
-                (answers, now - since, Some(status::of_topic(name, why)))
-            }
+        match stall.min_by_key(|(.., since)| *since) {
+            Some((name, why, since)) if failures.is_empty() => (
+                is_reachable,
+                now - since,
+                Some(status::topic_failure(name, why)),
+            ),
             _ => {
-                let failure = status::of_brokers(&failures, answers, &self.settings.label);
-                (answers, now - self.reach.since(), failure)
+                let failure = status::broker_failure(&failures, is_reachable, &self.settings.label);
+                (is_reachable, now - self.reach.since(), failure)
             }
         }
     }
@@ -98,17 +100,17 @@ impl Forwarder {
     }
 
     /// Returns why and since when a topic is stalled although it is not parked.
-    fn held_up(&self, id: TopicId, now: Ms) -> Option<(String, Ms)> {
+    fn stall(&self, id: TopicId, now: Ms) -> Option<(String, Ms)> {
         let topic = self
             .topics
             .get(&id)
             .filter(|_| self.scheduler.has_work(id))?;
         let found = self.partitions_of(id).find_map(|p| {
-            let refused = p.failing.zip(self.why_for_now(p.tp));
+            let refused = p.failing.zip(self.failing_reason(p.tp));
             let refused = refused.map(|(failing, why)| (why, failing.since));
             refused
                 .or_else(|| self.unanswered(p, now))
-                .or_else(|| self.cut_off(p))
+                .or_else(|| self.repeated_closes(p))
                 .or_else(|| self.leader_unreachable(topic, p))
         });
         let found = topic.absent.clone().or(found);
@@ -116,11 +118,11 @@ impl Forwarder {
     }
 
     /// Describes why central temporarily refuses a partition, naming the brokers that are missing.
-    pub(super) fn why_for_now(&self, tp: TopicPartition) -> Option<String> {
+    pub(super) fn failing_reason(&self, tp: TopicPartition) -> Option<String> {
         let partition = self.partitions.get(&tp)?;
         let name = self.topics.get(&tp.topic)?.central_name();
-        let (code, missing) = (partition.failing?.code, self.missing_for(partition));
-        Some(outcome::for_now(
+        let (code, missing) = (partition.failing?.code, self.missing_brokers(partition));
+        Some(outcome::transient_reason(
             code,
             name,
             tp.partition,
@@ -138,7 +140,7 @@ impl Forwarder {
         })?;
         let since = self.links.get(&link)?.unanswered_since(request, now)?;
         let (n, broker) = (partition.tp.partition, self.broker_name(link.node));
-        let others = self.missing_for(partition);
+        let others = self.missing_brokers(partition);
         let others = others.unwrap_or_else(|| "other brokers".into());
         let why =
             format!("partition {n} has no answer of {broker} yet, which may wait for {others}");
@@ -147,13 +149,13 @@ impl Forwarder {
 
     /// Reports a stall if the connection keeps closing on a single record. A bad link can cause
     /// this too, so the record is not rejected.
-    fn cut_off(&self, partition: &Partition) -> Option<(String, Ms)> {
+    fn repeated_closes(&self, partition: &Partition) -> Option<(String, Ms)> {
         let held = partition.held.front()?;
-        let cuts = held.lost_answers - held.timeouts;
-        (held.records == 1 && cuts >= CUTS_TO_REPORT).then(|| {
+        let closes = held.lost_answers - held.timeouts;
+        (held.records == 1 && closes >= CLOSES_TO_REPORT).then(|| {
             let why = format!(
-                "partition {} has lost {cuts} connections at a record of {} bytes: check the link, \
-                 or set {} if the server closes them for that size",
+                "partition {} has lost {closes} connections at a record of {} bytes: check the \
+                 link, or set {} if the server closes them for that size",
                 partition.tp.partition,
                 held.chunk.bytes(),
                 self.settings.label.key("message_bytes_max")
@@ -166,15 +168,15 @@ impl Forwarder {
     fn leader_unreachable(&self, topic: &Topic, partition: &Partition) -> Option<(String, Ms)> {
         let id = Self::link_of(topic.local.class, partition.leader)?;
         let (link, broker) = (self.links.get(&id)?, self.brokers.get(&id.node)?);
-        let is_missed = link.tries.any() && partition.has_work();
-        let since = link.down_since.filter(|_| is_missed)?;
+        let is_blocking = link.tries.any() && partition.has_work();
+        let since = link.down_since.filter(|_| is_blocking)?;
         let (n, host, port) = (partition.tp.partition, &broker.host, broker.port);
         let why = format!("partition {n} waits for its broker, {host}:{port}");
         Some((why, since))
     }
 
     /// Brokers whose replicas a partition lacks: `broker 2 (kafka-2:9092), broker 3`.
-    fn missing_for(&self, partition: &Partition) -> Option<String> {
+    fn missing_brokers(&self, partition: &Partition) -> Option<String> {
         let names = partition.missing.iter().map(|node| self.broker_name(*node));
         let names: Vec<String> = names.collect();
         (!names.is_empty()).then(|| names.join(", "))
@@ -183,7 +185,7 @@ impl Forwarder {
     /// Formats a broker as `broker 2 (kafka-2:9092)`. The address is omitted if the broker has been
     /// down since we started.
     fn broker_name(&self, node: i32) -> String {
-        match self.seen.get(&node) {
+        match self.all_brokers.get(&node) {
             Some(Broker { host, port, .. }) => format!("broker {node} ({host}:{port})"),
             None => format!("broker {node}"),
         }
@@ -198,7 +200,7 @@ impl Forwarder {
         });
         let refused = self.partitions.values().filter(|p| p.failing.is_some());
         waits
-            .chain(self.asking.next_try())
+            .chain(self.queries.next_try())
             .chain(refused.map(|p| p.not_before))
             .min()
             .map(|at| at.saturating_sub(now))
@@ -209,21 +211,21 @@ impl Forwarder {
         let mut list: Vec<_> = self
             .topics
             .iter()
-            .map(|(id, topic)| self.one_topic(*id, topic, now))
+            .map(|(id, topic)| self.status_of(*id, topic, now))
             .collect();
         list.sort_by(|a, b| a.topic.cmp(&b.topic));
         list
     }
 
-    fn one_topic(&self, id: TopicId, topic: &Topic, now: Ms) -> TopicStatus {
+    fn status_of(&self, id: TopicId, topic: &Topic, now: Ms) -> TopicStatus {
         let partitions: Vec<_> = self.partitions_of(id).collect();
         let waiting_records = partitions.iter().map(|p| p.waiting()).sum();
         let refusal = self.refusal_of(id);
-        let held_up = self.held_up(id, now).map(|(why, _)| why);
+        let stall = self.stall(id, now).map(|(why, _)| why);
         let state = match waiting_records {
             _ if refusal.is_some() => TopicState::Parked,
             0 => TopicState::Idle,
-            _ if held_up.is_some() => TopicState::HeldUp,
+            _ if stall.is_some() => TopicState::HeldUp,
             _ if partitions.iter().any(|p| p.in_flight() > 0) => TopicState::Sending,
             _ => TopicState::Waiting,
         };
@@ -233,7 +235,7 @@ impl Forwarder {
             state,
             reason: refusal
                 .map(|refusal| refusal.reason.clone())
-                .or(held_up)
+                .or(stall)
                 .or_else(|| partitions.iter().find_map(|p| p.open_transaction())),
             parked_ms: refusal.map(|refusal| now.saturating_sub(refusal.since)),
             retry_in_ms: refusal.and_then(|r| Some(r.retry_at?.saturating_sub(now))),

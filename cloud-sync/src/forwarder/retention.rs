@@ -23,7 +23,7 @@ const DAY_MS: i64 = 24 * HOUR_MS;
 const WALL_MS_MIN: i64 = 1_577_836_800_000;
 /// If central's retention setting was read longer ago than this, it is refreshed before old records
 /// are checked against it.
-const SETTING_MS_MAX: Ms = 600_000;
+const SETTING_AGE_MS_MAX: Ms = 600_000;
 /// How long the alarm stays raised after the last affected record.
 const ALARM_MS: Ms = DAY_MS as Ms;
 
@@ -31,7 +31,7 @@ impl Forwarder {
     /// Checks the timestamps of newly read chunks against central's retention. Returns true if the
     /// read must be discarded because that setting has to be refreshed first.
     pub(super) fn awaits_retention(&mut self, tp: TopicPartition, read: &[Chunk], now: Ms) -> bool {
-        let (wall_ms, topic) = (self.clock.shows(now), self.topics.get_mut(&tp.topic));
+        let (wall_ms, topic) = (self.clock.wall_ms_at(now), self.topics.get_mut(&tp.topic));
         let (Some(wall_ms), Some(topic)) = (wall_ms, topic) else {
             return false;
         };
@@ -39,7 +39,7 @@ impl Forwarder {
             read.iter()
                 .filter_map(|it| Some((it, age_ms(it, wall_ms)?)))
         };
-        if now - topic.described_at > SETTING_MS_MAX && aged().any(|(_, age)| age > HOUR_MS) {
+        if now - topic.described_at > SETTING_AGE_MS_MAX && aged().any(|(_, age)| age > HOUR_MS) {
             topic.limits = Limits::Unknown;
             return true;
         }
@@ -90,18 +90,23 @@ impl Topic {
 
     /// Returns the alarm `central.retention` if it is raised.
     pub(super) fn retention_alarm(&self, now: Ms) -> Option<Alarm> {
-        let it = self
+        let expiring = self
             .expiring
             .as_ref()
-            .filter(|it| now - it.last < ALARM_MS)?;
-        let (central, retention_text) = (self.central_name(), span(it.retention_ms));
-        let setting = match it.is_retention_known {
+            .filter(|expiring| now - expiring.last < ALARM_MS)?;
+        let (central, retention_text) =
+            (self.central_name(), format_duration(expiring.retention_ms));
+        let setting = match expiring.is_retention_known {
             true => format!("its retention.ms is {retention_text}"),
             false => {
                 format!("it does not tell its retention.ms, which is {retention_text} by default")
             }
         };
-        let (records, age, (partition, offset)) = (it.records, span(it.age_ms_max), it.first);
+        let (records, age, (partition, offset)) = (
+            expiring.records,
+            format_duration(expiring.age_ms_max),
+            expiring.first,
+        );
         let plural = if records == 1 { "" } else { "s" };
         let message = format!(
             "central may delete {records} record{plural} of {central} soon after arrival, the \
@@ -118,7 +123,7 @@ impl Topic {
 }
 
 /// Formats a duration in the largest unit that gives a value of at least two.
-fn span(ms: i64) -> String {
+fn format_duration(ms: i64) -> String {
     let units = [(DAY_MS, "days"), (HOUR_MS, "hours"), (60_000, "minutes")];
     let unit = units.into_iter().find(|(unit_ms, _)| ms >= 2 * unit_ms);
     let (unit_ms, name) = unit.unwrap_or((1_000, "s"));

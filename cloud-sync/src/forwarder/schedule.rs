@@ -60,11 +60,11 @@ impl Forwarder {
             let Some(letters) = partition.and_then(|p| p.letters.as_mut()) else {
                 continue;
             };
-            self.numbers += 1;
-            letters.asked = Some(self.numbers);
+            self.last_number += 1;
+            letters.asked = Some(self.last_number);
             self.outputs.push_back(Output::DeadLetter {
                 tp,
-                number: self.numbers,
+                number: self.last_number,
                 letters: letters.letters.clone(),
             });
         }
@@ -105,7 +105,8 @@ impl Forwarder {
         let LinkState::Down { not_before } = link.state else {
             return;
         };
-        let is_due = self.scheduler.has(Some(id), Need::Connect) && !self.asking.nobody_answers();
+        let is_due =
+            self.scheduler.has(Some(id), Need::Connect) && !self.queries.is_cluster_unreachable();
         let Some(broker) = self.brokers.get(&id.node).filter(|_| is_due) else {
             return;
         };
@@ -155,12 +156,12 @@ impl Forwarder {
             .queue(Some(id), Need::Read)
             .take(free)
             .collect();
-        let mut held_link = self.scheduler.sums(id).held_bytes;
+        let mut link_bytes = self.scheduler.sums(id).held_bytes;
         for tp in next {
-            if held_link > 0 && self.held_bytes() >= self.settings.held_bytes_max {
+            if link_bytes > 0 && self.held_bytes() >= self.settings.held_bytes_max {
                 return;
             }
-            held_link += self.read_partition(tp, now).unwrap_or(0);
+            link_bytes += self.read_partition(tp, now).unwrap_or(0);
         }
     }
 
@@ -170,31 +171,33 @@ impl Forwarder {
         let batch_bytes_max = topic.batch_bytes_max().min(self.settings.message_bytes_max);
         let fallback_codec = topic.fallback_codec;
         let (batch_bytes, link_bytes_max) = self.batch_bytes(tp);
-        let taken_bytes_max = topic
-            .taken_bytes_max(now)
+        let accepted_bytes_max = topic
+            .accepted_bytes_max(now)
             .min(link_bytes_max.min(batch_bytes_max));
-        let chunk_bytes_max = taken_bytes_max.min(batch_bytes);
+        let chunk_bytes_max = accepted_bytes_max.min(batch_bytes);
         let number = self.next_number();
         let partition = self.partitions.get_mut(&tp).filter(|p| p.may_read(now))?;
         let bytes_max = partition.estimate.stored_for(chunk_bytes_max);
         let bytes_max = bytes_max.clamp(READ_BYTES_MIN, READ_BYTES_MAX);
-        let unpacked = partition.unpacked().map(|chunk| (chunk.from, chunk.next));
+        let next_to_repack = partition
+            .next_to_repack()
+            .map(|chunk| (chunk.from, chunk.next));
         partition.reading = Some(Reading {
             number,
             bytes: bytes_max,
             batch_bytes_max,
             stale: false,
-            is_repacking: unpacked.is_some(),
+            is_repacking: next_to_repack.is_some(),
         });
         self.outputs.push_back(Output::Read(ReadRequest {
             number,
             tp,
-            from: unpacked.map_or(partition.read_pos, |(from, _)| from),
-            planned_next: unpacked.map(|(_, next)| next),
+            from: next_to_repack.map_or(partition.read_pos, |(from, _)| from),
+            planned_next: next_to_repack.map(|(_, next)| next),
             bytes_max,
             chunk_bytes_max,
             batch_bytes_max,
-            taken_bytes_max,
+            accepted_bytes_max,
             chunk_records_max: partition.chunk_records_max,
             decode_before: partition.decode_before,
             fallback_codec,
@@ -213,9 +216,9 @@ impl Forwarder {
         let leader = self.partitions.get(&tp).and_then(|p| p.leader);
         let link = Self::link_of(class, leader).and_then(|id| self.links.get(&id));
         let pace = link.map(|link| &link.pace);
-        let wanted = pace.map_or(usize::MAX, Pace::batch_bytes);
-        let most = pace.map_or(usize::MAX, Pace::request_bytes_max);
-        (self.request_bytes_max().min(wanted), most)
+        let preferred = pace.map_or(usize::MAX, Pace::batch_bytes);
+        let max = pace.map_or(usize::MAX, Pace::request_bytes_max);
+        (self.request_bytes_max().min(preferred), max)
     }
 
     fn schedule_requests(&mut self, id: LinkId, now: Ms) {
@@ -223,18 +226,18 @@ impl Forwarder {
             return;
         }
         while self.may_send(id, now) && self.scheduler.has(Some(id), Need::Send) {
-            let carried = self
+            let link_max = self
                 .links
                 .get(&id)
                 .map(|link| link.pace.request_bytes_max());
-            let bytes_max = self.request_bytes_max().min(carried.unwrap_or(usize::MAX));
-            if let Some(until) = self.worth_waiting(id, bytes_max).filter(|at| *at > now) {
+            let bytes_max = self.request_bytes_max().min(link_max.unwrap_or(usize::MAX));
+            if let Some(until) = self.gather_deadline(id, bytes_max).filter(|at| *at > now) {
                 return self.wake(until);
             }
             let parts = self.gather(id, bytes_max, now);
             // With plans, a sequence begins when its first batch is planned.
             let may_begin = self.is_producer_stale && !self.settings.is_exactly_once;
-            if may_begin && parts.iter().any(|(tp, _)| self.renews_producer_for(*tp)) {
+            if may_begin && parts.iter().any(|(tp, _)| self.renew_stale_producer(*tp)) {
                 return;
             }
             if !parts.is_empty() {
@@ -317,7 +320,7 @@ impl Forwarder {
 
     /// Returns until when a request that is not full should wait for the reads of other partitions,
     /// if at all.
-    fn worth_waiting(&self, id: LinkId, bytes_max: usize) -> Option<Ms> {
+    fn gather_deadline(&self, id: LinkId, bytes_max: usize) -> Option<Ms> {
         let is_full = self.scheduler.sums(id).sendable_bytes * 4 >= bytes_max * 3;
         let waits = !is_full && self.scheduler.has(Some(id), Need::SendSoon);
         let since = self.scheduler.first_time(Some(id), Need::Send);

@@ -72,8 +72,8 @@ impl Forwarder {
         let changed = self.partitions.changed();
         changed.fold(self.scheduler.held_bytes, |sum, tp| {
             let before = self.scheduler.entries.get(&tp);
-            let now = self.partitions.get(&tp).map_or(0, |it| it.held_bytes());
-            sum + now - before.map_or(0, |entry| entry.sums.held_bytes)
+            let bytes = self.partitions.get(&tp).map_or(0, |it| it.held_bytes());
+            sum + bytes - before.map_or(0, |entry| entry.sums.held_bytes)
         })
     }
 }
@@ -137,12 +137,12 @@ impl Scheduler {
         }
         self.parked
             .extend(state.and_then(|it| Some((it.retry_at?, id))));
-        self.sort_topic(id);
+        self.classify_topic(id);
         true
     }
 
     /// Updates a topic's membership of `wanted` and `unready`.
-    fn sort_topic(&mut self, id: TopicId) {
+    fn classify_topic(&mut self, id: TopicId) {
         let state = self.topics.get(&id);
         let state = state.filter(|it| !it.is_parked && self.working.contains_key(&id));
         let is_unready = state.is_some_and(|it| !it.is_ready);
@@ -160,14 +160,14 @@ impl Scheduler {
     fn set(&mut self, tp: TopicPartition, mut entry: Entry) {
         let before = self.entries.remove(&tp).unwrap_or_default();
         entry.keep_positions(&before, &mut self.arrivals);
-        for (queue, position) in before.positions_beyond(&entry) {
+        for (queue, position) in before.positions_not_in(&entry) {
             let positions = self.queues.entry(queue).or_default();
             positions.remove(&(position, tp));
             if positions.is_empty() {
                 self.queues.remove(&queue);
             }
         }
-        for (queue, position) in entry.positions_beyond(&before) {
+        for (queue, position) in entry.positions_not_in(&before) {
             self.queues.entry(queue).or_default().insert((position, tp));
         }
         self.count(tp.topic, &before, &entry);
@@ -193,7 +193,7 @@ impl Scheduler {
             if *count == 0 {
                 self.working.remove(&topic);
             }
-            self.sort_topic(topic);
+            self.classify_topic(topic);
         }
     }
 }

@@ -21,7 +21,7 @@ impl Partition {
     pub fn rewind(&mut self, rewind: Rewind) {
         self.proven_at = None;
         self.proof.forget_findings();
-        self.renew |= rewind == Rewind::NewProducer;
+        self.needs_new_producer |= rewind == Rewind::NewProducer;
         self.rewind = self.rewind.max(Some(rewind));
     }
 
@@ -46,12 +46,12 @@ impl Partition {
         let Some(rewind) = self.rewind.take() else {
             return false;
         };
-        let renew = std::mem::take(&mut self.renew);
-        if renew {
+        let needs_new_producer = std::mem::take(&mut self.needs_new_producer);
+        if needs_new_producer {
             self.forget_identity();
             self.proof.forget_position();
         }
-        renew
+        needs_new_producer
             | match rewind {
                 Rewind::Resend | Rewind::NewProducer => false,
                 Rewind::Release if self.is_in_doubt() => self.drop_records(),
@@ -190,7 +190,7 @@ mod tests {
     use super::{has_reached, sequence_after};
 
     #[test]
-    fn numbers_go_on_from_zero_after_the_largest() {
+    fn sequence_numbers_wrap_to_zero() {
         assert_eq!(sequence_after(i32::MAX - 1, 5), 3);
         assert!(has_reached(3, i32::MAX - 1) && has_reached(3, 3));
         assert!(!has_reached(i32::MAX - 1, 3) && !has_reached(3, 4));

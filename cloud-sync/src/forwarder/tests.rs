@@ -110,7 +110,7 @@ struct Bench {
     unknown: bool,
     queries: u64,
     /// Another broker was asked.
-    elsewhere: bool,
+    switch_broker: bool,
     /// The answer of a read whose topic was deleted.
     gone: bool,
     /// Inquiries go to `others`, and the test answers them.
@@ -308,7 +308,8 @@ impl Bench {
 
     fn answer(&mut self, query: &Control) -> ControlAnswer {
         self.queries += 1;
-        self.elsewhere |= matches!(query, Control::Metadata { elsewhere, .. } if *elsewhere);
+        self.switch_broker |=
+            matches!(query, Control::Metadata { switch_broker, .. } if *switch_broker);
         match query {
             _ if self.nobody_answers => {
                 ControlAnswer::Failed(ConnectError::new(Stage::Tcp, "b", "refused"))

@@ -11,7 +11,7 @@ use super::{
 };
 
 /// How long the batch size stays reduced after central refused a batch as too large.
-const REFUSED_BYTES_MS: Ms = 600_000;
+const REDUCED_SIZE_MS: Ms = 600_000;
 /// Kafka's default retention, which is assumed if central does not report its setting.
 pub(super) const RETENTION_MS_DEFAULT: i64 = 7 * 86_400_000;
 
@@ -33,12 +33,12 @@ pub(crate) struct Topic {
     pub corrupt: BTreeMap<u32, (i64, u32)>,
     /// The reduced batch size (half of the smallest batch recently refused as too large), and when
     /// it was set.
-    taken_bytes: Option<(usize, Ms)>,
+    reduced_bytes: Option<(usize, Ms)>,
     /// The refusal of the whole topic.
     pub refusal: Option<Refusal>,
     /// Whether the topic has existed at central since the start. If it is missing now, it was
     /// deleted.
-    pub was_there: bool,
+    pub has_existed: bool,
     /// Why central does not have the topic yet, and since when.
     pub absent: Option<(String, Ms)>,
 }
@@ -92,9 +92,9 @@ impl Topic {
             expiring: None,
             fallback_codec: None,
             corrupt: BTreeMap::new(),
-            taken_bytes: None,
+            reduced_bytes: None,
             refusal: None,
-            was_there: false,
+            has_existed: false,
             absent: None,
         }
     }
@@ -116,7 +116,7 @@ impl Topic {
     }
 
     /// Applies the limits that central reported, or assumes Kafka's defaults.
-    pub fn take_limits(&mut self, reported: Option<TopicLimits>, now: Ms) {
+    pub fn apply_limits(&mut self, reported: Option<TopicLimits>, now: Ms) {
         let deletes = self.local.cleanup_policy != CleanupPolicy::Compact;
         let assumed = deletes.then_some(RETENTION_MS_DEFAULT);
         self.retention_ms = reported.map_or(assumed, |reported| reported.retention_ms);
@@ -142,17 +142,17 @@ impl Topic {
     /// Halves the batch size for a while after central refused a batch of `bytes`. Raising it again
     /// after each success would send most records twice.
     pub fn note_too_large(&mut self, bytes: usize, now: Ms) {
-        let half = (bytes / 2).min(self.taken_bytes_max(now));
-        self.taken_bytes = Some((half, now));
+        let half = (bytes / 2).min(self.accepted_bytes_max(now));
+        self.reduced_bytes = Some((half, now));
     }
 
     /// Returns the maximum size of a multi-record batch, which is below central's limit after a
     /// recent refusal.
-    pub fn taken_bytes_max(&self, now: Ms) -> usize {
-        let known = self.taken_bytes;
-        let known = known.filter(|(_, at)| now - at < REFUSED_BYTES_MS);
+    pub fn accepted_bytes_max(&self, now: Ms) -> usize {
+        let reduced = self.reduced_bytes;
+        let reduced = reduced.filter(|(_, at)| now - at < REDUCED_SIZE_MS);
         let limit = self.reported_bytes_max().unwrap_or(BATCH_BYTES_DEFAULT);
-        known.map_or(limit, |(bytes, _)| bytes.min(limit))
+        reduced.map_or(limit, |(bytes, _)| bytes.min(limit))
     }
 
     /// Whether the topic's partitions may be read and sent.

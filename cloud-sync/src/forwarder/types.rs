@@ -162,7 +162,7 @@ pub(crate) struct ReadRequest {
     pub batch_bytes_max: usize,
     /// The size limit for multi-record batches. It is below `batch_bytes_max` if central has
     /// refused that size or the link is slow.
-    pub taken_bytes_max: usize,
+    pub accepted_bytes_max: usize,
     /// The maximum number of records in one packed batch.
     pub chunk_records_max: u32,
     /// Stored batches that begin before this offset are always decoded rather than passed through.
@@ -309,7 +309,7 @@ pub(crate) enum Finding {
     Producer(Option<LastBatch>),
     End(i64),
     /// The fetched batches, and their bytes.
-    Batches(Vec<Seen>, usize),
+    Batches(Vec<FetchedHeader>, usize),
     Refused(i16),
 }
 
@@ -340,7 +340,7 @@ pub(crate) struct LastBatch {
 
 /// The header of a batch in central's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct FetchedHeader {
     pub offsets: Range<i64>,
     pub identity: Identity,
     pub base_sequence: i32,
@@ -358,7 +358,7 @@ pub(crate) enum Control {
     Metadata {
         topics: Vec<String>,
         /// Whether to ask a different broker, because the previous one's responses did not help.
-        elsewhere: bool,
+        switch_broker: bool,
         /// Brokers that do not answer just now; they are asked last.
         silent: Vec<i32>,
     },
@@ -515,7 +515,7 @@ pub(crate) enum Note {
     /// Somebody deleted a topic at central.
     Deleted {
         central_topic: String,
-        again_in_ms: Ms,
+        recreate_in_ms: Ms,
     },
     Unreachable(ConnectError),
     Reachable {

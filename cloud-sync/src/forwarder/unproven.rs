@@ -40,13 +40,17 @@ impl Tally {
     /// Counts the records of a batch that have not been counted before.
     pub fn count(&mut self, offsets: Range<i64>, records: u32, cause: Cause) {
         let overlap =
-            |known: &Range<i64>| known.end.min(offsets.end) - known.start.max(offsets.start);
-        let known: i64 = self.counted.iter().map(|known| overlap(known).max(0)).sum();
-        let records = i64::from(records).min(offsets.end - offsets.start - known) as u64;
+            |counted: &Range<i64>| counted.end.min(offsets.end) - counted.start.max(offsets.start);
+        let counted: i64 = self
+            .counted
+            .iter()
+            .map(|counted| overlap(counted).max(0))
+            .sum();
+        let records = i64::from(records).min(offsets.end - offsets.start - counted) as u64;
         if records == 0 {
             return;
         }
-        let touching = self.counted.extract_if(.., |known| overlap(known) >= 0);
+        let touching = self.counted.extract_if(.., |counted| overlap(counted) >= 0);
         let join =
             |one: Range<i64>, other: Range<i64>| one.start.min(other.start)..one.end.max(other.end);
         let joined = touching.fold(offsets.clone(), join);
@@ -72,7 +76,7 @@ impl Forwarder {
         };
         let forwarded = partition.forwarded;
         let tally = &mut partition.tally;
-        tally.counted.retain(|known| known.end > forwarded);
+        tally.counted.retain(|range| range.end > forwarded);
         let (unchecked, counted) = (
             tally.unchecked.take(),
             std::mem::take(&mut tally.unreported),

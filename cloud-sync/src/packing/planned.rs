@@ -19,13 +19,14 @@ impl Packer<'_> {
         let inside =
             |batch: &&RecordBatch| batch.next_offset() > from && batch.base_offset() < next;
         let batches: Vec<RecordBatch> = batches.iter().filter(inside).cloned().collect();
-        let is_in_doubt = |batch| self.needs(batch, |correction| correction.add_ms.is_none());
+        let is_in_doubt =
+            |batch| self.has_correction(batch, |correction| correction.add_ms.is_none());
         self.packed.waits_for_clock = batches.iter().any(is_in_doubt);
         match &batches[..] {
             // The batch was first sent as it is stored, and may not be decodable here.
             [batch] if batch.next_offset() <= next && self.is_plain(batch) => {
                 self.merge_to(&batches, self.request.chunk_bytes_max);
-                self.pass_to(next);
+                self.skip_to(next);
             }
             _ => {
                 if let Ok((builder, runs)) = &mut self.collect(&batches, next) {

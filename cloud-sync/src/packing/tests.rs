@@ -54,7 +54,7 @@ fn request(from: i64) -> ReadRequest {
         bytes_max: 1 << 20,
         chunk_bytes_max: 64 << 10,
         batch_bytes_max: 1 << 20,
-        taken_bytes_max: 1 << 20,
+        accepted_bytes_max: 1 << 20,
         chunk_records_max: u32::MAX,
         decode_before: 0,
         fallback_codec: None,
@@ -184,7 +184,7 @@ fn what_is_in_the_dead_letters_is_left_out() {
 fn no_batch_is_larger_than_central_takes() {
     let mut request = request(0);
     request.batch_bytes_max = 2_000;
-    request.taken_bytes_max = 2_000;
+    request.accepted_bytes_max = 2_000;
     request.chunk_bytes_max = 2_000;
     let packed = run(&stored(0, &[40, 1, 1, 60], 300), &request);
     for chunk in &packed.chunks {
@@ -225,7 +225,7 @@ fn a_record_that_central_cannot_take_is_named_and_the_rest_goes_on() {
     builder.push(&record(2, 20));
     let mut request = request(0);
     request.batch_bytes_max = 1_000;
-    request.taken_bytes_max = 1_000;
+    request.accepted_bytes_max = 1_000;
     request.chunk_bytes_max = 1_000;
     let packed = run(&[builder.build(0, 0)], &request);
     assert_eq!(
@@ -477,7 +477,7 @@ fn a_record_that_fits_only_when_it_is_compressed_goes_alone() {
     let request = ReadRequest {
         chunk_bytes_max: 1_000,
         batch_bytes_max: 1_000,
-        taken_bytes_max: 1_000,
+        accepted_bytes_max: 1_000,
         ..request(1)
     };
     let packed = run(&stored(0, &[4], 5_000), &request);

@@ -19,7 +19,8 @@ use crate::{
     forwarder::{
         outcome::{NO_ANSWER, UNSUPPORTED_FOR_MESSAGE_FORMAT},
         types::{
-            Finding, Identity, Inquiry, LastBatch, Query, Seen, Subject, TopicIds, fingerprint,
+            FetchedHeader, Finding, Identity, Inquiry, LastBatch, Query, Subject, TopicIds,
+            fingerprint,
         },
     },
 };
@@ -162,22 +163,22 @@ fn ends(subjects: &[Subject], version: i16, frame: Bytes) -> Result<Answer, Prot
     Ok((correlation, answer.throttle_time_ms, findings))
 }
 
-/// Returns one finding per subject, in the order of `subjects`. `by_partition` yields the error code and
-/// the response for each topic and partition.
+/// Returns one finding per subject, in the order of `subjects`. `by_partition` yields the error
+/// code and the response for each topic and partition.
 fn in_order<'a, T>(
     subjects: &'a [Subject],
     by_partition: impl Iterator<Item = ((&'a str, i32), (i16, T))>,
     finding: impl Fn(&Subject, T) -> Finding,
 ) -> Vec<Finding> {
     let mut by_partition: BTreeMap<_, _> = by_partition.collect();
-    let of = |subject: &'a Subject| match by_partition
+    let finding_for = |subject: &'a Subject| match by_partition
         .remove(&(&*subject.central_topic, subject.tp.partition as i32))
     {
         Some((0, answer)) => finding(subject, answer),
         Some((code, _)) => Finding::Refused(code),
         None => Finding::Refused(NO_ANSWER),
     };
-    subjects.iter().map(of).collect()
+    subjects.iter().map(finding_for).collect()
 }
 
 /// Extracts the headers of the fetched batches, including that of a truncated last batch.
@@ -200,16 +201,16 @@ fn batches(answer: &FetchResponse) -> Finding {
         else {
             return Finding::Refused(UNSUPPORTED_FOR_MESSAGE_FORMAT);
         };
-        seen.push(seen_of(&header));
+        seen.push(summarise(&header));
         rest = rest.get(LENGTH_PREFIX_BYTES + length..).unwrap_or_default();
     }
     Finding::Batches(seen, records.len())
 }
 
-fn seen_of(header: &BatchHeader) -> Seen {
+fn summarise(header: &BatchHeader) -> FetchedHeader {
     let count = i64::from(header.last_offset_delta) + 1;
     let is_as_sent = !header.is_log_append_time() && count == i64::from(header.record_count);
-    Seen {
+    FetchedHeader {
         offsets: header.base_offset..header.base_offset.saturating_add(count),
         identity: Identity {
             producer_id: header.producer_id,

@@ -11,10 +11,10 @@ use uplink::released::ConnectError;
 use super::TOPIC;
 use crate::{
     call::CallError,
-    forwarder::outcome::{concerns_brokers, for_now},
+    forwarder::outcome::{concerns_brokers, transient_reason},
 };
 
-const CREATE_IT: &str = "create it there, with one partition and cleanup.policy=compact";
+const CREATE_TOPIC_HINT: &str = "create it there, with one partition and cleanup.policy=compact";
 
 /// Why a request to the referee failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -77,7 +77,7 @@ impl From<CallError> for SeatError {
     fn from(error: CallError) -> Self {
         let (api, code) = match error {
             CallError::Connect(error) => return error.into(),
-            CallError::NotCreated(why) => return Self::refused(why, CREATE_IT),
+            CallError::NotCreated(why) => return Self::refused(why, CREATE_TOPIC_HINT),
             CallError::Refused(api, code) => (api, code),
         };
         match code {
@@ -101,7 +101,7 @@ impl From<CallError> for SeatError {
             ErrorCode::PRODUCER_FENCED | ErrorCode::INVALID_PRODUCER_EPOCH => {
                 Self::ForNow("another gateway asked at the same time".into())
             }
-            _ if concerns_brokers(code.0) => Self::ForNow(for_now(code.0, TOPIC, 0, None)),
+            _ if concerns_brokers(code.0) => Self::ForNow(transient_reason(code.0, TOPIC, 0, None)),
             _ => Self::ForNow(format!("central refuses {api:?}: {code}")),
         }
     }

@@ -10,7 +10,7 @@ use edge_site::referee::Line;
 /// Formats a line as a record value.
 pub(super) fn write(line: Line) -> String {
     match line.alone {
-        Some(who) => format!("v1 {} alone {who}", line.generation),
+        Some(gateway) => format!("v1 {} alone {gateway}", line.generation),
         None => format!("v1 {} both", line.generation),
     }
 }
@@ -21,7 +21,7 @@ pub(super) fn read(value: &[u8]) -> Option<Line> {
     let words: Vec<&str> = text.split_whitespace().collect();
     let (generation, alone) = match words[..] {
         ["v1", generation, "both"] => (generation, None),
-        ["v1", generation, "alone", who] => (generation, Some(who.parse().ok()?)),
+        ["v1", generation, "alone", gateway] => (generation, Some(gateway.parse().ok()?)),
         _ => return None,
     };
     Some(Line {

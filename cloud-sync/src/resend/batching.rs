@@ -10,7 +10,7 @@ use uplink::{
 use crate::{
     config::CentralConfig,
     forwarder::{
-        outcome::{self, Outcome as Meaning, classify, for_now},
+        outcome::{self, Outcome as Meaning, classify, transient_reason},
         types::{Ms, PartAnswer},
     },
 };
@@ -27,13 +27,11 @@ pub(super) struct Batching {
 
 impl Batching {
     pub fn new(config: &CentralConfig) -> Self {
-        let in_a_second = Some(config.bytes_per_s_max).filter(|rate| *rate > 0);
+        let rate_limit = Some(config.bytes_per_s_max).filter(|rate| *rate > 0);
         Self {
             codec: config.compression,
             pace: Pace::default(),
-            bytes_max: in_a_second
-                .unwrap_or(u64::MAX)
-                .min(config.request_bytes_max) as usize,
+            bytes_max: rate_limit.unwrap_or(u64::MAX).min(config.request_bytes_max) as usize,
             records_max: usize::MAX,
         }
     }
@@ -43,18 +41,18 @@ impl Batching {
         let bytes_max = self.pace.request_bytes_max().min(self.bytes_max);
         let mut bytes = 0;
         for (count, stored) in records.iter().enumerate() {
-            let more = bytes + stored.record.bytes();
-            if count > 0 && (count >= self.records_max || more > bytes_max) {
+            let total = bytes + stored.record.bytes();
+            if count > 0 && (count >= self.records_max || total > bytes_max) {
                 return (count, bytes);
             }
-            bytes = more;
+            bytes = total;
         }
         (records.len(), bytes)
     }
 
     /// Records the round-trip time of a batch of size `bytes`. `None` means that the connection
     /// failed before the response arrived.
-    pub fn handle_way(&mut self, bytes: usize, round_trip_ms: Option<Ms>) {
+    pub fn handle_round_trip(&mut self, bytes: usize, round_trip_ms: Option<Ms>) {
         match round_trip_ms {
             Some(round_trip_ms) => self.pace.learn(bytes, round_trip_ms, 2 * self.bytes_max),
             None => self.pace.restart(),
@@ -77,11 +75,11 @@ impl Batching {
                 self.records_max = self.records_max.saturating_mul(2);
                 outcomes.resize(count, Outcome::Delivered);
             }
-            Meaning::Rejected(named) if named.iter().any(|it| (it.0 as usize) < count) => {
-                let reason = |index| named.iter().find(|it| it.0 as usize == index);
+            Meaning::Rejected(culprits) if culprits.iter().any(|it| (it.0 as usize) < count) => {
+                let reason = |index| culprits.iter().find(|it| it.0 as usize == index);
                 let leading = (0..count).map_while(reason);
                 outcomes.extend(leading.map(|it| Outcome::Refused(it.1.clone())));
-                if let Some(first @ 1..) = named.iter().map(|it| it.0 as usize).min() {
+                if let Some(first @ 1..) = culprits.iter().map(|it| it.0 as usize).min() {
                     self.records_max = first;
                 }
             }
@@ -102,7 +100,7 @@ impl Batching {
                 }
             }
             Meaning::Park(why) => return Err(why),
-            _ => return Err(for_now(answer.error_code, topic, partition, None)),
+            _ => return Err(transient_reason(answer.error_code, topic, partition, None)),
         }
         Ok(outcomes)
     }
@@ -153,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_codec_a_right_or_a_busy_broker_is_no_fault_of_a_record() {
+    fn codec_permission_and_broker_errors_refuse_no_record() {
         let plain = outcomes(|_, codec| match codec {
             Compression::None => (NONE, vec![]),
             _ => (UNSUPPORTED_COMPRESSION_TYPE, vec![]),

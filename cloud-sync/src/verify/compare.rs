@@ -140,7 +140,7 @@ pub(super) struct Comparison {
     /// A record from central whose lookup is deferred until the window is full again.
     held: Option<Digest>,
     /// The greatest local offset with a certain match.
-    front: i64,
+    last_certain_local: i64,
     /// The offset at central of the first certain match.
     first_certain: Option<i64>,
     /// The number of records read from central since the last certain match.
@@ -173,7 +173,7 @@ impl Comparison {
                 rereads_left: (end - start).saturating_mul(REREADS_MAX).max(records),
             },
             local_next: scope.local.start,
-            front: -1,
+            last_certain_local: -1,
             since_certain: usize::MAX,
             scope,
             ..Self::default()
@@ -225,7 +225,7 @@ impl Comparison {
                 return;
             }
         } else if self.scope.letters.contains(record.offset) {
-            return self.tally.count_letter(record.offset);
+            return self.tally.count_dead_letter(record.offset);
         }
         self.sought += 1;
         let is_too_old = self.window.len() == 0 && record.timestamp_ms < self.pass.floor_ms;
@@ -263,8 +263,9 @@ impl Comparison {
             false => has_moved && self.found > 0 && self.rounds < ROUNDS_MAX,
         };
         let first = self.tally.absent.next_from(0);
-        let goes_on = may_find_more && self.tally.has_doubt() && !self.spare.ranges().is_empty();
-        let Some(first) = first.filter(|_| goes_on) else {
+        let continues =
+            may_find_more && self.tally.verdict_may_change() && !self.spare.ranges().is_empty();
+        let Some(first) = first.filter(|_| continues) else {
             return Need::Nothing;
         };
         *self = Self {
@@ -290,38 +291,38 @@ impl Comparison {
         self.since_certain = self.since_certain.saturating_add(1);
         self.spare.remove(record.offset);
         let is_ours = match record.source {
-            Some(offset) => self.by_source(record, offset),
+            Some(offset) => self.match_source(record, offset),
             // This site's records carry `edge-src` by now, so one without it is another producer's.
             None if self.has_seen_source && self.scope.has_source_headers => false,
-            None => self.by_timestamp(record) || self.by_content(record),
+            None => self.match_timestamp(record) || self.match_content(record),
         };
         if self.rounds == 0 {
             let is_reread = record.offset < self.pass.read_before;
             self.tally.count_central(record, is_ours, is_reread);
         } else if is_ours {
-            self.tally.explain_spare(record.offset);
+            self.tally.uncount_spare(record.offset);
         }
         if is_ours {
             self.slide();
         } else {
-            let own_ms = (!record.is_restamped).then_some(record.timestamp_ms);
+            let original_ms = (!record.is_restamped).then_some(record.timestamp_ms);
             let oldest_ms = self.pass.unmatched_ms.get_or_insert(i64::MAX);
-            *oldest_ms = own_ms.unwrap_or(i64::MIN).min(*oldest_ms);
+            *oldest_ms = original_ms.unwrap_or(i64::MIN).min(*oldest_ms);
         }
     }
 
-    fn by_source(&mut self, record: &Digest, offset: i64) -> bool {
+    fn match_source(&mut self, record: &Digest, offset: i64) -> bool {
         self.has_seen_source = true;
         let Some(entry) = self.window.get(offset) else {
             let is_before_window =
                 (self.window.ends()).is_some_and(|(first, _)| offset < first.offset);
-            let is_open = offset >= self.local_next || self.tally.absent.contains(offset);
-            if is_open {
+            let may_match_later = offset >= self.local_next || self.tally.absent.contains(offset);
+            if may_match_later {
                 self.spare.cover(record.offset);
             } else if (is_before_window || self.rounds > 0) && offset >= self.scope.local.start {
                 self.count_late_repeat(record, offset);
             }
-            return !is_open;
+            return !may_match_later;
         };
         // A restored or new data folder reuses offsets for different records.
         let ids = [entry.record.id, record.id];
@@ -335,7 +336,7 @@ impl Comparison {
         true
     }
 
-    fn by_timestamp(&mut self, record: &Digest) -> bool {
+    fn match_timestamp(&mut self, record: &Digest) -> bool {
         if record.is_restamped {
             return false;
         }
@@ -359,17 +360,19 @@ impl Comparison {
         true
     }
 
-    fn by_content(&mut self, record: &Digest) -> bool {
+    fn match_content(&mut self, record: &Digest) -> bool {
         self.spare.cover(record.offset);
         // A resent record keeps its local timestamp, so it would have matched by timestamp.
         if self.rounds > 0 && !record.is_restamped {
             return false;
         }
-        let ahead = self.window.absent(record.content, self.front + 1);
+        let ahead = self
+            .window
+            .absent(record.content, self.last_certain_local + 1);
         let is_new = self.window.present(record.content).is_none();
         let passed = || self.window.absent(record.content, 0).filter(|_| is_new);
         let Some(offset) = ahead.or_else(passed) else {
-            return self.rounds == 0 && self.surplus(record.content, record.offset);
+            return self.rounds == 0 && self.count_surplus(record.content, record.offset);
         };
         if record.is_restamped {
             self.spare.remove(record.offset);
@@ -383,16 +386,16 @@ impl Comparison {
     fn confirm(&mut self, offset: i64, record: &Digest) {
         self.first_certain.get_or_insert(record.offset);
         if let Found::ByContent(displaced) = self.window.set_found(offset, Found::Certainly) {
-            self.surplus(record.content, displaced);
+            self.count_surplus(record.content, displaced);
         }
-        (self.front, self.since_certain) = (self.front.max(offset), 0);
+        (self.last_certain_local, self.since_certain) = (self.last_certain_local.max(offset), 0);
         (self.pass.resume_at, self.pass.unmatched_ms) = (self.pass.next, None);
     }
 
     /// Accounts for a record at central that has no unmatched local counterpart, either as a record
     /// from before the scope or as a possible duplicate. Returns false if no local record has its
     /// content.
-    fn surplus(&mut self, content: u64, central_offset: i64) -> bool {
+    fn count_surplus(&mut self, content: u64, central_offset: i64) -> bool {
         let is_leading = (self.first_certain).is_none_or(|first| central_offset < first);
         if is_leading && self.earlier.take(content) {
             self.spare.remove(central_offset);
@@ -425,7 +428,7 @@ impl Comparison {
         while !self.has_all_local {
             if self.since_certain > reach / 2 && self.window.found() > reach {
                 (self.pass.resume_at, self.pass.unmatched_ms) = (self.pass.next, None);
-            } else if self.window.count_before(self.front) <= reach {
+            } else if self.window.count_before(self.last_certain_local) <= reach {
                 return;
             }
             self.evict();
@@ -442,7 +445,7 @@ impl Comparison {
             } else if entry.found != Found::No {
                 self.found += 1;
                 let is_letter = self.scope.letters.contains(entry.record.offset);
-                self.tally.count_sent_again(&entry, is_letter);
+                self.tally.count_resent(&entry, is_letter);
             }
         }
     }

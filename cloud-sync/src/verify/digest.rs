@@ -98,7 +98,7 @@ impl Digester {
         batch: &RecordBatch,
         offsets: &Range<i64>,
         corrections: &[Correction],
-        to: &mut Digests,
+        out: &mut Digests,
     ) {
         let is_restamped = batch.header().is_log_append_time();
         let corrections = corrections_of(batch, corrections);
@@ -106,10 +106,10 @@ impl Digester {
         for (offset, record) in unpacked.records().filter(|(at, _)| *at < offsets.end) {
             let Ok(record) = record else {
                 let rest = (batch.next_offset() - offset).max(0) as u64;
-                to.undecodable += rest.min(batch.record_count().into());
+                out.undecodable += rest.min(batch.record_count().into());
                 continue;
             };
-            to.records.push_back(Digest {
+            out.records.push_back(Digest {
                 timestamp_ms: corrected_ms(corrections, offset, record.timestamp_ms),
                 is_restamped,
                 ..self.digest(&record)
@@ -136,11 +136,11 @@ impl Digester {
                 header.hash(&mut hasher);
             }
         }
-        let short = |id: &[u8]| self.keys.hash_one(id) as u32;
+        let hash_id = |id: &[u8]| self.keys.hash_one(id) as u32;
         let id = match self.side {
-            Side::Central => last_two[0].map(short),
+            Side::Central => last_two[0].map(hash_id),
             Side::Local(tp) => {
-                tp.map(|tp| short(record_id(tp, record.offset, &owned(record)).as_bytes()))
+                tp.map(|tp| hash_id(record_id(tp, record.offset, &owned(record)).as_bytes()))
             }
         };
         Digest {

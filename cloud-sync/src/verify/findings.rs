@@ -41,20 +41,20 @@ pub struct Counts {
 }
 
 impl std::ops::AddAssign for Counts {
-    fn add_assign(&mut self, more: Self) {
-        self.once += more.once;
-        self.missing += more.missing;
-        self.twice += more.twice;
-        self.dead_letters += more.dead_letters;
-        self.waiting += more.waiting;
-        self.expired += more.expired;
-        self.compacted += more.compacted;
-        self.not_compared += more.not_compared;
-        self.unsure += more.unsure;
-        self.restamped += more.restamped;
-        self.by_content += more.by_content;
-        self.adopted += more.adopted;
-        self.others += more.others;
+    fn add_assign(&mut self, other: Self) {
+        self.once += other.once;
+        self.missing += other.missing;
+        self.twice += other.twice;
+        self.dead_letters += other.dead_letters;
+        self.waiting += other.waiting;
+        self.expired += other.expired;
+        self.compacted += other.compacted;
+        self.not_compared += other.not_compared;
+        self.unsure += other.unsure;
+        self.restamped += other.restamped;
+        self.by_content += other.by_content;
+        self.adopted += other.adopted;
+        self.others += other.others;
     }
 }
 
@@ -110,8 +110,8 @@ impl Runs {
         self.0.get(at).map(|(first, _)| offset.max(*first))
     }
 
-    pub(super) fn extend(&mut self, more: &Self) {
-        for (first, last) in &more.0 {
+    pub(super) fn extend(&mut self, other: &Self) {
+        for (first, last) in &other.0 {
             self.add_range(*first, *last);
         }
     }

@@ -40,7 +40,7 @@ pub(super) fn unreadable(error: &ReadError) -> Problem {
 
 /// Reads the next batches of committed records within `offsets`, and advances `offsets.start` past
 /// them.
-async fn read_on(
+async fn read_next(
     site: &Site,
     tp: TopicPartition,
     offsets: &mut Range<i64>,
@@ -65,14 +65,14 @@ async fn read_on(
 
 /// The first record of a period.
 #[derive(Debug)]
-pub(super) struct First {
+pub(super) struct FirstRecord {
     pub offset: i64,
     pub timestamp_ms: i64,
     /// The average stored size of the period's first few records.
     pub record_bytes: u64,
 }
 
-impl First {
+impl FirstRecord {
     pub async fn read(
         site: &Site,
         tp: TopicPartition,
@@ -156,7 +156,7 @@ impl<'a> LocalReader<'a> {
 
     /// Reads the next batches. Returns false at the end.
     async fn read(&mut self) -> Result<bool, Problem> {
-        let batches = read_on(self.site, self.tp, &mut self.unread, self.bytes_max).await?;
+        let batches = read_next(self.site, self.tp, &mut self.unread, self.bytes_max).await?;
         let bytes: u64 = batches.iter().map(|it| it.bytes().len() as u64).sum();
         let records: u64 = batches.iter().map(|it| u64::from(it.record_count())).sum();
         self.record_bytes = bytes.div_ceil(records.max(1));
@@ -168,12 +168,12 @@ impl<'a> LocalReader<'a> {
 /// The local offsets of one uplink's dead letters, by partition. `None` marks a partition that has
 /// too many to track.
 #[derive(Debug, Default)]
-pub(super) struct Letters(HashMap<TopicPartition, Option<Runs>>);
+pub(super) struct DeadLetters(HashMap<TopicPartition, Option<Runs>>);
 
 /// The partition and the first offset of each period, by `topic/partition`.
 type Periods = HashMap<String, (TopicPartition, i64)>;
 
-impl Letters {
+impl DeadLetters {
     /// Reads `_dead_letter` once, for all jobs.
     pub async fn read(site: &Site, uplink: &str, jobs: Vec<&Job>) -> Result<Self, Problem> {
         let mut letters = Self::default();
@@ -188,14 +188,16 @@ impl Letters {
         let periods: Arc<Periods> = Arc::new(jobs.into_iter().map(period).collect());
         let mut unread = marks.start..marks.stable_end;
         while !unread.is_empty() && !periods.is_empty() {
-            let batches = read_on(site, tp, &mut unread, READ_BYTES_MAX).await?;
+            let batches = read_next(site, tp, &mut unread, READ_BYTES_MAX).await?;
             let (periods, uplink) = (periods.clone(), uplink.to_owned());
-            letters = background::unblock(move || letters.with(&batches, &uplink, &periods)).await;
+            letters =
+                background::unblock(move || letters.with_batches(&batches, &uplink, &periods))
+                    .await;
         }
         Ok(letters)
     }
 
-    fn with(mut self, batches: &[RecordBatch], uplink: &str, periods: &Periods) -> Self {
+    fn with_batches(mut self, batches: &[RecordBatch], uplink: &str, periods: &Periods) -> Self {
         for batch in batches {
             let unpacked = Unpacked::new(batch, 0);
             let letters = unpacked.records().filter_map(|(_, letter)| letter.ok());

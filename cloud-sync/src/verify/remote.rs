@@ -35,7 +35,7 @@ pub(super) struct Remote<'a> {
     client: &'a mut Client,
     cluster: Cluster,
     /// Brokers that stayed unreachable after all retries. Their other partitions fail at once.
-    given_up: Vec<(i32, Problem)>,
+    failed_brokers: Vec<(i32, Problem)>,
     grants: Option<Grants>,
     /// The total size of the batches fetched so far.
     pub fetched_bytes: u64,
@@ -49,7 +49,7 @@ impl<'a> Remote<'a> {
             client,
             label,
             cluster: Cluster::default(),
-            given_up: Vec::new(),
+            failed_brokers: Vec::new(),
             grants: None,
             fetched_bytes: 0,
         }
@@ -57,12 +57,12 @@ impl<'a> Remote<'a> {
 
     /// Fetches the settings of `topics`, and our user's permissions.
     pub async fn describe(&mut self, topics: &[String]) -> Result<(), Problem> {
-        let asked = async {
-            let any = self.client.any().await?;
-            let cluster = describe(any, topics).await?;
-            Ok::<_, ConnectError>((cluster, Grants::learn(any, self.config).await?))
+        let query = async {
+            let broker = self.client.any().await?;
+            let cluster = describe(broker, topics).await?;
+            Ok::<_, ConnectError>((cluster, Grants::learn(broker, self.config).await?))
         };
-        let (cluster, grants) = asked.await.map_err(|error| self.unreachable(&error))?;
+        let (cluster, grants) = query.await.map_err(|error| self.unreachable(&error))?;
         self.cluster = cluster;
         self.grants = Some(grants);
         Ok(())
@@ -106,8 +106,12 @@ impl<'a> Remote<'a> {
     }
 
     /// The newest timestamp of the batch at an offset.
-    pub async fn stamp_at(&mut self, of: &Partition, offset: i64) -> Result<Option<i64>, Problem> {
-        let batches = self.fetch(of, offset).await?;
+    pub async fn stamp_at(
+        &mut self,
+        partition: &Partition,
+        offset: i64,
+    ) -> Result<Option<i64>, Problem> {
+        let batches = self.fetch(partition, offset).await?;
         Ok(batches.first().map(RecordBatch::max_timestamp_ms))
     }
 
@@ -130,15 +134,23 @@ impl<'a> Remote<'a> {
         }
     }
 
-    async fn leader(&mut self, of: &Partition, failures: &mut u32) -> Result<Leader, Problem> {
+    async fn leader(
+        &mut self,
+        partition: &Partition,
+        failures: &mut u32,
+    ) -> Result<Leader, Problem> {
         loop {
-            let node = self.node(of);
-            if let Some((_, problem)) = self.given_up.iter().find(|it| it.0 == node) {
+            let node = self.node(partition);
+            if let Some((_, problem)) = self.failed_brokers.iter().find(|it| it.0 == node) {
                 return Err(problem.clone());
             }
-            match self.client.leader(&of.topic, of.index as u32, None).await {
+            match self
+                .client
+                .leader(&partition.topic, partition.index as u32, None)
+                .await
+            {
                 Ok(leader) => return Ok(leader),
-                Err(error) => self.recover(of, &error, failures).await?,
+                Err(error) => self.recover(partition, &error, failures).await?,
             }
         }
     }
@@ -165,7 +177,8 @@ impl<'a> Remote<'a> {
         }
         let problem = self.problem(&partition.topic, error);
         if let ErrorCode::NETWORK_EXCEPTION | ErrorCode::LEADER_NOT_AVAILABLE = error.code() {
-            self.given_up.push((self.node(partition), problem.clone()));
+            self.failed_brokers
+                .push((self.node(partition), problem.clone()));
         }
         Err(problem)
     }
@@ -173,7 +186,7 @@ impl<'a> Remote<'a> {
     fn problem(&self, topic: &str, error: &CallError) -> Problem {
         match error {
             CallError::Connect(error) => self.unreachable(error),
-            CallError::NotCreated(why) => Problem::new(why, self.run_check()),
+            CallError::NotCreated(why) => Problem::new(why, self.check_command()),
             CallError::Refused(_, ErrorCode::TOPIC_AUTHORIZATION_FAILED) => self.lacks_read(topic),
             CallError::Refused(_, ErrorCode::OFFSET_OUT_OF_RANGE) => Problem::new(
                 "central removed records while they were being read",
@@ -181,17 +194,17 @@ impl<'a> Remote<'a> {
             ),
             CallError::Refused(request, code) => Problem::new(
                 format!("central answers {request:?} with {code}"),
-                self.run_check(),
+                self.check_command(),
             ),
         }
     }
 
     fn unreachable(&self, error: &ConnectError) -> Problem {
-        Problem::new(error.describe(&self.label), self.run_check())
+        Problem::new(error.describe(&self.label), self.check_command())
     }
 
     /// The command to suggest as a remedy.
-    fn run_check(&self) -> String {
+    fn check_command(&self) -> String {
         format!("edge-broker central check {}", self.label.name())
     }
 

@@ -9,21 +9,21 @@ use super::{
     REACH, Run,
     compare::Scope,
     findings::{Findings, Problem, Runs},
-    local::{First, unreadable},
+    local::{FirstRecord, unreadable},
 };
 use crate::{
     describe::CentralTopic,
     fetch::{END, FIRST, Partition},
 };
 
-/// The minimum number of offsets by which `look_back` moves the start at central.
+/// The minimum number of offsets by which `earlier_start` moves the start at central.
 const LOOK_BACK_MIN: i64 = 1024;
 /// The additional offsets to go back for each missing record.
 const LOOK_BACK_PER_RECORD: i64 = 16;
 
-/// How far ahead a client's clock is assumed to be in the first and the second `look_back`. Brokers
-/// reject timestamps that are more than an hour ahead.
-pub(super) const AHEAD_MS: [i64; 2] = [300_000, 3_900_000];
+/// How far ahead a client's clock is assumed to be in the first and the second `earlier_start`.
+/// Brokers reject timestamps that are more than an hour ahead.
+pub(super) const CLOCK_MARGINS_MS: [i64; 2] = [300_000, 3_900_000];
 /// Kafka's default retention, which is assumed if central does not report its own.
 const RETENTION_MS_DEFAULT: i64 = 7 * 86_400_000;
 
@@ -42,7 +42,7 @@ pub(super) struct Job {
     /// Whether the uplink has sent records that are no longer in the log.
     is_trimmed: bool,
     /// The partition's log start offset at central.
-    central_start: i64,
+    central_log_start: i64,
     /// The first local offset that has not been forwarded.
     mark: i64,
     /// The estimated average size of a record.
@@ -75,9 +75,11 @@ impl Run<'_> {
         let Some((first, origin)) = self.first(tp, mark).await? else {
             return Ok(None);
         };
-        let there = self.remote.topic(&partition.topic)?;
-        let (central_start, central) = self.central(&there, &partition, first.timestamp_ms).await?;
-        let retention_ms = retention(&there, "retention.ms", RETENTION_MS_DEFAULT);
+        let remote = self.remote.topic(&partition.topic)?;
+        let (central_log_start, central) = self
+            .central(&remote, &partition, first.timestamp_ms)
+            .await?;
+        let retention_ms = retention(&remote, "retention.ms", RETENTION_MS_DEFAULT);
         let compacts_here = topic.config.cleanup_policy.compacts();
         Ok(self.site.marks(tp).map(|marks| Job {
             topic: topic.clone(),
@@ -87,14 +89,14 @@ impl Run<'_> {
             central,
             local_start: marks.start.max(origin),
             is_trimmed: marks.start > origin,
-            central_start,
+            central_log_start,
             mark,
             record_bytes: first.record_bytes,
             expired_before_ms: retention_ms.map(|ms| wall_ms() - ms),
             first_ms: first.timestamp_ms,
-            retention_bytes: retention(&there, "retention.bytes", -1).map(i64::cast_unsigned),
-            may_restamp: there.restamps() != Some(false),
-            compacts_there: there.has_policy("compact").unwrap_or(compacts_here),
+            retention_bytes: retention(&remote, "retention.bytes", -1).map(i64::cast_unsigned),
+            may_restamp: remote.restamps() != Some(false),
+            compacts_there: remote.has_policy("compact").unwrap_or(compacts_here),
             has_source_headers: self.config.source_headers,
         }))
     }
@@ -108,7 +110,11 @@ impl Run<'_> {
     }
 
     /// The first record of the period, and the offset at which the uplink began.
-    async fn first(&self, tp: TopicPartition, mark: i64) -> Result<Option<(First, i64)>, Problem> {
+    async fn first(
+        &self,
+        tp: TopicPartition,
+        mark: i64,
+    ) -> Result<Option<(FirstRecord, i64)>, Problem> {
         let Some(marks) = self.site.marks(tp).filter(|it| it.start < it.stable_end) else {
             return Ok(None);
         };
@@ -122,18 +128,18 @@ impl Run<'_> {
             from = from.min(mark);
         }
         let from = from.max(origin).max(marks.start);
-        let first = First::read(self.site, tp, from..marks.stable_end).await?;
+        let first = FirstRecord::read(self.site, tp, from..marks.stable_end).await?;
         Ok(first.map(|first| (first, origin)))
     }
 
     /// Returns central's log start offset, and the range of its offsets from `since_ms` on.
     async fn central(
         &mut self,
-        there: &CentralTopic,
+        topic: &CentralTopic,
         partition: &Partition,
         since_ms: i64,
     ) -> Result<(i64, Range<i64>), Problem> {
-        if !there.partitions.contains_key(&partition.index) {
+        if !topic.partitions.contains_key(&partition.index) {
             return Ok((0, 0..0));
         }
         let start = self.remote.offset(partition, FIRST).await?;
@@ -145,7 +151,7 @@ impl Run<'_> {
     /// Returns an earlier offset at central to compare from, if the absent records may precede the
     /// range that was read. That is also assumed after matches by content, because equal records
     /// can hide where the gap is.
-    pub(super) async fn look_back(
+    pub(super) async fn earlier_start(
         &mut self,
         job: &Job,
         findings: &Findings,
@@ -154,7 +160,7 @@ impl Run<'_> {
         let counts = &findings.counts;
         let absent = counts.missing + counts.waiting * u64::from(self.selection.adopt);
         let may_be_earlier = findings.lacks_first || counts.by_content > 0;
-        if absent == 0 || !may_be_earlier || job.central.start <= job.central_start {
+        if absent == 0 || !may_be_earlier || job.central.start <= job.central_log_start {
             return Ok(None);
         }
         let back = LOOK_BACK_MIN + LOOK_BACK_PER_RECORD * counts.missing as i64;
@@ -170,7 +176,7 @@ impl Run<'_> {
             let by_time = self.remote.offset(&job.partition, since_ms).await?;
             from = if by_time < 0 { from } else { from.min(by_time) };
         }
-        Ok(Some(from.max(job.central_start)))
+        Ok(Some(from.max(job.central_log_start)))
     }
 }
 
@@ -203,14 +209,16 @@ impl Job {
     pub fn scope(&self, central_from: i64, letters: Runs) -> Scope {
         let earlier = self.earlier_from(central_from);
         let has_enough = self.local.start - earlier >= self.central.end - central_from;
-        let is_cut_there = central_from <= self.central_start && self.central_start > 0;
+        let central_trimmed = central_from <= self.central_log_start && self.central_log_start > 0;
         let by_size = self.retention_bytes.map(|_| i64::MAX);
         Scope {
             local: self.local.clone(),
             mark: self.mark,
             central: central_from..self.central.end,
             letters,
-            expired_before_ms: by_size.or(self.expired_before_ms).filter(|_| is_cut_there),
+            expired_before_ms: by_size
+                .or(self.expired_before_ms)
+                .filter(|_| central_trimmed),
             lacks_earlier: !has_enough && (self.is_trimmed || earlier > self.local_start),
             compacts_here: self.topic.config.cleanup_policy.compacts(),
             compacts_there: self.compacts_there,
@@ -222,7 +230,7 @@ impl Job {
     /// Rules out `retention.bytes` as the cause of absent records if central's partition holds less
     /// than half of it, and returns whether this call did so. Kafka always retains at least the
     /// limit, and other servers a little less.
-    pub fn rules_out_size(&mut self, stored_bytes: u64) -> bool {
+    pub fn rule_out_size_limit(&mut self, stored_bytes: u64) -> bool {
         let limit = self.retention_bytes.take_if(|it| stored_bytes < *it / 2);
         limit.is_some()
     }

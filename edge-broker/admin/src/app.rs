@@ -45,14 +45,14 @@ const FILES_INTERVAL_MS: u64 = 10_000;
 
 /// The result of the last check of the files that the uplinks need.
 #[derive(Debug, Default)]
-struct Files {
+struct FileCheck {
     problems: Vec<(Label, FileProblem)>,
     /// When the next check is due.
     next_ms: u64,
 }
 
 /// A reload request, and the channel for its response.
-type ReloadOrder = (ReloadRequest, Sender<Reloaded>);
+type QueuedReload = (ReloadRequest, Sender<Reloaded>);
 
 /// The parts that commands call directly.
 pub struct Handles {
@@ -83,13 +83,13 @@ pub struct App {
     started: Instant,
     rates: Mutex<Rates>,
     alarms: Mutex<AlarmLog>,
-    files: Mutex<Files>,
+    files: Mutex<FileCheck>,
     drift: Mutex<Drift>,
     account_digests: Mutex<exchange::AccountDigests>,
     newest_letter: dead_letters::Newest,
     current: Live<Current>,
     /// The queue of reload requests, which are carried out one at a time.
-    reloads: (Sender<ReloadOrder>, Receiver<ReloadOrder>),
+    reloads: (Sender<QueuedReload>, Receiver<QueuedReload>),
     /// When the last sample was taken, in milliseconds since `started`.
     heartbeat_ms: AtomicU64,
 }
@@ -130,8 +130,8 @@ impl App {
 
     /// The liveness check. Fails after a fatal error, or if the executor has stalled.
     pub(crate) fn health(&self) -> Result<(), String> {
-        if let Some(what) = self.site.fatal() {
-            return Err(what);
+        if let Some(error) = self.site.fatal() {
+            return Err(error);
         }
         let silent_ms = self.now_ms();
         // Another thread may have stored a newer heartbeat since the time was read.
@@ -202,9 +202,9 @@ impl App {
     }
 
     /// Asks `serve` to reload the configuration. The reload continues if the client disconnects.
-    pub(crate) async fn reload(&self, ask: ReloadRequest) -> Result<Reloaded, Refused> {
+    pub(crate) async fn reload(&self, request: ReloadRequest) -> Result<Reloaded, Refused> {
         let (reply, answer) = bounded(1);
-        let _ = self.reloads.0.send((ask, reply)).await;
+        let _ = self.reloads.0.send((request, reply)).await;
         let stopped = |_| Refused::unavailable("the gateway stopped during the reload");
         answer.recv().await.map_err(stopped)
     }
@@ -221,7 +221,7 @@ impl App {
             uplinks.check_files()
         });
         let problems = problems.await;
-        *lock(&self.files) = Files {
+        *lock(&self.files) = FileCheck {
             problems,
             next_ms: now_ms + FILES_INTERVAL_MS,
         };
@@ -252,15 +252,15 @@ impl App {
 
 /// Builds the report: each part adds its metrics and alarms, and the verdict follows from them.
 async fn collect(app: &App) -> Report {
-    let asked = app
+    let query = app
         .site
         .status_with(app.resends.query(), door::tick::after(2));
-    let (site, changed) = asked.await;
+    let (site, changed) = query.await;
     app.resends.handle_answer(changed.flatten());
     let letters = dead_letters::unseen(app, &site).await;
     let mut report = Report {
         letters,
-        ..of_process(app)
+        ..base_report(app)
     };
     let snapshot = Snapshot {
         site: &site,
@@ -278,13 +278,13 @@ async fn collect(app: &App) -> Report {
     let problems = lock(&app.files).problems.clone();
     uplink_alarms::add_files(&mut report.alarms, &problems, report.time_ms);
     add_site(app, &site, snapshot.rates, &mut report);
-    let known = lock(&app.alarms);
+    let alarm_log = lock(&app.alarms);
     for alarm in &mut report.alarms {
         // Some alarms do not know when they began, so use the time at which they were first seen.
-        let first_seen_ms = known.since_ms(alarm).unwrap_or(alarm.since_ms);
+        let first_seen_ms = alarm_log.since_ms(alarm).unwrap_or(alarm.since_ms);
         alarm.since_ms = alarm.since_ms.min(first_seen_ms);
     }
-    drop(known);
+    drop(alarm_log);
     sort_alarms(&mut report.alarms);
     report.verdict = verdict(&report, members::takes_messages(&site));
     report
@@ -304,7 +304,7 @@ fn add_site(app: &App, site: &SiteStatus, rates: &Rates, report: &mut Report) {
 }
 
 /// Creates a report with only the process-wide fields filled in.
-fn of_process(app: &App) -> Report {
+fn base_report(app: &App) -> Report {
     Report {
         version: env!("CARGO_PKG_VERSION").into(),
         pid: std::process::id(),

@@ -61,8 +61,8 @@ impl CheckedSite {
 
     fn topics_of(&self, uplink: &UplinkConfig) -> Vec<CheckedTopic> {
         let cursor = uplink.cursor();
-        let is_taken = |topic: &&CheckedTopic| cursor.takes(&topic.name, &topic.config);
-        self.topics.iter().filter(is_taken).cloned().collect()
+        let is_forwarded = |topic: &&CheckedTopic| cursor.takes(&topic.name, &topic.config);
+        self.topics.iter().filter(is_forwarded).cloned().collect()
     }
 }
 

@@ -78,23 +78,23 @@ impl Gateway {
 
     /// Checks that the gateway responds within `limit`, and that its tasks are running.
     pub fn health(&self, limit: Duration) -> Result<(), Failure> {
-        let ask = async {
+        let probe = async {
             // A gateway runs without a socket if the disk is full and no fallback folder is usable.
             let is_absent = |error: Error| matches!(error.kind(), NotFound | ConnectionRefused);
-            if socket::connect(&self.data).await.is_err_and(is_absent) && is_held(&self.data) {
+            if socket::connect(&self.data).await.is_err_and(is_absent) && is_locked(&self.data) {
                 return Ok(());
             }
             self.send(Method::GET, "/health", &()).await.map(drop)
         };
-        let answer = smol::block_on(door::within(limit, ask));
+        let answer = smol::block_on(door::within(limit, probe));
         let seconds = limit.as_secs();
-        let late = || broken(format!("it has been silent for {seconds} s"));
-        answer.ok_or_else(late)?
+        let timed_out = || no_answer(format!("it has been silent for {seconds} s"));
+        answer.ok_or_else(timed_out)?
     }
 
     /// Sends a GET request, and returns the response as plain text.
     pub fn text(&self, path: &str) -> Result<String, Failure> {
-        let answer = async { whole(self.send(Method::GET, path, &()).await?).await };
+        let answer = async { read_body(self.send(Method::GET, path, &()).await?).await };
         Ok(String::from_utf8_lossy(&smol::block_on(answer)?).into_owned())
     }
 
@@ -114,25 +114,25 @@ impl Gateway {
         request: &Q,
     ) -> Result<Response<Incoming>, Failure> {
         let stream = socket::connect(&self.data).await.map_err(|error| {
-            let has_other = self.is_default && runs_as_another_user();
-            no_gateway(self, &error, has_service(), has_other)
+            let other_user_serves = self.is_default && runs_as_another_user();
+            no_gateway(self, &error, has_service(), other_user_serves)
         })?;
         let (mut sender, connection) = http1::handshake::<_, Full<Bytes>>(FuturesIo::new(stream))
             .await
-            .map_err(broken)?;
+            .map_err(no_answer)?;
         background::spawn(async move {
             // A connection error also surfaces through the response.
             let _ = connection.await;
         })
         .detach();
-        let body = serde_json::to_vec(request).map_err(broken)?;
+        let body = serde_json::to_vec(request).map_err(no_answer)?;
         let request = Request::builder()
             .method(method)
             .uri(path)
             .header("host", "localhost")
             .body(Full::new(Bytes::from(body)))
-            .map_err(broken)?;
-        let answer = sender.send_request(request).await.map_err(broken)?;
+            .map_err(no_answer)?;
+        let answer = sender.send_request(request).await.map_err(no_answer)?;
         if answer.status().is_success() {
             Ok(answer)
         } else {
@@ -185,13 +185,13 @@ impl Lines {
     }
 }
 
-async fn whole(answer: Response<Incoming>) -> Result<Bytes, Failure> {
+async fn read_body(answer: Response<Incoming>) -> Result<Bytes, Failure> {
     let body = http_body_util::Limited::new(answer.into_body(), ANSWER_BYTES_MAX);
     Ok(body.collect().await.map_err(|_| went_away())?.to_bytes())
 }
 
 async fn parse<A: DeserializeOwned>(answer: Response<Incoming>) -> Result<A, Failure> {
-    serde_json::from_slice(&whole(answer).await?).map_err(|error| {
+    serde_json::from_slice(&read_body(answer).await?).map_err(|error| {
         let text = format!("the gateway's answer is not understood: {error}");
         Failure::new(Exit::SOFTWARE, text)
             .fix("command and gateway should be of one version: edge-broker --version")
@@ -200,7 +200,7 @@ async fn parse<A: DeserializeOwned>(answer: Response<Incoming>) -> Result<A, Fai
 
 async fn refusal(answer: Response<Incoming>) -> Failure {
     let status = answer.status();
-    let bytes = whole(answer).await.unwrap_or_default();
+    let bytes = read_body(answer).await.unwrap_or_default();
     match serde_json::from_slice::<Refusal>(&bytes) {
         Ok(refusal) => Failure {
             fixes: refusal.fix,
@@ -216,7 +216,7 @@ async fn refusal(answer: Response<Incoming>) -> Failure {
 
 /// Whether a process holds the lock of a data folder. This reads `/proc/locks`, because trying to
 /// take the lock could make a starting gateway fail.
-fn is_held(data: &Path) -> bool {
+fn is_locked(data: &Path) -> bool {
     let locks = std::fs::read_to_string("/proc/locks").unwrap_or_default();
     // Only the inode is compared, because btrfs and overlayfs report a different device there.
     std::fs::metadata(data.join("lock")).is_ok_and(|file| {
@@ -238,19 +238,24 @@ pub fn has_service() -> bool {
 
 /// Whether another user of this machine runs a gateway.
 pub fn runs_as_another_user() -> bool {
-    let own = rustix::process::geteuid().as_raw();
+    let own_uid = rustix::process::geteuid().as_raw();
     host::machine::processes("edge-broker")
         .iter()
         .any(|process| {
             let folder = std::fs::metadata(format!("/proc/{}", process.pid));
             process.arguments.iter().any(|word| word == "serve")
-                && folder.is_ok_and(|it| it.uid() != own)
+                && folder.is_ok_and(|it| it.uid() != own_uid)
         })
 }
 
 /// Builds the error for an unreachable gateway. For the systemd service's folder it does not
 /// suggest `serve`, which would create files as root that the service cannot use.
-fn no_gateway(gateway: &Gateway, error: &Error, has_service: bool, has_other: bool) -> Failure {
+fn no_gateway(
+    gateway: &Gateway,
+    error: &Error,
+    has_service: bool,
+    other_user_serves: bool,
+) -> Failure {
     const SERVICE_FOLDERS: [&str; 2] = ["/var/lib/edge-broker", "/var/lib/private/edge-broker"];
     let Gateway { data, serve, .. } = gateway;
     let text = format!("no gateway answers in {}", data.display());
@@ -262,7 +267,7 @@ fn no_gateway(gateway: &Gateway, error: &Error, has_service: bool, has_other: bo
         failure
             .fix("start it: sudo systemctl start edge-broker")
             .fix("see why it stopped: sudo journalctl -u edge-broker -n 20")
-    } else if has_other {
+    } else if other_user_serves {
         let switch = match rustix::process::geteuid().is_root() {
             true => "another user runs a gateway: run this command as that user, without sudo",
             false => "another user runs a gateway: run this command with sudo, or as that user",
@@ -285,7 +290,7 @@ fn went_away() -> Failure {
     Failure::new(Exit::NO_GATEWAY, "the gateway went away")
 }
 
-fn broken(error: impl std::fmt::Display) -> Failure {
+fn no_answer(error: impl std::fmt::Display) -> Failure {
     Failure::new(
         Exit::NO_GATEWAY,
         format!("the gateway does not answer: {error}"),
@@ -297,7 +302,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gateway_of_the_package_is_started_by_systemd() {
+    fn hint_for_the_service_folder_suggests_systemctl() {
         let advice = |data: &str, has_service| {
             let error = NotFound.into();
             no_gateway(&Gateway::at(data.into()), &error, has_service, false).to_string()

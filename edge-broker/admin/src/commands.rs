@@ -40,7 +40,7 @@ pub async fn topics(app: &App) -> Vec<TopicInfo> {
         stored_bytes: topic.bytes_stored,
         records: topic.records,
         partitions: parts::partitions(&topic.partitions),
-        ..described(&topic.topic)
+        ..topic_info(&topic.topic)
     };
     status.topics.iter().map(info).collect()
 }
@@ -65,75 +65,76 @@ pub async fn describe(app: &App, named: &Named) -> Result<TopicInfo, Refused> {
 }
 
 /// Creates a topic.
-pub async fn create(app: &App, wanted: TopicSpec) -> Result<TopicInfo, Refused> {
-    if is_internal(&wanted.topic) {
+pub async fn create(app: &App, spec: TopicSpec) -> Result<TopicInfo, Refused> {
+    if is_internal(&spec.topic) {
         let text = format!(
             "this name is reserved for the gateway's own topics: {}",
-            wanted.topic
+            spec.topic
         );
-        let other = wanted.topic.trim_start_matches('_');
+        let suggestion = spec.topic.trim_start_matches('_');
         let refused = Refused::bad_request(text);
-        return Err(match other {
+        return Err(match suggestion {
             "" => refused.fix("choose a name that begins with a letter or a digit"),
-            other => refused.fix(format!("edge-broker topic create {other}")),
+            suggestion => refused.fix(format!("edge-broker topic create {suggestion}")),
         });
     }
-    let made = app
+    let created = app
         .site
-        .create_topic(&wanted.topic, wanted.partitions, &wanted.settings)
+        .create_topic(&spec.topic, spec.partitions, &spec.settings)
         .await;
-    made.map(|topic| described(&topic))
+    created
+        .map(|topic| topic_info(&topic))
         .map_err(|error| refuse_topic(app, error))
 }
 
 /// Changes a topic's settings. Refuses changes that a configured route would override at the next
 /// start.
-pub async fn set(app: &App, wanted: TopicSpec) -> Result<TopicInfo, Refused> {
-    if is_internal(&wanted.topic) && !may_be_set(&wanted) {
-        return Err(own_topic(&wanted.topic));
+pub async fn set(app: &App, spec: TopicSpec) -> Result<TopicInfo, Refused> {
+    if is_internal(&spec.topic) && !may_be_set(&spec) {
+        return Err(refuse_internal(&spec.topic));
     }
-    for (setting, value) in &wanted.settings {
-        match app.bridge.route_setting(&wanted.topic, setting) {
+    for (setting, value) in &spec.settings {
+        match app.bridge.route_setting(&spec.topic, setting) {
             Some(routed) if routed.value != *value => {
-                return Err(decided_by_route(app, &wanted.topic, setting, &routed));
+                return Err(decided_by_route(app, &spec.topic, setting, &routed));
             }
             _ => {}
         }
     }
     let changed = app
         .site
-        .alter_topic(&wanted.topic, wanted.partitions, &wanted.settings)
+        .alter_topic(&spec.topic, spec.partitions, &spec.settings)
         .await;
     changed
-        .map(|topic| described(&topic))
+        .map(|topic| topic_info(&topic))
         .map_err(|error| refuse_topic(app, error))
 }
 
 /// Whether this change to an internal topic is allowed. Only the retention of `_dead_letter` may be
 /// changed.
-fn may_be_set(wanted: &TopicSpec) -> bool {
-    let mut names = wanted.settings.keys();
-    wanted.topic == "_dead_letter"
-        && wanted.partitions.is_none()
+fn may_be_set(spec: &TopicSpec) -> bool {
+    let mut names = spec.settings.keys();
+    spec.topic == "_dead_letter"
+        && spec.partitions.is_none()
         && names.all(|name| name.starts_with("retention."))
 }
 
 /// Answers `central letters`.
-pub async fn letters(app: &App, asked: LettersRequest) -> Result<AboutLetters, Refused> {
+pub async fn letters(app: &App, request: LettersRequest) -> Result<AboutLetters, Refused> {
     let site = app.site.status().await;
     let letters = dead_letters::unseen(app, &site).await.unwrap_or_default();
-    if let Some((_, tp, end)) = dead_letters::topic(&site).filter(|_| asked.seen) {
+    if let Some((_, tp, end)) = dead_letters::topic(&site).filter(|_| request.seen) {
         let noted = app.site.note_seen(tp, end).await;
         noted.map_err(Refused::unavailable)?;
     }
     Ok(AboutLetters {
         letters,
-        seen: asked.seen,
+        seen: request.seen,
     })
 }
 
 /// The error for an attempt to modify an internal topic.
-fn own_topic(name: &str) -> Refused {
+fn refuse_internal(name: &str) -> Refused {
     let text = format!("only the gateway itself may write, change or delete this topic: {name}");
     let refused = Refused::conflict(text);
     match name {
@@ -161,7 +162,7 @@ fn decided_by_route(app: &App, topic: &str, setting: &str, routed: &RouteSetting
 /// Deletes a topic. Internal topics cannot be deleted.
 pub async fn delete(app: &App, named: Named) -> Result<Named, Refused> {
     if is_internal(&named.topic) && app.site.topics().get(&named.topic).is_some() {
-        return Err(own_topic(&named.topic));
+        return Err(refuse_internal(&named.topic));
     }
     app.site
         .delete_topic(&named.topic)
@@ -199,7 +200,7 @@ async fn publish_mqtt(
     app: &App,
     message: &Publish,
     value: Bytes,
-    user: Vec<(Bytes, Bytes)>,
+    user_properties: Vec<(Bytes, Bytes)>,
 ) -> Result<Stored, Refused> {
     if message.key.is_some() || message.partition.is_some() {
         let text = "the route of an MQTT topic chooses key and partition";
@@ -212,7 +213,7 @@ async fn publish_mqtt(
     }
     let published = app
         .bridge
-        .publish(&message.topic, value, user, message.retain)
+        .publish(&message.topic, value, user_properties, message.retain)
         .await;
     let published = published.map_err(|error| match error {
         TopicError::InvalidName(name) => Refused::bad_request(format!(
@@ -231,7 +232,7 @@ async fn publish_record(
     headers: Vec<(Bytes, Bytes)>,
 ) -> Result<Stored, Refused> {
     if is_internal(&message.topic) {
-        return Err(own_topic(&message.topic));
+        return Err(refuse_internal(&message.topic));
     }
     let topics = app.site.topics();
     let known = topics.get(&message.topic);
@@ -296,8 +297,8 @@ fn blob(blob: &Blob) -> Result<Bytes, Refused> {
     blob.bytes().map(Bytes::from).ok_or_else(refuse)
 }
 
-fn partition(topic: &Topic, asked: Option<u32>, key: Option<&[u8]>) -> Result<u32, Refused> {
-    match (asked, key) {
+fn partition(topic: &Topic, requested: Option<u32>, key: Option<&[u8]>) -> Result<u32, Refused> {
+    match (requested, key) {
         (Some(number), _) if number >= topic.partitions => {
             let (name, last) = (&topic.name, topic.partitions - 1);
             let text = format!("{name} has partitions 0 to {last}, not: {number}");
@@ -391,7 +392,7 @@ pub fn refuse_append(refused: &Appending) -> Refused {
     }
 }
 
-fn described(topic: &Topic) -> TopicInfo {
+fn topic_info(topic: &Topic) -> TopicInfo {
     let empty = |partition| Partition {
         partition,
         ..Partition::default()

@@ -53,7 +53,7 @@ use crate::report::Report;
 const ROWS_MAX: usize = 100;
 
 /// The body size limit for routes that need no login.
-const OPEN_BODY_BYTES_MAX: usize = 8 << 10;
+const PUBLIC_BODY_BYTES_MAX: usize = 8 << 10;
 /// The body size limit for routes that need a login.
 const BODY_BYTES_MAX: usize = 1 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -89,7 +89,7 @@ pub struct Visit {
     pub peer: Peer,
     /// Whether the browser addressed a loopback host, as it does through a tunnel or a container's
     /// published port.
-    pub asks_localhost: bool,
+    pub targets_localhost: bool,
     /// The value of the setting `admin.actions`.
     pub allows_actions: bool,
     /// The certificate of this port.
@@ -145,13 +145,13 @@ impl Dashboard {
 
     /// The whole history, for the bundle of `doctor`.
     pub fn whole_history(&self) -> Value {
-        let of = |day| self.history(&HistoryRequest { day, after_s: None });
-        json!({ "hour": of(false), "day": of(true) })
+        let series = |day| self.history(&HistoryRequest { day, after_s: None });
+        json!({ "hour": series(false), "day": series(true) })
     }
 
-    fn history(&self, ask: &HistoryRequest) -> Columns {
+    fn history(&self, request: &HistoryRequest) -> Columns {
         let zero_ms = door::wall_ms() - self.begun.elapsed().as_millis() as i64;
-        lock(&self.history).columns(ask, zero_ms)
+        lock(&self.history).columns(request, zero_ms)
     }
 
     pub fn settings(&self) -> Vec<Setting> {
@@ -188,9 +188,9 @@ impl Dashboard {
         let mut last = self.examination.lock_arc().await;
         let is_stale = |(at, _): &(Instant, Value)| at.elapsed() > EXAMINATION_AGE_MAX;
         if last.as_ref().is_none_or(is_stale) {
-            let (own, app) = (self.clone(), app.clone());
+            let (dashboard, app) = (self.clone(), app.clone());
             let examine = async move {
-                let found = own.doctor(&app, Value::Null).await;
+                let found = dashboard.doctor(&app, Value::Null).await;
                 let answer = json!({ "time_ms": door::wall_ms(), "examination": found });
                 *last = Some((Instant::now(), answer));
             };
@@ -215,21 +215,22 @@ impl Dashboard {
         route: &str,
         request: Request<Incoming>,
     ) -> Result<Response<Body>, Refused> {
-        check_form(&request)?;
+        require_json_post(&request)?;
         let (level, name) = Level::of(route);
         let headers = request.headers().clone();
         self.admit(visit, &headers, level)?;
-        let bytes_max = level.map_or(OPEN_BODY_BYTES_MAX, |_| BODY_BYTES_MAX);
+        let bytes_max = level.map_or(PUBLIC_BODY_BYTES_MAX, |_| BODY_BYTES_MAX);
         let body = within(BODY_TIMEOUT, http::body(request, bytes_max)).await;
-        let late = || Refused::new(StatusCode::REQUEST_TIMEOUT, "the request did not arrive");
-        let body = body.ok_or_else(late)??;
+        let timed_out = || Refused::new(StatusCode::REQUEST_TIMEOUT, "the request did not arrive");
+        let body = body.ok_or_else(timed_out)??;
         // A right may have been taken away while the body arrived.
         let answer = match level.zip(self.admit(visit, &headers, level)?) {
             Some((level, visitor)) => {
-                let asked = self.for_visitor(visit, visitor, (level, name), &headers, &body);
-                Box::pin(asked).await?
+                let response =
+                    self.answer_logged_in(visit, visitor, (level, name), &headers, &body);
+                Box::pin(response).await?
             }
-            None => Box::pin(self.for_everybody(visit, name, &headers, &body)).await?,
+            None => Box::pin(self.answer_public(visit, name, &headers, &body)).await?,
         };
         Ok(files::json(&answer, headers.get(ACCEPT_ENCODING)))
     }
@@ -253,7 +254,7 @@ impl Dashboard {
         Ok(Some(visitor))
     }
 
-    async fn for_everybody(
+    async fn answer_public(
         &self,
         visit: &Visit,
         name: &str,
@@ -270,15 +271,15 @@ impl Dashboard {
             }
             "history" => Ok(json!(self.history(&parse(body)?))),
             "login" => {
-                let (app, ask) = (running(visit)?, parse(body)?);
-                self.logins.log_in(app, visit, headers, ask).await
+                let (app, request) = (running(visit)?, parse(body)?);
+                self.logins.log_in(app, visit, headers, request).await
             }
             "logout" => Ok(self.logins.log_out(headers)),
             _ => Err(no_route(name)),
         }
     }
 
-    async fn for_visitor(
+    async fn answer_logged_in(
         self: &Arc<Self>,
         visit: &Visit,
         visitor: Visitor,
@@ -319,15 +320,15 @@ impl Dashboard {
         name: &str,
         body: &[u8],
     ) -> Result<Value, Refused> {
-        let turn = within(SEARCH_WAIT_MAX, self.searches.acquire_arc()).await;
-        let turn = turn.ok_or_else(|| {
+        let permit = within(SEARCH_WAIT_MAX, self.searches.acquire_arc()).await;
+        let permit = permit.ok_or_else(|| {
             let text = format!("the gateway runs {SEARCHES_MAX} searches already");
             Refused::new(StatusCode::TOO_MANY_REQUESTS, text).fix("try again in a moment")
         })?;
         let (app, tree) = (app.clone(), self.tree.clone());
         let (name, body) = (name.to_owned(), body.to_vec());
         let search = Box::pin(async move {
-            let _turn = turn;
+            let _permit = permit;
             match name.as_str() {
                 "search" => messages::search(&app, &visitor, &parse(&body)?).await,
                 "series" => messages::series(&app, &visitor, &parse(&body)?).await,
@@ -348,7 +349,7 @@ impl Dashboard {
 
 /// Requires a JSON POST, as protection against CSRF. A form on another website can send a POST, but
 /// not with this content type.
-fn check_form(request: &Request<Incoming>) -> Result<(), Refused> {
+fn require_json_post(request: &Request<Incoming>) -> Result<(), Refused> {
     let kind = request.headers().get(CONTENT_TYPE);
     let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
     if request.method() == Method::POST && is_json {

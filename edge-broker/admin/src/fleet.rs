@@ -68,12 +68,12 @@ impl Reader {
     /// Begins to read. The `expected` gateways or sites are listed even without a record.
     pub fn start(uplink: UplinkConfig, expected: Vec<String>) -> Reader {
         let view = Arc::<Mutex<View>>::default();
-        let own = view.clone();
+        let shared = view.clone();
         let names = expected.clone();
         let _task = background::spawn(async move {
             loop {
-                let failure = follow(&uplink, &names, &own).await;
-                lock(&own).progress = Progress::Failed(failure);
+                let failure = follow(&uplink, &names, &shared).await;
+                lock(&shared).progress = Progress::Failed(failure);
                 Timer::after(RETRY).await;
             }
         });
@@ -107,13 +107,13 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    fn take_record(&mut self, key: &[u8], value: Option<&[u8]>, stamp_ms: Option<i64>) {
+    fn on_record(&mut self, key: &[u8], value: Option<&[u8]>, stamp_ms: Option<i64>) {
         let mut view = lock(self.view);
         let table = self.fresh.as_mut().unwrap_or(&mut view.table);
         table.handle_record(&String::from_utf8_lossy(key), value, stamp_ms);
     }
 
-    fn take_progress(&mut self, behind: u64) {
+    fn on_progress(&mut self, behind: u64) {
         let mut view = lock(self.view);
         if behind > 0 {
             view.progress = Progress::Reading(Some(behind));
@@ -129,9 +129,9 @@ async fn follow(uplink: &UplinkConfig, sites: &[String], view: &Mutex<View>) -> 
     if let Some(config) = uplink.kafka() {
         let on_event = |event: StatusEvent<'_>| match event {
             StatusEvent::Record(it) => {
-                pass.take_record(it.key.unwrap_or_default(), it.value, Some(it.timestamp_ms))
+                pass.on_record(it.key.unwrap_or_default(), it.value, Some(it.timestamp_ms))
             }
-            StatusEvent::Behind(count) => pass.take_progress(count),
+            StatusEvent::Behind(count) => pass.on_progress(count),
             _ => {}
         };
         return failure_of(
@@ -152,11 +152,11 @@ async fn follow(uplink: &UplinkConfig, sites: &[String], view: &Mutex<View>) -> 
             has_retained |= is_retained;
             // A live record was sent just now, regardless of the sending gateway's clock.
             let stamp_ms = (!std::mem::take(&mut is_retained)).then(wall_ms);
-            pass.take_record(topic, Some(payload).filter(|it| !it.is_empty()), stamp_ms);
+            pass.on_record(topic, Some(payload).filter(|it| !it.is_empty()), stamp_ms);
         }
         _ => {
             lock(view).lacks_retained = !has_retained;
-            pass.take_progress(0);
+            pass.on_progress(0);
         }
     };
     let error = follow_sites(config, uplink.name(), sites, on_event).await;

@@ -162,7 +162,7 @@ where
     F: Fn(Request<Incoming>) -> Answer + Send + 'static,
     Answer: Future<Output = Response<Body>> + Send + 'static,
 {
-    spawn_if_permitted(permits, converse(stream, handle));
+    spawn_if_permitted(permits, serve_requests(stream, handle));
 }
 
 /// Spawns the task of one connection, or drops the connection if no permit is available.
@@ -180,7 +180,7 @@ pub fn spawn_if_permitted(
 }
 
 /// Answers the requests of one connection until it closes.
-pub async fn converse<S, F, Answer>(stream: S, handle: F)
+pub async fn serve_requests<S, F, Answer>(stream: S, handle: F)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     F: Fn(Request<Incoming>) -> Answer + Send + 'static,

@@ -33,7 +33,7 @@ impl Level {
     }
 
     /// The action that a rule must allow for this level, and the `user set` flag that grants it.
-    pub fn side(self) -> (Action, &'static str) {
+    pub fn required_right(self) -> (Action, &'static str) {
         match self {
             Level::View | Level::Messages => (Action::Read, "--subscribe"),
             Level::Act => (Action::Write, "--publish"),
@@ -43,6 +43,6 @@ impl Level {
     /// Whether the rights check `allows` grants this level.
     pub fn is_granted(self, allows: impl Fn(Action, Resource<'_>) -> bool) -> bool {
         let right = format!("$admin/{}", self.name());
-        allows(self.side().0, Resource::Admin(&right))
+        allows(self.required_right().0, Resource::Admin(&right))
     }
 }

@@ -22,7 +22,7 @@ pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0
 
 /// If the Kafka door's metrics are shorter than this, the response is sent in one piece with a
 /// `Content-Length`.
-const WHOLE_BYTES_MAX: usize = 256 << 10;
+const UNSTREAMED_BYTES_MAX: usize = 256 << 10;
 
 pub(crate) type Labels = Vec<(&'static str, String)>;
 
@@ -33,17 +33,17 @@ fn count(count: u64) -> Option<f64> {
 /// Builds the response body from the Kafka door's metrics, followed by those of the report. A long
 /// body is streamed.
 pub async fn body(report: &Report, mut kafka: Metrics) -> Body {
-    let (mut first, last) = (String::new(), text(report));
-    while first.len() < WHOLE_BYTES_MAX {
+    let (mut head, tail) = (String::new(), text(report));
+    while head.len() < UNSTREAMED_BYTES_MAX {
         match kafka.next_page().await {
-            Some(page) => first.push_str(&page),
-            None => return full(first + &last),
+            Some(page) => head.push_str(&page),
+            None => return full(head + &tail),
         }
     }
     let pages = stream::unfold(kafka, |mut kafka| async {
         Some((kafka.next_page().await?, kafka))
     });
-    streamed(stream::once(first).chain(pages).chain(stream::once(last)))
+    streamed(stream::once(head).chain(pages).chain(stream::once(tail)))
 }
 
 /// Renders the report's metrics, including the final `# EOF` line.
@@ -51,7 +51,7 @@ fn text(report: &Report) -> String {
     encoded(|page| {
         page.gateway_gauges(report);
         page.door_gauges(report);
-        page.line_gauges(report);
+        page.serial_gauges(report);
         page.log_gauges(report);
         page.central_gauges(report);
         page.local_counters(report);
@@ -136,7 +136,7 @@ impl Page<'_> {
             .register("ack_seconds", help, Histogram(mqtt.ack_times));
     }
 
-    fn line_gauges(&mut self, report: &Report) {
+    fn serial_gauges(&mut self, report: &Report) {
         let help = "0 while a serial port cannot be used, or has received only corrupt frames \
                     for a minute";
         let lines = report.serial_lines.iter();
@@ -450,7 +450,7 @@ mod tests {
     use crate::report::{Alarm, Forward, LimitReached};
 
     #[test]
-    fn every_alarm_is_a_line_raised_or_not() {
+    fn every_alarm_is_exported_even_if_not_raised() {
         let alarm = Alarm {
             code: "topic.parked".into(),
             ..Alarm::default()
@@ -472,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn what_settings_refuse_is_counted_by_their_keys() {
+    fn limit_refusals_are_labelled_by_setting() {
         let mut report = Report::default();
         report.devices.counts.id_conflicts = 3;
         report.devices.limits = vec![LimitReached {
@@ -502,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_tells_its_name_verdict_room_certificates_and_ack_times() {
+    fn exports_name_verdict_time_until_full_certificates_and_ack_times() {
         let mut report = Report::default();
         (report.version, report.site) = ("0.3.0".into(), "hall \"7\"".into());
         report.verdict.degree = crate::report::Degree::NotStoring;
@@ -528,7 +528,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_left_out() {
+    fn unknown_values_are_omitted() {
         let mut report = Report::default();
         assert!(text(&report).contains("edge_room_seconds inf\n"));
         assert!(!text(&report).contains("central_reachable"));

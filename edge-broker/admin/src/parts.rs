@@ -69,7 +69,7 @@ pub struct Current {
     /// `storage.allow_volatile` is set.
     pub volatile: Option<String>,
     /// The filter of a route that requires the acknowledgement level `site`, if there is one.
-    pub wants_site: Option<String>,
+    pub site_ack_filter: Option<String>,
     /// The addresses that the doors are actually bound to.
     pub doors: Doors,
 }

@@ -32,8 +32,8 @@ impl Blob {
     /// Like `new`, but also uses hexadecimal if that is shorter. Most control characters take six
     /// bytes in JSON.
     pub fn compact(bytes: &[u8]) -> Blob {
-        let is_long = |byte: &&u8| **byte < b' ' && !b"\n\r\t\x08\x0c".contains(byte);
-        match bytes.iter().filter(is_long).count() * 5 > bytes.len() {
+        let needs_long_escape = |byte: &&u8| **byte < b' ' && !b"\n\r\t\x08\x0c".contains(byte);
+        match bytes.iter().filter(needs_long_escape).count() * 5 > bytes.len() {
             true => Blob::Hex { hex: hex(bytes) },
             false => Blob::new(bytes),
         }
@@ -81,7 +81,7 @@ pub struct Line<Name = String> {
 
 impl<Name> Line<Name> {
     /// Returns this line with the MQTT topic of its record.
-    pub fn viewed(mut self, view: &View<'_>) -> Self {
+    pub fn with_mqtt_topic(mut self, view: &View<'_>) -> Self {
         if view.topic() != view.record.header(headers::TOPIC) {
             let topic = String::from_utf8_lossy(view.topic().unwrap_or_default());
             self.mqtt_topic = Some(topic.into_owned());
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_told_from_a_note() {
+    fn records_and_notes_are_distinguished() {
         let record = edge_site::Record {
             timestamp_ms: 5,
             key: None,

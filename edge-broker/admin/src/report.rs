@@ -106,9 +106,9 @@ impl Report {
     /// node id.
     pub fn title(&self) -> String {
         // A site without a name keeps the id of its first gateway.
-        let is_of_id = |byte| matches!(byte, b'a'..=b'z' | b'2'..=b'7');
-        let is_like_id = self.site.len() == self.node.len() && self.site.bytes().all(is_of_id);
-        match self.site == self.node || is_like_id && !self.members.is_empty() {
+        let is_base32 = |byte| matches!(byte, b'a'..=b'z' | b'2'..=b'7');
+        let looks_like_id = self.site.len() == self.node.len() && self.site.bytes().all(is_base32);
+        match self.site == self.node || looks_like_id && !self.members.is_empty() {
             true => host::machine::host_name(),
             false => self.site.clone(),
         }
@@ -667,7 +667,7 @@ impl Ledger {
 impl LedgerEntry {
     /// Whether retention deleted these messages before an uplink had them.
     pub fn is_expired_unsent(&self) -> bool {
-        let is_of_rule = rules::rule_name(&self.uplink) != self.uplink;
-        self.cause == LossCause::Retention.as_str() && self.topic != LETTERS && !is_of_rule
+        let is_rule = rules::rule_name(&self.uplink) != self.uplink;
+        self.cause == LossCause::Retention.as_str() && self.topic != LETTERS && !is_rule
     }
 }

@@ -23,12 +23,12 @@ const CHANGE_BURST: u64 = 5;
 const RETRY_MS_MIN: u64 = 2000;
 
 /// A random id for this run of the process, by which `fleet` detects clones.
-static RUN: LazyLock<String> = LazyLock::new(|| format!("{:08x}", fastrand::u32(..)));
+static RUN_ID: LazyLock<String> = LazyLock::new(|| format!("{:08x}", fastrand::u32(..)));
 
 /// The destination of the records.
 pub trait Outlet: Send {
     /// Whether only the leader has a connection, and so reports for the whole site.
-    fn is_of_site(&self) -> bool;
+    fn is_site_wide(&self) -> bool;
 
     /// Whether the outlet needs a record now, regardless of the schedule.
     fn is_due(&self) -> bool {
@@ -50,7 +50,7 @@ pub enum Written {
 /// Sends status records in the background until it is dropped.
 pub struct Reporter {
     interval_s: u64,
-    is_of_site: bool,
+    is_site_wide: bool,
     records: Sender<StatusRecord>,
     /// Why central refused the last record.
     refusal: Arc<Mutex<Option<String>>>,
@@ -62,7 +62,7 @@ impl Reporter {
         let ((records, newest), refusal) = (bounded(1), Arc::<Mutex<_>>::default());
         Reporter {
             interval_s,
-            is_of_site: outlet.is_of_site(),
+            is_site_wide: outlet.is_site_wide(),
             records,
             _task: background::spawn(send_when_due(outlet, newest, refusal.clone())),
             refusal,
@@ -71,7 +71,7 @@ impl Reporter {
 
     /// Handles the gateway's latest report. Called about once a second.
     pub fn handle_report(&self, report: &Report) {
-        let record = StatusRecord::of(report, &RUN, self.interval_s, self.is_of_site);
+        let record = StatusRecord::of(report, &RUN_ID, self.interval_s, self.is_site_wide);
         drop(self.records.force_send(record));
     }
 
@@ -117,7 +117,7 @@ struct Schedule {
     failures: u32,
     /// Rate-limits records sent ahead of schedule. Each one moves this time forward by
     /// `CHANGE_INTERVAL_MS`, and it may be up to `CHANGE_BURST` intervals in the future.
-    changes_paid_ms: u64,
+    burst_refilled_ms: u64,
 }
 
 impl Schedule {
@@ -133,13 +133,13 @@ impl Schedule {
             (&sent.name, sent.verdict, &sent.alarms)
                 != (&record.name, record.verdict, &record.alarms)
         };
-        let may_change = self.changes_paid_ms < now_ms + CHANGE_BURST * CHANGE_INTERVAL_MS;
-        now_ms >= self.due_ms || may_change && self.sent.as_ref().is_some_and(differs)
+        let may_send_early = self.burst_refilled_ms < now_ms + CHANGE_BURST * CHANGE_INTERVAL_MS;
+        now_ms >= self.due_ms || may_send_early && self.sent.as_ref().is_some_and(differs)
     }
 
     fn handle_outcome(&mut self, now_ms: u64, record: StatusRecord, is_sent: bool) {
         if now_ms < self.due_ms {
-            self.changes_paid_ms = self.changes_paid_ms.max(now_ms) + CHANGE_INTERVAL_MS;
+            self.burst_refilled_ms = self.burst_refilled_ms.max(now_ms) + CHANGE_INTERVAL_MS;
         }
         let interval_ms = record.interval_s * 1000;
         self.failures = if is_sent {
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_alarm_is_sent_at_once_and_one_that_flaps_costs_little() {
+    fn a_new_alarm_is_sent_at_once_and_a_flapping_one_is_rate_limited() {
         assert_eq!(
             tries(|second| second >= 310, |_| true)[..4],
             [0, 300, 310, 610]
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_fails_is_tried_again_ever_more_slowly() {
+    fn a_failed_record_is_retried_with_backoff() {
         let failed = tries(|second| second % 2 == 0, |_| false);
         for (count, pair) in failed.windows(2).enumerate() {
             let longest_s = (2 << count).min(300);

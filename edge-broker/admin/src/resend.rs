@@ -86,8 +86,8 @@ impl Resends {
     pub(crate) fn query(
         &self,
     ) -> impl FnOnce(&edge_site::state::State) -> Option<ResendState> + use<> {
-        let known = self.state.get();
-        move |it| (*it.resend() != *known).then(|| it.resend().clone())
+        let cached = self.state.get();
+        move |it| (*it.resend() != *cached).then(|| it.resend().clone())
     }
 
     /// The second half of [`Self::refresh`], for a caller that has run `query` itself.
@@ -120,10 +120,10 @@ impl Resends {
                 continue;
             }
             let number = job.report.job;
-            let goes_on = |it: &Running| {
+            let is_same_job = |it: &Running| {
                 Arc::ptr_eq(&it.uplink, &uplink) && it.job == number && !it.task.is_finished()
             };
-            running.push(match before.iter().position(goes_on) {
+            running.push(match before.iter().position(is_same_job) {
                 Some(at) => before.swap_remove(at),
                 None => Running {
                     task: background::spawn(Runner::new(&self.uplinks, &uplink, job).run()),

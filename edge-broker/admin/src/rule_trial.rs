@@ -28,8 +28,8 @@ pub struct TrialRequest {
 }
 
 /// Serialises the rule so that an older gateway, which rejects unknown keys, can still read it.
-fn compatible<S: Serializer>(rule: &Option<RuleConfig>, to: S) -> Result<S::Ok, S::Error> {
-    rule.as_ref().map(RuleConfig::to_json).serialize(to)
+fn compatible<S: Serializer>(rule: &Option<RuleConfig>, out: S) -> Result<S::Ok, S::Error> {
+    rule.as_ref().map(RuleConfig::to_json).serialize(out)
 }
 
 /// One line of the gateway's answer.
@@ -44,10 +44,10 @@ pub enum TrialLine {
 /// Starts the trial and streams its output. Dropping the stream cancels the trial.
 pub(crate) fn lines(
     app: &App,
-    ask: &TrialRequest,
+    request: &TrialRequest,
 ) -> Result<impl Stream<Item = TrialLine> + Send + use<>, Failure> {
-    let rule = choose(app, ask)?;
-    let period = (ask.since_ms, ask.samples);
+    let rule = choose(app, request)?;
+    let period = (request.since_ms, request.samples);
     let busy = || Failure::refused("another rule is being tried").fix("wait until that ends");
     let (permit, site) = (RUNNING.try_acquire().ok_or_else(busy)?, app.site.clone());
     let (sender, lines) = smol::channel::bounded(1);
@@ -64,17 +64,17 @@ pub(crate) fn lines(
     }))
 }
 
-fn choose(app: &App, ask: &TrialRequest) -> Result<RuleConfig, Failure> {
+fn choose(app: &App, request: &TrialRequest) -> Result<RuleConfig, Failure> {
     let running: Vec<_> = app.rules.states().into_iter().map(|it| it.config).collect();
-    let Some(rule) = ask
+    let Some(rule) = request
         .rule
         .iter()
         .chain(&running)
-        .find(|it| it.name == ask.name)
+        .find(|it| it.name == request.name)
     else {
         let otherwise = "write its [[rule]] into a file, and name that with --config";
-        let fix = suggest(&ask.name, running.iter().map(|it| &*it.name), otherwise);
-        return Err(Failure::refused(format!("no such rule: {}", ask.name)).fix(fix));
+        let fix = suggest(&request.name, running.iter().map(|it| &*it.name), otherwise);
+        return Err(Failure::refused(format!("no such rule: {}", request.name)).fix(fix));
     };
     match app.site.topics().get(&rule.from) {
         Some(_) => Ok(rule.clone()),

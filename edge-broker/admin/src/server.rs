@@ -22,7 +22,7 @@ use smol::{Async, Task};
 use self::service::Door;
 pub use self::startup_gate::StartupGate;
 pub use self::state::AdminSettings;
-use self::state::{Rules, State};
+use self::state::{ActiveSettings, State};
 use crate::http::Peer;
 use crate::report::{Doors, Report};
 use crate::status::alarms;
@@ -49,7 +49,7 @@ pub struct Admin {
 
 /// Validated new settings, to be passed to [`Admin::commit`]. Dropping them changes nothing.
 pub struct Prepared {
-    rules: Rules,
+    active: ActiveSettings,
     /// `None` if the address stays, or if its port is free only once the old listeners are closed.
     listeners: Option<Listeners>,
 }
@@ -108,29 +108,29 @@ impl Admin {
 
     /// Loads the certificate of new settings and opens their port. `admin.socket` is ignored.
     pub fn prepare(&self, settings: &AdminSettings) -> Result<Prepared, Failure> {
-        let old = self.state.rules.get();
+        let old = self.state.active.get();
         let files = |it: &AdminSettings| (it.cert_file.clone(), it.key_file.clone());
         let tls = match settings.tls_files() {
             _ if files(settings) == files(&old.settings) => old.tls.clone(),
             Some(files) => {
-                let first = |mut faults: Vec<(_, String)>| faults.swap_remove(0).1;
-                let checked = files.check().map_err(first);
+                let first_fault = |mut faults: Vec<(_, String)>| faults.swap_remove(0).1;
+                let checked = files.check().map_err(first_fault);
                 checked.map_err(|why| Failure::new(Exit::CONFIG, why))?;
                 Some(Tls::open(files))
             }
             None => None,
         };
-        let moves = settings.http != old.settings.http;
-        let listeners = match moves {
+        let rebinds = settings.http != old.settings.http;
+        let listeners = match rebinds {
             true => self.bind_beside(&settings.http)?,
             false => None,
         };
-        let rules = Rules {
-            generation: old.generation + u64::from(moves || tls.is_some() != old.tls.is_some()),
+        let active = ActiveSettings {
+            generation: old.generation + u64::from(rebinds || tls.is_some() != old.tls.is_some()),
             settings: settings.clone(),
             tls,
         };
-        Ok(Prepared { rules, listeners })
+        Ok(Prepared { active, listeners })
     }
 
     /// Binds a new address while the old one is still open. Returns `None` if the old listener
@@ -157,21 +157,21 @@ impl Admin {
     /// Switches to the new settings. Dashboard logins stay valid.
     pub async fn commit(&self, prepared: Prepared) {
         let Prepared {
-            mut rules,
+            mut active,
             listeners,
         } = prepared;
-        let old_address = self.state.rules.get().settings.http.clone();
-        if rules.settings.http == old_address {
-            return self.state.rules.set(rules);
+        let old_address = self.state.active.get().settings.http.clone();
+        if active.settings.http == old_address {
+            return self.state.active.set(active);
         }
         self.close_http().await;
-        let listeners = listeners.map_or_else(|| bind_http(&rules.settings.http), Ok);
+        let listeners = listeners.map_or_else(|| bind_http(&active.settings.http), Ok);
         let listeners = listeners.unwrap_or_else(|failure| {
             log::error!("{}; admin.http stays {old_address}", failure.message);
-            rules.settings.http = old_address;
-            bind_http(&rules.settings.http).unwrap_or_default()
+            active.settings.http = old_address;
+            bind_http(&active.settings.http).unwrap_or_default()
         });
-        self.state.rules.set(rules);
+        self.state.active.set(active);
         *lock(&self.listeners) = listen(&self.state, listeners);
     }
 
@@ -185,9 +185,9 @@ impl Admin {
 
 impl Part for Admin {
     fn status(&self, _: &Snapshot<'_>, report: &mut Report) {
-        let rules = self.state.rules.get();
-        if let Some(tls) = &rules.tls {
-            let url = format!("https://{}", rules.settings.http);
+        let active = self.state.active.get();
+        if let Some(tls) = &active.tls {
+            let url = format!("https://{}", active.settings.http);
             let certificate = (url.as_str(), tls.fault(), tls.not_after());
             let alarm = alarms::of_certificate(certificate, &report.clock, report.time_ms);
             report.alarms.extend(alarm);
@@ -217,7 +217,7 @@ fn bind_http(address: &str) -> Result<Listeners, Failure> {
 async fn sample_for_ever(app: Arc<App>, state: Arc<State>) {
     for count in 1_u64.. {
         state.dashboard.handle_sample(&app, app.sample().await);
-        let tls = state.rules.get().tls.clone();
+        let tls = state.active.get().tls.clone();
         if let Some(tls) = tls.filter(|_| count.is_multiple_of(SAMPLES_PER_CHECK)) {
             background::unblock(move || tls.look()).await;
         }
@@ -251,13 +251,13 @@ fn listen(state: &Arc<State>, listeners: Listeners) -> Vec<Task<()>> {
 /// Serves one TCP connection. TLS is detected from the first byte, so that local programs and SSH
 /// tunnels can use plain HTTP, and other clients can be redirected to `https://`.
 async fn answer_http(state: Arc<State>, stream: Stream, from: SocketAddr) {
-    let rules = state.rules.get();
+    let active = state.active.get();
     let open = async {
-        match &rules.tls {
+        match &active.tls {
             Some(tls) if stream.first_byte().await? == HANDSHAKE => {
-                let shaken = tls.accept(stream).await;
-                let shaken = shaken.inspect_err(|why| log::debug!("admin: {from}: {why}"));
-                Some((shaken.ok()?.0, true))
+                let handshake = tls.accept(stream).await;
+                let handshake = handshake.inspect_err(|why| log::debug!("admin: {from}: {why}"));
+                Some((handshake.ok()?.0, true))
             }
             _ => Some((stream, false)),
         }
@@ -270,9 +270,9 @@ async fn answer_http(state: Arc<State>, stream: Stream, from: SocketAddr) {
         address: from.ip().to_canonical(),
         is_encrypted,
     };
-    let door = Door::Http(peer, rules.generation);
+    let door = Door::Http(peer, active.generation);
     let handle = move |request| service::handle(state.clone(), door, request);
-    http::converse(stream, handle).await;
+    http::serve_requests(stream, handle).await;
 }
 
 #[cfg(test)]
@@ -301,7 +301,7 @@ mod tests {
         // The second address overlaps the first.
         for address in [second.to_string(), format!("localhost:{}", second.port())] {
             smol::block_on(admin.commit(admin.prepare(&at(address.clone())).unwrap()));
-            assert_eq!(admin.state.rules.get().settings.http, address);
+            assert_eq!(admin.state.active.get().settings.http, address);
             assert_eq!(admin.http()[0], second.to_string());
             assert_eq!(
                 test_support::gateway::get(second, "/health").unwrap().0,

@@ -32,19 +32,19 @@ impl Socket {
     /// Returns `None` if no folder can hold a socket. That is not an error, because the gateway can
     /// run without one.
     pub fn bind(data: &Path, setting: &str) -> Result<Option<Socket>, Failure> {
-        let Some((path, listening)) = make(data, setting)? else {
+        let Some((path, listening)) = create_socket(data, setting)? else {
             return Ok(None);
         };
-        let names = PathFiles::of(data, rustix::process::geteuid().as_raw());
-        names.remove();
+        let path_files = PathFiles::of(data, rustix::process::geteuid().as_raw());
+        path_files.remove();
         if path != inside(data) {
-            names.write(&path);
+            path_files.write(&path);
         }
         Ok(Some(Socket {
-            file: file_at(&path),
+            file: file_id(&path),
             path,
             listening,
-            names,
+            names: path_files,
         }))
     }
 
@@ -62,7 +62,7 @@ impl Socket {
 
     /// Removes the socket file at shutdown, and the files that point to it.
     pub fn remove(&self) {
-        if self.file.is_some() && file_at(&self.path) == self.file {
+        if self.file.is_some() && file_id(&self.path) == self.file {
             // The file may already be gone.
             let _ = fs::remove_file(&self.path);
         }
@@ -114,7 +114,7 @@ impl PathFiles {
 }
 
 /// Creates the socket at the configured path, or in a runtime folder if that folder cannot hold it.
-fn make(data: &Path, setting: &str) -> Result<Option<(PathBuf, OwnedFd)>, Failure> {
+fn create_socket(data: &Path, setting: &str) -> Result<Option<(PathBuf, OwnedFd)>, Failure> {
     let path = match setting {
         "auto" => inside(data),
         path => PathBuf::from(path),
@@ -124,7 +124,7 @@ fn make(data: &Path, setting: &str) -> Result<Option<(PathBuf, OwnedFd)>, Failur
         Ok(listening) => return Ok(Some((path, listening))),
         Err(error) => error,
     };
-    if setting != "auto" && !takes_no_files(&error) {
+    if setting != "auto" && !is_unwritable(&error) {
         let text = format!("admin socket cannot be made: {}: {error}", path.display());
         return Err(Failure::io(text)
             .fix("name a path of at most 107 bytes in a folder of yours: admin.socket"));
@@ -147,7 +147,7 @@ fn make(data: &Path, setting: &str) -> Result<Option<(PathBuf, OwnedFd)>, Failur
 /// Removes a stale socket left by an earlier gateway, and nothing else. A typo in `admin.socket`
 /// must not delete a file or another program's socket.
 fn remove_stale_socket(path: &Path, setting: &str) -> Result<(), Failure> {
-    let what = match fs::symlink_metadata(path) {
+    let problem = match fs::symlink_metadata(path) {
         Ok(found) if !found.file_type().is_socket() => "exists and is not a socket",
         Ok(_) if UnixStream::connect(path).is_ok() => "is the socket of a running program",
         // Any other problem with the path is reported when the socket is bound.
@@ -157,7 +157,7 @@ fn remove_stale_socket(path: &Path, setting: &str) -> Result<(), Failure> {
         }
     };
     let text = format!(
-        "admin socket cannot be made, this {what}: {}",
+        "admin socket cannot be made, this {problem}: {}",
         path.display()
     );
     Err(match setting {
@@ -168,7 +168,7 @@ fn remove_stale_socket(path: &Path, setting: &str) -> Result<(), Failure> {
 }
 
 /// The device and inode of the file at `path`.
-fn file_at(path: &Path) -> Option<(u64, u64)> {
+fn file_id(path: &Path) -> Option<(u64, u64)> {
     let found = fs::symlink_metadata(path).ok()?;
     Some((found.dev(), found.ino()))
 }
@@ -187,7 +187,7 @@ fn listen(path: &Path) -> io::Result<OwnedFd> {
 
 /// Whether `error` means that the folder is full or read-only. `AddrInUse` occurs when an old
 /// socket could not be removed from a read-only folder.
-fn takes_no_files(error: &io::Error) -> bool {
+fn is_unwritable(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::StorageFull | io::ErrorKind::AddrInUse
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_left_over_socket_is_not_touched() {
+    fn other_files_and_live_sockets_are_not_removed() {
         let folder = tempfile::tempdir().unwrap();
         let precious = folder.path().join("precious");
         fs::write(&precious, "years of work").unwrap();
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn only_its_own_file_is_taken_away_at_the_end() {
+    fn shutdown_keeps_a_file_that_replaced_the_socket() {
         let folder = tempfile::tempdir().unwrap();
         let socket = bind(folder.path());
         // The file keeps its inode while it has another name.
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_folder_names_its_socket_in_a_file() {
+    fn the_socket_of_a_long_data_path_is_found_by_a_path_file() {
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("x".repeat(120));
         fs::create_dir(&data).unwrap();
@@ -281,7 +281,7 @@ mod tests {
 
     /// Commands must find a socket at a custom path even if the data folder is read-only.
     #[test]
-    fn a_folder_that_takes_no_file_has_its_socket_named_outside() {
+    fn the_path_file_of_an_unwritable_folder_is_stored_outside() {
         let folder = tempfile::tempdir().unwrap();
         // A folder stands where the file would be: it cannot be written, not even by root.
         fs::create_dir(folder.path().join("admin.path")).unwrap();

@@ -60,22 +60,22 @@ pub struct StatusRecord {
 }
 
 impl StatusRecord {
-    /// Builds the record from a report. `is_of_site` means that the leader reports for the whole
+    /// Builds the record from a report. `is_site_wide` means that the leader reports for the whole
     /// site.
-    pub(crate) fn of(report: &Report, run: &str, interval_s: u64, is_of_site: bool) -> Self {
-        let is_one_of_many = report.members.len() > 1 && !is_of_site;
-        let own = report
+    pub(crate) fn of(report: &Report, run: &str, interval_s: u64, is_site_wide: bool) -> Self {
+        let is_one_of_many = report.members.len() > 1 && !is_site_wide;
+        let suffix = report
             .members
             .iter()
             .find(|it| it.is_self && is_one_of_many);
-        let own = own.map(|it| format!("/{}", it.name)).unwrap_or_default();
+        let suffix = suffix.map(|it| format!("/{}", it.name)).unwrap_or_default();
         let uplinks = || report.uplinks.iter();
         let ages_ms = uplinks().filter_map(|it| it.oldest_age_ms);
         let forwards = uplinks().flat_map(|it| &it.forward);
         let links = uplinks().flat_map(|it| &it.link);
         let losses = report.ledger.entries.iter().filter(|it| !it.chosen);
         StatusRecord {
-            name: report.site.clone() + &own,
+            name: report.site.clone() + &suffix,
             run: run.to_owned(),
             version: report.version.clone(),
             time_ms: report.time_ms,

@@ -88,14 +88,14 @@ pub(crate) struct Tail {
     query: Query,
     routes: RoutesNow,
     cursors: Vec<Cursor>,
-    known: BTreeSet<TopicPartition>,
+    followed: BTreeSet<TopicPartition>,
     watch: CommitWatch,
     /// How many more records may be sent.
     left: u64,
     /// Encoded notices about the start position, which are sent before any record.
     notes: Vec<u8>,
     /// The index of the cursor to read next, in round-robin order.
-    turn: usize,
+    next_cursor: usize,
 }
 
 /// Why a tail cannot begin.
@@ -124,11 +124,11 @@ impl Tail {
             query,
             routes,
             cursors: Vec::new(),
-            known: BTreeSet::new(),
+            followed: BTreeSet::new(),
             watch,
             left,
             notes: Vec::new(),
-            turn: 0,
+            next_cursor: 0,
         };
         tail.check_names()?;
         let start = tail.query.start;
@@ -182,9 +182,10 @@ impl Tail {
     /// When the next read is due: now, or at the retry time of a damaged partition. `None` if
     /// nothing is left to read.
     fn next_read_at(&self) -> Option<Instant> {
-        let left = self.cursors.iter().filter(|c| self.end_of(c).is_some());
+        let unread = self.cursors.iter().filter(|c| self.end_of(c).is_some());
         let retry_at = |damage: Damage| damage.retry_at;
-        left.map(|cursor| cursor.damage.map_or_else(Instant::now, retry_at))
+        unread
+            .map(|cursor| cursor.damage.map_or_else(Instant::now, retry_at))
             .min()
     }
 
@@ -217,8 +218,8 @@ impl Tail {
             if out.len() >= CHUNK_BYTES_MAX || self.left == 0 {
                 break;
             }
-            let position = self.turn % self.cursors.len();
-            self.turn = position + 1;
+            let position = self.next_cursor % self.cursors.len();
+            self.next_cursor = position + 1;
             let cursor = &self.cursors[position];
             let is_early = cursor.damage.is_some_and(|damage| damage.is_backing_off());
             if let Some(end) = self.end_of(cursor).filter(|_| !is_early) {
@@ -239,10 +240,12 @@ impl Tail {
                     .batches
                     .first()
                     .map_or(read_end, RecordBatch::base_offset);
-                self.leave_damage(position, found, out);
+                self.clear_damage(position, found, out);
                 self.take(position, &piece.batches, read_end, out);
             }
-            Err(ReadError::Storage(_)) => cursor.damage = Some(Damage::met(cursor.damage)),
+            Err(ReadError::Storage(_)) => {
+                cursor.damage = Some(Damage::after_failure(cursor.damage))
+            }
             Ok(gap) => {
                 let start = gap.offsets.end;
                 let (name, last) = (cursor.name(), start - 1);
@@ -308,7 +311,7 @@ impl Tail {
             for number in 0..topic.partitions {
                 let partition = topic.partition(number);
                 let chosen = self.query.partition.is_none_or(|only| only == number);
-                if chosen && self.known.insert(partition) {
+                if chosen && self.followed.insert(partition) {
                     self.follow(&topic, partition, start).await?;
                 }
             }
@@ -376,7 +379,7 @@ impl Cursor {
     fn line(&self, view: &View<'_>) -> Line {
         let record = &view.record;
         let location = (self.partition.partition, record.offset);
-        Line::new(&self.topic, location, record.timestamp_ms, record.parts()).viewed(view)
+        Line::new(&self.topic, location, record.timestamp_ms, record.parts()).with_mqtt_topic(view)
     }
 }
 

@@ -136,7 +136,7 @@ impl UplinkConfig {
     }
 
     /// Whether the uplink learns its server's time from the responses to status records.
-    fn asks_for_time(&self) -> bool {
+    fn learns_server_time(&self) -> bool {
         self.kafka().is_some_and(|it| !it.status_topic.is_empty())
     }
 
@@ -200,16 +200,21 @@ pub struct Uplink {
 }
 
 impl Uplink {
-    /// Starts the uplink. An unreachable server raises an alarm, and is retried. `is_time_source` makes
-    /// this uplink's server the gateway's time source.
-    fn start(config: UplinkConfig, is_time_source: bool, all: &Uplinks, bridge: &Bridge) -> Uplink {
-        let (site, history) = (&all.site, &*all.history);
+    /// Starts the uplink. An unreachable server raises an alarm, and is retried. `is_time_source`
+    /// makes this uplink's server the gateway's time source.
+    fn start(
+        config: UplinkConfig,
+        is_time_source: bool,
+        uplinks: &Uplinks,
+        bridge: &Bridge,
+    ) -> Uplink {
+        let (site, history) = (&uplinks.site, &*uplinks.history);
         let cursor = site.cursor(config.name());
         let is_synced = || machine::clock_synced() == Some(true);
         let clock = Arc::new(ServerClock::new(
             is_synced,
             is_time_source,
-            config.asks_for_time(),
+            config.learns_server_time(),
         ));
         let started = config.kind().start(Context {
             site,
@@ -256,7 +261,7 @@ impl Uplinks {
             history: Arc::new(History::new(site)),
             all: Live::default(),
         };
-        uplinks.complete(configs, bridge);
+        uplinks.start_missing(configs, bridge);
         uplinks
     }
 
@@ -277,21 +282,24 @@ impl Uplinks {
     }
 
     /// Starts those of `configs` that do not run yet.
-    pub fn complete(&self, configs: &[UplinkConfig], bridge: &Bridge) {
+    pub fn start_missing(&self, configs: &[UplinkConfig], bridge: &Bridge) {
         let is_time_source = |it: &&UplinkConfig| match &it.target {
             Target::Http(config) => config.is_influx(),
-            _ => it.label().is_central() && it.asks_for_time(),
+            _ => it.label().is_central() && it.learns_server_time(),
         };
         let time_source = configs.iter().find(is_time_source);
-        let one = |config: &UplinkConfig| {
+        let get_or_start = |config: &UplinkConfig| {
             let is_time_source = time_source == Some(config);
             let start = || Uplink::start(config.clone(), is_time_source, self, bridge).into();
             self.get(config.name()).unwrap_or_else(start)
         };
-        self.all.set(configs.iter().map(one).collect());
+        self.all.set(configs.iter().map(get_or_start).collect());
         // A stopped uplink's archive reader stays in use until this point. Without a reader, a
         // consumer of the archive would be told that its offset is out of range.
-        let reader = self.all().iter().find_map(|one| one.client.reader());
+        let reader = self
+            .all()
+            .iter()
+            .find_map(|get_or_start| get_or_start.client.reader());
         self.history.set_reader(reader);
         if time_source.is_none() {
             door::date::forget_central();
@@ -333,11 +341,11 @@ impl Uplinks {
 
     /// Reads the credential files of all uplinks, and returns those that cannot be used.
     pub(crate) fn check_files(&self) -> Vec<(Label, FileProblem)> {
-        let of_one = |config: &UplinkConfig| {
+        let problems = |config: &UplinkConfig| {
             let label = std::iter::repeat(config.label());
             label.zip(config.check_files())
         };
-        self.configs().iter().flat_map(of_one).collect()
+        self.configs().iter().flat_map(problems).collect()
     }
 
     /// Rereads the certificates and tokens of all uplinks.

@@ -101,9 +101,13 @@ pub struct Verifier {
 
 impl Verifier {
     /// Validates the request, and selects the uplinks to verify.
-    pub fn new(site: &Site, uplinks: &[UplinkConfig], ask: VerifyRequest) -> Result<Self, Failure> {
-        let mut uplinks = choose(uplinks, ask.uplink.as_deref())?;
-        if let Some(topic) = &ask.topic {
+    pub fn new(
+        site: &Site,
+        uplinks: &[UplinkConfig],
+        request: VerifyRequest,
+    ) -> Result<Self, Failure> {
+        let mut uplinks = choose(uplinks, request.uplink.as_deref())?;
+        if let Some(topic) = &request.topic {
             retain_forwarding(site, &mut uplinks, topic)?;
         }
         if let Some(first) = uplinks.first()
@@ -121,7 +125,7 @@ impl Verifier {
                 )));
         }
         let mut selection = Selection::default();
-        (selection.topic, selection.since_ms) = (ask.topic, ask.since_ms);
+        (selection.topic, selection.since_ms) = (request.topic, request.since_ms);
         let site = site.clone();
         Ok(Self {
             site,
@@ -168,7 +172,7 @@ impl Verifier {
         };
         for uplink in &self.uplinks {
             let name = uplink.name().to_owned();
-            let (cursor, on_progress) = (self.site.cursor(&name), |news| progress(&name, news));
+            let (cursor, on_progress) = (self.site.cursor(&name), |update| progress(&name, update));
             let (site, selection) = (&self.site, &self.selection);
             let outcome = if let Some(config) = uplink.kafka() {
                 cloud_sync::verify::verify(config, site, &cursor, selection, &on_progress).await
@@ -227,8 +231,8 @@ impl Verifier {
         })?;
         let (sender, lines) = smol::channel::bounded(LINES_MAX);
         let task = background::spawn(async move {
-            let on_progress = |name: &str, news| {
-                let _ = sender.try_send(VerifyLine::Progress(name.to_owned(), news));
+            let on_progress = |name: &str, update| {
+                let _ = sender.try_send(VerifyLine::Progress(name.to_owned(), update));
             };
             let done = Box::pin(self.run(&on_progress)).await;
             drop(permit);

@@ -113,7 +113,7 @@ impl<R: Read> Archive<R> {
         }
         let newer = |_| Fault::Newer(format!("version {}", manifest.about.version));
         let state = State::decode(&bytes).map_err(newer)?;
-        if manifest.store_id == 0 || !is_possible(&state) {
+        if manifest.store_id == 0 || !is_consistent(&state) {
             return Err(parts.damaged("the state is not valid").into());
         }
         Ok(Archive {
@@ -245,7 +245,7 @@ fn check_memory(state_bytes: u64) -> Result<(), Failure> {
 
 /// Checks the invariants of the state that a restore relies on. `intake` holds the number of each
 /// gateway's next proposal.
-fn is_possible(state: &State) -> bool {
+fn is_consistent(state: &State) -> bool {
     let is_offset = |offset: i64| (0..NUMBER_MAX.cast_signed()).contains(&offset);
     let is_valid = |it: &PartitionState| {
         let mut gaps = it.gaps.iter();

@@ -78,8 +78,8 @@ fn was_never_written(state: &State) -> bool {
 /// Captures the current state. This function blocks.
 pub fn capture(site: &Site, state_only: bool) -> Result<Captured, Failure> {
     let (own_id, opened) = (site.store_id(), site.open_report());
-    let asked = site.ask(move |state| Captured::of(state, own_id, state_only));
-    let mut captured = smol::block_on(asked).map_err(|_| stopping())?;
+    let query = site.ask(move |state| Captured::of(state, own_id, state_only));
+    let mut captured = smol::block_on(query).map_err(|_| stopping())?;
     if captured.index < opened.checkpoint_index || captured.level > Level::NEWEST {
         return Err(newer());
     }

@@ -38,14 +38,14 @@ struct Partition {
 
 impl Partition {
     /// Advances to the offset `to`, and returns the skipped ranges that should have had records.
-    fn pass(&mut self, to: i64) -> impl Iterator<Item = (i64, i64)> {
+    fn skip_to(&mut self, to: i64) -> impl Iterator<Item = (i64, i64)> {
         let from = self.next;
         self.next = from.max(to);
-        let passed = self
+        let skipped = self
             .filled
             .iter()
             .map(move |it| (it.0.max(from), it.1.min(to)));
-        passed.filter(|(from, to)| from < to)
+        skipped.filter(|(from, to)| from < to)
     }
 }
 
@@ -53,9 +53,9 @@ impl Coverage {
     /// Expects all records of a state, or only those of its internal topics.
     pub fn of(state: &State, state_only: bool) -> Coverage {
         let mut partitions = BTreeMap::new();
-        for (&topic, known) in &state.topics {
-            let is_ordinary = !is_internal(&known.name);
-            let all = (0..).zip(&known.partitions);
+        for (&topic, stored) in &state.topics {
+            let is_ordinary = !is_internal(&stored.name);
+            let all = (0..).zip(&stored.partitions);
             let wanted = all.filter(|(_, it)| it.start < it.end && !(is_ordinary && state_only));
             for (partition, marks) in wanted {
                 let tp = TopicPartition { topic, partition };
@@ -113,7 +113,7 @@ impl Coverage {
         if !(0..partition.end).contains(&base) || batch.next_offset() > partition.end {
             return Err("a batch lies outside of its partition");
         }
-        let missing = partition.pass(base).map(|(from, to)| (tp, from, to));
+        let missing = partition.skip_to(base).map(|(from, to)| (tp, from, to));
         self.missing.extend(missing);
         // The first batch may begin before the start of its partition.
         let offsets = (batch.next_offset() - partition.next).max(0).unsigned_abs();
@@ -130,7 +130,7 @@ impl Coverage {
     /// Marks all remaining records as missing, and returns the totals.
     pub fn finish(&mut self, damaged_regions: u64) -> Count {
         for (tp, partition) in &mut self.partitions {
-            let missing = partition.pass(partition.end);
+            let missing = partition.skip_to(partition.end);
             self.missing
                 .extend(missing.map(|(from, to)| (*tp, from, to)));
         }

@@ -29,7 +29,7 @@ const TLS: &str = "tls";
 /// The folder that a restore writes to.
 pub const PARTIAL: &str = "restore.partial";
 /// The name that `PARTIAL` gets once everything is on disk.
-pub const WHOLE: &str = "restore.whole";
+pub const COMMITTED: &str = "restore.whole";
 
 /// Entries of a data folder that belong to the running gateway or to the filesystem.
 pub const RUNTIME_NAMES: [&str; 5] = [
@@ -69,7 +69,7 @@ pub struct Configuration {
 pub fn is_allowed(name: &str) -> bool {
     let is_plain = |part: &str| !matches!(part, "" | "." | "..");
     let first = name.split('/').next().unwrap_or_default();
-    let others = ["site", "joining", "before", TRIAL, PARTIAL, WHOLE];
+    let others = ["site", "joining", "before", TRIAL, PARTIAL, COMMITTED];
     let reserved = STORE_NAMES.iter().chain(&RUNTIME_NAMES).chain(&others);
     let mut reserved = reserved.chain(&[last::FILE]);
     name.len() <= NAME_BYTES_MAX
@@ -81,7 +81,7 @@ pub fn is_allowed(name: &str) -> bool {
 
 /// The files selected for a backup.
 #[derive(Default)]
-pub struct Chosen {
+pub struct SelectedFiles {
     /// The path of each file, keyed by its name in the backup.
     pub paths: BTreeMap<String, PathBuf>,
     /// The files that the gateway needs but that cannot be included.
@@ -89,7 +89,7 @@ pub struct Chosen {
     pub bytes: u64,
 }
 
-impl Chosen {
+impl SelectedFiles {
     /// Selects the configuration, `tls/`, and the files in the data folder that a setting refers
     /// to. Symbolic links in the data folder are not followed, because root may be backing up
     /// another user's folder.
@@ -97,13 +97,13 @@ impl Chosen {
         data: &Path,
         configuration: &Configuration,
         is_sole_member: bool,
-    ) -> Result<Chosen, Failure> {
-        let mut chosen = Chosen::default();
+    ) -> Result<SelectedFiles, Failure> {
+        let mut chosen = SelectedFiles::default();
         let data = data.canonicalize().unwrap_or_else(|_| data.to_owned());
         if let Some(path) = &configuration.path {
             let real = path.canonicalize().unwrap_or_else(|_| path.clone());
             if !chosen.add(CONFIGURATION, &real) {
-                chosen.lack("--config", path);
+                chosen.note_missing("--config", path);
             } else if configuration.before_trial.is_some() {
                 chosen.add(NOT_KEPT, &real);
             }
@@ -115,9 +115,9 @@ impl Chosen {
         }
         chosen.add_tree(&data, &data.join(TLS), TLS);
         for Named { key, value } in &configuration.files {
-            let real = real_folder(Path::new(value));
+            let real = resolve_parent(Path::new(value));
             if !real.is_some_and(|path| chosen.add_inside(&data, &path)) {
-                chosen.lack(key, Path::new(value));
+                chosen.note_missing(key, Path::new(value));
             }
         }
         if chosen.paths.len() > FILES_MAX {
@@ -128,7 +128,7 @@ impl Chosen {
     }
 
     fn add_tree(&mut self, data: &Path, path: &Path, key: &str) {
-        let is_taken = match fs::symlink_metadata(path) {
+        let is_complete = match fs::symlink_metadata(path) {
             Err(error) => error.kind() == io::ErrorKind::NotFound,
             Ok(found) if found.is_dir() => entries(path).is_ok_and(|paths| {
                 paths.iter().for_each(|it| self.add_tree(data, it, key));
@@ -136,8 +136,8 @@ impl Chosen {
             }),
             Ok(_) => self.add_inside(data, path),
         };
-        if !is_taken {
-            self.lack(key, path);
+        if !is_complete {
+            self.note_missing(key, path);
         }
     }
 
@@ -159,14 +159,14 @@ impl Chosen {
         true
     }
 
-    fn lack(&mut self, key: &str, path: &Path) {
+    fn note_missing(&mut self, key: &str, path: &Path) {
         let (key, value) = (key.to_owned(), path.to_string_lossy().into_owned());
         self.lacks.push(Named { key, value });
     }
 }
 
 /// Resolves symbolic links in the parent folders of `path`, but not in its last component.
-fn real_folder(path: &Path) -> Option<PathBuf> {
+fn resolve_parent(path: &Path) -> Option<PathBuf> {
     let path = std::path::absolute(path).ok()?;
     Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?))
 }

@@ -62,11 +62,11 @@ impl Kind {
 #[derive(Debug)]
 pub enum Fault {
     /// The stream lacks the signature.
-    Foreign,
+    NotABackup,
     /// A newer version of the program wrote the backup. The string names that version or format.
     Newer(String),
     /// The stream is truncated after this many bytes.
-    Cut(u64),
+    Truncated(u64),
     /// A part is invalid. Holds the approximate byte offset of its end, and the reason.
     Damaged(u64, &'static str),
     Unreadable(io::Error),
@@ -77,7 +77,7 @@ impl From<Fault> for Failure {
         const COPY_AGAIN: &str =
             "copy the file again from where it was made, or use another backup";
         match fault {
-            Fault::Foreign => Failure::io(
+            Fault::NotABackup => Failure::io(
                 "this is not a backup of edge-broker, or its start is damaged",
             )
             .fix("unpack it first if it is compressed, and do not fetch a backup with ssh -t"),
@@ -85,7 +85,7 @@ impl From<Fault> for Failure {
                 "the backup is damaged, or a newer version of edge-broker made it: {what}"
             ))
             .fix("install the version that made it, or a later one"),
-            Fault::Cut(bytes) => {
+            Fault::Truncated(bytes) => {
                 let bytes = show_count(bytes);
                 Failure::io(format!("the backup is cut short after {bytes} bytes")).fix(COPY_AGAIN)
             }
@@ -151,7 +151,7 @@ impl<R: Read> PartReader<R> {
             bytes: 0,
         };
         if reader.take(SIGNATURE.len() as u64)? != SIGNATURE[..] {
-            return Err(Fault::Foreign);
+            return Err(Fault::NotABackup);
         }
         match reader.take(4)?.get_u32_le() {
             VERSION => Ok(reader),
@@ -176,7 +176,7 @@ impl<R: Read> PartReader<R> {
     /// Fails unless the end of the input has been reached.
     pub fn expect_end(&mut self) -> Result<(), Fault> {
         match self.take(1) {
-            Err(Fault::Cut(_)) => Ok(()),
+            Err(Fault::Truncated(_)) => Ok(()),
             Err(fault) => Err(fault),
             Ok(_) => Err(self.damaged("something follows the end mark")),
         }
@@ -194,7 +194,7 @@ impl<R: Read> PartReader<R> {
         let read = self.input.by_ref().take(length).read_to_end(&mut bytes);
         self.bytes += read.map_err(Fault::Unreadable)? as u64;
         if (bytes.len() as u64) < length {
-            return Err(Fault::Cut(self.bytes));
+            return Err(Fault::Truncated(self.bytes));
         }
         self.checksum = crc32c::crc32c_append(self.checksum, &bytes);
         Ok(bytes.into())

@@ -152,8 +152,8 @@ fn create_anew(path: &Path) -> io::Result<File> {
 
 impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let most = self.pace.map_or(usize::MAX, |_| PACED_BYTES_MAX);
-        let count = self.file.write(&bytes[..bytes.len().min(most)])?;
+        let bytes_max = self.pace.map_or(usize::MAX, |_| PACED_BYTES_MAX);
+        let count = self.file.write(&bytes[..bytes.len().min(bytes_max)])?;
         if let Some((mbit, due)) = &mut self.pace {
             let now = Instant::now();
             let took = Duration::from_secs_f64(count as f64 * 8e-6 / *mbit);

@@ -106,7 +106,7 @@ pub fn restore(
     store.close();
     saved.map_err(|error| write_failure(folder, &disk_error(error)))?;
     if !as_new && backup.summary.count.is_whole() {
-        last::write(folder, &backup.summary).map_err(|error| failed(folder, &error))?;
+        last::write(folder, &backup.summary).map_err(|error| file_failure(folder, &error))?;
     }
     let has_configuration = backup.files.iter().any(|name| name == CONFIGURATION);
     Ok(Restored {
@@ -207,7 +207,7 @@ fn fill<R: Read>(
                 if as_new && (name == LAST_GOOD || name == edge_site::NAME_FILE) => {}
             Piece::File(name, content) => {
                 let path = folder.join(name);
-                write_file(&path, &content).map_err(|error| failed(&path, &error))?;
+                write_file(&path, &content).map_err(|error| file_failure(&path, &error))?;
             }
             Piece::Proposal(_) if as_new => {}
             Piece::Proposal(proposal) => spool.add(proposal, folder)?,
@@ -323,7 +323,7 @@ fn write_failure(folder: &Path, error: &DiskError) -> Failure {
     }
 }
 
-fn failed(path: &Path, error: &io::Error) -> Failure {
+fn file_failure(path: &Path, error: &io::Error) -> Failure {
     let text = format!(
         "a file cannot be written, {}: {}",
         error_text(error),

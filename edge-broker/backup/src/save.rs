@@ -20,7 +20,7 @@ pub fn save(
     progress: Progress<'_>,
 ) -> Result<Summary, Failure> {
     let rest = Bytes::new();
-    let mut input = PartReader::begin(Chunks { next, rest }).map_err(broken)?;
+    let mut input = PartReader::begin(Chunks { next, rest }).map_err(stream_failure)?;
     let (mut kind, mut content) = read(&mut input)?;
     let manifest: Manifest = parse(&content)?;
     let name = output.name();
@@ -42,7 +42,7 @@ pub fn save(
 
 /// The next part, or the failure that the gateway sends in its place.
 fn read(input: &mut PartReader<impl Read>) -> Result<(Kind, Bytes), Failure> {
-    let (kind, content) = input.next().map_err(broken)?;
+    let (kind, content) = input.next().map_err(stream_failure)?;
     if kind != Kind::Failure {
         return Ok((kind, content));
     }
@@ -54,18 +54,18 @@ fn read(input: &mut PartReader<impl Read>) -> Result<(Kind, Bytes), Failure> {
 }
 
 fn parse<T: DeserializeOwned>(content: &[u8]) -> Result<T, Failure> {
-    serde_json::from_slice(content).map_err(|_| misunderstood())
+    serde_json::from_slice(content).map_err(|_| unknown_format())
 }
 
-fn broken(fault: Fault) -> Failure {
+fn stream_failure(fault: Fault) -> Failure {
     match fault {
-        Fault::Cut(_) => stopping(),
+        Fault::Truncated(_) => stopping(),
         Fault::Unreadable(error) => Failure::io(error),
-        _ => misunderstood(),
+        _ => unknown_format(),
     }
 }
 
-fn misunderstood() -> Failure {
+fn unknown_format() -> Failure {
     Failure::new(Exit::SOFTWARE, "the gateway's backup is not understood")
         .fix("command and gateway should be of one version: edge-broker --version")
 }

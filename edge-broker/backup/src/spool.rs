@@ -90,13 +90,13 @@ impl<'s> SpoolReader<'s> {
         let piece = match self.first.take() {
             Some(first) => first?,
             None if self.read_to >= self.end => Vec::new(),
-            None => self.read_on()?,
+            None => self.read_next()?,
         };
         self.read_to = piece.last().and_then(number_of).unwrap_or(self.end);
         Ok(piece)
     }
 
-    fn read_on(&self) -> Result<Vec<Bytes>, SpoolFault> {
+    fn read_next(&self) -> Result<Vec<Bytes>, SpoolFault> {
         let piece = read(self.site, self.read_to, PIECE_BYTES)?;
         // The spool drops proposals in order. If it still has the last one read, no later one is
         // missing.

@@ -19,7 +19,7 @@ use smol::channel::{Receiver, Sender, bounded};
 use smol::lock::Semaphore;
 
 use crate::capture::{Captured, capture, stopping};
-use crate::files::{self, CONFIGURATION, Chosen, Configuration};
+use crate::files::{self, CONFIGURATION, Configuration, SelectedFiles};
 use crate::format::{self, Kind, PIECE_BYTES, PartWriter};
 use crate::manifest::{About, Count, Manifest};
 use crate::spool::{self, SpoolFault, SpoolReader};
@@ -79,7 +79,7 @@ pub struct Origin {
 }
 
 /// Begins a backup, and returns the chunks of its stream for [`save`](crate::save()).
-pub fn start(mut origin: Origin, order: Order) -> Result<Receiver<Bytes>, Failure> {
+pub fn start(mut origin: Origin, options: Order) -> Result<Receiver<Bytes>, Failure> {
     let (sender, chunks) = bounded(CHUNKS_MAX);
     let run = move || {
         let Ok(mut parts) = PartWriter::begin(Chunks(sender)) else {
@@ -87,7 +87,7 @@ pub fn start(mut origin: Origin, order: Order) -> Result<Receiver<Bytes>, Failur
         };
         let file = origin.configuration.path.as_deref();
         origin.configuration.before_trial = file.and_then(|it| text_before_trial(&origin.data, it));
-        if let Err(failure) = write(&origin, order, &mut parts) {
+        if let Err(failure) = write(&origin, options, &mut parts) {
             log::warn!("a backup has failed: {}", failure.message);
             // The command may be gone already.
             let _ = parts.write_json(Kind::Failure, &(failure.code, Refusal::from(failure)));
@@ -121,19 +121,19 @@ impl Write for Chunks {
     }
 }
 
-fn write(origin: &Origin, order: Order, parts: &mut PartWriter<Chunks>) -> Result<(), Failure> {
-    let _turn = smol::block_on(within(TURN_WAIT_MAX, RUNNING.acquire())).ok_or_else(|| {
+fn write(origin: &Origin, options: Order, parts: &mut PartWriter<Chunks>) -> Result<(), Failure> {
+    let _permit = smol::block_on(within(TURN_WAIT_MAX, RUNNING.acquire())).ok_or_else(|| {
         Failure::refused("another backup is running").fix("wait until it ends, or stop it")
     })?;
-    let mut snapshot = hold(&origin.site)?;
+    let mut snapshot = begin_snapshot(&origin.site)?;
     let time_ms = door::wall_ms();
     let spool = SpoolReader::begin(&origin.site);
-    let mut captured = capture(&origin.site, order.state_only)?;
+    let mut captured = capture(&origin.site, options.state_only)?;
     let log_bytes = snapshot.select(captured.index, captured.coverage.starts());
-    let files = Chosen::of(&origin.data, &origin.configuration, captured.is_sole_member)?;
+    let files = SelectedFiles::of(&origin.data, &origin.configuration, captured.is_sole_member)?;
     let mut manifest = manifest(origin, &captured, &files);
     manifest.estimated_bytes += log_bytes;
-    (manifest.about.time_ms, manifest.about.state_only) = (time_ms, order.state_only);
+    (manifest.about.time_ms, manifest.about.state_only) = (time_ms, options.state_only);
     parts
         .write_json(Kind::Manifest, &manifest)
         .map_err(Failure::io)?;
@@ -147,14 +147,14 @@ fn write(origin: &Origin, order: Order, parts: &mut PartWriter<Chunks>) -> Resul
         };
         parts.write(Kind::File, &content).map_err(Failure::io)?;
     }
-    write_spool(spool, &mut captured, order, parts)?;
-    let mut count = write_frames(&mut snapshot, &mut captured, order, parts)?;
+    write_spool(spool, &mut captured, options, parts)?;
+    let mut count = write_frames(&mut snapshot, &mut captured, options, parts)?;
     count.spooled_messages = captured.spool.messages;
     parts.write_json(Kind::End, &count).map_err(Failure::io)
 }
 
 /// Begins a snapshot, and waits up to `HOLD_WAIT_MAX` for it to take effect in the store.
-fn hold(site: &Site) -> Result<Snapshot, Failure> {
+fn begin_snapshot(site: &Site) -> Result<Snapshot, Failure> {
     let (snapshot, begun) = (site.snapshot().map_err(|_| stopping())?, Instant::now());
     while !snapshot.is_in_force() && begun.elapsed() < HOLD_WAIT_MAX {
         std::thread::sleep(Duration::from_millis(10));
@@ -162,7 +162,7 @@ fn hold(site: &Site) -> Result<Snapshot, Failure> {
     Ok(snapshot)
 }
 
-fn manifest(origin: &Origin, captured: &Captured, files: &Chosen) -> Manifest {
+fn manifest(origin: &Origin, captured: &Captured, files: &SelectedFiles) -> Manifest {
     let (config, configuration) = (&origin.settings, &origin.configuration);
     let node = node_id(captured.store_id);
     let names = [&origin.site.members().site_name, &config.name, &node].map(String::clone);
@@ -201,7 +201,7 @@ fn manifest(origin: &Origin, captured: &Captured, files: &Chosen) -> Manifest {
 fn write_spool(
     mut spool: SpoolReader<'_>,
     captured: &mut Captured,
-    order: Order,
+    options: Order,
     parts: &mut PartWriter<Chunks>,
 ) -> Result<(), Failure> {
     loop {
@@ -209,18 +209,18 @@ fn write_spool(
             Ok(piece) if piece.is_empty() => return Ok(()),
             Ok(piece) => piece,
             Err(SpoolFault::Unreadable(edge_site::ReadError::Stopping)) => return Err(stopping()),
-            Err(_) if order.state_only => return Ok(()),
+            Err(_) if options.state_only => return Ok(()),
             Err(SpoolFault::Overtaken) => return Err(spool::overtaken()),
             Err(SpoolFault::Unreadable(why)) => {
-                return note_damage(&why.to_string(), captured, order);
+                return note_damage(&why.to_string(), captured, options);
             }
         };
         for proposal in &piece {
             match captured.spool.handle_proposal(proposal) {
-                _ if order.state_only => {}
+                _ if options.state_only => {}
                 Some(true) => parts.write(Kind::Proposal, proposal).map_err(Failure::io)?,
                 Some(false) => {}
-                None => note_damage("a part of the spool is not valid", captured, order)?,
+                None => note_damage("a part of the spool is not valid", captured, options)?,
             }
         }
     }
@@ -229,7 +229,7 @@ fn write_spool(
 fn write_frames(
     snapshot: &mut Snapshot,
     captured: &mut Captured,
-    order: Order,
+    options: Order,
     parts: &mut PartWriter<Chunks>,
 ) -> Result<Count, Failure> {
     let (mut part, mut is_over) = (Vec::new(), false);
@@ -240,7 +240,7 @@ fn write_frames(
                 format::encode_frame(&mut part, &entry);
             }
             Ok(None) => is_over = true,
-            Err(error) => note_error(&error, captured, order)?,
+            Err(error) => note_error(&error, captured, options)?,
         }
         if part.len() >= FRAMES_BYTES || is_over && !part.is_empty() {
             parts.write(Kind::Frames, &part).map_err(Failure::io)?;
@@ -248,7 +248,7 @@ fn write_frames(
         }
     }
     let count = captured.coverage.finish(captured.damaged_regions);
-    match count.is_whole() || order.skip_damaged {
+    match count.is_whole() || options.skip_damaged {
         true => Ok(count),
         false => Err(damaged("messages are missing on the disk").fix(SKIP_FIX)),
     }
@@ -257,7 +257,11 @@ fn write_frames(
 const SKIP_FIX: &str = "to save all that can still be read, add --skip-damaged";
 
 /// Counts damage that the backup may pass over, and fails for everything else.
-fn note_error(error: &SnapshotError, captured: &mut Captured, order: Order) -> Result<(), Failure> {
+fn note_error(
+    error: &SnapshotError,
+    captured: &mut Captured,
+    options: Order,
+) -> Result<(), Failure> {
     match error {
         SnapshotError::Overtaken(tp) => {
             let topic = captured.topics.get(&tp.topic).map_or("", String::as_str);
@@ -271,13 +275,13 @@ fn note_error(error: &SnapshotError, captured: &mut Captured, order: Order) -> R
         SnapshotError::Unreadable(ReadError::Disk(DiskError::Denied { what, remedy })) => {
             Err(Failure::io(what).fix(remedy))
         }
-        other => note_damage(&other.to_string(), captured, order),
+        other => note_damage(&other.to_string(), captured, options),
     }
 }
 
-fn note_damage(why: &str, captured: &mut Captured, order: Order) -> Result<(), Failure> {
+fn note_damage(why: &str, captured: &mut Captured, options: Order) -> Result<(), Failure> {
     captured.damaged_regions += 1;
-    match order.skip_damaged {
+    match options.skip_damaged {
         true => Ok(()),
         false => Err(damaged(why).fix(SKIP_FIX)),
     }

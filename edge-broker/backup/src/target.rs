@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use durable::sync;
 use host::failure::{Exit, Failure};
 
-use crate::files::{LAST_GOOD, PARTIAL, RUNTIME_NAMES, WHOLE, entries, error_text};
+use crate::files::{COMMITTED, LAST_GOOD, PARTIAL, RUNTIME_NAMES, entries, error_text};
 use crate::last;
 
 /// The file whose presence marks a complete log. The old one is removed first, and the new one is
@@ -41,7 +41,7 @@ pub struct Target {
     folder: PathBuf,
     partial: PathBuf,
     /// The paths that the restore created: missing parent folders, or the `lock` file.
-    made: Vec<PathBuf>,
+    created: Vec<PathBuf>,
     /// The user and group that will own the files if the restore runs as root.
     owner: Option<(u32, u32)>,
     /// Prevents a gateway or another restore from using the folder.
@@ -57,19 +57,19 @@ impl Target {
     ) -> Result<Target, Failure> {
         let folder = resolve(folder).map_err(|error| unusable(folder, &error))?;
         let failure = |error| unusable(&folder, &error);
-        let is_there = folder.try_exists().map_err(failure)?;
-        if is_there {
+        let exists = folder.try_exists().map_err(failure)?;
+        if exists {
             finish_restore(&folder).map_err(failure)?;
             check_empty(&folder, is_unused)?;
         }
         let mut target = Target {
             partial: PathBuf::new(),
             folder: folder.clone(),
-            made: Vec::new(),
+            created: Vec::new(),
             owner: None,
             lock: None,
         };
-        match is_there {
+        match exists {
             true => target.begin_inside().map_err(failure)?,
             false => target.begin_beside().map_err(failure)?,
         }
@@ -79,12 +79,12 @@ impl Target {
     fn begin_inside(&mut self) -> io::Result<()> {
         let (found, path) = (fs::metadata(&self.folder)?, self.folder.join(LOCK));
         self.owner = Some((found.uid(), found.gid()));
-        let was_there = path.exists();
+        let existed = path.exists();
         self.lock = Some(lock(&self.folder)?);
-        self.made.extend((!was_there).then(|| path.clone()));
+        self.created.extend((!existed).then(|| path.clone()));
         // The gateway must be able to open the lock file, even if a power cut interrupts the
         // restore.
-        self.hand_over(&path)?;
+        self.set_owner(&path)?;
         self.make_partial(self.folder.join(PARTIAL))
     }
 
@@ -94,7 +94,7 @@ impl Target {
         let nearest = self.folder.ancestors().nth(missing.len() + 1);
         let nearest = fs::metadata(nearest.ok_or(ErrorKind::NotFound)?)?;
         self.owner = (nearest.uid() != 0).then(|| (nearest.uid(), nearest.gid()));
-        self.made = missing.into_iter().map(Path::to_owned).collect();
+        self.created = missing.into_iter().map(Path::to_owned).collect();
         let partial = self.folder.with_added_extension(PARTIAL);
         if let Ok(earlier) = File::open(&partial) {
             lock_file(earlier)?;
@@ -126,10 +126,10 @@ impl Target {
 
     /// Uses the owner recorded in the backup, unless one was already taken from the existing folder
     /// or its parent. Returns the user who will own the files.
-    pub(crate) fn choose_owner(&mut self, of_backup: (u32, u32)) -> u32 {
-        let (user, _) = *self.owner.get_or_insert(of_backup);
-        let own = rustix::process::geteuid();
-        if own.is_root() { user } else { own.as_raw() }
+    pub(crate) fn choose_owner(&mut self, backup_owner: (u32, u32)) -> u32 {
+        let (user, _) = *self.owner.get_or_insert(backup_owner);
+        let euid = rustix::process::geteuid();
+        if euid.is_root() { user } else { euid.as_raw() }
     }
 
     /// Syncs all files, sets their owner, and moves them into the data folder.
@@ -139,32 +139,32 @@ impl Target {
     }
 
     fn install(&mut self) -> io::Result<()> {
-        let mut left = vec![self.partial.clone()];
-        while let Some(path) = left.pop() {
+        let mut pending = vec![self.partial.clone()];
+        while let Some(path) = pending.pop() {
             if fs::symlink_metadata(&path)?.is_dir() {
-                left.extend(entries(&path)?);
+                pending.extend(entries(&path)?);
             }
-            self.hand_over(&path)?;
+            self.set_owner(&path)?;
             sync(&path)?;
         }
         if self.partial.starts_with(&self.folder) {
             sync(&self.folder)?;
-            durable::rename(&self.partial, &self.folder.join(WHOLE))?;
-            self.made.clear();
-            return move_whole(&self.folder);
+            durable::rename(&self.partial, &self.folder.join(COMMITTED))?;
+            self.created.clear();
+            return move_committed(&self.folder);
         }
-        self.made.iter().try_for_each(|it| self.hand_over(it))?;
+        self.created.iter().try_for_each(|it| self.set_owner(it))?;
         durable::rename(&self.partial, &self.folder)?;
-        let made = std::mem::take(&mut self.made).len();
+        let created = std::mem::take(&mut self.created).len();
         self.folder
             .ancestors()
             .skip(1)
-            .take(made + 1)
+            .take(created + 1)
             .try_for_each(sync)
     }
 
     /// Changes the owner of `path` if running as root.
-    fn hand_over(&self, path: &Path) -> io::Result<()> {
+    fn set_owner(&self, path: &Path) -> io::Result<()> {
         let Some((user, group)) = self.owner.filter(|_| rustix::process::geteuid().is_root())
         else {
             return Ok(());
@@ -181,7 +181,7 @@ impl Drop for Target {
     fn drop(&mut self) {
         // The next restore removes what cannot be removed now.
         let _ = remove(&self.partial);
-        for path in &self.made {
+        for path in &self.created {
             let _ = fs::remove_dir(path).or_else(|_| fs::remove_file(path));
         }
     }
@@ -190,33 +190,33 @@ impl Drop for Target {
 /// Completes a restore that was interrupted after its commit, or cleans up one that was interrupted
 /// before it. Returns whether the folder's log was replaced. Call this before opening the log.
 pub fn finish_restore(data: &Path) -> io::Result<bool> {
-    let (partial, is_whole) = (data.join(PARTIAL), data.join(WHOLE).exists());
-    if !is_whole && !partial.exists() {
+    let (partial, is_committed) = (data.join(PARTIAL), data.join(COMMITTED).exists());
+    if !is_committed && !partial.exists() {
         return Ok(false);
     }
     let _lock = match lock(data) {
         // Another process is using the folder. The caller will notice when it takes the lock
         // itself.
-        Err(error) if error.kind() == ErrorKind::ResourceBusy || !is_whole => return Ok(false),
+        Err(error) if error.kind() == ErrorKind::ResourceBusy || !is_committed => return Ok(false),
         locked => locked?,
     };
     if let Err(error) = remove(&partial) {
         let (partial, why) = (partial.display(), error_text(&error));
         log::warn!("an interrupted restore has left {partial}, {why}; delete that folder");
     }
-    if is_whole {
-        move_whole(data)?;
+    if is_committed {
+        move_committed(data)?;
     }
-    Ok(is_whole)
+    Ok(is_committed)
 }
 
 /// Moves the restored entries into the data folder. It is safe to repeat after an interruption at
 /// any point.
-fn move_whole(data: &Path) -> io::Result<()> {
-    let whole = data.join(WHOLE);
+fn move_committed(data: &Path) -> io::Result<()> {
+    let staged = data.join(COMMITTED);
     sync(data)?;
-    if whole.join(IDENTITY).exists() {
-        let paths = entries(&whole)?;
+    if staged.join(IDENTITY).exists() {
+        let paths = entries(&staged)?;
         let names = paths.iter().filter_map(|path| path.file_name());
         let mut others: Vec<_> = names.filter(|it| *it != IDENTITY && *it != LOCK).collect();
         others.sort_unstable();
@@ -224,14 +224,14 @@ fn move_whole(data: &Path) -> io::Result<()> {
         sync(data)?;
         others.iter().try_for_each(|it| remove(&data.join(it)))?;
         for names in [&others[..], &[IDENTITY.as_ref()]] {
-            sync(data).and_then(|()| sync(&whole))?;
+            sync(data).and_then(|()| sync(&staged))?;
             for name in names {
-                durable::rename(&whole.join(name), &data.join(name))?;
+                durable::rename(&staged.join(name), &data.join(name))?;
             }
         }
     }
-    sync(data).and_then(|()| sync(&whole))?;
-    remove(&whole)?;
+    sync(data).and_then(|()| sync(&staged))?;
+    remove(&staged)?;
     sync(data)
 }
 
@@ -266,10 +266,10 @@ fn check_empty(
 
 /// The absolute path of `folder`. A dangling symbolic link is resolved to its target.
 fn resolve(folder: &Path) -> io::Result<PathBuf> {
-    let whole: PathBuf = std::path::absolute(folder)?.components().collect();
-    match (fs::read_link(&whole), whole.parent()) {
-        (Ok(target), Some(parent)) if !whole.try_exists()? => Ok(parent.join(target)),
-        _ => Ok(whole),
+    let absolute: PathBuf = std::path::absolute(folder)?.components().collect();
+    match (fs::read_link(&absolute), absolute.parent()) {
+        (Ok(target), Some(parent)) if !absolute.try_exists()? => Ok(parent.join(target)),
+        _ => Ok(absolute),
     }
 }
 

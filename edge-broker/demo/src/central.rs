@@ -24,7 +24,7 @@ use super::TOPIC;
 use super::check::Destination;
 use super::gateway::{ANY_PORT, GatewaySpec, Process};
 use super::metrics::Metrics;
-use super::payloads::Sighting;
+use super::payloads::PayloadDigest;
 use super::uplink::Uplink;
 use relay::Relays;
 use wire::Wire;
@@ -42,7 +42,7 @@ pub struct Central {
     /// Central's own address, which bypasses the uplink.
     bootstrap: String,
     /// The second gateway, which is killed when this value is dropped.
-    own: Option<(GatewaySpec, Process)>,
+    child: Option<(GatewaySpec, Process)>,
 }
 
 /// The settings of the second gateway that differ from the defaults.
@@ -50,7 +50,7 @@ const CONFIGURATION: &str = "# Central of the demo: built-in defaults but for th
     [mqtt]\n\
     in_flight_max = 4000   # a bridge needs a wide window on a far link\n";
 
-fn distance() -> String {
+fn round_trip_text() -> String {
     format!("round trip {} ms", link::ROUND_TRIP.as_millis())
 }
 
@@ -58,13 +58,13 @@ fn distance() -> String {
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// Checks that the cluster is reachable, so that the demo fails at the start and not at the end.
-async fn answers(bootstrap: &str) -> io::Result<()> {
-    let what = match within(ANSWER_MAX, Wire::connect(bootstrap)).await {
+async fn check_reachable(bootstrap: &str) -> io::Result<()> {
+    let reason = match within(ANSWER_MAX, Wire::connect(bootstrap)).await {
         Some(Ok(_)) => return Ok(()),
         Some(Err(error)) => error.to_string(),
         None => format!("no answer in {} s", ANSWER_MAX.as_secs()),
     };
-    Err(io::Error::other(format!("--central {bootstrap}: {what}")))
+    Err(io::Error::other(format!("--central {bootstrap}: {reason}")))
 }
 
 impl Central {
@@ -98,31 +98,31 @@ impl Central {
         Ok(Central {
             address,
             destination,
-            name: format!("a second gateway, {door}, {}", distance()),
+            name: format!("a second gateway, {door}, {}", round_trip_text()),
             prefix: String::new(),
             bootstrap,
-            own: Some((spec, process)),
+            child: Some((spec, process)),
         })
     }
 
     /// Uses a real Kafka cluster as central.
     pub async fn reach(bootstrap: &str, seed: u64, uplink: Uplink) -> io::Result<Central> {
-        answers(bootstrap).await?;
+        check_reachable(bootstrap).await?;
         let prefix = format!("edge-demo-{seed:06x}-{:04x}-", fastrand::u16(..));
         Ok(Central {
             address: Relays::new(uplink).to(bootstrap)?,
             destination: Destination::Central,
-            name: format!("{bootstrap}, topic {prefix}{TOPIC}, {}", distance()),
+            name: format!("{bootstrap}, topic {prefix}{TOPIC}, {}", round_trip_text()),
             prefix,
             bootstrap: bootstrap.to_owned(),
-            own: None,
+            child: None,
         })
     }
 
     /// Returns the number of records at central. `None` if it does not respond in time, or is a
     /// real cluster.
     pub async fn count(&self) -> Option<u64> {
-        let (spec, _) = self.own.as_ref()?;
+        let (spec, _) = self.child.as_ref()?;
         let metrics = Metrics {
             report: spec.answer().await?,
             ..Metrics::default()
@@ -131,7 +131,7 @@ impl Central {
     }
 
     /// Reads back the digests of all records at central, by partition.
-    pub async fn sightings(&self) -> io::Result<Vec<Vec<Sighting>>> {
+    pub async fn read_digests(&self) -> io::Result<Vec<Vec<PayloadDigest>>> {
         reader::read_topic(&self.bootstrap, &format!("{}{TOPIC}", self.prefix)).await
     }
 }

@@ -2,16 +2,16 @@
 //!
 //! The devices' `Book` records which messages were acknowledged and which were sent more than once.
 //! The contents of the log and of central are given as ordered lists of payload digests
-//! (`Sighting`).
+//! (`PayloadDigest`).
 
 use std::fmt;
 
 use load_generator::{Book, Id, Verdict, compare};
 
-use super::payloads::{Payloads, Sighting, name};
+use super::payloads::{PayloadDigest, Payloads, name};
 
 /// The messages found at each of two destinations, by partition and in stored order.
-pub struct Found(pub [(Destination, Vec<Vec<Sighting>>); 2]);
+pub struct Found(pub [(Destination, Vec<Vec<PayloadDigest>>); 2]);
 
 /// A place where a message should be.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -139,13 +139,14 @@ pub fn check(book: &Book, payloads: &Payloads, found: &Found) -> Findings {
     let verdicts = found.0.each_ref().map(|(destination, partitions)| {
         // A device has one key, so all its messages are in one partition.
         let records = partitions.iter().flatten();
-        let records = records.map(|sighting| Some((*sent.get(sighting)?, ())));
+        let records = records.map(|payload_digest| Some((*sent.get(payload_digest)?, ())));
         let times = |(device, n): Id| book.devices[device as usize][n as usize].times;
         let copies = |id| destination.copies_max(times(id));
         (*destination, compare(records, book.acked_ids(), copies))
     });
     let missing = verdicts.iter();
-    let missing = missing.flat_map(|(destination, verdict)| named(payloads, verdict, *destination));
+    let missing =
+        missing.flat_map(|(destination, verdict)| missing_at(payloads, verdict, *destination));
     let mut missing: Vec<Missing> = missing.collect();
     missing.sort_by_key(|missing| missing.message);
     let acked = book.acked_ids().count() as u64;
@@ -178,13 +179,13 @@ pub fn check(book: &Book, payloads: &Payloads, found: &Found) -> Findings {
 }
 
 /// The messages that `destination` lacks.
-fn named(payloads: &Payloads, verdict: &Verdict, destination: Destination) -> Vec<Missing> {
-    let named = |message: &Id| Missing {
+fn missing_at(payloads: &Payloads, verdict: &Verdict, destination: Destination) -> Vec<Missing> {
+    let missing_at = |message: &Id| Missing {
         id: payloads.id(*message),
         message: *message,
         destination,
     };
-    verdict.lost.iter().map(named).collect()
+    verdict.lost.iter().map(missing_at).collect()
 }
 
 #[cfg(test)]

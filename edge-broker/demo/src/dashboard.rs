@@ -46,7 +46,7 @@ pub async fn show(
     let doors = gateways.iter().map(|spec| spec.mqtt).collect();
     let _devices = Field::new(doors, plan, Arc::new(Payloads { seed: !head.seed })).start();
     if let Some(first) = gateways.first() {
-        screen.print_text(&invitation(first).await?);
+        screen.print_text(&link_text(first).await?);
     }
     while !interrupted.load(Ordering::Relaxed) {
         smol::Timer::after(TICK).await;
@@ -54,7 +54,7 @@ pub async fn show(
     Ok(())
 }
 
-async fn invitation(spec: &GatewaySpec) -> io::Result<String> {
+async fn link_text(spec: &GatewaySpec) -> io::Result<String> {
     let gateway = spec.admin();
     let ticket = background::unblock(move || gateway.ask(path::TICKET, &())).await;
     let ticket: Ticket = ticket.map_err(|failure| io::Error::other(failure.to_string()))?;

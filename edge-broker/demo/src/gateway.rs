@@ -20,8 +20,8 @@ use host::failure::Failure;
 use rustix::process::{Pid, Signal, kill_process};
 use smol::Timer;
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
-const ASK_TIMEOUT: Duration = Duration::from_millis(500);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How much of the end of the child's log is shown if it fails to start.
@@ -72,7 +72,7 @@ impl GatewaySpec {
 
     /// Returns the gateway's report, if it answers soon.
     pub async fn answer(&self) -> Option<Report> {
-        within(ASK_TIMEOUT, self.ask()).await?.ok()
+        within(STATUS_TIMEOUT, self.ask()).await?.ok()
     }
 
     /// Starts the gateway for the first time, and remembers its MQTT address for restarts.
@@ -103,8 +103,8 @@ impl GatewaySpec {
             if let Some(code) = gateway.child.try_wait()? {
                 return Err(self.failure(&format!("the gateway ended at once, {code}")));
             }
-            if begun.elapsed() > ANSWER_TIMEOUT {
-                let seconds = ANSWER_TIMEOUT.as_secs();
+            if begun.elapsed() > START_TIMEOUT {
+                let seconds = START_TIMEOUT.as_secs();
                 return Err(self.failure(&format!("the gateway did not answer in {seconds} s")));
             }
             Timer::after(POLL_INTERVAL).await;

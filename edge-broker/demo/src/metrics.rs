@@ -33,8 +33,8 @@ impl Metrics {
     /// Records a new status report.
     pub fn handle_report(&mut self, report: Report) {
         self.report = report;
-        let held_bytes = self.report.memory.resident_bytes.unwrap_or(0);
-        self.peak_bytes = self.peak_bytes.max(held_bytes);
+        let resident_bytes = self.report.memory.resident_bytes.unwrap_or(0);
+        self.peak_bytes = self.peak_bytes.max(resident_bytes);
     }
 
     /// Records that a process has ended. Its counters are kept.

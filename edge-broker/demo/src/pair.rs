@@ -26,7 +26,7 @@ use super::check::{Destination, Found};
 use super::disk::{self, Folder};
 use super::gateway::{ANY_PORT, GatewaySpec, Process};
 use super::metrics::Metrics;
-use super::payloads::Sighting;
+use super::payloads::PayloadDigest;
 use super::picture::Head;
 use super::readback::stream;
 use super::report::Facts;
@@ -35,16 +35,16 @@ use super::screen::Screen;
 use super::{DemoArgs, text};
 
 /// The time limit for a restarted gateway to catch up.
-const TOGETHER_MAX: Duration = Duration::from_secs(60);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Something that happens to the gateways.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// Kills the gateway with this index, using SIGKILL.
-    Cut(usize),
+    Kill(usize),
     /// The gateway starts again, on the same data.
-    Restore(usize),
+    Restart(usize),
     /// Devices stop publishing new messages, but still repeat unacknowledged ones.
     StopDevices,
 }
@@ -57,7 +57,7 @@ pub struct Pair {
     watch: Watch,
     /// The index of the surviving gateway and the time of the kill, until the first PUBACK after it
     /// arrives.
-    goes_on: Option<(usize, Duration)>,
+    survivor: Option<(usize, Duration)>,
     /// For each killed gateway, the longest time that a device then waited for a PUBACK.
     pauses: Vec<(&'static str, Duration)>,
 }
@@ -71,33 +71,33 @@ impl Pair {
     ) -> io::Result<Pair> {
         let mut screen = Screen::new(args.json);
         let (gateways, referee) = gateways::start(folder.path()).await?;
-        gateways::bring_together(&gateways, &mut screen).await?;
+        gateways::form_site(&gateways, &mut screen).await?;
         let doors = gateways.iter().map(|gateway| gateway.spec.mqtt).collect();
         Ok(Pair {
             run: Run::new(args, args.seed(), doors, screen, interrupted),
             gateways,
             _referee: referee,
             watch: Watch::default(),
-            goes_on: None,
+            survivor: None,
             pauses: Vec::new(),
         })
     }
 
-    async fn cut(&mut self, at: usize) -> io::Result<()> {
+    async fn kill(&mut self, index: usize) -> io::Result<()> {
         self.wait_for_both().await?;
         self.note_pause();
-        let gateway = &mut self.gateways[at];
+        let gateway = &mut self.gateways[index];
         let (name, pid) = (gateway.name, gateway.metrics.pid.unwrap_or_default());
-        let part = match picture::state(gateway) {
+        let role = match picture::state(gateway) {
             "leads" => "which leads the site",
             _ => "which follows",
         };
-        gateway.cut();
+        gateway.kill();
         self.run.field.book().await_first_ack();
         self.run
-            .event(&format!("kill -9 {name}"), &format!("pid {pid}, {part}"));
+            .event(&format!("kill -9 {name}"), &format!("pid {pid}, {role}"));
         self.pauses.push((name, Duration::ZERO));
-        self.goes_on = Some((1 - at, self.run.elapsed()));
+        self.survivor = Some((1 - index, self.run.elapsed()));
         Ok(())
     }
 
@@ -110,14 +110,14 @@ impl Pair {
             members.len() == 2 && members.iter().all(|one| one.may_fail)
         };
         while !self.gateways.iter().all(may_fail) && !self.run.interrupted() {
-            if begun.elapsed() > TOGETHER_MAX {
-                let seconds = TOGETHER_MAX.as_secs();
+            if begun.elapsed() > CATCH_UP_TIMEOUT {
+                let seconds = CATCH_UP_TIMEOUT.as_secs();
                 let text = format!("after {seconds} s one gateway could not go on alone yet");
                 return Err(io::Error::other(text));
             }
             run::tick(self).await;
         }
-        self.run.hold(begun.elapsed());
+        self.run.delay_script(begun.elapsed());
         Ok(())
     }
 
@@ -128,26 +128,27 @@ impl Pair {
         }
     }
 
-    async fn restore(&mut self, at: usize) -> io::Result<()> {
-        let gateway = &mut self.gateways[at];
-        gateway.restore().await?;
+    async fn restart(&mut self, index: usize) -> io::Result<()> {
+        let gateway = &mut self.gateways[index];
+        gateway.restart().await?;
         let book = self.run.field.book();
-        let more = match book.awaited_took {
+        let detail = match book.first_ack_after {
             Some(_) => format!("devices waited {} at most", text::seconds(book.waited_max)),
             None => "devices still wait".to_owned(),
         };
         drop(book);
-        self.run.event(&format!("{} is back", gateway.name), &more);
+        self.run
+            .event(&format!("{} is back", gateway.name), &detail);
         Ok(())
     }
 
     fn show_failover(&mut self) {
-        let first = self.run.field.book().awaited_took;
-        if let Some((first, (other, at))) = first.zip(self.goes_on) {
-            self.goes_on = None;
+        let first_ack = self.run.field.book().first_ack_after;
+        if let Some((first_ack, (other, at))) = first_ack.zip(self.survivor) {
+            self.survivor = None;
             let what = format!("{} goes on", self.gateways[other].name);
-            let more = format!("first PUBACK after {}", text::seconds(first));
-            self.run.event_at(at, &what, &more);
+            let detail = format!("first PUBACK after {}", text::seconds(first_ack));
+            self.run.event_at(at, &what, &detail);
         }
     }
 
@@ -172,7 +173,7 @@ impl Pair {
         let _running = (first?, second?);
         wait_for_records(&specs, records).await;
         let mut unread = None;
-        let mut logs: Vec<(Destination, Vec<Vec<Sighting>>)> = Vec::new();
+        let mut logs: Vec<(Destination, Vec<Vec<PayloadDigest>>)> = Vec::new();
         for (name, spec) in gateways::NAMES.into_iter().zip(&specs) {
             let destination = Destination::LogOf(name);
             let log = stream(spec).await.unwrap_or_else(|failure| {
@@ -191,11 +192,11 @@ impl Pair {
 async fn wait_for_records(specs: &[GatewaySpec; 2], records: u64) {
     let begun = Instant::now();
     for spec in specs {
-        let mut known = Metrics::default();
-        while known.on_disk() < records && begun.elapsed() < TOGETHER_MAX {
+        let mut metrics = Metrics::default();
+        while metrics.on_disk() < records && begun.elapsed() < CATCH_UP_TIMEOUT {
             Timer::after(POLL_INTERVAL).await;
             if let Some(report) = spec.answer().await {
-                known.handle_report(report);
+                metrics.handle_report(report);
             }
         }
     }
@@ -204,10 +205,10 @@ async fn wait_for_records(specs: &[GatewaySpec; 2], records: u64) {
 impl Scenario for Pair {
     type Step = Step;
     const SCRIPT: &[(u64, Step)] = &[
-        (6, Step::Cut(0)),
-        (11, Step::Restore(0)),
-        (17, Step::Cut(1)),
-        (22, Step::Restore(1)),
+        (6, Step::Kill(0)),
+        (11, Step::Restart(0)),
+        (17, Step::Kill(1)),
+        (22, Step::Restart(1)),
         (26, Step::StopDevices),
     ];
 
@@ -221,8 +222,8 @@ impl Scenario for Pair {
 
     async fn act(&mut self, step: Step) -> io::Result<()> {
         match step {
-            Step::Cut(at) => self.cut(at).await?,
-            Step::Restore(at) => self.restore(at).await?,
+            Step::Kill(at) => self.kill(at).await?,
+            Step::Restart(at) => self.restart(at).await?,
             Step::StopDevices => self.run.stop_devices(),
         }
         Ok(())
@@ -249,7 +250,7 @@ impl Scenario for Pair {
     /// Messages that one of the gateways lacks.
     fn backlog(&self) -> u64 {
         let in_logs = self.gateways.each_ref().map(|one| one.metrics.on_disk());
-        let acked = self.watch.rates.of(|of| of.acked).0;
+        let acked = self.watch.rates.of(|it| it.acked).0;
         let all = in_logs.into_iter().fold(acked, u64::max);
         in_logs.into_iter().map(|count| all - count).sum()
     }

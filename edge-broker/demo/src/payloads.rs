@@ -37,9 +37,9 @@ impl Payloads {
     }
 
     /// Maps the digest of every sent message to that message.
-    pub fn sent(&self, book: &Book) -> HashMap<Sighting, Id> {
+    pub fn sent(&self, book: &Book) -> HashMap<PayloadDigest, Id> {
         let sent = book.messages();
-        sent.map(|(id, _)| (sighting(&self.payload(id)), id))
+        sent.map(|(id, _)| (payload_digest(&self.payload(id)), id))
             .collect()
     }
 
@@ -69,10 +69,10 @@ pub fn name(device: u32) -> String {
 
 /// The digest of a payload that was read back. It covers all bytes, so only an intact message is
 /// recognised.
-pub type Sighting = u64;
+pub type PayloadDigest = u64;
 
 /// Computes the digest of a payload.
-pub fn sighting(payload: &[u8]) -> Sighting {
+pub fn payload_digest(payload: &[u8]) -> PayloadDigest {
     let mut hasher = DefaultHasher::new();
     hasher.write(payload);
     hasher.finish()

@@ -60,23 +60,23 @@ pub fn process(pid: Option<u32>) -> String {
 pub fn draw(head: &Head, locations: &Locations, watch: &Watch) -> String {
     let log = &watch.gateway.report.log;
     let commits = watch.gateway.commits_before + log.commits;
-    let each = (watch.gateway.committed_before + log.records) as f64 / commits.max(1) as f64;
+    let per_commit = (watch.gateway.committed_before + log.records) as f64 / commits.max(1) as f64;
     let rates = &watch.rates;
     let lines = [
         progress(head, watch),
         sent(
-            rates.of(|of| of.published),
-            rates.of(|of| of.acked),
+            rates.of(|it| it.published),
+            rates.of(|it| it.acked),
             watch.ack_us,
         ),
         format!(
-            "  on disk  {:>10}              {}   {} fdatasync, {each:.1} messages each",
+            "  on disk  {:>10}              {}   {} fdatasync, {per_commit:.1} messages each",
             text::count(watch.gateway.on_disk()),
             text::bytes(log.bytes_used),
             text::count(commits),
         ),
         backlog(watch),
-        format!("  central  {}", columns(watch.rates.of(|of| of.central))),
+        format!("  central  {}", columns(watch.rates.of(|it| it.central))),
     ];
     let head = self::lines(head, locations, watch.gateway.pid);
     format!("{head}{}\n", lines.join("\n"))
@@ -103,11 +103,11 @@ pub fn line(watch: &Watch) -> String {
     format!(
         "t={}s uplink={uplink} published={} acked={} disk={} backlog={} central={} lost={}\n",
         watch.rates.elapsed().as_secs(),
-        watch.rates.of(|of| of.published).0,
-        watch.rates.of(|of| of.acked).0,
+        watch.rates.of(|it| it.published).0,
+        watch.rates.of(|it| it.acked).0,
         watch.gateway.on_disk(),
         watch.gateway.backlog(),
-        watch.rates.of(|of| of.central).0,
+        watch.rates.of(|it| it.central).0,
         watch.lost,
     )
 }
@@ -124,7 +124,7 @@ fn progress(head: &Head, watch: &Watch) -> String {
 
 /// Renders a progress bar of the elapsed time.
 pub fn bar(head: &Head, elapsed: Duration) -> String {
-    let (at, of) = (elapsed.as_secs().min(head.seconds), head.seconds);
+    let (at, total) = (elapsed.as_secs().min(head.seconds), head.seconds);
     let share = elapsed.as_secs_f64() / head.seconds as f64;
     let done = ((share * BAR_CELLS as f64) as usize).min(BAR_CELLS);
     let done_cells = "━".repeat(done);
@@ -132,7 +132,7 @@ pub fn bar(head: &Head, elapsed: Duration) -> String {
         0 => done_cells,
         rest => format!("{done_cells}╸\x1b[2m{}\x1b[0m", "━".repeat(rest - 1)),
     };
-    format!("  {cells}  {at} s of {of}")
+    format!("  {cells}  {at} s of {total}")
 }
 
 /// Renders the table's header and its rows for published and acknowledged messages. `ack_us` holds

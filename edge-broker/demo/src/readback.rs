@@ -10,11 +10,11 @@ use host::failure::{Exit, Failure};
 
 use super::TOPIC;
 use super::gateway::{ANY_PORT, GatewaySpec};
-use super::payloads::{Sighting, sighting};
+use super::payloads::{PayloadDigest, payload_digest};
 
 /// Starts a new gateway on the same data, without devices or central, and returns the digests of
 /// all device records by partition.
-pub async fn read_log(spec: &GatewaySpec) -> io::Result<Vec<Vec<Sighting>>> {
+pub async fn read_log(spec: &GatewaySpec) -> io::Result<Vec<Vec<PayloadDigest>>> {
     let spec = GatewaySpec {
         central: None,
         mqtt: ANY_PORT,
@@ -27,7 +27,7 @@ pub async fn read_log(spec: &GatewaySpec) -> io::Result<Vec<Vec<Sighting>>> {
 }
 
 /// Like `read_log`, but reads from a gateway that is already running.
-pub async fn stream(spec: &GatewaySpec) -> Result<Vec<Vec<Sighting>>, Failure> {
+pub async fn stream(spec: &GatewaySpec) -> Result<Vec<Vec<PayloadDigest>>, Failure> {
     let query = Query {
         topic: Some(TOPIC.to_owned()),
         start: Start::Beginning,
@@ -36,12 +36,12 @@ pub async fn stream(spec: &GatewaySpec) -> Result<Vec<Vec<Sighting>>, Failure> {
     let mut lines = spec.admin().lines(path::TAIL, &query).await?;
     let mut partitions = Vec::new();
     while let Some(line) = lines.next().await? {
-        take(&line, &mut partitions)?;
+        add_record(&line, &mut partitions)?;
     }
     Ok(partitions)
 }
 
-fn take(line: &[u8], partitions: &mut Vec<Vec<Sighting>>) -> Result<(), Failure> {
+fn add_record(line: &[u8], partitions: &mut Vec<Vec<PayloadDigest>>) -> Result<(), Failure> {
     let streamed = serde_json::from_slice(line)
         .map_err(|error| Failure::new(Exit::SOFTWARE, format!("not a record: {error}")))?;
     // Notices about unreadable records are ignored, because the check reports those records as
@@ -52,22 +52,22 @@ fn take(line: &[u8], partitions: &mut Vec<Vec<Sighting>>) -> Result<(), Failure>
             partitions.resize(number + 1, Vec::new());
         }
         let payload = record.value.and_then(|value| value.bytes());
-        partitions[number].push(sighting(&payload.unwrap_or_default()));
+        partitions[number].push(payload_digest(&payload.unwrap_or_default()));
     }
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{sighting, take};
+    use super::{add_record, payload_digest};
 
     #[test]
     fn a_line_is_a_partition_and_a_payload() {
         let line = br#"{"topic":"mqtt","partition":1,"offset":0,"timestamp_ms":5,"key":null,
             "value":"21.5","headers":[]}"#;
         let mut partitions = Vec::new();
-        take(line, &mut partitions).unwrap();
-        assert_eq!(partitions, [vec![], vec![sighting(b"21.5")]]);
-        assert!(take(b"error", &mut partitions).is_err());
+        add_record(line, &mut partitions).unwrap();
+        assert_eq!(partitions, [vec![], vec![payload_digest(b"21.5")]]);
+        assert!(add_record(b"error", &mut partitions).is_err());
     }
 }

@@ -104,7 +104,7 @@ fn counts(findings: &Findings, facts: &Facts) -> Vec<String> {
     }));
     rows.push(row("lost", &lost));
     rows.push(row("order broken within a device", &disorder));
-    rows.extend(copies(findings));
+    rows.extend(duplicate_rows(findings));
     if findings.foreign > 0 {
         let why = "their bytes are not what a device sent";
         rows.push(explained("nobody's records", findings.foreign, why));
@@ -112,7 +112,7 @@ fn counts(findings: &Findings, facts: &Facts) -> Vec<String> {
     rows
 }
 
-fn copies(findings: &Findings) -> Vec<String> {
+fn duplicate_rows(findings: &Findings) -> Vec<String> {
     let why = "their PUBACK died with the gateway";
     let mut rows = vec![explained("repeated by devices", findings.repeated, why)];
     let why = match findings.found[1].0 {
@@ -193,7 +193,7 @@ fn verdict(findings: &Findings, facts: &Facts) -> Vec<String> {
         let (destination, count) = (destination.short(), text::count(count));
         format!("in {destination} {count}")
     });
-    let apart = findings.repeated_by_uplink().map(|by_uplink| {
+    let breakdown = findings.repeated_by_uplink().map(|by_uplink| {
         let (by_devices, by_uplink) = (text::count(findings.repeated), text::count(by_uplink));
         format!(" (devices {by_devices}, uplink {by_uplink})")
     });
@@ -203,7 +203,7 @@ fn verdict(findings: &Findings, facts: &Facts) -> Vec<String> {
         found.join(", "),
         text::count(findings.lost),
         text::count(findings.duplicates()),
-        apart.unwrap_or_default(),
+        breakdown.unwrap_or_default(),
     ));
     lines
 }

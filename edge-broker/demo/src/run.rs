@@ -32,7 +32,7 @@ const OUTSTANDING_MAX: usize = 1_000;
 const TICK: Duration = Duration::from_millis(50);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// After the script ends, the demo stops waiting once there has been no progress for this long.
-const STILL_MAX: Duration = Duration::from_secs(15);
+const STALL_MAX: Duration = Duration::from_secs(15);
 /// The exit code after an interruption: 128 + SIGINT, by shell convention.
 const INTERRUPTED: u8 = 130;
 
@@ -77,7 +77,7 @@ pub struct Run {
     interrupted: Arc<AtomicBool>,
     started_at: Instant,
     /// How long the script has spent waiting.
-    held: Duration,
+    delay: Duration,
     polled_at: Option<Instant>,
     /// The second of the last line that was printed.
     printed_s: Option<u64>,
@@ -111,7 +111,7 @@ impl Run {
             shows_dashboard: args.dashboard,
             interrupted,
             started_at: Instant::now(),
-            held: Duration::ZERO,
+            delay: Duration::ZERO,
             polled_at: None,
             printed_s: None,
         }
@@ -123,8 +123,8 @@ impl Run {
     }
 
     /// Delays the rest of the script by `waited`.
-    pub fn hold(&mut self, waited: Duration) {
-        self.held += waited;
+    pub fn delay_script(&mut self, waited: Duration) {
+        self.delay += waited;
     }
 
     /// Whether a signal has interrupted the demo.
@@ -133,18 +133,20 @@ impl Run {
     }
 
     fn is_before(&self, at: Duration) -> bool {
-        self.elapsed() < at + self.held
+        self.elapsed() < at + self.delay
     }
 
     /// Shows an event that happens now.
-    pub fn event(&mut self, what: &str, more: &str) {
-        self.event_at(self.elapsed(), what, more);
+    pub fn event(&mut self, what: &str, detail: &str) {
+        self.event_at(self.elapsed(), what, detail);
     }
 
     /// Shows an event with its time since the start.
-    pub fn event_at(&mut self, at: Duration, what: &str, more: &str) {
-        self.screen
-            .print_event(&format!("  {:>4.1} s  {what:<21}{more}", at.as_secs_f64()));
+    pub fn event_at(&mut self, at: Duration, what: &str, detail: &str) {
+        self.screen.print_event(&format!(
+            "  {:>4.1} s  {what:<21}{detail}",
+            at.as_secs_f64()
+        ));
     }
 
     /// Stops the devices from publishing new messages.
@@ -220,11 +222,11 @@ async fn follow_script<S: Scenario>(demo: &mut S) -> io::Result<ExitCode> {
     run.started_at = Instant::now();
     let (devices, seconds) = (run.field.start(), run.head.seconds);
     for (at, step) in plan::stretch(S::SCRIPT, seconds) {
-        if reaches(demo, at).await {
+        if run_until(demo, at).await {
             demo.act(step).await?;
         }
     }
-    if !reaches(demo, Duration::from_secs(seconds)).await {
+    if !run_until(demo, Duration::from_secs(seconds)).await {
         demo.run()
             .screen
             .print_text("interrupted: nothing was checked\n");
@@ -236,7 +238,7 @@ async fn follow_script<S: Scenario>(demo: &mut S) -> io::Result<ExitCode> {
 }
 
 /// Updates the display until the script time `at`. Returns false if the demo was interrupted.
-async fn reaches(demo: &mut impl Scenario, at: Duration) -> bool {
+async fn run_until(demo: &mut impl Scenario, at: Duration) -> bool {
     while demo.run().is_before(at) && !demo.run().interrupted() {
         tick(demo).await;
     }
@@ -256,9 +258,9 @@ pub async fn tick(demo: &mut impl Scenario) {
 /// Waits after the script until all messages are acknowledged and delivered, or until progress
 /// stops.
 async fn settle(demo: &mut impl Scenario) {
-    let mut moved_at = Instant::now();
+    let mut progress_at = Instant::now();
     let mut last = (0, u64::MAX);
-    while moved_at.elapsed() < STILL_MAX && !demo.run().interrupted() {
+    while progress_at.elapsed() < STALL_MAX && !demo.run().interrupted() {
         let unacked = demo.run().field.book().unacked();
         let now = (unacked, demo.backlog());
         if now == (0, 0) {
@@ -266,7 +268,7 @@ async fn settle(demo: &mut impl Scenario) {
             return demo.poll().await;
         }
         if now != last {
-            (last, moved_at) = (now, Instant::now());
+            (last, progress_at) = (now, Instant::now());
         }
         tick(demo).await;
     }

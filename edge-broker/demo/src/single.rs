@@ -94,14 +94,14 @@ impl Single {
 
     /// Shows the restart event, once the first PUBACK has arrived.
     fn show_restart(&mut self) {
-        let Some(first) = self.run.field.book().awaited_took else {
+        let Some(first_ack) = self.run.field.book().first_ack_after else {
             return;
         };
         if let Some(restart) = self.restart.take() {
-            let (opened, first) = (text::seconds(restart.opened_in), text::seconds(first));
+            let (opened, first_ack) = (text::seconds(restart.opened_in), text::seconds(first_ack));
             let started = format!("started pid {}", restart.pid);
-            let more = format!("log open in {opened}, first PUBACK after {first}");
-            self.run.event_at(restart.at, &started, &more);
+            let detail = format!("log open in {opened}, first PUBACK after {first_ack}");
+            self.run.event_at(restart.at, &started, &detail);
         }
     }
 
@@ -125,7 +125,7 @@ impl Single {
             note(Destination::Log, error);
             Vec::new()
         });
-        let central = self.central.sightings().await.unwrap_or_else(|error| {
+        let central = self.central.read_digests().await.unwrap_or_else(|error| {
             note(self.central.destination, error);
             Vec::new()
         });
@@ -150,7 +150,7 @@ impl Scenario for Single {
         match step {
             Step::CutUplink => {
                 self.uplink.set(State::BlackHole);
-                let (_, per_s) = self.watch.rates.of(|of| of.acked);
+                let (_, per_s) = self.watch.rates.of(|it| it.acked);
                 let acks = format!("acks go on at {}/s", text::count(per_s));
                 self.run.event("uplink cut", &acks);
             }
@@ -177,8 +177,8 @@ impl Scenario for Single {
         self.watch.gateway.pid = self.gateway.as_ref().map(Process::pid);
         self.watch.uplink = self.uplink.state();
         // A real cluster provides no count, so derive it from the gateway's backlog.
-        let known = self.watch.gateway.on_disk().saturating_sub(self.backlog());
-        let central = self.central.count().await.unwrap_or(known);
+        let estimate = self.watch.gateway.on_disk().saturating_sub(self.backlog());
+        let central = self.central.count().await.unwrap_or(estimate);
         let book = self.run.field.book();
         let counters = Counters {
             published: book.published,

@@ -34,8 +34,8 @@ impl CentralAcks {
             Some((last, last_ends)) if is_full => {
                 *last = to;
                 for (tp, end) in ends {
-                    let known = last_ends.entry(tp).or_insert(end);
-                    *known = end.max(*known);
+                    let merged = last_ends.entry(tp).or_insert(end);
+                    *merged = end.max(*merged);
                 }
             }
             _ => self.0.push_back((to, ends)),

@@ -25,7 +25,7 @@ use super::central_acks::CentralAcks;
 use super::commands::{Command, Commands, Delivery, Retained};
 use super::presence::{Arrival, Lease, Takeover};
 use super::registry::Device;
-use super::{Door, PAUSE};
+use super::{Door, RETRY_DELAY};
 
 /// How often an idle device's registration is checked, because another gateway may have changed it.
 const POLL_MS: u64 = 4000;
@@ -34,7 +34,7 @@ const POLL_MS: u64 = 4000;
 const CENTRAL_POLL_MS: u64 = 500;
 
 /// How long a device waits for its previous connection to end.
-const ENTER_MAX: Duration = Duration::from_secs(5);
+const TAKEOVER_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// After this many challenges without a valid proof, the device probably has the wrong key.
 const CHALLENGES_MAX: u32 = 3;
@@ -47,7 +47,7 @@ pub enum End {
     /// The connection is closed.
     Gone,
     /// The device has connected elsewhere or was revoked, or the gateway is stopping.
-    SentAway,
+    Evicted,
     /// The device's messages or session cannot be stored now. The device will retry.
     Refused(Refused),
 }
@@ -59,7 +59,7 @@ pub enum ClientEvent {
     /// A command waits for the device.
     Command(Delivery),
     /// The device must be disconnected.
-    SentAway,
+    Evicted,
 }
 
 /// The gateway's state for one device on a connection.
@@ -70,7 +70,7 @@ pub struct Client {
     /// The name of the connection.
     line: Arc<str>,
     /// The device whose key the session requested most recently.
-    asked: Option<(String, Arc<Device>)>,
+    claimed: Option<(String, Arc<Device>)>,
     /// The number of challenges since the last valid proof.
     challenges: u32,
     open: Option<Open>,
@@ -86,7 +86,7 @@ pub struct Client {
     /// The session's count of wrong proofs at the last check.
     wrong_proofs: u64,
     /// Logins are denied until this time.
-    closed_to_ms: u64,
+    denied_until_ms: u64,
 }
 
 /// The state of a device that has proved its key.
@@ -120,12 +120,12 @@ impl Open {
     /// Ends the session if the device was revoked or changed, at this gateway or another.
     async fn check(&mut self, door: &Door) -> Result<(), End> {
         let name = &self.numbers.device;
-        let now = door.registry.get(name).await;
-        if now.is_ok_and(|now| now.is_none_or(|now| now != self.device)) {
+        let current = door.registry.get(name).await;
+        if current.is_ok_and(|current| current.is_none_or(|current| current != self.device)) {
             log::info!("device {name} was revoked or changed: it is sent away");
             self.lease
                 .note_end(OfflineReason::Kicked, "it was revoked, or added anew");
-            return Err(End::SentAway);
+            return Err(End::Evicted);
         }
         Ok(())
     }
@@ -151,12 +151,12 @@ impl Open {
                 .append_numbered_after(pause_ms, numbers, rights, messages, in_log);
             appended.await.map_err(End::Refused)
         };
-        let sent_away = async {
+        let evicted = async {
             poll_fn(|cx| lease.poll_lost(cx)).await;
-            Err(End::SentAway)
+            Err(End::Evicted)
         };
         // The lease is polled first, so that a replaced connection cannot write after the takeover.
-        or(sent_away, append).await
+        or(evicted, append).await
     }
 
     /// Polls for the next command. Stays pending while an earlier command is unconfirmed.
@@ -182,20 +182,20 @@ impl Client {
             held: Held::of(door.site.memory().doors()),
             door,
             line,
-            asked: None,
+            claimed: None,
             challenges: 0,
             open: None,
             in_flight: None,
             checked_ms: 0,
             frames: 0,
             wrong_proofs: 0,
-            closed_to_ms: 0,
+            denied_until_ms: 0,
         }
     }
 
-    /// Denies logins for `PAUSE`, because the device's messages cannot be stored now.
-    pub fn close_for_now(&mut self) {
-        self.closed_to_ms = self.door.now_ms() + PAUSE.as_millis() as u64;
+    /// Denies logins for `RETRY_DELAY`, because the device's messages cannot be stored now.
+    pub fn pause_logins(&mut self) {
+        self.denied_until_ms = self.door.now_ms() + RETRY_DELAY.as_millis() as u64;
     }
 
     /// Whether nothing more should be read for now.
@@ -213,7 +213,7 @@ impl Client {
     /// The device's name, or "?" if it has sent none. The name is unverified until the session is
     /// open.
     pub fn name(&self) -> &str {
-        match (&self.open, &self.asked) {
+        match (&self.open, &self.claimed) {
             (Some(open), _) => &open.numbers.device,
             (None, Some((name, _))) => name,
             (None, None) => "?",
@@ -254,7 +254,7 @@ impl Client {
             return Poll::Pending;
         };
         if open.lease.poll_lost(cx).is_ready() {
-            return Poll::Ready(ClientEvent::SentAway);
+            return Poll::Ready(ClientEvent::Evicted);
         }
         open.poll_command(&self.door.commands, cx)
             .map(ClientEvent::Command)
@@ -269,7 +269,7 @@ impl Client {
             ClientEvent::Stored(outcome) => self.handle_stored(session, outcome).await,
             ClientEvent::Command(Delivery::Queued(it)) => self.send(session, it).await,
             ClientEvent::Command(Delivery::Retained(it)) => self.send_retained(session, it).await,
-            ClientEvent::SentAway => Err(End::SentAway),
+            ClientEvent::Evicted => Err(End::Evicted),
         }
     }
 
@@ -319,7 +319,7 @@ impl Client {
     }
 
     async fn give_key(&mut self, session: &mut Session, name: &str) {
-        if self.door.now_ms() < self.closed_to_ms {
+        if self.door.now_ms() < self.denied_until_ms {
             return session.deny(Denial::Busy);
         }
         match self.door.registry.get(name).await {
@@ -327,7 +327,7 @@ impl Client {
                 session.handle_key(device.as_ref().map(|device| &device.key));
                 self.challenges += 1;
                 self.warn_of_key(name, device.is_some());
-                self.asked = device.map(|device| (name.to_owned(), device));
+                self.claimed = device.map(|device| (name.to_owned(), device));
             }
             Err(error) => {
                 log::warn!("the keys of devices cannot be read: {error}");
@@ -395,15 +395,15 @@ impl Client {
         if is_full && self.door.should_log(name, "full") {
             log::warn!("device {name} has to wait: device.connections_max devices are connected");
         }
-        let (_, device) = self.asked.take().filter(|_| !is_full)?;
+        let (_, device) = self.claimed.take().filter(|_| !is_full)?;
         let (line, now_ms) = (self.line.clone(), self.door.now_ms());
         let arrival = Arrival { line, boot, now_ms };
         self.warn_of_takeover(name, &arrival);
         // The wait is limited, because the device's previous connection may itself be blocked.
-        let lease = within(ENTER_MAX, self.door.presence.enter(name, arrival)).await?;
+        let lease = within(TAKEOVER_WAIT_MAX, self.door.presence.enter(name, arrival)).await?;
         // The device may have been revoked since it sent its name.
-        let now = self.door.registry.get(name).await.ok()??;
-        (now == device).then_some((device, lease))
+        let current = self.door.registry.get(name).await.ok()??;
+        (current == device).then_some((device, lease))
     }
 
     /// Opens the session of a device that has proved its key, after waiting for the outcome of
@@ -421,7 +421,7 @@ impl Client {
             session.deny(Denial::Busy);
             return Ok(());
         };
-        let (next, central) = settled(&self.door, &numbers, first, self.has_central).await?;
+        let (next, central) = resume_point(&self.door, &numbers, first, self.has_central).await?;
         let rights = device.rights(name);
         let (filters, refused) = permitted(&rights, filters);
         let subscribed = self.door.commands.subscribe(name, &filters, received).await;
@@ -482,14 +482,14 @@ impl Client {
         let messages = std::mem::take(&mut self.waiting);
         self.held.set(0);
         let to = messages.last().map_or(0, |last| last.number + 1);
-        let asking = |level| {
+        let count_at = |level| {
             messages
                 .iter()
                 .filter(move |one| one.level == level)
                 .count()
         };
-        let asks_for_central = self.has_central && asking(Level::Central) > 0;
-        let at_memory = asking(Level::Memory) as u64;
+        let asks_for_central = self.has_central && count_at(Level::Central) > 0;
+        let at_memory = count_at(Level::Memory) as u64;
         let mut append = open.append(&self.door, messages, asks_for_central).await?;
         self.refuse_all(session, &mut append);
         session.handle_stored(to, Level::Memory, false);
@@ -606,7 +606,7 @@ impl Client {
                 Err(_) => {}
             }
         }
-        commands.pass_retained(name, topic);
+        commands.dequeue_retained(name, topic);
         Ok(())
     }
 
@@ -623,7 +623,7 @@ impl Client {
                 }
                 Delivery::Retained(retained) => retained.topic,
             };
-            commands.pass_retained(name, &topic);
+            commands.dequeue_retained(name, &topic);
             open.stored_ms = self.door.now_ms();
         }
         Ok(())
@@ -656,7 +656,7 @@ impl Client {
 
 /// Returns the first message number, from `first` on, that is not in the log, together with the
 /// earlier messages that still wait for central.
-async fn settled(
+async fn resume_point(
     door: &Door,
     numbers: &Numbers,
     first: u64,
@@ -689,11 +689,11 @@ fn trusted_ms() -> u64 {
 fn permitted(rights: &Rights, filters: Vec<String>) -> (Vec<String>, u8) {
     let mut refused = 0;
     let filters = (0_u32..).zip(filters).filter_map(|(at, filter)| {
-        let may = rights.allows(Action::Read, Resource::Filter(filter.as_bytes()));
-        if !may {
+        let is_allowed = rights.allows(Action::Read, Resource::Filter(filter.as_bytes()));
+        if !is_allowed {
             refused |= 1_u8.checked_shl(at).unwrap_or(0);
         }
-        may.then_some(filter)
+        is_allowed.then_some(filter)
     });
     (filters.collect(), refused)
 }

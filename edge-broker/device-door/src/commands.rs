@@ -33,7 +33,7 @@ use self::retained::PendingTopics;
 pub use self::retained::Retained;
 
 /// How often the scan's position is recorded in the site's state.
-const NOTE_INTERVAL: Duration = Duration::from_secs(60);
+const RECORD_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How many bytes of the log are read at a time for a single device.
 const READ_BYTES: usize = 64 << 10;
@@ -59,7 +59,7 @@ pub enum Delivery {
 enum MailboxState {
     Command(Command),
     /// The mailbox is empty. The receiver is notified when a command arrives.
-    Nothing(Receiver<()>),
+    Empty(Receiver<()>),
     /// Further commands must be read from the log, starting at this position.
     Behind(LogPosition),
     /// The device has no mailbox, because it has no subscriptions.
@@ -107,7 +107,7 @@ impl Commands {
     async fn follow_log(&self) {
         let scanned_to = lock(&self.mailboxes).scanned_to;
         let mut frames = self.site.frames(Some(scanned_to)).read_committed();
-        let mut noted = Instant::now();
+        let mut last_recorded = Instant::now();
         loop {
             match frames.next().await {
                 Ok(frame) => self.scan_frame(&frame, frames.is_midway()),
@@ -119,15 +119,15 @@ impl Commands {
                         .iter()
                         .for_each(|gone| self.site.count_gap(gone.topic));
                 }
-                Err(FrameReadError::Storage(what)) => {
-                    log::warn!("commands for devices cannot be read, trying again: {what}");
+                Err(FrameReadError::Storage(error)) => {
+                    log::warn!("commands for devices cannot be read, trying again: {error}");
                     smol::Timer::after(Duration::from_secs(1)).await;
                 }
                 Err(FrameReadError::Stopping) => return,
             }
-            if noted.elapsed() >= NOTE_INTERVAL {
-                noted = Instant::now();
-                self.note();
+            if last_recorded.elapsed() >= RECORD_INTERVAL {
+                last_recorded = Instant::now();
+                self.record_scan_position();
             }
             smol::future::yield_now().await;
         }
@@ -161,7 +161,7 @@ impl Commands {
         &self,
         frame: &CommittedFrame,
         from: LogPosition,
-        mut show: impl FnMut(LogPosition, &Message) -> bool,
+        mut visit: impl FnMut(LogPosition, &Message) -> bool,
     ) {
         let (topics, routes) = (self.site.topics(), self.bridge.routes_at(frame.index));
         // Commands of a deleted topic are included, so that they can be counted as lost.
@@ -179,7 +179,7 @@ impl Commands {
                     view.record.timestamp_ms = frame.site_time_ms;
                 }
                 let message = Message::of(&view);
-                if message.is_some_and(|one| !show(LogPosition { offset, ..first }, &one)) {
+                if message.is_some_and(|one| !visit(LogPosition { offset, ..first }, &one)) {
                     return;
                 }
             }
@@ -187,7 +187,7 @@ impl Commands {
     }
 
     /// Records the scan's position in the site's state.
-    fn note(&self) {
+    fn record_scan_position(&self) {
         let mut mailboxes = lock(&self.mailboxes);
         let waiting = mailboxes.iter().filter(|one| one.is_waiting());
         let mut waiting: Vec<String> = waiting.map(|one| client(&one.name)).collect();
@@ -218,10 +218,10 @@ impl Commands {
         received: u32,
         cause: LossCause,
     ) -> Result<(), Refused> {
-        let jumped_at = self.follow_device(name).await;
+        let jumped_at = self.take_over_session(name).await;
         lock(&self.mailboxes).resume(name, received, jumped_at);
-        let (known, first) = lock(&self.mailboxes).known(name).unzip();
-        if known.as_ref().map_or(&[][..], |known| &known.filters) == filters {
+        let (current, first_pending) = lock(&self.mailboxes).known(name).unzip();
+        if current.as_ref().map_or(&[][..], |current| &current.filters) == filters {
             return Ok(());
         }
         let unwanted = self.unwanted(name, filters).await;
@@ -232,11 +232,11 @@ impl Commands {
             return Ok(());
         }
         let now = || LogPosition::start_of(self.site.committed_index() + 1);
-        let from = first.unwrap_or_else(now);
+        let from = first_pending.unwrap_or_else(now);
         let session = Session {
             filters: filters.to_vec(),
             place: Some(from),
-            done: known.map_or(0, |known| known.done).max(received),
+            done: current.map_or(0, |current| current.done).max(received),
         };
         self.store(name, Some(session.clone())).await?;
         self.site.count_dropped(cause, None, unwanted);
@@ -247,12 +247,12 @@ impl Commands {
     /// Takes over the session of a device that has executed commands at another gateway. Returns
     /// the last frame before the log jumped, if it has since the session was stored. The log jumps
     /// when a restore or data loss removes its newest frames.
-    async fn follow_device(&self, name: &str) -> Option<u64> {
+    async fn take_over_session(&self, name: &str) -> Option<u64> {
         let client = client(name);
         let found = self.site.ask(move |state| {
             let gateway = state.sessions.gateway_of(&client);
             let mut all = state.sessions.iter();
-            let found = all.find(|(known, ..)| *known == client);
+            let found = all.find(|(id, ..)| *id == client);
             let jumped_at = state.sessions.jumped_at(&client);
             found.map(|(_, session, position)| (gateway, session.clone(), position, jumped_at))
         });
@@ -304,16 +304,16 @@ impl Commands {
                     self.expire(name, command).await
                 }
                 MailboxState::Command(command) => return Delivery::Queued(command),
-                MailboxState::Nothing(wakeup) => match Box::pin(self.next_retained(name)).await {
+                MailboxState::Empty(wakeup) => match Box::pin(self.next_retained(name)).await {
                     Some(retained)
-                        if matches!(self.mailbox_state(name), MailboxState::Nothing(_)) =>
+                        if matches!(self.mailbox_state(name), MailboxState::Empty(_)) =>
                     {
                         return Delivery::Retained(retained);
                     }
                     Some(_) => {}
                     None => drop(wakeup.recv().await),
                 },
-                MailboxState::Behind(from) => self.read_again(name, from).await,
+                MailboxState::Behind(from) => self.refill_from_log(name, from).await,
                 MailboxState::Unknown => return std::future::pending().await,
             }
         }
@@ -345,16 +345,16 @@ impl Commands {
 
     fn mailbox_state(&self, name: &str) -> MailboxState {
         let mut mailboxes = lock(&self.mailboxes);
-        let Some(one) = mailboxes.of(name) else {
+        let Some(mailbox) = mailboxes.of(name) else {
             return MailboxState::Unknown;
         };
-        match (one.waiting.front(), one.resume_from) {
+        match (mailbox.waiting.front(), mailbox.resume_from) {
             (Some(first), _) => MailboxState::Command(Command {
-                id: one.session.done + 1,
+                id: mailbox.session.done + 1,
                 ..first.clone()
             }),
             (None, Some(from)) => MailboxState::Behind(from),
-            (None, None) => MailboxState::Nothing(one.wakeup.1.clone()),
+            (None, None) => MailboxState::Empty(mailbox.wakeup.1.clone()),
         }
     }
 
@@ -365,7 +365,7 @@ impl Commands {
     }
 
     /// Fills the mailbox of a device from the log.
-    async fn read_again(&self, name: &str, from: LogPosition) {
+    async fn refill_from_log(&self, name: &str, from: LogPosition) {
         let mut frames = self.reader_at(from);
         while self.is_behind(name, frames.next_index()) {
             match frames.next().await {
@@ -375,8 +375,8 @@ impl Commands {
                     }
                 }
                 Err(FrameReadError::Gone { .. }) => {
-                    if let Some(one) = lock(&self.mailboxes).of(name) {
-                        one.has_gap = true;
+                    if let Some(mailbox) = lock(&self.mailboxes).of(name) {
+                        mailbox.has_gap = true;
                     }
                 }
                 Err(_) => drop(smol::Timer::after(Duration::from_secs(1)).await),
@@ -387,11 +387,11 @@ impl Commands {
     /// Whether the mailbox lacks frames from `index` on that the shared scan has already passed.
     fn is_behind(&self, name: &str, index: u64) -> bool {
         let mut mailboxes = lock(&self.mailboxes);
-        let is_behind = index < mailboxes.begun_to();
+        let is_behind = index < mailboxes.first_unscanned();
         match mailboxes.of(name) {
             Some(_) if is_behind => true,
-            Some(one) => {
-                one.resume_from = None;
+            Some(mailbox) => {
+                mailbox.resume_from = None;
                 false
             }
             None => false,
@@ -401,7 +401,7 @@ impl Commands {
     /// Puts one frame's messages for a device into its mailbox. False means that it is full.
     fn fill(&self, name: &str, frame: &CommittedFrame, from: LogPosition, is_midway: bool) -> bool {
         let mut mailboxes = lock(&self.mailboxes);
-        if frame.index >= mailboxes.begun_to() {
+        if frame.index >= mailboxes.first_unscanned() {
             // The shared scan reaches this frame next.
             return true;
         }
@@ -416,23 +416,25 @@ impl Commands {
             fits
         });
         self.count_too_large(&mut mailboxes);
-        if let Some(one) = mailboxes.of(name).filter(|_| fits && !is_midway) {
+        if let Some(mailbox) = mailboxes.of(name).filter(|_| fits && !is_midway) {
             // If the read is cancelled, the next one resumes here.
-            one.resume_from = Some(LogPosition::start_of(frame.index + 1));
+            mailbox.resume_from = Some(LogPosition::start_of(frame.index + 1));
         }
         fits
     }
 
     /// Records that a device executed its oldest command, and waits until that is stored.
     pub async fn done(&self, name: &str, command: &Command) -> Result<(), Refused> {
-        let known = lock(&self.mailboxes)
+        let current = lock(&self.mailboxes)
             .of(name)
             .map(|one| one.session.clone());
-        let Some(known) = known else { return Ok(()) };
+        let Some(current) = current else {
+            return Ok(());
+        };
         let session = Session {
             place: Some(command.next_position()),
             done: command.id,
-            ..known
+            ..current
         };
         self.store(name, Some(session.clone())).await?;
         lock(&self.mailboxes).pop(name, command, session);

@@ -24,7 +24,7 @@ use super::client::{Client, ClientEvent, End};
 use super::health::Health;
 use super::metrics::Errors;
 use super::sessions::Sessions;
-use super::{Door, PAUSE};
+use super::{Door, RETRY_DELAY};
 
 /// The size of the read buffer.
 const READ_BYTES: usize = 4096;
@@ -33,7 +33,7 @@ const READ_BYTES: usize = 4096;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A connection is closed if its device has not proved its key within this time.
-const PENDING_MS: u64 = 90_000;
+const LOGIN_TIMEOUT_MS: u64 = 90_000;
 
 /// A connection is closed after this many wrong proofs.
 const WRONG_PROOFS_MAX: u64 = 3;
@@ -52,9 +52,9 @@ pub struct Connection<S> {
     /// The permit that the connection holds while it is unauthenticated.
     permit: Option<door::PendingPermit>,
     /// The deadline for proving a key. A device that loses power never closes its connection.
-    pending_until_ms: u64,
+    login_deadline_ms: u64,
     /// True for a socket, which closes when its device is disconnected. A serial line stays open.
-    is_connection: bool,
+    is_socket: bool,
     /// The health monitor of a serial line, which is notified of every read.
     health: Option<Arc<Mutex<Health>>>,
     /// Fires at `timer_at_ms`. It is reset only for an earlier deadline, so it may fire early.
@@ -78,7 +78,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         sessions: Sessions,
         permit: Option<door::PendingPermit>,
     ) -> Self {
-        let pending_until_ms = door.now_ms() + PENDING_MS;
+        let login_deadline_ms = door.now_ms() + LOGIN_TIMEOUT_MS;
         Connection {
             door,
             line,
@@ -86,9 +86,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             sessions,
             counted: Errors::default(),
             clients: BTreeMap::new(),
-            is_connection: permit.is_some(),
+            is_socket: permit.is_some(),
             permit,
-            pending_until_ms,
+            login_deadline_ms,
             health: None,
             timer: Timer::never(),
             timer_at_ms: u64::MAX,
@@ -115,13 +115,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 self.name
             );
             // Keep the connection open during the pause, or the device would reconnect at once.
-            Timer::after(PAUSE).await;
+            Timer::after(RETRY_DELAY).await;
         }
         end
     }
 
     async fn turn(&mut self) -> Result<(), End> {
-        self.follow_central()?;
+        self.restart_if_central_changed()?;
         // Boxing keeps this future small, which matters when ten thousand idle devices wait in
         // `next`.
         Box::pin(self.handle_outputs()).await?;
@@ -135,7 +135,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
                 };
                 Box::pin(self.client(address, handle)).await?;
             }
-            Event::Tick if self.permit.is_some() && self.door.now_ms() >= self.pending_until_ms => {
+            Event::Tick
+                if self.permit.is_some() && self.door.now_ms() >= self.login_deadline_ms =>
+            {
                 return Err(End::Gone);
             }
             Event::Read(_) | Event::Tick => {}
@@ -146,7 +148,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
     /// Restarts all sessions if a reload has added or removed central, because a session cannot
     /// change whether it offers that level. The devices then resend their unacknowledged messages.
-    fn follow_central(&mut self) -> Result<(), End> {
+    fn restart_if_central_changed(&mut self) -> Result<(), End> {
         let has_central = self.door.has_central();
         if std::mem::replace(&mut self.sessions.rules().has_central, has_central) == has_central {
             return Ok(());
@@ -158,7 +160,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     async fn handle_outputs(&mut self) -> Result<(), End> {
         while let Some((address, output)) = self.sessions.poll_output() {
             if let Output::Opened { name, .. } = &output {
-                self.leave_others(address, name)?;
+                self.restart_duplicates(address, name)?;
             }
             let handle = async |client: &mut Client, session: &mut Session| {
                 client.handle_output(session, output).await
@@ -170,11 +172,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         while let Some(address) = self.address_from(next) {
             // This cannot overflow, because the highest address is 254.
             next = address + 1;
-            let go_on = async |client: &mut Client, session: &mut Session| {
+            let advance = async |client: &mut Client, session: &mut Session| {
                 client.append(session).await?;
                 client.run_checks(session, now_ms).await
             };
-            self.client(address, go_on).await?;
+            self.client(address, advance).await?;
         }
         Ok(())
     }
@@ -188,7 +190,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     /// Restarts any session that has the same device name at another address on this line.
-    fn leave_others(&mut self, address: u8, name: &str) -> Result<(), End> {
+    fn restart_duplicates(&mut self, address: u8, name: &str) -> Result<(), End> {
         let others = self.clients.iter();
         let others = others.filter(|(at, client)| **at != address && client.name() == name);
         let others: Vec<u8> = others.map(|(at, _)| *at).collect();
@@ -221,26 +223,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             return Ok(());
         };
         session.watch(self.door.watchers.is_any());
-        let done = work(client, session).await;
-        if let Err(End::Refused(why)) = &done {
+        let result = work(client, session).await;
+        if let Err(End::Refused(why)) = &result {
             let description = format!("its messages cannot be stored now: {why}");
             client.note_end(OfflineReason::Error, &description);
         }
         if client.is_open() {
             self.permit = None;
-        } else if self.is_connection && self.permit.is_none() {
+        } else if self.is_socket && self.permit.is_none() {
             // The device hung up or timed out, so the connection counts as unauthenticated again.
-            self.permit = Some(self.door.welcome());
-            self.pending_until_ms = self.door.now_ms() + PENDING_MS;
+            self.permit = Some(self.door.pending_permit());
+            self.login_deadline_ms = self.door.now_ms() + LOGIN_TIMEOUT_MS;
         }
         let is_guessing = session.counters().wrong_proofs >= WRONG_PROOFS_MAX;
-        match done {
-            Ok(()) if is_guessing && self.is_connection => Err(End::SentAway),
-            Err(end) if !self.is_connection => {
+        match result {
+            Ok(()) if is_guessing && self.is_socket => Err(End::Evicted),
+            Err(end) if !self.is_socket => {
                 log::debug!("a device on {} begins anew: {end:?}", self.name);
                 self.restart(address, matches!(end, End::Refused(_)))
             }
-            done => done,
+            result => result,
         }
     }
 
@@ -252,7 +254,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if has_pause {
             let has_central = self.sessions.rules().has_central;
             let mut client = Client::new(self.door.clone(), self.name.clone(), has_central);
-            client.close_for_now();
+            client.pause_logins();
             self.clients.insert(address, Box::new(client));
         }
         let restarted = self.sessions.restart(address, self.door.now_ms());
@@ -277,7 +279,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             .clients
             .values()
             .filter_map(|client| client.deadline_ms());
-        let permit = self.permit.as_ref().map(|_| self.pending_until_ms);
+        let permit = self.permit.as_ref().map(|_| self.login_deadline_ms);
         let deadline_ms = checks
             .chain(self.sessions.deadline_ms())
             .chain(permit)

@@ -38,7 +38,7 @@ pub struct Health {
     /// The port's latest fault, and the time since which it has been faulty without interruption.
     fault: Option<(PortFault, u64)>,
     /// When the first and the last bytes arrived since the last valid frame.
-    damage_ms: Option<(u64, u64)>,
+    corrupt_span_ms: Option<(u64, u64)>,
     late: Option<LateAnswers>,
 }
 
@@ -57,7 +57,7 @@ impl Health {
             baud: settings.baud,
             answer_ms: settings.answer_ms,
             fault: None,
-            damage_ms: None,
+            corrupt_span_ms: None,
             late: None,
         }
     }
@@ -70,8 +70,8 @@ impl Health {
 
     /// Records that bytes arrived, and whether they completed a valid frame.
     pub fn handle_bytes(&mut self, now_ms: u64, has_frame: bool) {
-        let first_ms = self.damage(now_ms).map_or(now_ms, |(first, _)| first);
-        self.damage_ms = (!has_frame).then_some((first_ms, now_ms));
+        let first_ms = self.corrupt_span(now_ms).map_or(now_ms, |(first, _)| first);
+        self.corrupt_span_ms = (!has_frame).then_some((first_ms, now_ms));
     }
 
     /// Records that the device at `address` answered after the end of its turn.
@@ -85,8 +85,8 @@ impl Health {
 
     /// Returns the line's current status. The line is down as soon as its port has a fault.
     pub fn line(&self, now_ms: u64) -> SerialLine {
-        let of_port = self.fault.as_ref().map(|(fault, _)| fault.clone());
-        let problem = of_port.or_else(|| self.only_damage(now_ms));
+        let port_fault = self.fault.as_ref().map(|(fault, _)| fault.clone());
+        let problem = port_fault.or_else(|| self.corruption_fault(now_ms));
         SerialLine {
             path: self.path.clone(),
             up: problem.is_none(),
@@ -98,8 +98,8 @@ impl Health {
     pub fn alarm(&self, now_ms: u64) -> Option<PortFault> {
         let Some((fault, since_ms)) = &self.fault else {
             return self
-                .slow_device(now_ms)
-                .or_else(|| self.only_damage(now_ms));
+                .slow_device_fault(now_ms)
+                .or_else(|| self.corruption_fault(now_ms));
         };
         (now_ms >= since_ms + TIMEOUT_MS).then(|| PortFault {
             message: format!("a line has been down for over a minute: {}", fault.message),
@@ -111,7 +111,7 @@ impl Health {
         self.late.filter(|late| now_ms < late.last_ms + TIMEOUT_MS)
     }
 
-    fn slow_device(&self, now_ms: u64) -> Option<PortFault> {
+    fn slow_device_fault(&self, now_ms: u64) -> Option<PortFault> {
         let late = self.late(now_ms)?;
         let (path, address, answer_ms) = (&self.path, late.last_address, self.answer_ms);
         (late.count >= LATE_ANSWERS_MIN).then(|| PortFault {
@@ -126,13 +126,13 @@ impl Health {
         })
     }
 
-    fn damage(&self, now_ms: u64) -> Option<(u64, u64)> {
-        self.damage_ms
+    fn corrupt_span(&self, now_ms: u64) -> Option<(u64, u64)> {
+        self.corrupt_span_ms
             .filter(|(_, last_ms)| now_ms < last_ms + TIMEOUT_MS)
     }
 
-    fn only_damage(&self, now_ms: u64) -> Option<PortFault> {
-        let (first_ms, last_ms) = self.damage(now_ms)?;
+    fn corruption_fault(&self, now_ms: u64) -> Option<PortFault> {
+        let (first_ms, last_ms) = self.corrupt_span(now_ms)?;
         let (path, baud) = (&self.path, self.baud);
         (last_ms >= first_ms + TIMEOUT_MS).then(|| PortFault {
             path: path.clone(),
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_minute_of_damage_is_an_alarm_until_a_frame_comes_or_the_damage_ends() {
+    fn a_minute_of_corrupt_bytes_raises_an_alarm_until_a_valid_frame_or_silence() {
         let mut health = Health::new(&SerialSettings::default());
         for now_s in [0, 30, 59] {
             health.handle_bytes(now_s * 1000, false);

@@ -51,7 +51,7 @@ pub use self::settings::{DeviceSettings, SerialSettings};
 use self::watch::Watchers;
 
 /// How long a device must wait before it retries, if its messages cannot be stored now.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Everything that the connections share.
 struct Door {
@@ -138,7 +138,7 @@ async fn open(
     let _ = door.registry.all().await;
     listeners::listen(&door, &all, bound);
     let mut lines = serial::Lines::default();
-    lines.complete(&door);
+    lines.start_missing(&door);
     let commands = door::spawn(site.vital("commands for devices", commands.follow()));
     Ok(Devices {
         door,
@@ -187,7 +187,7 @@ impl Door {
     }
 
     async fn serve(self: Arc<Self>, stream: Stream, peer: String, rules: Rules) {
-        let permit = self.welcome();
+        let permit = self.pending_permit();
         let sessions = match Sessions::one(rules, self.now_ms()) {
             Ok(sessions) => sessions,
             Err(error) => return log::error!("devices cannot connect: {error}"),
@@ -198,7 +198,7 @@ impl Door {
 
     /// Returns a permit for an unauthenticated connection, and closes the oldest if there are too
     /// many. The limit is that for devices, because they all reconnect at once after a power cut.
-    fn welcome(&self) -> door::PendingPermit {
+    fn pending_permit(&self) -> door::PendingPermit {
         self.pending.enter(self.settings.get().connections_max)
     }
 
@@ -215,9 +215,9 @@ impl Door {
     }
 
     /// Whether this message about a device may be logged now. Each is logged once a minute at most.
-    fn should_log(&self, name: &str, what: &'static str) -> bool {
+    fn should_log(&self, name: &str, kind: &'static str) -> bool {
         let mut logged = lock(&self.logged);
-        logged.may_say(self.now_ms(), name.as_bytes(), what)
+        logged.may_say(self.now_ms(), name.as_bytes(), kind)
     }
 }
 
@@ -241,15 +241,15 @@ impl Devices {
     /// Switches to the settings that were prepared last. Connections end with their listener.
     pub async fn commit(&self, prepared: PreparedDevices) {
         let door = &self.door;
-        let leaving = lock(&self.lines).retire(&prepared.settings.serial);
+        let retired = lock(&self.lines).retire(&prepared.settings.serial);
         door.settings.set(prepared.settings);
         (door.has_central).store(prepared.has_central, Ordering::Relaxed);
         listeners::listen(door, &self.listeners, prepared.listeners);
         // A port has to be closed before it is opened with other settings.
-        for task in leaving {
+        for task in retired {
             task.cancel().await;
         }
-        lock(&self.lines).complete(door);
+        lock(&self.lines).start_missing(door);
     }
 
     /// The devices that may connect.
@@ -267,8 +267,8 @@ impl Devices {
     }
 
     /// Subscribes to the future frames of a device or a serial line.
-    pub fn watch(&self, what: String) -> Receiver<String> {
-        self.door.watchers.add(what)
+    pub fn watch(&self, name: String) -> Receiver<String> {
+        self.door.watchers.add(name)
     }
 
     /// The metrics at this moment.

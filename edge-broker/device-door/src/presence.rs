@@ -20,7 +20,7 @@ pub struct Presence {
     slots: Mutex<HashMap<String, Arc<Slot>>>,
     /// For each registered device that has disconnected, the name of its connection and the time of
     /// its last frame.
-    left: Mutex<HashMap<String, (Arc<str>, u64)>>,
+    disconnected: Mutex<HashMap<String, (Arc<str>, u64)>>,
     /// The sessions that ended and the devices that were refused, with the reasons.
     pub departures: Departures,
 }
@@ -81,7 +81,7 @@ struct Slot {
     /// The boot value of the connection that this one replaced.
     displaced: Option<u64>,
     since_ms: u64,
-    heard_ms: AtomicU64,
+    last_frame_ms: AtomicU64,
     messages_in: AtomicU64,
     messages_out: AtomicU64,
     /// The first reason that was recorded for ending the connection.
@@ -128,22 +128,23 @@ impl Presence {
     pub fn seen(&self, name: &str, now_ms: u64) -> Option<Seen> {
         let connected = lock(&self.slots).get(name).map(|slot| slot.contact());
         let is_connected = connected.is_some();
-        let (line, heard_ms) = connected.or_else(|| lock(&self.left).get(name).cloned())?;
+        let (line, last_frame_ms) =
+            connected.or_else(|| lock(&self.disconnected).get(name).cloned())?;
         Some(Seen {
             is_connected,
             line: line.to_string(),
-            silent_ms: now_ms.saturating_sub(heard_ms),
+            silent_ms: now_ms.saturating_sub(last_frame_ms),
         })
     }
 
     /// Describes the connection that `arrival` will replace, unless it has long been silent.
     pub fn takeover(&self, name: &str, arrival: &Arrival) -> Option<Takeover> {
         let slot = lock(&self.slots).get(name)?.clone();
-        let (line, heard_ms) = slot.contact();
+        let (line, last_frame_ms) = slot.contact();
         if slot.boot != arrival.boot && slot.displaced == Some(arrival.boot) {
             return Some(Takeover::Twin(line));
         }
-        (arrival.now_ms < heard_ms + ALIVE_MS).then_some(Takeover::Alive(line))
+        (arrival.now_ms < last_frame_ms + ALIVE_MS).then_some(Takeover::Alive(line))
     }
 
     /// Claims a device's name, and waits for its previous connection to end.
@@ -151,19 +152,19 @@ impl Presence {
         let slot = Arc::new(Slot {
             line: arrival.line,
             boot: arrival.boot,
-            displaced: lock(&self.slots).get(name).map(|before| before.boot),
-            heard_ms: arrival.now_ms.into(),
+            displaced: lock(&self.slots).get(name).map(|previous| previous.boot),
+            last_frame_ms: arrival.now_ms.into(),
             since_ms: arrival.now_ms,
             ..Slot::default()
         });
-        let before = lock(&self.slots).insert(name.to_owned(), slot.clone());
+        let previous = lock(&self.slots).insert(name.to_owned(), slot.clone());
         let lease = Lease {
             presence: self.clone(),
             name: name.to_owned(),
             slot,
             online: None,
         };
-        if let Some(before) = before {
+        if let Some(previous) = previous {
             let (reason, description) = match lease.slot.is_real() {
                 true => (
                     OfflineReason::TakenOver,
@@ -171,9 +172,9 @@ impl Presence {
                 ),
                 false => (OfflineReason::Kicked, "it was revoked"),
             };
-            before.note_end(reason, description);
-            before.end.give();
-            poll_fn(|cx| before.gone.poll(cx)).await;
+            previous.note_end(reason, description);
+            previous.end.give();
+            poll_fn(|cx| previous.gone.poll(cx)).await;
         }
         lease
     }
@@ -181,7 +182,7 @@ impl Presence {
     /// Ends the connection of a device, and forgets the device.
     pub async fn remove(self: &Arc<Self>, name: &str) {
         drop(self.enter(name, Arrival::default()).await);
-        lock(&self.left).remove(name);
+        lock(&self.disconnected).remove(name);
     }
 
     /// Ends every connection.
@@ -204,14 +205,14 @@ impl Slot {
     }
 
     fn contact(&self) -> (Arc<str>, u64) {
-        (self.line.clone(), self.heard_ms.load(Relaxed))
+        (self.line.clone(), self.last_frame_ms.load(Relaxed))
     }
 }
 
 impl Lease {
     /// Records that a frame arrived.
     pub fn note_heard(&self, now_ms: u64) {
-        self.slot.heard_ms.store(now_ms, Relaxed);
+        self.slot.last_frame_ms.store(now_ms, Relaxed);
     }
 
     /// Counts a message from the device.
@@ -260,7 +261,7 @@ impl Drop for Lease {
         if slot.is_some_and(|slot| Arc::ptr_eq(slot, &self.slot)) {
             slots.remove(&self.name);
             let name = std::mem::take(&mut self.name);
-            lock(&self.presence.left).insert(name, self.slot.contact());
+            lock(&self.presence.disconnected).insert(name, self.slot.contact());
         }
         drop(slots);
         self.slot.gone.give();
@@ -274,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_device_that_comes_again_waits_for_the_end_of_its_last_conversation() {
+    fn a_reconnecting_device_waits_for_its_previous_connection_to_end() {
         smol::block_on(async {
             let presence = Arc::new(Presence::default());
             let first = presence.enter("press-7", Arrival::default()).await;

@@ -45,7 +45,7 @@ impl Lines {
     }
 
     /// Starts the lines of the door's settings that are not served yet.
-    pub(super) fn complete(&mut self, door: &Arc<Door>) {
+    pub(super) fn start_missing(&mut self, door: &Arc<Door>) {
         let settings = door.settings.get();
         let served: Vec<_> = self.served.iter().map(|(it, _)| it.clone()).collect();
         let is_missing = |it: &&SerialSettings| !it.path.is_empty() && !served.contains(it);
@@ -77,7 +77,7 @@ async fn serve(door: Arc<Door>, number: u64, settings: SerialSettings) {
     };
     loop {
         let fault = match Port::open(&line.settings) {
-            Ok(port) => or(line.guard(&port), line.talk(&port)).await,
+            Ok(port) => or(line.monitor(&port), line.talk(&port)).await,
             Err(fault) => fault,
         };
         line.report(Some(fault));
@@ -107,7 +107,7 @@ impl Line {
 
     /// Watches for other programs that use the port. No lock stops root, or a program that opened
     /// the port first.
-    async fn guard(&self, port: &Port) -> Fault {
+    async fn monitor(&self, port: &Port) -> Fault {
         let path = &self.settings.path;
         loop {
             match port.restore_mode() {

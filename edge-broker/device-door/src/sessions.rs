@@ -9,7 +9,7 @@ use super::SerialSettings;
 use super::metrics::Errors;
 
 /// The address used for a device that does not share its line.
-pub const ALONE: u8 = 0;
+pub const SOLE_ADDRESS: u8 = 0;
 
 /// Sessions by the address of their device.
 pub enum Sessions {
@@ -61,7 +61,7 @@ impl Sessions {
     /// The addresses that have a session.
     pub fn addresses(&mut self) -> Vec<u8> {
         match self {
-            Sessions::One(..) => vec![ALONE],
+            Sessions::One(..) => vec![SOLE_ADDRESS],
             Sessions::Many(line, _) => (1..=254).filter(|at| line.session(*at).is_some()).collect(),
         }
     }
@@ -72,9 +72,9 @@ impl Sessions {
         match self {
             Sessions::One(one, rules) => **one = session(*rules, now_ms)?,
             Sessions::Many(line, rules) => {
-                let anew = session(rules.rules, now_ms)?.with_address(address);
+                let fresh = session(rules.rules, now_ms)?.with_address(address);
                 if let Some(session) = line.session(address) {
-                    *session = anew;
+                    *session = fresh;
                 }
             }
         }
@@ -108,7 +108,7 @@ impl Sessions {
     /// Returns the next output of any session, with the address of its device.
     pub fn poll_output(&mut self) -> Option<(u8, Output)> {
         match self {
-            Sessions::One(session, _) => Some((ALONE, session.poll_output()?)),
+            Sessions::One(session, _) => Some((SOLE_ADDRESS, session.poll_output()?)),
             Sessions::Many(line, _) => line.poll_output(),
         }
     }

@@ -25,10 +25,10 @@ impl Watchers {
     }
 
     /// Adds a watcher for the device or connection with this name.
-    pub fn add(&self, what: String) -> Receiver<String> {
+    pub fn add(&self, name: String) -> Receiver<String> {
         let (sender, receiver) = bounded(LINES_MAX);
         let mut list = lock(&self.list);
-        list.push((what, sender));
+        list.push((name, sender));
         self.count.store(list.len(), Relaxed);
         receiver
     }
@@ -38,8 +38,8 @@ impl Watchers {
     pub fn trace(&self, device: &str, line: &str, text: &str) {
         let time = show_time(door::wall_ms());
         let mut list = lock(&self.list);
-        list.retain(|(what, sender)| {
-            if what == device || what == line {
+        list.retain(|(watched, sender)| {
+            if watched == device || watched == line {
                 // If the channel is full, the reader is too slow and misses this line.
                 let _ = sender.try_send(format!("{time}  {}  {}", escape(device), escape(text)));
             }

@@ -13,15 +13,15 @@ use crate::line::{Line, Outcome};
 /// Adds the alarms, and the verdict if no line explains why messages are not stored.
 pub fn add(lines: &mut Vec<Line>, report: &Report) {
     for alarm in &report.alarms {
-        let (own, may_be_found) = line_of(alarm);
+        let (alarm_line, has_check) = line_of(alarm);
         let found = lines.iter_mut().find(|line| {
             let is_cause = line.raises.is_some_and(|code| alarm.code == code);
-            let is_same = may_be_found && is_same_subject(line, &own);
-            line.outcome >= own.outcome && (is_same || is_cause)
+            let is_same = has_check && is_same_subject(line, &alarm_line);
+            line.outcome >= alarm_line.outcome && (is_same || is_cause)
         });
         match found {
             Some(line) => line.alarms.push(alarm.code.clone()),
-            None => insert(lines, own),
+            None => insert(lines, alarm_line),
         }
     }
     let has_failed = lines.iter().any(|line| line.outcome == Outcome::Fail);
@@ -31,8 +31,9 @@ pub fn add(lines: &mut Vec<Line>, report: &Report) {
     }
 }
 
-fn is_same_subject(line: &Line, of_alarm: &Line) -> bool {
-    line.check == of_alarm.check && (of_alarm.about.is_empty() || line.about == of_alarm.about)
+fn is_same_subject(line: &Line, alarm_line: &Line) -> bool {
+    line.check == alarm_line.check
+        && (alarm_line.about.is_empty() || line.about == alarm_line.about)
 }
 
 /// Inserts a line after the others of its check, and removes passing lines on the same subject.
@@ -47,7 +48,7 @@ fn insert(lines: &mut Vec<Line>, new: Line) {
 /// The line of an alarm, and whether a check finds the same fault by itself.
 fn line_of(alarm: &Alarm) -> (Line, bool) {
     let code = AlarmCode::parse(&alarm.code);
-    let (check, may_be_found) = match code.map(AlarmCode::check) {
+    let (check, has_check) = match code.map(AlarmCode::check) {
         Some(DoctorCheck::FoundBy(check)) => (check, true),
         Some(DoctorCheck::ShownWith(check)) => (check, false),
         // The alarm comes from a newer version of edge-broker.
@@ -64,7 +65,7 @@ fn line_of(alarm: &Alarm) -> (Line, bool) {
     };
     let mut line = Line::new(outcome, check, alarm.text()).fix(&*alarm.fix);
     line.alarms.push(alarm.code.clone());
-    (line.about(about), may_be_found)
+    (line.about(about), has_check)
 }
 
 /// The name of the uplink that an alarm concerns. If the field `uplink` is empty, the name is at
@@ -97,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_a_check_and_an_alarm_know_has_one_line() {
+    fn a_fault_reported_by_both_a_check_and_an_alarm_has_one_line() {
         let lines = vec![
             Line::fail("uplink", "refused", "").about("central"),
             Line::ok("uplink", "answers").about("aws"),

@@ -68,32 +68,32 @@ type Part = (&'static str, Value);
 
 /// Packs the findings and the material into a bundle. `holds` classifies a setting by its key.
 pub fn pack(
-    found: &Examination,
+    findings: &Examination,
     mut material: Material,
     holds: fn(&str) -> Holds,
     is_anonymous: bool,
 ) -> io::Result<Bundle> {
     material.conceal(holds);
-    let secrets = Secrets::new(&material, found);
+    let secrets = Secrets::new(&material, findings);
     let mut parts = material.parts;
     let missing = parts.iter().filter(|part| part.1.is_null());
     let missing = missing.map(|part| part.0).collect();
     parts.retain(|part| !part.1.is_null());
-    let mut found = found.clone();
-    rewrite(&mut found, &mut parts, &|text| secrets.leave_out(text));
+    let mut findings = findings.clone();
+    rewrite(&mut findings, &mut parts, &|text| secrets.redact(text));
     if is_anonymous {
-        let mut names = Names::learn(&found, &parts, &material.known);
+        let mut names = Names::learn(&findings, &parts, &material.known_names);
         for mut setting in material.settings {
             setting.conceal();
             if setting.holds != Holds::Nothing && setting.source != SettingSource::Default {
-                let texts = setting.texts().map(|text| secrets.leave_out(text));
-                texts.for_each(|text| names.in_free_text(&setting.key, &text));
+                let texts = setting.texts().map(|text| secrets.redact(text));
+                texts.for_each(|text| names.scan_free_text(&setting.key, &text));
             }
         }
-        rewrite(&mut found, &mut parts, &|text| names.replace(text));
+        rewrite(&mut findings, &mut parts, &|text| names.replace(text));
     }
-    parts.insert(0, ("doctor.json", serde_json::to_value(&found)?));
-    parts.insert(0, ("doctor.txt", found.to_string().into()));
+    parts.insert(0, ("doctor.json", serde_json::to_value(&findings)?));
+    parts.insert(0, ("doctor.txt", findings.to_string().into()));
     let (files, contents): (Vec<_>, Vec<_>) = fit(parts, BYTES_MAX).into_iter().unzip();
     Ok(Bundle {
         archive: archive(&files, &contents)?,
@@ -103,7 +103,7 @@ pub fn pack(
 }
 
 /// Applies `change` to all text in the findings and the parts.
-fn rewrite(found: &mut Examination, parts: &mut [Part], change: &dyn Fn(&str) -> String) {
+fn rewrite(findings: &mut Examination, parts: &mut [Part], change: &dyn Fn(&str) -> String) {
     fn in_value(value: &mut Value, change: &dyn Fn(&str) -> String) {
         match value {
             Value::String(text) => *text = change(text),
@@ -112,7 +112,7 @@ fn rewrite(found: &mut Examination, parts: &mut [Part], change: &dyn Fn(&str) ->
             _ => {}
         }
     }
-    for line in &mut found.lines {
+    for line in &mut findings.lines {
         for text in [&mut line.about, &mut line.detail, &mut line.fix] {
             *text = change(text);
         }

@@ -26,7 +26,7 @@ type Work = Box<dyn FnOnce(&Subject) -> Vec<Line> + Send>;
 pub struct Job {
     pub work: Work,
     /// The line to report if the checks time out.
-    pub late: Line,
+    pub timed_out: Line,
 }
 
 const HUNG_DISK_FIX: &str = "check the disk or the mount that holds it: sudo dmesg";
@@ -34,52 +34,58 @@ const HUNG_DISK_FIX: &str = "check the disk or the mount that holds it: sudo dme
 /// All checks of a gateway.
 pub fn all(subject: &Subject, until: Instant) -> Vec<Job> {
     let hung = |check, what: &str| Line::fail(check, format!("{what} hangs"), HUNG_DISK_FIX);
-    let late = |check| Line::skipped(check, "the system did not answer in time");
+    let timed_out = |check| Line::skipped(check, "the system did not answer in time");
     let mut jobs = vec![
-        job(hung("data folder", "a look at the data folder"), of_disk),
-        job(late("machine"), of_machine),
-        with_settings(late("ports"), ports::check),
-        with_settings(hung("files", "reading a file of the settings"), of_files),
-        with_settings(late("serial"), serial::check),
+        job(hung("data folder", "a look at the data folder"), check_disk),
+        job(timed_out("machine"), check_machine),
+        with_settings(timed_out("ports"), ports::check),
+        with_settings(hung("files", "reading a file of the settings"), check_files),
+        with_settings(timed_out("serial"), serial::check),
     ];
     match subject.settings.as_ref().map(|it| it.uplinks.as_slice()) {
-        None => jobs.push(with_settings(late("uplink"), |_, _| Vec::new())),
-        Some([]) => jobs.push(job(late("uplink"), |_| {
+        None => jobs.push(with_settings(timed_out("uplink"), |_, _| Vec::new())),
+        Some([]) => jobs.push(job(timed_out("uplink"), |_| {
             vec![Line::ok(
                 "uplink",
                 "none is set up, so messages are only stored here",
             )]
         })),
         Some(all) => jobs.extend(all.iter().cloned().map(|uplink| {
-            with_settings(uplinks::late(&uplink, subject), move |subject, settings| {
-                vec![uplinks::check(&uplink, subject, settings, until)]
-            })
+            with_settings(
+                uplinks::timed_out(&uplink, subject),
+                move |subject, settings| vec![uplinks::check(&uplink, subject, settings, until)],
+            )
         })),
     }
-    jobs.push(job(late("site"), site::check));
-    jobs.push(job(late("limits"), limits::check));
-    jobs.push(job(late("backup"), |subject| vec![backup::check(subject)]));
+    jobs.push(job(timed_out("site"), site::check));
+    jobs.push(job(timed_out("limits"), limits::check));
+    jobs.push(job(timed_out("backup"), |subject| {
+        vec![backup::check(subject)]
+    }));
     jobs
 }
 
-fn job(late: Line, work: impl FnOnce(&Subject) -> Vec<Line> + Send + 'static) -> Job {
+fn job(timed_out: Line, work: impl FnOnce(&Subject) -> Vec<Line> + Send + 'static) -> Job {
     let work = Box::new(work);
-    Job { work, late }
+    Job { work, timed_out }
 }
 
 /// Creates a job that is skipped if the configuration could not be loaded.
 fn with_settings(
-    late: Line,
+    timed_out: Line,
     work: impl FnOnce(&Subject, &Settings) -> Vec<Line> + Send + 'static,
 ) -> Job {
-    let unknown = Line::skipped(&late.check, "the configuration has to be corrected first");
-    job(late, move |subject| match &subject.settings {
+    let unknown = Line::skipped(
+        &timed_out.check,
+        "the configuration has to be corrected first",
+    );
+    job(timed_out, move |subject| match &subject.settings {
         Some(settings) => work(subject, settings),
         None => vec![unknown],
     })
 }
 
-fn of_disk(subject: &Subject) -> Vec<Line> {
+fn check_disk(subject: &Subject) -> Vec<Line> {
     // A folder that does not exist yet will be on the disk of its nearest existing ancestor.
     let nearest = subject
         .data
@@ -95,15 +101,15 @@ fn of_disk(subject: &Subject) -> Vec<Line> {
     lines
 }
 
-fn of_machine(subject: &Subject) -> Vec<Line> {
+fn check_machine(subject: &Subject) -> Vec<Line> {
     let mut lines = board::check(Path::new("/"), subject.seen.voltage_drops);
     lines.push(clock::check());
     lines
 }
 
-fn of_files(subject: &Subject, settings: &Settings) -> Vec<Line> {
-    let dated = certificates::check(subject, settings);
-    let mut lines = files::check(subject, settings, &dated);
-    lines.extend(dated);
+fn check_files(subject: &Subject, settings: &Settings) -> Vec<Line> {
+    let certificate_lines = certificates::check(subject, settings);
+    let mut lines = files::check(subject, settings, &certificate_lines);
+    lines.extend(certificate_lines);
     lines
 }

@@ -41,13 +41,13 @@ pub fn examine(subject: Subject, first: Vec<Line>, until: Instant) -> Examinatio
     let subject = Arc::new(subject);
     let start = |job: checks::Job| {
         let subject = subject.clone();
-        (Task::start(move || (job.work)(&subject)), job.late)
+        (Task::start(move || (job.work)(&subject)), job.timed_out)
     };
     let jobs = checks::all(&subject, until);
     let tasks: Vec<_> = jobs.into_iter().map(start).collect();
     let mut lines = first;
-    for (task, late) in tasks {
-        lines.extend(task.wait(until).unwrap_or_else(|| vec![late]));
+    for (task, timed_out) in tasks {
+        lines.extend(task.wait(until).unwrap_or_else(|| vec![timed_out]));
     }
     if let Some(report) = subject.report() {
         alarms::add(&mut lines, report);

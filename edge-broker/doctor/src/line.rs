@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_can_neither_begin_a_line_nor_a_command() {
+    fn a_path_cannot_inject_a_line_or_a_shell_command() {
         let line = Line::fail("serial", "/dev/a\nok \x1b[2J", quoted("/it's; here"));
         let text = line.to_string();
         assert_eq!(text.lines().count(), 2, "{text}");

@@ -56,9 +56,9 @@ pub(crate) fn is_raspberry_pi(root: &Path) -> bool {
 
 /// Counts the lines that the kernel writes when the supply of a Raspberry Pi fails.
 pub(crate) fn voltage_drops(root: &Path) -> Option<u64> {
-    let at_once = OFlags::NONBLOCK.bits().cast_signed();
+    let nonblocking = OFlags::NONBLOCK.bits().cast_signed();
     let mut options = File::options();
-    let log = options.read(true).custom_flags(at_once);
+    let log = options.read(true).custom_flags(nonblocking);
     let mut log = log.open(root.join("dev/kmsg")).ok()?;
     let (mut buffer, mut count) = (vec![0; 8192], 0);
     for _ in 0..KERNEL_LINES_MAX {

@@ -101,7 +101,7 @@ pub struct Listener {
     /// The address as it is configured.
     pub address: String,
     /// Whether clients of other machines need neither a password nor a certificate.
-    pub takes_anybody: bool,
+    pub allows_anonymous: bool,
     /// The address advertised to Kafka clients, or an empty string if there is none.
     pub advertised: String,
     /// Whether this is a default listener, which the gateway leaves closed if its port is in use.
@@ -125,8 +125,8 @@ impl Subject {
     }
 
     /// Formats an `edge-broker` command line that addresses this gateway.
-    pub(crate) fn command(&self, words: &str) -> String {
-        command(words, &self.data, self.config_flag.as_deref())
+    pub(crate) fn command(&self, arguments: &str) -> String {
+        command(arguments, &self.data, self.config_flag.as_deref())
     }
 
     /// Whether the gateway has a key for talking to other gateways, which it creates when it
@@ -137,11 +137,11 @@ impl Subject {
 }
 
 /// Formats a shell-quoted `edge-broker` command line for a data folder and a configuration file.
-pub fn command(words: &str, data: &Path, config: Option<&Path>) -> String {
+pub fn command(arguments: &str, data: &Path, config: Option<&Path>) -> String {
     let config = config.map(|file| format!(" --config {}", quoted(file.display())));
     let data = quoted(data.display());
     format!(
-        "edge-broker {words} --data {data}{}",
+        "edge-broker {arguments} --data {data}{}",
         config.unwrap_or_default()
     )
 }

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn work_that_hangs_is_left_behind() {
+    fn waiting_for_hung_work_times_out() {
         let (_keeper, never) = sync_channel::<()>(1);
         let soon = Instant::now() + Duration::from_millis(20);
         assert_eq!(Task::start(move || never.recv()).wait(soon), None);

@@ -20,7 +20,7 @@ const SERVICE: &str = "edge-broker";
 const STATE_FOLDERS: [&str; 2] = ["/var/lib/edge-broker", "/var/lib/private/edge-broker"];
 
 /// The placeholder id for a dynamic user that systemd has not created yet. No file has this owner.
-const NOT_MADE: u32 = u32::MAX;
+const UNASSIGNED_ID: u32 = u32::MAX;
 
 /// Permissions, as the bits of a file mode.
 pub const READ: u32 = 4;
@@ -38,14 +38,14 @@ pub struct User {
     /// Whether systemd starts the gateway.
     pub is_service: bool,
     /// The data folder, if systemd makes it and hands it to the user at each start.
-    pub given_folder: Option<PathBuf>,
+    pub managed_folder: Option<PathBuf>,
 }
 
 impl User {
     /// The user that runs this gateway, or would.
     pub fn of(subject: &Subject) -> User {
-        let (own, root) = (rustix::process::geteuid().as_raw(), Path::new("/"));
-        if own == 0 && !matches!(subject.state, State::Running(_)) {
+        let (own_uid, root) = (rustix::process::geteuid().as_raw(), Path::new("/"));
+        if own_uid == 0 && !matches!(subject.state, State::Running(_)) {
             let owner = fs::metadata(&subject.data).ok();
             let owner = owner.map(|folder| (folder.uid(), folder.gid()));
             let is_packaged = subject.is_default || is_state_folder(&subject.data);
@@ -56,8 +56,8 @@ impl User {
             }
         }
         User {
-            uid: own,
-            name: user_name(own),
+            uid: own_uid,
+            name: user_name(own_uid),
             is_service: std::env::var_os("INVOCATION_ID").is_some(),
             ..User::default()
         }
@@ -72,18 +72,22 @@ impl User {
         let Ok(path) = path.canonicalize() else {
             return true;
         };
-        let given = self.given_folder.as_ref().filter(|it| path.starts_with(it));
+        let managed = self
+            .managed_folder
+            .as_ref()
+            .filter(|it| path.starts_with(it));
         // systemd gives the service access to its state folder, whatever the folders above allow.
-        let is_passed = |folder: &&Path| given.is_none_or(|given| folder.starts_with(given));
-        let mut folders = path.ancestors().skip(1).filter(is_passed);
+        let needs_check =
+            |folder: &&Path| managed.is_none_or(|managed| folder.starts_with(managed));
+        let mut folders = path.ancestors().skip(1).filter(needs_check);
         self.is_granted(&path, rights) && folders.all(|folder| self.is_granted(folder, ENTER))
     }
 
     /// Checks the mode of one file. Access is assumed if the file has a POSIX ACL.
     fn is_granted(&self, path: &Path, rights: u32) -> bool {
-        let list = || rustix::fs::getxattr(path, "system.posix_acl_access", &mut [0_u8; 0][..]);
+        let acl = || rustix::fs::getxattr(path, "system.posix_acl_access", &mut [0_u8; 0][..]);
         let bits = fs::metadata(path).map_or(rights, |file| self.bits_of(&file));
-        bits & rights == rights || list().is_ok()
+        bits & rights == rights || acl().is_ok()
     }
 
     fn bits_of(&self, file: &Metadata) -> u32 {
@@ -97,7 +101,8 @@ impl User {
 
     /// Whether the user exists only while the service runs, and so can own nothing elsewhere.
     pub fn is_transient(&self) -> bool {
-        self.is_service && (self.uid == NOT_MADE || Accounts::own().name_of(self.uid).is_none())
+        self.is_service
+            && (self.uid == UNASSIGNED_ID || Accounts::own().name_of(self.uid).is_none())
     }
 }
 
@@ -113,13 +118,13 @@ fn unit(root: &Path) -> Option<String> {
         .into_iter()
         .flatten()
         .next();
-    let additions = fs::read_dir(root.join("etc/systemd/system/edge-broker.service.d"));
-    let additions = additions.into_iter().flatten().flatten();
-    let mut additions: Vec<PathBuf> = additions.map(|file| file.path()).collect();
-    additions.retain(|file| file.extension().is_some_and(|it| it == "conf"));
-    additions.sort();
-    let additions = additions.iter().flat_map(fs::read_to_string);
-    Some(additions.fold(main?, |text, more| format!("{text}\n{more}")))
+    let drop_ins = fs::read_dir(root.join("etc/systemd/system/edge-broker.service.d"));
+    let drop_ins = drop_ins.into_iter().flatten().flatten();
+    let mut drop_ins: Vec<PathBuf> = drop_ins.map(|file| file.path()).collect();
+    drop_ins.retain(|file| file.extension().is_some_and(|it| it == "conf"));
+    drop_ins.sort();
+    let drop_ins = drop_ins.iter().flat_map(fs::read_to_string);
+    Some(drop_ins.fold(main?, |text, more| format!("{text}\n{more}")))
 }
 
 /// The name of a user of this machine, or else its number.
@@ -177,11 +182,11 @@ impl Accounts {
             (Some(_), named) => named.or(is_dynamic.then_some(SERVICE))?.to_owned(),
             (None, _) => self.name_of(owner?.0).unwrap_or(owner?.0.to_string()),
         };
-        let is_given = unit.is_some() && is_state_folder(data);
+        let is_managed = unit.is_some() && is_state_folder(data);
         let account = rows(&self.users).find(|row| row[0] == name || row[2] == name);
         let account = account.and_then(|row| row[2].parse().ok().zip(row[3].parse().ok()));
-        let owner = owner.filter(|(uid, _)| *uid != 0 && (is_given || unit.is_none()));
-        let (uid, gid) = owner.or(account).unwrap_or((NOT_MADE, NOT_MADE));
+        let owner = owner.filter(|(uid, _)| *uid != 0 && (is_managed || unit.is_none()));
+        let (uid, gid) = owner.or(account).unwrap_or((UNASSIGNED_ID, UNASSIGNED_ID));
         let added = values("SupplementaryGroups=").flat_map(str::split_whitespace);
         let mut groups = self.groups_of(&name, &added.collect::<Vec<_>>());
         groups.push(account.map_or(gid, |(_, gid)| gid));
@@ -190,7 +195,7 @@ impl Accounts {
             name,
             groups: Some(groups),
             is_service: unit.is_some(),
-            given_folder: is_given.then(|| data.canonicalize().unwrap_or(data.to_owned())),
+            managed_folder: is_managed.then(|| data.canonicalize().unwrap_or(data.to_owned())),
         })
     }
 
@@ -228,7 +233,7 @@ mod tests {
             user(Some(UNIT), state, dynamic),
             Some((61_234, vec![20, 61_234]))
         );
-        let unmade = Some((NOT_MADE, vec![20, NOT_MADE]));
+        let unmade = Some((UNASSIGNED_ID, vec![20, UNASSIGNED_ID]));
         assert_eq!(user(Some(UNIT), state, None), unmade);
         assert_eq!(user(Some(UNIT), ssd, Some((1000, 1000))), unmade);
         let edited = format!("{UNIT}\n[Service]\nUser=anna\n");
@@ -248,7 +253,7 @@ mod tests {
 
     /// systemd keeps the service's folder below /var/lib/private, which only root may enter.
     #[test]
-    fn a_closed_folder_hides_a_file_unless_systemd_hands_it_over() {
+    fn an_inaccessible_parent_denies_access_unless_systemd_manages_the_folder() {
         let top = tempfile::tempdir().unwrap();
         let mode = |path: &Path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode));
         let data = top.path().canonicalize().unwrap().join("data");
@@ -259,12 +264,12 @@ mod tests {
             mode(path, bits).unwrap();
         }
         let mut user = User {
-            uid: NOT_MADE,
+            uid: UNASSIGNED_ID,
             groups: Some(vec![fs::metadata(&file).unwrap().gid()]),
             ..User::default()
         };
         assert!(!user.may(&file, READ));
-        user.given_folder = Some(data);
+        user.managed_folder = Some(data);
         assert!(user.may(&file, READ) && !user.may(&file, WRITE));
         user.groups = Some(Vec::new());
         assert!(!user.may(&file, READ));

@@ -7,11 +7,11 @@
 ///
 /// The filter `a/+/#` finds `b` and `c/d` in `a/b/c/d`. In a subscription, a wildcard at the first
 /// level must not match topics that begin with `$` (§4.7.2). The caller has to check that.
-pub fn fits<'t>(filter: &[u8], topic: &'t [u8], mut found: impl FnMut(&'t [u8])) -> bool {
+pub fn fits<'t>(filter: &[u8], topic: &'t [u8], mut on_capture: impl FnMut(&'t [u8])) -> bool {
     let mut rest = Some(topic);
     for level in filter.split(|b| *b == b'/') {
         if level == b"#" {
-            found(rest.unwrap_or_default());
+            on_capture(rest.unwrap_or_default());
             return true;
         }
         let Some(here) = rest else { return false };
@@ -22,7 +22,7 @@ pub fn fits<'t>(filter: &[u8], topic: &'t [u8], mut found: impl FnMut(&'t [u8]))
         };
         rest = after;
         if level == b"+" {
-            found(here);
+            on_capture(here);
         } else if level != here {
             return false;
         }

@@ -30,7 +30,7 @@ use crate::rights::{Action, Dollar, Origin, Proof, Realm, Resource, Rights, Rule
 pub use access::Access;
 pub use challenge::Challenge;
 pub use identity::Identity;
-use slow::Slow;
+use slow::SlowChecker;
 pub use tables::{ANONYMOUS, DEFAULT, Files, Group, Tables, User};
 use usage::Usages;
 #[doc(hidden)]
@@ -48,8 +48,8 @@ pub struct Accounts {
     usages: Mutex<Usages>,
     version: AtomicU64,
     /// Whether denied operations are hidden from clients.
-    are_silent: AtomicBool,
-    slow: Slow,
+    silent_denials: AtomicBool,
+    slow: SlowChecker,
     hasher: RandomState,
 }
 
@@ -152,17 +152,17 @@ impl fmt::Display for Denied {
 impl std::error::Error for Denied {}
 
 impl Accounts {
-    /// Creates an empty set of accounts. For `are_silent`, see [`Rights::new`].
-    pub fn new(are_silent: bool) -> Accounts {
+    /// Creates an empty set of accounts. For `silent_denials`, see [`Rights::new`].
+    pub fn new(silent_denials: bool) -> Accounts {
         Accounts {
-            are_silent: are_silent.into(),
+            silent_denials: silent_denials.into(),
             ..Accounts::default()
         }
     }
 
     /// Changes whether clients are told what they may not do. See [`Rights::new`].
-    pub fn set_silent(&self, are_silent: bool) {
-        self.update(|_| self.are_silent.store(are_silent, Ordering::Relaxed));
+    pub fn set_silent(&self, silent_denials: bool) {
+        self.update(|_| self.silent_denials.store(silent_denials, Ordering::Relaxed));
     }
 
     /// Forbids all clients to publish to topics that match `filter`, replacing any previous
@@ -174,16 +174,16 @@ impl Accounts {
         }
     }
 
-    fn are_silent(&self) -> bool {
-        self.are_silent.load(Ordering::Relaxed)
+    fn silent_denials(&self) -> bool {
+        self.silent_denials.load(Ordering::Relaxed)
     }
 
     /// Changes the tables and increments the version, which makes connections renew their rights.
     pub fn update(&self, change: impl FnOnce(&mut Tables)) {
         let mut tables = self.lock();
         change(&mut tables);
-        tables.settle();
-        crate::lock(&self.usages).follow(&tables);
+        tables.refresh_decoys();
+        crate::lock(&self.usages).update_limits(&tables);
         self.version.fetch_add(1, Ordering::Release);
     }
 
@@ -231,16 +231,19 @@ impl Accounts {
             ..login
         };
         let user = login.certificate.or(login.user);
-        let proof = self.prove(realm, &login).await.map_err(|why| Denied {
-            user: user.map(shorten),
-            why,
-        })?;
+        let proof = self
+            .authenticate(realm, &login)
+            .await
+            .map_err(|why| Denied {
+                user: user.map(shorten),
+                why,
+            })?;
         let is_proved = proof != Proof::Nothing;
         let claimed = user.filter(|name| realm.trusts_names && !is_proved && !name.is_empty());
         let origin = Origin {
             realm,
             claimed: claimed.map(Into::into),
-            is_of_own_file: false,
+            is_from_realm_file: false,
         };
         let user = user.filter(|_| is_proved);
         Ok(Arc::new(self.rights(user, login.client_id, proof, origin)))
@@ -256,18 +259,18 @@ impl Accounts {
     /// logged in.
     fn renew_at(&self, realm: Realm, rights: &Rights) -> Option<Arc<Rights>> {
         let tables = self.tables().at(realm)?;
-        let is_same = match (rights.user(), rights.proof) {
-            (Some(user), Proof::Password(mark)) => {
+        let is_password_unchanged = match (rights.user(), rights.proof) {
+            (Some(user), Proof::Password(fingerprint)) => {
                 let stored = tables.password_of(user);
-                stored.is_some_and(|stored| self.hasher.hash_one(stored) == mark)
+                stored.is_some_and(|stored| self.hasher.hash_one(stored) == fingerprint)
             }
             _ => true,
         };
-        let is_admitted = is_same && tables.admits(&Identity::of(rights));
+        let is_admitted = is_password_unchanged && tables.admits(&Identity::of(rights));
         let origin = Origin {
             realm,
             claimed: rights.origin.claimed.clone().filter(|_| realm.trusts_names),
-            is_of_own_file: false,
+            is_from_realm_file: false,
         };
         let (user, client_id) = (rights.user(), rights.client_id());
         is_admitted.then(|| Arc::new(self.rights(user, client_id, rights.proof, origin)))
@@ -294,8 +297,8 @@ impl Accounts {
     ) -> bool {
         let admits = |who| self.tables_for(who).is_some_and(|it| it.admits(who));
         let rights = match who {
-            Some(who) if admits(who) => self.rights_by(who, client_id),
-            None if !(self.are_silent() && self.tables().restricts()) => {
+            Some(who) if admits(who) => self.rights_of_identity(who, client_id),
+            None if !(self.silent_denials() && self.tables().restricts()) => {
                 let mut rights = Rights::default();
                 rights.add(&Rules::everything(), Dollar::Included);
                 rights.reserved = self.tables().reserved;
@@ -309,8 +312,8 @@ impl Accounts {
     /// The rights that a client would have if it came back now, or once its user is unlocked.
     /// `None` if its user or its listener is gone.
     pub fn rights_on_return(&self, who: &Identity, client_id: &str) -> Option<Rights> {
-        let is_there = self.tables_for(who)?.has(who);
-        is_there.then(|| self.rights_by(who, client_id))
+        let exists = self.tables_for(who)?.has(who);
+        exists.then(|| self.rights_of_identity(who, client_id))
     }
 
     /// Whether a listener of this gateway still uses the realm in which a client logged in.
@@ -339,7 +342,7 @@ impl Accounts {
         tables.at(realm).filter(|_| tables.serves(realm))
     }
 
-    fn rights_by(&self, who: &Identity, client_id: &str) -> Rights {
+    fn rights_of_identity(&self, who: &Identity, client_id: &str) -> Rights {
         self.rights(who.user(), client_id, Proof::Nothing, who.origin())
     }
 
@@ -349,10 +352,14 @@ impl Accounts {
         };
         // Denials are not silent while the access file is missing, or every message would be
         // acknowledged and dropped.
-        let mut rights = Rights::new(user, client_id, self.are_silent() && !tables.lacks_access);
+        let mut rights = Rights::new(
+            user,
+            client_id,
+            self.silent_denials() && !tables.lacks_access,
+        );
         let is_added = user.is_some_and(|name| tables.users.contains_key(name));
         rights.origin = Origin {
-            is_of_own_file: origin.realm.passwords != 0 && !is_added,
+            is_from_realm_file: origin.realm.passwords != 0 && !is_added,
             ..origin
         };
         rights.proof = proof;
@@ -360,7 +367,7 @@ impl Accounts {
         rights
     }
 
-    async fn prove(&self, realm: Realm, login: &Login<'_>) -> Result<Proof, Why> {
+    async fn authenticate(&self, realm: Realm, login: &Login<'_>) -> Result<Proof, Why> {
         let tables = self.tables().at(realm).ok_or(Why::NotReady)?;
         if tables.is_unread {
             return Err(Why::NotReady);
@@ -376,7 +383,7 @@ impl Accounts {
             false => tables.has_passwords(),
         };
         match needs_proof {
-            true => self.prove_name(&tables, name, login).await,
+            true => self.authenticate_by_password(&tables, name, login).await,
             // Many devices, such as those running Tasmota, send a user name even where none is
             // needed.
             false => tables
@@ -385,29 +392,29 @@ impl Accounts {
         }
     }
 
-    async fn prove_name(
+    async fn authenticate_by_password(
         &self,
         tables: &Tables,
         name: &str,
         login: &Login<'_>,
     ) -> Result<Proof, Why> {
-        let known = tables.password_of(name);
+        let user_password = tables.password_of(name);
         // Check an unknown name against a decoy, so that it takes as long as a known one. A given
         // name always gets the same decoy.
-        let stored = known.or_else(|| tables.decoy(self.hasher.hash_one(name)));
-        let is_right = match (stored, login.password) {
+        let stored = user_password.or_else(|| tables.decoy(self.hasher.hash_one(name)));
+        let is_correct = match (stored, login.password) {
             (Some(stored), Some(password)) if password.len() <= PASSWORD_BYTES_MAX => {
-                let (is_known, address) = (known.is_some(), login.address);
+                let (is_known, address) = (user_password.is_some(), login.address);
                 self.check(stored, password, is_known, address).await?
             }
             _ => false,
         };
-        match known {
+        match user_password {
             None if !tables.users.contains_key(name) || tables.is_removed(name) => {
                 Err(Why::UnknownUser)
             }
             None => Err(Why::NoPassword),
-            Some(_) if !is_right => Err(Why::WrongPassword),
+            Some(_) if !is_correct => Err(Why::WrongPassword),
             Some(_) if tables.is_locked(name) => Err(Why::Locked),
             Some(stored) => Ok(Proof::Password(self.hasher.hash_one(stored))),
         }
@@ -438,8 +445,8 @@ impl fmt::Debug for Accounts {
     }
 }
 
-fn allow(may: bool, why: Why) -> Result<Proof, Why> {
-    match may {
+fn allow(is_allowed: bool, why: Why) -> Result<Proof, Why> {
+    match is_allowed {
         true => Ok(Proof::Nothing),
         false => Err(why),
     }

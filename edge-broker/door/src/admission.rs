@@ -9,10 +9,11 @@ use crate::certificate::{alternative_name, common_name};
 use crate::pki::TlsVersion;
 use crate::tls::{Tls, TlsFiles};
 
-const BOTH: &str = "goes together with cert_file: set both or neither";
+const BOTH_OR_NEITHER: &str = "goes together with cert_file: set both or neither";
 const NEEDS_TLS: &str = "needs TLS, which alone shows certificates: set cert_file and key_file";
 const NO_TLS: &str = "has no effect without TLS: set cert_file and key_file, or leave it out";
-const NOBODY_ASKED: &str = "has no effect without client_ca_file: set that, too, or leave it out";
+const NEEDS_CLIENT_CA: &str =
+    "has no effect without client_ca_file: set that, too, or leave it out";
 
 /// Clients that may connect without an account.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize)]
@@ -100,15 +101,19 @@ pub struct TlsKeys<'a> {
 impl TlsKeys<'_> {
     /// Returns the settings that conflict with others, each with its remedy.
     pub fn contradictions(self) -> Vec<(&'static str, &'static str)> {
-        let [has_cert, has_key, asks] =
+        let [has_cert, has_key, has_ca] =
             [self.cert_file, self.key_file, self.client_ca_file].map(|path| !path.is_empty());
         let is_optional = self.client_certificate != ClientCertificate::Required;
-        let is_renamed = self.client_identity != ClientIdentity::CommonName;
+        let has_identity = self.client_identity != ClientIdentity::CommonName;
         let rules = [
-            (has_cert != has_key, "key_file", BOTH),
-            (asks && !has_cert, "client_ca_file", NEEDS_TLS),
-            (!asks && is_optional, "client_certificate", NOBODY_ASKED),
-            (!asks && is_renamed, "client_identity", NOBODY_ASKED),
+            (has_cert != has_key, "key_file", BOTH_OR_NEITHER),
+            (has_ca && !has_cert, "client_ca_file", NEEDS_TLS),
+            (
+                !has_ca && is_optional,
+                "client_certificate",
+                NEEDS_CLIENT_CA,
+            ),
+            (!has_ca && has_identity, "client_identity", NEEDS_CLIENT_CA),
         ];
         let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
         broken.map(|(_, key, remedy)| (key, remedy)).collect()
@@ -137,7 +142,7 @@ impl TlsKeys<'_> {
 impl TlsFiles {
     /// Returns the conflicting settings that [`TlsKeys`] does not cover, each with its remedy.
     pub fn contradictions(&self) -> Vec<(&'static str, &'static str)> {
-        let (is_plain, asks) = (self.cert_file.is_empty(), !self.client_ca_file.is_empty());
+        let (is_plain, has_ca) = (self.cert_file.is_empty(), !self.client_ca_file.is_empty());
         let (has_chain, is_legacy) = (!self.chain_file.is_empty(), self.legacy_certificates);
         let has_version = self.version_min != TlsVersion::default();
         let has_size = self.record_bytes_max.is_some();
@@ -145,7 +150,7 @@ impl TlsFiles {
             (is_plain && has_chain, "chain_file", NO_TLS),
             (is_plain && has_version, "tls_version_min", NO_TLS),
             (is_plain && has_size, "tls_record_bytes_max", NO_TLS),
-            (!asks && is_legacy, "legacy_certificates", NOBODY_ASKED),
+            (!has_ca && is_legacy, "legacy_certificates", NEEDS_CLIENT_CA),
         ];
         let broken = rules.into_iter().filter(|(is_broken, ..)| *is_broken);
         broken.map(|(_, key, remedy)| (key, remedy)).collect()
@@ -158,8 +163,8 @@ impl TlsFiles {
 
     /// Like `open`, for a reload. A listener whose TLS settings are unchanged keeps its loaded
     /// certificate.
-    pub fn reopen(self, before: Option<&Arc<Tls>>) -> Option<Arc<Tls>> {
-        let kept = before.filter(|tls| tls.is_of(&self));
-        kept.cloned().or_else(|| self.open())
+    pub fn reopen(self, previous: Option<&Arc<Tls>>) -> Option<Arc<Tls>> {
+        let unchanged = previous.filter(|tls| tls.has_files(&self));
+        unchanged.cloned().or_else(|| self.open())
     }
 }

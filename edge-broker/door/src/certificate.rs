@@ -95,7 +95,7 @@ pub fn is_issued_by(certificate: &[u8], issuer: &[u8]) -> bool {
 
 /// The public key with its algorithm (`SubjectPublicKeyInfo`).
 pub fn public_key(certificate: &[u8]) -> Option<Vec<u8>> {
-    as_sequence(field(certificate, PUBLIC_KEY)?.value())
+    encode_sequence(field(certificate, PUBLIC_KEY)?.value())
 }
 
 /// Returns the inputs for verifying a signature: the issuer's raw public key, and the certificate's
@@ -106,7 +106,7 @@ pub fn signed_parts<'c>(
 ) -> Option<(&'c [u8], Vec<u8>, &'c [u8])> {
     let bits = |list: AnyRef<'c>| elements(list.value())?.pop()?.value().get(1..);
     let whole = sequence(certificate)?;
-    let body = as_sequence(sequence(whole.value())?.value())?;
+    let body = encode_sequence(sequence(whole.value())?.value())?;
     Some((bits(field(issuer, PUBLIC_KEY)?)?, body, bits(whole)?))
 }
 
@@ -118,19 +118,19 @@ pub fn is_version_1(certificate: &[u8]) -> bool {
 /// Rewrites a version 1 certificate so that it declares version 3. Returns `None` for any other
 /// certificate.
 pub fn with_version(certificate: &[u8]) -> Option<Vec<u8>> {
-    let (body, signature) = AnyRef::from_der_partial(sequence_alone(certificate)?).ok()?;
+    let (body, signature) = AnyRef::from_der_partial(sole_sequence(certificate)?).ok()?;
     if body.tag() != Tag::Sequence || !is_body_of_version_1(body.value()) {
         return None;
     }
-    let body = as_sequence(&[VERSION_3, body.value()].concat())?;
-    as_sequence(&[&body[..], signature].concat())
+    let body = encode_sequence(&[VERSION_3, body.value()].concat())?;
+    encode_sequence(&[&body[..], signature].concat())
 }
 
 /// Reverses [`with_version`] on a certificate's body. Returns `None` if that function cannot have
 /// produced the body.
 pub fn body_without_version(body: &[u8]) -> Option<Vec<u8>> {
-    let fields = sequence_alone(body)?.strip_prefix(VERSION_3)?;
-    is_body_of_version_1(fields).then(|| as_sequence(fields))?
+    let fields = sole_sequence(body)?.strip_prefix(VERSION_3)?;
+    is_body_of_version_1(fields).then(|| encode_sequence(fields))?
 }
 
 /// Whether this is the body of a version 1 certificate, which begins with the serial number, and
@@ -196,12 +196,12 @@ fn sequence(bytes: &[u8]) -> Option<AnyRef<'_>> {
 }
 
 /// The content of a sequence, provided that no bytes follow it.
-fn sequence_alone(bytes: &[u8]) -> Option<&[u8]> {
+fn sole_sequence(bytes: &[u8]) -> Option<&[u8]> {
     let only = AnyRef::from_der(bytes).ok()?;
     (only.tag() == Tag::Sequence).then(|| only.value())
 }
 
-fn as_sequence(content: &[u8]) -> Option<Vec<u8>> {
+fn encode_sequence(content: &[u8]) -> Option<Vec<u8>> {
     // The tag and the length take six bytes at most.
     let mut buffer = vec![0; content.len() + 6];
     let sequence = AnyRef::new(Tag::Sequence, content).ok()?;

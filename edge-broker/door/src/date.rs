@@ -29,7 +29,9 @@ pub fn steady_ms() -> i64 {
 
 /// Corrects a reading of the machine's clock, by raising it to central's time if that is in use.
 pub fn correct(machine_ms: i64) -> i64 {
-    followed_ms().map_or(machine_ms, |at_0| machine_ms.max(at_0 + steady_ms()))
+    followed_ms().map_or(machine_ms, |origin_ms| {
+        machine_ms.max(origin_ms + steady_ms())
+    })
 }
 
 /// Central's time at the moment when `steady_ms` was 0, if this process uses central's time.
@@ -38,8 +40,8 @@ pub fn followed_ms() -> Option<i64> {
 }
 
 /// Records central's time at the moment when `steady_ms` was 0, and whether to use it.
-pub fn set_central(at_0_ms: i64, is_followed: bool) {
-    CENTRAL_MS.store(at_0_ms, SeqCst);
+pub fn set_central(origin_ms: i64, is_followed: bool) {
+    CENTRAL_MS.store(origin_ms, SeqCst);
     IS_FOLLOWED.store(is_followed, SeqCst);
 }
 
@@ -51,6 +53,6 @@ pub fn forget_central() {
 
 /// Whether `wall_ms` agrees with central's current time.
 pub fn is_shown_by_central(wall_ms: i64) -> bool {
-    let at_0_ms = CENTRAL_MS.load(SeqCst);
-    at_0_ms != 0 && (wall_ms - at_0_ms - steady_ms()).abs() <= AGREED_MS
+    let origin_ms = CENTRAL_MS.load(SeqCst);
+    origin_ms != 0 && (wall_ms - origin_ms - steady_ms()).abs() <= AGREED_MS
 }

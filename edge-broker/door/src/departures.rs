@@ -51,10 +51,10 @@ impl Departure {
     ) -> Departure {
         Departure {
             time_ms: wall_ms(),
-            client: cut(client, NAME_BYTES_MAX),
-            user: user.map(|user| cut(user, NAME_BYTES_MAX)),
-            address: cut(address.to_string().as_bytes(), NAME_BYTES_MAX),
-            reason: cut(reason.to_string().as_bytes(), REASON_BYTES_MAX),
+            client: truncate(client, NAME_BYTES_MAX),
+            user: user.map(|user| truncate(user, NAME_BYTES_MAX)),
+            address: truncate(address.to_string().as_bytes(), NAME_BYTES_MAX),
+            reason: truncate(reason.to_string().as_bytes(), REASON_BYTES_MAX),
             is_refusal: false,
             count: 1,
         }
@@ -83,12 +83,12 @@ fn host(address: &str) -> &str {
     }
 }
 
-fn cut(text: &[u8], bytes_max: usize) -> String {
-    let Some(begin) = text.get(..bytes_max).filter(|_| text.len() > bytes_max) else {
+fn truncate(text: &[u8], bytes_max: usize) -> String {
+    let Some(prefix) = text.get(..bytes_max).filter(|_| text.len() > bytes_max) else {
         return String::from_utf8_lossy(text).into_owned();
     };
-    let begin = String::from_utf8_lossy(begin);
-    format!("{}…", begin.trim_end_matches(char::REPLACEMENT_CHARACTER))
+    let prefix = String::from_utf8_lossy(prefix);
+    format!("{}…", prefix.trim_end_matches(char::REPLACEMENT_CHARACTER))
 }
 
 /// The newest departures of one door.
@@ -99,9 +99,9 @@ pub struct Departures(Mutex<Lists>);
 /// across both lists.
 #[derive(Debug, Default)]
 struct Lists {
-    left: VecDeque<(u64, Departure)>,
+    departed: VecDeque<(u64, Departure)>,
     refused: VecDeque<(u64, Departure)>,
-    noted: u64,
+    last_number: u64,
 }
 
 impl Departures {
@@ -121,7 +121,7 @@ impl Departures {
     /// Returns all entries, newest first.
     pub fn newest(&self) -> Vec<Departure> {
         let lists = lock(&self.0);
-        let mut all = Vec::from_iter(lists.left.iter().chain(&lists.refused).cloned());
+        let mut all = Vec::from_iter(lists.departed.iter().chain(&lists.refused).cloned());
         drop(lists);
         all.sort_by_key(|(number, _)| std::cmp::Reverse(*number));
         all.into_iter().map(|(_, departure)| departure).collect()
@@ -130,15 +130,15 @@ impl Departures {
 
 impl Lists {
     fn push(&mut self, departure: Departure) {
-        self.noted += 1;
+        self.last_number += 1;
         match departure.is_refusal {
-            true => self.refused.push_back((self.noted, departure)),
-            false => self.left.push_back((self.noted, departure)),
+            true => self.refused.push_back((self.last_number, departure)),
+            false => self.departed.push_back((self.last_number, departure)),
         }
-        if self.left.len() + self.refused.len() > DEPARTURES_MAX {
-            match self.refused.len() > self.left.len() {
+        if self.departed.len() + self.refused.len() > DEPARTURES_MAX {
+            match self.refused.len() > self.departed.len() {
                 true => self.refused.pop_front(),
-                false => self.left.pop_front(),
+                false => self.departed.pop_front(),
             };
         }
     }

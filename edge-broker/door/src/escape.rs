@@ -66,8 +66,8 @@ fn push_sequence(out: &mut String, letter: char, syntax: Syntax) {
 fn is_hidden(letter: char) -> bool {
     let code = u32::from(letter);
     let is_noncharacter = code & 0xfffe == 0xfffe;
-    let mut begun = HIDDEN.iter().take_while(|(first, _)| *first <= code);
-    is_noncharacter || begun.any(|(_, last)| code <= *last)
+    let mut candidates = HIDDEN.iter().take_while(|(first, _)| *first <= code);
+    is_noncharacter || candidates.any(|(_, last)| code <= *last)
 }
 
 /// Unicode's categories Cc, Cf, Zl and Zp, its default ignorable code points and its block of

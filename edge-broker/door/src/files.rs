@@ -20,10 +20,10 @@ pub struct Stamp([i64; 6]);
 impl Stamp {
     /// Returns the file's stamp, or `None` if the file cannot be found.
     pub fn of(path: &str) -> Option<Stamp> {
-        let found = fs::metadata(path).ok()?;
-        let (inode, size) = (found.ino().cast_signed(), found.len().cast_signed());
-        let (written_s, written_ns) = (found.mtime(), found.mtime_nsec());
-        let (changed_s, changed_ns) = (found.ctime(), found.ctime_nsec());
+        let metadata = fs::metadata(path).ok()?;
+        let (inode, size) = (metadata.ino().cast_signed(), metadata.len().cast_signed());
+        let (written_s, written_ns) = (metadata.mtime(), metadata.mtime_nsec());
+        let (changed_s, changed_ns) = (metadata.ctime(), metadata.ctime_nsec());
         let all = [inode, size, written_s, written_ns, changed_s, changed_ns];
         Some(Stamp(all))
     }
@@ -39,9 +39,9 @@ pub fn read_secret(path: &str) -> Result<String, String> {
 
 /// Reads a file that only its owner may read.
 pub(crate) fn read_private(path: &str) -> Result<Vec<u8>, String> {
-    let found = fs::metadata(path).map_err(|error| cannot_read(path, &error))?;
-    let mode = found.mode() & 0o777;
-    if is_private(path, &found) {
+    let metadata = fs::metadata(path).map_err(|error| cannot_read(path, &error))?;
+    let mode = metadata.mode() & 0o777;
+    if is_private(path, &metadata) {
         return read_small(path);
     }
     let remedy = match is_mounted_read_only(path) {
@@ -59,25 +59,25 @@ pub(crate) fn read_private(path: &str) -> Result<Vec<u8>, String> {
 /// Whether a file with a secret would be refused because others may read it.
 #[doc(hidden)]
 pub fn is_exposed(path: &str) -> bool {
-    fs::metadata(path).is_ok_and(|found| !is_private(path, &found))
+    fs::metadata(path).is_ok_and(|metadata| !is_private(path, &metadata))
 }
 
-fn is_private(path: &str, found: &Metadata) -> bool {
-    let is_shared = found.mode() & 0o077 != 0 && !found.is_dir();
-    !is_shared || is_credential(path, found) || is_for_our_group(path, found)
+fn is_private(path: &str, metadata: &Metadata) -> bool {
+    let is_shared = metadata.mode() & 0o077 != 0 && !metadata.is_dir();
+    !is_shared || is_credential(path, metadata) || is_for_our_group(path, metadata)
 }
 
 /// Whether a file was handed to this process through one of its groups, which may only read it.
 ///
 /// Kubernetes does so with `fsGroup`. A secret then belongs to root, and the token of a service
 /// account belongs to the pod's user, on a read-only mount.
-fn is_for_our_group(path: &str, found: &Metadata) -> bool {
+fn is_for_our_group(path: &str, metadata: &Metadata) -> bool {
     let mut groups = getgroups().unwrap_or_default();
     groups.push(getegid());
-    let is_ours = groups.iter().any(|group| group.as_raw() == found.gid());
+    let is_ours = groups.iter().any(|group| group.as_raw() == metadata.gid());
     // The group root does not count, because root's files have it by default.
-    let is_from_root = found.uid() == 0 && found.gid() != 0;
-    found.mode() & 0o037 == 0 && is_ours && (is_from_root || is_mounted_read_only(path))
+    let is_from_root = metadata.uid() == 0 && metadata.gid() != 0;
+    metadata.mode() & 0o037 == 0 && is_ours && (is_from_root || is_mounted_read_only(path))
 }
 
 fn is_mounted_read_only(path: &str) -> bool {
@@ -87,10 +87,10 @@ fn is_mounted_read_only(path: &str) -> bool {
 /// Whether a file looks like one provided by `LoadCredential=`. From version 254 on, systemd leaves
 /// root as the owner and grants the service access by an ACL, whose mask appears as group read
 /// permission.
-fn is_credential(path: &str, found: &Metadata) -> bool {
+fn is_credential(path: &str, metadata: &Metadata) -> bool {
     let folder = env::var_os("CREDENTIALS_DIRECTORY").filter(|folder| !folder.is_empty());
     let is_in_folder = folder.is_some_and(|it| Path::new(path).parent() == Some(Path::new(&it)));
-    found.mode() & 0o777 == 0o440 && (is_in_folder || (found.uid(), found.gid()) == (0, 0))
+    metadata.mode() & 0o777 == 0o440 && (is_in_folder || (metadata.uid(), metadata.gid()) == (0, 0))
 }
 
 /// Reads a file with certificates, a key or a password.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rustls_pki_types::CertificateDer;
 
-use crate::tls::Shaken;
+use crate::tls::Established;
 use crate::websocket::{self, refusal};
 use crate::{Refused, Stream, Tls, linger};
 
@@ -81,7 +81,7 @@ impl Layers {
         };
         if let Some(tls) = &self.tls {
             match open_tls(tls, opened.stream).await? {
-                Ok(shaken) => (opened.stream, opened.certificate, name) = shaken,
+                Ok(handshake) => (opened.stream, opened.certificate, name) = handshake,
                 Err(refused) => return Some(Err(refused)),
             }
         }
@@ -97,18 +97,18 @@ impl Layers {
     }
 }
 
-async fn open_tls(tls: &Arc<Tls>, mut stream: Stream) -> Option<Result<Shaken, Refused>> {
-    let Some(what) = foreign(stream.first_byte().await?) else {
-        return Some(tls.shake(stream).await);
+async fn open_tls(tls: &Arc<Tls>, mut stream: Stream) -> Option<Result<Established, Refused>> {
+    let Some(message) = non_tls_message(stream.first_byte().await?) else {
+        return Some(tls.establish(stream).await);
     };
-    if what == PLAIN_HTTP {
-        linger(&mut stream, refusal("400 Bad Request", what).as_bytes()).await;
+    if message == PLAIN_HTTP {
+        linger(&mut stream, refusal("400 Bad Request", message).as_bytes()).await;
     }
-    Some(Err(Refused::new(what)))
+    Some(Err(Refused::new(message)))
 }
 
 /// Returns the error message for a connection whose first byte does not start a TLS handshake.
-fn foreign(first: u8) -> Option<&'static str> {
+fn non_tls_message(first: u8) -> Option<&'static str> {
     match first {
         0x16 => None,
         0x10 => Some(PLAIN_MQTT),

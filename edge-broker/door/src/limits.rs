@@ -8,9 +8,9 @@ use std::net::{IpAddr, Ipv6Addr};
 #[derive(Debug)]
 pub struct Allowance {
     /// The time to refill one token. 0 means no limit.
-    each_ns: u64,
+    token_ns: u64,
     /// The time to refill an empty bucket.
-    all_ns: u64,
+    burst_ns: u64,
     /// For each address, the time at which its bucket is full again.
     full_ns: HashMap<IpAddr, u64>,
 }
@@ -31,8 +31,8 @@ impl Allowance {
     /// After a power cut all devices of a plant reconnect together, often from one address. At 100
     /// per second, for example, 5,000 are admitted at once, and then 100 each second.
     pub fn arrivals(per_s_max: u64) -> Self {
-        let each_ns = SECOND_NS.checked_div(per_s_max).unwrap_or_default();
-        Allowance::new(each_ns, BURST_S * SECOND_NS)
+        let token_ns = SECOND_NS.checked_div(per_s_max).unwrap_or_default();
+        Allowance::new(token_ns, BURST_S * SECOND_NS)
     }
 
     /// Creates the limit on wrong passwords. A token is taken before the check and refunded if the
@@ -41,10 +41,10 @@ impl Allowance {
         Allowance::new(GUESS_NS, GUESSES_MAX * GUESS_NS)
     }
 
-    fn new(each_ns: u64, all_ns: u64) -> Self {
+    fn new(token_ns: u64, burst_ns: u64) -> Self {
         Allowance {
-            each_ns,
-            all_ns,
+            token_ns,
+            burst_ns,
             full_ns: HashMap::new(),
         }
     }
@@ -60,18 +60,18 @@ impl Allowance {
             }
         }
         let full_ns = self.full_ns.entry(network).or_default();
-        let later_ns = now_ns.max(*full_ns).saturating_add(self.each_ns);
-        let may = later_ns <= now_ns.saturating_add(self.all_ns);
-        if may {
-            *full_ns = later_ns;
+        let new_full_ns = now_ns.max(*full_ns).saturating_add(self.token_ns);
+        let is_allowed = new_full_ns <= now_ns.saturating_add(self.burst_ns);
+        if is_allowed {
+            *full_ns = new_full_ns;
         }
-        may
+        is_allowed
     }
 
     /// Refunds the last charge to an address.
     pub fn give_back(&mut self, address: IpAddr) {
         if let Some(full_ns) = self.full_ns.get_mut(&network(address)) {
-            *full_ns = full_ns.saturating_sub(self.each_ns);
+            *full_ns = full_ns.saturating_sub(self.token_ns);
         }
     }
 }
@@ -154,17 +154,17 @@ impl Pace {
     /// Charges an amount, and returns for how many milliseconds nothing more should be accepted.
     pub fn take(&mut self, now_ms: u64, amount: u64) -> u64 {
         let now_ns = now_ms.saturating_mul(MS_NS);
-        let takes_ns = amount.saturating_mul(SECOND_NS).checked_div(self.per_s);
+        let cost_ns = amount.saturating_mul(SECOND_NS).checked_div(self.per_s);
         let full_ns = now_ns.max(self.full_ns);
-        self.full_ns = full_ns.saturating_add(takes_ns.unwrap_or_default());
+        self.full_ns = full_ns.saturating_add(cost_ns.unwrap_or_default());
         let owed_ns = self.full_ns.saturating_sub(now_ns);
         owed_ns.saturating_sub(SECOND_NS).div_ceil(MS_NS)
     }
 
     /// Refunds an amount that did not arrive after all.
     pub(crate) fn give_back(&mut self, amount: u64) {
-        let took_ns = amount.saturating_mul(SECOND_NS).checked_div(self.per_s);
-        self.full_ns = self.full_ns.saturating_sub(took_ns.unwrap_or_default());
+        let cost_ns = amount.saturating_mul(SECOND_NS).checked_div(self.per_s);
+        self.full_ns = self.full_ns.saturating_sub(cost_ns.unwrap_or_default());
     }
 
     pub(crate) fn is_full(&self, now_ms: u64) -> bool {
@@ -200,12 +200,12 @@ pub struct SaidLately {
     /// The same times keyed by the message alone, for clients that do not fit into `by_client`.
     by_message: HashMap<&'static str, u64>,
     /// The earliest time at which `by_client` is next swept for expired entries.
-    forget_due_ms: u64,
+    next_sweep_ms: u64,
     hasher: RandomState,
 }
 
 /// The most sweeps per `repeat_ms`. They are limited because each walks the whole table.
-const FORGET_PARTS: u64 = 16;
+const SWEEPS_MAX: u64 = 16;
 
 impl SaidLately {
     /// Creates a table that lets each refusal be logged once per `repeat_ms`.
@@ -214,7 +214,7 @@ impl SaidLately {
             repeat_ms,
             by_client: HashMap::new(),
             by_message: HashMap::new(),
-            forget_due_ms: 0,
+            next_sweep_ms: 0,
             hasher: RandomState::new(),
         }
     }
@@ -229,10 +229,10 @@ impl SaidLately {
     pub fn may_say(&mut self, now_ms: u64, client: &[u8], what: &'static str) -> bool {
         let key = self.hasher.hash_one((client, what));
         if let Some(logged_ms) = self.by_client.get_mut(&key) {
-            return again(logged_ms, now_ms, self.repeat_ms);
+            return renew_if_due(logged_ms, now_ms, self.repeat_ms);
         }
-        if self.by_client.len() >= CLIENTS_MAX && now_ms >= self.forget_due_ms {
-            self.forget_due_ms = now_ms + self.repeat_ms / FORGET_PARTS;
+        if self.by_client.len() >= CLIENTS_MAX && now_ms >= self.next_sweep_ms {
+            self.next_sweep_ms = now_ms + self.repeat_ms / SWEEPS_MAX;
             self.by_client
                 .retain(|_, logged_ms| now_ms < *logged_ms + self.repeat_ms);
         }
@@ -241,18 +241,18 @@ impl SaidLately {
             return true;
         }
         match self.by_message.get_mut(what) {
-            Some(logged_ms) => again(logged_ms, now_ms, self.repeat_ms),
+            Some(logged_ms) => renew_if_due(logged_ms, now_ms, self.repeat_ms),
             None => self.by_message.insert(what, now_ms).is_none(),
         }
     }
 }
 
-fn again(logged_ms: &mut u64, now_ms: u64, repeat_ms: u64) -> bool {
-    let may = now_ms >= *logged_ms + repeat_ms;
-    if may {
+fn renew_if_due(logged_ms: &mut u64, now_ms: u64, repeat_ms: u64) -> bool {
+    let is_due = now_ms >= *logged_ms + repeat_ms;
+    if is_due {
         *logged_ms = now_ms;
     }
-    may
+    is_due
 }
 
 #[cfg(test)]
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_with_many_addresses_of_ipv6_is_one() {
+    fn ipv6_addresses_of_one_network_share_a_limit() {
         let mut guesses = Allowance::guesses();
         let address = |last| IpAddr::from([0xfd00, 0, 0, 7, 0, 0, 0, last]);
         let tries = (0..100).filter(|last| guesses.take(0, address(*last)));
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pace_allows_a_burst_and_then_what_it_says() {
+    fn a_pace_allows_a_burst_and_then_its_rate() {
         let mut pace = Pace::new(10);
         assert_eq!([pace.take(0, 10), pace.take(0, 5)], [0, 500]);
         assert_eq!(pace.take(500, 1), 100);
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn the_third_takeover_within_a_minute_is_no_accident() {
+    fn the_third_takeover_within_a_minute_is_reported() {
         let told = |times_s: &[u64]| {
             let mut takeovers = Takeovers::default();
             let told = times_s.iter().map(|at_s| takeovers.note(at_s * 1000));
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_said_once_per_client_and_minute() {
+    fn a_refusal_is_logged_once_per_client_and_minute() {
         let mut said = SaidLately::new(60_000);
         assert!(said.may_say(0, b"dev7", "full"));
         assert!(!said.may_say(59_999, b"dev7", "full"));
@@ -376,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_beyond_those_remembered_hide_no_kind_of_line() {
+    fn each_kind_of_message_is_still_logged_when_the_client_table_is_full() {
         let mut said = SaidLately::new(60_000);
         let mut flood = |now_ms: u64| {
             let clients = 0..10_000_u32;

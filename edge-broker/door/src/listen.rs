@@ -50,12 +50,12 @@ type Listening = (SocketAddr, Async<TcpListener>);
 /// Port 0 picks one port that is free on all of these addresses. A machine without IPv6 uses IPv4
 /// alone.
 pub fn bind(key: &'static str, address: &str) -> Result<Vec<Listening>, BindError> {
-    bind_beside(key, address, &[])
+    bind_replacing(key, address, &[])
 }
 
 /// Like `bind`, but tolerates a port conflict with the sockets in `leaving`, which are about to be
 /// closed.
-pub(crate) fn bind_beside(
+pub(crate) fn bind_replacing(
     key: &'static str,
     address: &str,
     leaving: &[&TcpListener],
@@ -110,8 +110,8 @@ fn bind_by<L>(
     address: &str,
     listen: impl Fn(SocketAddr) -> io::Result<(SocketAddr, L)>,
 ) -> Result<Vec<(SocketAddr, L)>, Failed> {
-    let wrong = |what: String| (None, io::Error::new(io::ErrorKind::InvalidInput, what));
-    let (host, port) = parse_address(address).map_err(wrong)?;
+    let invalid = |what: String| (None, io::Error::new(io::ErrorKind::InvalidInput, what));
+    let (host, port) = parse_address(address).map_err(invalid)?;
     let is_taken = |(_, error): &Failed| error.kind() == io::ErrorKind::AddrInUse;
     // The port that is free on the first address may be taken on the second.
     for _ in 1..if port == 0 { FREE_PORT_TRIES } else { 1 } {
@@ -157,7 +157,7 @@ const FREE_PORT_TRIES: usize = 10;
 const BACKLOG: i32 = 4096;
 
 /// How long to wait after `accept` has failed.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Hands each connection to `serve`, until the future is dropped.
 ///
@@ -172,8 +172,8 @@ pub async fn accept<L, S, P>(
     accept_when(std::future::ready, listener, take, serve).await;
 }
 
-/// Like `accept`, but awaits `wait_for_capacity` before each connection. Meanwhile, connections wait in the
-/// kernel's backlog.
+/// Like `accept`, but awaits `wait_for_capacity` before each connection. Meanwhile, connections
+/// wait in the kernel's backlog.
 pub async fn accept_when<L, S, P, R: Future<Output = ()>>(
     wait_for_capacity: impl Fn(()) -> R,
     listener: Async<L>,
@@ -190,7 +190,7 @@ pub async fn accept_when<L, S, P, R: Future<Output = ()>>(
             Err(error) => {
                 // The usual cause is a lack of file descriptors, and only waiting helps.
                 log::error!("cannot accept connections, raise the limit of files: {error}");
-                smol::Timer::after(PAUSE).await;
+                smol::Timer::after(RETRY_DELAY).await;
             }
         }
     }

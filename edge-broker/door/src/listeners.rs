@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex};
 use smol::channel::{Receiver, Sender, bounded};
 use smol::{Async, Task};
 
-use crate::listen::bind_beside;
+use crate::listen::bind_replacing;
 use crate::{BindError, Live, bind_unix, lock};
 
 /// An endpoint to listen on, as written in the configuration.
@@ -60,7 +60,7 @@ pub struct Listeners<S> {
 struct Open<S> {
     listener: Arc<Listener<S>>,
     handle: Handle,
-    _closes: Sender<()>,
+    _close_on_drop: Sender<()>,
     _accepting: Task<()>,
 }
 
@@ -99,7 +99,7 @@ impl Endpoint {
     fn open(&self, key: &'static str, leaving: &[&TcpListener]) -> Result<Sockets, BindError> {
         let (name, opened) = match self {
             Endpoint::Tcp(address) => {
-                let bound = bind_beside(key, address, leaving)?.into_iter();
+                let bound = bind_replacing(key, address, leaving)?.into_iter();
                 let with_handle = |(at, socket): (_, Async<TcpListener>)| {
                     let handle = Handle::Tcp(at, socket.get_ref().try_clone()?);
                     Ok((Socket::Tcp(socket), handle))
@@ -217,23 +217,23 @@ impl<S> Listeners<S> {
         wanted: Vec<Endpoint>,
         settings: impl Fn(usize, Option<SocketAddr>, Option<&S>) -> S,
     ) -> ListenerPlan<S> {
-        let (known, leaving) = self.look_up(&wanted);
+        let (existing, leaving) = self.look_up(&wanted);
         let leaving = Vec::from_iter(&leaving);
         let mut steps = Vec::new();
-        for (position, (endpoint, known)) in wanted.into_iter().zip(known).enumerate() {
+        for (position, (endpoint, existing)) in wanted.into_iter().zip(existing).enumerate() {
             let renew =
                 |(address, before): &(_, Arc<S>)| settings(position, *address, Some(before));
             let complete = |(socket, handle): (Socket, Handle)| {
                 let settings = settings(position, handle.tcp().map(|tcp| tcp.0), None);
                 (socket, handle, settings)
             };
-            let step = match &known {
+            let step = match &existing {
                 Some((at, open)) if !open.is_empty() => {
                     Step::Keep(*at, open.iter().map(renew).collect())
                 }
                 _ => match endpoint.open(self.key, &leaving) {
                     Ok(sockets) => Step::Open(sockets.into_iter().map(complete).collect()),
-                    Err(error) => Step::Fail(error, known.is_none()),
+                    Err(error) => Step::Fail(error, existing.is_none()),
                 },
             };
             steps.push((endpoint, step));
@@ -243,19 +243,21 @@ impl<S> Listeners<S> {
 
     /// Matches each wanted endpoint with an existing one. Also returns the TCP sockets that are no
     /// longer wanted.
-    fn look_up(&self, wanted: &[Endpoint]) -> (Vec<Option<Known<S>>>, Vec<TcpListener>) {
+    fn look_up(&self, wanted: &[Endpoint]) -> (Vec<Option<Existing<S>>>, Vec<TcpListener>) {
         let all = lock(&self.all);
-        let mut left: Vec<_> = all.iter().enumerate().collect();
-        let seen = |one: &Open<S>| (one.handle.tcp().map(|tcp| tcp.0), one.listener.settings());
+        let mut unmatched: Vec<_> = all.iter().enumerate().collect();
+        let snapshot = |one: &Open<S>| (one.handle.tcp().map(|tcp| tcp.0), one.listener.settings());
         let find = |endpoint: &Endpoint| {
-            let found = left.iter().position(|(_, one)| one.0.is_same(endpoint))?;
-            let (at, (_, open)) = left.remove(found);
-            Some((at, open.iter().map(seen).collect()))
+            let found = unmatched
+                .iter()
+                .position(|(_, one)| one.0.is_same(endpoint))?;
+            let (at, (_, open)) = unmatched.remove(found);
+            Some((at, open.iter().map(snapshot).collect()))
         };
-        let known = wanted.iter().map(find).collect();
-        let leaving = left.iter().flat_map(|(_, (_, open))| open);
+        let existing = wanted.iter().map(find).collect();
+        let leaving = unmatched.iter().flat_map(|(_, (_, open))| open);
         let leaving = leaving.filter_map(|one| one.handle.tcp()?.1.try_clone().ok());
-        (known, leaving.collect())
+        (existing, leaving.collect())
     }
 
     /// Switches to the plan that was prepared last. `accept` starts the task of a new socket.
@@ -286,7 +288,7 @@ impl<S> Listeners<S> {
 }
 
 /// The index of an existing endpoint, with the address and settings of each of its sockets.
-type Known<S> = (usize, Vec<(Option<SocketAddr>, Arc<S>)>);
+type Existing<S> = (usize, Vec<(Option<SocketAddr>, Arc<S>)>);
 
 fn keep<S>(endpoint: &Endpoint, open: Vec<Open<S>>, settings: Vec<S>) -> Vec<Open<S>> {
     if let Endpoint::Unix(path, mode) = endpoint
@@ -309,7 +311,7 @@ fn serve<S>(
     let listener = Arc::new(Listener { settings, closed });
     Open {
         _accepting: accept(listener.clone(), socket),
-        _closes: closes,
+        _close_on_drop: closes,
         listener,
         handle,
     }

@@ -27,10 +27,10 @@ impl<T> Live<T> {
 
     /// Replaces the value.
     pub fn set(&self, value: T) {
-        let mut known = self.value.write().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.value.write().unwrap_or_else(PoisonError::into_inner);
         // Increment under the lock, so that no reader sees the new value with the old version.
         self.version.fetch_add(1, Ordering::Release);
-        *known = Arc::new(value);
+        *current = Arc::new(value);
     }
 
     /// A counter that increases with each replacement, and is cheaper to read than the value.

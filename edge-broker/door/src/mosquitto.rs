@@ -15,12 +15,12 @@ mod slips;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::slips::{BYTE_ORDER_MARK, NO_LINE_FEED, REMARK};
+use self::slips::{BYTE_ORDER_MARK, NO_LINE_FEED, TRAILING_COMMENT};
 use crate::check_filter;
 use crate::passwords::Stored;
 use crate::rights::Rules;
 
-const MARKED_NAME: &str = "a byte order mark is a part of the user name, as in Mosquitto; save the \
+const BOM_IN_NAME: &str = "a byte order mark is a part of the user name, as in Mosquitto; save the \
                            file as UTF-8 without one";
 const NO_RULE: &str = "the file has no rule, so it allows nobody anything; `pattern #` allows all";
 const NO_COLON: &str = "a line has a user name, a colon and a hash; mosquitto_passwd writes it";
@@ -51,11 +51,11 @@ pub struct AccessFile {
 /// usually the later one, and 2.1 refuses the file.
 pub fn read_passwords(text: &str) -> (BTreeMap<String, Stored>, Vec<Mistake>) {
     let mut users = BTreeMap::new();
-    if let Some(mistake) = slips::of_encoding(text) {
+    if let Some(mistake) = slips::check_encoding(text) {
         return (users, vec![mistake]);
     }
     let (mut names, mut mistakes) = (BTreeSet::new(), Vec::new());
-    let is_marked = |line| line == 1 && text.starts_with(BYTE_ORDER_MARK);
+    let has_bom = |line| line == 1 && text.starts_with(BYTE_ORDER_MARK);
     for (line, text) in lines(text) {
         let mut mistake = |what: &str| {
             let what = what.to_owned();
@@ -64,7 +64,7 @@ pub fn read_passwords(text: &str) -> (BTreeMap<String, Stored>, Vec<Mistake>) {
         let name = text.split(':').next().unwrap_or(text).trim_ascii_end();
         match password_in(text) {
             _ if text.contains('\r') => mistake(NO_LINE_FEED),
-            _ if is_marked(line) => mistake(MARKED_NAME),
+            _ if has_bom(line) => mistake(BOM_IN_NAME),
             _ if name.is_empty() => mistake("no user name stands before the colon"),
             Ok(same) if users.get(name) == Some(&same) => mistake("an earlier line says the same"),
             _ if !names.insert(name) => {
@@ -72,7 +72,7 @@ pub fn read_passwords(text: &str) -> (BTreeMap<String, Stored>, Vec<Mistake>) {
                 mistake("an earlier line names this user, who cannot log in until one is removed");
             }
             Ok(password) => drop(users.insert(name.to_owned(), password)),
-            Err(what) => mistake(&slips::of_characters(text).unwrap_or_else(|| what.to_owned())),
+            Err(what) => mistake(&slips::check_characters(text).unwrap_or_else(|| what.to_owned())),
         }
     }
     (users, mistakes)
@@ -80,12 +80,12 @@ pub fn read_passwords(text: &str) -> (BTreeMap<String, Stored>, Vec<Mistake>) {
 
 /// Warns of user names in a password file that contain invisible or wrongly encoded characters.
 pub fn doubt_passwords(text: &str) -> Vec<Mistake> {
-    let doubt = |(line, text): (usize, &str)| {
-        let what = slips::of_characters(text.split_once(':')?.0)?;
+    let warning = |(line, text): (usize, &str)| {
+        let what = slips::check_characters(text.split_once(':')?.0)?;
         Some(Mistake { line, what })
     };
     let lines = lines(text).filter(|(_, line)| !line.contains('\0'));
-    lines.filter_map(doubt).collect()
+    lines.filter_map(warning).collect()
 }
 
 /// Parses the password hash in a line. As in Mosquitto, anything after a further colon is ignored.
@@ -93,7 +93,7 @@ fn password_in(line: &str) -> Result<Stored, &'static str> {
     let (_, fields) = line.split_once(':').ok_or(NO_COLON)?;
     let hash = fields.split(':').find(|field| !field.is_empty());
     match hash.unwrap_or_default().trim_ascii() {
-        hash if hash.starts_with('$') && hash.contains(['#', ' ', '\t']) => Err(REMARK),
+        hash if hash.starts_with('$') && hash.contains(['#', ' ', '\t']) => Err(TRAILING_COMMENT),
         hash => hash.parse(),
     }
 }
@@ -111,16 +111,16 @@ impl AccessFile {
     /// Parses an access file, or returns all of its mistakes. Any mistake rejects the whole file,
     /// because a skipped line could be a denial.
     pub fn read(text: &str) -> Result<AccessFile, Vec<Mistake>> {
-        if let Some(mistake) = slips::of_encoding(text) {
+        if let Some(mistake) = slips::check_encoding(text) {
             return Err(vec![mistake]);
         }
         let (mut file, mut user, mut mistakes) = (AccessFile::default(), None, Vec::new());
         for (line, text) in lines(text) {
-            let what = match file.take(text, &mut user) {
+            let what = match file.parse_line(text, &mut user) {
                 _ if text.contains('\r') => NO_LINE_FEED.to_owned(),
                 Ok(()) => continue,
-                Err(_) if slips::has_remark(text) => REMARK.to_owned(),
-                Err(what) => slips::of_characters(text).unwrap_or(what),
+                Err(_) if slips::has_trailing_comment(text) => TRAILING_COMMENT.to_owned(),
+                Err(what) => slips::check_characters(text).unwrap_or(what),
             };
             mistakes.push(Mistake { line, what });
         }
@@ -133,24 +133,26 @@ impl AccessFile {
     /// Warns of lines that are valid but probably do not do what their author intended, either here
     /// or in Mosquitto.
     pub fn doubts(text: &str) -> Vec<Mistake> {
-        let doubt = |(line, text)| slips::of_rule(text).map(|what| Mistake { line, what });
+        let warning = |(line, text)| slips::check_rule(text).map(|what| Mistake { line, what });
         let is_empty = lines(text).next().is_none();
         let what = NO_RULE.to_owned();
         let empty = is_empty.then_some(Mistake { line: 1, what });
-        lines(text).filter_map(doubt).chain(empty).collect()
+        lines(text).filter_map(warning).chain(empty).collect()
     }
 
     /// Parses one line and adds its rule. `user` is the name in the last `user` line.
-    fn take<'t>(&mut self, line: &'t str, user: &mut Option<&'t str>) -> Result<(), String> {
+    fn parse_line<'t>(&mut self, line: &'t str, user: &mut Option<&'t str>) -> Result<(), String> {
         match (first_word(line), *user) {
             (("user", ""), _) => Err("no name follows user".to_owned()),
             (("user", name), _) => {
                 *user = Some(name);
                 Ok(())
             }
-            (("topic", rest), Some(name)) => self.users.entry(name.into()).or_default().allow(rest),
-            (("topic", rest), None) => self.anonymous.allow(rest),
-            (("pattern", rest), _) => self.patterns.allow(rest),
+            (("topic", rest), Some(name)) => {
+                self.users.entry(name.into()).or_default().add_rule(rest)
+            }
+            (("topic", rest), None) => self.anonymous.add_rule(rest),
+            (("pattern", rest), _) => self.patterns.add_rule(rest),
             // The line is not quoted, because this may be a file with passwords.
             _ => Err("a line begins with user, topic or pattern".to_owned()),
         }
@@ -160,7 +162,7 @@ impl AccessFile {
 impl Rules {
     /// Adds a rule such as `read plant/#`. A single word is always a filter, and grants both read
     /// and write access.
-    fn allow(&mut self, text: &str) -> Result<(), String> {
+    fn add_rule(&mut self, text: &str) -> Result<(), String> {
         // Only a space ends the first word: to Mosquitto, `read<tab>a/b` is the name of a topic.
         // `deny` followed by a tab is still read as a denial, since that grants nothing.
         let (access, filter) = match (first_word(text), text.split_once(' ')) {

@@ -147,7 +147,7 @@ impl Form {
                 let costs = costs.and_then(|_| Argon2id::parse(fields.next()?));
                 Form::Argon2id(costs.ok_or("its costs are not as in v=19$m=7168,t=5,p=1")?)
             }
-            _ => return Err(KNOWN),
+            _ => return Err(UNKNOWN_FORM),
         })
     }
 
@@ -187,13 +187,13 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
         .with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-const KNOWN: &str = "a password begins with $sha256$, $argon2id$, $7$ or $6$";
+const UNKNOWN_FORM: &str = "a password begins with $sha256$, $argon2id$, $7$ or $6$";
 
 impl FromStr for Stored {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Stored, &'static str> {
-        let mut fields = text.strip_prefix('$').ok_or(KNOWN)?.split('$');
+        let mut fields = text.strip_prefix('$').ok_or(UNKNOWN_FORM)?.split('$');
         let form = Form::parse(&mut fields)?;
         let mut bytes = |lengths: RangeInclusive<usize>| {
             let bytes = BASE64.decode(fields.next()?).ok()?;

@@ -23,7 +23,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct Guests {
     permits: Arc<Mutex<Permits>>,
     /// Notified when a permit is released.
-    given_back: Receiver<()>,
+    released_rx: Receiver<()>,
 }
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ struct Permits {
     /// The pending connections by sequence number, so the oldest comes first.
     taken: BTreeMap<u64, PendingConnection>,
     next: u64,
-    give_back: Sender<()>,
+    released_tx: Sender<()>,
 }
 
 #[derive(Debug)]
@@ -51,15 +51,15 @@ pub struct Seat {
 
 impl Default for Guests {
     fn default() -> Guests {
-        let (give_back, given_back) = bounded(1);
+        let (released_tx, released_rx) = bounded(1);
         let permits = Arc::new(Mutex::new(Permits {
             taken: BTreeMap::new(),
             next: 0,
-            give_back,
+            released_tx,
         }));
         Guests {
             permits,
-            given_back,
+            released_rx,
         }
     }
 }
@@ -74,16 +74,16 @@ impl Guests {
     /// necessary.
     pub async fn room(&self, count_max: usize) {
         while self.count() >= count_max {
-            if within(SILENCE_TIMEOUT, self.given_back.recv())
+            if within(SILENCE_TIMEOUT, self.released_rx.recv())
                 .await
                 .is_none()
             {
-                self.send_away_silent_ones();
+                self.evict_silent();
             }
         }
     }
 
-    fn send_away_silent_ones(&self) {
+    fn evict_silent(&self) {
         let mut permits = lock(&self.permits);
         permits.taken.retain(|_, connection| {
             let stays = !connection.is_silent || connection.since.elapsed() < SILENCE_TIMEOUT;
@@ -149,7 +149,7 @@ impl Drop for Seat {
         let mut permits = lock(&self.permits);
         permits.taken.remove(&self.number);
         // One pending notification is enough, because the receiver checks the count again.
-        let _ = permits.give_back.try_send(());
+        let _ = permits.released_tx.try_send(());
     }
 }
 
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn one_more_waits_for_a_permit_and_silent_ones_lose_theirs() {
+    fn a_new_connection_waits_for_a_permit_and_silent_ones_are_evicted() {
         let pending = Guests::default();
         let [first, second] = [pending.enter(2), pending.enter(2)];
         let mut room = std::pin::pin!(pending.room(2));

@@ -103,9 +103,9 @@ impl Quota {
     pub(crate) fn effective(own: Quota, groups: &[Quota], default: Quota) -> Quota {
         let mut effective = Quota::default();
         for limit in Limit::ALL {
-            let of_groups = groups.iter().filter_map(|group| group.get(limit));
+            let group_values = groups.iter().filter_map(|group| group.get(limit));
             // Wrapping makes 0, which means unlimited, the largest value.
-            let largest = of_groups.max_by_key(|value| value.wrapping_sub(1));
+            let largest = group_values.max_by_key(|value| value.wrapping_sub(1));
             let value = own.get(limit).or(largest).or(default.get(limit));
             effective.set(limit, value.filter(|value| *value > 0));
         }

@@ -34,15 +34,15 @@ const POLL_INTERVAL: Duration = Duration::from_micros(500);
 const EVENTS_MAX: usize = 1024;
 
 /// The epoll token of the eventfd. A socket's token is its file descriptor.
-const BELL: u64 = u64::MAX;
+const WAKEUP: u64 = u64::MAX;
 /// The epoll token of the timerfd.
-const TICKER: u64 = BELL - 1;
+const TICKER: u64 = WAKEUP - 1;
 
 /// The interval of the ticks.
 pub(crate) const TICK: Duration = Duration::from_secs(1);
 
 /// After any of these events, a short read does not prove that the socket is empty.
-const UNUSUAL: EventFlags = EventFlags::RDHUP
+const EXCEPTIONAL: EventFlags = EventFlags::RDHUP
     .union(EventFlags::HUP)
     .union(EventFlags::ERR)
     .union(EventFlags::PRI);
@@ -102,7 +102,7 @@ pub(crate) struct Readiness {
     /// Whether the socket has become readable since this flag was last cleared.
     pub(crate) is_readable: bool,
     /// Whether the socket has reported its end, an error or urgent data.
-    pub(crate) is_unusual: bool,
+    pub(crate) is_exceptional: bool,
     pub(crate) reader: Option<Waker>,
     pub(crate) writer: Option<Waker>,
 }
@@ -111,7 +111,7 @@ pub(crate) struct Reactor {
     tasks: Executor<'static>,
     epoll: OwnedFd,
     /// An eventfd that interrupts `epoll_wait`. It is edge-triggered, so it is never read.
-    bell: OwnedFd,
+    wakeup: OwnedFd,
     ticker: OwnedFd,
     ticks: Broadcast,
     /// Whether the thread is blocked in `epoll_wait`, or is about to be.
@@ -131,14 +131,14 @@ impl Reactor {
         let reactor = Arc::new(Reactor {
             tasks: Executor::new(),
             epoll: epoll::create(CreateFlags::CLOEXEC)?,
-            bell: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
+            wakeup: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
             ticker: start_ticker()?,
             ticks: Broadcast::default(),
             is_asleep: AtomicBool::new(false),
             sockets: Mutex::default(),
         });
-        let (number, flags) = (EventData::new_u64(BELL), EventFlags::IN | EventFlags::ET);
-        epoll::add(&reactor.epoll, &reactor.bell, number, flags)?;
+        let (token, flags) = (EventData::new_u64(WAKEUP), EventFlags::IN | EventFlags::ET);
+        epoll::add(&reactor.epoll, &reactor.wakeup, token, flags)?;
         epoll::add(
             &reactor.epoll,
             &reactor.ticker,
@@ -157,12 +157,12 @@ impl Reactor {
         let mut cx = Context::from_waker(&waker);
         let mut events = Vec::with_capacity(EVENTS_MAX);
         loop {
-            let begun = Instant::now();
+            let started = Instant::now();
             let mut is_busy = true;
-            while is_busy && begun.elapsed() < POLL_INTERVAL {
+            while is_busy && started.elapsed() < POLL_INTERVAL {
                 is_busy = self.tasks.try_tick();
             }
-            match TURN.with_borrow_mut(|turn| turn.end(begun)) {
+            match TURN.with_borrow_mut(|turn| turn.end(started)) {
                 Some(wakers) => wakers.into_iter().for_each(Waker::wake),
                 None => is_busy = true,
             }
@@ -185,14 +185,14 @@ impl Reactor {
             let _ = rustix::io::read(&self.ticker, &mut [0; 8]);
             return self.ticks.notify();
         }
-        if data.u64() == BELL {
+        if data.u64() == WAKEUP {
             return;
         }
         let wakers = self.with(data.u64() as usize, |socket| {
-            let is_unusual = flags.intersects(UNUSUAL);
-            let is_readable = is_unusual || flags.contains(EventFlags::IN);
-            let is_writable = is_unusual || flags.contains(EventFlags::OUT);
-            socket.is_unusual |= is_unusual;
+            let is_exceptional = flags.intersects(EXCEPTIONAL);
+            let is_readable = is_exceptional || flags.contains(EventFlags::IN);
+            let is_writable = is_exceptional || flags.contains(EventFlags::OUT);
+            socket.is_exceptional |= is_exceptional;
             socket.is_readable |= is_readable;
             let reader = socket.reader.take_if(|_| is_readable);
             [reader, socket.writer.take_if(|_| is_writable)]
@@ -202,18 +202,18 @@ impl Reactor {
 
     /// Watches a socket until it is closed.
     pub(crate) fn register(&self, socket: BorrowedFd<'_>) -> io::Result<()> {
-        let flags = EventFlags::IN | EventFlags::OUT | EventFlags::ET | UNUSUAL;
-        let number = EventData::new_u64(socket.as_raw_fd() as u64);
-        Ok(epoll::add(&self.epoll, socket, number, flags)?)
+        let flags = EventFlags::IN | EventFlags::OUT | EventFlags::ET | EXCEPTIONAL;
+        let token = EventData::new_u64(socket.as_raw_fd() as u64);
+        Ok(epoll::add(&self.epoll, socket, token, flags)?)
     }
 
     /// Calls `act` under a lock, with the readiness of this file descriptor.
-    pub(crate) fn with<T>(&self, number: usize, act: impl FnOnce(&mut Readiness) -> T) -> T {
+    pub(crate) fn with<T>(&self, fd: usize, act: impl FnOnce(&mut Readiness) -> T) -> T {
         let mut sockets = lock(&self.sockets);
-        if sockets.len() <= number {
-            sockets.resize_with(number + 1, Readiness::default);
+        if sockets.len() <= fd {
+            sockets.resize_with(fd + 1, Readiness::default);
         }
-        act(&mut sockets[number])
+        act(&mut sockets[fd])
     }
 }
 
@@ -221,7 +221,7 @@ impl Wake for Reactor {
     fn wake(self: Arc<Self>) {
         if self.is_asleep.swap(false, Ordering::SeqCst) {
             // The write cannot fail, because the eventfd's 64-bit counter never fills.
-            let _ = rustix::io::write(&self.bell, &1_u64.to_ne_bytes());
+            let _ = rustix::io::write(&self.wakeup, &1_u64.to_ne_bytes());
         }
     }
 }

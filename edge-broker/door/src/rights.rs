@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::origin::Origin;
 pub use self::origin::Realm;
-use self::rules::{ALLOCATION_BYTES, KAFKA, Names, Side};
+use self::rules::{ALLOCATION_BYTES, KAFKA, Names, RuleSet};
 use crate::filter_matches;
 
 /// An operation that a client performs on a resource.
@@ -107,8 +107,8 @@ pub enum Dollar {
 pub struct Rights {
     user: Option<Box<str>>,
     client_id: Box<str>,
-    publish: Side,
-    subscribe: Side,
+    publish: RuleSet,
+    subscribe: RuleSet,
     are_silent: bool,
     /// A filter of the topics to which only the gateway publishes.
     pub(crate) reserved: Option<Arc<str>>,
@@ -179,7 +179,7 @@ impl Rights {
             (Action::Write, Resource::Topic(topic)) => (&self.publish, topic),
             _ => return self.allows_other(action, resource),
         };
-        is_for_clients(action, topic) && (side.is_all() || side.allows_topic(topic))
+        is_for_clients(action, topic) && (side.allows_all() || side.allows_topic(topic))
     }
 
     /// Whether only the gateway publishes to a topic.
@@ -200,22 +200,22 @@ impl Rights {
         let side = match action {
             Action::Read => &self.subscribe,
             Action::Write => &self.publish,
-            Action::Manage | Action::Describe => return self.allows_of_kafka(action, resource),
+            Action::Manage | Action::Describe => return self.allows_kafka(action, resource),
         };
         match resource {
             Resource::Filter(filter) => side.allows_filter(filter),
             Resource::PartOf(filter) => side.allows_part_of(filter),
             Resource::Records(filter) => !side.denies_part_of(filter),
-            Resource::Everything => side.is_all(),
+            Resource::Everything => side.allows_all(),
             Resource::Admin(name) => self.user.is_some() && side.allows_admin(name),
-            _ => side.is_all() || self.allows_of_kafka(action, resource),
+            _ => side.allows_all() || self.allows_kafka(action, resource),
         }
     }
 
     /// Checks access to a Kafka resource. A Kafka topic must not bypass a denial of the MQTT topics
     /// that are routed into it. Writes are checked per record instead, because produced records are
     /// parsed anyway.
-    fn allows_of_kafka(&self, action: Action, resource: Resource<'_>) -> bool {
+    fn allows_kafka(&self, action: Action, resource: Resource<'_>) -> bool {
         let (publish, subscribe) = (&self.publish, &self.subscribe);
         let (topic, routed) = match (action, resource) {
             (_, Resource::KafkaTopic(topic, routed)) => (topic, routed),
@@ -228,13 +228,13 @@ impl Rights {
             _ => return false,
         };
         let name = || format!("{KAFKA}topic/{topic}");
-        let denies_routed = |side: &Side| routed().iter().any(|one| side.denies_part_of(one));
+        let denies_routed = |side: &RuleSet| routed().iter().any(|one| side.denies_part_of(one));
         match action {
             Action::Read => subscribe.allows_name(&name()) && !denies_routed(subscribe),
             Action::Write => publish.allows_name(&name()),
             Action::Manage => {
-                let manages = publish.allows_name(&format!("{KAFKA}cluster"));
-                manages && !publish.denies_name(&name()) && !denies_routed(publish)
+                let may_manage = publish.allows_name(&format!("{KAFKA}cluster"));
+                may_manage && !publish.denies_name(&name()) && !denies_routed(publish)
             }
             Action::Describe => [Action::Read, Action::Write, Action::Manage]
                 .into_iter()
@@ -314,7 +314,7 @@ impl Rights {
     }
 }
 
-fn add_to(sides: [&mut Side; 2], rules: &Rules, names: Option<Names<'_>>, dollar: Dollar) {
+fn add_to(sides: [&mut RuleSet; 2], rules: &Rules, names: Option<Names<'_>>, dollar: Dollar) {
     let [publish, subscribe] = sides;
     publish.add((&rules.publish, &rules.deny_publish), names, dollar);
     subscribe.add((&rules.subscribe, &rules.deny_subscribe), names, dollar);

@@ -44,7 +44,7 @@ impl Socket {
 /// Stores the task's waker and returns the replaced one, to be dropped outside the lock.
 fn register(slot: &mut Option<Waker>, cx: &Context<'_>) -> Option<Waker> {
     match slot {
-        Some(known) if known.will_wake(cx.waker()) => None,
+        Some(stored) if stored.will_wake(cx.waker()) => None,
         _ => slot.replace(cx.waker().clone()),
     }
 }
@@ -64,7 +64,7 @@ impl AsyncRead for Socket {
     ) -> Poll<io::Result<usize>> {
         // Register the waker before reading, so that no event is missed in between.
         let (is_readable, _replaced) = self.readiness(|it| {
-            let is_readable = std::mem::take(&mut it.is_readable) || it.is_unusual;
+            let is_readable = std::mem::take(&mut it.is_readable) || it.is_exceptional;
             (is_readable, register(&mut it.reader, cx))
         });
         let now = Instant::now();

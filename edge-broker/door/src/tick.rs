@@ -28,13 +28,13 @@ pub async fn after(ticks: u32) {
 /// A cheaper [`within`](crate::within()) for frequent work that rarely times out. It is just as
 /// precise, but the timer for a long limit is not created until the next tick.
 pub async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
-    let late = async {
-        let begun = Instant::now();
+    let timeout = async {
+        let started = Instant::now();
         if limit >= 2 * TICK {
             next().await;
         }
-        Timer::after(limit.saturating_sub(begun.elapsed())).await;
+        Timer::after(limit.saturating_sub(started.elapsed())).await;
         None
     };
-    smol::future::or(async { Some(work.await) }, late).await
+    smol::future::or(async { Some(work.await) }, timeout).await
 }

@@ -31,13 +31,13 @@ use crate::certificate::is_for_host;
 use crate::{Refused, Stamp, Stream, background};
 
 /// The most handshakes computed concurrently. Below this limit, there is one per core.
-const COMPUTING_MAX: usize = 8;
+const HANDSHAKES_MAX: usize = 8;
 /// The minimum time between two checks of the files by incoming handshakes.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-static TURNS: LazyLock<Semaphore> = LazyLock::new(|| {
+static HANDSHAKE_PERMITS: LazyLock<Semaphore> = LazyLock::new(|| {
     let cores = available_parallelism().map_or(1, NonZero::get);
-    Semaphore::new(cores.min(COMPUTING_MAX))
+    Semaphore::new(cores.min(HANDSHAKES_MAX))
 });
 
 /// A listener's TLS configuration, which is reloaded when its files change.
@@ -48,7 +48,7 @@ pub struct Tls {
 }
 
 /// The result of a handshake: the stream, the client's certificate and the server name (SNI).
-pub(crate) type Shaken = (Stream, Option<CertificateDer<'static>>, Option<String>);
+pub(crate) type Established = (Stream, Option<CertificateDer<'static>>, Option<String>);
 
 /// The state of the files at the last check.
 #[derive(Debug)]
@@ -89,10 +89,10 @@ impl Tls {
     pub fn look(&self) {
         let stamps = self.files.stamps();
         // Equal stamps alone are not enough, because the files may never have been loaded.
-        let is_known = |newest: &Newest| {
+        let is_current = |newest: &Newest| {
             newest.stamps == stamps && newest.config.is_some() && newest.fault.is_none()
         };
-        if is_known(&self.newest()) {
+        if is_current(&self.newest()) {
             return;
         }
         // Load without holding the lock, because an SD card can be slow.
@@ -100,13 +100,13 @@ impl Tls {
         let mut newest = self.newest();
         newest.stamps = stamps;
         match loaded {
-            Ok(loaded) => newest.take(loaded, &self.files.section),
-            Err(faults) => newest.keep(faults.into_iter().next().unwrap_or_default().1),
+            Ok(loaded) => newest.install(loaded, &self.files.section),
+            Err(faults) => newest.record_fault(faults.into_iter().next().unwrap_or_default().1),
         }
     }
 
     /// Whether this was opened with the same files and options, ignoring the section's name.
-    pub(crate) fn is_of(&self, files: &TlsFiles) -> bool {
+    pub(crate) fn has_files(&self, files: &TlsFiles) -> bool {
         let mut files = files.clone();
         files.section.clone_from(&self.files.section);
         files == self.files
@@ -141,20 +141,23 @@ impl Tls {
         self: &Arc<Self>,
         stream: Stream,
     ) -> Result<(Stream, Option<CertificateDer<'static>>), Refused> {
-        let (stream, certificate, _) = self.shake(stream).await?;
+        let (stream, certificate, _) = self.establish(stream).await?;
         Ok((stream, certificate))
     }
 
     /// Like `accept`, but also returns the server name (SNI) that the client sent.
-    pub(crate) async fn shake(self: &Arc<Self>, stream: Stream) -> Result<Shaken, Refused> {
-        let asked = hello::fragment_bytes_asked(&stream).await;
-        let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await;
-        let begun = begun.map_err(|error| faults::explain(&error))?;
-        let config = hello::fit(self.config().await?, asked);
-        let turn = TURNS.acquire().await;
-        let answered = background::unblock(move || begun.into_stream(config)).await;
-        drop(turn);
-        let stream = answered.await.map_err(|error| faults::explain(&error))?;
+    pub(crate) async fn establish(
+        self: &Arc<Self>,
+        stream: Stream,
+    ) -> Result<Established, Refused> {
+        let fragment_bytes = hello::requested_fragment_bytes(&stream).await;
+        let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await;
+        let start = start.map_err(|error| faults::explain(&error))?;
+        let config = hello::limit_record_size(self.config().await?, fragment_bytes);
+        let permit = HANDSHAKE_PERMITS.acquire().await;
+        let accepting = background::unblock(move || start.into_stream(config)).await;
+        drop(permit);
+        let stream = accepting.await.map_err(|error| faults::explain(&error))?;
         let (_, session) = stream.get_ref();
         let certificates = session.peer_certificates().unwrap_or_default();
         let certificate = certificates.first().cloned();
@@ -164,8 +167,8 @@ impl Tls {
 
     async fn config(self: &Arc<Self>) -> Result<Arc<ServerConfig>, Refused> {
         if self.newest().is_due() {
-            let own = self.clone();
-            background::unblock(move || own.look()).await;
+            let tls = self.clone();
+            background::unblock(move || tls.look()).await;
         }
         let newest = self.newest();
         newest.config.clone().ok_or_else(|| Refused {
@@ -190,7 +193,7 @@ impl Newest {
         is_due
     }
 
-    fn take(&mut self, loaded: Loaded, section: &str) {
+    fn install(&mut self, loaded: Loaded, section: &str) {
         if self.config.is_some() || self.fault.is_some() {
             log::info!("{section}: the new certificate is in use");
         }
@@ -200,7 +203,7 @@ impl Newest {
     }
 
     /// Records a failed reload, keeping the previous configuration.
-    fn keep(&mut self, fault: String) {
+    fn record_fault(&mut self, fault: String) {
         if self.fault.as_ref() == Some(&fault) {
             return;
         }

@@ -62,41 +62,41 @@ impl<V> Trie<V> {
     }
 
     /// Calls `on_match` for each subscription that matches the topic.
-    pub fn matches<'a>(&'a self, topic: &[u8], mut found: impl FnMut(u64, &'a V)) {
+    pub fn matches<'a>(&'a self, topic: &[u8], mut on_match: impl FnMut(u64, &'a V)) {
         self.lists(topic, |list| {
-            list.iter().for_each(|(id, value)| found(*id, value));
+            list.iter().for_each(|(id, value)| on_match(*id, value));
         });
     }
 
     /// Like `matches`, but only for the subscriptions with this id. It stays fast however many
     /// others share their filters.
-    pub fn matches_of<'a>(&'a self, id: u64, topic: &[u8], mut found: impl FnMut(u64, &'a V)) {
+    pub fn matches_of<'a>(&'a self, id: u64, topic: &[u8], mut on_match: impl FnMut(u64, &'a V)) {
         self.lists(topic, |list| {
             if let Ok(at) = list.binary_search_by_key(&id, |(id, _)| *id) {
-                found(id, &list[at].1);
+                on_match(id, &list[at].1);
             }
         });
     }
 
     /// Calls `on_match` with the subscriptions of each filter that matches the topic.
-    fn lists<'a>(&'a self, topic: &[u8], mut found: impl FnMut(&'a [(u64, V)])) {
+    fn lists<'a>(&'a self, topic: &[u8], mut on_match: impl FnMut(&'a [(u64, V)])) {
         if self.len == 0 {
             return;
         }
         // §4.7.2: a wildcard at the first level does not match topics that start with $.
         let wildcards = !topic.starts_with(b"$");
-        visit(&self.root, Some(topic), wildcards, &mut found);
+        visit(&self.root, Some(topic), wildcards, &mut on_match);
     }
 
     /// Whether `predicate` returns true for any filter. This walks the whole tree, so use it
     /// sparingly.
-    pub fn any_filter(&self, mut found: impl FnMut(&[u8]) -> bool) -> bool {
-        self.any(|filter, _| found(filter))
+    pub fn any_filter(&self, mut predicate: impl FnMut(&[u8]) -> bool) -> bool {
+        self.any(|filter, _| predicate(filter))
     }
 
     /// Like `any_filter`, but with the ids and subscriptions of each filter.
-    pub fn any(&self, mut found: impl FnMut(&[u8], &[(u64, V)]) -> bool) -> bool {
-        any_below(&self.root, &mut Vec::new(), &mut found)
+    pub fn any(&self, mut predicate: impl FnMut(&[u8], &[(u64, V)]) -> bool) -> bool {
+        any_below(&self.root, &mut Vec::new(), &mut predicate)
     }
 }
 
@@ -104,25 +104,25 @@ impl<V> Trie<V> {
 fn any_below<V>(
     node: &Node<V>,
     path: &mut Vec<u8>,
-    found: &mut impl FnMut(&[u8], &[(u64, V)]) -> bool,
+    predicate: &mut impl FnMut(&[u8], &[(u64, V)]) -> bool,
 ) -> bool {
     if let Some(tail) = &node.tail {
         path.extend_from_slice(tail);
         path.push(b'/');
     }
     let length = path.len();
-    if !node.here.is_empty() && found(&path[..length - 1], &node.here) {
+    if !node.here.is_empty() && predicate(&path[..length - 1], &node.here) {
         return true;
     }
     path.push(b'#');
-    if !node.below.is_empty() && found(path, &node.below) {
+    if !node.below.is_empty() && predicate(path, &node.below) {
         return true;
     }
     node.children().any(|(level, child)| {
         path.truncate(length);
         path.extend_from_slice(level);
         path.push(b'/');
-        any_below(child, path, found)
+        any_below(child, path, predicate)
     })
 }
 
@@ -130,23 +130,24 @@ fn visit<'a, V>(
     node: &'a Node<V>,
     levels: Levels,
     wildcards: bool,
-    found: &mut impl FnMut(&'a [(u64, V)]),
+    on_match: &mut impl FnMut(&'a [(u64, V)]),
 ) {
-    let is_match = |own: &[u8], level: &[u8]| own == level || own == b"+";
+    let is_match =
+        |filter_level: &[u8], level: &[u8]| filter_level == level || filter_level == b"+";
     let Some(levels) = strip_levels(node.tail.as_deref(), levels, is_match) else {
         return;
     };
     if wildcards {
-        found(&node.below);
+        on_match(&node.below);
     }
     let Some((level, rest)) = levels.map(first_level) else {
-        return found(&node.here);
+        return on_match(&node.here);
     };
     if let Some(child) = node.named(level) {
-        visit(child, rest, true, found);
+        visit(child, rest, true, on_match);
     }
     if let (Some(plus), true) = (&node.plus, wildcards) {
-        visit(plus, rest, true, found);
+        visit(plus, rest, true, on_match);
     }
 }
 

@@ -22,7 +22,7 @@ use smol::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use self::frames::{BINARY, CLOSE, Frames, PONG, Role, frame, masked_frame};
 pub(crate) use self::upgrade::refusal;
-use self::upgrade::{Welcome, answer};
+use self::upgrade::{Accepted, answer};
 use crate::{Refused, Stream, linger, random};
 
 /// The size limit of the HTTP request. It allows for the cookies that browsers send.
@@ -48,7 +48,7 @@ pub(crate) async fn accept(mut stream: Stream) -> Option<Result<(Stream, bool), 
         Err(refused) => return Some(Err(refused)),
     };
     match answer(&request) {
-        Ok(Welcome {
+        Ok(Accepted {
             response,
             is_for_others,
         }) => {
@@ -76,7 +76,7 @@ async fn read_request(stream: &mut Stream) -> Result<Option<String>, Refused> {
         };
         let scanned = request.len().saturating_sub(REQUEST_END.len());
         request.extend_from_slice(&chunk[..count]);
-        if let Some(what) = upgrade::foreign(request[0]) {
+        if let Some(what) = upgrade::non_http_message(request[0]) {
             return refused(what);
         }
         let mut windows = request[scanned..].windows(REQUEST_END.len());

@@ -6,9 +6,9 @@ use std::time::Duration;
 /// midway.
 pub async fn within<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
     let done = async { Some(work.await) };
-    let late = async {
+    let timeout = async {
         smol::Timer::after(limit).await;
         None
     };
-    smol::future::or(done, late).await
+    smol::future::or(done, timeout).await
 }

@@ -15,7 +15,7 @@ static HEAP: by_size::BySize = by_size::BySize;
 /// 100 ms instead of a second. Fresh pages cost some time at full speed, but without these settings
 /// the heap would keep the size of its largest burst (`tests/bench/run burst`).
 #[allow(unsafe_code)]
-pub fn keep_little() {
+pub fn limit_retained_memory() {
     #[cfg(target_env = "gnu")]
     for (option, value) in [
         (libc::M_ARENA_MAX, 1),

@@ -83,10 +83,10 @@ impl Levels {
             .iter()
             .find(|(module, _)| is_within(&name, module))
             .map(|(_, level)| *level);
-        named.unwrap_or_else(|| self.default.min(most_of(&name)))
+        named.unwrap_or_else(|| self.default.min(level_cap(&name)))
     }
 
-    fn most(&self) -> LevelFilter {
+    fn max_level(&self) -> LevelFilter {
         let levels = self.modules.iter().map(|(_, level)| *level);
         levels.fold(self.default, Ord::max)
     }
@@ -114,7 +114,7 @@ pub const OTHERS: [&str; 7] = [
 /// The most verbose level for a target that `log.modules` does not name. Third-party crates are
 /// limited to warnings, and rustls to errors. Its warnings concern mistakes by clients, which the
 /// door logs with the client's address if they matter.
-fn most_of(target: &str) -> LevelFilter {
+fn level_cap(target: &str) -> LevelFilter {
     match crate_of(target) {
         ours if OURS.contains(&ours) => LevelFilter::Trace,
         "rustls" => LevelFilter::Error,
@@ -147,7 +147,7 @@ static LOGGER: OnceLock<Logger> = OnceLock::new();
 /// Makes this the process's logger. Does nothing if there is one already.
 pub fn start(config: &Log) {
     let levels = Levels::new(config);
-    let most = levels.most();
+    let max_level = levels.max_level();
     let logger = Logger {
         levels: RwLock::new(levels),
         format: Mutex::new(format_of(config)),
@@ -155,7 +155,7 @@ pub fn start(config: &Log) {
         started: Instant::now(),
     };
     if log::set_logger(LOGGER.get_or_init(|| logger)).is_ok() {
-        log::set_max_level(most);
+        log::set_max_level(max_level);
     }
 }
 
@@ -176,12 +176,12 @@ pub fn reload(config: &Log) {
     *lock(&logger.format) = format_of(config);
     lock(&logger.repeats).interval = Duration::from_secs(config.repeat_s);
     let levels = Levels::new(config);
-    log::set_max_level(levels.most());
-    let mut known = logger
+    log::set_max_level(levels.max_level());
+    let mut current = logger
         .levels
         .write()
         .unwrap_or_else(PoisonError::into_inner);
-    *known = levels;
+    *current = levels;
 }
 
 /// Installs a hook that logs each panic as one line. The code that catches the panic decides
@@ -247,7 +247,7 @@ impl Logger {
         // `lock` ignores poisoning, so logging continues after a panic on another thread.
         let mut repeats = lock(&self.repeats);
         match repeats.observe(record.target(), message, self.started.elapsed()) {
-            Verdict::Emit { left_out } => Some(left_out),
+            Verdict::Emit { suppressed } => Some(suppressed),
             Verdict::Suppress => None,
         }
     }
@@ -281,7 +281,7 @@ impl Event<'_> {
     /// Formats the message, escaped so that it stays on one line whatever a client put into it.
     fn text(&self) -> String {
         let message = escape(self.message);
-        let again = match self.repeated {
+        let suffix = match self.repeated {
             0 => String::new(),
             count => format!(" (and {count} times before, left out)"),
         };
@@ -292,7 +292,7 @@ impl Event<'_> {
         } else {
             self.module
         };
-        format!("{part}: {message}{again}")
+        format!("{part}: {message}{suffix}")
     }
 
     fn json(&self) -> String {

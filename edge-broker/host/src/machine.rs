@@ -197,11 +197,11 @@ pub fn processes(name: &str) -> Vec<Process> {
     let found = fs::read_dir("/proc").into_iter().flatten().flatten();
     let found = found.filter_map(|process| {
         let pid = process.file_name().to_str()?.parse().ok()?;
-        let theirs = fs::read_to_string(process.path().join("comm")).ok()?;
+        let process_name = fs::read_to_string(process.path().join("comm")).ok()?;
         let line = fs::read(process.path().join("cmdline")).ok()?;
         let arguments = line.split(|byte| *byte == 0);
         let arguments = arguments.map(|one| String::from_utf8_lossy(one).into_owned());
-        (theirs.trim() == name).then(|| Process {
+        (process_name.trim() == name).then(|| Process {
             pid,
             arguments: arguments.collect(),
         })
@@ -293,7 +293,7 @@ mod tests {
 
     /// With chrony, a plausible date such as one from fake-hwclock does not count as synchronised.
     #[test]
-    fn the_kernel_is_asked_where_a_time_service_tells_it() {
+    fn the_kernel_is_asked_only_if_a_time_service_reports_to_it() {
         let run = tempfile::tempdir().unwrap();
         let unsynced = || Some(false);
         assert_eq!(synced_by(run.path(), unsynced), None, "nobody tells it");
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_date_before_the_build_is_nobodys() {
+    fn a_date_before_the_build_means_an_unset_clock() {
         if clock_synced().is_none() {
             assert_eq!(clock_trust(1000), ClockTrust::Unset);
             assert_eq!(clock_trust(BUILT_AT_MS + 1), ClockTrust::Right);
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn the_machine_says_something() {
+    fn facts_about_this_machine_can_be_read() {
         assert!(resident_bytes().unwrap() > 1 << 20);
         let (bytes, free) = filesystem(Path::new("/")).unwrap();
         assert!(bytes >= free && bytes > 0);

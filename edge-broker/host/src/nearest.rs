@@ -3,8 +3,8 @@
 //! It is used by the configuration check and by commands that look something up by name.
 
 /// The known name with the smallest edit distance, if it is close enough to suggest.
-pub fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let folded = fold(given);
+pub fn nearest<'a>(input: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let folded = fold(input);
     // Up to a third of the characters may differ, and always at least one.
     let edits_max = (folded.chars().count() / 3).max(1);
     known
@@ -16,8 +16,8 @@ pub fn nearest<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> Opt
 }
 
 /// Returns "did you mean …?" with the nearest name, or `otherwise` if none is close.
-pub fn suggest<'a>(given: &str, known: impl Iterator<Item = &'a str>, otherwise: &str) -> String {
-    nearest(given, known).map_or(otherwise.into(), |near| format!("did you mean {near}?"))
+pub fn suggest<'a>(input: &str, known: impl Iterator<Item = &'a str>, otherwise: &str) -> String {
+    nearest(input, known).map_or(otherwise.into(), |near| format!("did you mean {near}?"))
 }
 
 /// Normalises a name, so that `maxBytes`, `max-bytes` and `max_bytes` compare equal.
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn something_else_finds_nothing() {
+    fn an_unrelated_name_gets_no_suggestion() {
         assert_eq!(nearest("persistence", KEYS), None);
         assert_eq!(nearest("", KEYS), None);
     }

@@ -95,10 +95,10 @@ impl RuntimeFile {
         let no_link = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
         let mut options = OpenOptions::new();
         let file = options.read(true).custom_flags(no_link).open(path).ok()?;
-        let maker = file.metadata().ok()?.uid();
+        let file_owner = file.metadata().ok()?.uid();
         let mut text = String::new();
         file.take(BYTES_MAX).read_to_string(&mut text).ok()?;
-        (maker == self.owner || maker == 0).then_some(text)
+        (file_owner == self.owner || file_owner == 0).then_some(text)
     }
 
     /// Removes the file.

@@ -83,58 +83,59 @@ impl Request {
 /// Receives the signals that the gateway handles.
 pub struct Signals {
     /// Each handled signal, with a flag that is set while it is pending.
-    came: Vec<(i32, Arc<AtomicBool>)>,
+    pending: Vec<(i32, Arc<AtomicBool>)>,
     /// True during start-up, when there is nothing to clean up and a stop signal exits immediately.
-    opening: Arc<AtomicBool>,
+    is_starting: Arc<AtomicBool>,
     /// A self-pipe that receives a byte for each signal, so that `next` can wait.
-    bell: Async<UnixStream>,
+    wakeup: Async<UnixStream>,
 }
 
 impl Signals {
-    /// Installs the handlers. Until `stop_in_order` is called, a stop signal exits immediately,
-    /// which is as safe as a power cut. Other signals are only recorded.
+    /// Installs the handlers. Until `enable_graceful_stop` is called, a stop signal exits
+    /// immediately, which is as safe as a power cut. Other signals are only recorded.
     pub fn catch() -> io::Result<Signals> {
         let (read, write) = UnixStream::pair()?;
-        let mut came = Vec::new();
-        let opening = Arc::new(AtomicBool::new(true));
+        let mut pending = Vec::new();
+        let is_starting = Arc::new(AtomicBool::new(true));
         for signal in STOP.into_iter().chain(HARMLESS).chain([SIGHUP]) {
             if STOP.contains(&signal) {
-                flag::register_conditional_shutdown(signal, 0, opening.clone())?;
-                let again = Arc::new(AtomicBool::new(false));
+                flag::register_conditional_shutdown(signal, 0, is_starting.clone())?;
+                let was_received = Arc::new(AtomicBool::new(false));
                 // The order matters. The flag is checked before it is set, so only a second signal
                 // exits.
-                flag::register_conditional_shutdown(signal, 1, again.clone())?;
-                flag::register(signal, again)?;
+                flag::register_conditional_shutdown(signal, 1, was_received.clone())?;
+                flag::register(signal, was_received)?;
             }
             let flag = Arc::new(AtomicBool::new(false));
             flag::register(signal, flag.clone())?;
             low_level::pipe::register(signal, write.try_clone()?)?;
-            came.push((signal, flag));
+            pending.push((signal, flag));
         }
         ARE_UNCAUGHT.store(false, Ordering::SeqCst);
-        let bell = Async::new(read)?;
+        let wakeup = Async::new(read)?;
         Ok(Signals {
-            came,
-            opening,
-            bell,
+            pending,
+            is_starting,
+            wakeup,
         })
     }
 
     /// Marks the gateway as running. From now on, the first stop signal becomes a [`Request`].
-    pub fn stop_in_order(&self) {
-        self.opening.store(false, Ordering::SeqCst);
+    pub fn enable_graceful_stop(&self) {
+        self.is_starting.store(false, Ordering::SeqCst);
     }
 
     /// Waits for the next signal. This method is cancel safe.
     pub async fn next(&mut self) -> Request {
         loop {
-            let mut came = self.came.iter();
-            if let Some((signal, _)) = came.find(|(_, flag)| flag.swap(false, Ordering::SeqCst)) {
+            let mut pending = self.pending.iter();
+            if let Some((signal, _)) = pending.find(|(_, flag)| flag.swap(false, Ordering::SeqCst))
+            {
                 return Request::of(*signal);
             }
             // The read never reaches the end of the pipe, because its write ends live as long as
             // the process.
-            let _ = self.bell.read(&mut [0; 1]).await;
+            let _ = self.wakeup.read(&mut [0; 1]).await;
         }
     }
 }

@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_stand_below_each_other_whatever_the_letters() {
+    fn columns_align_with_non_ascii_text() {
         let table = Table::of(&[("größe", "7"), ("a", "12 345")])
             .left("NAME", |row| row.0)
             .right("IN/s", |row| row.1);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_table_is_its_head() {
+    fn an_empty_table_shows_only_its_headings() {
         let table = Table::<u8>::of(&[]).left("A", |a| a).left("B", |b| b);
         assert_eq!(table.to_string(), "A   B\n");
     }

@@ -43,8 +43,8 @@ pub fn parse_date(text: &str) -> Option<i64> {
     let text = text.trim();
     let (date, rest) = text.split_once(['T', 't', ' ']).unwrap_or((text, "0:00"));
     let rest = rest.trim_start();
-    let is_of_clock = |letter: char| letter.is_ascii_digit() || ":.,".contains(letter);
-    let (clock, zone) = rest.split_at(rest.find(|it| !is_of_clock(it)).unwrap_or(rest.len()));
+    let is_time_char = |letter: char| letter.is_ascii_digit() || ":.,".contains(letter);
+    let (clock, zone) = rest.split_at(rest.find(|it| !is_time_char(it)).unwrap_or(rest.len()));
     let at = day(date)?.with_time(time_of_day(clock)?).as_utc();
     let ms = at.unix_timestamp() * 1000 + i64::from(at.millisecond());
     Some(ms - zone_ms(zone.trim_start())?)

@@ -24,18 +24,24 @@ pub(super) fn bind(
     for (at, one) in all.filter(|(_, one)| !one.address.is_empty()) {
         // Never bind central's address. While central is down its port is free, and the gateway
         // would forward to itself.
-        match config.central.iter().find(|it| is_same(&one.address, it)) {
-            Some(server) => left_out.push(is_central(server)),
+        match config
+            .central
+            .iter()
+            .find(|it| is_same_local_port(&one.address, it))
+        {
+            Some(server) => left_out.push(central_conflict(server)),
             None => wanted.push((at, one)),
         }
     }
-    let listener = |position: usize, address: Option<_>, before: Option<&Listener>| {
+    let listener = |position: usize, address: Option<_>, previous: Option<&Listener>| {
         let (at, config) = wanted[position];
         Listener {
             address: address.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into()),
             config: config.clone(),
             layers: Layers {
-                tls: config.tls_files(at).reopen(before.and_then(Listener::tls)),
+                tls: config
+                    .tls_files(at)
+                    .reopen(previous.and_then(Listener::tls)),
                 websocket: false,
             },
         }
@@ -44,13 +50,13 @@ pub(super) fn bind(
     (listeners.prepare(endpoints.collect(), listener), left_out)
 }
 
-fn is_central(server: &str) -> Failure {
+fn central_conflict(server: &str) -> Failure {
     let text = format!("{server} is the address of central");
     Failure::new(Exit::UNAVAILABLE, text).fix("use another port: --kafka localhost:9192")
 }
 
 /// Whether both addresses refer to the same port on this machine.
-fn is_same(listener: &str, server: &str) -> bool {
+fn is_same_local_port(listener: &str, server: &str) -> bool {
     let local_port = |address| {
         let (host, port) = parse_address(address).ok()?;
         let is_local = |ip: IpAddr| ip.is_loopback() || ip.is_unspecified();
@@ -101,7 +107,7 @@ async fn serve(mut client: Client, stream: Stream) {
             Ok(Ok(()) | Err(Closed::Gone | Closed::Idle)) if client.access.is_none() => {}
             Ok(Ok(()) | Err(Closed::Gone)) => client.note_end(&"the connection was closed or lost"),
             Ok(Err(Closed::Idle)) => client.note_end(&"it was idle: see kafka.idle_s_max"),
-            Ok(Err(Closed::For(what, detail))) => refuse(&client, what, &detail),
+            Ok(Err(Closed::ByGateway(what, detail))) => refuse(&client, what, &detail),
             Err(_) => {
                 client.note_end(&"an error of the gateway ended the connection");
                 log::error!("the connection of {client} ended by an error of the gateway");
@@ -109,11 +115,11 @@ async fn serve(mut client: Client, stream: Stream) {
         }
         false
     };
-    let is_cut = async {
+    let listener_closed = async {
         listener.closed().await;
         true
     };
-    if or(serving, is_cut).await {
+    if or(serving, listener_closed).await {
         client.note_end(&"its listener was closed");
     }
 }
@@ -135,17 +141,17 @@ async fn log_in_and_run(client: &mut Client, stream: Stream) -> Result<(), Close
         .pending
         .enter(config.settings.connections_max.div_ceil(2));
     drop(config);
-    let greet = Box::pin(async {
+    let serve_login = Box::pin(async {
         let stream = open_layers(client, stream).await?;
-        connection::greet(client, stream).await
+        connection::serve_login(client, stream).await
     });
-    let too_late = async {
+    let deadline = async {
         let limit = Duration::from_secs(timeout_s);
         door::within(limit, permit.lost()).await;
         let what = "it did not log in in time, kafka.login_timeout_s";
-        Err(Closed::For(what, timeout_s.to_string()))
+        Err(Closed::ByGateway(what, timeout_s.to_string()))
     };
-    let socket = or(greet, too_late).await?;
+    let socket = or(serve_login, deadline).await?;
     drop(permit);
     connection::run(client, socket).await
 }
@@ -153,39 +159,43 @@ async fn log_in_and_run(client: &mut Client, stream: Stream) -> Result<(), Close
 async fn open_layers(client: &mut Client, stream: Stream) -> Result<Stream, Closed> {
     let listener = client.listener.clone();
     if let (Stream::Tcp(socket), Some(_)) = (&stream, listener.tls()) {
-        client.below_tls = socket.get_ref().try_clone().ok();
+        client.tcp_under_tls = socket.get_ref().try_clone().ok();
     }
     let opened = listener
         .layers
         .open_by_name(stream)
         .await
         .ok_or(Closed::Gone)?;
-    let (opened, asked) = opened.map_err(|refused| Closed::For(refused.what, refused.detail))?;
+    let (opened, server_name) =
+        opened.map_err(|refused| Closed::ByGateway(refused.what, refused.detail))?;
     // Advertise a host that the certificate covers, because the client will verify it.
     let tls = listener
         .tls()
         .filter(|_| listener.config.advertised.is_empty());
-    if let Some(name) = tls.and_then(|tls| tls.name_for(client.came_to.ip(), asked.as_deref())) {
+    if let Some(name) =
+        tls.and_then(|tls| tls.name_for(client.connected_to.ip(), server_name.as_deref()))
+    {
         client.advertised.0 = name.into();
     }
     if let Some(certificate) = opened.certificate {
         let identity = listener.config.client_identity;
         let name = identity.name_in(&certificate);
         let what = "its certificate has no user name, kafka.listener.client_identity";
-        client.certificate = Some(name.ok_or_else(|| Closed::For(what, identity.to_string()))?);
+        client.certificate =
+            Some(name.ok_or_else(|| Closed::ByGateway(what, identity.to_string()))?);
     }
     Ok(opened.stream)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::is_same;
+    use super::is_same_local_port;
 
     #[test]
     fn a_central_on_this_machine_keeps_its_port() {
-        assert!(is_same("localhost:9092", "127.0.0.1:9092"));
-        assert!(is_same(":9092", "localhost:9092"));
-        assert!(!is_same("localhost:9092", "localhost:9093"));
-        assert!(!is_same(":9092", "kafka.example.com:9092"));
+        assert!(is_same_local_port("localhost:9092", "127.0.0.1:9092"));
+        assert!(is_same_local_port(":9092", "localhost:9092"));
+        assert!(!is_same_local_port("localhost:9092", "localhost:9093"));
+        assert!(!is_same_local_port(":9092", "kafka.example.com:9092"));
     }
 }

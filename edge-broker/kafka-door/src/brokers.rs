@@ -23,9 +23,9 @@ use smol::Async;
 
 use self::directory::{Announcement, Caller, Directory};
 use super::client::Client;
-use super::{Listener, NODE};
+use super::{Listener, SOLE_BROKER_ID};
 
-const PROBE_MAX: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A gateway that has been silent for this long is not listed, as Kafka lists no dead broker.
 const SILENT_MAX: Duration = Duration::from_secs(2);
 
@@ -54,7 +54,7 @@ impl Cluster {
     pub fn of(client: &Client) -> Cluster {
         let (site, mut others) = (client.site(), other_gateways(client));
         let own_id = match others.is_empty() {
-            true => NODE,
+            true => SOLE_BROKER_ID,
             false => broker_id(site.store_id()),
         };
         // `own_id` does not change while the other gateways are down, so the client keeps its
@@ -75,12 +75,12 @@ impl Cluster {
 
     /// Whether a request may name this broker. The id 1 stands for any gateway.
     pub fn has(&self, id: i32) -> bool {
-        id == NODE || self.brokers.iter().any(|broker| broker.id == id)
+        id == SOLE_BROKER_ID || self.brokers.iter().any(|broker| broker.id == id)
     }
 
     /// Whether this gateway lists the groups and transactions. A client asks every broker for them
     /// and joins the answers, so only the one with the lowest id does.
-    pub fn lists_here(&self) -> bool {
+    pub fn answers_list_requests(&self) -> bool {
         self.brokers.iter().all(|broker| broker.id >= self.own_id)
     }
 }
@@ -92,7 +92,7 @@ fn other_gateways(client: &Client) -> Vec<(u64, (String, u16))> {
     let user = client.access.as_ref().and_then(|access| access.user());
     let caller = Caller {
         address: client.peer.ip(),
-        came_to: client.came_to,
+        connected_to: client.connected_to,
         listener: client.listener.address,
         is_anonymous: user.is_none(),
         reaches_all: client.listener.config.list_gateways == super::ListGateways::Yes,
@@ -100,10 +100,10 @@ fn other_gateways(client: &Client) -> Vec<(u64, (String, u16))> {
     lock(&client.door.brokers.directory).gateways_for(&caller)
 }
 
-/// Returns a broker id that is the same at every gateway, and never [`NODE`]. Java clients use the
-/// upper half of the range for their connections to coordinators.
+/// Returns a broker id that is the same at every gateway, and never [`SOLE_BROKER_ID`]. Java
+/// clients use the upper half of the range for their connections to coordinators.
 fn broker_id(store_id: u64) -> i32 {
-    NODE + 1 + (store_id % 1_000_000_000) as i32
+    SOLE_BROKER_ID + 1 + (store_id % 1_000_000_000) as i32
 }
 
 impl Brokers {
@@ -121,7 +121,7 @@ impl Brokers {
         listeners: &Listeners<Listener>,
         send: impl Fn(u64, &[u8]),
     ) {
-        let (begun, stack) = (Instant::now(), networks::network_stack());
+        let (started, stack) = (Instant::now(), networks::network_stack());
         loop {
             let mut others: Vec<u64> = site.members().list.keys().copied().collect();
             others.retain(|gateway| *gateway != site.store_id());
@@ -137,7 +137,7 @@ impl Brokers {
                 let message = postcard::to_allocvec(&own).unwrap_or_default();
                 others.iter().for_each(|gateway| send(*gateway, &message));
                 lock(&self.directory).handle_own(own, networks);
-                self.probe(begun.elapsed()).await;
+                self.probe(started.elapsed()).await;
             }
             door::tick::next().await;
         }
@@ -157,6 +157,6 @@ impl Brokers {
 }
 
 async fn accepts_connections(address: SocketAddr) -> bool {
-    let connected = within(PROBE_MAX, Async::<TcpStream>::connect(address)).await;
+    let connected = within(PROBE_TIMEOUT, Async::<TcpStream>::connect(address)).await;
     connected.is_some_and(|outcome| outcome.is_ok())
 }

@@ -84,12 +84,12 @@ impl State {
         let Some(accounting) = &self.accounting else {
             return false;
         };
-        let (memory, own) = (
+        let (memory, owner_bytes) = (
             accounting.site.memory(),
             accounting.by_owner.get(&owner).unwrap_or(&0),
         );
         let free = self.bytes_max.saturating_sub(self.used + more);
-        let fits = own + more <= free && more <= memory.kept_room();
+        let fits = owner_bytes + more <= free && more <= memory.kept_room();
         if !fits {
             memory.note_refusal("a fetch session");
         }
@@ -134,7 +134,7 @@ impl Budget {
     }
 
     /// Returns an empty permit.
-    pub fn nothing(&self) -> Permit {
+    pub fn empty_permit(&self) -> Permit {
         self.share_of(Owner::default())
     }
 
@@ -150,8 +150,8 @@ impl Budget {
 
     /// Waits until `bytes` are available and takes them. This method is cancel safe.
     pub async fn take(&self, need: Need, bytes: usize) -> Permit {
-        let mut permit = self.nothing();
-        let turn = poll_fn(|cx| {
+        let mut permit = self.empty_permit();
+        let acquire = poll_fn(|cx| {
             let mut state = lock(&self.0);
             state.last += 1;
             let position = *permit.position.get_or_insert((need, bytes, state.last));
@@ -170,12 +170,12 @@ impl Budget {
             state.wake_first();
             Poll::Ready(())
         });
-        turn.await;
+        acquire.await;
         permit
     }
 
     /// Whether any task is waiting for memory.
-    pub fn is_wanted(&self) -> bool {
+    pub fn has_waiters(&self) -> bool {
         !lock(&self.0).waiting.is_empty()
     }
 
@@ -201,10 +201,10 @@ impl Permit {
             accounting
                 .held
                 .set(accounting.held.bytes() + bytes - before);
-            let own = accounting.by_owner.remove(&self.owner).unwrap_or(0) + bytes - before;
+            let owned = accounting.by_owner.remove(&self.owner).unwrap_or(0) + bytes - before;
             accounting
                 .by_owner
-                .extend((own > 0).then_some((self.owner, own)));
+                .extend((owned > 0).then_some((self.owner, owned)));
         }
         state.wake_first();
     }

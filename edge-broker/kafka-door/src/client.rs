@@ -50,7 +50,7 @@ pub(super) struct Client {
     /// The host and port advertised to the client for this gateway.
     pub advertised: (KafkaString, i32),
     /// The local address of the connection.
-    pub came_to: SocketAddr,
+    pub connected_to: SocketAddr,
     /// Whether the client's library returns to the bootstrap servers when its broker is gone.
     pub fails_over_itself: bool,
     /// The client id from the request header.
@@ -70,7 +70,7 @@ pub(super) struct Client {
     pub answer: Permit,
     pub consumer: Consumer,
     /// A duplicate handle of the TCP socket, if the original is wrapped in TLS.
-    pub below_tls: Option<TcpStream>,
+    pub tcp_under_tls: Option<TcpStream>,
     /// Whether the first byte of the next response has already been sent, to probe the connection.
     pub is_probed: bool,
     /// When the client's last Produce timed out for lack of a leader.
@@ -88,26 +88,26 @@ impl Client {
         door.connections.fetch_add(1, Ordering::Relaxed);
         let listener = source.settings();
         let local = local.unwrap_or(listener.address);
-        let came_to = SocketAddr::new(local.ip().to_canonical(), local.port());
+        let connected_to = SocketAddr::new(local.ip().to_canonical(), local.port());
         Client {
             door: door.clone(),
             source: source.clone(),
             peer: SocketAddr::new(peer.ip().to_canonical(), peer.port()),
-            advertised: advertised(&listener, came_to),
+            advertised: advertised(&listener, connected_to),
             listener,
-            came_to,
+            connected_to,
             fails_over_itself: false,
             id: String::new(),
             certificate: None,
-            sasl: Sasl::Unasked,
+            sasl: Sasl::Idle,
             access: None,
             listed: None,
             quota: None,
             denied_user: None,
-            request: door.requests.nothing(),
-            answer: door.answers.nothing(),
-            consumer: Consumer::new(door.fetch_sessions.nothing()),
-            below_tls: None,
+            request: door.requests.empty_permit(),
+            answer: door.answers.empty_permit(),
+            consumer: Consumer::new(door.fetch_sessions.empty_permit()),
+            tcp_under_tls: None,
             is_probed: false,
             timed_out_at: None,
         }
@@ -115,18 +115,18 @@ impl Client {
 
     /// Picks up the listener's settings after a reload. Fails if the client is anonymous and the
     /// listener no longer allows that.
-    fn follow_listener(&mut self) -> Result<(), Closed> {
+    fn refresh_listener(&mut self) -> Result<(), Closed> {
         let before = std::mem::replace(&mut self.listener, self.source.settings());
         if Arc::ptr_eq(&before, &self.listener) {
             return Ok(());
         }
         if before.config.advertised != self.listener.config.advertised {
-            self.advertised = advertised(&self.listener, self.came_to);
+            self.advertised = advertised(&self.listener, self.connected_to);
         }
-        let is_nameless = self.access.as_ref().is_some_and(|it| it.user().is_none());
-        if is_nameless && !self.listener.takes_anonymous(self.peer) {
+        let is_anonymous = self.access.as_ref().is_some_and(|it| it.user().is_none());
+        if is_anonymous && !self.listener.takes_anonymous(self.peer) {
             let what = "it has to log in from now on, see kafka.listener.allow_anonymous";
-            return Err(Closed::For(what, String::new()));
+            return Err(Closed::ByGateway(what, String::new()));
         }
         Ok(())
     }
@@ -136,7 +136,7 @@ impl Client {
     }
 
     /// Completes the login with these rights. The client's fetch session is charged to its user.
-    pub fn let_in(&mut self, access: Access) -> Result<(), TooManyConnections> {
+    pub fn complete_login(&mut self, access: Access) -> Result<(), TooManyConnections> {
         let lease = self.door.accounts.lease_quota(access.user(), false);
         let lease = lease.inspect_err(|_| self.denied_user = access.user().map(String::from))?;
         self.quota = Some(ClientQuota::new(lease));
@@ -252,8 +252,8 @@ impl Client {
         &mut self,
         frame: impl Future<Output = Result<BytesMut, Closed>> + Send + 'static,
     ) -> Answer {
-        let request = std::mem::replace(&mut self.request, self.door.requests.nothing());
-        let mut held = self.door.answers.nothing();
+        let request = std::mem::replace(&mut self.request, self.door.requests.empty_permit());
+        let mut held = self.door.answers.empty_permit();
         Answer::Later(background::spawn(async move {
             let frame = frame.await?;
             held.set(frame.len());
@@ -294,10 +294,10 @@ impl Client {
     }
 }
 
-/// The host and port to advertise to a client that connected to `came_to`.
-fn advertised(listener: &Listener, came_to: SocketAddr) -> (KafkaString, i32) {
+/// The host and port to advertise to a client that connected to `connected_to`.
+fn advertised(listener: &Listener, connected_to: SocketAddr) -> (KafkaString, i32) {
     let advertised = parse_address(&listener.config.advertised);
-    let (host, port) = advertised.unwrap_or((came_to.ip().to_string(), came_to.port()));
+    let (host, port) = advertised.unwrap_or((connected_to.ip().to_string(), connected_to.port()));
     (host.into(), port.into())
 }
 

@@ -22,7 +22,7 @@ use smol::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use super::budget::Need;
 use super::client::{Answer, Client, Closed, Later, Sasl};
 use super::requests;
-use super::socket::{Body, STEP_BYTES, Socket, in_step};
+use super::socket::{Body, STEP_BYTES, Socket, unless_stalled};
 
 /// How many bytes of a request are read without reserving memory. This is also the size limit for
 /// requests before the login.
@@ -34,15 +34,15 @@ const WHOLE_BYTES_MAX: usize = 8 << 20;
 /// A larger size field usually means that the client speaks another protocol.
 const ANNOUNCED_BYTES_MAX: usize = (1 << 28) - 1;
 
-/// Decoding a request without records takes up to `DECODED_TIMES` its size, but at most
+/// Decoding a request without records takes up to `DECODED_FACTOR` its size, but at most
 /// `DECODED_BYTES_MAX` extra.
-const DECODED_TIMES: usize = 70;
+const DECODED_FACTOR: usize = 70;
 const DECODED_BYTES_MAX: usize = 2 << 20;
 
 const TOO_LARGE: &str = "its request is too large; send less at once";
 
 /// The most requests per connection that may be awaiting their responses.
-const AHEAD_MAX: usize = 64;
+const PIPELINED_MAX: usize = 64;
 
 /// A client on the local network that has closed its socket resets the connection within this time.
 const RESET_TIME: Duration = Duration::from_millis(20);
@@ -55,9 +55,9 @@ struct Request {
 }
 
 /// Answers requests until the client needs no SASL any more.
-pub(super) async fn greet(client: &mut Client, stream: Stream) -> Result<Socket, Closed> {
+pub(super) async fn serve_login(client: &mut Client, stream: Stream) -> Result<Socket, Closed> {
     let mut socket = BufReader::with_capacity(HEAD_BYTES, stream);
-    while !client.may_come_in() {
+    while !client.needs_no_sasl() {
         let request = read(client, &mut socket).await?;
         answer(client, &mut socket, request).await?;
     }
@@ -80,13 +80,13 @@ pub(super) async fn run(client: &mut Client, mut socket: Socket) -> Result<(), C
             send(client, &mut socket, first?.0, &mut deferred).await?;
             continue;
         }
-        let begun = within(idle, socket.fill_buf())
+        let buffered = within(idle, socket.fill_buf())
             .await
             .ok_or(Closed::Idle)??;
-        let next = begun.get(4..).unwrap_or_default();
-        let is_due = is_produce(next) && client.wait(Flow::Publish).is_zero();
-        let may_pass = is_due || is(ApiKey::OffsetCommit, next);
-        while deferred.len() >= AHEAD_MAX || !may_pass || client.door.answers.is_tight() {
+        let next = buffered.get(4..).unwrap_or_default();
+        let is_unthrottled = is_produce(next) && client.wait(Flow::Publish).is_zero();
+        let may_pipeline = is_unthrottled || has_api_key(ApiKey::OffsetCommit, next);
+        while deferred.len() >= PIPELINED_MAX || !may_pipeline || client.door.answers.is_tight() {
             let Some(first) = deferred.pop_front() else {
                 break;
             };
@@ -114,10 +114,10 @@ async fn send(
 }
 
 fn is_produce(request: &[u8]) -> bool {
-    is(ApiKey::Produce, request)
+    has_api_key(ApiKey::Produce, request)
 }
 
-fn is(key: ApiKey, request: &[u8]) -> bool {
+fn has_api_key(key: ApiKey, request: &[u8]) -> bool {
     request.starts_with(&(key as i16).to_be_bytes())
 }
 
@@ -148,7 +148,7 @@ async fn answer(
     client.request.set(0);
     write(client, socket, &frame).await?;
     match &client.sasl {
-        Sasl::Failed(why) => Err(Closed::For("its login failed", why.clone())),
+        Sasl::Failed(why) => Err(Closed::ByGateway("its login failed", why.clone())),
         _ => Ok(None),
     }
 }
@@ -172,10 +172,10 @@ async fn answer_whole(
 /// Reads the next request.
 async fn read(client: &mut Client, socket: &mut Socket) -> Result<Request, Closed> {
     let mut size = [0; 4];
-    in_step(None, socket.read_exact(&mut size)).await?;
+    unless_stalled(None, socket.read_exact(&mut size)).await?;
     let size = checked_size(client, size)?;
     let mut head = vec![0; size.min(HEAD_BYTES)];
-    in_step(None, socket.read_exact(&mut head)).await?;
+    unless_stalled(None, socket.read_exact(&mut head)).await?;
     if is_produce(&head)
         && let Some(waited) = requests::await_produce_turn(client, &head).await?
     {
@@ -191,7 +191,12 @@ async fn read(client: &mut Client, socket: &mut Socket) -> Result<Request, Close
     let (read, unread_bytes) = match size <= whole_bytes_max {
         true => (read_rest(client, socket, head, size).await?, 0),
         false if is_produce(&head) => (head.into(), size - HEAD_BYTES),
-        false => return Err(Closed::For(TOO_LARGE, format!("{size} bytes announced"))),
+        false => {
+            return Err(Closed::ByGateway(
+                TOO_LARGE,
+                format!("{size} bytes announced"),
+            ));
+        }
     };
     Ok(Request { read, unread_bytes })
 }
@@ -204,12 +209,12 @@ async fn read(client: &mut Client, socket: &mut Socket) -> Result<Request, Close
 /// for any size below 16 MiB. This is safe because all earlier responses have been sent before a
 /// request waits for its quota.
 async fn probe(client: &mut Client, socket: &mut Socket, wait: Duration) -> Result<(), Closed> {
-    in_step(None, socket.write_all(&[0])).await?;
+    unless_stalled(None, socket.write_all(&[0])).await?;
     client.is_probed = true;
     smol::Timer::after(wait).await;
     let tcp = match socket.get_ref() {
         Stream::Tcp(tcp) => Some(tcp.get_ref()),
-        _ => client.below_tls.as_ref(),
+        _ => client.tcp_under_tls.as_ref(),
     };
     match tcp.is_some_and(|tcp| tcp.peer_addr().is_err()) {
         true => Err(Closed::Gone),
@@ -225,7 +230,7 @@ async fn read_rest(
     size: usize,
 ) -> Result<Bytes, Closed> {
     let budget = client.door.requests.clone();
-    let decoded = (size * DECODED_TIMES).min(size + DECODED_BYTES_MAX);
+    let decoded = (size * DECODED_FACTOR).min(size + DECODED_BYTES_MAX);
     client.request = match is_produce(&head) {
         true => budget.take(Need::Usual, size).await,
         false if size <= HEAD_BYTES => budget.take(Need::Small, decoded).await,
@@ -242,14 +247,14 @@ async fn read_rest(
     let mut frame = vec![0; size];
     frame[..HEAD_BYTES].copy_from_slice(&head);
     for step in frame[HEAD_BYTES..].chunks_mut(STEP_BYTES) {
-        in_step(Some(&budget), socket.read_exact(step)).await?;
+        unless_stalled(Some(&budget), socket.read_exact(step)).await?;
     }
     Ok(frame.into())
 }
 
 fn checked_size(client: &Client, bytes: [u8; 4]) -> Result<usize, Closed> {
     let size = u32::from_be_bytes(bytes) as usize;
-    let bytes_max = match client.may_come_in() {
+    let bytes_max = match client.needs_no_sasl() {
         true => ANNOUNCED_BYTES_MAX,
         false => HEAD_BYTES,
     };
@@ -258,10 +263,10 @@ fn checked_size(client: &Client, bytes: [u8; 4]) -> Result<usize, Closed> {
         [0x16, 0x03, ..] => "it speaks TLS, and this port does not; see kafka.listener.cert_file",
         [0x10, ..] => "it speaks MQTT, and this is the port for Kafka clients",
         [b'A'..=b'Z', ..] => "it speaks HTTP, and this is the port for Kafka clients",
-        _ if !client.may_come_in() => "it sends a large request before its login",
+        _ if !client.needs_no_sasl() => "it sends a large request before its login",
         _ => TOO_LARGE,
     };
-    Err(Closed::For(what, format!("{size} bytes announced")))
+    Err(Closed::ByGateway(what, format!("{size} bytes announced")))
 }
 
 /// Writes as much of a response as the socket accepts without waiting, through a buffer that fits
@@ -296,14 +301,14 @@ async fn write(client: &mut Client, socket: &mut Socket, frames: &[u8]) -> Resul
     if std::mem::take(&mut client.is_probed) {
         rest = rest
             .strip_prefix(&[0])
-            .ok_or(Closed::For(TOO_LARGE, String::new()))?;
+            .ok_or(Closed::ByGateway(TOO_LARGE, String::new()))?;
     }
     // The socket usually accepts the whole response at once.
     if let Some(written) = poll_once(socket.write(rest)).await {
         rest = &rest[written?..];
     }
     for step in rest.chunks(STEP_BYTES) {
-        in_step(Some(&client.door.answers), socket.write_all(step)).await?;
+        unless_stalled(Some(&client.door.answers), socket.write_all(step)).await?;
     }
     client.answer.set(0);
     Ok(())

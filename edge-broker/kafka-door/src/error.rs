@@ -5,7 +5,7 @@ use kafka_wire::InvalidBatch;
 use kafka_wire::protocol::{ErrorCode, KafkaString};
 
 /// Error messages are truncated to this many characters, because they may quote client input.
-const LETTERS_MAX: usize = 800;
+const MESSAGE_CHARS_MAX: usize = 800;
 
 /// An error of one part of a request.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +18,11 @@ pub(super) struct ApiError {
 
 impl ApiError {
     pub fn new(code: ErrorCode, message: impl std::fmt::Display) -> ApiError {
-        let message: String = message.to_string().chars().take(LETTERS_MAX).collect();
+        let message: String = message
+            .to_string()
+            .chars()
+            .take(MESSAGE_CHARS_MAX)
+            .collect();
         ApiError {
             code,
             message: Some(message.into()),

@@ -41,11 +41,12 @@ impl ForwardRules {
     /// The initial settings of a topic that a Kafka client creates. The client's own settings
     /// override them.
     pub fn settings_for(&self, name: &str) -> BTreeMap<String, String> {
-        let fits = |patterns: &[String]| patterns.iter().any(|p| stands_for(p, name.as_bytes()));
-        let of_route = self.routes.initial_settings(name);
-        let goes = (of_route.is_some() || fits(&self.include)) && !fits(&self.exclude);
-        let mut settings = of_route.unwrap_or_default();
-        settings.insert(FORWARD_DEFAULT.to_owned(), goes.to_string());
+        let matches = |patterns: &[String]| patterns.iter().any(|p| stands_for(p, name.as_bytes()));
+        let route_settings = self.routes.initial_settings(name);
+        let forward =
+            (route_settings.is_some() || matches(&self.include)) && !matches(&self.exclude);
+        let mut settings = route_settings.unwrap_or_default();
+        settings.insert(FORWARD_DEFAULT.to_owned(), forward.to_string());
         settings
     }
 
@@ -55,10 +56,10 @@ impl ForwardRules {
         for topic in site.topics().iter() {
             let mut settings = self.settings_for(&topic.name);
             settings.retain(|name, _| name == FORWARD_DEFAULT);
-            let has = topic.config.given.get(FORWARD_DEFAULT);
+            let current = topic.config.given.get(FORWARD_DEFAULT);
             let wanted = settings.get(FORWARD_DEFAULT);
             let is_same = |it: &Self| it.settings_for(&topic.name).get(FORWARD_DEFAULT) == wanted;
-            if has.is_none() || has == wanted || before.as_ref().is_some_and(is_same) {
+            if current.is_none() || current == wanted || before.as_ref().is_some_and(is_same) {
                 continue;
             }
             let mut altered = site.alter_topic(&topic.name, None, &settings).await;

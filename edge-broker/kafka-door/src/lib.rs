@@ -59,7 +59,7 @@ pub use self::settings::{KafkaListener, KafkaSettings};
 
 /// The id of a gateway that is a client's only broker. It is the same at every gateway, because a
 /// virtual address may move from one to another.
-const NODE: i32 = 1;
+const SOLE_BROKER_ID: i32 = 1;
 
 /// Memory for the partitions of fetch sessions and long polls, of all clients together.
 const SESSION_BYTES_MAX: usize = 16 << 20;

@@ -21,12 +21,12 @@ const COMPILED_BYTES_MAX: usize = 128 << 10;
 
 /// The most capture groups. Matching needs memory for each group in each state, which this limits
 /// to 8 MB.
-const BRACKETS_MAX: usize = 64;
+const GROUPS_MAX: usize = 64;
 
-/// The time limit both for acquiring `TURN` and for the matching itself.
+/// The time limit both for acquiring `MATCH_PERMIT` and for the matching itself.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-static TURN: Semaphore = Semaphore::new(1);
+static MATCH_PERMIT: Semaphore = Semaphore::new(1);
 
 /// Returns the topics whose names match, or `None` if that takes too long now. A pattern that
 /// cannot be used is refused with the reason.
@@ -34,21 +34,21 @@ pub(super) async fn matching(
     pattern: &str,
     topics: Vec<Arc<Topic>>,
 ) -> Result<Option<Vec<Arc<Topic>>>, ApiError> {
-    let Some(turn) = door::within(TIMEOUT, TURN.acquire()).await else {
+    let Some(permit) = door::within(TIMEOUT, MATCH_PERMIT.acquire()).await else {
         return Ok(None);
     };
     let pattern = pattern.to_owned();
     let matched = background::unblock(move || {
-        let (regex, _turn) = (compile(&pattern), turn);
+        let (regex, _permit) = (compile(&pattern), permit);
         let regex = regex.map_err(|why| format!("the pattern {pattern:.200} is refused: {why}"))?;
         let until = Instant::now() + TIMEOUT;
         // A topic that is reached after the deadline becomes `None`, and so does the whole result.
         let in_time = topics
             .into_iter()
             .map(|one| (Instant::now() < until).then_some(one));
-        let stays =
+        let keep =
             |one: &Option<Arc<Topic>>| one.as_ref().is_none_or(|it| regex.is_match(&it.name));
-        Ok(in_time.filter(stays).collect())
+        Ok(in_time.filter(keep).collect())
     });
     let refused = |why: String| ApiError::new(ErrorCode::INVALID_REGULAR_EXPRESSION, why);
     matched.await.map_err(refused)
@@ -66,9 +66,9 @@ fn compile(pattern: &str) -> Result<Regex, String> {
     };
     // Compile the bare pattern first, because an invalid one such as `a)|(b` would become valid
     // once wrapped in a group.
-    if build(pattern)?.captures_len() > 1 + BRACKETS_MAX {
+    if build(pattern)?.captures_len() > 1 + GROUPS_MAX {
         return Err(format!(
-            "it has more than {BRACKETS_MAX} groups: write (?:…) for (…)"
+            "it has more than {GROUPS_MAX} groups: write (?:…) for (…)"
         ));
     }
     build(&format!("^(?:{pattern})$"))

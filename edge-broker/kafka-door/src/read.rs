@@ -7,7 +7,7 @@ use edge_site::TopicPartition;
 use kafka_wire::protocol::ErrorCode;
 
 pub(crate) use self::ahead::ReadAhead;
-pub(crate) use self::partition::{Found, ReadOptions, placeholder};
+pub(crate) use self::partition::{PartitionRead, ReadOptions, placeholder};
 use crate::Door;
 use crate::budget::{Need, Permit};
 
@@ -32,7 +32,7 @@ pub(crate) struct Position {
 /// The result of a query.
 pub(crate) struct Read {
     /// One result for each position of the query.
-    pub found: Vec<Found>,
+    pub found: Vec<PartitionRead>,
     /// The bytes that count towards `min_bytes`. A partition with more data than fits counts with
     /// its whole limit, because Kafka would fill that limit with a truncated batch.
     pub counted_bytes: usize,
@@ -82,8 +82,8 @@ impl Query {
             let batch_bytes = topic.map_or(0, |topic| topic.config.max_message_bytes as usize);
             Some((one.bytes_max, batch_bytes))
         });
-        let (asked, batch_bytes) =
+        let (requested, batch_bytes) =
             readable.reduce(|all, one| (all.0.saturating_add(one.0), all.1.max(one.1)))?;
-        Some(asked.min(self.options.bytes_max).max(batch_bytes))
+        Some(requested.min(self.options.bytes_max).max(batch_bytes))
     }
 }

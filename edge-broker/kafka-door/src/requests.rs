@@ -179,7 +179,7 @@ static APIS: [Api; 46] = [
 ];
 
 /// Requests that a client may make before its login.
-const OPEN: [ApiKey; 3] = [
+const PRE_LOGIN_APIS: [ApiKey; 3] = [
     ApiKey::ApiVersions,
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
@@ -188,8 +188,8 @@ const OPEN: [ApiKey; 3] = [
 /// Answers a request, given without its size prefix. An unknown request ends the connection, as in
 /// Kafka.
 pub(super) async fn answer(client: &mut Client, mut frame: Bytes) -> Result<Answer, Closed> {
-    if client.speaks_bare() {
-        return Ok(Answer::Now(bare(client, &frame).await));
+    if client.expects_bare_sasl() {
+        return Ok(Answer::Now(answer_bare_sasl(client, &frame).await));
     }
     let (key, version, id) = read_header(client, &mut frame)?;
     let api = match find_api(key, version) {
@@ -198,7 +198,7 @@ pub(super) async fn answer(client: &mut Client, mut frame: Bytes) -> Result<Answ
         }
         found => found?,
     };
-    if !OPEN.contains(&api.key) {
+    if !PRE_LOGIN_APIS.contains(&api.key) {
         client.admit().await?;
     }
     (api.serve)(client, version, id, frame).await
@@ -252,7 +252,10 @@ fn find_api(key: i16, version: i16) -> Result<&'static Api, Closed> {
     let Some(api) = APIS.iter().find(|api| api.key as i16 == key) else {
         let what = "its request is not one of those that ApiVersions names";
         let name = ApiKey::from_i16(key).map_or(format!("key {key}"), |key| format!("{key:?}"));
-        return Err(Closed::For(what, format!("{name}, version {version}")));
+        return Err(Closed::ByGateway(
+            what,
+            format!("{name}, version {version}"),
+        ));
     };
     let (oldest, newest) = match api.key {
         ApiKey::Produce => (produce::OLDEST_VERSION, *api.versions.end()),
@@ -271,11 +274,11 @@ fn find_api(key: i16, version: i16) -> Result<&'static Api, Closed> {
     };
     let name = api.key;
     let sent = format!("it sends {name:?} version {version}, and needs {oldest} to {newest}");
-    Err(Closed::For(what, sent))
+    Err(Closed::ByGateway(what, sent))
 }
 
 /// Answers a SASL message that has no Kafka header. The response is empty if the login fails.
-async fn bare(client: &mut Client, message: &[u8]) -> BytesMut {
+async fn answer_bare_sasl(client: &mut Client, message: &[u8]) -> BytesMut {
     let mut frame = BytesMut::new();
     if let Ok(reply) = client.authenticate(message).await {
         frame.put_u32(reply.len() as u32);
@@ -295,7 +298,7 @@ fn code<T>(outcome: &Result<T, ErrorCode>) -> i16 {
 
 /// Removes duplicate entries from a request, so that a short request cannot cause a huge response
 /// by repeating one name thousands of times.
-fn each_once<T, K: Ord>(parts: Vec<T>, name: impl Fn(&T) -> K) -> Vec<T> {
+fn unique_by<T, K: Ord>(parts: Vec<T>, name: impl Fn(&T) -> K) -> Vec<T> {
     let mut seen = BTreeSet::new();
     let is_new = |part: &T| seen.insert(name(part));
     parts.into_iter().filter(is_new).collect()

@@ -71,11 +71,11 @@ impl KafkaListener {
     /// Returns the settings that conflict with others, each with its remedy.
     pub fn contradictions(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let advertised = parse_address(&self.advertised).ok();
-        let is_vague = advertised.is_some_and(|(host, port)| host.is_empty() || port == 0);
-        let whole = "needs a host and a port, as in gateway.example.com:9092";
-        let of_tls = self.tls().contradictions().into_iter();
-        of_tls
+        let is_incomplete = advertised.is_some_and(|(host, port)| host.is_empty() || port == 0);
+        let remedy = "needs a host and a port, as in gateway.example.com:9092";
+        let tls_conflicts = self.tls().contradictions().into_iter();
+        tls_conflicts
             .chain(self.tls_files(0).contradictions())
-            .chain(is_vague.then_some(("advertised", whole)))
+            .chain(is_incomplete.then_some(("advertised", remedy)))
     }
 }

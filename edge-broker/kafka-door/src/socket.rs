@@ -12,12 +12,12 @@ use super::budget::Budget;
 use super::client::Closed;
 
 /// The size of one step. While others wait for memory, a connection that holds some must complete
-/// each step within `STEP`.
+/// each step within `CONTENDED_TIMEOUT`.
 pub(super) const STEP_BYTES: usize = 64 << 10;
-const STEP: Duration = Duration::from_secs(1);
+const CONTENDED_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time limit for a step when nobody is waiting for memory.
-const STEP_MAX: Duration = Duration::from_secs(60);
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The socket, with a small buffer for reading.
 pub(super) type Socket = BufReader<Stream>;
@@ -64,7 +64,7 @@ impl Body<'_> {
             // Yield to other tasks, because reads from a fast client would never block.
             yield_now().await;
             let mut step = vec![0; self.unread_bytes.min(STEP_BYTES)];
-            in_step(Some(&self.budget), self.socket.read_exact(&mut step)).await?;
+            unless_stalled(Some(&self.budget), self.socket.read_exact(&mut step)).await?;
             self.unread_bytes -= step.len();
             self.read = step.into();
         }
@@ -74,17 +74,17 @@ impl Body<'_> {
 
 /// Runs one step of reading or writing, and fails if it stalls. `budget` is the budget that the
 /// bytes are charged to, if any.
-pub(super) async fn in_step(
+pub(super) async fn unless_stalled(
     budget: Option<&Budget>,
     step: impl Future<Output = std::io::Result<()>>,
 ) -> Result<(), Closed> {
     let stalled = async {
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
-            smol::Timer::after(STEP).await;
-            if budget.is_some_and(Budget::is_wanted) || begun.elapsed() >= STEP_MAX {
+            smol::Timer::after(CONTENDED_TIMEOUT).await;
+            if budget.is_some_and(Budget::has_waiters) || started.elapsed() >= STEP_TIMEOUT {
                 let what = "it stalls in the middle of a request or an answer";
-                return Err(Closed::For(what, String::new()));
+                return Err(Closed::ByGateway(what, String::new()));
             }
         }
     };

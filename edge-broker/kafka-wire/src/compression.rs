@@ -91,8 +91,8 @@ pub(crate) fn compress<R>(
     }
     COMPRESSOR.with_borrow_mut(|compressor| {
         let compressed = compressor.compress(codec, from);
-        let pays = !compressed.is_empty() && compressed.len() < from.len();
-        let result = then(pays.then_some(compressed));
+        let is_smaller = !compressed.is_empty() && compressed.len() < from.len();
+        let result = then(is_smaller.then_some(compressed));
         compressor.buffer.shrink_to(BUFFER_BYTES_RETAINED);
         result
     })

@@ -98,7 +98,7 @@ impl Merger {
                 break;
             }
             let header = batch.header();
-            if self.passes(batch, &header, bytes_max)
+            if self.passes_through(batch, &header, bytes_max)
                 || !self.take(
                     batch,
                     &header,
@@ -154,9 +154,9 @@ impl Merger {
     }
 
     /// Whether a source is passed through unchanged.
-    fn passes(&self, batch: &RecordBatch, header: &BatchHeader, bytes_max: usize) -> bool {
+    fn passes_through(&self, batch: &RecordBatch, header: &BatchHeader, bytes_max: usize) -> bool {
         let is_large = batch.bytes().len() >= bytes_max / LARGE_SHARE;
-        header.is_control() || is_large && may_pass(header, self.compression)
+        header.is_control() || is_large && is_sendable(header, self.compression)
     }
 }
 
@@ -165,9 +165,9 @@ fn bytes_of(batches: &[RecordBatch]) -> usize {
 }
 
 /// Whether a producer may send the batch as it is, and it has the codec that is wanted.
-fn may_pass(header: &BatchHeader, compression: Compression) -> bool {
-    let gaps = i64::from(header.record_count) != i64::from(header.last_offset_delta) + 1;
-    !gaps
+fn is_sendable(header: &BatchHeader, compression: Compression) -> bool {
+    let has_gaps = i64::from(header.record_count) != i64::from(header.last_offset_delta) + 1;
+    !has_gaps
         && !header.is_log_append_time()
         && !header.is_transactional()
         && header.compression().is_ok_and(|codec| codec == compression)
@@ -183,7 +183,7 @@ fn finish_run(
     let Some((first, sources)) = run.take() else {
         return;
     };
-    if sources == 1 && may_pass(&first.header(), compression) {
+    if sources == 1 && is_sendable(&first.header(), compression) {
         builder.clear();
         merged.push(first);
     } else if !builder.is_empty() {

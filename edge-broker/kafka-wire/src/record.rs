@@ -12,7 +12,7 @@
 
 use bytes::Bytes;
 
-use crate::varint::{Cursor, Small, put_varlong, varlong_len};
+use crate::varint::{Cursor, StackBuf, put_varlong, varlong_len};
 use crate::{BATCH_HEADER_BYTES, BatchError, BatchHeader};
 
 /// One header of a record. Keys may repeat, and their order is significant.
@@ -51,12 +51,12 @@ pub struct RecordParts<'a, H> {
 
 /// The overhead of a record that is alone in its batch: the batch header, plus the record's length,
 /// attributes, timestamp and offset.
-const ALONE_BYTES: usize = BATCH_HEADER_BYTES + 19;
+const OVERHEAD_BYTES: usize = BATCH_HEADER_BYTES + 19;
 
 /// Returns the uncompressed size of a batch with a single record whose parts take `parts_bytes`.
 #[must_use]
 pub fn record_bytes(parts_bytes: usize) -> usize {
-    parts_bytes + ALONE_BYTES
+    parts_bytes + OVERHEAD_BYTES
 }
 
 impl<'a, H> RecordParts<'a, H>
@@ -87,7 +87,7 @@ where
             put_nullable(to, Some(key));
             put_nullable(to, value);
         }
-        let mut written = Small::default();
+        let mut written = StackBuf::default();
         written.varlong(count);
         match written.as_slice() {
             [count] => to[count_at] = *count,

@@ -36,11 +36,11 @@ impl RecordBatch {
             return Ok(Some(self.clone()));
         }
         let plain = self.decompress(decompressed_bytes_max)?;
-        let left = Left::of(&plain, &mut keep)?;
-        match left.count {
+        let kept = KeptRecords::of(&plain, &mut keep)?;
+        match kept.count {
             0 => Ok(None),
             count if count == header.record_count => Ok(Some(self.clone())),
-            _ => assemble(header, &left).map(Some),
+            _ => assemble(header, &kept).map(Some),
         }
     }
 
@@ -53,58 +53,58 @@ impl RecordBatch {
             return Ok(self.clone());
         }
         let plain = self.decompress(decompressed_bytes_max)?;
-        put_together(self.header(), Compression::None, plain.bytes())
+        encode_batch(self.header(), Compression::None, plain.bytes())
     }
 }
 
 /// The remaining records, in their wire encoding.
 #[derive(Default)]
-struct Left {
+struct KeptRecords {
     records: Vec<u8>,
     count: i32,
     max_timestamp_ms: Option<i64>,
 }
 
-impl Left {
+impl KeptRecords {
     fn of(
         plain: &RecordsBytes,
         keep: &mut impl FnMut(&RecordView<'_>) -> bool,
-    ) -> Result<Left, BatchError> {
+    ) -> Result<KeptRecords, BatchError> {
         let bytes = plain.bytes();
-        let mut left = Left::default();
+        let mut kept = KeptRecords::default();
         let mut views = plain.views();
         let mut start = 0;
         while let Some(view) = views.next() {
             let view = view?;
             let end = bytes.len() - views.bytes_left();
             if keep(&view) {
-                left.records.extend_from_slice(&bytes[start..end]);
-                left.count += 1;
-                left.max_timestamp_ms = left.max_timestamp_ms.max(Some(view.timestamp_ms));
+                kept.records.extend_from_slice(&bytes[start..end]);
+                kept.count += 1;
+                kept.max_timestamp_ms = kept.max_timestamp_ms.max(Some(view.timestamp_ms));
             }
             start = end;
         }
-        Ok(left)
+        Ok(kept)
     }
 }
 
 /// Builds a batch from the remaining records, compressed with the original codec if that pays.
-fn assemble(header: BatchHeader, left: &Left) -> Result<RecordBatch, BatchError> {
+fn assemble(header: BatchHeader, kept: &KeptRecords) -> Result<RecordBatch, BatchError> {
     let codec = header.compression()?;
     let header = BatchHeader {
-        max_timestamp_ms: left.max_timestamp_ms.unwrap_or(header.max_timestamp_ms),
-        record_count: left.count,
+        max_timestamp_ms: kept.max_timestamp_ms.unwrap_or(header.max_timestamp_ms),
+        record_count: kept.count,
         ..header
     };
-    compression::compress(codec, &left.records, |compressed| match compressed {
-        Some(payload) => put_together(header, codec, payload),
-        None => put_together(header, Compression::None, &left.records),
+    compression::compress(codec, &kept.records, |compressed| match compressed {
+        Some(payload) => encode_batch(header, codec, payload),
+        None => encode_batch(header, Compression::None, &kept.records),
     })
 }
 
 /// Builds a batch from a header and a payload already encoded with `codec`, and sets its length and
 /// checksum.
-fn put_together(
+fn encode_batch(
     header: BatchHeader,
     codec: Compression,
     payload: &[u8],

@@ -105,12 +105,12 @@ fn check_records(
     let mut max_timestamp_ms = NO_TIMESTAMP;
     for (record, index) in RecordViews::new(*header, records).zip(0..=i32::MAX) {
         // Trailing bytes after the last record are also an error, but no record is blamed for them.
-        let at = |invalid| InvalidBatch {
+        let with_index = |invalid| InvalidBatch {
             record: (index < header.record_count).then_some(index),
             ..invalid
         };
-        let record = record.map_err(|error| at(error.into()))?;
-        check_record(&record, index, rules).map_err(at)?;
+        let record = record.map_err(|error| with_index(error.into()))?;
+        check_record(&record, index, rules).map_err(with_index)?;
         max_timestamp_ms = max_timestamp_ms.max(record.timestamp_ms);
         each(&record);
     }

@@ -77,12 +77,12 @@ impl<'a> Cursor<'a> {
 
 /// A few bytes on the stack, so that the small numbers of a record reach the buffer in one write.
 #[derive(Default)]
-pub(crate) struct Small {
+pub(crate) struct StackBuf {
     bytes: [u8; 32],
     len: usize,
 }
 
-impl Small {
+impl StackBuf {
     #[inline]
     pub(crate) fn byte(&mut self, byte: u8) {
         self.bytes[self.len] = byte;
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn varints_come_back_and_know_their_length() {
+    fn varints_round_trip_with_the_predicted_length() {
         let edges = [
             0,
             1,

@@ -18,7 +18,7 @@ const SLICE_BYTES: usize = 16 << 20;
 const VALUE_BYTES: usize = edge_log::VALUE_BYTES_MAX;
 
 #[derive(Clone, Copy, Debug)]
-enum Way {
+enum Strategy {
     Insert,
     ApplyBatch,
     Fenced,
@@ -30,7 +30,7 @@ enum Open {
     Store(SledSlice),
 }
 
-struct Figures {
+struct Measurements {
     took: Duration,
     syncing: Duration,
     device_bytes: u64,
@@ -44,7 +44,7 @@ fn main() {
     for group_bytes in [500, 4_000, 16_000, 128_000, 1_000_000] {
         // Small groups: fewer bytes, since each costs a sync.
         let total_bytes = total_bytes.min(group_bytes * 3000);
-        let ways = [Way::Insert, Way::ApplyBatch, Way::Fenced];
+        let ways = [Strategy::Insert, Strategy::ApplyBatch, Strategy::Fenced];
         for way in ways.into_iter().chain(ways) {
             let figures = run(way, group_bytes, total_bytes);
             let bytes = total_bytes as f64;
@@ -61,7 +61,7 @@ fn main() {
     }
 }
 
-fn run(way: Way, group_bytes: usize, total_bytes: usize) -> Figures {
+fn run(way: Strategy, group_bytes: usize, total_bytes: usize) -> Measurements {
     let parent = std::env::var("EDGE_LOG_BENCH_DIR").map(std::path::PathBuf::from);
     let parent =
         parent.unwrap_or_else(|_| std::env::current_exe().unwrap().parent().unwrap().into());
@@ -71,7 +71,7 @@ fn run(way: Way, group_bytes: usize, total_bytes: usize) -> Figures {
     let (mut sequence, mut written) = (0_u64, 0);
     let (mut syncing, mut file_bytes) = (Duration::ZERO, 0);
     let before = device_bytes();
-    let begun = Instant::now();
+    let started = Instant::now();
     while written < total_bytes {
         let path = dir.path().join(sequence.to_string());
         let slice = open(way, &path);
@@ -87,16 +87,16 @@ fn run(way: Way, group_bytes: usize, total_bytes: usize) -> Figures {
         drop(slice);
         file_bytes += path.join("db").metadata().unwrap().len();
     }
-    Figures {
-        took: begun.elapsed(),
+    Measurements {
+        took: started.elapsed(),
         syncing,
         device_bytes: device_bytes() - before,
         file_bytes,
     }
 }
 
-fn open(way: Way, path: &Path) -> Open {
-    if let Way::Fenced = way {
+fn open(way: Strategy, path: &Path) -> Open {
+    if let Strategy::Fenced = way {
         return Open::Store(SledSlice::create(path, 4 << 20, b"").unwrap());
     }
     let config = sled::Config::new()
@@ -121,7 +121,7 @@ fn sync(slice: &Open) -> Duration {
     start.elapsed()
 }
 
-fn put(way: Way, slice: &Open, sequence: u64, group: &[u8]) {
+fn put(way: Strategy, slice: &Open, sequence: u64, group: &[u8]) {
     let db = match slice {
         Open::Sled(db, _) => db,
         Open::Store(slice) => return slice.put(sequence, group).unwrap(),
@@ -134,10 +134,10 @@ fn put(way: Way, slice: &Open, sequence: u64, group: &[u8]) {
     };
     let values = group.chunks(VALUE_BYTES).enumerate();
     match way {
-        Way::Insert | Way::Fenced => values.for_each(|(part, value)| {
+        Strategy::Insert | Strategy::Fenced => values.for_each(|(part, value)| {
             db.insert(key(part), value).unwrap();
         }),
-        Way::ApplyBatch => {
+        Strategy::ApplyBatch => {
             let mut batch = sled::Batch::default();
             values.for_each(|(part, value)| batch.insert(&key(part), value));
             db.apply_batch(batch).unwrap();

@@ -280,8 +280,8 @@ impl Catalog {
     pub fn lookup_frame(&self, index: u64) -> Option<Lookup> {
         let first = |entry: &&SliceEntry| entry.summary.first_index.max(index);
         let slices = self.slices.values().rev();
-        let having = slices.filter(|entry| first(entry) <= entry.last_index());
-        having.min_by_key(first).map(lookup)
+        let candidates = slices.filter(|entry| first(entry) <= entry.last_index());
+        candidates.min_by_key(first).map(lookup)
     }
 
     /// Returns the statistics of each slice.

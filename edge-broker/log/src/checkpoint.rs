@@ -54,8 +54,8 @@ fn decode(bytes: &Bytes) -> Option<Checkpoint> {
     let mut head = body.get(..HEAD_BYTES)?.strip_prefix(&MAGIC)?;
     let (index, term, len) = (head.get_u64_le(), head.get_u64_le(), head.get_u64_le());
     let data = &body[HEAD_BYTES..];
-    let possible = index <= NUMBER_MAX && term <= NUMBER_MAX && data.len() as u64 == len;
-    possible.then(|| Checkpoint {
+    let is_valid = index <= NUMBER_MAX && term <= NUMBER_MAX && data.len() as u64 == len;
+    is_valid.then(|| Checkpoint {
         index,
         term,
         data: bytes.slice_ref(data),
@@ -77,14 +77,14 @@ pub struct Loaded {
 /// `remove_old` goes by name and might keep them instead of the intact one.
 pub fn load<D: Disk>(disk: &D) -> Result<Loaded, DiskError> {
     let mut loaded = Loaded::default();
-    let mut useless = Vec::new();
+    let mut damaged_names = Vec::new();
     for name in names(disk)? {
         match DiskError::unless_denied(read(disk, &name))? {
             Ok(bytes) => match bytes.and_then(|bytes| decode(&bytes.into())) {
-                Some(whole) => loaded.take(whole),
+                Some(intact) => loaded.take(intact),
                 None => {
                     log::error!("{name} is damaged and does not count");
-                    useless.push(name);
+                    damaged_names.push(name);
                     loaded.damaged += 1;
                 }
             },
@@ -95,7 +95,7 @@ pub fn load<D: Disk>(disk: &D) -> Result<Loaded, DiskError> {
         }
     }
     if loaded.newest.is_some() {
-        for name in useless {
+        for name in damaged_names {
             if let Err(error) = disk.remove_file(&name) {
                 log::warn!("{name} cannot be removed yet: {error}");
             }
@@ -111,10 +111,10 @@ fn read<D: Disk>(disk: &D, name: &str) -> Result<Option<Vec<u8>>, DiskError> {
 
 impl Loaded {
     /// Takes an intact checkpoint into account. Checkpoints must be passed newest first.
-    fn take(&mut self, whole: Checkpoint) {
+    fn take(&mut self, intact: Checkpoint) {
         match self.newest {
-            None => self.newest = Some(whole),
-            Some(_) => self.covered_index = self.covered_index.max(whole.index),
+            None => self.newest = Some(intact),
+            Some(_) => self.covered_index = self.covered_index.max(intact.index),
         }
     }
 }
@@ -138,8 +138,8 @@ pub fn save<D: Disk>(disk: &D, checkpoint: &Checkpoint) -> Result<(), DiskError>
 pub fn copy<D: Disk>(disk: &D, checkpoint: &Checkpoint) -> Result<(), DiskError> {
     let first = name(checkpoint.index);
     let found = disk.read_file(&first, usize::MAX).ok().flatten();
-    let is_whole = found.and_then(|bytes| decode(&bytes.into())).as_ref() == Some(checkpoint);
-    if !is_whole {
+    let is_intact = found.and_then(|bytes| decode(&bytes.into())).as_ref() == Some(checkpoint);
+    if !is_intact {
         write(disk, &first, checkpoint)?;
     }
     write(disk, &copy_name(checkpoint.index), checkpoint)?;

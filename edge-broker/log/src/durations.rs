@@ -53,7 +53,7 @@ mod tests {
     use super::{Durations, Percentiles, SAMPLES_MAX};
 
     #[test]
-    fn percentiles_are_of_the_newest() {
+    fn percentiles_cover_only_the_newest_samples() {
         let mut durations = Durations::default();
         assert_eq!(durations.percentiles(), Percentiles::default());
         (0..5_000).for_each(|_| durations.add(1 << 40));

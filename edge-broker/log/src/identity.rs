@@ -106,10 +106,10 @@ impl Identity {
             clean,
             had_checkpoint,
         };
-        identity.is_possible().then_some((counter, identity))
+        identity.is_plausible().then_some((counter, identity))
     }
 
-    fn is_possible(&self) -> bool {
+    fn is_plausible(&self) -> bool {
         let (state, mark) = (self.hard_state, self.mark);
         let numbers = [self.boot_count, state.term, state.commit, mark.sequence];
         numbers.iter().all(|number| *number <= NUMBER_MAX)

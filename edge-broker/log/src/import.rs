@@ -27,7 +27,7 @@ use crate::{Checkpoint, Disk, DiskError, Entry, PersistError, Store, StoreConfig
 use crate::{PartitionSpan, TopicPartition, slice_index};
 
 /// How many write sequence numbers are reserved for one import.
-const WRITES: u64 = 1 << 32;
+const RESERVED_SEQUENCES: u64 = 1 << 32;
 
 /// Slices' worth of space that an import leaves on the filesystem for the store itself.
 const SPARE_SLICES: u64 = 2;
@@ -62,13 +62,13 @@ impl<D: Disk> Store<D> {
     /// Starts to import another log after `committed_index`. If an earlier import was not finished,
     /// this one continues where it stopped.
     pub fn import(&mut self, committed_index: u64) -> Import<D> {
-        self.trust_earlier_import();
+        self.sync_earlier_import();
         // Slices must be in write order, so end the newest one before the import writes.
         if self.active.as_ref().is_some_and(|active| active.begun) {
             self.end_slice();
         }
         let next_sequence = self.next_sequence;
-        self.next_sequence += WRITES;
+        self.next_sequence += RESERVED_SEQUENCES;
         let mut catalog = self.shared.catalog_mut();
         catalog.imported.by = next_sequence;
         let (copied_index, slices) = (catalog.imported.last_index, catalog.imported.slices.clone());
@@ -115,7 +115,7 @@ impl<D: Disk> Store<D> {
     /// Syncs the directory entries of an earlier process's import, which may be only in the cache.
     /// Otherwise a power cut could lose a slice's index, and the slice would count as unfinished.
     /// If the sync fails, the earlier import is discarded.
-    fn trust_earlier_import(&mut self) {
+    fn sync_earlier_import(&mut self) {
         let slices = self.shared.catalog().imported.slices.clone();
         if slices.is_empty() {
             return;
@@ -143,8 +143,8 @@ impl<D: Disk> Store<D> {
     /// # Panics
     /// If something was appended since the import began.
     pub fn end_import(&mut self, checkpoint: &Checkpoint) -> Result<(), PersistError> {
-        let stood_still = self.shared.catalog().imported.by != 0;
-        assert!(stood_still, "nothing is appended during an import");
+        let is_importing = self.shared.catalog().imported.by != 0;
+        assert!(is_importing, "nothing is appended during an import");
         self.save_checkpoint(checkpoint)?;
         self.replaced = true;
         Ok(())
@@ -214,8 +214,8 @@ impl<D: Disk> Import<D> {
             let mut catalog = self.shared.catalog_mut();
             if catalog.imported.by != self.id {
                 drop(catalog);
-                let over = DiskError::Io("the log went on while a copy was made".into());
-                return self.remove_on_error(number, Err(over));
+                let aborted = DiskError::Io("the log went on while a copy was made".into());
+                return self.remove_on_error(number, Err(aborted));
             }
             catalog.imported.add(number, self.next_index - 1);
             drop(catalog);
@@ -226,8 +226,12 @@ impl<D: Disk> Import<D> {
 
     /// Passes `result` through, and removes the unfinished slice if it is an error. If the removal
     /// fails too, the next start removes the slice.
-    fn remove_on_error<T>(&self, number: u64, done: Result<T, DiskError>) -> Result<T, DiskError> {
-        done.inspect_err(|_| drop(self.shared.disk.remove_slice(number)))
+    fn remove_on_error<T>(
+        &self,
+        number: u64,
+        result: Result<T, DiskError>,
+    ) -> Result<T, DiskError> {
+        result.inspect_err(|_| drop(self.shared.disk.remove_slice(number)))
     }
 
     fn frame(&self, entry: Entry) -> Found {

@@ -199,7 +199,7 @@ pub fn run<D: Disk>(shared: &Shared<D>, job: Job) -> Outcome<D> {
             },
         };
     }
-    let done = match &job {
+    let result = match &job {
         Job::Prepare { number } => prepare(shared, *number),
         &Job::CreateJournal { number, blocks } => {
             let created = Journal::create(&shared.disk, shared.secret, number, blocks);
@@ -237,7 +237,7 @@ pub fn run<D: Disk>(shared: &Shared<D>, job: Job) -> Outcome<D> {
             synced.map(|()| Outcome::NamesSynced { slices })
         }
     };
-    done.unwrap_or_else(|error| Outcome::Failed { job, error })
+    result.unwrap_or_else(|error| Outcome::Failed { job, error })
 }
 
 fn prepare<D: Disk>(shared: &Shared<D>, number: u64) -> Result<Outcome<D>, DiskError> {

@@ -60,9 +60,9 @@ fn header(secret: Secret, file_bytes: usize) -> Vec<u8> {
 
 /// Whether a journal is usable even if its header is damaged. This is assumed if the first commit
 /// is valid, or if the header has at most one wrong byte.
-fn lacks_only_header(secret: Secret, bytes: &[u8], block_bytes: usize) -> bool {
+fn is_usable_without_header(secret: Secret, bytes: &[u8], block_bytes: usize) -> bool {
     let pairs = header(secret, bytes.len()).into_iter().zip(bytes);
-    let wrong_bytes = pairs.filter(|(right, found)| right != *found).count();
+    let wrong_bytes = pairs.filter(|(expected, found)| expected != *found).count();
     let commits = bytes.get(block_bytes..);
     commits.is_some_and(|it| wrong_bytes <= 1 || value::check_prefix(secret, it).is_some())
 }
@@ -156,12 +156,12 @@ impl Journal {
     ) -> Result<(), DiskError> {
         assert!(self.has_space(values.len()), "a journal never grows");
         let numbers = [committed.store_id, committed.index].map(u64::to_le_bytes);
-        let note = value::encode_single(self.secret, 0, COMMIT_PART, numbers.as_flattened());
-        let end = values.len() + note.len();
+        let trailer = value::encode_single(self.secret, 0, COMMIT_PART, numbers.as_flattened());
+        let end = values.len() + trailer.len();
         self.buffer
             .resize(end.next_multiple_of(self.block_bytes), 0);
         self.buffer[..values.len()].copy_from_slice(values);
-        self.buffer[values.len()..end].copy_from_slice(&note);
+        self.buffer[values.len()..end].copy_from_slice(&trailer);
         let written = disk.write_at(&self.name, self.position as u64, &self.buffer);
         self.buffer[..end].fill(0);
         written?;
@@ -223,7 +223,7 @@ impl Entries {
     fn parse(secret: Secret, bytes: &[u8], seen: Seen, block_bytes: usize) -> Entries {
         let mut entries = Entries {
             seen,
-            is_missing: !lacks_only_header(secret, bytes, block_bytes),
+            is_missing: !is_usable_without_header(secret, bytes, block_bytes),
             ..Entries::default()
         };
         for start in (0..bytes.len()).step_by(BLOCK_BYTES_MIN) {

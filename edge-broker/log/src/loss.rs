@@ -14,15 +14,21 @@ const RECORDS_MAX: i64 = 1 << 31;
 /// lost.
 pub fn lost_frames(
     number: u64,
-    known: &SliceIndex,
+    index: &SliceIndex,
     is_lost: impl Fn(&FrameLocation) -> bool,
 ) -> Option<LostRange> {
-    let gone: Vec<bool> = known.frames.iter().map(is_lost).collect();
-    let lost = known.frames.iter().zip(&gone).filter(|(_, gone)| **gone);
+    let is_missing: Vec<bool> = index.frames.iter().map(is_lost).collect();
+    let lost = index
+        .frames
+        .iter()
+        .zip(&is_missing)
+        .filter(|(_, is_missing)| **is_missing);
     let indexes: Vec<u64> = lost.map(|(frame, _)| frame.index).collect();
     let mut partitions = Vec::new();
-    for (partition, batches) in &known.partitions {
-        let lost = batches.iter().filter(|batch| gone[batch.frame as usize]);
+    for (partition, batches) in &index.partitions {
+        let lost = batches
+            .iter()
+            .filter(|batch| is_missing[batch.frame as usize]);
         for batch in lost {
             let last = batch.next_offset() - 1;
             join(&mut partitions, *partition, batch.base_offset, last);
@@ -69,7 +75,7 @@ pub fn lost_offsets(
 
 /// Adds the offsets of the lost records to `lost`, inferred from the gaps between the surrounding
 /// batches.
-pub fn name_records(lost: &mut LostRange, around: &SliceIndex) {
+pub fn infer_offsets(lost: &mut LostRange, around: &SliceIndex) {
     for (partition, batches) in &around.partitions {
         let index = |batch: &BatchLocation| around.frames[batch.frame as usize].index;
         let (before, after) =

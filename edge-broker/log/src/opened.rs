@@ -90,8 +90,8 @@ impl<D: Disk> Closed<D> {
     /// Scans the slice for the locations of all values, and caches the result. Only one thread
     /// scans, while the others wait for it.
     fn scan_once(&self) -> Result<Arc<Found>, DiskError> {
-        let mut known = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(found) = &*known {
+        let mut cached = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(found) = &*cached {
             return Ok(Arc::clone(found));
         }
         if self.index.is_some() {
@@ -102,7 +102,7 @@ impl<D: Disk> Closed<D> {
             );
         }
         let found = Arc::new(Found::find(&self.slice, self.secret)?);
-        *known = Some(Arc::clone(&found));
+        *cached = Some(Arc::clone(&found));
         Ok(found)
     }
 
@@ -112,8 +112,8 @@ impl<D: Disk> Closed<D> {
         let found = self.scan_once()?;
         let location = found.location(sequence, part);
         if location.is_none() && [found.seen, self.journal.seen].contains(&Seen::Part) {
-            let mut known = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-            known.take_if(|known| Arc::ptr_eq(known, &found));
+            let mut cached = self.found.lock().unwrap_or_else(PoisonError::into_inner);
+            cached.take_if(|cached| Arc::ptr_eq(cached, &found));
             return Err(DiskError::Io(format!(
                 "some of slice {} cannot be read, perhaps write {sequence}",
                 self.number

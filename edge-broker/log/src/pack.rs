@@ -87,8 +87,8 @@ impl Packer {
     fn flush_down_to(&mut self, bytes: usize, to: &dyn Slice) -> Result<(), DiskError> {
         while self.waiting_bytes > bytes {
             let pack = self.next_pack();
-            let (first, alone) = &self.waiting[0];
-            let (count, value) = pack.as_ref().map_or((1, alone), |it| (it.0, &it.1));
+            let (first, unpacked) = &self.waiting[0];
+            let (count, value) = pack.as_ref().map_or((1, unpacked), |it| (it.0, &it.1));
             to.put(*first, value)?;
             if count > 1 {
                 self.packs.push(*first..=self.waiting[count - 1].0);

@@ -28,7 +28,7 @@ impl Pause {
     }
 
     /// Whether the last try failed.
-    pub fn is_on(&self) -> bool {
+    pub fn is_failing(&self) -> bool {
         self.wait_ms > 0
     }
 

@@ -59,7 +59,7 @@ impl<T> Pool<T> {
         state.opening.push(number);
         drop(state);
         // The guard wakes the waiting threads, whether or not `open` succeeds.
-        let _done = Opening { pool: self, number };
+        let _guard = Opening { pool: self, number };
         let item = Arc::new(open()?);
         self.lock().put(number, Arc::clone(&item), self.count_max);
         Ok(item)
@@ -67,13 +67,16 @@ impl<T> Pool<T> {
 
     /// Evicts the item for a slice.
     pub fn remove(&self, number: u64) {
-        self.lock().items.retain(|(held, _)| *held != number);
+        self.lock().items.retain(|(cached, _)| *cached != number);
     }
 }
 
 impl<T> State<T> {
     fn touch(&mut self, number: u64) -> Option<Arc<T>> {
-        let at = self.items.iter().position(|(held, _)| *held == number)?;
+        let at = self
+            .items
+            .iter()
+            .position(|(cached, _)| *cached == number)?;
         self.items[at..].rotate_left(1);
         self.items.last().map(|(_, item)| Arc::clone(item))
     }
@@ -93,7 +96,10 @@ struct Opening<'a, T> {
 
 impl<T> Drop for Opening<'_, T> {
     fn drop(&mut self) {
-        self.pool.lock().opening.retain(|held| *held != self.number);
+        self.pool
+            .lock()
+            .opening
+            .retain(|number| *number != self.number);
         self.pool.opened.notify_all();
     }
 }

@@ -91,7 +91,7 @@ impl<D: Disk> Reader<D> {
         to_index: u64,
         bytes_max: usize,
     ) -> Result<FramesLeft, ReadError> {
-        let mut left = self.attempt(|| self.left_once(from_index, to_index, bytes_max))?;
+        let mut left = self.attempt(|| self.frames_left_once(from_index, to_index, bytes_max))?;
         left.taken = self.shared.catalog().taken(from_index..left.next_index);
         Ok(left)
     }
@@ -105,7 +105,7 @@ impl<D: Disk> Reader<D> {
         bytes_max: usize,
         starts: &BTreeMap<TopicPartition, i64>,
     ) -> Result<FramesLeft, ReadError> {
-        let mut left = self.attempt(|| self.left_once(from_index, to_index, bytes_max))?;
+        let mut left = self.attempt(|| self.frames_left_once(from_index, to_index, bytes_max))?;
         let alive = |mut entry: Entry| {
             let keep = |partition, batch: &[u8], builder: &mut FrameBuilder| {
                 if !is_dead(partition, batch, starts) {
@@ -197,7 +197,7 @@ impl<D: Disk> Reader<D> {
                 Err(ReadError::Disk(_) | ReadError::Damaged(_)) if attempt < ATTEMPTS_MAX => {
                     attempt += 1;
                 }
-                done => return done,
+                result => return result,
             }
         }
     }
@@ -245,14 +245,14 @@ impl<D: Disk> Reader<D> {
         partition: TopicPartition,
         offsets: Range<i64>,
         bytes_max: usize,
-        first: bool,
+        at_least_one: bool,
     ) -> Result<(Vec<LocatedBatch>, bool), ReadError> {
         self.with_index(lookup, |index, void_from| {
             let (mut found, mut bytes) = (Vec::new(), 0);
             let batches = index.batches_from(partition, offsets.start, void_from);
             for batch in batches {
                 bytes += batch.len as usize;
-                if bytes > bytes_max && !(first && found.is_empty()) {
+                if bytes > bytes_max && !(at_least_one && found.is_empty()) {
                     break;
                 }
                 found.push((index.frames[batch.frame as usize].sequence, *batch));
@@ -265,8 +265,8 @@ impl<D: Disk> Reader<D> {
         })
     }
 
-    /// Calls `inspect` with a slice's index and its `void_from`. The index of an unsealed slice is in
-    /// the catalogue.
+    /// Calls `inspect` with a slice's index and its `void_from`. The index of an unsealed slice is
+    /// in the catalogue.
     fn with_index<T>(
         &self,
         lookup: &Lookup,
@@ -316,7 +316,7 @@ impl<D: Disk> Reader<D> {
             return Err(ReadError::Compacted { first_index });
         }
         let to_index = to_index.min(self.shared.last_index() + 1);
-        let left = self.left_once(from_index, to_index, bytes_max)?;
+        let left = self.frames_left_once(from_index, to_index, bytes_max)?;
         let (mut entries, mut at) = (Vec::with_capacity(left.entries.len()), from_index);
         for entry in left.entries {
             entries.extend((at..entry.index).map(|lost| self.lost_entry(lost)));
@@ -328,7 +328,7 @@ impl<D: Disk> Reader<D> {
     }
 
     /// Makes one attempt to read the remaining frames of an index range.
-    fn left_once(
+    fn frames_left_once(
         &self,
         from_index: u64,
         to_index: u64,
@@ -395,9 +395,9 @@ impl<D: Disk> Reader<D> {
         partition: TopicPartition,
         timestamp_ms: i64,
     ) -> Result<Option<i64>, ReadError> {
-        let is_young = |part: &Part| part.max_timestamp_ms() >= timestamp_ms;
+        let reaches_time = |part: &Part| part.max_timestamp_ms() >= timestamp_ms;
         let catalog = self.shared.catalog();
-        let lookups: Vec<_> = catalog.lookup(partition, 0, is_young).collect();
+        let lookups: Vec<_> = catalog.lookup(partition, 0, reaches_time).collect();
         drop(catalog);
         for lookup in lookups {
             let found: Option<LocatedBatch> = self.with_index(&lookup, |index, void_from| {

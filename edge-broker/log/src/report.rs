@@ -139,13 +139,13 @@ pub struct SliceInfo {
 
 /// When space is low, a slice is rewritten if this percentage of its bytes is dead. A slice holds
 /// many topics, so it is seldom entirely dead.
-const DEAD_PERCENT_PRESSED: u64 = 15;
+const DEAD_PERCENT_LOW_SPACE: u64 = 15;
 
 /// Whether a slice has enough dead batch bytes to be reclaimed once free space falls below
 /// [`crate::StoreConfig::wanted_bytes`].
 pub(crate) fn is_worth_rewriting(live_bytes: u64, all_bytes: u64) -> bool {
     let dead_bytes = all_bytes.saturating_sub(live_bytes);
-    live_bytes == 0 || dead_bytes * 100 >= all_bytes * DEAD_PERCENT_PRESSED
+    live_bytes == 0 || dead_bytes * 100 >= all_bytes * DEAD_PERCENT_LOW_SPACE
 }
 
 /// The minimum disk space that `bytes` of batches take, in a slice that stores `all_bytes` of

@@ -17,19 +17,19 @@ const WAIT_MS: u64 = 20;
 /// last result.
 pub fn attempt_until<D: Disk, T>(
     disk: &D,
-    mut attempt_io: impl FnMut() -> T,
+    mut operation: impl FnMut() -> T,
     is_good: impl Fn(&T) -> bool,
 ) -> T {
     for attempt in 1..ATTEMPTS {
-        let answer = attempt_io();
-        if is_good(&answer) {
-            return answer;
+        let result = operation();
+        if is_good(&result) {
+            return result;
         }
         if disk.background() {
             std::thread::sleep(Duration::from_millis(attempt * WAIT_MS));
         }
     }
-    attempt_io()
+    operation()
 }
 
 /// Repeats an operation until it succeeds, at most `ATTEMPTS` times.

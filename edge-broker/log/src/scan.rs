@@ -246,7 +246,7 @@ impl Scanned {
     }
 
     /// Like `read`, but retries, for critical frames: a read that fails now may succeed later.
-    pub fn read_patiently<D: Disk>(
+    pub fn read_with_retries<D: Disk>(
         &self,
         disk: &D,
         number: u64,
@@ -274,15 +274,15 @@ impl Scanned {
     }
 
     /// Returns the frames up to `last_sequence`, except those that a later writer abandoned.
-    pub fn counting_to(&self, last_sequence: u64) -> Vec<Meta> {
+    pub fn accepted_up_to(&self, last_sequence: u64) -> Vec<Meta> {
         let mut kept: Vec<Meta> = Vec::new();
         for frame in self
             .frames
             .iter()
             .filter(|frame| frame.sequence <= last_sequence)
         {
-            let given_up = kept.partition_point(|k| k.sequence <= frame.envelope.previous);
-            kept.truncate(given_up);
+            let valid_count = kept.partition_point(|k| k.sequence <= frame.envelope.previous);
+            kept.truncate(valid_count);
             kept.push(*frame);
         }
         kept
@@ -321,12 +321,12 @@ impl<C: ClosedSlice> Values for Salvage<'_, C> {
             .read_at(Unreadable::IsZero, *location, VALUE_BYTES_MAX)?;
         let value = scanned.cache.check(scanned.secret, read, sequence, part);
         // The scan found this value intact, so a failure now is an I/O error rather than damage.
-        let gone = |_| {
+        let unreadable = |_| {
             DiskError::Io(format!(
                 "write {sequence} part {part} can no longer be read"
             ))
         };
-        value.map(Some).map_err(gone)
+        value.map(Some).map_err(unreadable)
     }
 
     fn bytes(&self) -> u64 {
@@ -366,21 +366,21 @@ pub fn scan<D: Disk>(disk: &D, number: u64, secret: Secret) -> Result<Scanned, D
     if scanned.journal.seen == Seen::Part {
         scanned.seen = Seen::Part;
     }
-    let own = match DiskError::unless_denied(scanned.salvage(&slice).get(0, 0))? {
+    let inner_header = match DiskError::unless_denied(scanned.salvage(&slice).get(0, 0))? {
         Ok(value) => value.as_ref().and_then(SliceHeader::of),
         Err(_) => {
             scanned.seen = Seen::Part;
             None
         }
     };
-    let copied = load_copy_header(disk, secret, number)?;
+    let copy_header = load_copy_header(disk, secret, number)?;
     // A copy may hold what several incarnations of the store wrote.
-    let writer = match &copied {
+    let writer = match &copy_header {
         Some(_) => None,
-        None => own.as_ref().map(|header| header.store_id),
+        None => inner_header.as_ref().map(|header| header.store_id),
     };
-    scanned.is_copy = copied.is_some();
-    scanned.header = copied.or(own);
+    scanned.is_copy = copy_header.is_some();
+    scanned.header = copy_header.or(inner_header);
     scanned.find_frames(&slice, number, writer)?;
     Ok(scanned)
 }

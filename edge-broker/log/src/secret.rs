@@ -46,8 +46,8 @@ impl Secret {
 
     /// Returns the secret from the identity file, if one is given. Failing that, returns the secret
     /// that most slices have, or a new one.
-    pub fn of<D: Disk>(disk: &D, known: Option<Secret>) -> Result<Secret, DiskError> {
-        if let Some(secret) = known {
+    pub fn of<D: Disk>(disk: &D, stored: Option<Secret>) -> Result<Secret, DiskError> {
+        if let Some(secret) = stored {
             return Ok(secret);
         }
         let mut counts: BTreeMap<Secret, usize> = BTreeMap::new();

@@ -178,12 +178,12 @@ impl<D: Disk> Shared<D> {
             return Ok(Opened::Written(Arc::clone(slice)));
         }
         drop(held);
-        let mut fresh = false;
+        let mut just_opened = false;
         let slice = self.closed.get(number, || {
-            fresh = true;
+            just_opened = true;
             Closed::open(&self.disk, number, self.secret, self.sealed_index(number))
         })?;
-        if fresh && self.catalog().get(number).is_none() {
+        if just_opened && self.catalog().get(number).is_none() {
             // The slice was removed in the meantime, and nothing else would close its file.
             self.closed.remove(number);
         }
@@ -223,7 +223,7 @@ impl<D: Disk> Shared<D> {
             .get(number)
             .map_or(0, |entry| entry.summary.last_sequence);
         let mut index = SliceIndex::default();
-        for frame in scanned.counting_to(last) {
+        for frame in scanned.accepted_up_to(last) {
             let found = scanned.read(&self.disk, number, frame.sequence)?;
             index.push(
                 found.location(),
@@ -269,7 +269,7 @@ impl<D: Disk> Shared<D> {
 
     /// Resets the count of failed copies after nothing at all could be read. Failures count only
     /// while the disk as a whole works.
-    pub fn start_over_reading(&self, number: u64) {
+    pub fn reset_failed_copies(&self, number: u64) {
         if let Some(entry) = self.catalog_mut().get_mut(number) {
             entry.failed_copies = 0;
         }

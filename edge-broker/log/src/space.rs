@@ -77,14 +77,14 @@ impl DiskSpace {
         self.free_bytes = disk.free_bytes();
         let spare = self.free_bytes.saturating_sub(self.free_bytes_min);
         if self.ballast_bytes > 0 && !self.has_ballast() && spare > 2 * self.ballast_bytes {
-            self.take_ballast(disk);
+            self.create_ballast(disk);
         }
         if self.full && spare > 2 * self.ballast_bytes {
             self.full = false;
         }
     }
 
-    fn take_ballast<D: Disk>(&mut self, disk: &D) {
+    fn create_ballast<D: Disk>(&mut self, disk: &D) {
         let now_ms = disk.now_ms();
         if !self.ballast_pause.is_over(now_ms) {
             return;

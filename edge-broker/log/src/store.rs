@@ -327,7 +327,7 @@ impl<D: Disk> Store<D> {
             syncs: self.stats.syncs,
             sync_times: self.stats.sync_times.percentiles(),
             poisoned_slices: self.stats.poisoned_slices,
-            poisoned: self.retry.is_on(),
+            poisoned: self.retry.is_failing(),
             quarantined: disk
                 .list_files("quarantine")
                 .map_or(0, |names| names.len() as u64),

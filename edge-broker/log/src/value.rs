@@ -94,7 +94,7 @@ impl Envelope {
     /// Reads the envelope at the start of a write's first payload.
     pub fn decode(sequence: u64, payload: &[u8]) -> Result<Envelope, DiskError> {
         let envelope = Envelope::read(payload)?;
-        match envelope.is_possible(sequence) {
+        match envelope.is_plausible(sequence) {
             true => Ok(envelope),
             false => Err(DiskError::Damaged(format!(
                 "write {sequence} names what cannot be"
@@ -103,7 +103,7 @@ impl Envelope {
     }
 
     /// Whether the numbers are in range, and `previous` and `durable` precede `sequence`.
-    fn is_possible(&self, sequence: u64) -> bool {
+    fn is_plausible(&self, sequence: u64) -> bool {
         (1..=NUMBER_MAX).contains(&self.index)
             && self.term <= NUMBER_MAX
             && self.previous < sequence
@@ -186,13 +186,13 @@ pub fn encode(
         } else {
             PAYLOAD_BYTES_MAX
         };
-        let (now, later) = rest.split_at(space.min(rest.len()));
-        let payload_bytes = now.len() + if part == 0 { ENVELOPE_BYTES } else { 0 };
+        let (chunk, later) = rest.split_at(space.min(rest.len()));
+        let payload_bytes = chunk.len() + if part == 0 { ENVELOPE_BYTES } else { 0 };
         put_head(scratch, sequence, part, payload_bytes);
         if part == 0 {
             envelope.put(scratch);
         }
-        scratch.extend_from_slice(now);
+        scratch.extend_from_slice(chunk);
         let crc = seal(secret, &mut scratch[start..]);
         frame_crc = crc32c::crc32c_append(frame_crc, &crc.to_le_bytes());
         rest = later;
@@ -248,8 +248,8 @@ pub fn check_head(secret: Secret, bytes: &[u8]) -> Option<ValueHead> {
         payload_bytes: rest.get_u32_le() as usize,
         crc: rest.get_u32_le(),
     };
-    let possible = head.payload_bytes <= PAYLOAD_BYTES_MAX && head.sequence <= NUMBER_MAX;
-    possible.then_some(head)
+    let is_valid = head.payload_bytes <= PAYLOAD_BYTES_MAX && head.sequence <= NUMBER_MAX;
+    is_valid.then_some(head)
 }
 
 /// Reads and checks the value at the start of `bytes`, which may go on after it.
@@ -382,8 +382,8 @@ fn reserve(values: &impl Values, sequence: u64, len: usize) -> Result<Vec<u8>, D
 }
 
 fn part_of(values: &impl Values, sequence: u64, part: u32) -> Result<Value, DiskError> {
-    let lacks = || DiskError::Damaged(format!("write {sequence} lacks part {part}"));
-    values.get(sequence, part)?.ok_or_else(lacks)
+    let missing = || DiskError::Damaged(format!("write {sequence} lacks part {part}"));
+    values.get(sequence, part)?.ok_or_else(missing)
 }
 
 /// Reads `start..start + len` of a write's entry data, checking only the values it lies in.

@@ -16,7 +16,7 @@ pub fn own(config: &SiteSettings, listen: SocketAddr) -> Vec<String> {
         return config.addresses.clone();
     }
     let ips = match listen.ip().is_unspecified() {
-        true => sorted(machine::own_addresses(), towards_others()),
+        true => sorted(machine::own_addresses(), default_route_source()),
         false => vec![listen.ip()],
     };
     let address = |ip| SocketAddr::new(ip, listen.port()).to_string();
@@ -34,10 +34,10 @@ pub fn broadcasts(config: &SiteSettings, listen: SocketAddr) -> Vec<Ipv4Addr> {
 
 /// The source address of this machine's default route. Connecting a UDP socket finds it without
 /// sending anything.
-fn towards_others() -> Option<IpAddr> {
-    const SOMEBODY: &str = "192.0.2.1:9";
+fn default_route_source() -> Option<IpAddr> {
+    const TEST_NET_ADDRESS: &str = "192.0.2.1:9";
     let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
-    socket.connect(SOMEBODY).ok()?;
+    socket.connect(TEST_NET_ADDRESS).ok()?;
     Some(socket.local_addr().ok()?.ip())
 }
 
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_is_named_is_the_only_one() {
+    fn a_configured_address_replaces_the_detected_ones() {
         let listen = "127.0.0.2:5000".parse().unwrap();
         let mut config = SiteSettings::default();
         assert_eq!(own(&config, listen), ["127.0.0.2:5000"]);

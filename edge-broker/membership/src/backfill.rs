@@ -59,7 +59,7 @@ const READ_BYTES: usize = 256 << 10;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Topics whose messages mean something to the old log only.
-const LEFT_OUT: [&str; 1] = ["_wills"];
+const SKIPPED_TOPICS: [&str; 1] = ["_wills"];
 
 /// Makes the next start drop the old log's messages instead of backfilling them.
 pub fn forget(data: &Path) -> io::Result<()> {
@@ -71,7 +71,7 @@ pub fn forget(data: &Path) -> io::Result<()> {
 pub fn waiting(log: &Site) -> u64 {
     match is_shared(log) {
         true => 0,
-        false => left(log, &Begins::new()),
+        false => left(log, &StartOffsets::new()),
     }
 }
 
@@ -83,10 +83,10 @@ pub fn is_shared(log: &Site) -> bool {
 
 /// For each partition, the first offset that only the old log has. A partition that is not listed
 /// is backfilled from its start.
-type Begins = BTreeMap<TopicPartition, i64>;
+type StartOffsets = BTreeMap<TopicPartition, i64>;
 
 /// Counts the messages from `begins` on that an uplink still lacks.
-fn left(log: &Site, begins: &Begins) -> u64 {
+fn left(log: &Site, begins: &StartOffsets) -> u64 {
     let topics = log.topics();
     let partitions = topics.iter().flat_map(|topic| partitions(topic));
     let rests = partitions.filter_map(|tp| rest(log, begins, tp));
@@ -94,7 +94,7 @@ fn left(log: &Site, begins: &Begins) -> u64 {
 }
 
 /// Returns the offset range of a partition that remains to be backfilled.
-fn rest(log: &Site, begins: &Begins, tp: TopicPartition) -> Option<(i64, i64)> {
+fn rest(log: &Site, begins: &StartOffsets, tp: TopicPartition) -> Option<(i64, i64)> {
     let marks = log.marks(tp)?;
     let begin = begins.get(&tp).copied().unwrap_or(0);
     let undelivered = log.first_undelivered(tp).unwrap_or(0);
@@ -103,7 +103,7 @@ fn rest(log: &Site, begins: &Begins, tp: TopicPartition) -> Option<(i64, i64)> {
 }
 
 fn partitions(topic: &Topic) -> impl Iterator<Item = TopicPartition> + use<'_> {
-    let count = match LEFT_OUT.contains(&&*topic.name) {
+    let count = match SKIPPED_TOPICS.contains(&&*topic.name) {
         true => 0,
         false => topic.partitions,
     };
@@ -130,8 +130,8 @@ impl Membership {
     }
 
     async fn try_backfill(&self, before: &Path) -> Result<(), Failure> {
-        let forgets = swap::site(&self.data).join("forget");
-        if !forgets.exists() {
+        let forget_file = swap::site(&self.data).join("forget");
+        if !forget_file.exists() {
             let note = CopyNote::read(&self.data).await;
             let spooled = self.backfill_spool(before, note).await?;
             let (dir, config) = (before.to_owned(), old_log_config(&self.store));
@@ -143,19 +143,19 @@ impl Membership {
                 name: format!("before {}", node_id(self.store_id)),
                 is_copy: note.is_some_and(|note| note.store_id == opened.store_id),
             };
-            let brought = backfill.run(self).await;
+            let copied = backfill.run(self).await;
             self.site.release_appends();
             backfill.log.stop().await;
-            let brought = spooled + brought?;
-            if brought > 0 {
-                log::info!("{brought} messages of before it joined are in the site's log now");
+            let copied = spooled + copied?;
+            if copied > 0 {
+                log::info!("{copied} messages of before it joined are in the site's log now");
             }
         }
         let (before, data) = (before.to_owned(), self.data.clone());
         let removed = background::unblock(move || {
             swap::remove(&before)?;
             accounts::save_file_users(&data, &[])?;
-            swap::unless_missing(std::fs::remove_file(&forgets))
+            swap::unless_missing(std::fs::remove_file(&forget_file))
         });
         removed.await.map_err(Failure::io)
     }
@@ -188,7 +188,7 @@ impl Membership {
         }
         let (site, config) = (&self.site, &self.store.store);
         let taken = match note.map(|note| (note.store_id, note.next_proposal)) {
-            Some(parted) => site.take_spool_of_copy(&spool, config, parted).await,
+            Some(fork_point) => site.take_spool_of_copy(&spool, config, fork_point).await,
             None => site.take_spool(&spool, config).await,
         };
         taken.map_err(Failure::io)
@@ -238,18 +238,18 @@ impl Backfill {
     /// Runs the backfill, and returns how many messages were copied. The membership's `left` shows
     /// the number remaining.
     async fn run(&self, membership: &Membership) -> Result<u64, Failure> {
-        let shown = &membership.left;
+        let remaining = &membership.left;
         let Some(begins) = self.begins().await? else {
             return Ok(0);
         };
-        let all = left(&self.log, &begins);
-        shown.store(all, Ordering::Relaxed);
-        if all == 0 {
+        let total = left(&self.log, &begins);
+        remaining.store(total, Ordering::Relaxed);
+        if total == 0 {
             return Ok(0);
         }
-        log::info!("{all} messages of before this gateway joined go to the site's log");
+        log::info!("{total} messages of before this gateway joined go to the site's log");
         membership.count_duplicates(&self.log, &begins).await?;
-        let mut brought = 0;
+        let mut copied = 0;
         for topic in self.log.topics().iter() {
             if partitions(topic).all(|tp| rest(&self.log, &begins, tp).is_none()) {
                 continue;
@@ -260,39 +260,39 @@ impl Backfill {
             let mut keys = compacts.then(|| Keys::without(&withheld));
             for from in partitions(topic) {
                 if let (Some(keys), Some(rest)) = (&mut keys, rest(&self.log, &begins, from)) {
-                    keys.look_ahead(self, from, rest).await?;
+                    keys.scan_newest(self, from, rest).await?;
                 }
                 while let Some((offset, end)) = rest(&self.log, &begins, from) {
-                    brought += self.step((from, offset, end), &to, &mut keys).await?;
-                    shown.store(left(&self.log, &begins), Ordering::Relaxed);
+                    copied += self.step((from, offset, end), &to, &mut keys).await?;
+                    remaining.store(left(&self.log, &begins), Ordering::Relaxed);
                 }
             }
         }
-        shown.store(0, Ordering::Relaxed);
-        Ok(brought)
+        remaining.store(0, Ordering::Relaxed);
+        Ok(copied)
     }
 
     /// Finds where the messages begin that only the old log has. Returns `None` if the site has all
     /// of them.
-    async fn begins(&self) -> Result<Option<Begins>, Failure> {
+    async fn begins(&self) -> Result<Option<StartOffsets>, Failure> {
         let members = self.log.status().await.members;
         let was_alone = members.iter().all(|one| one.is_self || !one.votes);
         if !is_shared(&self.log) || self.is_copy && was_alone {
             return Ok(Some(image::common_ends(&self.log, &self.site).await));
         }
-        let (then, now) = (self.log.members(), self.site.members());
+        let (old, new) = (self.log.members(), self.site.members());
         // The reign rises when an operator promotes a gateway.
-        let parted = then.site_id == now.site_id && then.line.reign() < now.line.reign();
-        if !parted || !was_alone {
+        let diverged = old.site_id == new.site_id && old.line.reign() < new.line.reign();
+        if !diverged || !was_alone {
             return Ok(None);
         }
         let topics = self.log.topics();
         let all = topics.iter().flat_map(|topic| partitions(topic));
         let ends = all.filter_map(|tp| Some((tp, self.log.marks(tp)?.committed_end)));
-        let ends: Begins = ends.collect();
+        let ends: StartOffsets = ends.collect();
         let mut begins = ends.clone();
-        let lacks = self.site.lacks_behind(ends).await;
-        begins.extend(lacks.map_err(Failure::io)?);
+        let first_missing = self.site.lacks_behind(ends).await;
+        begins.extend(first_missing.map_err(Failure::io)?);
         Ok(Some(begins))
     }
 
@@ -300,15 +300,15 @@ impl Backfill {
     async fn topic(&self, topic: &Topic) -> Result<Arc<Topic>, Failure> {
         let config = &topic.config;
         // A topic that follows `central.include` goes on doing so.
-        let follows = config.is_given(FORWARD_DEFAULT) && !config.is_given("edge.forward");
+        let inherits = config.is_given(FORWARD_DEFAULT) && !config.is_given("edge.forward");
         let settings = config.to_map().into_iter();
         let settings = settings
-            .filter(|(name, _)| !follows || *name != "edge.forward")
+            .filter(|(name, _)| !inherits || *name != "edge.forward")
             .map(|(name, value)| (name.to_owned(), value))
             .collect();
         loop {
-            if let Some(known) = self.site.topics().get(&topic.name) {
-                return Ok(known.clone());
+            if let Some(existing) = self.site.topics().get(&topic.name) {
+                return Ok(existing.clone());
             }
             let partitions = Some(topic.partitions);
             match self
@@ -316,7 +316,7 @@ impl Backfill {
                 .create_topic(&topic.name, partitions, &settings)
                 .await
             {
-                Ok(made) => return Ok(made),
+                Ok(created) => return Ok(created),
                 Err(TopicError::Exists(_)) => {}
                 Err(TopicError::Refused(refused)) if refused.is_retriable() => {}
                 Err(error) => return Err(Failure::io(format!("topic {}: {error}", topic.name))),
@@ -339,14 +339,16 @@ impl Backfill {
         }
         let rules = self.log.ask(move |state| state.rule_marks(from)).await;
         let rules = rules.map_err(Failure::io)?;
-        let begin = || Request::new(&self.site, &self.name, (from, to), &rules);
-        let (mut request, mut brought) = (begin(), 0);
+        let new_request = || Request::new(&self.site, &self.name, (from, to), &rules);
+        let (mut request, mut copied) = (new_request(), 0);
         for batch in &piece.batches {
             for (at, record) in Unpacked::new(batch, offset).records() {
                 match record {
                     Ok(record) if keys.as_ref().is_none_or(|keys| keys.wants(at, &record)) => {
                         if request.is_full(&record) {
-                            brought += std::mem::replace(&mut request, begin()).send().await?;
+                            copied += std::mem::replace(&mut request, new_request())
+                                .send()
+                                .await?;
                         }
                         request.add(at, &record, batch.is_of_client());
                     }
@@ -355,12 +357,12 @@ impl Backfill {
                 }
             }
         }
-        brought += request.send().await?;
+        copied += request.send().await?;
         self.log
             .trim(from, piece.offsets.end)
             .await
             .map_err(Failure::io)?;
-        Ok(brought)
+        Ok(copied)
     }
 
     /// Reads batches from the old log, skipping damaged ones.

@@ -23,9 +23,9 @@ use super::{Membership, swap};
 
 /// The interval at which a copy notifies the members that it is running.
 const NOTICE_PAUSE: Duration = Duration::from_secs(20);
-const NOTICE_LIMIT: Duration = Duration::from_secs(3);
+const NOTICE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A copy that has sent no notice for this long is assumed to be off.
-const NOTICE_LASTS: Duration = Duration::from_secs(60);
+const NOTICE_TTL: Duration = Duration::from_secs(60);
 
 /// The reason why a gateway takes no part in its site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,8 +44,8 @@ impl Exclusion {
     /// The exclusion that a data folder records for this store. Blocks.
     pub(super) fn recorded(data: &Path, store_id: u64) -> Option<Exclusion> {
         let bytes = std::fs::read(Exclusion::file(data)).ok()?;
-        let (of, exclusion) = decode::<(u64, Exclusion)>(&bytes)?;
-        (of == store_id).then_some(exclusion)
+        let (recorded_id, exclusion) = decode::<(u64, Exclusion)>(&bytes)?;
+        (recorded_id == store_id).then_some(exclusion)
     }
 
     /// A description of the exclusion, for alarms and errors.
@@ -90,11 +90,11 @@ impl Membership {
     /// A copy of a member that is running now.
     pub(super) fn running_copy(&self) -> Option<RunningCopy> {
         let copy = lock(&self.exclusions).copy.clone();
-        copy.filter(|copy| copy.heard.elapsed() < NOTICE_LASTS)
+        copy.filter(|copy| copy.heard.elapsed() < NOTICE_TTL)
     }
 
     /// Acts on the refusals of one set of links, until those are closed.
-    pub(super) async fn heed_refusals(self: Arc<Self>, refusals: Receiver<Refusal>) {
+    pub(super) async fn handle_refusals(self: Arc<Self>, refusals: Receiver<Refusal>) {
         while let Ok(refusal) = refusals.recv().await {
             match refusal {
                 Refusal::Duplicate => return self.exclude(Exclusion::Copy).await,
@@ -118,7 +118,7 @@ impl Membership {
     pub(super) async fn exclude(self: &Arc<Self>, exclusion: Exclusion) {
         lock(&self.exclusions).own = Some(exclusion);
         log::error!("{}; {}", exclusion.text(), Exclusion::FIX);
-        self.hang_up().await;
+        self.close_links().await;
         let file = Exclusion::file(&self.data);
         let record = encode(&(self.store_id, exclusion));
         if let Err(error) = background::unblock(move || swap::write(&file, &record)).await {
@@ -144,7 +144,7 @@ impl Membership {
     }
 
     /// Records a notice from a running copy, if the sender has the key of a member.
-    pub(super) fn hear_of_copy(&self, key: Key, at: IpAddr) {
+    pub(super) fn note_running_copy(&self, key: Key, at: IpAddr) {
         let Some(member) = self.member_with(key) else {
             return;
         };
@@ -159,8 +159,8 @@ impl Membership {
 async fn send_notice(identity: &Identity, to: &Member) {
     for address in &to.addresses {
         let (key, notice) = (Some(Key(to.key)), COPY_NOTICE.into());
-        let asked = ask(address, key, identity, JOIN, notice, NOTICE_LIMIT);
-        if asked.await.is_ok() {
+        let response = ask(address, key, identity, JOIN, notice, NOTICE_TIMEOUT);
+        if response.await.is_ok() {
             return;
         }
     }

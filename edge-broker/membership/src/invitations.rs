@@ -9,7 +9,7 @@ use peers::Key;
 use super::token::Secret;
 
 /// How long an invitation is valid, unless the gateway restarts.
-pub const VALID: Duration = Duration::from_secs(15 * 60);
+pub const VALIDITY: Duration = Duration::from_secs(15 * 60);
 /// An invitation is cancelled after this many attempts with a wrong token.
 const TRIES_MAX: u8 = 5;
 /// The maximum number of open invitations. Adding another cancels the oldest.
@@ -39,7 +39,7 @@ impl Invitations {
         }
         self.open.push(Invitation {
             secret,
-            until_ms: now_ms + VALID.as_millis() as u64,
+            until_ms: now_ms + VALIDITY.as_millis() as u64,
             tries_left: TRIES_MAX,
             used_by: None,
         });
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_takes_one_gateway_which_may_ask_again() {
+    fn a_token_admits_one_gateway_which_may_retry() {
         let mut invitations = with(7);
         assert!(admits(&mut invitations, 2000, GW2, 7));
         assert!(admits(&mut invitations, 3000, GW2, 7));

@@ -15,13 +15,13 @@ use super::protocol::{
 use super::token::{Secret, Side, Token};
 use super::{Exclusion, Membership, addresses};
 use crate::api::{InviteToSite, Invited};
-use crate::invitations::VALID;
+use crate::invitations::VALIDITY;
 
 /// A member that was heard from within this time is considered to be running.
-const RUNS_MS: u64 = 3000;
+const ALIVE_MS: u64 = 3000;
 /// A member that was heard from within this time is certainly running, even allowing for delayed
 /// messages.
-const SURELY_RUNS_MS: u64 = 1000;
+const SURELY_ALIVE_MS: u64 = 1000;
 /// How long to wait for a promoted gateway to lead, which it does once its pending writes are on
 /// disk.
 const PROMOTION_MAX: Duration = Duration::from_secs(10);
@@ -30,10 +30,10 @@ const NAME_LETTERS_MAX: usize = 40;
 
 impl Membership {
     /// Creates a token for one more gateway, after founding a site if there is none yet.
-    pub async fn invite(self: &Arc<Self>, wanted: &InviteToSite) -> Result<Invited, Failure> {
-        let _alone = self.changes.acquire().await;
+    pub async fn invite(self: &Arc<Self>, request: &InviteToSite) -> Result<Invited, Failure> {
+        let _change_guard = self.changes.acquire().await;
         self.check_not_excluded()?;
-        self.found(wanted.name.as_deref()).await?;
+        self.found(request.name.as_deref()).await?;
         let links = self.open(self.site.members().site_id).await?;
         let secret = Secret(door::random().map_err(Failure::io)?);
         lock(&self.invitations).add(self.now_ms(), secret.clone());
@@ -41,7 +41,7 @@ impl Membership {
         let own = addresses::own(&self.config, links.listen_addr());
         Ok(Invited {
             token: Token::new(secret, own).to_string(),
-            valid_s: VALID.as_secs(),
+            valid_s: VALIDITY.as_secs(),
             site: members.site_name.clone(),
             gateways: members.list.values().map(|one| one.name.clone()).collect(),
         })
@@ -74,7 +74,7 @@ impl Membership {
         };
         let founded = self.site.found(site_id, &self.site.name(), member).await;
         if let Err(error) = founded {
-            self.hang_up().await;
+            self.close_links().await;
             return Err(Failure::refused(error));
         }
         Ok(())
@@ -82,7 +82,7 @@ impl Membership {
 
     /// Takes a gateway out of the site.
     pub async fn remove(&self, name: &str) -> Result<(), Failure> {
-        let _alone = self.changes.acquire().await;
+        let _change_guard = self.changes.acquire().await;
         self.check_not_excluded()?;
         let members = self.site.members();
         if members.list.len() == 1 && members.list.values().any(|one| one.name == name) {
@@ -96,8 +96,8 @@ impl Membership {
             let fix = format!("on a gateway that stays: edge-broker site remove {name}");
             return Err(Failure::refused(text).fix(fix));
         }
-        let left = self.site.let_leave(name).await;
-        left.map_err(|error| Failure::refused(change_error_text(error)))
+        let removed = self.site.let_leave(name).await;
+        removed.map_err(|error| Failure::refused(change_error_text(error)))
     }
 
     /// Makes this gateway the leader although it cannot reach the other one. The operator vouches
@@ -113,8 +113,8 @@ impl Membership {
         }
         let status = self.site.status().await;
         let mut others = status.members.iter().filter(|one| !one.is_self);
-        let runs = |silent_ms: u64| silent_ms < RUNS_MS;
-        if let Some(other) = others.find(|one| one.silent_ms.is_some_and(runs)) {
+        let is_recent = |silent_ms: u64| silent_ms < ALIVE_MS;
+        if let Some(other) = others.find(|one| one.silent_ms.is_some_and(is_recent)) {
             let text = format!("{} is not off: it was heard a moment ago", other.name);
             return Err(Failure::refused(text).fix("see who leads: edge-broker site status"));
         }
@@ -151,7 +151,7 @@ impl Membership {
                     let page = encode(&self.accounts_page(request).await);
                     return self.proven(secret, key, page).await;
                 }
-                None => (secret, self.take_in(key, &request.message).await),
+                None => (secret, self.add_member(key, &request.message).await),
             },
             Err(why) => {
                 log::warn!("a gateway with the key {key} wants to join the site: {why}");
@@ -190,8 +190,8 @@ impl Membership {
     }
 
     /// Adds the requesting gateway to the site, in place of the member that it replaces, if any.
-    async fn take_in(&self, key: Key, request: &[u8]) -> Answer {
-        let _alone = self.changes.acquire().await;
+    async fn add_member(&self, key: Key, request: &[u8]) -> Answer {
+        let _change_guard = self.changes.acquire().await;
         let request: JoinRequest = decode(request).ok_or(OTHER_VERSION)?;
         let members = self.site.members();
         let replaced = self.replaced(&members, key, &request).await?;
@@ -227,24 +227,27 @@ impl Membership {
         request: &JoinRequest,
     ) -> Result<Option<String>, String> {
         let mut list = members.list.iter();
-        let itself = list.find(|(id, one)| one.key == key.0 && **id != request.store_id);
-        let itself = itself.map(|(_, one)| one.name.clone());
-        let Some(named) = request.replaces.clone().or(itself.clone()) else {
+        let same_key = list.find(|(id, one)| one.key == key.0 && **id != request.store_id);
+        let same_key = same_key.map(|(_, one)| one.name.clone());
+        let Some(named) = request.replaces.clone().or(same_key.clone()) else {
             return Ok(None);
         };
         // Wait, because a member that has just been switched off would still seem to be running.
-        smol::Timer::after(Duration::from_millis(RUNS_MS)).await;
+        smol::Timer::after(Duration::from_millis(ALIVE_MS)).await;
         let status = self.site.status().await;
-        if let Some(original) = itself.filter(|itself| is_copy(&status, itself, &named)) {
+        if let Some(original) = same_key.filter(|same_key| is_copy(&status, same_key, &named)) {
             return Err(format!("{original} is another gateway; {SAME_KEY}"));
         }
-        let Some(known) = status.members.iter().find(|one| one.name == named) else {
+        let Some(member) = status.members.iter().find(|one| one.name == named) else {
             // If the joiner is already a member, it is retrying after a lost response.
-            let is_there = members.list.contains_key(&request.store_id);
+            let is_member = members.list.contains_key(&request.store_id);
             let why = format!("no such member; see edge-broker site status: {named}");
-            return is_there.then_some(None).ok_or(why);
+            return is_member.then_some(None).ok_or(why);
         };
-        match known.silent_ms.is_some_and(|silent_ms| silent_ms < RUNS_MS) {
+        match member
+            .silent_ms
+            .is_some_and(|silent_ms| silent_ms < ALIVE_MS)
+        {
             true => Err(format!(
                 "{named} runs; stop it before another takes its place"
             )),
@@ -262,7 +265,7 @@ fn refused_as(exclusion: Exclusion) -> Failure {
 fn is_copy(status: &SiteStatus, original: &str, replaced: &str) -> bool {
     let member = status.members.iter().find(|one| one.name == original);
     let silent_ms = member.and_then(|one| one.silent_ms);
-    original != replaced || silent_ms.is_some_and(|silent_ms| silent_ms < SURELY_RUNS_MS)
+    original != replaced || silent_ms.is_some_and(|silent_ms| silent_ms < SURELY_ALIVE_MS)
 }
 
 fn has_key(members: &Members, name: &str, key: Key) -> bool {
@@ -286,8 +289,8 @@ fn name_for(
     request: &JoinRequest,
     replaced: Option<&str>,
 ) -> Result<String, String> {
-    if let Some(known) = members.list.get(&request.store_id) {
-        return Ok(known.name.clone());
+    if let Some(member) = members.list.get(&request.store_id) {
+        return Ok(member.name.clone());
     }
     let is_free = |name: &str| {
         let mut others = members
@@ -322,7 +325,7 @@ pub fn name_of_host() -> String {
 /// Letters, digits and hyphens of the first part of a host's name.
 fn gateway_name_from(host: &str) -> String {
     let first = host.split('.').next().unwrap_or_default().to_lowercase();
-    let letters = first.chars().filter(|letter| is_letter(*letter));
+    let letters = first.chars().filter(|letter| is_name_char(*letter));
     // Leave space for a numeric suffix.
     let name: String = letters.take(NAME_LETTERS_MAX - 4).collect();
     match name.is_empty() {
@@ -331,13 +334,13 @@ fn gateway_name_from(host: &str) -> String {
     }
 }
 
-fn is_letter(letter: char) -> bool {
+fn is_name_char(letter: char) -> bool {
     letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-'
 }
 
 /// Checks that `name` is a valid gateway name.
 pub(super) fn check_name(name: &str) -> Result<&str, Failure> {
-    match (1..=NAME_LETTERS_MAX).contains(&name.len()) && name.chars().all(is_letter) {
+    match (1..=NAME_LETTERS_MAX).contains(&name.len()) && name.chars().all(is_name_char) {
         true => Ok(name),
         false => {
             let text = format!("a gateway's name has a-z, 0-9 and -, at most 40: {name}");
@@ -391,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_card_has_the_name_of_the_gateway_that_it_replaces() {
+    fn a_replacement_inherits_the_name_of_the_old_gateway() {
         let members = members(&["gw1", "gw2"]);
         assert_eq!(
             name_for(&members, &request("host"), Some("gw2")).unwrap(),

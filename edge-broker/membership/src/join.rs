@@ -33,11 +33,11 @@ use crate::api::{JoinSite, JoinStep, Joining};
 
 /// The timeout of a join request. It is long, because the member consults the others before it
 /// answers.
-const ANSWER_LIMIT: Duration = Duration::from_secs(40);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 /// A member that has been silent for this long is considered absent.
 const SILENT_MS_MAX: u64 = 2000;
 /// How long to wait for the `site join` command to accept a progress report.
-const REPORT_LIMIT: Duration = Duration::from_secs(1);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The channel that reports each step to the `site join` command, if that is still listening.
 pub type StepSender = Sender<JoinStep>;
@@ -45,10 +45,10 @@ pub type StepSender = Sender<JoinStep>;
 impl Membership {
     /// Joins a site and reports the progress to `steps`. A successful join ends with a restart of
     /// the gateway.
-    pub async fn join(self: Arc<Self>, order: JoinSite, steps: StepSender) {
-        let joined = match self.may_join(&order).await {
-            Ok((token, _alone)) => {
-                self.join_by(Credential::Token(&token), &order, &steps)
+    pub async fn join(self: Arc<Self>, options: JoinSite, steps: StepSender) {
+        let joined = match self.may_join(&options).await {
+            Ok((token, _change_guard)) => {
+                self.join_by(Credential::Token(&token), &options, &steps)
                     .await
             }
             Err(failure) => Err(failure),
@@ -65,7 +65,7 @@ impl Membership {
         let Some(plan) = background::unblock(move || Plan::left(&data)).await else {
             return;
         };
-        let Some(_alone) = self.changes.try_acquire() else {
+        let Some(_change_guard) = self.changes.try_acquire() else {
             return;
         };
         let (steps, _) = smol::channel::bounded(1);
@@ -78,18 +78,18 @@ impl Membership {
     /// Rejoins this gateway's own site with an empty store. Messages that only the old store has
     /// are backfilled later. The old store's frames up to `own_index` are known to match the
     /// site's.
-    pub(super) async fn join_anew(self: &Arc<Self>, own_index: u64) -> Result<(), Failure> {
-        let Some(_alone) = self.changes.try_acquire() else {
+    pub(super) async fn rejoin(self: &Arc<Self>, own_index: u64) -> Result<(), Failure> {
+        let Some(_change_guard) = self.changes.try_acquire() else {
             return Err(Failure::refused("it is about to join already"));
         };
         let members = self.site.members();
         // Disconnect first. A member that still hears the old store would take it for another
         // gateway with the same key.
-        self.hang_up().await;
-        let order = JoinSite::default();
+        self.close_links().await;
+        let options = JoinSite::default();
         let (steps, _) = smol::channel::bounded(1);
         let credential = Credential::Member(&members, own_index);
-        let joined = self.join_by(credential, &order, &steps).await;
+        let joined = self.join_by(credential, &options, &steps).await;
         if joined.as_ref().is_err_and(has_same_key) {
             self.exclude(Exclusion::Copy).await;
         } else if joined.is_err() {
@@ -102,10 +102,10 @@ impl Membership {
     async fn join_by(
         &self,
         credential: Credential<'_>,
-        order: &JoinSite,
+        options: &JoinSite,
         steps: &StepSender,
     ) -> Result<(), Failure> {
-        let joined = self.try_join(credential, order, steps).await;
+        let joined = self.try_join(credential, options, steps).await;
         if joined.is_err() {
             let data = self.data.clone();
             background::unblock(move || Plan::give_up(&data)).await;
@@ -116,7 +116,7 @@ impl Membership {
     async fn try_join(
         &self,
         credential: Credential<'_>,
-        order: &JoinSite,
+        options: &JoinSite,
         steps: &StepSender,
     ) -> Result<(), Failure> {
         if let Credential::Token(token) = credential {
@@ -129,9 +129,9 @@ impl Membership {
         });
         let store_id = made.await?;
         let welcome = self
-            .request_join_with_own_key(credential, order, store_id)
+            .request_join_with_own_key(credential, options, store_id)
             .await?;
-        self.may_move(&welcome, order)?;
+        self.may_move(&welcome, options)?;
         let welcomed = JoinStep::Welcome {
             site: welcome.site_name.clone(),
             name: welcome.name.clone(),
@@ -141,7 +141,7 @@ impl Membership {
         let plan = Plan {
             store_id,
             welcome,
-            forget: order.forget,
+            forget: options.forget,
             own_index: credential.own_index(),
         };
         let (data, written) = (self.data.clone(), plan.clone());
@@ -154,12 +154,12 @@ impl Membership {
     /// membership changes at this gateway.
     pub(super) async fn may_join(
         &self,
-        order: &JoinSite,
+        options: &JoinSite,
     ) -> Result<(Token, SemaphoreGuard<'_>), Failure> {
-        let token = order.token.parse();
+        let token = options.token.parse();
         let token = token.map_err(Failure::usage)?;
-        order.name.as_deref().map(check_name).transpose()?;
-        let alone = self.changes.try_acquire().ok_or_else(|| {
+        options.name.as_deref().map(check_name).transpose()?;
+        let change_guard = self.changes.try_acquire().ok_or_else(|| {
             Failure::refused("this gateway is about to join a site already")
                 .fix("see how far it is: edge-broker site status")
         })?;
@@ -169,7 +169,7 @@ impl Membership {
             return Err(Failure::refused(text)
                 .fix("see how many, and try again once there are none: edge-broker site status"));
         }
-        Ok((token, alone))
+        Ok((token, change_guard))
     }
 
     /// Refuses the gateway that made the token, and a member that takes part in its site.
@@ -182,10 +182,10 @@ impl Membership {
         // have been removed unnoticed, and one that leads alone may be a copy.
         let mut heard = self.site.status().await.members;
         heard.retain(|one| one.silent_ms.is_some_and(|ms| ms < SILENT_MS_MAX));
-        let is_led = heard.len() > 1 && heard.iter().any(|one| one.leads);
+        let has_leader = heard.len() > 1 && heard.iter().any(|one| one.leads);
         let members = self.site.members();
         match members.list.get(&self.store_id) {
-            Some(own) if self.is_member() && is_led && self.exclusion().is_none() => {
+            Some(own) if self.is_member() && has_leader && self.exclusion().is_none() => {
                 let text = format!("this gateway is a member of {} already", members.site_name);
                 let name = &own.name;
                 let fix =
@@ -204,9 +204,9 @@ impl Membership {
 
     /// Refuses to move a member to another site without `--forget`, because it may hold the last
     /// copy of its current site's log.
-    fn may_move(&self, welcome: &Welcome, order: &JoinSite) -> Result<(), Failure> {
+    fn may_move(&self, welcome: &Welcome, options: &JoinSite) -> Result<(), Failure> {
         let members = self.site.members();
-        if !self.is_member() || members.site_id == welcome.site_id || order.forget {
+        if !self.is_member() || members.site_id == welcome.site_id || options.forget {
             return Ok(());
         }
         let text = format!(
@@ -222,13 +222,13 @@ impl Membership {
     async fn request_join_with_own_key(
         &self,
         credential: Credential<'_>,
-        order: &JoinSite,
+        options: &JoinSite,
         store_id: u64,
     ) -> Result<Welcome, Failure> {
         let key = self.identity().await?.key();
         let is_copy = self.exclusion() == Some(Exclusion::Copy);
         if !is_copy || self.member_with(key).is_none() {
-            let answer = self.request_join(credential, order, store_id).await;
+            let answer = self.request_join(credential, options, store_id).await;
             if credential.secret().is_none() || !answer.as_ref().is_err_and(has_same_key) {
                 return answer;
             }
@@ -239,21 +239,21 @@ impl Membership {
         let made = background::unblock(move || Identity::make(&folder)).await;
         made.map_err(Failure::io)?;
         log::info!("this gateway had the key of another one, and has made its own");
-        self.request_join(credential, order, store_id).await
+        self.request_join(credential, options, store_id).await
     }
 
     /// Sends the join request to the site.
     async fn request_join(
         &self,
         credential: Credential<'_>,
-        order: &JoinSite,
+        options: &JoinSite,
         store_id: u64,
     ) -> Result<Welcome, Failure> {
         let request = JoinRequest {
             store_id,
-            name: order.name.clone(),
+            name: options.name.clone(),
             host: name_of_host(),
-            replaces: order.replaces.clone(),
+            replaces: options.replaces.clone(),
             addresses: addresses::own(&self.config, self.listen().await?),
         };
         self.ask_site(credential, &encode(&request)).await
@@ -288,7 +288,7 @@ impl Membership {
                 Err(error) => reasons.push((address, error)),
             }
         }
-        Err(nobody_there(&reasons))
+        Err(unreachable_error(&reasons))
     }
 
     /// The store settings for the copy of the site's log. They are read afresh, because a reload
@@ -334,9 +334,9 @@ impl Membership {
 
     /// Returns a callback that publishes the progress of a copy, as bytes received and total bytes.
     pub(super) fn progress(&self, site: &str, steps: &StepSender) -> impl Fn(u64, u64) + use<> {
-        let (shown, steps, site) = (self.joining.clone(), steps.clone(), site.to_owned());
+        let (joining, steps, site) = (self.joining.clone(), steps.clone(), site.to_owned());
         let progress = move |bytes, bytes_total| {
-            *lock(&shown) = Some(Joining {
+            *lock(&joining) = Some(Joining {
                 site: site.clone(),
                 bytes,
                 bytes_total,
@@ -350,13 +350,13 @@ impl Membership {
 
     /// Copies the site's log to a folder beside this gateway's own log, and requests a restart.
     async fn copy(&self, plan: &Plan, steps: &StepSender) -> Result<(), Failure> {
-        self.hang_up().await;
+        self.close_links().await;
         let (transfers, welcome) = (Arc::<LogTransfers>::default(), &plan.welcome);
-        let heard = transfers.clone();
-        let hear = move |event: Event| heard.hear(&event);
-        let nobody = |_, _, _| async { Bytes::new() };
+        let receiver = transfers.clone();
+        let on_event = move |event: Event| receiver.hear(&event);
+        let ignore_request = |_, _, _| async { Bytes::new() };
         let links = self
-            .dial((welcome.site_id, plan.store_id), hear, nobody)
+            .bind_links((welcome.site_id, plan.store_id), on_event, ignore_request)
             .await?;
         let members = welcome.members.iter();
         links.set_peers(members.map(|(id, member)| peer_of((id, member))).collect());
@@ -367,11 +367,11 @@ impl Membership {
         links.close().await;
         *lock(&self.joining) = None;
         copied?;
-        self.change_logs(plan, steps).await
+        self.schedule_swap(plan, steps).await
     }
 
     /// Arranges for the next start to use the site's log, and requests the restart.
-    async fn change_logs(&self, plan: &Plan, steps: &StepSender) -> Result<(), Failure> {
+    async fn schedule_swap(&self, plan: &Plan, steps: &StepSender) -> Result<(), Failure> {
         let own = backfill::waiting(&self.site);
         let (data, forget) = (self.data.clone(), plan.forget);
         let begun = background::unblock(move || {
@@ -449,7 +449,7 @@ async fn request_at<A: DeserializeOwned>(
     let proof = secret.map(|secret| secret.prove(Side::Joiner, own, None, &message));
     let proof = proof.unwrap_or_default();
     let request = Bytes::from(encode(&Proven { proof, message }));
-    match ask(address, member, identity, JOIN, request, ANSWER_LIMIT).await {
+    match ask(address, member, identity, JOIN, request, RESPONSE_TIMEOUT).await {
         Ok((member, answer)) => Ok(read(secret, own, member, &answer)),
         Err(RequestError::Refused(why)) if !why.ends_with(SAME_KEY) => Ok(Err(why)),
         Err(error) => Err(error),
@@ -467,8 +467,8 @@ fn read<A: DeserializeOwned>(
     let stranger = "it does not know the token, so it is another machine";
     let Proven { proof, message } = decode(answer).ok_or(stranger)?;
     let reply: Result<A, String> = decode(&message).ok_or(stranger)?;
-    let between = (Side::Member, own, Some(member));
-    let is_proven = secret.is_none_or(|secret| secret.is_proven(between, &message, &proof));
+    let parties = (Side::Member, own, Some(member));
+    let is_proven = secret.is_none_or(|secret| secret.is_proven(parties, &message, &proof));
     match reply {
         // This refusal needs a proof, because it is the only one that makes the gateway change
         // anything.
@@ -484,7 +484,7 @@ fn has_same_key(failure: &Failure) -> bool {
 }
 
 /// Builds the error for a join at which no address answered, listing the error of each.
-fn nobody_there(reasons: &[(String, RequestError)]) -> Failure {
+fn unreachable_error(reasons: &[(String, RequestError)]) -> Failure {
     let details = reasons.iter().map(|(at, error)| format!("{at}: {error}"));
     let details = details.collect::<Vec<_>>().join(", ");
     let text = match reasons {
@@ -510,5 +510,5 @@ fn nobody_there(reasons: &[(String, RequestError)]) -> Failure {
 
 async fn report_step(steps: &StepSender, step: JoinStep) {
     // The join continues even if the command was interrupted.
-    let _ = within(REPORT_LIMIT, steps.send(step)).await;
+    let _ = within(REPORT_TIMEOUT, steps.send(step)).await;
 }

@@ -18,16 +18,16 @@ use super::log_transfer::LogTransfers;
 pub struct Lanes {
     open: Mutex<Option<Open>>,
     /// The handler for QoS 0 messages from clients of other gateways.
-    live: OnceLock<Box<HearLive>>,
+    live: OnceLock<Box<LiveHandler>>,
     /// The handler for announcements of other gateways' Kafka listeners.
-    listeners: OnceLock<Box<HearListeners>>,
+    listeners: OnceLock<Box<ListenersHandler>>,
     /// The last status of each other gateway, and the time of its arrival.
     statuses: Mutex<Vec<(u64, Instant, Bytes)>>,
 }
 
-type HearLive = dyn Fn(Bytes) + Send + Sync;
+type LiveHandler = dyn Fn(Bytes) + Send + Sync;
 
-type HearListeners = dyn Fn(u64, &[u8]) + Send + Sync;
+type ListenersHandler = dyn Fn(u64, &[u8]) + Send + Sync;
 
 /// The first byte of an announcement on the control lane. A message of the core begins with the
 /// number of its variant, which is far lower.
@@ -90,7 +90,7 @@ impl Membership {
     /// Sets up the exchange of QoS 0 messages between gateways. `hear` receives those of other
     /// gateways. The returned function sends one to a gateway, and returns `false` if it was
     /// dropped.
-    pub fn carry_live(&self, hear: Box<HearLive>) -> impl Fn(u64, Bytes) -> bool + use<> {
+    pub fn carry_live(&self, hear: Box<LiveHandler>) -> impl Fn(u64, Bytes) -> bool + use<> {
         let lanes = self.lanes.clone();
         // This is set only once, because the gateway has one MQTT door.
         let _ = lanes.live.set(hear);
@@ -103,7 +103,7 @@ impl Membership {
     /// Sets up the exchange of Kafka listener announcements. `hear` receives those of other
     /// gateways, and the returned function sends one to a gateway. A lost announcement is soon
     /// repeated.
-    pub fn carry_listeners(&self, hear: Box<HearListeners>) -> impl Fn(u64, &[u8]) + use<> {
+    pub fn carry_listeners(&self, hear: Box<ListenersHandler>) -> impl Fn(u64, &[u8]) + use<> {
         let lanes = self.lanes.clone();
         // This is set only once, because the gateway has one Kafka door.
         let _ = lanes.listeners.set(hear);

@@ -151,7 +151,7 @@ impl Membership {
         for task in tasks {
             task.cancel().await;
         }
-        self.hang_up().await;
+        self.close_links().await;
     }
 
     /// Whether the central cluster is the referee.
@@ -236,9 +236,9 @@ impl Membership {
         }
         let (site, transfers) = (self.site.clone(), self.transfers.clone());
         let lanes = self.lanes.clone();
-        let hear = move |event| lanes::hear(&site, &lanes, &transfers, &event);
+        let on_event = move |event| lanes::hear(&site, &lanes, &transfers, &event);
         let links = self
-            .dial((site_id, self.store_id), hear, self.answering())
+            .bind_links((site_id, self.store_id), on_event, self.request_handler())
             .await?;
         log::info!(
             "other gateways reach this one at {}, UDP",
@@ -247,18 +247,18 @@ impl Membership {
         let (site, transfers, served) = (self.site.clone(), self.transfers.clone(), links.clone());
         let serve = background::spawn(async move { transfers.run(Some(&site), &served).await });
         self.lanes.set(Some((links.clone(), serve)));
-        let asks = self.ask_referee(site_id).await?;
-        let heeds = background::spawn(self.clone().heed_refusals(links.refusals()));
-        lock(&self.tasks).extend([asks, heeds]);
+        let referee_task = self.spawn_referee_task(site_id).await?;
+        let refusal_task = background::spawn(self.clone().handle_refusals(links.refusals()));
+        lock(&self.tasks).extend([referee_task, refusal_task]);
         Ok(links)
     }
 
     /// Opens the socket for a site and a store of this gateway.
-    async fn dial<F: Future<Output = Bytes> + Send + 'static>(
+    async fn bind_links<F: Future<Output = Bytes> + Send + 'static>(
         &self,
         (site_id, store_id): (u128, u64),
-        hear: impl Fn(Event) + Send + Sync + 'static,
-        answer: impl Fn(Key, SocketAddr, Bytes) -> F + Send + Sync + 'static,
+        on_event: impl Fn(Event) + Send + Sync + 'static,
+        on_request: impl Fn(Key, SocketAddr, Bytes) -> F + Send + Sync + 'static,
     ) -> Result<Arc<Links>, Failure> {
         let config = LinksConfig {
             listen: self.listen().await?,
@@ -266,20 +266,22 @@ impl Membership {
             site_id,
             store_id,
         };
-        let links = Links::open(&config, hear, answer);
+        let links = Links::open(&config, on_event, on_request);
         let links = links.map_err(|error| cannot_open(config.listen, &error))?;
         Ok(Arc::new(links))
     }
 
     /// Returns the handler for requests from joining gateways and from copies of members.
-    fn answering(self: &Arc<Self>) -> impl Fn(Key, SocketAddr, Bytes) -> Boxed<Bytes> + use<> {
+    fn request_handler(
+        self: &Arc<Self>,
+    ) -> impl Fn(Key, SocketAddr, Bytes) -> Boxed<Bytes> + use<> {
         let membership = Arc::downgrade(self);
         move |key, from: SocketAddr, request: Bytes| {
             let membership = membership.clone();
             Box::pin(async move {
                 match membership.upgrade() {
                     Some(membership) if request == COPY_NOTICE => {
-                        membership.hear_of_copy(key, from.ip());
+                        membership.note_running_copy(key, from.ip());
                         request
                     }
                     Some(membership) => membership.answer(key, &request).await,
@@ -289,7 +291,7 @@ impl Membership {
         }
     }
 
-    async fn hang_up(&self) {
+    async fn close_links(&self) {
         if let Some(links) = self.lanes.set(None) {
             links.close().await;
         }

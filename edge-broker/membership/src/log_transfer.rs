@@ -24,9 +24,9 @@ use super::protocol::{decode, encode};
 /// The capacity of the message queues. Further messages are dropped, and the request is repeated.
 const MESSAGES_MAX: usize = 8;
 /// The timeout after which a response is considered lost.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request waits for a link.
-const LINK_LIMIT: Duration = Duration::from_secs(1);
+const LINK_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 enum Message {
@@ -132,7 +132,7 @@ impl LogFetcher {
     /// Asks a gateway that is linked. If it has no answer, the next request goes to another one.
     pub async fn ask(&self, request: CopyRequest) -> Option<CopyAnswer> {
         let from = self.gateway().await?;
-        let begun = Instant::now();
+        let started = Instant::now();
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let answered = async {
             if !send_message(&self.links, from, (number, Message::Request(request))).await {
@@ -145,10 +145,10 @@ impl LogFetcher {
                 }
             }
         };
-        let answer = within(ANSWER_LIMIT, answered).await.flatten();
+        let answer = within(RESPONSE_TIMEOUT, answered).await.flatten();
         match &answer {
             None | Some(CopyAnswer::NotNow) => self.turn_to_next(from),
-            Some(answer) => self.slow_down(begun, answer).await,
+            Some(answer) => self.throttle(started, answer).await,
         }
         answer
     }
@@ -167,7 +167,7 @@ impl LogFetcher {
         };
         let mut chosen = choose();
         if chosen.is_none() {
-            within(LINK_LIMIT, self.transfers.arrivals.1.recv()).await;
+            within(LINK_TIMEOUT, self.transfers.arrivals.1.recv()).await;
             chosen = choose();
         }
         chosen.inspect(|chosen| self.from.store(*chosen, Ordering::Relaxed))
@@ -178,11 +178,11 @@ impl LogFetcher {
     }
 
     /// Sleeps long enough to stay within `site.copy_mbit_max`.
-    async fn slow_down(&self, begun: Instant, answer: &CopyAnswer) {
+    async fn throttle(&self, started: Instant, answer: &CopyAnswer) {
         let bits = 8 * encode(answer).len() as u64;
         if let Some(least_us) = bits.checked_div(self.mbit_max) {
             let least = Duration::from_micros(least_us);
-            smol::Timer::after(least.saturating_sub(begun.elapsed())).await;
+            smol::Timer::after(least.saturating_sub(started.elapsed())).await;
         }
     }
 }

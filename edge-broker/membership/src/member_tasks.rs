@@ -40,19 +40,19 @@ const GREETING_POLL: Duration = Duration::from_millis(50);
 
 impl Membership {
     /// Spawns the task that forwards the core's requests to the referee, if one is configured.
-    pub(super) async fn ask_referee(
+    pub(super) async fn spawn_referee_task(
         self: &Arc<Self>,
         site_id: u128,
     ) -> Result<smol::Task<()>, Failure> {
         let identity = self.identity().await?;
-        let (asks, asked) = bounded(1);
+        let (sender, requests) = bounded(1);
         // A request that does not fit into the channel is dropped, and the core repeats it.
         self.site
-            .ask_referee_by(move |request| asks.try_send(request).unwrap_or_default());
+            .ask_referee_by(move |request| sender.try_send(request).unwrap_or_default());
         let (membership, opened) = (self.clone(), Instant::now());
         Ok(background::spawn(async move {
             let (mut referee, mut version) = (None, None);
-            while let Ok(request) = asked.recv().await {
+            while let Ok(request) = requests.recv().await {
                 let (central, own) = (&membership.central, (&*membership.data, &identity));
                 if version.replace(central.version()) != version {
                     referee = Referee::of(&membership.config, &central.get(), own, site_id);
@@ -74,12 +74,12 @@ impl Membership {
     async fn wait_for_greetings(&self, opened: Instant) {
         smol::Timer::at(opened + FIRST_ANSWER).await;
         let until = Instant::now() + GREETING_MAX;
-        let awaits = || {
+        let is_waiting = || {
             self.lanes
                 .get()
                 .is_some_and(|links| links.awaits_greeting())
         };
-        while awaits() && Instant::now() < until {
+        while is_waiting() && Instant::now() < until {
             smol::Timer::after(GREETING_POLL).await;
         }
     }
@@ -137,8 +137,8 @@ impl Membership {
                 return;
             }
             let caught_up = match lack {
-                Lack::Place => self.join_anew(0).await.map_err(message_of),
-                Lack::Records { own_index } => self.join_anew(own_index).await.map_err(message_of),
+                Lack::Place => self.rejoin(0).await.map_err(message_of),
+                Lack::Records { own_index } => self.rejoin(own_index).await.map_err(message_of),
                 _ => self.copy_missing().await,
             };
             match caught_up {

@@ -33,12 +33,12 @@ impl Membership {
     }
 
     /// The changes that this join would mean for clients.
-    pub async fn preview_join(&self, order: &JoinSite) -> Result<Vec<JoinWarning>, Failure> {
-        let (token, _alone) = self.may_join(order).await?;
+    pub async fn preview_join(&self, options: &JoinSite) -> Result<Vec<JoinWarning>, Failure> {
+        let (token, _change_guard) = self.may_join(options).await?;
         let Some(own) = self.accounts_to_compare().await? else {
             return Ok(Vec::new());
         };
-        let adds_own = !order.forget && !backfill::is_shared(&self.site);
+        let adds_own = !options.forget && !backfill::is_shared(&self.site);
         Ok(match self.fetch_accounts(&token).await? {
             Some(site) => accounts::warnings(&own, &site, adds_own),
             None => accounts::unverified(&own),

@@ -55,8 +55,8 @@ pub fn probe(address: &str, data: &Path) -> Result<(), String> {
         key_file: key_file(data),
     };
     // A key that cannot be read is not compared.
-    let known = known_key(&machine.key_file, address).unwrap_or_default();
-    smol::block_on(machine.call(known, None)).map(drop)
+    let pinned = pinned_key(&machine.key_file, address).unwrap_or_default();
+    smol::block_on(machine.call(pinned, None)).map(drop)
 }
 
 fn key_file(data: &Path) -> PathBuf {
@@ -92,11 +92,11 @@ impl Referee {
     pub async fn ask(&self, request: Option<RefereeRequest>) -> Result<Line, String> {
         match self {
             Referee::Central(referee) => {
-                let asked = match request {
+                let response = match request {
                     Some(request) => referee.ask(request).await,
                     None => referee.read().await,
                 };
-                asked.map_err(|error| format!("{error}; {}", error.hint()))
+                response.map_err(|error| format!("{error}; {}", error.hint()))
             }
             Referee::Machine(machine) => machine.ask(request).await,
         }
@@ -115,9 +115,9 @@ impl Machine {
     async fn ask(&self, request: Option<RefereeRequest>) -> Result<Line, String> {
         let file = self.key_file.clone();
         let address = self.address.clone();
-        let known = background::unblock(move || known_key(&file, &address)).await?;
-        let (key, line) = self.call(known, request).await?;
-        if known.is_none() {
+        let pinned = background::unblock(move || pinned_key(&file, &address)).await?;
+        let (key, line) = self.call(pinned, request).await?;
+        if pinned.is_none() {
             let (file, text) = (self.key_file.clone(), format!("{} {key}\n", self.address));
             let written = background::unblock(move || swap::write(&file, text.as_bytes())).await;
             written.map_err(|error| format!("the referee's key cannot be kept: {error}"))?;
@@ -127,12 +127,12 @@ impl Machine {
 
     async fn call(
         &self,
-        known: Option<Key>,
+        pinned: Option<Key>,
         request: Option<RefereeRequest>,
     ) -> Result<(Key, Line), String> {
-        let asked =
-            peers::referee::ask(&self.address, known, &self.identity, self.site_id, request);
-        asked.await.map_err(|error| self.explained(&error))
+        let response =
+            peers::referee::ask(&self.address, pinned, &self.identity, self.site_id, request);
+        response.await.map_err(|error| self.explained(&error))
     }
 
     fn explained(&self, error: &RequestError) -> String {
@@ -148,13 +148,13 @@ impl Machine {
 }
 
 /// Reads the key that was pinned at the first contact with the referee at `address`.
-fn known_key(file: &Path, address: &str) -> Result<Option<Key>, String> {
+fn pinned_key(file: &Path, address: &str) -> Result<Option<Key>, String> {
     let text = match fs::read_to_string(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         read => read.map_err(|error| format!("{}: {error}", file.display()))?,
     };
     match text.trim().split_once(' ') {
-        Some((known, key)) if known == address => {
+        Some((stored_address, key)) if stored_address == address => {
             let key = key
                 .parse()
                 .map_err(|what| format!("{}: {what}", file.display()));

@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn the_logs_change_places_wherever_the_power_was_cut() {
+    fn the_swap_completes_after_a_power_cut_at_any_step() {
         let folder = prepared();
         begin(folder.path()).unwrap();
         assert!(finish(folder.path()).unwrap());
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_is_not_whole_goes_and_the_own_log_stays() {
+    fn an_incomplete_copy_is_removed_and_the_local_log_kept() {
         let folder = prepared();
         assert!(!finish(folder.path()).unwrap());
         assert_eq!(text(folder.path(), "identity").as_deref(), Some("old"));

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_comes_out_as_it_went_in_however_it_is_written() {
+    fn a_token_round_trips_regardless_of_formatting() {
         let all = [
             &["10.0.0.1:4883"][..],
             &["10.0.0.1:5000", "[fd00::7]:4883"],
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_typing_error_is_noticed_before_anybody_is_asked() {
+    fn a_mistyped_token_fails_to_parse() {
         let text = token(&["10.0.0.1:4883"]).to_string();
         let letters: Vec<char> = text.chars().collect();
         let is_letter = |at: &usize| letters[*at] != '-';

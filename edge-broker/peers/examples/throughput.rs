@@ -87,7 +87,7 @@ fn main() {
         };
         let ((), round_trips) = smol::future::zip(load, ping).await;
         let rate = received.load(Relaxed) as f64 / 1e6 / begun.elapsed().as_secs_f64();
-        let p = |part: usize| round_trips[round_trips.len() * part / 100];
+        let p = |percent: usize| round_trips[round_trips.len() * percent / 100];
         println!("raft lane: {rate:.0} MB/s");
         println!("control lane, round trip: p50 {:?}, p99 {:?}", p(50), p(99));
     });

@@ -65,12 +65,12 @@ pub(crate) struct SharedSocket {
 
 impl SharedSocket {
     pub fn wrap(socket: Arc<dyn AsyncUdpSocket>) -> (Arc<dyn AsyncUdpSocket>, Announcements) {
-        let (announcements, heard) = bounded(ANNOUNCEMENTS_MAX);
+        let (announcements, receiver) = bounded(ANNOUNCEMENTS_MAX);
         let shared = SharedSocket {
             socket,
             announcements,
         };
-        (Arc::new(shared), heard)
+        (Arc::new(shared), receiver)
     }
 }
 

@@ -30,9 +30,9 @@ pub struct Key(pub [u8; 32]);
 impl Key {
     /// Computes the fingerprint of a public key, given as SubjectPublicKeyInfo (DER).
     pub(crate) fn of(public_key: &[u8]) -> Key {
-        let mut name = [0; 32];
-        name.copy_from_slice(digest(&SHA256, public_key).as_ref());
-        Key(name)
+        let mut fingerprint = [0; 32];
+        fingerprint.copy_from_slice(digest(&SHA256, public_key).as_ref());
+        Key(fingerprint)
     }
 }
 
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_can_be_written_down() {
+    fn a_key_round_trips_through_text() {
         let mut name = *b"foobar123456789abcdefghijklmnop\xff";
         let key = Key(name);
         let text = key.to_string();

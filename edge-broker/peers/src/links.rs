@@ -37,7 +37,7 @@ const LINK: &[u8] = b"edge-peer/1";
 /// Requests that may come from one address in a second.
 const REQUESTS_PER_S: u64 = 1;
 /// How long a caller with an unknown key has to send its greeting, which names its site.
-const STRANGER_LIMIT: Duration = Duration::from_secs(1);
+const UNKNOWN_PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Another gateway of the site.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,7 +89,7 @@ pub struct LinksConfig {
 
 /// The links of this gateway.
 pub struct Links {
-    own: Arc<Own>,
+    own: Arc<Shared>,
     members: Arc<Members>,
     listen: SocketAddr,
     refusals: Receiver<Refusal>,
@@ -101,7 +101,7 @@ pub struct Links {
 impl Unpin for Links {}
 
 /// The state that all tasks of the links share.
-struct Own {
+struct Shared {
     port: Port,
     site_id: u128,
     store_id: u64,
@@ -111,7 +111,7 @@ struct Own {
     refusals: Sender<Refusal>,
 }
 
-impl Own {
+impl Shared {
     fn revision(&self) -> MutexGuard<'_, Revision> {
         door::lock(&self.revision)
     }
@@ -146,16 +146,16 @@ impl Links {
         let listen = port.listen_addr().map_err(failed())?;
         let members = Arc::<Members>::default();
         let handler = Arc::new(RequestHandler::new(REQUESTS_PER_S, answer));
-        let (refused, refusals) = bounded(1);
-        let own = Arc::new(Own {
+        let (refusal_sender, refusals) = bounded(1);
+        let own = Arc::new(Shared {
             port,
             site_id: config.site_id,
             store_id: config.store_id,
             hear: Box::new(hear),
             revision: Mutex::default(),
-            refusals: refused,
+            refusals: refusal_sender,
         });
-        let calls = take_calls(own.clone(), members.clone(), handler);
+        let calls = accept_calls(own.clone(), members.clone(), handler);
         Ok(Links {
             _announcements: background::spawn(hear_announcements(own.clone(), members.clone())),
             own,
@@ -223,13 +223,13 @@ impl Links {
     /// previous task.
     fn spawn_peer_task(&self, peer: &Peer, before: Option<Task<()>>) -> PeerTask {
         let member = Arc::new(Member::new(peer));
-        let (calls, called) = bounded(1);
+        let (calls, incoming) = bounded(1);
         let (own, entry) = (self.own.clone(), member.clone());
         let task = background::spawn(async move {
             if let Some(before) = before {
                 before.cancel().await;
             }
-            entry.keep_link(&own, &called).await;
+            entry.keep_link(&own, &incoming).await;
         });
         PeerTask {
             member,
@@ -280,9 +280,9 @@ impl Links {
 }
 
 /// Accepts incoming connections, and dispatches them as links or as single requests.
-async fn take_calls(own: Arc<Own>, members: Arc<Members>, handler: Arc<RequestHandler>) {
+async fn accept_calls(own: Arc<Shared>, members: Arc<Members>, handler: Arc<RequestHandler>) {
     let port = own.port.clone();
-    let take = move |caller: Caller| {
+    let dispatch = move |caller: Caller| {
         let (own, members, handler) = (own.clone(), members.clone(), handler.clone());
         async move {
             match caller.protocol == LINK {
@@ -291,11 +291,11 @@ async fn take_calls(own: Arc<Own>, members: Arc<Members>, handler: Arc<RequestHa
             }
         }
     };
-    port.serve(take).await;
+    port.serve(dispatch).await;
 }
 
 /// Tells the task of a peer where that peer has announced itself.
-async fn hear_announcements(own: Arc<Own>, members: Arc<Members>) {
+async fn hear_announcements(own: Arc<Shared>, members: Arc<Members>) {
     while let Ok((tag, from)) = own.port.announcements.recv().await {
         let members = members.lock();
         let is_sender =
@@ -308,10 +308,10 @@ async fn hear_announcements(own: Arc<Own>, members: Arc<Members>) {
 
 /// Closes a connection with an unknown key. A former member is told the revision of the list that
 /// no longer includes it.
-async fn turn_away(own: &Own, caller: &Caller, revision: Revision) {
+async fn refuse_unknown(own: &Shared, caller: &Caller, revision: Revision) {
     let (key, ip) = (caller.key, caller.address.ip());
     log::warn!("{ip} wants to link and is no member of this site, its key is {key}");
-    let greeting = read_greeting(&caller.connection, STRANGER_LIMIT).await;
+    let greeting = read_greeting(&caller.connection, UNKNOWN_PEER_TIMEOUT).await;
     let reason = match greeting
         .is_some_and(|greeting_bytes| greeting_bytes.starts_with(&own.site_id.to_be_bytes()))
     {
@@ -324,17 +324,17 @@ async fn turn_away(own: &Own, caller: &Caller, revision: Revision) {
 impl Members {
     /// Passes an incoming connection to the task of its peer, once the caller has identified
     /// itself.
-    async fn take(&self, own: &Own, caller: Caller) {
+    async fn take(&self, own: &Shared, caller: Caller) {
         // The revision is read first, so that it is never newer than the list.
         let revision = *own.revision();
         let found = (self.lock().values())
             .find(|entry| entry.member.key == caller.key)
             .map(|entry| (entry.member.clone(), entry.calls.clone()));
         let Some((member, calls)) = found else {
-            return turn_away(own, &caller, revision).await;
+            return refuse_unknown(own, &caller, revision).await;
         };
         let call = &caller.connection;
-        if member.is_greeted(own, call).await && member.may_replace_link(call).await {
+        if member.verify_greeting(own, call).await && member.may_replace_link(call).await {
             // If another connection is already queued, this one is dropped and the peer dials
             // again.
             let _ = calls.try_send(caller.connection);

@@ -46,10 +46,10 @@ pub(crate) struct Caller {
 }
 
 /// The timeout of a handshake.
-const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// With this many handshakes in progress, new callers must first validate their address (QUIC
 /// Retry).
-const UNPROVEN_MAX: usize = 16;
+const UNVALIDATED_MAX: usize = 16;
 /// With this many handshakes in progress, new callers are refused.
 const HANDSHAKES_MAX: usize = 64;
 /// The buffer limits for callers whose handshake has not begun: for each one, and for all together.
@@ -77,7 +77,7 @@ const IDLE_MS_MAX: u32 = 12_000;
 /// is resent after 0.3 s instead of 1 s.
 const FIRST_ROUND_TRIP: Duration = Duration::from_millis(100);
 /// How long `close` waits for the peers to be notified, and then again for the socket to close.
-const CLOSE_LIMIT: Duration = Duration::from_millis(500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Port {
     /// Opens an endpoint that accepts connections for `protocols` at `listen`.
@@ -106,12 +106,12 @@ impl Port {
     ) -> io::Result<Port> {
         let runtime = Arc::new(SmolRuntime);
         let socket = runtime.wrap_udp_socket(socket)?;
-        let held = Arc::downgrade(&socket);
+        let weak = Arc::downgrade(&socket);
         let (socket, announcements) = SharedSocket::wrap(socket);
-        let own = EndpointConfig::default();
+        let endpoint_config = EndpointConfig::default();
         Ok(Port {
-            endpoint: Endpoint::new_with_abstract_socket(own, config, socket, runtime)?,
-            socket: held,
+            endpoint: Endpoint::new_with_abstract_socket(endpoint_config, config, socket, runtime)?,
+            socket: weak,
             identity: identity.clone(),
             announcements,
         })
@@ -144,10 +144,11 @@ impl Port {
         let mut config = ClientConfig::new(trust::client(&self.identity, protocol));
         config.transport_config(transport());
         let connect = |at| {
-            let begun = self.endpoint.connect_with(config.clone(), at, "gateway");
+            let connecting = self.endpoint.connect_with(config.clone(), at, "gateway");
             async move {
-                let begun = begun.map_err(|error| AskError::Address(error.to_string()))?;
-                let connection = begun.await?;
+                let connecting =
+                    connecting.map_err(|error| AskError::Address(error.to_string()))?;
+                let connection = connecting.await?;
                 match key_of(&connection) {
                     Some(key) if expected.is_none_or(|expected| expected == key) => {
                         Ok((connection, key))
@@ -157,35 +158,39 @@ impl Port {
                 }
             }
         };
-        let all = resolve(address.to_owned()).await?;
-        let connected = within(HANDSHAKE_LIMIT, first(all.iter().copied().map(connect))).await;
-        connected.unwrap_or_else(|| Err(explain_silence(&all)))
+        let addresses = resolve(address.to_owned()).await?;
+        let connected = within(
+            HANDSHAKE_TIMEOUT,
+            first(addresses.iter().copied().map(connect)),
+        )
+        .await;
+        connected.unwrap_or_else(|| Err(explain_silence(&addresses)))
     }
 
     /// Passes each incoming connection to `handle`, until the port is closed.
     pub async fn serve<T: Future<Output = ()> + Send>(
         &self,
-        take: impl Fn(Caller) -> T + Clone + Send + 'static,
+        handle: impl Fn(Caller) -> T + Clone + Send + 'static,
     ) {
         // Each handshake in progress holds a clone, so the reference count is their number.
-        let open = Arc::new(());
+        let handshakes = Arc::new(());
         while let Some(call) = self.endpoint.accept().await {
-            let count = Arc::strong_count(&open) - 1;
+            let count = Arc::strong_count(&handshakes) - 1;
             if count >= HANDSHAKES_MAX {
                 call.refuse();
                 continue;
             }
-            if count >= UNPROVEN_MAX && !call.remote_address_validated() {
+            if count >= UNVALIDATED_MAX && !call.remote_address_validated() {
                 // If no Retry packet can be sent, the caller is refused.
                 let _ = call.retry();
                 continue;
             }
-            let (permit, take) = (open.clone(), take.clone());
+            let (permit, handle) = (handshakes.clone(), handle.clone());
             let answer = async move {
-                let caller = within(HANDSHAKE_LIMIT, shake_hands(call)).await;
+                let caller = within(HANDSHAKE_TIMEOUT, shake_hands(call)).await;
                 drop(permit);
                 if let Some(Some(caller)) = caller {
-                    take(caller).await;
+                    handle(caller).await;
                 }
             };
             background::spawn(answer).detach();
@@ -195,7 +200,7 @@ impl Port {
     /// Closes all connections and the socket. Afterwards the address is free.
     pub async fn close(&self) {
         self.endpoint.close(0u32.into(), b"it stops");
-        within(CLOSE_LIMIT, self.endpoint.wait_idle()).await;
+        within(CLOSE_TIMEOUT, self.endpoint.wait_idle()).await;
         // Rebind twice, because quinn keeps the previous socket after one rebind. Its connections
         // then release the socket too.
         for _ in 0..2 {
@@ -209,17 +214,17 @@ impl Port {
                 Timer::after(Duration::from_millis(1)).await;
             }
         };
-        within(CLOSE_LIMIT, closed).await;
+        within(CLOSE_TIMEOUT, closed).await;
     }
 }
 
 /// Binds a socket and enlarges its buffers. On a machine without IPv6, `[::]` falls back to
 /// 0.0.0.0.
 fn bind(at: SocketAddr) -> io::Result<UdpSocket> {
-    let every = at.is_ipv6() && at.ip().is_unspecified();
+    let is_any_v6 = at.is_ipv6() && at.ip().is_unspecified();
     let socket = UdpSocket::bind(at).or_else(|error| match error.kind() {
         io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied => Err(error),
-        _ if every => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, at.port())),
+        _ if is_any_v6 => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, at.port())),
         _ => Err(error),
     })?;
     let bytes = SOCKET_BUFFER_BYTES;
@@ -269,7 +274,7 @@ fn transport() -> Arc<TransportConfig> {
 }
 
 /// Raises a connection's receive window to that of a link.
-pub(crate) fn widen(connection: &Connection) {
+pub(crate) fn raise_receive_window(connection: &Connection) {
     connection.set_receive_window(LINK_WINDOW_BYTES.into());
 }
 
@@ -323,9 +328,9 @@ async fn shake_hands(call: Incoming) -> Option<Caller> {
 
 /// The key that the other side has proved to hold.
 fn key_of(connection: &Connection) -> Option<Key> {
-    let shown = connection.peer_identity()?;
-    let shown = shown.downcast::<Vec<CertificateDer>>().ok()?;
-    shown.first().map(|key| Key::of(key))
+    let presented = connection.peer_identity()?;
+    let presented = presented.downcast::<Vec<CertificateDer>>().ok()?;
+    presented.first().map(|key| Key::of(key))
 }
 
 impl From<ConnectionError> for AskError {
@@ -334,8 +339,10 @@ impl From<ConnectionError> for AskError {
             ConnectionError::ApplicationClosed(close_frame) if !close_frame.reason.is_empty() => {
                 AskError::Refused(String::from_utf8_lossy(&close_frame.reason).into_owned())
             }
-            ConnectionError::TransportError(own) if is_of_tls(own.code) => other_program(),
-            ConnectionError::ConnectionClosed(close_frame) if is_of_tls(close_frame.error_code) => {
+            ConnectionError::TransportError(local) if is_tls_alert(local.code) => other_program(),
+            ConnectionError::ConnectionClosed(close_frame)
+                if is_tls_alert(close_frame.error_code) =>
+            {
                 other_program()
             }
             error => AskError::Silent(error.to_string()),
@@ -344,7 +351,7 @@ impl From<ConnectionError> for AskError {
 }
 
 /// QUIC has a range of codes for the alerts of TLS (RFC 9001 §4.8).
-fn is_of_tls(code: quinn::TransportErrorCode) -> bool {
+fn is_tls_alert(code: quinn::TransportErrorCode) -> bool {
     (0x100..0x200).contains(&u64::from(code))
 }
 
@@ -378,7 +385,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_crowd_that_calls_at_once_gets_through_and_the_address_is_free_afterwards() {
+    fn concurrent_dials_succeed_and_close_frees_the_address() {
         let identity = Identity::open(tempfile::tempdir().unwrap().path()).unwrap();
         // No other test asks for a port of this address.
         let any = "127.0.48.83:0".parse().unwrap();
@@ -388,7 +395,7 @@ mod tests {
         let serving = smol::spawn(async move { served.serve(take).await });
         block_on(async {
             let caller = Port::open_to_dial(&identity).unwrap();
-            let calls = (0..3 * UNPROVEN_MAX).map(|_| {
+            let calls = (0..3 * UNVALIDATED_MAX).map(|_| {
                 let (caller, at, key) = (caller.clone(), listen.to_string(), identity.key());
                 smol::spawn(async move { caller.dial(&at, b"test", Some(key)).await })
             });

@@ -115,7 +115,7 @@ impl Queue {
         if !state
             .senders
             .iter()
-            .any(|known| known.will_wake(cx.waker()))
+            .any(|waker| waker.will_wake(cx.waker()))
         {
             state.senders.push(cx.waker().clone());
         }
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_for_room_hears_that_the_link_has_ended() {
+    fn closing_the_queue_wakes_waiting_senders() {
         let queue = Queue::new(1);
         queue.reset(true);
         assert!(queue.push(Bytes::from_static(b"x")));

@@ -31,7 +31,7 @@ const PROTOCOL: &[u8] = b"edge-referee/1";
 /// NAT.
 const REQUESTS_PER_S: u64 = 10;
 /// The timeout of a request to the referee.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The request: site id, and the change that is asked for, if any.
 type Request = (u128, Option<Question>);
@@ -70,11 +70,11 @@ impl Referee {
         ));
         let serving = port.clone();
         let serving = background::spawn(async move {
-            let take = move |caller| {
+            let handle = move |caller| {
                 let handler = handler.clone();
                 async move { handler.serve(caller).await }
             };
-            serving.serve(take).await;
+            serving.serve(handle).await;
         });
         Ok(Referee {
             port,
@@ -127,15 +127,15 @@ pub async fn ask(
     let request: Request = (site_id, change);
     let request = postcard::to_stdvec(&request);
     let request = request.map_err(|error| AskError::Refused(error.to_string()))?;
-    let asked = requests::ask(
+    let response = requests::ask(
         address,
         expected,
         identity,
         PROTOCOL,
         request.into(),
-        ANSWER_LIMIT,
+        RESPONSE_TIMEOUT,
     );
-    let (key, answer) = asked.await?;
+    let (key, answer) = response.await?;
     match postcard::from_bytes::<Answer>(&answer) {
         Ok(Ok(line)) => Ok((key, line)),
         Ok(Err(why)) => Err(AskError::Refused(why)),

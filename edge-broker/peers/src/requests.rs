@@ -57,8 +57,8 @@ pub async fn ask(
             None => Err(AskError::Silent("what came is no answer".into())),
         }
     };
-    let late = || Err(AskError::Silent("timed out".into()));
-    within(limit, work).await.unwrap_or_else(late)
+    let timed_out = || Err(AskError::Silent("timed out".into()));
+    within(limit, work).await.unwrap_or_else(timed_out)
 }
 
 async fn exchange(connection: &Connection, request: Bytes) -> Option<Bytes> {
@@ -95,7 +95,7 @@ impl RequestHandler {
 
     /// Answers a caller's request, or closes the connection with the reason for refusing it.
     pub async fn serve(&self, caller: Caller) {
-        match self.talk(&caller).await {
+        match self.respond(&caller).await {
             // The client closes the connection once it has the response.
             Ok(()) => drop(within(TIMEOUT, caller.connection.closed()).await),
             Err(why) => {
@@ -108,18 +108,21 @@ impl RequestHandler {
         }
     }
 
-    async fn talk(&self, caller: &Caller) -> Result<(), &'static str> {
-        if !self.may_ask(caller.address) {
+    async fn respond(&self, caller: &Caller) -> Result<(), &'static str> {
+        if !self.is_within_rate(caller.address) {
             return Err("too many requests from this address, ask again in a few seconds");
         }
-        let heard = within(TIMEOUT, async {
+        let received = within(TIMEOUT, async {
             let (answer, mut request_stream) = caller.connection.accept_bi().await.ok()?;
             Some((
                 answer,
                 request_stream.read_to_end(MESSAGE_BYTES_MAX).await.ok()?,
             ))
         });
-        let (mut stream, request) = heard.await.flatten().ok_or("no request was understood")?;
+        let (mut stream, request) = received
+            .await
+            .flatten()
+            .ok_or("no request was understood")?;
         let permit = self.permits.try_acquire();
         let _permit = permit.ok_or("others are being answered, ask again in a second")?;
         let answer = (self.answer)(caller.key, caller.address, request.into()).await;
@@ -128,7 +131,7 @@ impl RequestHandler {
         sent.then_some(()).ok_or("the asker has gone")
     }
 
-    fn may_ask(&self, from: SocketAddr) -> bool {
+    fn is_within_rate(&self, from: SocketAddr) -> bool {
         let now_ms = self.began.elapsed().as_millis() as u64;
         door::lock(&self.arrivals).take(now_ms, from.ip())
     }

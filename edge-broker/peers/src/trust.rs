@@ -29,14 +29,14 @@ use crate::Identity;
 /// Returns the configuration of a client that speaks `protocol`.
 pub(crate) fn client(identity: &Identity, protocol: &[u8]) -> Arc<QuicClientConfig> {
     let provider = provider();
-    let holder = Arc::new(Holder(provider.signature_verification_algorithms));
-    let own = AlwaysResolvesClientRawPublicKeys::new(identity.pair.clone());
+    let verifier = Arc::new(AnyKeyVerifier(provider.signature_verification_algorithms));
+    let resolver = AlwaysResolvesClientRawPublicKeys::new(identity.pair.clone());
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
         .expect("ring has suites of TLS 1.3")
         .dangerous()
-        .with_custom_certificate_verifier(holder)
-        .with_client_cert_resolver(Arc::new(own));
+        .with_custom_certificate_verifier(verifier)
+        .with_client_cert_resolver(Arc::new(resolver));
     config.alpn_protocols = vec![protocol.to_vec()];
     config.resumption = Resumption::disabled();
     config.enable_sni = false;
@@ -46,13 +46,13 @@ pub(crate) fn client(identity: &Identity, protocol: &[u8]) -> Arc<QuicClientConf
 /// Returns the configuration of a server that speaks `protocols`.
 pub(crate) fn server(identity: &Identity, protocols: &[&[u8]]) -> Arc<QuicServerConfig> {
     let provider = provider();
-    let holder = Arc::new(Holder(provider.signature_verification_algorithms));
-    let own = AlwaysResolvesServerRawPublicKeys::new(identity.pair.clone());
+    let verifier = Arc::new(AnyKeyVerifier(provider.signature_verification_algorithms));
+    let resolver = AlwaysResolvesServerRawPublicKeys::new(identity.pair.clone());
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
         .expect("ring has suites of TLS 1.3")
-        .with_client_cert_verifier(holder)
-        .with_cert_resolver(Arc::new(own));
+        .with_client_cert_verifier(verifier)
+        .with_cert_resolver(Arc::new(resolver));
     config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
     config.send_tls13_tickets = 0;
     config.ignore_client_order = !has_aes();
@@ -78,7 +78,7 @@ fn provider() -> Arc<CryptoProvider> {
 
 /// A verifier that accepts any key, as long as the peer signs the handshake with it.
 #[derive(Debug)]
-struct Holder(WebPkiSupportedAlgorithms);
+struct AnyKeyVerifier(WebPkiSupportedAlgorithms);
 
 /// The error for a TLS 1.2 signature. It cannot occur, because TLS 1.2 is not offered.
 const TLS12: Error =
@@ -116,7 +116,7 @@ macro_rules! signature_checks {
     };
 }
 
-impl ServerCertVerifier for Holder {
+impl ServerCertVerifier for AnyKeyVerifier {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,
@@ -131,7 +131,7 @@ impl ServerCertVerifier for Holder {
     signature_checks!();
 }
 
-impl ClientCertVerifier for Holder {
+impl ClientCertVerifier for AnyKeyVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

@@ -15,7 +15,9 @@ pub(crate) async fn write(connection: &Connection, lane: Lane, queue: &Queue) ->
     stream.set_priority(lane.priority()).ok()?;
     stream.write_all(&[lane as u8]).await.ok()?;
     loop {
-        let written = stream.write_all_chunks(&mut gathered(&messages)).await;
+        let written = stream
+            .write_all_chunks(&mut frame_messages(&messages))
+            .await;
         written.ok()?;
         queue.wrote(&messages);
         messages = queue.take().await;
@@ -27,7 +29,7 @@ pub(crate) async fn write(connection: &Connection, lane: Lane, queue: &Queue) ->
 const COPIED_BYTES_MAX: usize = 8 << 10;
 
 /// Frames the messages with their lengths, using few buffers.
-fn gathered(messages: &[Bytes]) -> Vec<Bytes> {
+fn frame_messages(messages: &[Bytes]) -> Vec<Bytes> {
     let (mut pieces, mut small) = (Vec::new(), BytesMut::new());
     for message in messages {
         small.put_u32(message.len() as u32);

@@ -42,7 +42,7 @@ pub use topic_template::TopicTemplate;
 pub use view::{Kind, Origin, UPLINK_SENDER_PREFIX, View, Viewer};
 
 /// Up to this many routes, a linear search is faster than a lookup in the trie.
-const TRIED_IN_TURN_MAX: usize = 8;
+const LINEAR_SEARCH_MAX: usize = 8;
 
 /// All routes, compiled; the built-in one is last.
 pub struct Routes {
@@ -121,7 +121,7 @@ impl Routes {
         for (at, config) in configs.iter().chain([&built_in]).enumerate() {
             match compile_one(at, config) {
                 Ok(route) => routes.push(route),
-                Err(wrong) => problems.extend(wrong),
+                Err(errors) => problems.extend(errors),
             }
         }
         if !problems.is_empty() {
@@ -155,7 +155,7 @@ impl Routes {
     /// Whether the route of an MQTT topic has `store_qos0 = false`.
     #[doc(hidden)]
     pub fn is_unstored(&self, mqtt_topic: &Bytes) -> bool {
-        let mut routes = self.routes[self.passed_by(mqtt_topic)..].iter();
+        let mut routes = self.routes[self.first_candidate(mqtt_topic)..].iter();
         let route = routes.find(|route| capture(&route.filter, mqtt_topic).is_some());
         route.is_some_and(|route| !route.store_qos0)
     }
@@ -190,11 +190,11 @@ impl Routes {
 
     /// The settings that a topic starts with, from the first route that leads to it, if any does.
     pub fn initial_settings(&self, name: &str) -> Option<BTreeMap<String, String>> {
-        let is_led = |route: &&Route| {
+        let leads_here = |route: &&Route| {
             let mut readings = route.topic.read_name(name, &self.site).into_iter();
             readings.any(|reading| reverse::narrowed(route, &reading).is_some())
         };
-        let route = self.leading_to(name).find(is_led)?;
+        let route = self.leading_to(name).find(leads_here)?;
         Some(match self.settings.contains_key(name) {
             true => self.values_of(name),
             false => self.values_of(route.topic.source()),
@@ -216,9 +216,9 @@ impl Routes {
     }
 
     /// The number of routes that certainly do not match a topic, ahead of the first that may.
-    fn passed_by(&self, mqtt_topic: &[u8]) -> usize {
+    fn first_candidate(&self, mqtt_topic: &[u8]) -> usize {
         // The wildcards of routes also match topics that begin with `$`, unlike those of the trie.
-        if self.routes.len() <= TRIED_IN_TURN_MAX || mqtt_topic.starts_with(b"$") {
+        if self.routes.len() <= LINEAR_SEARCH_MAX || mqtt_topic.starts_with(b"$") {
             return 0;
         }
         let mut first = self.routes.len() - 1;
@@ -228,8 +228,8 @@ impl Routes {
 
     /// Routes a message. Also returns the reason if its first matching route could not be used.
     pub fn decide(&self, mqtt_topic: &Bytes, client: &Bytes) -> (Decision, Option<Fallback>) {
-        let passed = self.passed_by(mqtt_topic);
-        for (index, route) in (passed..).zip(&self.routes[passed..]) {
+        let skipped = self.first_candidate(mqtt_topic);
+        for (index, route) in (skipped..).zip(&self.routes[skipped..]) {
             let Some(wildcards) = capture(&route.filter, mqtt_topic) else {
                 continue;
             };
@@ -295,7 +295,7 @@ fn is_topic_name(name: &str) -> bool {
 /// Compiles one route. Errors in its topic and its key are reported separately. If the filter is
 /// invalid, that is the only error.
 fn compile_one(at: usize, config: &RouteConfig) -> Result<Route, Vec<RouteError>> {
-    let wrong = |name: &str, allowed: &str, value: &str| {
+    let invalid = |name: &str, allowed: &str, value: &str| {
         let key = format!("route[{at}].{name}");
         RouteError::Invalid(key, allowed.to_owned(), value.to_owned())
     };
@@ -304,13 +304,13 @@ fn compile_one(at: usize, config: &RouteConfig) -> Result<Route, Vec<RouteError>
     } = config;
     if check_filter(filter).is_err() || filter.starts_with("$share/") {
         let allowed = "must be an MQTT filter, wildcards + and # alone in their level, # last";
-        return Err(vec![wrong("filter", allowed, &format!("{filter:?}"))]);
+        return Err(vec![invalid("filter", allowed, &format!("{filter:?}"))]);
     }
     let template = |name: &str, text: &str| {
-        Template::compile(text, filter).map_err(|allowed| wrong(name, &allowed, text))
+        Template::compile(text, filter).map_err(|allowed| invalid(name, &allowed, text))
     };
     let ack = match (config.ack, config.forward) {
-        (AckLevel::Central, Some(false)) => Err(wrong(
+        (AckLevel::Central, Some(false)) => Err(invalid(
             "ack",
             "must be below central where forward is false",
             "central",
@@ -320,7 +320,7 @@ fn compile_one(at: usize, config: &RouteConfig) -> Result<Route, Vec<RouteError>
     let topic = template("topic", topic).and_then(|compiled| {
         let allowed = "must be 1 to 249 of a-z A-Z 0-9 . _ -, not starting with _";
         match compiled.is_fixed() && !is_topic_name(topic) {
-            true => Err(wrong("topic", allowed, &format!("{topic:?}"))),
+            true => Err(invalid("topic", allowed, &format!("{topic:?}"))),
             false => Ok(compiled),
         }
     });
@@ -333,8 +333,8 @@ fn compile_one(at: usize, config: &RouteConfig) -> Result<Route, Vec<RouteError>
             store_qos0: config.store_qos0,
         }),
         (ack, topic, key) => {
-            let wrong = [ack.err(), topic.err(), key.err()];
-            Err(wrong.into_iter().flatten().collect())
+            let invalid = [ack.err(), topic.err(), key.err()];
+            Err(invalid.into_iter().flatten().collect())
         }
     }
 }

@@ -19,13 +19,13 @@ pub fn raised_limit(
     bytes: usize,
     packet_bytes_max: usize,
 ) -> Option<BTreeMap<String, String>> {
-    let present = config.max_message_bytes as usize;
-    if bytes <= present {
+    let current = config.max_message_bytes as usize;
+    if bytes <= current {
         return None;
     }
     let default = TopicConfig::default().max_message_bytes as usize;
-    let is_untouched = present == default && !config.given.contains_key(SETTING);
-    let is_automatic = present > default && (present - HEADROOM_BYTES).is_multiple_of(1000);
+    let is_untouched = current == default && !config.given.contains_key(SETTING);
+    let is_automatic = current > default && (current - HEADROOM_BYTES).is_multiple_of(1000);
     let raised = packet_bytes_max.next_multiple_of(1000) + HEADROOM_BYTES;
     let raised = raised.min(*MESSAGE_BYTES.end() as usize);
     ((is_untouched || is_automatic) && bytes <= raised)

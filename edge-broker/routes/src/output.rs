@@ -46,7 +46,7 @@ fn header(name: &'static [u8], value: &[u8]) -> Header {
     }
 }
 
-fn mark(rule: &Bytes) -> Header {
+fn rule_header(rule: &Bytes) -> Header {
     Header {
         key: Bytes::from_static(RULE),
         value: Some(rule.clone()),
@@ -57,7 +57,7 @@ impl View<'_> {
     /// The headers of an output that a rule makes of this record alone. It keeps the record's MQTT
     /// topic, unless `own_topic` is a valid one.
     pub fn output_headers(&self, rule: &Bytes, own_topic: Option<&[u8]>) -> Vec<Header> {
-        let mut all = vec![mark(rule)];
+        let mut all = vec![rule_header(rule)];
         if self.origin() == Origin::Kafka {
             all.push(header(ORIGIN, b"kafka"));
         }
@@ -119,7 +119,11 @@ impl Sources {
             }
             if self.inputs.len() < INPUTS_MAX {
                 self.inputs.push(topic.to_vec());
-            } else if let Some(nearest) = self.inputs.iter_mut().max_by_key(|it| alike(it, topic)) {
+            } else if let Some(nearest) = self
+                .inputs
+                .iter_mut()
+                .max_by_key(|it| matching_levels(it, topic))
+            {
                 *nearest = widened(nearest, topic);
             }
         }
@@ -140,7 +144,7 @@ impl Sources {
     pub fn output_headers(&self, rule: &Bytes, own_topic: Option<&[u8]>) -> Vec<Header> {
         let topic = own_topic.filter(|it| is_output_topic(it));
         let topic = topic.unwrap_or(&self.topic);
-        let mut all = vec![mark(rule)];
+        let mut all = vec![rule_header(rule)];
         let mut push = |name, value: &[u8]| {
             if !value.is_empty() {
                 all.push(header(name, value));
@@ -194,7 +198,7 @@ fn levels(filter: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The number of levels of a topic that a filter matches already.
-fn alike(filter: &[u8], topic: &[u8]) -> usize {
+fn matching_levels(filter: &[u8], topic: &[u8]) -> usize {
     let pairs = levels(filter).zip(levels(topic));
     pairs.filter(|(a, b)| a == b || *a == b"+").count()
 }
@@ -203,16 +207,16 @@ fn alike(filter: &[u8], topic: &[u8]) -> usize {
 fn widened(one: &[u8], other: &[u8]) -> Vec<u8> {
     let mut ones = levels(one);
     let mut others = levels(other);
-    let mut both: Vec<&[u8]> = Vec::new();
+    let mut merged: Vec<&[u8]> = Vec::new();
     loop {
         match (ones.next(), others.next()) {
             (None, None) => break,
             (None | Some(b"#"), _) | (_, None | Some(b"#")) => {
-                both.push(b"#");
+                merged.push(b"#");
                 break;
             }
-            (Some(a), Some(b)) => both.push(if a == b { a } else { b"+" }),
+            (Some(a), Some(b)) => merged.push(if a == b { a } else { b"+" }),
         }
     }
-    both.join(&b'/')
+    merged.join(&b'/')
 }

@@ -26,7 +26,7 @@ pub struct ReverseRoutes<'r> {
     name: &'r str,
     /// Each route with the placeholder values that the topic's name implies. A route appears once
     /// for each possible `Reading` of the name.
-    ways: Vec<(&'r Route, Reading<'r>)>,
+    candidates: Vec<(&'r Route, Reading<'r>)>,
     /// The MQTT topic of all records, if the name alone determines it.
     by_name: Option<Bytes>,
 }
@@ -34,21 +34,23 @@ pub struct ReverseRoutes<'r> {
 impl Routes {
     /// The routes that lead to a topic; allocates nothing if there are none.
     pub fn reverse<'r>(&'r self, name: &'r str) -> ReverseRoutes<'r> {
-        let mut back = ReverseRoutes {
+        let mut reverse = ReverseRoutes {
             site: &self.site,
             name,
-            ways: Vec::new(),
+            candidates: Vec::new(),
             by_name: None,
         };
         for route in self.leading_to(name) {
             let readings = route.topic.read_name(name, &self.site).into_iter();
             let possible = readings.filter(|reading| narrowed(route, reading).is_some());
-            back.ways.extend(possible.map(|reading| (route, reading)));
+            reverse
+                .candidates
+                .extend(possible.map(|reading| (route, reading)));
         }
-        let named = back.ways.iter();
-        let named = named.map(|(route, reading)| back.mqtt_topic(route, reading, None));
-        back.by_name = unanimous(named).flatten();
-        back
+        let named = reverse.candidates.iter();
+        let named = named.map(|(route, reading)| reverse.mqtt_topic(route, reading, None));
+        reverse.by_name = unanimous(named).flatten();
+        reverse
     }
 
     /// Filters of the MQTT topics that routes may put into a topic: `plant/oven/#` for
@@ -74,7 +76,7 @@ impl ReverseRoutes<'_> {
     pub(crate) fn is_target(&self, routes: &Routes, mqtt_topic: &[u8]) -> bool {
         let (mqtt_topic, anybody) = (Bytes::copy_from_slice(mqtt_topic), Bytes::from("client"));
         let named = self
-            .ways
+            .candidates
             .iter()
             .map(|(_, named)| value(named, &Part::Client));
         let mut clients = named.map(|client| client.unwrap_or(&anybody));
@@ -87,8 +89,8 @@ impl ReverseRoutes<'_> {
             return Some(Cow::Borrowed(topic));
         }
         let key = key?;
-        let ways = self.ways.iter();
-        unanimous(ways.flat_map(|(route, named)| self.by_key(route, named, key)))
+        let candidates = self.candidates.iter();
+        unanimous(candidates.flat_map(|(route, from_name)| self.by_key(route, from_name, key)))
     }
 
     /// Returns an MQTT topic or filter that `may_write` refuses, and whose messages would have this
@@ -111,14 +113,14 @@ impl ReverseRoutes<'_> {
             return is_denied(topic).then(|| topic.clone());
         }
         let key = key?;
-        self.ways.iter().find_map(|(route, named)| {
+        self.candidates.iter().find_map(|(route, from_name)| {
             if route.topic.is_fixed() && route.key.source() == "{mqtt_topic}" {
                 let is_routed = is_mqtt_topic(key) && fits(&route.filter, key, |_| ());
                 return (is_routed && is_denied(key)).then(|| Bytes::copy_from_slice(key));
             }
             let readings = route.key.read_key(key, self.site).into_iter();
-            let both = readings.map(|reading| [reading, named.clone()].concat());
-            let mut filters = both.filter_map(|reading| {
+            let combined = readings.map(|reading| [reading, from_name.clone()].concat());
+            let mut filters = combined.filter_map(|reading| {
                 self.mqtt_topic(route, &reading, Some(key))
                     .or_else(|| narrowed(route, &reading))
             });
@@ -127,14 +129,14 @@ impl ReverseRoutes<'_> {
     }
 
     /// Returns the MQTT topics that `route` maps to this topic and this key.
-    fn by_key<'k>(&self, route: &Route, named: &Reading, key: &'k [u8]) -> Vec<Cow<'k, [u8]>> {
+    fn by_key<'k>(&self, route: &Route, from_name: &Reading, key: &'k [u8]) -> Vec<Cow<'k, [u8]>> {
         if route.topic.is_fixed() && route.key.source() == "{mqtt_topic}" {
             let does_fit = fits(&route.filter, key, |_| ());
             return does_fit.then_some(Cow::Borrowed(key)).into_iter().collect();
         }
         let readings = route.key.read_key(key, self.site).into_iter();
-        let both = readings.map(|reading| [reading, named.clone()].concat());
-        let found = both.filter_map(|reading| self.mqtt_topic(route, &reading, Some(key)));
+        let combined = readings.map(|reading| [reading, from_name.clone()].concat());
+        let found = combined.filter_map(|reading| self.mqtt_topic(route, &reading, Some(key)));
         found.map(|topic| Cow::Owned(topic.into())).collect()
     }
 

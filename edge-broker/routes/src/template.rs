@@ -95,12 +95,12 @@ impl Template {
     /// returned as the error. Otherwise `a/b.c` and `a/b/c` would share a name, or the first to
     /// arrive would claim it.
     pub(super) fn expand_name(&self, values: Values) -> Result<String, String> {
-        let brings_slashes = self.parts.iter().any(Part::brings_slashes);
+        let is_multi_level = self.parts.iter().any(Part::is_multi_level);
         let mut name = String::new();
         for part in &self.parts {
             // The values are valid UTF-8, because they come from MQTT strings.
             let value = String::from_utf8_lossy(part.value(values));
-            if brings_slashes && part.is_from_outside() && value.contains('.') {
+            if is_multi_level && part.is_from_client() && value.contains('.') {
                 return Err(value.into_owned());
             }
             match part {
@@ -125,7 +125,7 @@ impl Template {
     pub(super) fn read_name(&self, name: &str, site: &[u8]) -> Vec<Reading<'_>> {
         let mut readings = self.read(name.as_bytes(), site, b'.');
         for (part, value) in readings.iter_mut().flatten() {
-            if part.brings_slashes() {
+            if part.is_multi_level() {
                 *value = replaced(value, b'.', b'/').collect();
             }
         }
@@ -198,9 +198,14 @@ fn split(text: &[u8], fixed: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
 
 /// Like `split`, but makes each piece as long as it can be.
 fn split_from_end(text: &[u8], fixed: &[Vec<u8>]) -> Option<Vec<Vec<u8>>> {
-    let turned = |text: &[u8]| text.iter().rev().copied().collect::<Vec<u8>>();
-    let all_turned = |all: &[Vec<u8>]| all.iter().rev().map(|one| turned(one)).collect::<Vec<_>>();
-    split(&turned(text), &all_turned(fixed)).map(|pieces| all_turned(&pieces))
+    let reversed = |text: &[u8]| text.iter().rev().copied().collect::<Vec<u8>>();
+    let all_reversed = |all: &[Vec<u8>]| {
+        all.iter()
+            .rev()
+            .map(|one| reversed(one))
+            .collect::<Vec<_>>()
+    };
+    split(&reversed(text), &all_reversed(fixed)).map(|pieces| all_reversed(&pieces))
 }
 
 impl Part {
@@ -214,12 +219,12 @@ impl Part {
         }
     }
 
-    fn brings_slashes(&self) -> bool {
+    fn is_multi_level(&self) -> bool {
         matches!(self, Part::MqttTopic | Part::Levels(_))
     }
 
     /// Whether the value comes from a client rather than from the configuration.
-    fn is_from_outside(&self) -> bool {
+    fn is_from_client(&self) -> bool {
         !matches!(self, Part::Text(_) | Part::Site)
     }
 }

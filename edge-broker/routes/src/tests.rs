@@ -306,5 +306,5 @@ fn among_many_routes_the_first_that_matches_is_looked_up() {
         let decision = routes.decide(&Bytes::from(topic), &Bytes::new()).0;
         assert_eq!(decision.route, first, "{topic}");
     }
-    assert_eq!(routes.passed_by(b"line49/temp"), 49);
+    assert_eq!(routes.first_candidate(b"line49/temp"), 49);
 }

@@ -32,7 +32,7 @@ pub(super) fn gather(
     let mut topics: HashMap<String, TopicSettings> = HashMap::new();
     for (at, config) in configs.iter().enumerate() {
         let topic = topics.entry(config.topic.clone()).or_default();
-        for (setting, value) in named(config) {
+        for (setting, value) in specified(config) {
             let key = setting.trim_start_matches("edge.");
             let first = topic.entry(setting).or_insert_with(|| RouteSetting {
                 key: format!("route[{at}].{key}"),
@@ -50,15 +50,15 @@ pub(super) fn gather(
 }
 
 /// The topic settings that a route specifies. `ack = "central"` implies `edge.forward`.
-fn named(config: &RouteConfig) -> impl Iterator<Item = (&'static str, String)> {
-    let unnamed = TopicConfig::default();
+fn specified(config: &RouteConfig) -> impl Iterator<Item = (&'static str, String)> {
+    let defaults = TopicConfig::default();
     let topic = TopicConfig {
-        forward: config.forward.unwrap_or(unnamed.forward),
-        priority: config.priority.unwrap_or(unnamed.priority),
-        when_full: config.when_full.unwrap_or(unnamed.when_full),
-        ..unnamed
+        forward: config.forward.unwrap_or(defaults.forward),
+        priority: config.priority.unwrap_or(defaults.priority),
+        when_full: config.when_full.unwrap_or(defaults.when_full),
+        ..defaults
     };
-    let is_named = [
+    let is_specified = [
         (
             "edge.forward",
             config.forward.is_some() || config.ack == AckLevel::Central,
@@ -67,5 +67,5 @@ fn named(config: &RouteConfig) -> impl Iterator<Item = (&'static str, String)> {
         ("edge.when_full", config.when_full.is_some()),
     ];
     let all = topic.to_map().into_iter();
-    all.filter(move |(setting, _)| is_named.contains(&(*setting, true)))
+    all.filter(move |(setting, _)| is_specified.contains(&(*setting, true)))
 }

@@ -76,11 +76,11 @@ pub struct View<'r> {
 impl Routes {
     /// The viewer for a batch in a topic of the log.
     #[doc(hidden)]
-    pub fn viewer<'t>(&'t self, topic: &'t str, is_of_client: bool) -> Viewer<'t> {
+    pub fn viewer<'t>(&'t self, topic: &'t str, from_client: bool) -> Viewer<'t> {
         Viewer {
             routes: self,
             topic,
-            produced: is_of_client.then(|| self.mqtt_topics(topic)),
+            produced: from_client.then(|| self.mqtt_topics(topic)),
         }
     }
 }
@@ -200,17 +200,17 @@ impl<'r> View<'r> {
     /// Whether the message, or the message that it was derived from, was published with the retain
     /// flag.
     pub fn is_retained(&self) -> bool {
-        self.before_sender(RETAIN).is_some()
+        self.trusted_header(RETAIN).is_some()
     }
 
     /// The NUL-separated ids of the MQTT clients that may receive the message, or `None` if all
     /// may.
     pub fn only_for(&self) -> Option<&'r [u8]> {
-        self.before_sender(ONLY_FOR)
+        self.trusted_header(ONLY_FOR)
     }
 
     /// Returns a header that the gateway itself has set. Those precede the client id header.
-    fn before_sender(&self, wanted: &[u8]) -> Option<&'r [u8]> {
+    fn trusted_header(&self, wanted: &[u8]) -> Option<&'r [u8]> {
         let mut ours = self.record.headers().take_while(|it| it.0 != CLIENT_ID);
         let value = ours.find(|(name, _)| *name == wanted)?.1;
         value.filter(|_| !self.has_foreign_headers())
@@ -269,13 +269,18 @@ impl<'r> View<'r> {
     /// Whether a user may read the record. `may_read` checks the user's rights. `may_read_topic` is
     /// true if the user may read the record's log topic. If not, the user needs access to its MQTT
     /// topics.
-    pub fn may_be_read(&self, reads_topic: bool, reads: &dyn Fn(Resource<'_>) -> bool) -> bool {
+    pub fn may_be_read(
+        &self,
+        may_read_topic: bool,
+        may_read: &dyn Fn(Resource<'_>) -> bool,
+    ) -> bool {
         let subscribes = || {
-            let reads_inputs = || self.input_topics().all(|it| reads(Resource::Filter(it)));
-            self.topic().is_some_and(|it| reads(Resource::Topic(it)))
+            let reads_inputs = || self.input_topics().all(|it| may_read(Resource::Filter(it)));
+            self.topic().is_some_and(|it| may_read(Resource::Topic(it)))
                 && (self.kind != Kind::Output || reads_inputs())
         };
-        self.covered_by().all(|it| reads(Resource::Records(it))) && (reads_topic || subscribes())
+        self.covered_by().all(|it| may_read(Resource::Records(it)))
+            && (may_read_topic || subscribes())
     }
 }
 

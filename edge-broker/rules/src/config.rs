@@ -95,7 +95,7 @@ pub fn rule_name(cursor: &str) -> &str {
 
 /// Everything that is wrong with the rules of a gateway, each with the position of its rule.
 pub fn problems(rules: &[RuleConfig]) -> Vec<(usize, Problem)> {
-    let of_one = |(at, rule): (usize, &RuleConfig)| {
+    let check_rule = |(at, rule): (usize, &RuleConfig)| {
         let checks = [
             rule.check_name(&rules[..at]),
             check_topic("from", &rule.from),
@@ -106,7 +106,7 @@ pub fn problems(rules: &[RuleConfig]) -> Vec<(usize, Problem)> {
             .into_iter()
             .filter_map(move |it| Some((at, it.err()?)))
     };
-    rules.iter().enumerate().flat_map(of_one).collect()
+    rules.iter().enumerate().flat_map(check_rule).collect()
 }
 
 fn check_topic(key: &'static str, name: &str) -> Result<(), Problem> {
@@ -157,19 +157,19 @@ impl RuleConfig {
             problem.reason += "; for an MQTT topic, write publish = \"'alarm/hot'\" instead";
             problem
         })?;
-        self.check_circle(earlier)
+        self.check_cycle(earlier)
     }
 
     /// A rule must never read its own output, directly or through others.
-    fn check_circle(&self, earlier: &[RuleConfig]) -> Result<(), Problem> {
-        let (mut reached, mut seen) = (vec![&self.to], 0);
-        while let Some(&topic) = reached.get(seen) {
+    fn check_cycle(&self, earlier: &[RuleConfig]) -> Result<(), Problem> {
+        let (mut reached, mut visited) = (vec![&self.to], 0);
+        while let Some(&topic) = reached.get(visited) {
             for next in earlier.iter().filter(|it| it.from == *topic) {
                 if !reached.contains(&&next.to) {
                     reached.push(&next.to);
                 }
             }
-            seen += 1;
+            visited += 1;
         }
         match reached.contains(&&self.from) {
             true => wrong(
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_may_form_chains_but_no_circles() {
+    fn rules_may_form_chains_but_not_cycles() {
         let chain = [
             rule("a", "raw", "x"),
             rule("b", "x", "y"),

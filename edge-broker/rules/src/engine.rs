@@ -255,7 +255,7 @@ impl Engine {
 
     /// Whether the mere passing of time can produce a step.
     pub fn needs_ticks(&self) -> bool {
-        self.has_open_window() || self.timers.any_runs()
+        self.has_open_window() || self.timers.any_running()
     }
 
     pub fn has_open_window(&self) -> bool {

@@ -165,16 +165,16 @@ impl Expr {
     pub fn excludes_unread(&self, row: &Row<'_>) -> bool {
         match self {
             Expr::Call(Function::And, parts) => parts.iter().any(|it| it.excludes_unread(row)),
-            _ => self.is_known(row) && self.truth(row) != Some(true),
+            _ => self.is_evaluable(row) && self.truth(row) != Some(true),
         }
     }
 
     /// Whether the expression can be evaluated, that is, whether the row has the payload and the
     /// list element if the expression refers to them.
-    pub fn is_known(&self, row: &Row<'_>) -> bool {
+    pub fn is_evaluable(&self, row: &Row<'_>) -> bool {
         match self {
             Expr::Field(path, _) => path.root(row).is_some(),
-            Expr::Call(_, arguments) => arguments.iter().all(|it| it.is_known(row)),
+            Expr::Call(_, arguments) => arguments.iter().all(|it| it.is_evaluable(row)),
             _ => true,
         }
     }

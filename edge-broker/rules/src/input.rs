@@ -86,8 +86,12 @@ impl Input {
         undecodable: &mut u64,
     ) -> Option<i64> {
         // Only timestamps from a gateway's clock are corrected, not those that a Kafka client set.
-        let is_ours = !batch.is_of_client() || batch.header().is_log_append_time();
-        let corrections = if is_ours { &*self.corrections } else { &[] };
+        let has_gateway_time = !batch.is_of_client() || batch.header().is_log_append_time();
+        let corrections = if has_gateway_time {
+            &*self.corrections
+        } else {
+            &[]
+        };
         let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client());
         for (offset, record) in Unpacked::new(batch, self.from).records() {
             let Ok(mut record) = record else {

@@ -61,9 +61,9 @@ impl Review {
 
     fn add_faults(&mut self, config: &RuleConfig, counts: &Counts) {
         let fields = config.compile().map(|it| it.fields).unwrap_or_default();
-        let mut add = |count: u64, set, what: &str, remedy: &str| {
+        let mut add = |count: u64, field_set, what: &str, remedy: &str| {
             if count > 0 {
-                let names = fields.names(set);
+                let names = fields.names(field_set);
                 let share = format!("{count} of {} messages", counts.read);
                 self.warnings
                     .push(format!("{what} in {share}: {names}; {remedy}"));

@@ -67,7 +67,7 @@ struct Shared {
     feeders: Mutex<Vec<Arc<Shared>>>,
     /// The rule's watermark: as far as it can know, it has written all output with earlier
     /// timestamps.
-    written_to_ms: Mutex<i64>,
+    watermark_ms: Mutex<i64>,
 }
 
 /// The reason why a run ends.
@@ -100,11 +100,11 @@ impl Rules {
     /// Replaces the set of running rules. Rules whose configuration is unchanged keep running.
     pub fn set(&self, configs: &[RuleConfig]) {
         let mut all = lock(&self.all);
-        let mut before = std::mem::take(&mut *all);
+        let mut previous = std::mem::take(&mut *all);
         for config in configs {
             all.push(
-                match before.iter().position(|(it, _)| it.config == *config) {
-                    Some(at) => before.swap_remove(at),
+                match previous.iter().position(|(it, _)| it.config == *config) {
+                    Some(at) => previous.swap_remove(at),
                     None => spawn(config.clone(), self),
                 },
             );
@@ -120,12 +120,12 @@ impl Rules {
     /// Returns the current status of each rule.
     pub fn states(&self) -> Vec<RuleState> {
         let state = |(shared, _): &(Arc<Shared>, _)| {
-            let ended = shared.guard.failure(&Label::central());
-            let ended = ended.map(|_| (wall_ms(), "it ended by an error of its own".to_owned()));
+            let crash = shared.guard.failure(&Label::central());
+            let crash = crash.map(|_| (wall_ms(), "it ended by an error of its own".to_owned()));
             RuleState {
                 config: shared.config.clone(),
                 counts: *lock(&shared.counts),
-                failure: ended.or_else(|| lock(&shared.failure).clone()),
+                failure: crash.or_else(|| lock(&shared.failure).clone()),
             }
         };
         lock(&self.all).iter().map(state).collect()
@@ -145,11 +145,15 @@ fn spawn(config: RuleConfig, rules: &Rules) -> (Arc<Shared>, Task<()>) {
         gateway_start: rules.start.clone(),
         started: Instant::now(),
         feeders: Mutex::default(),
-        written_to_ms: Mutex::new(i64::MIN),
+        watermark_ms: Mutex::new(i64::MIN),
     });
-    let own = shared.clone();
-    let task =
-        background::spawn(async move { own.guard.run("rule", keep_running(&own, &site)).await });
+    let task_shared = shared.clone();
+    let task = background::spawn(async move {
+        task_shared
+            .guard
+            .run("rule", keep_running(&task_shared, &site))
+            .await
+    });
     (shared, task)
 }
 
@@ -162,7 +166,7 @@ async fn keep_running(shared: &Shared, site: &Site) {
             Err(Interruption::Outdated)
         };
         let Err(interruption) = Box::pin(Run::run(shared, site)).or(lost).await;
-        *lock(&shared.written_to_ms) = i64::MIN;
+        *lock(&shared.watermark_ms) = i64::MIN;
         let pause = match interruption {
             Interruption::Outdated => RESTART,
             Interruption::Failed(why) => {
@@ -178,7 +182,7 @@ impl Shared {
     /// The earliest timestamp that other rules may still write to this rule's input topic.
     fn awaited_ms(&self) -> i64 {
         let feeders = lock(&self.feeders);
-        let written = feeders.iter().map(|it| *lock(&it.written_to_ms));
+        let written = feeders.iter().map(|it| *lock(&it.watermark_ms));
         written.min().unwrap_or(i64::MAX)
     }
 

@@ -59,7 +59,7 @@ pub async fn try_on_log(
         .map_err(|it| format!("{} {}", it.key, it.reason))?;
     let ranges = ranges(site, &config.from, since_ms).await;
     let ranges = ranges.map_err(|error| format!("{}: {error}", config.from))?;
-    let all: i64 = ranges.iter().map(|(_, from, end)| end - from).sum();
+    let total: i64 = ranges.iter().map(|(_, from, end)| end - from).sum();
     let mut engine = Box::new(Engine::for_trial(rule, publisher));
     let (mut trial, mut done) = (Trial::default(), 0);
     for (tp, mut from, end) in ranges {
@@ -70,7 +70,7 @@ pub async fn try_on_log(
             (engine, fed) = input.feed(Now::default(), engine).await;
             done += fed.next.min(end) - std::mem::replace(&mut from, fed.next);
             trial.take(&mut engine, samples);
-            progress((done * 100 / all) as u64);
+            progress((done * 100 / total) as u64);
         }
         engine.advance_trial(door::wall_ms());
         engine.handle_end();

@@ -4,11 +4,11 @@
 /// Whether `pattern` matches `text`. For example, `press-*` matches `press-7`.
 pub fn stands_for(pattern: &str, text: &[u8]) -> bool {
     let mut parts = pattern.as_bytes().split(|byte| *byte == b'*');
-    let begin = parts.next().unwrap_or_default();
-    let Some(mut rest) = text.strip_prefix(begin) else {
+    let prefix = parts.next().unwrap_or_default();
+    let Some(mut rest) = text.strip_prefix(prefix) else {
         return false;
     };
-    let Some(end) = parts.next_back() else {
+    let Some(suffix) = parts.next_back() else {
         return rest.is_empty();
     };
     for part in parts.filter(|part| !part.is_empty()) {
@@ -17,7 +17,7 @@ pub fn stands_for(pattern: &str, text: &[u8]) -> bool {
             None => return false,
         }
     }
-    rest.ends_with(end)
+    rest.ends_with(suffix)
 }
 
 #[cfg(test)]
@@ -25,7 +25,7 @@ mod tests {
     use super::stands_for;
 
     #[test]
-    fn a_star_stands_for_any_text() {
+    fn a_star_matches_any_text() {
         for (pattern, text) in [
             ("press-7", "press-7"),
             ("press-*", "press-7"),

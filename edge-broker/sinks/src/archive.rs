@@ -94,7 +94,7 @@ impl Archive {
             self.sink.flush();
             return Ok(());
         }
-        self.index.ask_for_flush(self.sink.label.name()).await
+        self.index.request_flush(self.sink.label.name()).await
     }
 
     /// Creates a resender for one resend job.

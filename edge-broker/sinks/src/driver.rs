@@ -28,7 +28,7 @@ const SCAN_MS_MIN: Ms = 5;
 const SCAN_MS_MAX: Ms = 100;
 /// How often the traffic of an idle link is recorded. So few bytes do not justify more frequent
 /// commits.
-const LINK_MS: Ms = 600_000;
+const RECORD_LINK_MS: Ms = 600_000;
 /// How long the alarm about possibly duplicated records stays raised.
 const PERHAPS_TWICE_MS: Ms = 900_000;
 
@@ -52,7 +52,7 @@ pub struct Sink {
     limits: Limits,
     month_bytes_max: Option<u64>,
     schedule: Mutex<Schedule>,
-    remarks: Mutex<Remarks>,
+    accounting: Mutex<Accounting>,
     wake: (Sender<()>, Receiver<()>),
     pub(crate) guard: Guard,
     stopping: Signal,
@@ -62,12 +62,12 @@ pub struct Sink {
 
 /// Bookkeeping for traffic accounting and for the alarm about duplicates.
 #[derive(Default)]
-struct Remarks {
+struct Accounting {
     link_recorded_at: Ms,
     /// The number of records that may have been archived twice.
     perhaps_twice: u64,
     /// The time and cause of the most recent possible duplication.
-    doubt: Option<(Ms, &'static str)>,
+    last_duplication: Option<(Ms, &'static str)>,
 }
 
 /// Runs the uplink for one leader term. The future completes when the uplink is stopped or the term
@@ -95,7 +95,7 @@ impl Sink {
             limits,
             month_bytes_max,
             schedule: Mutex::new(Schedule::new(limits, fastrand::u64(..))),
-            remarks: Mutex::default(),
+            accounting: Mutex::default(),
             wake: bounded(1),
             guard: Guard::default(),
             stopping: Signal::default(),
@@ -116,10 +116,13 @@ impl Sink {
         if let Some(failure) = self.guard.failure(&self.label) {
             (status.reachable, status.failure) = (false, Some(failure));
         }
-        let remarks = lock(&self.remarks);
-        report.perhaps_twice = remarks.perhaps_twice;
-        if let Some((_, cause)) = remarks.doubt.filter(|(at, _)| now - at < PERHAPS_TWICE_MS) {
-            let records = counted(remarks.perhaps_twice, "record");
+        let accounting = lock(&self.accounting);
+        report.perhaps_twice = accounting.perhaps_twice;
+        if let Some((_, cause)) = accounting
+            .last_duplication
+            .filter(|(at, _)| now - at < PERHAPS_TWICE_MS)
+        {
+            let records = counted(accounting.perhaps_twice, "record");
             let message = format!("{cause}, so {records} may be in the archive twice");
             let name = self.label.name();
             let remedy =
@@ -132,9 +135,9 @@ impl Sink {
 
     /// Retries a topic immediately. Returns false if this uplink does not forward the topic.
     pub fn retry(&self, topic: &str) -> bool {
-        let is_taken = self.schedule().handle_retry(Some(topic));
+        let is_forwarded = self.schedule().handle_retry(Some(topic));
         self.wake();
-        is_taken
+        is_forwarded
     }
 
     /// Retries the records before `end`, and turns those that the server refuses again into dead
@@ -185,12 +188,12 @@ impl Sink {
             // Flush the backlog, because its age is unknown and frequent restarts could delay it
             // forever.
             self.schedule().handle_flush();
-            let is_late = async {
+            let stop_timeout = async {
                 self.stopping.given().await;
                 Timer::after(STOP_TIMEOUT).await;
             };
             let lost = leadership::lost(self.site());
-            (lost.or(is_late).or(term(plans)).or(self.follow(watch))).await;
+            (lost.or(stop_timeout).or(term(plans)).or(self.follow(watch))).await;
             self.record_progress();
             self.record_link();
             self.schedule().handle_term_end(self.now());
@@ -212,13 +215,13 @@ impl Sink {
 
     async fn follow(&self, mut watch: CursorWatch) {
         let pause_ms = (self.limits.linger_ms / 10).clamp(SCAN_MS_MIN, SCAN_MS_MAX);
-        let mut storage_at = 0;
+        let mut check_at_bytes = 0;
         loop {
             watch.changed().await;
             let log_bytes = self.site().committed_bytes();
-            if log_bytes >= storage_at {
+            if log_bytes >= check_at_bytes {
                 let storage = self.site().status().await.storage;
-                storage_at = log_bytes + self.schedule().handle_storage(&storage);
+                check_at_bytes = log_bytes + self.schedule().handle_storage(&storage);
             }
             self.scan(&mut self.schedule(), &mut watch);
             self.wake();
@@ -232,9 +235,9 @@ impl Sink {
             return;
         }
         if let Some(table) = changes.topics {
-            let taken = table.iter().filter(|topic| self.cursor.takes(topic));
-            let taken: Vec<_> = taken.map(|topic| &**topic).collect();
-            schedule.handle_topics(&taken);
+            let forwarded = table.iter().filter(|topic| self.cursor.takes(topic));
+            let forwarded: Vec<_> = forwarded.map(|topic| &**topic).collect();
+            schedule.handle_topics(&forwarded);
         }
         for (tp, marks) in changes.partitions {
             schedule.handle_marks(tp, &marks, self.now());
@@ -265,7 +268,7 @@ impl Sink {
 
     /// Waits for the deadline, or until a commit or a command wakes the uplink.
     pub(crate) async fn wait(&self, until: Option<Ms>) {
-        let link_at = lock(&self.remarks).link_recorded_at + LINK_MS;
+        let link_at = lock(&self.accounting).link_recorded_at + RECORD_LINK_MS;
         let until = until.map_or(link_at, |until| until.min(link_at));
         let time = Duration::from_millis(until.saturating_sub(self.now()));
         within(time, self.wake.1.recv()).await;
@@ -291,15 +294,15 @@ impl Sink {
     }
 
     pub(crate) fn record_link(&self) {
-        lock(&self.remarks).link_recorded_at = self.now();
+        lock(&self.accounting).link_recorded_at = self.now();
         if let Some(used) = self.meter.take(wall_ms()) {
             self.cursor.record_link(used);
         }
     }
 
     pub(crate) fn count_perhaps_twice(&self, records: u64, cause: &'static str) {
-        let mut remarks = lock(&self.remarks);
-        remarks.perhaps_twice += records;
-        remarks.doubt = Some((self.now(), cause));
+        let mut accounting = lock(&self.accounting);
+        accounting.perhaps_twice += records;
+        accounting.last_duplication = Some((self.now(), cause));
     }
 }

@@ -107,9 +107,9 @@ impl Http {
                     memory.set(0);
                     poster.handle_answer(&mut sink.schedule(), answer, ahead, sink.now());
                 }
-                Action::Letter(tp, offset, reason) => {
-                    let written = self.write_letter(tp, offset, reason).await;
-                    poster.handle_letter(&mut sink.schedule(), written, sink.now());
+                Action::DeadLetter(tp, offset, reason) => {
+                    let written = self.write_dead_letter(tp, offset, reason).await;
+                    poster.handle_dead_letter(&mut sink.schedule(), written, sink.now());
                 }
                 Action::Wait(until) => sink.wait(until).await,
             }
@@ -174,7 +174,7 @@ impl Http {
     }
 
     /// Writes the record at `offset` to the dead-letter topic.
-    async fn write_letter(
+    async fn write_dead_letter(
         &self,
         tp: TopicPartition,
         offset: i64,

@@ -81,17 +81,17 @@ pub fn write<'r, H: Iterator<Item = (&'r [u8], Option<&'r [u8]>)>>(
     write_bytes(out, b",\"value\":", value, has_text_value)?;
     out.write_all(b",\"headers\":[")?;
     for (at, (name, value)) in headers.enumerate() {
-        let before: &[u8] = if at == 0 { b"[" } else { b",[" };
-        write_bytes(out, before, Some(name), has_text_headers)?;
+        let prefix: &[u8] = if at == 0 { b"[" } else { b",[" };
+        write_bytes(out, prefix, Some(name), has_text_headers)?;
         write_bytes(out, b",", value, has_text_headers)?;
         out.write_all(b"]")?;
     }
-    for (before, is_text) in [
+    for (prefix, is_text) in [
         ("],\"key_encoding\":", has_text_key),
         (",\"value_encoding\":", has_text_value),
         (",\"headers_encoding\":", has_text_headers),
     ] {
-        out.write_all(before.as_bytes())?;
+        out.write_all(prefix.as_bytes())?;
         out.write_all(if is_text { b"\"text\"" } else { b"\"hex\"" })?;
     }
     out.write_all(b"}")
@@ -104,12 +104,12 @@ fn write_coordinates(out: &mut dyn Write, coordinates: Coordinates<'_>) -> io::R
         out.write_all(b",")?;
     }
     write_bytes(out, b"\"topic\":", Some(coordinates.topic.as_bytes()), true)?;
-    for (before, number) in [
+    for (prefix, number) in [
         (",\"partition\":", coordinates.partition.into()),
         (",\"offset\":", coordinates.offset),
         (",\"timestamp_ms\":", coordinates.timestamp_ms),
     ] {
-        out.write_all(before.as_bytes())?;
+        out.write_all(prefix.as_bytes())?;
         serde_json::to_writer(&mut *out, &number)?;
     }
     write_bytes(out, b",\"mqtt_topic\":", coordinates.mqtt_topic, true)
@@ -117,11 +117,11 @@ fn write_coordinates(out: &mut dyn Write, coordinates: Coordinates<'_>) -> io::R
 
 fn write_bytes(
     out: &mut dyn Write,
-    before: &[u8],
+    prefix: &[u8],
     bytes: Option<&[u8]>,
     is_text: bool,
 ) -> io::Result<()> {
-    out.write_all(before)?;
+    out.write_all(prefix)?;
     match bytes {
         None => out.write_all(b"null"),
         Some(bytes) if is_text => match str::from_utf8(bytes) {
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_that_of_the_manual() {
+    fn a_line_matches_the_example_in_the_manual() {
         let record = Record {
             timestamp_ms: 1_795_252_323_120,
             key: Some("a/b".into()),
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn any_bytes_come_back_and_a_line_has_no_control_character() {
+    fn any_bytes_round_trip_and_a_line_has_no_control_character() {
         let mut rng = fastrand::Rng::with_seed(1);
         let pieces = [
             "a", "\"", "\\", "\n", "\r", "\r\n", "\0", "\u{9b}", "ö", "00",

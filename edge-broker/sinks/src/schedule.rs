@@ -267,20 +267,20 @@ impl Schedule {
     pub fn handle_topics(&mut self, topics: &[&Topic]) {
         let mut before = std::mem::take(&mut self.topics);
         for topic in topics {
-            let (config, known) = (&topic.config, before.remove(&topic.id));
-            let within = |own: u64, retention: i64| match u64::try_from(retention) {
-                Ok(retention) if config.cleanup_policy.expires() => own.min(retention / 2),
-                _ => own,
+            let (config, previous) = (&topic.config, before.remove(&topic.id));
+            let capped = |limit: u64, retention: i64| match u64::try_from(retention) {
+                Ok(retention) if config.cleanup_policy.expires() => limit.min(retention / 2),
+                _ => limit,
             };
             let entry = TopicEntry {
                 name: topic.name.to_string(),
                 is_high: config.priority == Priority::High,
                 linger: Moment {
-                    ms: within(self.limits.linger_ms, config.retention_ms),
-                    log_bytes: within(u64::MAX, config.retention_bytes),
+                    ms: capped(self.limits.linger_ms, config.retention_ms),
+                    log_bytes: capped(u64::MAX, config.retention_bytes),
                 },
-                forwarded: known.as_ref().map_or(0, |it| it.forwarded),
-                parked: known.and_then(|it| it.parked),
+                forwarded: previous.as_ref().map_or(0, |it| it.forwarded),
+                parked: previous.and_then(|it| it.parked),
             };
             self.topics.insert(topic.id, entry);
         }
@@ -337,19 +337,19 @@ impl Schedule {
     /// Cancels the backoff of one topic, or of all topics. Returns false if the uplink has no such
     /// topic.
     pub fn handle_retry(&mut self, name: Option<&str>) -> bool {
-        let mut is_taken = false;
-        let is_meant = |topic: &TopicEntry| name.is_none_or(|name| name == topic.name);
+        let mut is_found = false;
+        let is_selected = |topic: &TopicEntry| name.is_none_or(|name| name == topic.name);
         for (tp, partition) in &mut self.partitions {
-            if let Some(topic) = self.topics.get_mut(&tp.topic).filter(|it| is_meant(it)) {
+            if let Some(topic) = self.topics.get_mut(&tp.topic).filter(|it| is_selected(it)) {
                 partition.hold.iter_mut().for_each(|it| it.until = 0);
                 topic.parked.iter_mut().for_each(|it| it.until = 0);
-                is_taken = true;
+                is_found = true;
             }
         }
-        if is_taken {
+        if is_found {
             self.not_before = 0;
         }
-        is_taken
+        is_found
     }
 
     /// Gives each record of a partition before `end` one more try, after which it becomes a dead
@@ -466,7 +466,11 @@ impl Schedule {
     /// Records that the server has answered a request without records.
     pub fn handle_probed(&mut self, now: Ms) {
         self.is_probed = true;
-        if self.failure.as_ref().is_none_or(|(_, ends)| *ends) {
+        if self
+            .failure
+            .as_ref()
+            .is_none_or(|(_, probe_clears)| *probe_clears)
+        {
             self.clear_failure(now);
         }
     }
@@ -641,16 +645,16 @@ impl Schedule {
         if let Some(partition) = partition.filter(|_| part.records > 0 && part.bytes > 0) {
             partition.record_bytes = part.bytes as u64 / part.records;
         }
-        self.pass(part);
+        self.advance_mark(part);
     }
 
     /// Advances a partition's mark past a record that was written to `_dead_letter`.
     pub fn give_up(&mut self, part: Part) {
         self.dead_lettered += part.records;
-        self.pass(part);
+        self.advance_mark(part);
     }
 
-    fn pass(&mut self, part: Part) {
+    fn advance_mark(&mut self, part: Part) {
         if let Some(partition) = self.partitions.get_mut(&part.span.tp) {
             partition.mark = partition.mark.max(part.next);
             partition.hold = None;
@@ -712,11 +716,11 @@ impl Schedule {
             }
         }
         // The records of a failed request may have been deleted since.
-        let is_over = self.is_probed && topics.iter().all(|it| it.waiting_records == 0);
-        let failure = self.failure.as_ref().filter(|_| !is_over);
+        let is_caught_up = self.is_probed && topics.iter().all(|it| it.waiting_records == 0);
+        let failure = self.failure.as_ref().filter(|_| !is_caught_up);
         let mut report = Report::new(CentralStatus {
             configured: true,
-            reachable: self.has_answered || is_over,
+            reachable: self.has_answered || is_caught_up,
             since_ms: now - self.changed_at,
             failure: failure.map(|(failure, _)| failure.clone()),
             next_try_ms: self.next_try_ms(now),

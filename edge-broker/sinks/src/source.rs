@@ -108,7 +108,7 @@ impl Source {
 
     /// Encodes records of a resend chunk until the encoder is full. Returns the result for each
     /// record before that point.
-    pub fn encode_again(
+    pub fn encode_resend(
         &self,
         chunk: &Chunk,
         records: &[Stored],
@@ -148,8 +148,8 @@ impl Decoder {
     fn encode(&self, batch: &RecordBatch, part: &mut Part, encoder: &mut dyn Encoder) -> bool {
         let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client());
         // Timestamps that a Kafka client set by its own clock are not corrected.
-        let has_own_stamps = !batch.is_of_client() || batch.header().is_log_append_time();
-        let corrections = if has_own_stamps {
+        let has_gateway_time = !batch.is_of_client() || batch.header().is_log_append_time();
+        let corrections = if has_gateway_time {
             &*self.corrections
         } else {
             &[]

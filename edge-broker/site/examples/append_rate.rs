@@ -54,9 +54,9 @@ fn main() {
                         };
                         let items = (0..records).map(|_| (tp, record.clone())).collect();
                         let request = AppendRequest::records(items, AckLevel::Disk);
-                        let asked = Instant::now();
+                        let sent_at = Instant::now();
                         site.append(request).await.unwrap().await.unwrap();
-                        waits.push(asked.elapsed());
+                        waits.push(sent_at.elapsed());
                         count += records;
                     }
                     (count, waits)

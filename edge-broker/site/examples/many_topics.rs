@@ -35,8 +35,8 @@ fn main() {
         ("at 85 %", used * 100 / 85),
     ] {
         println!("{what}, {topics} topics in {slices} slices");
-        appends(&disk.restarted(), bytes_max);
-        pieces(&disk.restarted(), bytes_max);
+        time_appends(&disk.restarted(), bytes_max);
+        time_periodic_work(&disk.restarted(), bytes_max);
     }
 }
 
@@ -90,7 +90,7 @@ fn fill(disk: &MemDisk, topics: usize, slices: usize) -> u64 {
 }
 
 /// Measures the latency of sequential appends, for long enough to include several usage reports.
-fn appends(disk: &MemDisk, bytes_max: u64) {
+fn time_appends(disk: &MemDisk, bytes_max: u64) {
     let (site, _) = Site::open_on(disk.clone(), config(bytes_max)).unwrap();
     smol::block_on(async {
         let tp = site.ensure_topic("topic-0").await.unwrap().partition(0);
@@ -98,9 +98,9 @@ fn appends(disk: &MemDisk, bytes_max: u64) {
         let begun = Instant::now();
         while begun.elapsed() < Duration::from_secs(10) {
             let request = AppendRequest::records(vec![(tp, record())], AckLevel::Disk);
-            let asked = Instant::now();
+            let sent_at = Instant::now();
             site.append(request).await.unwrap().await.unwrap();
-            waits.push(asked.elapsed());
+            waits.push(sent_at.elapsed());
             smol::Timer::after(Duration::from_millis(1)).await;
         }
         waits.sort_unstable();
@@ -112,15 +112,15 @@ fn appends(disk: &MemDisk, bytes_max: u64) {
             at(999),
             at(1000)
         );
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         site.status().await;
-        println!("  status   {:?}", asked.elapsed());
+        println!("  status   {:?}", sent_at.elapsed());
         site.stop().await;
     });
 }
 
 /// Times each piece of the periodic work separately.
-fn pieces(disk: &MemDisk, bytes_max: u64) {
+fn time_periodic_work(disk: &MemDisk, bytes_max: u64) {
     let (mut store, recovery) = Store::open(disk.clone(), config(bytes_max).store).unwrap();
     let state = State::decode(&recovery.checkpoint.unwrap().data).unwrap();
     store.set_starts(&state.starts());

@@ -126,16 +126,16 @@ impl<T> SiteCore<T> {
 
     /// Whether everything submitted has an outcome and nothing is being written.
     pub fn is_idle(&self) -> bool {
-        let waits =
+        let has_queued =
             self.appender.has_queued() || self.leader.as_ref().is_some_and(Leader::has_controls);
-        let writes = self.disk.is_writing()
+        let is_writing = self.disk.is_writing()
             || self.disk.has_queued_entries() && self.replica.halted.is_none();
         let persisted = !self.is_alone() && self.appender.is_persisted();
         let settled =
             persisted || self.appender.uncommitted().is_empty() && self.proposer.in_flight().0 == 0;
-        let commits = waits || writes || !settled;
+        let is_committing = has_queued || is_writing || !settled;
         // On a read-only filesystem, outstanding commits would never finish.
-        (!commits || self.is_read_only())
+        (!is_committing || self.is_read_only())
             && (!self.replica.stopping || self.consensus.has_handed_over())
             && !self.disk.has_jobs()
     }

@@ -7,7 +7,7 @@ use super::Common;
 
 /// How much of a list is shown.
 #[derive(Debug, Clone, Copy, Args)]
-pub struct Length {
+pub struct ListLimit {
     /// Show at most this many lines, up to 10000
     #[arg(
         short = 'n',
@@ -36,7 +36,7 @@ pub struct ClientsArgs {
     #[arg(long, conflicts_with_all = ["all", "sort"])]
     pub gone: bool,
     #[command(flatten)]
-    pub length: Length,
+    pub length: ListLimit,
 }
 
 /// Flags of `sessions`.
@@ -48,7 +48,7 @@ pub struct SessionsArgs {
     #[arg(default_value = "*")]
     pub pattern: String,
     #[command(flatten)]
-    pub length: Length,
+    pub length: ListLimit,
 }
 
 /// Flags of `subscriptions`.
@@ -63,7 +63,7 @@ pub struct SubscriptionsArgs {
     #[arg(long, value_name = "TOPIC")]
     pub topic: Option<String>,
     #[command(flatten)]
-    pub length: Length,
+    pub length: ListLimit,
 }
 
 /// Flags of `retained`.
@@ -80,7 +80,7 @@ pub struct RetainedArgs {
     #[arg(long, requires = "clear")]
     pub yes: bool,
     #[command(flatten)]
-    pub length: Length,
+    pub length: ListLimit,
 }
 
 /// Flags of `kick`.

@@ -32,8 +32,8 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Cli, clap:
     }
     let is_given =
         |it: &&Arg| matches.value_source(it.get_id().as_str()) == Some(ValueSource::CommandLine);
-    let own = command.get_arguments().filter(|it| !it.is_global_set());
-    for one in own.filter(is_given) {
+    let local_args = command.get_arguments().filter(|it| !it.is_global_set());
+    for one in local_args.filter(is_given) {
         if let Some(other) = command
             .get_arg_conflicts_with(one)
             .into_iter()

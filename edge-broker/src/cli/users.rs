@@ -127,7 +127,7 @@ impl UserRightsArgs {
     /// Converts the given flags to a change of the user.
     pub fn change(&self) -> Change {
         Change {
-            groups: given(&self.group),
+            groups: replacement_list(&self.group),
             ..self.rules.change()
         }
     }
@@ -203,17 +203,17 @@ impl RightsArgs {
             quota: quota.collect(),
             groups: None,
             client_ids: None,
-            publish: given(&self.publish),
-            subscribe: given(&self.subscribe),
-            deny_publish: given(&denied(&self.deny_publish)),
-            deny_subscribe: given(&denied(&self.deny_subscribe)),
+            publish: replacement_list(&self.publish),
+            subscribe: replacement_list(&self.subscribe),
+            deny_publish: replacement_list(&denied(&self.deny_publish)),
+            deny_subscribe: replacement_list(&denied(&self.deny_subscribe)),
         }
     }
 }
 
 /// Converts the values of a repeatable flag to a replacement list. `''` gives an empty list, and an
 /// absent flag gives `None`, which means no change.
-pub fn given(values: &[String]) -> Option<Vec<String>> {
-    let filled = values.iter().filter(|value| !value.is_empty());
-    (!values.is_empty()).then(|| filled.cloned().collect())
+pub fn replacement_list(values: &[String]) -> Option<Vec<String>> {
+    let non_empty = values.iter().filter(|value| !value.is_empty());
+    (!values.is_empty()).then(|| non_empty.cloned().collect())
 }

@@ -47,7 +47,7 @@ pub fn run(args: &BackupArgs) -> Result<ExitCode, Failure> {
             "note: status will not show this backup, its time cannot be saved: {why}\n"
         ));
     }
-    if !is_standard(&args.file) {
+    if !is_stdio(&args.file) {
         return args.common.answer(&summary, text::summary);
     }
     tell(&match args.common.json {
@@ -62,7 +62,7 @@ pub fn run(args: &BackupArgs) -> Result<ExitCode, Failure> {
 fn check(args: &BackupArgs) -> Result<ExitCode, Failure> {
     let input = open(&args.file)?;
     let mut progress = ByteProgress::new("checking");
-    let contents = backup::check(input, &mut |done, of| progress.show(done, of))?;
+    let contents = backup::check(input, &mut |done, total| progress.show(done, total))?;
     drop(progress);
     args.common.answer(&contents, text::checked)
 }
@@ -73,7 +73,7 @@ pub fn restore(args: &RestoreArgs) -> Result<ExitCode, Failure> {
     let mut target = Target::prepare(&data, || is_unused(&data))?;
     let interrupt = Interrupt::removes(Some(target.partial()));
     let mut progress = ByteProgress::new("restoring");
-    let show = &mut |done, of| progress.show(done, of);
+    let show = &mut |done, total| progress.show(done, total);
     let kind = match (args.as_new, args.new_site) {
         (true, _) => RestoreAs::NewGateway,
         (_, true) => RestoreAs::NewSite,
@@ -86,17 +86,17 @@ pub fn restore(args: &RestoreArgs) -> Result<ExitCode, Failure> {
     let config = restored_config(&restored, &args.common);
     warn_if_too_large(&restored, config.as_ref());
     let config_source = Source::find(args.common.config.as_deref());
-    let next = |it: &Restored| text::restored(it, config.as_ref(), &config_source);
-    args.common.answer(&restored, next)
+    let describe = |it: &Restored| text::restored(it, config.as_ref(), &config_source);
+    args.common.answer(&restored, describe)
 }
 
 /// Whether the path is `-`, which stands for standard input or output.
-fn is_standard(file: &Path) -> bool {
+fn is_stdio(file: &Path) -> bool {
     file.as_os_str() == "-"
 }
 
 fn open(file: &Path) -> Result<Box<dyn Read>, Failure> {
-    if !is_standard(file) {
+    if !is_stdio(file) {
         let opened = File::open(file).map_err(|error| {
             let (why, file) = (door::why_unreadable(&error), file.display());
             Failure::io(format!("the backup cannot be read, {why}: {file}"))
@@ -114,7 +114,7 @@ fn open(file: &Path) -> Result<Box<dyn Read>, Failure> {
 }
 
 fn create(args: &BackupArgs) -> Result<Output, Failure> {
-    let mut output = match is_standard(&args.file) {
+    let mut output = match is_stdio(&args.file) {
         true if io::stdout().is_terminal() => {
             return Err(Failure::usage("a backup is not written to a terminal")
                 .fix("name a file, or add: > FILE")
@@ -136,7 +136,7 @@ fn write(args: &BackupArgs, data: &Path, output: &mut Output) -> Result<Summary,
         skip_damaged: args.skip_damaged,
     };
     let mut progress = ByteProgress::new("backing up");
-    let show = &mut |done, of| progress.show(done, of);
+    let show = &mut |done, total| progress.show(done, total);
     let gateway = Gateway::at(data.to_owned());
     match gateway.ask::<_, Vec<Setting>>(path::SETTINGS, &()) {
         Ok(settings) => {
@@ -148,11 +148,11 @@ fn write(args: &BackupArgs, data: &Path, output: &mut Output) -> Result<Summary,
                 configuration.is_not_applied = !state.is_current;
                 add_files_before_trial(&mut configuration, data, Path::new(&state.source));
             }
-            let ask = BackupRequest {
+            let request = BackupRequest {
                 order,
                 configuration,
             };
-            let mut answer = smol::block_on(gateway.lines(BackupRequest::PATH, &ask))?;
+            let mut answer = smol::block_on(gateway.lines(BackupRequest::PATH, &request))?;
             backup::save(|| smol::block_on(answer.next_chunk()), output, show)
         }
         Err(failure) if failure.code == Exit::NO_GATEWAY => offline::read_log(data, async |site| {
@@ -213,11 +213,11 @@ fn configuration(settings: &[Setting]) -> Configuration {
     let has_path = |it: &&Setting| it.value.as_str().is_some_and(|path| !path.is_empty());
     let files = settings.iter().filter(|it| it.key.ends_with("_file"));
     let overrides = settings.iter().filter(|it| {
-        let is_written = matches!(
+        let is_file_or_default = matches!(
             it.source,
             SettingSource::Default | SettingSource::File { .. }
         );
-        !is_written && it.key != "storage.dir"
+        !is_file_or_default && it.key != "storage.dir"
     });
     Configuration {
         files: files.filter(has_path).map(named).collect(),

@@ -71,7 +71,7 @@ mod tests {
     use admin::report::Letters;
 
     #[test]
-    fn a_topic_that_is_not_parked_is_not_said_to_be_tried_again() {
+    fn retry_reports_that_a_topic_is_not_parked() {
         let mut done = Retried {
             topic: "mqtt".into(),
             was_parked: true,

@@ -28,7 +28,7 @@ use super::tell;
 use crate::cli::{CertificateArgs, CertificateCommand, Common};
 use crate::config::{Config, is_same_file};
 
-const NAME_LETTERS_MAX: usize = 64;
+const NAME_LEN_MAX: usize = 64;
 
 /// Creates the server certificate, or a client certificate with the `client` subcommand.
 pub fn run(args: &CertificateArgs) -> Result<ExitCode, Failure> {
@@ -45,7 +45,7 @@ pub fn run(args: &CertificateArgs) -> Result<ExitCode, Failure> {
 
 /// The files of one certificate, as `--json` prints them.
 #[derive(Debug, Serialize)]
-pub(super) struct Made {
+pub(super) struct Issued {
     /// The authority's certificate, which the peer needs for verification.
     ca_file: PathBuf,
     cert_file: PathBuf,
@@ -79,33 +79,33 @@ fn server(args: &CertificateArgs) -> Result<ExitCode, Failure> {
 }
 
 /// Creates or renews the certificate of the gateway.
-pub(super) fn make_server(args: &CertificateArgs) -> Result<Made, Failure> {
+pub(super) fn make_server(args: &CertificateArgs) -> Result<Issued, Failure> {
     args.names.iter().try_for_each(|name| check_host(name))?;
     let folder = Folder::open(&args.common, args.out.as_deref())?;
     let authority = Authority::open_or_make(&folder, Kind::of(args.rsa))?;
-    let before = folder.certificate("server.crt").unwrap_or_default();
-    let before = before.map_or(Vec::new(), |certificate| door::host_names(&certificate));
+    let previous = folder.certificate("server.crt").unwrap_or_default();
+    let previous = previous.map_or(Vec::new(), |certificate| door::host_names(&certificate));
     let mut names = Vec::new();
     // A renewal keeps the names of the previous certificate.
     for name in machine::own_names()
         .into_iter()
         .chain(args.names.clone())
-        .chain(before)
+        .chain(previous)
     {
         if !names.contains(&name) {
             names.push(name);
         }
     }
     let is_renewed = folder.path("server.crt").exists();
-    Ok(Made {
+    Ok(Issued {
         is_renewed,
         ..authority.certify_server(&folder, names)?
     })
 }
 
 fn check_host(name: &str) -> Result<(), Failure> {
-    let is_letter = |letter: char| letter.is_ascii_alphanumeric() || "._-*".contains(letter);
-    if name.parse::<IpAddr>().is_ok() || !name.is_empty() && name.chars().all(is_letter) {
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-*".contains(letter);
+    if name.parse::<IpAddr>().is_ok() || !name.is_empty() && name.chars().all(is_allowed) {
         return Ok(());
     }
     let text = format!("this is neither a host name nor an address: --name {name:?}");
@@ -118,9 +118,10 @@ fn client(
     name: &str,
     kind: Kind,
 ) -> Result<ExitCode, Failure> {
-    let is_letter = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
-    let taken = ["ca", "server"].contains(&name) || name.starts_with('.');
-    if name.is_empty() || name.len() > NAME_LETTERS_MAX || !name.chars().all(is_letter) || taken {
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+    let is_reserved = ["ca", "server"].contains(&name) || name.starts_with('.');
+    if name.is_empty() || name.len() > NAME_LEN_MAX || !name.chars().all(is_allowed) || is_reserved
+    {
         let text = format!("no client can have this name: {name:?}");
         return Err(Failure::usage(text)
             .fix("use letters, digits, '.', '_' and '-', at most 64; ca and server are taken"));
@@ -131,11 +132,11 @@ fn client(
     common.answer(&made, client_text)
 }
 
-fn server_text(made: &Made, listeners: &Listeners) -> String {
+fn server_text(made: &Issued, listeners: &Listeners) -> String {
     let [ca, cert] = [&made.ca_file, &made.cert_file].map(|path| shown(path));
     let (until, names) = (&made.until, made.names.join(" "));
     let head = match made.is_renewed {
-        true if !listeners.present(made) => format!(
+        true if !listeners.any_presents(made) => format!(
             "renewed {cert}, valid until {until}\nfor {names}\n\n\
              It is served once a cert_file names it, and the gateway has reloaded.\n\n"
         ),
@@ -150,19 +151,25 @@ fn server_text(made: &Made, listeners: &Listeners) -> String {
     };
     let Some((sections, port)) = listeners::to_add(listeners, made) else {
         return comment(&(head + "The configuration has an MQTT listener with it."))
-            + &remark(made);
+            + &mixed_keys_note(made);
     };
-    let trial = format!(
+    let example = format!(
         "Add a user, which prints its password, and try it from another machine:\n  \
          edge-broker user add press-7\n  \
          mosquitto_pub -h {} -p {port} --cafile ca.crt -u press-7 -P PASSWORD -q 1 \
          -t plant/press1/temp -m 71.3",
         made.names.first().map_or("localhost", String::as_str),
     );
-    [comment(&head), sections, comment(&trial), remark(made)].concat()
+    [
+        comment(&head),
+        sections,
+        comment(&example),
+        mixed_keys_note(made),
+    ]
+    .concat()
 }
 
-fn client_text(made: &Made) -> String {
+fn client_text(made: &Issued) -> String {
     let [ca, cert, key] = [&made.ca_file, &made.cert_file, &made.key_file].map(|path| shown(path));
     let head = format!(
         "made {cert}, until {until}\n\n\
@@ -178,10 +185,10 @@ fn client_text(made: &Made) -> String {
          client_certificate = \"optional\"  # \"required\" refuses clients with only a password\n",
         as_toml(&made.ca_file)
     );
-    [comment(&head), line, remark(made)].concat()
+    [comment(&head), line, mixed_keys_note(made)].concat()
 }
 
-fn remark(made: &Made) -> String {
+fn mixed_keys_note(made: &Issued) -> String {
     let mixed = "\nThe authority is older and signs with ECDSA. That does for a device that\n\
                  checks a fingerprint. One that checks the authority may need a new one:\n  \
                  edge-broker certificate --rsa --out DIR";

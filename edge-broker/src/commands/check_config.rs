@@ -17,10 +17,10 @@ pub fn run(args: &CheckConfigArgs) -> Result<ExitCode, Failure> {
     let mut source = Source::find(args.file.as_deref().or(args.common.config.as_deref()));
     if matches!(source, Source::BuiltIn | Source::System(_))
         && let Some((_, report)) = args.common.running()
-        && let Some(file) = super::file_of(&report)
+        && let Some(file) = super::config_file_of(&report)
     {
         // If this fails, the files with relative paths are reported as missing.
-        let _ = std::env::set_current_dir(super::folder_of(&report));
+        let _ = std::env::set_current_dir(super::working_dir_of(&report));
         source = Source::File(file);
     }
     let text = source.read()?;

@@ -22,52 +22,64 @@ use crate::cli::{ClientsArgs, Common, KickArgs, SessionsArgs, SubscriptionsArgs}
 /// Lists the connected clients, or with `--gone` those that left or were refused.
 pub fn clients(args: &ClientsArgs) -> Result<ExitCode, Failure> {
     print_gateway_note(&args.common)?;
-    let asked = ListRequest {
+    let request = ListRequest {
         pattern: args.pattern.clone(),
         count_max: args.length.count.into(),
         order: args.sort,
         ..ListRequest::default()
     };
-    let (common, none) = (&args.common, "no client is connected");
+    let (common, if_empty) = (&args.common, "no client is connected");
     if args.gone {
-        let none = "no client has left or was refused since the start";
-        return show(common, path::GONE, &asked, none, shown_gone);
+        let if_empty = "no client has left or was refused since the start";
+        return show(common, path::GONE, &request, if_empty, gone_table);
     }
     match args.all {
-        true => show(common, path::ALL_CLIENTS, &asked, none, shown_all),
-        false => show(common, path::CLIENTS, &asked, none, shown_clients),
+        true => show(
+            common,
+            path::ALL_CLIENTS,
+            &request,
+            if_empty,
+            all_clients_table,
+        ),
+        false => show(common, path::CLIENTS, &request, if_empty, clients_table),
     }
 }
 
 /// Lists the persistent sessions.
 pub fn sessions(args: &SessionsArgs) -> Result<ExitCode, Failure> {
     let is_in_site = print_gateway_note(&args.common)?;
-    let asked = ListRequest {
+    let request = ListRequest {
         pattern: args.pattern.clone(),
         count_max: args.length.count.into(),
         ..ListRequest::default()
     };
-    let none = match is_in_site {
+    let if_empty = match is_in_site {
         true => {
             "clients of other gateways can resume their sessions here,\n\
              but this gateway has no persistent sessions of its own"
         }
         false => "no persistent sessions",
     };
-    show(&args.common, path::SESSIONS, &asked, none, shown_sessions)
+    show(
+        &args.common,
+        path::SESSIONS,
+        &request,
+        if_empty,
+        sessions_table,
+    )
 }
 
 /// Lists the subscriptions.
 pub fn subscriptions(args: &SubscriptionsArgs) -> Result<ExitCode, Failure> {
     print_gateway_note(&args.common)?;
-    let asked = ListRequest {
+    let request = ListRequest {
         pattern: args.pattern.clone(),
         count_max: args.length.count.into(),
         topic: args.topic.clone(),
         ..ListRequest::default()
     };
-    let (path, none) = (path::SUBSCRIPTIONS, "no client subscribed");
-    show(&args.common, path, &asked, none, shown_subscriptions)
+    let (path, if_empty) = (path::SUBSCRIPTIONS, "no client subscribed");
+    show(&args.common, path, &request, if_empty, subscriptions_table)
 }
 
 /// In a site of several gateways, prints a note that the list covers only this gateway's clients.
@@ -91,18 +103,18 @@ fn print_gateway_note(common: &Common) -> Result<bool, Failure> {
 pub fn show<T: Serialize + DeserializeOwned>(
     common: &Common,
     path: &str,
-    asked: &ListRequest,
-    none: &str,
+    request: &ListRequest,
+    if_empty: &str,
     table: impl Fn(&[T]) -> Table<'_, T>,
 ) -> Result<ExitCode, Failure> {
-    let list: List<T> = common.gateway()?.ask(path, asked)?;
+    let list: List<T> = common.gateway()?.ask(path, request)?;
     if common.json {
         return print_json(&list);
     }
     if list.total == 0 {
-        return match asked.pattern.as_str() {
-            "*" | "#" => print(&format!("{none}\n")),
-            pattern => print(&format!("{none} for {pattern}\n")),
+        return match request.pattern.as_str() {
+            "*" | "#" => print(&format!("{if_empty}\n")),
+            pattern => print(&format!("{if_empty} for {pattern}\n")),
         };
     }
     let left_out = list.total.saturating_sub(list.items.len() as u64);
@@ -113,7 +125,7 @@ pub fn show<T: Serialize + DeserializeOwned>(
     print(&format!("{}{end}", table(&list.items)))
 }
 
-fn shown_clients(clients: &[Client]) -> Table<'_, Client> {
+fn clients_table(clients: &[Client]) -> Table<'_, Client> {
     Table::of(clients)
         .left("CLIENT", |one| who(&one.client, one.user.as_deref()))
         .left("ADDRESS", |one| &one.address)
@@ -131,7 +143,7 @@ fn shown_clients(clients: &[Client]) -> Table<'_, Client> {
         .left_if_any("THROTTLED", |one| throttled(one.throttled))
 }
 
-fn shown_all(clients: &[Connected]) -> Table<'_, Connected> {
+fn all_clients_table(clients: &[Connected]) -> Table<'_, Connected> {
     Table::of(clients)
         .left("CLIENT", |one| who(&one.client, one.user.as_deref()))
         .left("ADDRESS", |one| cell(&one.address))
@@ -156,7 +168,7 @@ pub(super) fn throttled(throttled: Throttled) -> String {
     }
 }
 
-fn shown_gone(clients: &[Gone]) -> Table<'_, Gone> {
+fn gone_table(clients: &[Gone]) -> Table<'_, Gone> {
     Table::of(clients)
         .left("TIME", |one| show_time(one.time_ms))
         .left("KIND", |one| one.door)
@@ -181,7 +193,7 @@ fn who(client: &str, user: Option<&str>) -> String {
     }
 }
 
-fn shown_sessions(sessions: &[Session]) -> Table<'_, Session> {
+fn sessions_table(sessions: &[Session]) -> Table<'_, Session> {
     Table::of(sessions)
         .left("CLIENT", |one| cell(&one.client))
         .right("WAITING", |one| {
@@ -207,7 +219,7 @@ fn state(state: &SessionState) -> String {
     }
 }
 
-fn shown_subscriptions(subscriptions: &[Subscription]) -> Table<'_, Subscription> {
+fn subscriptions_table(subscriptions: &[Subscription]) -> Table<'_, Subscription> {
     Table::of(subscriptions)
         .left("FILTER", |one| cell(&one.filter))
         .left("CLIENT", |one| cell(&one.client))
@@ -227,37 +239,38 @@ fn shown_subscriptions(subscriptions: &[Subscription]) -> Table<'_, Subscription
 /// intended.
 pub fn kick(args: &KickArgs) -> Result<ExitCode, Failure> {
     let gateway = args.common.gateway()?;
-    let mut order = Kick {
+    let mut request = Kick {
         client: args.client.clone(),
         forget: args.forget,
         only_count: true,
     };
     if args.client.contains('*') && !args.yes {
-        let concerned: Kicked = gateway.ask(path::KICK, &order)?;
+        let affected: Kicked = gateway.ask(path::KICK, &request)?;
         if !confirm(&format!(
             "disconnect {}?",
-            kicked_text(&concerned, args.forget, "end")
+            kicked_text(&affected, args.forget, "end")
         ))? {
             return print("nothing was done\n");
         }
-    } else if args.forget && !args.yes && has_terminal() && !may_forget(&gateway, &args.client)? {
+    } else if args.forget && !args.yes && has_terminal() && !confirm_forget(&gateway, &args.client)?
+    {
         return print("nothing was done\n");
     }
-    order.only_count = false;
-    let kicked: Kicked = gateway.ask(path::KICK, &order)?;
+    request.only_count = false;
+    let kicked: Kicked = gateway.ask(path::KICK, &request)?;
     let text = kicked_text(&kicked, args.forget, "ended");
     args.common
         .answer(&kicked, |_| format!("disconnected: {text}\n"))
 }
 
 /// Asks for confirmation before deleting a session that has queued messages.
-fn may_forget(gateway: &Gateway, client: &str) -> Result<bool, Failure> {
-    let asked = ListRequest {
+fn confirm_forget(gateway: &Gateway, client: &str) -> Result<bool, Failure> {
+    let request = ListRequest {
         pattern: client.to_owned(),
         count_max: 1,
         ..ListRequest::default()
     };
-    let found: List<Session> = gateway.ask(path::SESSIONS, &asked)?;
+    let found: List<Session> = gateway.ask(path::SESSIONS, &request)?;
     let Some(session) = found
         .items
         .iter()
@@ -293,7 +306,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_says_who_is_missing_and_what_waits() {
+    fn the_sessions_table_shows_offline_clients_and_their_queues() {
         let session = |client: &str, state, more_may_wait| Session {
             client: client.into(),
             state,
@@ -314,7 +327,7 @@ mod tests {
             session("old", away(None), true),
             session("$share/w/jobs/#", shared, false),
         ];
-        let table = shown_sessions(&sessions);
+        let table = sessions_table(&sessions);
         let picture = "\
 CLIENT            WAITING   FILTERS   STATE                      ENDS IN
 hmi                 1 310         2   away for 3 h 12 min        1 min

@@ -10,7 +10,7 @@ use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 use host::failure::Failure;
 
-use super::{ended, write_out};
+use super::{on_write_error, write_out};
 use crate::cli::Cli;
 use crate::cli::completions::{CompletionsArgs, Shell};
 
@@ -21,7 +21,7 @@ const NAME: &str = "edge-broker";
 const NAME_IN_BASH: &str = "edge_broker";
 
 /// Tells groff to hyphenate nothing, because the text is full of paths and flags.
-const UNBROKEN: &str = ".nr HY 0\n";
+const NO_HYPHENATION: &str = ".nr HY 0\n";
 
 /// Prints the script for a shell, or writes the manual pages.
 pub fn run(args: &CompletionsArgs) -> Result<ExitCode, Failure> {
@@ -35,7 +35,7 @@ pub fn run(args: &CompletionsArgs) -> Result<ExitCode, Failure> {
         })?;
     }
     let written = write_out(&args.shell.map(script).unwrap_or_default());
-    written.map_or_else(|error| ended(&error), |()| Ok(ExitCode::SUCCESS))
+    written.map_or_else(|error| on_write_error(&error), |()| Ok(ExitCode::SUCCESS))
 }
 
 fn script(shell: Shell) -> String {
@@ -59,7 +59,7 @@ fn write_pages(command: &Command, folder: &Path) -> io::Result<()> {
     let source = concat!("edge-broker ", env!("CARGO_PKG_VERSION"));
     // The library would leave an empty date out, and the other fields would move up.
     let man = Man::new(plain).source(source).date("\\&");
-    let mut page = Vec::from(UNBROKEN);
+    let mut page = Vec::from(NO_HYPHENATION);
     man.render(&mut page)?;
     page.extend(notes(command).to_roff().bytes());
     fs::write(folder.join(man.get_filename()), page)?;

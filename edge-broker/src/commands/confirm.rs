@@ -23,11 +23,13 @@ pub fn confirm(question: &str) -> Result<bool, Failure> {
 /// Prompts for one line. Returns `None` if the user accepts the default, which is shown in
 /// brackets.
 pub fn ask(question: &str, default: &str) -> Result<Option<String>, Failure> {
-    let cannot = |error| Failure::io(format!("cannot ask: {error}"));
+    let io_failure = |error| Failure::io(format!("cannot ask: {error}"));
     let mut terminal = std::io::stderr();
-    write!(terminal, "{} [{default}] ", door::escape(question)).map_err(cannot)?;
-    terminal.flush().map_err(cannot)?;
+    write!(terminal, "{} [{default}] ", door::escape(question)).map_err(io_failure)?;
+    terminal.flush().map_err(io_failure)?;
     let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).map_err(cannot)?;
+    std::io::stdin()
+        .read_line(&mut answer)
+        .map_err(io_failure)?;
     Ok(Some(answer.trim().to_owned()).filter(|it| !it.is_empty()))
 }

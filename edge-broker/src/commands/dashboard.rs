@@ -42,8 +42,8 @@ pub fn run(args: &DashboardArgs) -> Result<ExitCode, Failure> {
 
 fn links(ticket: &Ticket, address: SocketAddr, machine: &str, user: Option<&str>) -> Links {
     let (ip, port) = (address.ip(), address.port());
-    let usual: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
-    let needs_tunnel = !ip.is_unspecified() && !usual.contains(&ip);
+    let localhost_ips: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    let needs_tunnel = !ip.is_unspecified() && !localhost_ips.contains(&ip);
     let [inside, outside] = match needs_tunnel {
         true => [address.to_string(), address.to_string()],
         false => ["localhost", machine].map(|host| format!("{host}:{port}")),

@@ -40,17 +40,17 @@ fn revoke(common: &Common, name: &str, yes: bool) -> Result<ExitCode, Failure> {
     if !yes && has_terminal() && !confirm(&question)? {
         return print("nothing was done\n");
     }
-    let named = ByName { name: name.into() };
-    let done: ByName = gateway.ask(path::REVOKE, &named)?;
+    let request = ByName { name: name.into() };
+    let done: ByName = gateway.ask(path::REVOKE, &request)?;
     common.answer(&done, |done| format!("revoked {}\n", done.name))
 }
 
 fn add(
     common: &Common,
-    wanted: &AddDevice,
+    request: &AddDevice,
     format: Option<KeyFormat>,
 ) -> Result<ExitCode, Failure> {
-    let added: DeviceInfo = common.gateway()?.ask(path::ADD_DEVICE, wanted)?;
+    let added: DeviceInfo = common.gateway()?.ask(path::ADD_DEVICE, request)?;
     common.answer(&added, |added| match format {
         Some(format) => format!("{}\n", key_as(format, added)),
         None => added_text(added),
@@ -60,9 +60,9 @@ fn add(
 /// Prints frames until Ctrl-C.
 fn watch(common: &Common, name: &str) -> Result<ExitCode, Failure> {
     let gateway = common.gateway()?;
-    let named = ByName { name: name.into() };
+    let request = ByName { name: name.into() };
     smol::block_on(async {
-        let mut lines = gateway.lines(path::WATCH, &named).await?;
+        let mut lines = gateway.lines(path::WATCH, &request).await?;
         while let Some(line) = lines.next().await? {
             print(&format!("{}\n", String::from_utf8_lossy(&line)))?;
         }
@@ -85,18 +85,18 @@ fn key_as(format: KeyFormat, device: &DeviceInfo) -> String {
 }
 
 fn added_text(device: &DeviceInfo) -> String {
-    let reached = match device.addresses.as_slice() {
+    let endpoints = match device.addresses.as_slice() {
         [] => "no listener yet: set listener = \":7883\" in [device], or add a \
                [[device.serial]]; then run edge-broker reload"
             .to_owned(),
         addresses => {
-            let shown: Vec<String> = addresses.iter().map(|one| reached_at(one)).collect();
+            let shown: Vec<String> = addresses.iter().map(|one| describe_address(one)).collect();
             shown.join("  ")
         }
     };
     format!(
         "{}   may use {}\n\n{}\n\nThe key is not shown again. In another form for the next device: \
-         --format c, --format hex\nconnects to   {reached}\n",
+         --format c, --format hex\nconnects to   {endpoints}\n",
         device.name,
         device.allow.join(" "),
         key_as(KeyFormat::Rust, device)
@@ -105,7 +105,7 @@ fn added_text(device: &DeviceInfo) -> String {
 
 /// Describes where a device can connect. A wildcard address such as `[::]:7883` is spelled out,
 /// because a device cannot use it.
-fn reached_at(address: &str) -> String {
+fn describe_address(address: &str) -> String {
     match address.parse::<SocketAddr>() {
         Ok(all) if all.ip().is_unspecified() => {
             format!("port {}, at every address of this machine", all.port())
@@ -141,8 +141,8 @@ mod tests {
     #[test]
     fn a_device_is_told_an_address_that_it_can_use() {
         let all = "port 7883, at every address of this machine";
-        assert_eq!(reached_at("[::]:7883"), all);
-        assert_eq!(reached_at("192.168.7.2:7883"), "192.168.7.2:7883");
+        assert_eq!(describe_address("[::]:7883"), all);
+        assert_eq!(describe_address("192.168.7.2:7883"), "192.168.7.2:7883");
     }
 
     #[test]

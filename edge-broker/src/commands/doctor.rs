@@ -19,9 +19,9 @@ use crate::cli::doctor::DoctorArgs;
 use crate::examination;
 
 /// The deadline for the checks, counted from the start of the command.
-const EXAMINED: Duration = Duration::from_secs(16);
+const CHECKS_DEADLINE: Duration = Duration::from_secs(16);
 /// The deadline for writing the bundle, counted from the start of the command.
-const WRITTEN: Duration = Duration::from_secs(19);
+const BUNDLE_DEADLINE: Duration = Duration::from_secs(19);
 
 /// How long to wait for the gateway's examination, which is the time limit of its checks plus a
 /// margin.
@@ -33,19 +33,21 @@ pub fn run(args: &DoctorArgs) -> Result<ExitCode, Failure> {
     // Looks at the kernel's log and at other processes.
     let seen = Task::start(Seen::gather);
     let target = Target::find(&args.common, begun);
-    let seen = seen.wait(begun + target::ANSWERED).unwrap_or_default();
+    let seen = seen
+        .wait(begun + target::STATUS_DEADLINE)
+        .unwrap_or_default();
     let settings = target.config.as_ref().map(|config| config.settings());
     let settings = settings.unwrap_or_default();
     let material = args
         .bundle
         .as_ref()
         .map(|file| (file, gather(&target, settings.clone())));
-    let found = examine(target, seen, begun + EXAMINED);
+    let found = examine(target, seen, begun + CHECKS_DEADLINE);
     match material {
         Some((file, material)) => {
-            let material = material.wait(begun + EXAMINED);
+            let material = material.wait(begun + CHECKS_DEADLINE);
             let material = material.unwrap_or_else(|| Material::of(settings));
-            bundle::write(args, file, &found, material, begun + WRITTEN)?
+            bundle::write(args, file, &found, material, begun + BUNDLE_DEADLINE)?
         }
         None => args.common.answer(&found, Examination::to_string)?,
     };
@@ -64,8 +66,8 @@ fn gather(target: &Target, settings: Vec<Setting>) -> Task<Material> {
 fn examine(mut target: Target, seen: Seen, until: Instant) -> Examination {
     if matches!(target.state, State::Running(_)) {
         let (gateway, seen) = (Gateway::at(target.data.clone()), seen.clone());
-        let asked = Task::start(move || gateway.ask::<_, Examination>(path::DOCTOR, &seen));
-        match asked.wait(until.min(Instant::now() + ANSWER_MAX)) {
+        let request = Task::start(move || gateway.ask::<_, Examination>(path::DOCTOR, &seen));
+        match request.wait(until.min(Instant::now() + ANSWER_MAX)) {
             Some(Ok(found)) => return with_own_file(found, target.file),
             _ => target.cannot_examine_itself(),
         }
@@ -86,10 +88,13 @@ fn examine(mut target: Target, seen: Seen, until: Instant) -> Examination {
 /// Adds the finding about the configuration file that this command read, if the gateway runs with a
 /// different file.
 fn with_own_file(found: Examination, mut own: Line) -> Examination {
-    let real = |line: &Line| std::fs::canonicalize(&line.about).unwrap_or((&line.about).into());
+    let real_path =
+        |line: &Line| std::fs::canonicalize(&line.about).unwrap_or((&line.about).into());
     let mut lines = found.lines;
-    let theirs = lines.iter().position(|line| line.check == own.check);
-    if let Some(at) = theirs.filter(|at| !own.about.is_empty() && real(&lines[*at]) != real(&own)) {
+    let gateway_line = lines.iter().position(|line| line.check == own.check);
+    if let Some(at) =
+        gateway_line.filter(|at| !own.about.is_empty() && real_path(&lines[*at]) != real_path(&own))
+    {
         if own.outcome == Outcome::Ok {
             own.detail += ", but the gateway does not run with this file";
         }

@@ -33,27 +33,28 @@ use smol::stream::StreamExt;
 
 pub use self::import::run as import;
 use super::progress::Progress;
-use super::{ended, tell};
+use super::{on_write_error, tell};
 use crate::cli::export::{ExportArgs, FileFormat};
 use crate::serve::offline;
 
 /// Writes the messages to standard output, and everything else to standard error.
 pub fn run(args: &ExportArgs) -> Result<ExitCode, Failure> {
-    let ask = request(args)?;
+    let query = request(args)?;
     let mut output = Output::new(args);
     if let Some(name) = &args.archive {
-        smol::block_on(Box::pin(archive::read(name, args, &ask, &mut output)))?;
-        return output.finish(&ask);
+        smol::block_on(Box::pin(archive::read(name, args, &query, &mut output)))?;
+        return output.finish(&query);
     }
-    match smol::block_on(args.common.gateway()?.lines(path::EXPORT, &ask)) {
-        Ok(lines) => smol::block_on(of_gateway(lines, &mut output))?,
+    match smol::block_on(args.common.gateway()?.lines(path::EXPORT, &query)) {
+        Ok(lines) => smol::block_on(read_gateway(lines, &mut output))?,
         Err(failure) if failure.code == Exit::NO_GATEWAY => {
-            let work = async |site: &Site| of_folder(site, args, ask.clone(), &mut output).await;
+            let work =
+                async |site: &Site| read_folder(site, args, query.clone(), &mut output).await;
             offline::read_log(&args.common.data_folder()?, work)?;
         }
         Err(failure) => return Err(failure),
     }
-    output.finish(&ask)
+    output.finish(&query)
 }
 
 fn request(args: &ExportArgs) -> Result<ExportRequest, Failure> {
@@ -66,30 +67,30 @@ fn request(args: &ExportArgs) -> Result<ExportRequest, Failure> {
     }
     let now_ms = door::wall_ms();
     let time = |flag, text: Option<&str>| text.map(|it| times::flag(flag, it, now_ms)).transpose();
-    let ask = ExportRequest {
+    let query = ExportRequest {
         topic,
         mqtt,
         since_ms: time("--since", args.since.as_deref())?,
         until_ms: time("--until", args.until.as_deref())?,
         unsent: args.unsent,
     };
-    match (ask.since_ms, ask.until_ms) {
+    match (query.since_ms, query.until_ms) {
         (Some(since_ms), Some(until_ms)) if since_ms >= until_ms => {
-            let text = format!("--until has to be later than --since:{}", period(&ask));
+            let text = format!("--until has to be later than --since:{}", period(&query));
             Err(Failure::usage(text).fix("for one whole day, give the next day to --until"))
         }
-        _ => Ok(ask),
+        _ => Ok(query),
     }
 }
 
 /// Formats `--since` and `--until` as they were parsed.
-fn period(ask: &ExportRequest) -> String {
+fn period(query: &ExportRequest) -> String {
     let part = |word, ms: Option<i64>| Some(format!(" {word} {}", show_time(ms?)));
-    let parts = [part("since", ask.since_ms), part("until", ask.until_ms)];
+    let parts = [part("since", query.since_ms), part("until", query.until_ms)];
     parts.into_iter().flatten().collect()
 }
 
-async fn of_gateway(mut lines: Lines, output: &mut Output) -> Result<(), Failure> {
+async fn read_gateway(mut lines: Lines, output: &mut Output) -> Result<(), Failure> {
     // A gateway that goes away leaves the export without its last line, which `finish` reports.
     while output.error.is_none()
         && let Ok(Some(line)) = lines.next().await
@@ -106,16 +107,16 @@ fn routes_of(site: &Site, args: &ExportArgs) -> Result<Routes, Failure> {
     Ok(routes.withholding_misrouted(config.mqtt.withhold_misrouted))
 }
 
-async fn of_folder(
+async fn read_folder(
     site: &Site,
     args: &ExportArgs,
-    ask: ExportRequest,
+    query: ExportRequest,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let mut chunks = Box::pin(chunks(site, routes_of(site, args)?.into(), ask).await?);
+    let mut chunks = Box::pin(chunks(site, routes_of(site, args)?.into(), query).await?);
     tell("no gateway is running, so the data folder is read\n");
     for lost in &site.open_report().lost {
-        output.take_news(News::Missing(lost.clone()));
+        output.handle_notice(News::Missing(lost.clone()));
     }
     while output.error.is_none()
         && let Some(chunk) = chunks.next().await
@@ -161,7 +162,7 @@ impl Output {
             let written = self.write(line);
             self.error = self.error.take().or(written.err());
         } else if let Ok(news) = serde_json::from_slice(line) {
-            self.take_news(news);
+            self.handle_notice(news);
         }
     }
 
@@ -199,7 +200,7 @@ impl Output {
         }
     }
 
-    fn take_news(&mut self, news: News) {
+    fn handle_notice(&mut self, news: News) {
         match news {
             // If the messages go to the terminal too, progress would be mixed in with them.
             News::Percent(_) if io::stdout().is_terminal() => {}
@@ -232,11 +233,12 @@ impl Output {
         }
     }
 
-    fn finish(mut self, ask: &ExportRequest) -> Result<ExitCode, Failure> {
+    fn finish(mut self, query: &ExportRequest) -> Result<ExitCode, Failure> {
         let flushed = self.flush();
         self.progress.clear();
         if let Err(error) = flushed {
-            return ended(&error).map_err(|failure| failure.fix("the export is not complete"));
+            return on_write_error(&error)
+                .map_err(|failure| failure.fix("the export is not complete"));
         }
         let messages = counted(self.messages, "message");
         if !self.is_over {
@@ -244,7 +246,7 @@ impl Output {
                 format!("the export is not complete: the gateway went away after {messages}");
             return Err(Failure::new(Exit::NO_GATEWAY, text).fix("run it again"));
         }
-        tell(&format!("exported {messages}{}\n", period(ask)));
+        tell(&format!("exported {messages}{}\n", period(query)));
         match self.has_gaps {
             true => Err(Failure::io("messages are missing: see the lines above")),
             false => Ok(ExitCode::SUCCESS),

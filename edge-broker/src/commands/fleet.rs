@@ -39,16 +39,16 @@ pub fn run(args: &FleetArgs) -> Result<ExitCode, Failure> {
         return watch::run(
             "fleet",
             args.common.json,
-            || current(&reader),
-            |rows| listed(rows, &reader),
+            || current_rows(&reader),
+            |rows| render(rows, &reader),
         );
     }
-    args.common.answer(&rows, |rows| listed(rows, &reader))?;
+    args.common.answer(&rows, |rows| render(rows, &reader))?;
     if let Some(warning) = reader.warning().filter(|_| args.common.json) {
         tell(&format!("warning: {warning}\n"));
     }
-    let is_well = !rows.is_empty() && rows.iter().all(|row| row.state == State::Ok);
-    Ok(ExitCode::from(if is_well { 0 } else { Exit::DEGRADED }))
+    let all_ok = !rows.is_empty() && rows.iter().all(|row| row.state == State::Ok);
+    Ok(ExitCode::from(if all_ok { 0 } else { Exit::DEGRADED }))
 }
 
 /// Chooses the uplink from whose server the reports are read.
@@ -87,10 +87,10 @@ fn first_rows(reader: &Reader) -> Result<Vec<Row>, Failure> {
         std::thread::sleep(POLL);
     }
     display.clear();
-    current(reader)
+    current_rows(reader)
 }
 
-fn current(reader: &Reader) -> Result<Vec<Row>, Failure> {
+fn current_rows(reader: &Reader) -> Result<Vec<Row>, Failure> {
     match reader.progress() {
         Progress::Failed(failure) => Err(failure),
         _ => Ok(reader.rows()),
@@ -126,7 +126,7 @@ fn forget(
     })
 }
 
-fn listed(rows: &[Row], reader: &Reader) -> String {
+fn render(rows: &[Row], reader: &Reader) -> String {
     let oldest = |row: &Row| match row.record.oldest_s {
         0 => "-".to_owned(),
         seconds => show_age(seconds.saturating_mul(1000)),

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn kcats_letters_are_understood() {
+    fn kcat_placeholders_are_understood() {
         assert_eq!(
             write("%t %p %o %k %s\\n"),
             b"mqtt 2 18211 k {\"temp\":21.5}\n"
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_that_is_no_text_goes_out_as_it_is() {
+    fn a_binary_payload_is_written_unchanged() {
         let mut line = line();
         line.value = Some(Blob::new(b"\x00\xff"));
         let mut out = Vec::new();

@@ -8,7 +8,7 @@ use host::failure::Failure;
 use host::table::Table;
 
 use super::user::{quota, rules};
-use crate::cli::{GroupCommand, given};
+use crate::cli::{GroupCommand, replacement_list};
 
 const CONSUMER_GROUPS: &str = "
 These are groups of users. For Kafka consumer groups, see Topics on the
@@ -25,20 +25,20 @@ pub fn run(command: &GroupCommand) -> Result<ExitCode, Failure> {
             client_id,
         } => {
             let change = Change {
-                client_ids: given(client_id),
+                client_ids: replacement_list(client_id),
                 ..rights.change()
             };
             let name = name.clone();
-            let wanted = SetGroup { name, change };
+            let request = SetGroup { name, change };
             let before: Vec<GroupInfo> = common.gateway()?.ask(path::GROUPS, &())?;
-            let group: GroupInfo = common.gateway()?.ask(path::SET_GROUP, &wanted)?;
+            let group: GroupInfo = common.gateway()?.ask(path::SET_GROUP, &request)?;
             if !group.client_ids.is_empty() && !group.quota.is_empty() {
                 super::tell(
                     "note: the quota holds for the users of the group, not for its client ids\n",
                 );
             }
             common.answer(&group, |group| {
-                list(std::slice::from_ref(group)) + &replaced(&before, group)
+                list(std::slice::from_ref(group)) + &replaced_rights_note(&before, group)
             })
         }
         GroupCommand::List { common } => {
@@ -48,19 +48,19 @@ pub fn run(command: &GroupCommand) -> Result<ExitCode, Failure> {
         GroupCommand::Remove { common, name } => {
             let named = ByName { name: name.clone() };
             let group: GroupInfo = common.gateway()?.ask(path::REMOVE_GROUP, &named)?;
-            let left: Vec<GroupInfo> = common.gateway()?.ask(path::GROUPS, &())?;
-            let stays = left.iter().any(|one| one.name == *name);
+            let remaining: Vec<GroupInfo> = common.gateway()?.ask(path::GROUPS, &())?;
+            let stays = remaining.iter().any(|one| one.name == *name);
             common.answer(&group, |group| removed(group, stays))
         }
     }
 }
 
 /// The note about the rights that `group set` has taken away.
-fn replaced(before: &[GroupInfo], group: &GroupInfo) -> String {
+fn replaced_rights_note(before: &[GroupInfo], group: &GroupInfo) -> String {
     let old = before
         .iter()
         .find(|it| it.name == group.name && !it.has_only_quota);
-    let had = match old {
+    let old_rights = match old {
         Some(old) if !super::user::removed(&old.rules, &group.rules).is_empty() => {
             rules(&old.rules)
         }
@@ -69,7 +69,7 @@ fn replaced(before: &[GroupInfo], group: &GroupInfo) -> String {
         }
         _ => return String::new(),
     };
-    format!("\nThis replaced its rights, which were: {had}\n")
+    format!("\nThis replaced its rights, which were: {old_rights}\n")
 }
 
 /// Describes the result of `group remove`. `stays` means that the group is still listed afterwards.

@@ -22,7 +22,7 @@ pub fn run(command: &ImportCommand) -> Result<ExitCode, Failure> {
             common,
             file,
             secrets,
-        } => configuration(common, file, secrets),
+        } => import_config(common, file, secrets),
         ImportCommand::MosquittoDb(args) => take_over::run(args),
         ImportCommand::Messages(args) => super::export::import(args),
     }
@@ -52,12 +52,12 @@ fn translate(common: &Common, file: &Path, secrets: &Path) -> Result<Imported, F
     })
 }
 
-fn configuration(common: &Common, file: &Path, secrets: &Path) -> Result<ExitCode, Failure> {
-    let made = translate(common, file, secrets)?;
-    made.passwords.iter().try_for_each(save)?;
+fn import_config(common: &Common, file: &Path, secrets: &Path) -> Result<ExitCode, Failure> {
+    let imported = translate(common, file, secrets)?;
+    imported.passwords.iter().try_for_each(save)?;
     let closed = "listeners that would grant more than Mosquitto did are closed";
     let off = "bridges that cannot be taken over as they are have their uplinks off";
-    for (what, count) in [(closed, made.closed), (off, made.bridges_off)] {
+    for (what, count) in [(closed, imported.closed), (off, imported.bridges_off)] {
         if count > 0 {
             // Warn on stderr, because stdout is usually redirected to a file.
             tell(&format!(
@@ -65,7 +65,7 @@ fn configuration(common: &Common, file: &Path, secrets: &Path) -> Result<ExitCod
             ));
         }
     }
-    common.answer(&made, |made| made.text.clone())
+    common.answer(&imported, |imported| imported.text.clone())
 }
 
 /// Writes the file with the password of a bridge. A file that holds anything else is left alone.

@@ -17,7 +17,7 @@ use admin::report::Report;
 use host::failure::Failure;
 use host::machine;
 
-use self::logins::{ADMIN, BY_HAND, DEVICES};
+use self::logins::{ADMIN, DEVICE_USER, EXTEND_HINT};
 use self::text::Summary;
 use super::certificate::make_server;
 use super::confirm::{ask, confirm, has_terminal};
@@ -42,10 +42,10 @@ pub fn run(mut args: InitArgs) -> Result<ExitCode, Failure> {
     if has_terminal() && !args.yes && !args.common.json {
         interview(&mut args)?;
     }
-    let user = args.user.as_deref().unwrap_or(DEVICES);
+    let user = args.user.as_deref().unwrap_or(DEVICE_USER);
     logins::check_name(user)?;
     let text = text::configuration(&args, &data);
-    let config = checked(&text, &common)?;
+    let config = validate(&text, &common)?;
     let site = config.site.name.clone();
 
     let (out, names, command) = (None, Vec::new(), None);
@@ -56,13 +56,13 @@ pub fn run(mut args: InitArgs) -> Result<ExitCode, Failure> {
         rsa: false,
         command,
     })?;
-    let real = file.canonicalize().unwrap_or_else(|_| absolute(&file));
-    write(&real, text.as_bytes(), 0o644).map_err(|error| unusable(&file, &error))?;
+    let real_path = file.canonicalize().unwrap_or_else(|_| absolute(&file));
+    write(&real_path, text.as_bytes(), 0o644).map_err(|error| write_failure(&file, &error))?;
     let [device, admin] = logins::add(gateway.as_ref(), config, user).inspect_err(|_| {
         // The first failure is the one to report.
         let _ = match template {
-            Some(text) => write(&real, text.as_bytes(), 0o644),
-            None => fs::remove_file(&real),
+            Some(text) => write(&real_path, text.as_bytes(), 0o644),
+            None => fs::remove_file(&real_path),
         };
     })?;
     let summary = Summary {
@@ -100,7 +100,7 @@ fn target(common: &Common) -> Result<PathBuf, Failure> {
 fn read_template(file: &Path) -> Result<Option<String>, Failure> {
     let text = match fs::metadata(file) {
         Err(error) if error.kind() == ErrorKind::NotFound && !file.is_symlink() => return Ok(None),
-        Err(error) => return Err(unusable(file, &error)),
+        Err(error) => return Err(write_failure(file, &error)),
         Ok(found) => found
             .is_file()
             .then(|| fs::read_to_string(file).ok())
@@ -115,12 +115,12 @@ fn read_template(file: &Path) -> Result<Option<String>, Failure> {
             "to run the gateway with it: {}",
             start_command(file)
         ))
-        .fix(BY_HAND)
+        .fix(EXTEND_HINT)
         .fix("to start over, move it aside; users and messages are kept")
     })
 }
 
-fn unusable(file: &Path, error: &std::io::Error) -> Failure {
+fn write_failure(file: &Path, error: &std::io::Error) -> Failure {
     Failure::io(format!("cannot write {}: {error}", file.display()))
         .fix("name another file: --config FILE")
 }
@@ -128,20 +128,21 @@ fn unusable(file: &Path, error: &std::io::Error) -> Failure {
 /// Fails if the running gateway would lose its settings when restarted with the new file.
 fn check_running(report: &Report, file: &Path) -> Result<(), Failure> {
     logins::check_single(report.members.len())?;
-    let is_other = |own: &PathBuf| own.canonicalize().ok() != file.canonicalize().ok();
+    let is_other =
+        |running_file: &PathBuf| running_file.canonicalize().ok() != file.canonicalize().ok();
     let listeners = report.doors.mqtt.iter();
-    let open = listeners
+    let public = listeners
         .filter_map(|it| it.parse::<SocketAddr>().ok())
         .find(|it| !it.ip().is_loopback());
-    let settings = match (super::file_of(report).filter(is_other), open) {
-        (Some(own), _) => shell_word(&own),
+    let settings = match (super::config_file_of(report).filter(is_other), public) {
+        (Some(running_file), _) => shell_word(&running_file),
         (None, Some(address)) => format!("a listener for other machines, {address}"),
         (None, None) if report.uplinks.is_empty() => return Ok(()),
         (None, None) => "an uplink".to_owned(),
     };
     Err(
         Failure::refused(format!("a gateway is already running with {settings}"))
-            .fix(BY_HAND)
+            .fix(EXTEND_HINT)
             .fix("to start over, stop it first"),
     )
 }
@@ -156,7 +157,7 @@ fn interview(args: &mut InitArgs) -> Result<(), Failure> {
         args.name = name.map(|it| it.to_lowercase().replace([' ', '_'], "-"));
     }
     if args.user.is_none() {
-        args.user = ask("User name for your devices", DEVICES)?;
+        args.user = ask("User name for your devices", DEVICE_USER)?;
     }
     args.tls = args.tls || confirm("Require TLS from devices? Each will need a CA file.")?;
     if args.uplink.is_none() && args.central.is_none() {
@@ -177,7 +178,7 @@ fn interview(args: &mut InitArgs) -> Result<(), Failure> {
 
 /// Validates the generated configuration. Any error comes from one of the user's answers, so it is
 /// reported with the corresponding flag instead of a line number.
-fn checked(text: &str, common: &Common) -> Result<Config, Failure> {
+fn validate(text: &str, common: &Common) -> Result<Config, Failure> {
     Config::from_text(text, &Source::BuiltIn, &common.flags()).map_err(|mut refused| {
         for problem in refused.problems.iter_mut().filter(|it| it.line > 0) {
             let flag = match problem.key.split(['.', '[']).next() {

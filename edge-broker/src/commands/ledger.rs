@@ -51,14 +51,18 @@ pub fn run(args: &LedgerArgs) -> Result<ExitCode, Failure> {
     if let Some(name) = selection.topic {
         warn_of_unknown(name, &report);
     }
-    args.common.answer(&answer, |it| shown(it, &selection))
+    args.common.answer(&answer, |it| render(it, &selection))
 }
 
 /// Warns about an unknown topic, because a typo would otherwise read as "nothing was lost". A
 /// deleted topic counts as known if it has ledger entries.
 fn warn_of_unknown(name: &str, report: &Report) {
-    let of_losses = report.ledger.entries.iter().map(|entry| &*entry.topic);
-    let known = report.topics.iter().map(|it| &*it.name).chain(of_losses);
+    let ledger_topics = report.ledger.entries.iter().map(|entry| &*entry.topic);
+    let known = report
+        .topics
+        .iter()
+        .map(|it| &*it.name)
+        .chain(ledger_topics);
     if !known.clone().any(|known| known == name) {
         let near = nearest(name, known).map(|near| format!("; did you mean {near}?"));
         let text = format!("no such topic: {name}{}", near.unwrap_or_default());
@@ -70,30 +74,31 @@ impl Selection<'_> {
     /// Filters the ledger. Entries without a topic match any topic, because their messages may have
     /// belonged to it.
     fn of(&self, ledger: &Ledger) -> Ledger {
-        let mut chosen = Ledger::default();
-        let is_of_topic = |name: &str| name.is_empty() || self.topic.is_none_or(|it| it == name);
+        let mut selected = Ledger::default();
+        let matches_topic = |name: &str| name.is_empty() || self.topic.is_none_or(|it| it == name);
         let is_recent = |entry: &LedgerEntry| self.since_ms.is_none_or(|ms| entry.last_ms >= ms);
         for entry in &ledger.entries {
-            if is_of_topic(&entry.topic) && is_recent(entry) {
-                chosen.push(entry.clone());
+            if matches_topic(&entry.topic) && is_recent(entry) {
+                selected.push(entry.clone());
             }
         }
         // Lost offsets have no timestamp, so with `--since` they are shown only if a selected entry
         // reports a disk loss in their topic.
         let is_shown = |name: &str| {
-            let mut entries = chosen.entries.iter();
-            let is_its =
+            let mut entries = selected.entries.iter();
+            let is_disk_loss =
                 |it: &LedgerEntry| it.cause == LossCause::DiskLoss.as_str() && it.topic == name;
-            self.since_ms.is_none() || entries.any(is_its)
+            self.since_ms.is_none() || entries.any(is_disk_loss)
         };
         let offsets = ledger.lost_offsets.iter();
-        let offsets = offsets.filter(|it| is_of_topic(&it.topic_name) && is_shown(&it.topic_name));
-        chosen.lost_offsets = offsets.cloned().collect();
-        chosen
+        let offsets =
+            offsets.filter(|it| matches_topic(&it.topic_name) && is_shown(&it.topic_name));
+        selected.lost_offsets = offsets.cloned().collect();
+        selected
     }
 }
 
-fn shown(answer: &Answer, selection: &Selection<'_>) -> String {
+fn render(answer: &Answer, selection: &Selection<'_>) -> String {
     let entries = &answer.ledger.entries;
     if entries.is_empty() {
         let topic = selection.topic.map(|name| format!(" of {}", cell(name)));
@@ -221,7 +226,7 @@ mod tests {
             let selection = Selection { topic, since_ms };
             let (ledger, degraded) = (selection.of(&all), false);
             assert_eq!((ledger.lost, ledger.shed), sums);
-            let text = shown(&Answer { degraded, ledger }, &selection);
+            let text = render(&Answer { degraded, ledger }, &selection);
             assert_eq!(text.contains("before --since"), since_ms.is_some());
         }
     }

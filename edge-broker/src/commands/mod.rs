@@ -68,7 +68,7 @@ const INTERRUPTED: i32 = 130;
 fn print(text: &str) -> Result<ExitCode, Failure> {
     match write_out(&escape_as(text, Syntax::Page)) {
         Ok(()) => Ok(ExitCode::SUCCESS),
-        Err(error) => ended(&error),
+        Err(error) => on_write_error(&error),
     }
 }
 
@@ -78,7 +78,7 @@ fn write_out(text: &str) -> io::Result<()> {
 }
 
 /// Converts a write error into the command's result. A broken pipe counts as success.
-fn ended(error: &io::Error) -> Result<ExitCode, Failure> {
+fn on_write_error(error: &io::Error) -> Result<ExitCode, Failure> {
     match error.kind() {
         io::ErrorKind::BrokenPipe => Ok(ExitCode::SUCCESS),
         _ => Err(Failure::io(format!("cannot write: {error}"))),
@@ -118,18 +118,19 @@ fn topic_and_filter(
 }
 
 /// The working directory of a gateway, against which its relative paths are resolved.
-fn folder_of(report: &Report) -> PathBuf {
+fn working_dir_of(report: &Report) -> PathBuf {
     std::fs::read_link(format!("/proc/{}/cwd", report.pid)).unwrap_or_default()
 }
 
 /// The configuration file that a gateway reloads, or `None` if it has no file or read its
 /// configuration from a pipe.
-fn file_of(report: &Report) -> Option<PathBuf> {
+fn config_file_of(report: &Report) -> Option<PathBuf> {
     let source = &report.config.as_ref()?.source;
     let is_pipe = ["/dev/fd/", "/dev/stdin", "/proc/"]
         .iter()
         .any(|it| source.starts_with(it));
-    (!is_pipe && *source != Source::BuiltIn.to_string()).then(|| folder_of(report).join(source))
+    (!is_pipe && *source != Source::BuiltIn.to_string())
+        .then(|| working_dir_of(report).join(source))
 }
 
 impl Common {
@@ -153,19 +154,19 @@ impl Common {
         if let Some(data) = &self.data {
             return Ok(data.clone());
         }
-        let named = self.load().map(|config| config.storage.dir);
-        named.or_else(|failure| self.folder_despite(&failure).ok_or(failure))
+        let configured = self.load().map(|config| config.storage.dir);
+        configured.or_else(|failure| self.fallback_folder(&failure).ok_or(failure))
     }
 
     /// Finds the data folder of an invalid configuration, because a gateway may still be running
     /// with an earlier version of it. Returns `None` if the folder does not exist, or if the
     /// `--config` file cannot be read, since the user may then mean another gateway.
-    fn folder_despite(&self, failure: &Failure) -> Option<PathBuf> {
-        static TOLD: Once = Once::new();
+    fn fallback_folder(&self, failure: &Failure) -> Option<PathBuf> {
+        static WARNED: Once = Once::new();
         let text = Source::find(self.config.as_deref()).read_leniently();
         let text = text.or_else(|| self.config.is_none().then(String::new))?;
         let folder = Some(data_dir_in(&text, &self.flags())).filter(|it| it.is_dir())?;
-        TOLD.call_once(|| {
+        WARNED.call_once(|| {
             let mistake = failure.message.lines().next().unwrap_or_default();
             let (folder, file) = (folder.to_string_lossy(), self.config.as_ref());
             let file = file.map_or(String::new(), |it| format!(" {}", shell_word(it)));
@@ -206,8 +207,8 @@ impl Common {
     /// The gateway and its report, if it answers. This is for commands that also work without it.
     fn running(&self) -> Option<(Gateway, Report)> {
         let text = || Source::find(self.config.as_deref()).read_leniently();
-        let named = || data_dir_in(&text().unwrap_or_default(), &self.flags());
-        let gateway = Gateway::at(self.data.clone().unwrap_or_else(named));
+        let configured = || data_dir_in(&text().unwrap_or_default(), &self.flags());
+        let gateway = Gateway::at(self.data.clone().unwrap_or_else(configured));
         gateway.health(Duration::from_secs(10)).ok()?;
         let report = gateway.get(path::STATUS).ok()?;
         Some((gateway, report))

@@ -72,9 +72,9 @@ impl ByteProgress {
     }
 
     /// Shows that `done` bytes of an estimated total are complete. Updates are rate-limited.
-    pub fn show(&mut self, done: u64, of: u64) {
+    pub fn show(&mut self, done: u64, estimate: u64) {
         let text = || {
-            let total = show_bytes(of.max(done));
+            let total = show_bytes(estimate.max(done));
             format!("{}: {} of about {total}", self.verb, show_bytes(done))
         };
         match self.shown_at {

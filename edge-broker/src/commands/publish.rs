@@ -39,12 +39,12 @@ pub fn run(args: &PublishArgs) -> Result<ExitCode, Failure> {
     let gateway = args.common.gateway()?;
     let begun = Instant::now();
     let published: Published = gateway.ask(path::PUBLISH, &message)?;
-    let text = |published: &Published| shown(published, begun.elapsed());
+    let text = |published: &Published| render(published, begun.elapsed());
     args.common.answer(&published, text)
 }
 
 /// Formats the result, such as `acked disk mqtt[0]@18212 in 3.1 ms`.
-fn shown(published: &Published, took: Duration) -> String {
+fn render(published: &Published, took: Duration) -> String {
     let (level, topic, partition) = (&published.level, &published.topic, published.partition);
     let offset = published.offset.map(|offset| format!("@{offset}"));
     let (offset, took) = (offset.unwrap_or_default(), show_duration(took));
@@ -89,11 +89,11 @@ mod tests {
         };
         let took = Duration::from_micros(3_100);
         assert_eq!(
-            shown(&published, took),
+            render(&published, took),
             "acked disk mqtt[0]@18212 in 3.1 ms\n"
         );
         published.offset = None;
         published.level = "memory".into();
-        assert_eq!(shown(&published, took), "acked memory mqtt[0] in 3.1 ms\n");
+        assert_eq!(render(&published, took), "acked memory mqtt[0] in 3.1 ms\n");
     }
 }

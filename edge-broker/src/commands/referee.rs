@@ -19,7 +19,7 @@ use crate::config::data_dir_by_default;
 
 /// The referee's address and public key, which `--json` prints for programs that start a referee.
 #[derive(Serialize)]
-struct Facts {
+struct RefereeInfo {
     listen: SocketAddr,
     key: String,
 }
@@ -41,8 +41,8 @@ pub fn run(args: &RefereeArgs) -> Result<ExitCode, Failure> {
     };
     let identity = Identity::open(&folder).map_err(failed)?;
     let referee = Referee::open(listen, &identity, &folder).map_err(failed)?;
-    signals.stop_in_order();
-    let facts = Facts {
+    signals.enable_graceful_stop();
+    let facts = RefereeInfo {
         listen: referee.listen_addr(),
         key: identity.key().to_string(),
     };
@@ -57,7 +57,7 @@ pub fn run(args: &RefereeArgs) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_banner(facts: &Facts, folder: &Path) {
+fn print_banner(facts: &RefereeInfo, folder: &Path) {
     let (port, folder) = (facts.listen.port(), folder.display());
     tell(&format!(
         "referee   UDP {}   data {folder}   key {}\non both gateways: site.referee = \

@@ -15,15 +15,15 @@ use crate::config::Source;
 
 /// Runs the command.
 pub fn run(args: &ReloadArgs) -> Result<ExitCode, Failure> {
-    let ask = match args.trial_ms {
+    let request = match args.trial_ms {
         Some(time_ms) => ReloadRequest::Try(time_ms),
         None if args.keep => ReloadRequest::Keep,
         None if args.dry_run => ReloadRequest::DryRun,
         None => ReloadRequest::Apply,
     };
-    let mut answer: Reloaded = args.common.gateway()?.ask(path::RELOAD, &ask)?;
-    answer.notes.extend(other_file(args, &answer.source));
-    args.common.answer(&answer, |it| shown(it, args.dry_run))?;
+    let mut answer: Reloaded = args.common.gateway()?.ask(path::RELOAD, &request)?;
+    answer.notes.extend(other_file_note(args, &answer.source));
+    args.common.answer(&answer, |it| render(it, args.dry_run))?;
     match (answer.outcome, answer.refusal) {
         (_, Some(_)) if args.common.json => Ok(Exit::CONFIG.into()),
         (_, Some(refusal)) => Err(Failure {
@@ -38,16 +38,16 @@ pub fn run(args: &ReloadArgs) -> Result<ExitCode, Failure> {
 
 /// Returns a note if `--config` names a file other than the gateway's own. The flag only locates
 /// the gateway, which always reloads the file that it was started with.
-fn other_file(args: &ReloadArgs, source: &str) -> Option<String> {
-    let (named, own) = (args.common.config.as_ref()?, Path::new(source));
+fn other_file_note(args: &ReloadArgs, source: &str) -> Option<String> {
+    let (named, loaded) = (args.common.config.as_ref()?, Path::new(source));
     // A relative path depends on the gateway's working directory, so it cannot be compared here.
-    let is_unknown = own.is_relative() && source != Source::BuiltIn.to_string();
-    let is_same = is_unknown || own.canonicalize().ok() == named.canonicalize().ok();
+    let is_unknown = loaded.is_relative() && source != Source::BuiltIn.to_string();
+    let is_same = is_unknown || loaded.canonicalize().ok() == named.canonicalize().ok();
     let named = named.display();
     (!is_same).then(|| format!("the gateway was not started with {named}, and has not read it"))
 }
 
-fn shown(answer: &Reloaded, is_dry_run: bool) -> String {
+fn render(answer: &Reloaded, is_dry_run: bool) -> String {
     let mut text = String::new();
     if !answer.changes.is_empty() && answer.outcome != Outcome::Refused {
         let applies = |change: &KeyChange| match change.needs_restart {

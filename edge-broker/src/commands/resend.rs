@@ -22,7 +22,7 @@ pub fn run(args: &ResendArgs) -> Result<ExitCode, Failure> {
         (args.since.is_some(), ResendMode::Since),
     ];
     let time = |text| times::flag("--since", text, door::wall_ms());
-    let ask = ResendRequest {
+    let request = ResendRequest {
         uplink: args.name.clone(),
         mode: modes
             .iter()
@@ -34,7 +34,7 @@ pub fn run(args: &ResendArgs) -> Result<ExitCode, Failure> {
         force: args.force,
     };
     let display = Progress::new();
-    let done = smol::block_on(follow(args, &ask, &display));
+    let done = smol::block_on(follow(args, &request, &display));
     display.clear();
     let done = done?;
     if let Some(problem) = &done.problem {
@@ -46,8 +46,8 @@ pub fn run(args: &ResendArgs) -> Result<ExitCode, Failure> {
         return Err(Failure::new(Exit::UNAVAILABLE, text).fix(fix));
     }
     args.common.answer(&done, result)?;
-    let is_whole = done.refused + done.gone + done.unchecked == 0 && !done.cancelled;
-    Ok(match is_whole || args.cancel {
+    let is_complete = done.refused + done.gone + done.unchecked == 0 && !done.cancelled;
+    Ok(match is_complete || args.cancel {
         true => ExitCode::SUCCESS,
         false => ExitCode::from(Exit::DEGRADED),
     })
@@ -55,35 +55,39 @@ pub fn run(args: &ResendArgs) -> Result<ExitCode, Failure> {
 
 async fn follow(
     args: &ResendArgs,
-    ask: &ResendRequest,
+    request: &ResendRequest,
     display: &Progress,
 ) -> Result<Resent, Failure> {
-    let mut lines = args.common.gateway()?.lines(path::RESEND, ask).await?;
+    let mut lines = args.common.gateway()?.lines(path::RESEND, request).await?;
     let name = escape(&args.name);
-    let mut is_first = !ask.dry_run;
+    let mut is_first = !request.dry_run;
     let mut problem = None;
     while let Ok(Some(line)) = lines.next().await
-        && let Ok(now) = serde_json::from_slice::<Resent>(&line)
+        && let Ok(status) = serde_json::from_slice::<Resent>(&line)
     {
-        if now.done {
-            return Ok(now);
+        if status.done {
+            return Ok(status);
         }
         if std::mem::take(&mut is_first) {
-            display.println(&format!("{name}: {}", repeats(now.mode)));
+            display.println(&format!("{name}: {}", duplicates_note(status.mode)));
             display.println(&format!(
                 "it goes on without this command; to end it: edge-broker uplink resend {name} \
                  --cancel"
             ));
         }
-        if let Some(new) = now.problem.as_ref().filter(|_| now.problem != problem) {
+        if let Some(new) = status
+            .problem
+            .as_ref()
+            .filter(|_| status.problem != problem)
+        {
             display.println(&format!("{name}: waiting: {}", escape(new)));
         }
-        let messages = counted(now.sent, "message");
-        display.show(&format!("{name}: {} %, {messages}", now.percent));
-        problem = now.problem;
+        let messages = counted(status.sent, "message");
+        display.show(&format!("{name}: {} %, {messages}", status.percent));
+        problem = status.problem;
     }
     let text = "the gateway ended its answer before the result";
-    let fix = match ask.dry_run {
+    let fix = match request.dry_run {
         true => "run it again".to_owned(),
         false => format!("it goes on after a restart: edge-broker uplink resend {name} --wait"),
     };
@@ -91,7 +95,7 @@ async fn follow(
 }
 
 /// Describes which messages the server may receive twice.
-fn repeats(mode: ResendMode) -> String {
+fn duplicates_note(mode: ResendMode) -> String {
     match mode {
         ResendMode::Since => "this repeats each message of the period that the server has".into(),
         _ => format!(

@@ -15,40 +15,40 @@ use crate::cli::RetainedArgs;
 
 /// Shows retained messages, or clears them.
 pub fn run(args: &RetainedArgs) -> Result<ExitCode, Failure> {
-    let asked = ListRequest {
+    let request = ListRequest {
         pattern: args.filter.clone().unwrap_or_else(|| "#".to_owned()),
         count_max: args.length.count.into(),
         ..ListRequest::default()
     };
     if args.clear {
-        return clear(args, asked);
+        return clear(args, request);
     }
     let none = "no retained messages";
-    show(&args.common, path::RETAINED, &asked, none, |found| {
-        shown(found, door::wall_ms())
+    show(&args.common, path::RETAINED, &request, none, |found| {
+        render(found, door::wall_ms())
     })
 }
 
-fn clear(args: &RetainedArgs, mut asked: ListRequest) -> Result<ExitCode, Failure> {
+fn clear(args: &RetainedArgs, mut query: ListRequest) -> Result<ExitCode, Failure> {
     let gateway = args.common.gateway()?;
     if !args.yes {
-        asked.count_max = 0;
-        let list: List<RetainedMessage> = gateway.ask(path::RETAINED, &asked)?;
-        let (filter, count) = (&asked.pattern, show_count(list.total));
+        query.count_max = 0;
+        let list: List<RetainedMessage> = gateway.ask(path::RETAINED, &query)?;
+        let (filter, count) = (&query.pattern, show_count(list.total));
         let question = format!("clear {count} retained messages that match {filter}?");
         if list.total > 0 && !confirm(&question)? {
             return print("nothing was done\n");
         }
     }
-    let order = ClearRetained {
-        filter: asked.pattern,
+    let request = ClearRetained {
+        filter: query.pattern,
     };
-    let done: Cleared = gateway.ask(path::CLEAR_RETAINED, &order)?;
+    let done: Cleared = gateway.ask(path::CLEAR_RETAINED, &request)?;
     let text = |done: &Cleared| format!("cleared {} retained messages\n", show_count(done.cleared));
     args.common.answer(&done, text)
 }
 
-fn shown(messages: &[RetainedMessage], now_ms: i64) -> Table<'_, RetainedMessage> {
+fn render(messages: &[RetainedMessage], now_ms: i64) -> Table<'_, RetainedMessage> {
     let age = |stored_ms: i64| show_age((now_ms - stored_ms).max(0) as u64);
     Table::of(messages)
         .left("MQTT TOPIC", |one| cell(&one.topic))
@@ -80,7 +80,7 @@ mod tests {
             message("b", Some(Blob::new(b"\xff\x00"))),
             message("c", None),
         ];
-        let text = shown(&messages, 60_000).to_string();
+        let text = render(&messages, 60_000).to_string();
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[1].starts_with("a            2.0 kB   1 min   a\\nbbb"));
         assert!(lines[1].ends_with("bb…") && lines[1].chars().count() < 100);

@@ -23,13 +23,13 @@ pub fn run(command: &RuleCommand) -> Result<ExitCode, Failure> {
     match command {
         RuleCommand::List(common) => {
             let report: Report = common.gateway()?.get(path::STATUS)?;
-            common.answer(&report.rules, |rules| listed(rules))
+            common.answer(&report.rules, |rules| render_list(rules))
         }
         RuleCommand::Try(args) => {
             let progress = Progress::new();
             let trial = smol::block_on(try_rule(args, &progress));
             progress.clear();
-            args.common.answer(&trial?, tried)
+            args.common.answer(&trial?, render_trial)
         }
         RuleCommand::Forget { common, name } => {
             let name = name.clone();
@@ -42,7 +42,7 @@ pub fn run(command: &RuleCommand) -> Result<ExitCode, Failure> {
     }
 }
 
-fn listed(rules: &[Rule]) -> String {
+fn render_list(rules: &[Rule]) -> String {
     if rules.is_empty() {
         return "there is no rule; see [[rule]] in edge-broker check-config --effective\n".into();
     }
@@ -113,8 +113,9 @@ pub(super) fn notes(counts: &Counts, review: &Review) -> impl Iterator<Item = St
             "expired: older than expiry_s, or dated by a wrong clock",
         ),
     ];
-    let met = causes.into_iter().filter(|(count, _)| *count > 0);
-    met.map(|(count, cause)| format!("{} {cause}", counted(count, "message")))
+    let occurred = causes.into_iter().filter(|(count, _)| *count > 0);
+    occurred
+        .map(|(count, cause)| format!("{} {cause}", counted(count, "message")))
         .chain(
             review
                 .warnings
@@ -127,13 +128,17 @@ async fn try_rule(args: &TryArgs, progress: &Progress) -> Result<Trial, Failure>
     let rules = Config::load(&args.common.flags())?
         .without_mistakes()?
         .rules;
-    let ask = TrialRequest {
+    let request = TrialRequest {
         name: args.name.clone(),
         rule: rules.into_iter().find(|rule| rule.name == args.name),
         since_ms: times::flag("--since", &args.since, door::wall_ms())?,
         samples: args.count,
     };
-    let mut lines = args.common.gateway()?.lines(path::TRY_RULE, &ask).await?;
+    let mut lines = args
+        .common
+        .gateway()?
+        .lines(path::TRY_RULE, &request)
+        .await?;
     while let Some(line) = lines.next().await? {
         match serde_json::from_slice(&line) {
             Ok(TrialLine::Done(done)) => return done.map_err(Failure::refused),
@@ -147,7 +152,7 @@ async fn try_rule(args: &TryArgs, progress: &Progress) -> Result<Trial, Failure>
     ))
 }
 
-fn tried(trial: &Trial) -> String {
+fn render_trial(trial: &Trial) -> String {
     let mut text = String::new();
     for one in &trial.output {
         let [key, payload] =

@@ -22,7 +22,7 @@ const RESTART_MAX: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a caught-up gateway may wait to become a voter before a hint is printed. It takes this
 /// long only if the referee is unreachable.
-const VOTE_WAIT: Duration = Duration::from_secs(5);
+const PROMOTION_HINT_AFTER: Duration = Duration::from_secs(5);
 
 /// The column at which output is wrapped.
 const WIDTH: usize = 96;
@@ -34,11 +34,11 @@ pub fn run(command: &SiteCommand) -> Result<ExitCode, Failure> {
         SiteCommand::Join(args) => join(args),
         SiteCommand::Status { common } => {
             let report: Report = common.gateway()?.get(path::STATUS)?;
-            common.answer(&Site::of(&report), |_| shown(&report))
+            common.answer(&Site::of(&report), |_| render(&report))
         }
         SiteCommand::Remove { common, name } => {
-            let wanted = RemoveFromSite { name: name.clone() };
-            let done: RemoveFromSite = common.gateway()?.ask(path::REMOVE_GATEWAY, &wanted)?;
+            let request = RemoveFromSite { name: name.clone() };
+            let done: RemoveFromSite = common.gateway()?.ask(path::REMOVE_GATEWAY, &request)?;
             common.answer(&done, |done| format!("{} is out of the site\n", done.name))
         }
         SiteCommand::Promote { common, .. } => {
@@ -66,30 +66,30 @@ fn invite(common: &Common, name: Option<String>) -> Result<ExitCode, Failure> {
 /// Joins a site, and waits until the gateway has restarted as a member.
 fn join(args: &JoinArgs) -> Result<ExitCode, Failure> {
     let gateway = args.common.gateway()?;
-    let order = JoinSite {
+    let request = JoinSite {
         token: token(&args.token)?,
         name: args.name.clone(),
         replaces: args.replaces.clone(),
         forget: args.forget,
     };
-    if !clients::confirm_join(&gateway, &order, args)? {
+    if !clients::confirm_join(&gateway, &request, args)? {
         return print("nothing was done\n");
     }
     let common = &args.common;
-    if !smol::block_on(follow(&gateway, &order, common.json))? {
+    if !smol::block_on(follow(&gateway, &request, common.json))? {
         let text = "the gateway went away while it copied the log";
         return Err(Failure::new(Exit::NO_GATEWAY, text)
             .fix("it goes on with its next start; see edge-broker site status"));
     }
-    let report = await_earlier_messages(&gateway, await_vote(&gateway)?)?;
+    let report = await_earlier_messages(&gateway, await_promotion(&gateway)?)?;
     clients::advise_on_tls(&report, common);
-    common.answer(&Site::of(&report), |_| member_of(&report))
+    common.answer(&Site::of(&report), |_| join_summary(&report))
 }
 
 /// Starts the join and shows each step until the connection closes. Returns whether the gateway
 /// announced its restart, in which case the close is expected.
-async fn follow(gateway: &Gateway, order: &JoinSite, json: bool) -> Result<bool, Failure> {
-    let mut lines = gateway.lines(path::JOIN, order).await?;
+async fn follow(gateway: &Gateway, request: &JoinSite, json: bool) -> Result<bool, Failure> {
+    let mut lines = gateway.lines(path::JOIN, request).await?;
     let (mut screen, mut restarts) = (Screen::new(json), false);
     while let Ok(Some(line)) = lines.next().await {
         let step: JoinStep = serde_json::from_slice(&line)
@@ -108,9 +108,9 @@ async fn follow(gateway: &Gateway, order: &JoinSite, json: bool) -> Result<bool,
 }
 
 /// Returns the token given on the command line, or reads it from standard input for `-`.
-fn token(given: &str) -> Result<String, Failure> {
-    if given != "-" {
-        return Ok(given.to_owned());
+fn token(argument: &str) -> Result<String, Failure> {
+    if argument != "-" {
+        return Ok(argument.to_owned());
     }
     let input = std::io::stdin();
     if input.is_terminal() {
@@ -161,8 +161,8 @@ impl Screen {
             return Some(format!("\r{text}\u{1b}[K{end}"));
         }
         let tenths = (bytes * 10).checked_div(total).unwrap_or(0);
-        let known = std::mem::replace(&mut self.tenths, tenths);
-        (tenths > known).then(|| format!("{text}\n"))
+        let previous = std::mem::replace(&mut self.tenths, tenths);
+        (tenths > previous).then(|| format!("{text}\n"))
     }
 }
 
@@ -186,9 +186,9 @@ fn told(step: &JoinStep) -> String {
 }
 
 /// Waits until the restarted gateway is a voting member.
-fn await_vote(gateway: &Gateway) -> Result<Report, Failure> {
+fn await_promotion(gateway: &Gateway) -> Result<Report, Failure> {
     let until = Instant::now() + RESTART_MAX;
-    let (mut caught_up, mut is_told) = (None, false);
+    let (mut caught_up, mut hint_shown) = (None, false);
     loop {
         match gateway.get::<Report>(path::STATUS) {
             Ok(report) if report.members.iter().any(|one| one.is_self && one.votes) => {
@@ -196,7 +196,7 @@ fn await_vote(gateway: &Gateway) -> Result<Report, Failure> {
             }
             Ok(report) if (report.members.iter()).any(|one| one.is_self && one.behind == 0) => {
                 let waited = caught_up.get_or_insert_with(Instant::now).elapsed();
-                if waited >= VOTE_WAIT && !std::mem::replace(&mut is_told, true) {
+                if waited >= PROMOTION_HINT_AFTER && !std::mem::replace(&mut hint_shown, true) {
                     tell(
                         "the gateway has the log, and waits for its vote: the second and the third \
                          gateway get it only while the site's referee answers, which is central \
@@ -218,10 +218,10 @@ fn await_vote(gateway: &Gateway) -> Result<Report, Failure> {
 /// Waits until the messages that the gateway stored before joining have been copied to the site's
 /// log.
 fn await_earlier_messages(gateway: &Gateway, mut report: Report) -> Result<Report, Failure> {
-    let mut told = Instant::now();
+    let mut reported_at = Instant::now();
     while report.brings {
-        if told.elapsed().as_secs() >= 5 {
-            told = Instant::now();
+        if reported_at.elapsed().as_secs() >= 5 {
+            reported_at = Instant::now();
             let left = counted(report.before_left, "message");
             tell(&format!("{left} of before left\n"));
         }
@@ -231,7 +231,7 @@ fn await_earlier_messages(gateway: &Gateway, mut report: Report) -> Result<Repor
     Ok(report)
 }
 
-fn member_of(report: &Report) -> String {
+fn join_summary(report: &Report) -> String {
     let voters = report.members.iter().filter(|one| one.votes).count();
     let (site, all) = (&report.site, report.members.len());
     format!("member of {site}, {voters} of {all}\n")
@@ -288,13 +288,13 @@ fn may_fail(members: &[Member]) -> String {
     }
 }
 
-fn shown(report: &Report) -> String {
+fn render(report: &Report) -> String {
     let joining = report.joining.as_ref().map_or_else(String::new, |joining| {
         let copied = show_copied(joining.bytes, joining.bytes_total);
         format!("joins {}: {copied}\n\n", joining.site)
     });
     if report.members.is_empty() {
-        return joining + ALONE;
+        return joining + NO_SITE_TEXT;
     }
     let leader = report.members.iter().find(|one| one.leads);
     let leader = leader.map_or("no gateway leads now".into(), |one| {
@@ -319,7 +319,7 @@ fn shown(report: &Report) -> String {
     text
 }
 
-const ALONE: &str = "\
+const NO_SITE_TEXT: &str = "\
 this gateway is in no site: its messages are on its own disk alone
   to add a second gateway: edge-broker site invite
 ";
@@ -349,16 +349,16 @@ fn table(members: &[Member]) -> Table<'_, Member> {
 const AWAY_MS: u64 = 2000;
 
 fn state(one: &Member) -> String {
-    let is_here = one.is_self || one.silent_ms.is_some_and(|ms| ms < AWAY_MS);
-    let part = match (one.leads, one.votes) {
-        _ if !is_here => return "away".to_owned(),
+    let is_present = one.is_self || one.silent_ms.is_some_and(|ms| ms < AWAY_MS);
+    let role = match (one.leads, one.votes) {
+        _ if !is_present => return "away".to_owned(),
         (true, _) => "leads",
         (false, true) => "follows",
         (false, false) => "copies",
     };
     match one.spools {
-        true => format!("{part}, spools"),
-        false => part.to_owned(),
+        true => format!("{role}, spools"),
+        false => role.to_owned(),
     }
 }
 
@@ -397,7 +397,7 @@ mod tests {
         report.members[1].is_self = true;
         report.members[1].behind = 1204;
         report.members[1].may_fail = true;
-        let text = shown(&report);
+        let text = render(&report);
         let head = "site plant-north   gw1 leads\nacknowledged = on the disks of two gateways\n\
                     may fail = gw2\n\nGATEWAY";
         assert!(text.starts_with(head), "{text}");
@@ -405,7 +405,7 @@ mod tests {
             text.contains("gw2       follows    1 204   this one"),
             "{text}"
         );
-        assert_eq!(member_of(&report), "member of plant-north, 2 of 2\n");
+        assert_eq!(join_summary(&report), "member of plant-north, 2 of 2\n");
     }
 
     #[test]
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_gets_ten_lines_of_a_copy() {
+    fn copy_progress_in_a_file_takes_ten_lines() {
         let mut screen = Screen {
             json: false,
             is_terminal: false,

@@ -62,7 +62,7 @@ fn shown(report: &Report, is_verbose: bool) -> String {
     let config = report.config.as_ref().and_then(super::reload::status_line);
     let config = config.map(|line| ("config", line));
     for (name, line) in lines(report, is_verbose).into_iter().chain(config) {
-        text += &folded(name, &line);
+        text += &wrap_figures(name, &line);
     }
     let visible: Vec<&Topic> = report
         .topics
@@ -82,7 +82,7 @@ fn shown(report: &Report, is_verbose: bool) -> String {
 }
 
 /// Formats a line with `name` as its label, wrapping between figures where needed.
-fn folded(name: &str, line: &str) -> String {
+fn wrap_figures(name: &str, line: &str) -> String {
     let (mut text, mut column) = (format!("{name:<VERDICT_INDENT$}"), VERDICT_INDENT);
     for figure in line.split_inclusive("   ") {
         if column > VERDICT_INDENT && column + figure.trim_end().chars().count() > WIDTH {
@@ -267,11 +267,14 @@ fn site(report: &Report) -> Option<String> {
     let members = &report.members;
     let leader = members.iter().find(|one| one.leads);
     let leader = leader.map_or("nobody leads".into(), |one| format!("{} leads", one.name));
-    let here = |one: &&Member| one.silent_ms.is_some_and(|silent_ms| silent_ms < HERE_MS);
+    let is_present = |one: &&Member| {
+        one.silent_ms
+            .is_some_and(|silent_ms| silent_ms < PRESENT_MS)
+    };
     (members.len() > 1).then(|| {
         format!(
             "{leader}   {} of {} gateways here   acknowledged = {}",
-            members.iter().filter(here).count(),
+            members.iter().filter(is_present).count(),
             members.len(),
             acknowledged(members)
         )
@@ -279,7 +282,7 @@ fn site(report: &Report) -> Option<String> {
 }
 
 /// A gateway counts as present if it was heard from within this time.
-const HERE_MS: u64 = 2000;
+const PRESENT_MS: u64 = 2000;
 
 fn commands(uplink: &Uplink) -> Option<String> {
     let counts = uplink.commands?;
@@ -383,8 +386,8 @@ fn topics(topics: &[&Topic], report: &Report) -> String {
         .right("IN/s", |one| per_s(one.in_per_s))
         .right("STORED", |one| show_bytes(one.stored_bytes));
     if report.has_named_uplinks() {
-        let at_uplinks = at_uplinks(&report.uplinks);
-        let shown = |one: &&Topic| at_uplinks.get(&*one.name).map(|all| all.join("; "));
+        let uplink_states = uplink_states(&report.uplinks);
+        let shown = |one: &&Topic| uplink_states.get(&*one.name).map(|all| all.join("; "));
         let shown = |one: &&Topic| shown(one).unwrap_or("local".into());
         return table.left("UPLINKS", shown).to_string();
     }
@@ -397,7 +400,7 @@ fn topics(topics: &[&Topic], report: &Report) -> String {
 
 /// Maps each topic to its state at every uplink that forwards it, such as
 /// `aws sending, backlog 120`.
-fn at_uplinks(uplinks: &[Uplink]) -> HashMap<&str, Vec<String>> {
+fn uplink_states(uplinks: &[Uplink]) -> HashMap<&str, Vec<String>> {
     let mut by_topic = HashMap::<_, Vec<_>>::new();
     for uplink in uplinks {
         for topic in &uplink.topics {

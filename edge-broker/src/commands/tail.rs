@@ -12,9 +12,9 @@ use host::times;
 use host::units::show_time;
 use rustix::event::{PollFd, PollFlags, poll};
 
-use super::ended;
 use super::export::csv;
 use super::format::Format;
+use super::on_write_error;
 use crate::cli::TailArgs;
 
 /// The number of recent messages that are shown first if no start position is given.
@@ -39,13 +39,13 @@ pub fn run(args: &TailArgs) -> Result<ExitCode, Failure> {
     let style = style(args)?;
     let query = query(args)?;
     let gateway = args.common.gateway()?;
-    end_with_reader();
+    exit_when_stdout_closes();
     smol::block_on(async {
         let mut lines = gateway.lines(path::TAIL, &query).await?;
         if matches!(style, Style::Csv)
             && let Err(error) = super::write_out(csv::HEADING)
         {
-            return ended(&error);
+            return on_write_error(&error);
         }
         let mut out = std::io::BufWriter::with_capacity(64 << 10, std::io::stdout().lock());
         let mut complete = true;
@@ -58,11 +58,11 @@ pub fn run(args: &TailArgs) -> Result<ExitCode, Failure> {
                 out.flush()
             };
             if let Err(error) = printed.and(flushed) {
-                return ended(&error);
+                return on_write_error(&error);
             }
         }
         match out.flush() {
-            Err(error) => ended(&error),
+            Err(error) => on_write_error(&error),
             Ok(()) if complete => Ok(ExitCode::SUCCESS),
             Ok(()) => Err(
                 Failure::io("some messages could not be read: see the lines above")
@@ -74,7 +74,7 @@ pub fn run(args: &TailArgs) -> Result<ExitCode, Failure> {
 
 /// Exits the process when stdout is closed. Otherwise `tail mqtt | head -1` would keep running
 /// until the next message, which may be hours away.
-fn end_with_reader() {
+fn exit_when_stdout_closes() {
     std::thread::spawn(|| {
         let out = std::io::stdout();
         // With no events requested, `poll` reports only errors, such as a closed pipe or terminal.
@@ -139,8 +139,8 @@ fn print_one(line: &[u8], style: &Style, out: &mut impl Write) -> std::io::Resul
             return writeln!(std::io::stderr(), "tail: {}", escape(&note)).map(|()| !failed);
         }
         Err(error) => {
-            let told = writeln!(std::io::stderr(), "tail: answer is not understood: {error}");
-            return told.map(|()| false);
+            let written = writeln!(std::io::stderr(), "tail: answer is not understood: {error}");
+            return written.map(|()| false);
         }
     };
     match style {
@@ -155,14 +155,14 @@ fn print_one(line: &[u8], style: &Style, out: &mut impl Write) -> std::io::Resul
             out.write_all(&bytes)?;
         }
         Style::Csv => out.write_all(csv::row(&serde_json::from_slice(line)?).as_bytes())?,
-        Style::Line => writeln!(out, "{}", shown(&record))?,
+        Style::Line => writeln!(out, "{}", render(&record))?,
     }
     Ok(true)
 }
 
 /// Formats a record for reading, such as `mqtt[0]@18211 2026-11-21T09:12:03.120Z tele/plug1/SENSOR
 /// q1 {"temp":21.5}`.
-fn shown(line: &Line) -> String {
+fn render(line: &Line) -> String {
     let mut text = format!(
         "{}[{}]@{} {}",
         line.topic,
@@ -175,11 +175,11 @@ fn shown(line: &Line) -> String {
             let qos = line.header("mqtt.qos").unwrap_or("1");
             text.push_str(&format!(" {} q{}", escape(topic), escape(qos)));
         }
-        (None, Some(key)) => text.push_str(&format!(" {}", shown_bytes(key))),
+        (None, Some(key)) => text.push_str(&format!(" {}", render_bytes(key))),
         (None, None) => {}
     }
     match &line.value {
-        Some(value) => text.push_str(&format!(" {}", shown_bytes(value))),
+        Some(value) => text.push_str(&format!(" {}", render_bytes(value))),
         None => text.push_str(" (deleted)"),
     }
     text
@@ -187,7 +187,7 @@ fn shown(line: &Line) -> String {
 
 /// Formats bytes as text or as hex digits. Text that contains NUL is shown as hex, because it is
 /// probably a number written by one of Kafka's serializers.
-fn shown_bytes(bytes: &Blob) -> String {
+fn render_bytes(bytes: &Blob) -> String {
     match bytes {
         Blob::Text(text) if text.contains('\0') => format!("0x{}", hex(text.as_bytes())),
         Blob::Text(text) => escape(text).into_owned(),
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_that_is_none_is_wrong_usage() {
+    fn an_invalid_filter_is_a_usage_error() {
         for filter in ["a/#/b", ""] {
             let arguments = ["edge-broker", "tail", "--mqtt", filter];
             match Cli::try_parse_from(arguments).unwrap().command {
@@ -251,20 +251,20 @@ mod tests {
             )],
         };
         assert_eq!(
-            shown(&line),
+            render(&line),
             "mqtt[0]@18211 2026-11-21T09:12:03.120Z tele/plug1/SENSOR q1 {\"temp\":21.5}"
         );
         line.headers
             .push(("mqtt.qos".into(), Some(Blob::Text("0".into()))));
         line.value = Some(Blob::Text("a\nb\u{1b}[2J".into()));
-        assert!(shown(&line).ends_with("tele/plug1/SENSOR q0 a\\nb\\u{1b}[2J"));
+        assert!(render(&line).ends_with("tele/plug1/SENSOR q0 a\\nb\\u{1b}[2J"));
         line.headers.clear();
         line.value = Some(Blob::new(b"\xff\x00"));
-        assert!(shown(&line).ends_with("Z 0xff00"));
+        assert!(render(&line).ends_with("Z 0xff00"));
         line.key = Some(Blob::new(b"\xff"));
         line.value = Some(Blob::new(&7_u32.to_be_bytes()));
-        assert!(shown(&line).ends_with("Z 0xff 0x00000007"));
+        assert!(render(&line).ends_with("Z 0xff 0x00000007"));
         line.value = None;
-        assert!(shown(&line).ends_with("(deleted)"));
+        assert!(render(&line).ends_with("(deleted)"));
     }
 }

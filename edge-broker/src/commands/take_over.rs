@@ -16,7 +16,7 @@ use host::failure::{Exit, Failure};
 use host::machine;
 use serde::Serialize;
 
-use crate::cli::TakeOverArgs;
+use crate::cli::MosquittoDbArgs;
 use crate::import::{self, Kind, Stored, Summary, Waiting};
 
 /// The approximate maximum size of one request.
@@ -27,7 +27,7 @@ const REQUEST_COUNT_MAX: usize = 1000;
 const ENVELOPE_BYTES: usize = 100;
 
 /// Imports everything that the gateway does not already have.
-pub fn run(args: &TakeOverArgs) -> Result<ExitCode, Failure> {
+pub fn run(args: &MosquittoDbArgs) -> Result<ExitCode, Failure> {
     let file = &args.file;
     let bytes = std::fs::read(file).map_err(|error| cannot_read(args, &error))?;
     let database = import::read_database(&bytes).map_err(|unreadable| {
@@ -52,7 +52,7 @@ pub(super) fn as_root(arguments: &str) -> String {
     format!("it belongs to another user: sudo {program} {arguments}")
 }
 
-fn cannot_read(args: &TakeOverArgs, error: &std::io::Error) -> Failure {
+fn cannot_read(args: &MosquittoDbArgs, error: &std::io::Error) -> Failure {
     let file = &args.file;
     let text = format!("cannot read {}: {error}", file.display());
     let failure = Failure::io(text);
@@ -106,7 +106,7 @@ fn take_over(gateway: &Gateway, stored: Stored, summary: &mut Summary) -> Result
             adopted.insert(client);
         }
     }
-    let waiting = due(waiting, &adopted, summary);
+    let waiting = deliverable(waiting, &adopted, summary);
     let sent = send(gateway, waiting, TakeOver::Waiting, topic).map_err(|failure| {
         failure
             .fix("messages that waited for clients are missing, and would not come another time")
@@ -120,12 +120,12 @@ fn take_over(gateway: &Gateway, stored: Stored, summary: &mut Summary) -> Result
 
 /// Selects the queued messages of the sessions that this run has imported, so that a second run
 /// does not duplicate them.
-fn due(
+fn deliverable(
     waiting: Vec<Waiting>,
     adopted: &HashSet<String>,
     summary: &mut Summary,
 ) -> Vec<StoredMessage> {
-    let mut due = Vec::with_capacity(waiting.len());
+    let mut deliverable = Vec::with_capacity(waiting.len());
     for Waiting {
         mut message,
         is_for_all,
@@ -140,51 +140,51 @@ fn due(
         if is_for_all {
             message.only_for.clear();
         }
-        due.push(message);
+        deliverable.push(message);
     }
-    due
+    deliverable
 }
 
 /// Sends items in as many requests as needed, and returns the name and outcome of each item.
 fn send<T: Serialize>(
     gateway: &Gateway,
-    things: Vec<T>,
-    order: impl Fn(Vec<T>) -> TakeOver,
+    items: Vec<T>,
+    to_request: impl Fn(Vec<T>) -> TakeOver,
     name: impl Fn(&T) -> String,
 ) -> Result<Vec<(String, TakenOver)>, Failure> {
-    let fits = |thing: &T| json_bytes(thing) < MESSAGE_BODY_BYTES_MAX - ENVELOPE_BYTES;
-    let (fitting, too_large): (Vec<T>, Vec<T>) = things.into_iter().partition(fits);
-    let refused = |thing: &T| {
+    let fits = |item: &T| json_bytes(item) < MESSAGE_BODY_BYTES_MAX - ENVELOPE_BYTES;
+    let (fitting, too_large): (Vec<T>, Vec<T>) = items.into_iter().partition(fits);
+    let refused = |item: &T| {
         let why = "it is larger than the gateway takes from a command";
-        (name(thing), TakenOver::Refused(why.to_owned()))
+        (name(item), TakenOver::Refused(why.to_owned()))
     };
     let mut outcomes: Vec<_> = too_large.iter().map(refused).collect();
     for request in requests(fitting) {
         let names: Vec<String> = request.iter().map(&name).collect();
-        let answer: Vec<TakenOver> = gateway.ask(path::TAKE_OVER, &order(request))?;
+        let answer: Vec<TakenOver> = gateway.ask(path::TAKE_OVER, &to_request(request))?;
         outcomes.extend(names.into_iter().zip(answer));
     }
     Ok(outcomes)
 }
 
-fn requests<T: Serialize>(things: Vec<T>) -> Vec<Vec<T>> {
+fn requests<T: Serialize>(items: Vec<T>) -> Vec<Vec<T>> {
     let (mut requests, mut bytes): (Vec<Vec<T>>, usize) = (Vec::new(), 0);
-    for thing in things {
-        let more = json_bytes(&thing);
+    for item in items {
+        let size = json_bytes(&item);
         let has_capacity =
-            |last: &&mut Vec<T>| bytes + more <= REQUEST_BYTES && last.len() < REQUEST_COUNT_MAX;
+            |last: &&mut Vec<T>| bytes + size <= REQUEST_BYTES && last.len() < REQUEST_COUNT_MAX;
         match requests.last_mut().filter(has_capacity) {
-            Some(last) => last.push(thing),
+            Some(last) => last.push(item),
             None => {
-                requests.push(vec![thing]);
+                requests.push(vec![item]);
                 bytes = 0;
             }
         }
-        bytes += more;
+        bytes += size;
     }
     requests
 }
 
-fn json_bytes(thing: &impl Serialize) -> usize {
-    serde_json::to_vec(thing).map_or(usize::MAX, |json| json.len())
+fn json_bytes(item: &impl Serialize) -> usize {
+    serde_json::to_vec(item).map_or(usize::MAX, |json| json.len())
 }

@@ -24,9 +24,9 @@ pub fn run(command: &TopicCommand) -> Result<ExitCode, Failure> {
             partitions,
             settings,
         } => {
-            let mut wanted = spec(name, settings)?;
-            wanted.partitions = partitions.or(wanted.partitions);
-            let made: TopicInfo = common.gateway()?.ask(path::CREATE, &wanted)?;
+            let mut request = spec(name, settings)?;
+            request.partitions = partitions.or(request.partitions);
+            let made: TopicInfo = common.gateway()?.ask(path::CREATE, &request)?;
             common.answer(&made, created)
         }
         TopicCommand::Describe { common, name } => {
@@ -39,8 +39,8 @@ pub fn run(command: &TopicCommand) -> Result<ExitCode, Failure> {
             name,
             settings,
         } => {
-            let wanted = spec(name, settings)?;
-            let topic: TopicInfo = common.gateway()?.ask(path::SET, &wanted)?;
+            let request = spec(name, settings)?;
+            let topic: TopicInfo = common.gateway()?.ask(path::SET, &request)?;
             common.answer(&topic, changed)
         }
         TopicCommand::Delete { common, name, yes } => run_delete(common, name, *yes),
@@ -49,11 +49,11 @@ pub fn run(command: &TopicCommand) -> Result<ExitCode, Failure> {
 
 fn run_delete(common: &Common, name: &str, yes: bool) -> Result<ExitCode, Failure> {
     let gateway = common.gateway()?;
-    let named = Named {
+    let request = Named {
         topic: name.to_owned(),
     };
     if !yes && has_terminal() && !admin::is_mqtt_name(name) {
-        let topic: TopicInfo = gateway.ask(path::DESCRIBE, &named)?;
+        let topic: TopicInfo = gateway.ask(path::DESCRIBE, &request)?;
         let report: Report = gateway.get(path::STATUS)?;
         let question = match report.has_named_uplinks() {
             true => deletion_question_with_uplinks(&topic, &report.uplinks),
@@ -63,15 +63,15 @@ fn run_delete(common: &Common, name: &str, yes: bool) -> Result<ExitCode, Failur
             return print("nothing was done\n");
         }
     }
-    let done: Named = gateway.ask(path::DELETE, &named)?;
+    let done: Named = gateway.ask(path::DELETE, &request)?;
     common.answer(&done, |done| format!("deleted {}\n", done.topic))
 }
 
 /// Builds a prompt such as "delete mqtt and its 120 messages? The uplink aws lacks 101 of them."
 fn deletion_question_with_uplinks(topic: &TopicInfo, uplinks: &[Uplink]) -> String {
     let lacks = |uplink: &Uplink| {
-        let taken = uplink.topics.iter().find(|one| one.name == topic.name)?;
-        let count = show_count(taken.waiting);
+        let forwarded = uplink.topics.iter().find(|one| one.name == topic.name)?;
+        let count = show_count(forwarded.waiting);
         Some(format!(
             " The uplink {} lacks {count} of them.",
             uplink.name

@@ -23,7 +23,7 @@ pub fn run(command: &UplinkCommand) -> Result<ExitCode, Failure> {
     match command {
         UplinkCommand::List(common) => {
             let report: Report = common.gateway()?.get(path::STATUS)?;
-            common.answer(&report.uplinks, |uplinks| listed(uplinks))
+            common.answer(&report.uplinks, |uplinks| render_list(uplinks))
         }
         UplinkCommand::Init { common, name } => init(common, name),
         UplinkCommand::Flush { common, name } => {
@@ -48,7 +48,7 @@ pub fn run(command: &UplinkCommand) -> Result<ExitCode, Failure> {
     }
 }
 
-fn listed(uplinks: &[Uplink]) -> String {
+fn render_list(uplinks: &[Uplink]) -> String {
     if uplinks.is_empty() {
         return "there is no uplink; see --central and --uplink in edge-broker serve --help\n"
             .into();
@@ -110,7 +110,7 @@ fn init(common: &Common, name: &str) -> Result<ExitCode, Failure> {
 /// Unblocks an uplink by moving the messages that its server rejects to `_dead_letter`.
 fn skip(common: &Common, name: &str, is_dry_run: bool) -> Result<ExitCode, Failure> {
     if !is_dry_run && let Ok(mut signals) = Signals::catch() {
-        signals.stop_in_order();
+        signals.enable_graceful_stop();
         std::thread::spawn(move || {
             while smol::block_on(signals.next()) != Request::Stop {}
             tell("\nthe skipping goes on in the gateway; to end it, restart the gateway\n");
@@ -187,25 +187,25 @@ fn follow<T: serde::de::DeserializeOwned>(
 async fn last_line(
     common: &Common,
     path: &str,
-    ask: &SkipRequest,
+    request: &SkipRequest,
     display: &Progress,
 ) -> Result<Vec<u8>, Failure> {
-    let mut lines = common.gateway()?.lines(path, ask).await?;
-    let (name, mut problem) = (&ask.name, None);
+    let mut lines = common.gateway()?.lines(path, request).await?;
+    let (name, mut problem) = (&request.name, None);
     while let Ok(Some(line)) = lines.next().await
-        && let Ok(now) = serde_json::from_slice::<Flushed>(&line)
+        && let Ok(status) = serde_json::from_slice::<Flushed>(&line)
     {
         let skipped = serde_json::from_slice::<Skipped>(&line);
-        if now.waiting == 0 || skipped.is_ok_and(|it| it.stopped.is_some()) || ask.dry_run {
+        if status.waiting == 0 || skipped.is_ok_and(|it| it.stopped.is_some()) || request.dry_run {
             return Ok(line.to_vec());
         }
-        if let Some(new) = now.problem.filter(|it| problem.as_ref() != Some(it)) {
+        if let Some(new) = status.problem.filter(|it| problem.as_ref() != Some(it)) {
             display.println(&format!("{name}: waiting: {}", escape(&new)));
             problem = Some(new);
         }
         display.show(&format!(
             "{name}: {} to go",
-            counted(now.waiting, "message")
+            counted(status.waiting, "message")
         ));
     }
     let text = "the gateway went away before the uplink had all messages";

@@ -31,15 +31,15 @@ pub fn run(command: &UserCommand) -> Result<ExitCode, Failure> {
             password_file,
         } => new_password(common, name, password_file.as_deref()),
         UserCommand::Remove { common, name } => {
-            let named = ByName { name: name.clone() };
-            let done: ByName = common.gateway()?.ask(path::REMOVE_USER, &named)?;
+            let request = ByName { name: name.clone() };
+            let done: ByName = common.gateway()?.ask(path::REMOVE_USER, &request)?;
             common.answer(&done, |done| format!("removed {}\n", done.name))
         }
     }
 }
 
 fn add(args: &AddUserArgs) -> Result<ExitCode, Failure> {
-    let wanted = AddUser {
+    let request = AddUser {
         name: args.name.clone(),
         change: args.rights.change(),
         password: match args.no_password {
@@ -47,16 +47,16 @@ fn add(args: &AddUserArgs) -> Result<ExitCode, Failure> {
             false => password(args.password_file.as_deref())?,
         },
     };
-    let added: UserInfo = args.common.gateway()?.ask(path::ADD_USER, &wanted)?;
+    let added: UserInfo = args.common.gateway()?.ask(path::ADD_USER, &request)?;
     args.common.answer(&added, |user| match user.is_first {
-        true => added_to(user) + &about_anonymous(&args.common).unwrap_or_default(),
-        false => added_to(user),
+        true => login_summary(user) + &anonymous_note(&args.common).unwrap_or_default(),
+        false => login_summary(user),
     })
 }
 
 /// Returns the note shown after the first user is added, because adding a user does not disable
 /// anonymous access.
-fn about_anonymous(common: &Common) -> Result<String, Failure> {
+fn anonymous_note(common: &Common) -> Result<String, Failure> {
     let settings: Vec<Setting> = common.gateway()?.ask(path::SETTINGS, &())?;
     let has = |value: &str| {
         settings
@@ -83,22 +83,22 @@ fn set(args: &SetUserArgs) -> Result<ExitCode, Failure> {
         .into_iter()
         .find(|it| it.name == args.name)
         .unwrap_or_default();
-    let mut wanted = SetUser {
+    let mut request = SetUser {
         name: args.name.clone(),
         change: args.rights.change(),
         locked: (args.lock || args.unlock).then_some(args.lock),
     };
     if args.add {
-        keep_rights(&before, &mut wanted.change);
+        keep_rights(&before, &mut request.change);
     }
-    let user: UserInfo = gateway.ask(path::SET_USER, &wanted)?;
+    let user: UserInfo = gateway.ask(path::SET_USER, &request)?;
     let lost =
         missing("--group", &before.groups, &user.groups) + &removed(&before.rules, &user.rules);
     let mut text = format!("{}\n", line(&user));
     if !lost.is_empty() {
-        let (had, name) = (rights(&before), quoted(&user.name));
+        let (old_rights, name) = (rights(&before), quoted(&user.name));
         text += &format!(
-            "\nThis replaced its rights, which were: {had}\n\
+            "\nThis replaced its rights, which were: {old_rights}\n\
              To put back what was removed:\n  edge-broker user set {name} --add{lost}\n"
         );
     }
@@ -135,12 +135,12 @@ fn missing(flag: &str, old: &[String], new: &[String]) -> String {
 }
 
 fn new_password(common: &Common, name: &str, file: Option<&str>) -> Result<ExitCode, Failure> {
-    let wanted = NewPassword {
+    let request = NewPassword {
         name: name.to_owned(),
         password: password(file)?,
     };
-    let user: UserInfo = common.gateway()?.ask(path::PASSWORD, &wanted)?;
-    common.answer(&user, added_to)
+    let user: UserInfo = common.gateway()?.ask(path::PASSWORD, &request)?;
+    common.answer(&user, login_summary)
 }
 
 /// Reads the password from a file, or from standard input for `-`. Without a file, the gateway
@@ -152,7 +152,7 @@ fn password(file: Option<&str>) -> Result<Password, Failure> {
     };
     let text = match file {
         None => return Ok(Password::Draw),
-        Some("-") => from_input().map_err(|error| failed(error.to_string()))?,
+        Some("-") => read_stdin().map_err(|error| failed(error.to_string()))?,
         Some(file) => door::read_secret(file).map_err(failed)?,
     };
     // Strip the trailing newline that editors add.
@@ -165,7 +165,7 @@ fn password(file: Option<&str>) -> Result<Password, Failure> {
 }
 
 /// Reads all of standard input. On a terminal, prompts for one line with echo turned off instead.
-fn from_input() -> io::Result<String> {
+fn read_stdin() -> io::Result<String> {
     let mut input = io::stdin().lock();
     let mut text = String::new();
     if !input.is_terminal() {
@@ -184,7 +184,7 @@ fn from_input() -> io::Result<String> {
 }
 
 /// Formats the result of `add` or `password`: the user, the password and a command to try it with.
-fn added_to(user: &UserInfo) -> String {
+fn login_summary(user: &UserInfo) -> String {
     let line = line(user);
     let shown = match &user.password {
         Some(password) => format!("\n{password}\n\nThe password is not shown again. "),
@@ -203,7 +203,7 @@ fn mqtt_example(user: &UserInfo, password: &str) -> Option<String> {
         .client_id
         .as_deref()
         .map(|id| format!(" -i {}", quoted(id)));
-    let (door, name) = (reached_at(&user.addresses), quoted(&user.name));
+    let (door, name) = (connect_flags(&user.addresses), quoted(&user.name));
     let login = format!("{door}{} -u {name} -P {password}", id.unwrap_or_default());
     Some(match &user.topic {
         Some(topic) => format!("mosquitto_pub{login} -q 1 -t {} -m hello", quoted(topic)),
@@ -239,12 +239,12 @@ fn kafka_example(user: &UserInfo, password: &str) -> Option<String> {
 }
 
 /// Returns the `mosquitto_pub` flags to reach one of the listeners, preferring one without TLS.
-fn reached_at(doors: &[String]) -> String {
-    let with = |scheme: &str| {
+fn connect_flags(doors: &[String]) -> String {
+    let by_scheme = |scheme: &str| {
         let address = doors.iter().find_map(|url| url.strip_prefix(scheme));
         address.and_then(|address| address.parse::<SocketAddr>().ok())
     };
-    let (address, more) = match (with("mqtt://"), with("mqtts://")) {
+    let (address, tls_flags) = match (by_scheme("mqtt://"), by_scheme("mqtts://")) {
         (Some(address), _) => (address, ""),
         (None, Some(address)) => (address, " --cafile ca.crt"),
         (None, None) => return String::new(),
@@ -254,8 +254,8 @@ fn reached_at(doors: &[String]) -> String {
         ip => format!(" -h {ip}"),
     };
     match address.port() {
-        1883 => format!("{host}{more}"),
-        port => format!("{host} -p {port}{more}"),
+        1883 => format!("{host}{tls_flags}"),
+        port => format!("{host} -p {port}{tls_flags}"),
     }
 }
 
@@ -299,20 +299,20 @@ fn list(users: &[UserInfo]) -> String {
 }
 
 fn rights(user: &UserInfo) -> String {
-    let own = rules(&user.rules);
+    let own_rules = rules(&user.rules);
     // `#` does not match topics that start with `$`, so such filters grant more than "every topic".
     let mut filters = user.rules.publish.iter().chain(&user.rules.subscribe);
     let has_more = filters.any(|filter| filter.starts_with('$'));
     let groups = match user.groups.as_slice() {
         _ if user.every_topic && has_more => "every topic".to_owned(),
         _ if user.every_topic => return "every topic".to_owned(),
-        [] => return own,
+        [] => return own_rules,
         [group] if group == DEFAULT => "as group default".to_owned(),
         groups => format!("as groups {}", groups.join(" ")),
     };
     match user.rules == Rules::default() {
         true => groups,
-        false => format!("{groups}; {own}"),
+        false => format!("{groups}; {own_rules}"),
     }
 }
 
@@ -364,11 +364,11 @@ mod tests {
             addresses: vec!["mqtts://[::]:8883".into(), "mqtt://[::]:1884".into()],
             ..UserInfo::default()
         };
-        let text = added_to(&user);
+        let text = login_summary(&user);
         let line = "\n  mosquitto_pub -p 1884 -u 'press 7' -P k7qm2 -q 1 -t 'dev/press 7/test' -m \
                     hello\n";
         assert!(text.ends_with(line), "{text}");
-        let flags = |url: &str| reached_at(&[url.to_owned()]);
+        let flags = |url: &str| connect_flags(&[url.to_owned()]);
         assert_eq!(flags("mqtt://192.168.7.2:1883"), " -h 192.168.7.2");
         assert_eq!(flags("mqtts://127.0.0.1:8883"), " -p 8883 --cafile ca.crt");
     }

@@ -21,15 +21,15 @@ use crate::serve::offline;
 
 /// Runs the command. The exit code is 1 if a record is missing or duplicated.
 pub fn run(args: &VerifyArgs) -> Result<ExitCode, Failure> {
-    let ask = VerifyRequest {
+    let request = VerifyRequest {
         topic: args.common.topic(args.topic.as_deref())?,
         uplink: args.uplink.clone(),
         since_ms: times::flag("--since", &args.since, door::wall_ms())?,
     };
     let display = Display::new();
     let done = match args.adopt {
-        true => adopt(args, ask, &display),
-        false => smol::block_on(ask_gateway(args, &ask, &display)),
+        true => adopt(args, request, &display),
+        false => smol::block_on(ask_gateway(args, &request, &display)),
     };
     display.clear();
     let done = done?;
@@ -45,10 +45,10 @@ pub fn run(args: &VerifyArgs) -> Result<ExitCode, Failure> {
 
 async fn ask_gateway(
     args: &VerifyArgs,
-    ask: &VerifyRequest,
+    request: &VerifyRequest,
     display: &Display,
 ) -> Result<Verification, Failure> {
-    let mut lines = args.common.gateway()?.lines(path::VERIFY, ask).await?;
+    let mut lines = args.common.gateway()?.lines(path::VERIFY, request).await?;
     while let Some(line) = lines.next().await? {
         match serde_json::from_slice(&line) {
             Ok(VerifyLine::Done(done)) => return Ok(done),
@@ -67,19 +67,19 @@ async fn ask_gateway(
 /// directly, because a running gateway would send those records again first.
 fn adopt(
     args: &VerifyArgs,
-    ask: VerifyRequest,
+    request: VerifyRequest,
     display: &Display,
 ) -> Result<Verification, Failure> {
     let config = Config::load(&ServeArgs {
         central: args.central.clone(),
         ..args.common.flags()
     })?;
-    admin::check::choose(&config.uplinks, ask.uplink.as_deref())?;
+    admin::check::choose(&config.uplinks, request.uplink.as_deref())?;
     offline::with_log(&config, async |site| {
-        let verifier = Verifier::new(site, &config.uplinks, ask)?
+        let verifier = Verifier::new(site, &config.uplinks, request)?
             .adopting()
             .await?;
-        Ok(Box::pin(verifier.run(&|uplink, news| show(display, uplink, news))).await)
+        Ok(Box::pin(verifier.run(&|uplink, step| show(display, uplink, step))).await)
     })
 }
 

@@ -8,7 +8,7 @@ use door::{Syntax, escape_as};
 use host::failure::{Exit, Failure};
 use serde::Serialize;
 
-use super::{ended, write_out};
+use super::{on_write_error, write_out};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
@@ -19,11 +19,11 @@ const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
 pub fn run<T: Serialize>(
     command: &str,
     json: bool,
-    ask: impl Fn() -> Result<T, Failure>,
+    fetch: impl Fn() -> Result<T, Failure>,
     show: impl Fn(&T) -> String,
 ) -> Result<ExitCode, Failure> {
     loop {
-        let text = match ask() {
+        let text = match fetch() {
             Ok(answer) if json => json_line(&answer),
             Ok(answer) => escape_as(&show(&answer), Syntax::Page).into_owned(),
             Err(failure) if ![Exit::NO_GATEWAY, Exit::UNAVAILABLE].contains(&failure.code) => {
@@ -41,7 +41,7 @@ pub fn run<T: Serialize>(
             None => text,
         };
         if let Err(error) = write_out(&text) {
-            return ended(&error);
+            return on_write_error(&error);
         }
         std::thread::sleep(INTERVAL);
     }

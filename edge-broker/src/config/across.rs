@@ -27,16 +27,16 @@ impl Config {
         problems.extend(self.sockets(locator));
         problems.extend(self.kafka_listeners(locator));
         problems.extend(self.admin_port(locator));
-        problems.extend(self.stores(locator));
+        problems.extend(self.storage_problems(locator));
         problems.extend(self.referee(locator));
-        problems.extend(self.levels(locator));
+        problems.extend(self.ack_level_problem(locator));
         problems.extend(self.rule_problems(locator));
         problems
     }
 
     /// Checks that an uplink can serve routes with `ack = "central"`. Otherwise their publishers
     /// would wait for ever, or get an acknowledgement for a delivery that never happens.
-    fn levels(&self, locator: &KeyLocator<'_>) -> Option<Problem> {
+    fn ack_level_problem(&self, locator: &KeyLocator<'_>) -> Option<Problem> {
         let mut routes = self.bridge.routes.iter();
         let at = routes.position(|route| route.ack == AckLevel::Central)?;
         let remedy = self.remedy_for_central_acks()?;
@@ -114,14 +114,14 @@ impl Config {
             bound_by(&self.device.listener),
         );
         let doors: Vec<(String, Vec<SocketAddr>)> = listeners.chain([http, device]).collect();
-        let taken = |(at, (key, addresses)): (usize, &(String, Vec<SocketAddr>))| {
+        let conflict = |(at, (key, addresses)): (usize, &(String, Vec<SocketAddr>))| {
             let clashes = |other| addresses.iter().any(|own| exclude_each_other(other, own));
             let mut earlier = doors[..at].iter();
             let (earlier, _) = earlier.find(|(_, others)| others.iter().any(clashes))?;
             let text = format!("{key} is the address of {earlier}: give it a port of its own");
             Some(locator.problem(key, text).against(earlier))
         };
-        doors.iter().enumerate().filter_map(taken).collect()
+        doors.iter().enumerate().filter_map(conflict).collect()
     }
 
     /// Checks that no listener has both an address and a Unix socket, and that no two share a
@@ -153,7 +153,7 @@ impl Config {
     }
 
     /// Checks the storage and memory settings.
-    fn stores(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
+    fn storage_problems(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
         let storage = &self.storage;
         let mut problems = Vec::new();
         if storage.dir == Path::new("") {
@@ -190,19 +190,21 @@ impl Config {
 /// which would need a DNS lookup, and for port 0, which picks a free port.
 fn bound_by(address: &str) -> Vec<SocketAddr> {
     match parse_address(address) {
-        Ok((host, port)) if port > 0 && is_plain(&host) => resolve(&host, port).unwrap_or_default(),
+        Ok((host, port)) if port > 0 && needs_no_dns(&host) => {
+            resolve(&host, port).unwrap_or_default()
+        }
         _ => Vec::new(),
     }
 }
 
-fn is_plain(host: &str) -> bool {
+fn needs_no_dns(host: &str) -> bool {
     host.is_empty() || host == "localhost" || host.parse::<IpAddr>().is_ok()
 }
 
 /// Whether two addresses cannot both be bound. On Linux, the IPv6 wildcard also covers IPv4
 /// addresses.
 fn exclude_each_other(one: &SocketAddr, other: &SocketAddr) -> bool {
-    let takes = |a: IpAddr, b: IpAddr| a.is_unspecified() && (a.is_ipv6() || b.is_ipv4());
+    let covers = |a: IpAddr, b: IpAddr| a.is_unspecified() && (a.is_ipv6() || b.is_ipv4());
     let (a, b) = (one.ip(), other.ip());
-    one.port() == other.port() && (a == b || takes(a, b) || takes(b, a))
+    one.port() == other.port() && (a == b || covers(a, b) || covers(b, a))
 }

@@ -18,7 +18,7 @@ impl Config {
     /// Returns the keys that have changed in the file but are overridden by a flag or an
     /// environment variable, each with the source of its override.
     pub fn overridden_since(&self, before: &Config) -> Vec<(String, &SettingSource)> {
-        let of_file = |config: &Config| check::check_with(&config.texts.file, "", None).values;
+        let file_values = |config: &Config| check::check_with(&config.texts.file, "", None).values;
         let with_source = |change: KeyChange| {
             // A flag that sets a door's address also removes all of its listeners but the first.
             let (door, rest) = change.key.split_once(".listener[").unwrap_or_default();
@@ -28,7 +28,7 @@ impl Config {
             let source = self.overrides.get(&change.key).or(flag)?;
             Some((change.key, source))
         };
-        let changed = changes(&of_file(before), &of_file(self)).into_iter();
+        let changed = changes(&file_values(before), &file_values(self)).into_iter();
         changed.filter_map(with_source).collect()
     }
 
@@ -119,7 +119,8 @@ impl Walk {
             match (before.get(at), after.get(at)) {
                 (Some(from), Some(to)) => self.table(section.name, &format!("{path}."), from, to),
                 (from, to) => {
-                    let [from, to] = [from, to].map(|it| it.map(|it| given(section, it)));
+                    let [from, to] =
+                        [from, to].map(|it| it.map(|it| without_defaults(section, it)));
                     self.add(path, from.as_ref(), to.as_ref(), false);
                 }
             }
@@ -129,23 +130,23 @@ impl Walk {
     /// Compares the uplinks by their names.
     fn uplinks(&mut self, before: &[&Table], after: &[&Table]) {
         let is_influx = |it: &Table| it.get("format").and_then(Value::as_str) == Some("influx");
-        let mut left: Vec<_> = before.iter().enumerate().collect();
+        let mut unpaired: Vec<_> = before.iter().enumerate().collect();
         for (at, to) in after.iter().enumerate() {
-            let is_it = |from: &Table| {
+            let is_same_uplink = |from: &Table| {
                 let is_alike = |key: &&str| from.contains_key(*key) == to.contains_key(*key);
                 from.get("name") == to.get("name") && schema::server_keys().iter().all(is_alike)
             };
             let path = format!("{UPLINK}[{at}]");
             self.is_influx = is_influx(to);
-            let Some(found) = left.iter().position(|(_, from)| is_it(from)) else {
+            let Some(found) = unpaired.iter().position(|(_, from)| is_same_uplink(from)) else {
                 self.add(path, None, Some(&name_and_server(to)), false);
                 continue;
             };
-            self.is_influx &= is_influx(left[found].1);
+            self.is_influx &= is_influx(unpaired[found].1);
             self.schema = schema::of_uplink(|key| to.contains_key(key)).unwrap_or_default();
-            self.table(UPLINK, &format!("{path}."), left.remove(found).1, to);
+            self.table(UPLINK, &format!("{path}."), unpaired.remove(found).1, to);
         }
-        for (at, from) in left {
+        for (at, from) in unpaired {
             self.is_influx = is_influx(from);
             let from = name_and_server(from);
             self.add(format!("{UPLINK}[{at}]"), Some(&from), None, false);
@@ -192,14 +193,14 @@ fn is_same(kind: Kind, one: Option<&Value>, other: Option<&Value>) -> bool {
     let is_size = matches!(kind, Kind::Bytes(..) | Kind::BytesAuto(..));
     let number = |value: Option<&Value>| match value? {
         Value::String(text) if is_size => parse_bytes(text).map(|bytes| bytes as f64),
-        Value::Integer(whole) => Some(*whole as f64),
+        Value::Integer(integer) => Some(*integer as f64),
         other => other.as_float(),
     };
     one == other || number(one).is_some_and(|one| Some(one) == number(other))
 }
 
 /// Returns a copy of a table without the keys that have their default values.
-fn given(section: &Section, table: &Table) -> Value {
+fn without_defaults(section: &Section, table: &Table) -> Value {
     let (mut defaults, mut table) = (Table::new(), table.clone());
     section.fill(&mut defaults);
     table.retain(|key, value| defaults.get(key) != Some(value));

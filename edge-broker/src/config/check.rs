@@ -69,7 +69,7 @@ impl Problem {
     }
 
     /// Whether the problem is about the command line.
-    pub fn is_of_a_flag(&self) -> bool {
+    pub fn is_about_flag(&self) -> bool {
         self.place.starts_with("--")
     }
 
@@ -127,7 +127,7 @@ pub fn check_with(text: &str, location: &str, server: Option<&'static str>) -> C
     let mut given = Table::new();
     match DeTable::parse(text) {
         Ok(document) => reader.table("", "", document.get_ref(), &mut given),
-        Err(error) => reader.no_toml(&error),
+        Err(error) => reader.syntax_error(&error),
     }
     Checked {
         values: with_defaults(SECTIONS, given),
@@ -204,8 +204,8 @@ impl Reader<'_> {
             let full_path = join(path, key.get_ref());
             self.lines.insert(full_path.clone(), line);
             let section = self.schema.iter().find(|it| it.name == full_name);
-            let is_key = keys_in(self.schema, name).find(|it| it.name == key.get_ref());
-            if let Some(schema) = is_key {
+            let known_key = keys_in(self.schema, name).find(|it| it.name == key.get_ref());
+            if let Some(schema) = known_key {
                 self.value(schema, &full_path, line, value, into);
             } else if full_name == UPLINK {
                 self.uplinks(line, value.get_ref(), into);
@@ -317,7 +317,7 @@ impl Reader<'_> {
         let plain = plain(value).map(|plain| match plain {
             Value::String(_) if is_list => Value::Array(vec![plain]),
             Value::Table(table) if matches!(key.name, "deadband" | "tags") => {
-                super::rules::bands(&table).into()
+                super::rules::table_to_list(&table).into()
             }
             _ => schema::without_unit(key, plain),
         });
@@ -342,7 +342,7 @@ impl Reader<'_> {
         }
         let known = names_in(schema, section);
         let near = nearest(key, known.iter().copied()).map(|near| join(section, near));
-        problem.nearest = near.or_else(|| elsewhere(key));
+        problem.nearest = near.or_else(|| in_other_section(key));
         problem.allowed = Some(match section {
             "" => format!("sections: {}", known.join(", ")),
             _ => format!("in [{section}]: {}", known.join(", ")),
@@ -356,7 +356,7 @@ impl Reader<'_> {
         self.problem(line, path, message).allowed = Some(format!("write it as {header}"));
     }
 
-    fn no_toml(&mut self, error: &toml::de::Error) {
+    fn syntax_error(&mut self, error: &toml::de::Error) {
         let line = self.line(error.span().map_or(0, |span| span.start));
         let message = error.message().replace('\n', ", ");
         let remedy = self.text.lines().nth(line - 1).and_then(slips::remedy);
@@ -412,7 +412,7 @@ fn names_in(schema: Schema, section: &str) -> Vec<&'static str> {
 }
 
 /// Looks for a key of the same name in another section.
-fn elsewhere(key: &str) -> Option<String> {
+fn in_other_section(key: &str) -> Option<String> {
     let section = SECTIONS.iter().find(|section| section.key(key).is_some())?;
     Some(join(section.name, key))
 }

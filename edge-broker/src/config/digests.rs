@@ -64,7 +64,10 @@ impl Config {
         add("site.referee", referee);
         add("[topics]", json!(self.topics));
         add(ROUTES, json!(self.bridge.routes));
-        add("[[rule]]", self.rules.iter().map(of_rule).collect());
+        add(
+            "[[rule]]",
+            self.rules.iter().map(rule_digest_input).collect(),
+        );
         for uplink in &self.uplinks {
             let (section, commands) = match uplink.name() {
                 CENTRAL => ("[central]".into(), "[central.commands]".into()),
@@ -73,7 +76,7 @@ impl Config {
                     format!("[uplink.commands] of {name}"),
                 ),
             };
-            add(&section, of_uplink(uplink));
+            add(&section, uplink_digest_input(uplink));
             if let Some(kafka) = uplink.kafka().filter(|it| it.commands.is_on()) {
                 add(&commands, json!(kafka.commands));
             }
@@ -101,7 +104,7 @@ fn normal_form(value: Value) -> Value {
 
 /// Serialises a rule to a string, so that `normal_form` sorts the rules and their order does not
 /// matter.
-fn of_rule(rule: &RuleConfig) -> String {
+fn rule_digest_input(rule: &RuleConfig) -> String {
     let mut rule = rule.clone();
     let expressions = [
         &mut rule.each,
@@ -115,12 +118,12 @@ fn of_rule(rule: &RuleConfig) -> String {
     expressions
         .into_iter()
         .chain(&mut rule.deadband)
-        .for_each(remove_layout);
+        .for_each(strip_whitespace);
     normal_form(rule.to_json()).to_string()
 }
 
 /// Removes the white space of an expression, except between quotes.
-fn remove_layout(sql: &mut String) {
+fn strip_whitespace(sql: &mut String) {
     let mut quote = None;
     sql.retain(|letter| {
         match quote {
@@ -132,7 +135,7 @@ fn remove_layout(sql: &mut String) {
     });
 }
 
-fn of_uplink(uplink: &UplinkConfig) -> Value {
+fn uplink_digest_input(uplink: &UplinkConfig) -> Value {
     let hosts = servers(&uplink.addresses());
     let (servers, table, keys) = match &uplink.target {
         Target::Kafka(it) => (hosts, json!(it), KAFKA_KEYS),

@@ -56,8 +56,8 @@ fn overlay_listeners(listeners: Vec<&mut Table>, section: &str, mut newer: Vec<&
         } else {
             "address"
         };
-        let is_it = |keys: &&Keys| keys.get(key).map(String::as_str) == text(listener, key);
-        match newer.iter().position(is_it) {
+        let same_endpoint = |keys: &&Keys| keys.get(key).map(String::as_str) == text(listener, key);
+        match newer.iter().position(same_endpoint) {
             Some(at) => overlay_listener(listener, section, newer.remove(at)),
             None => moved.push(listener),
         }
@@ -76,11 +76,11 @@ fn overlay_listener(listener: &mut Table, section: &str, keys: &Keys) {
     // A missing key takes its default, unless the section has an unknown key that may be a
     // misspelling of it.
     let is_known = |name: &String| keys_in(SECTIONS, section).any(|key| key.name == name);
-    let is_whole = keys.keys().all(is_known);
+    let all_known = keys.keys().all(is_known);
     let value = |key: &str, default| {
         keys.get(key)
             .map(|it| &**it)
-            .or(is_whole.then_some(default))
+            .or(all_known.then_some(default))
     };
     if let Some(anonymous) = value("allow_anonymous", "loopback") {
         restrict_anonymous(listener, anonymous);
@@ -107,10 +107,10 @@ fn overlay_files(table: &mut Table, keys: &Keys) {
 
 /// Restricts `allow_anonymous` to be no more permissive than the given limit. An invalid value
 /// counts as the strictest.
-fn restrict_anonymous(listener: &mut Table, most: &str) {
+fn restrict_anonymous(listener: &mut Table, limit: &str) {
     let rank = |value: &str| ANONYMOUS.iter().position(|it| *it == value).unwrap_or(0);
-    let own = rank(text(listener, "allow_anonymous").unwrap_or_default());
-    let strictest = ANONYMOUS[own.min(rank(most))];
+    let current = rank(text(listener, "allow_anonymous").unwrap_or_default());
+    let strictest = ANONYMOUS[current.min(rank(limit))];
     listener.insert("allow_anonymous".into(), strictest.into());
 }
 
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_without_a_name_come_in_only_as_far_as_both_texts_allow() {
+    fn anonymous_access_is_the_stricter_of_both_texts() {
         let line = "allow_anonymous = 'yes'\n";
         let first = format!("[[mqtt.listener]]\naddress = ':1'\n{line}");
         let cases = [

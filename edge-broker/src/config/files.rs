@@ -47,18 +47,18 @@ impl Config {
         for (key, message) in faults {
             let path = named.iter().find(|(named, _)| *named == key);
             let path = path.map_or("", |(_, path)| path).to_owned();
-            match doubt(&path) {
-                Some(doubt) => findings
+            match access_hint(&path) {
+                Some(access_hint) => findings
                     .warnings
-                    .push((path, format!("{message}; {doubt}"))),
+                    .push((path, format!("{message}; {access_hint}"))),
                 None if key == CENTRAL_PASSWORD => findings.warnings.push((path, message)),
                 None => findings.problems.push(self.problem(&key, message)),
             }
         }
-        let closed = named.iter().filter_map(|(key, path)| {
-            Some(((*path).to_owned(), self.closed_to_gateway(key, path)?))
+        let unreadable = named.iter().filter_map(|(key, path)| {
+            Some(((*path).to_owned(), self.unreadable_by_gateway(key, path)?))
         });
-        findings.warnings.extend(closed);
+        findings.warnings.extend(unreadable);
         findings.problems.sort_by_key(|problem| problem.line);
         findings
     }
@@ -69,9 +69,11 @@ impl Config {
         let all = |config: &Config| config.faults(&mut Vec::new());
         let mut faults = all(self);
         if !faults.is_empty() {
-            let known = all(running).into_iter();
-            let known: Vec<_> = known.map(|(key, _)| running.file_of(&key)).collect();
-            faults.retain(|(key, _)| !known.contains(&self.file_of(key)));
+            let existing = all(running).into_iter();
+            let existing: Vec<_> = existing
+                .map(|(key, _)| running.file_identity(&key))
+                .collect();
+            faults.retain(|(key, _)| !existing.contains(&self.file_identity(key)));
         }
         let problem = |(key, message): (String, _)| self.problem(&key, message);
         faults.into_iter().map(problem).collect()
@@ -86,7 +88,7 @@ impl Config {
 
     /// Returns the last component of a key and the path that it names. Together they identify a
     /// file even if a list is reordered.
-    fn file_of(&self, key: &str) -> (Option<String>, Option<&str>) {
+    fn file_identity(&self, key: &str) -> (Option<String>, Option<&str>) {
         let named = self.named_files().into_iter().find(|it| it.0 == key);
         let name = key.rsplit('.').next().map(str::to_owned);
         (name, named.map(|(_, path)| path))
@@ -142,7 +144,7 @@ impl Config {
 
     /// The path of the file that a key of an uplink names.
     pub fn file_of_uplink(&self, uplink: &str, key: &str) -> Option<&str> {
-        self.file_of(&self.key_of_uplink(uplink, key)).1
+        self.file_identity(&self.key_of_uplink(uplink, key)).1
     }
 
     /// The full name of an uplink's key, with the position of its section.
@@ -157,13 +159,13 @@ impl Config {
     }
 
     /// When run as root, returns a warning if the owner of the data folder cannot read the file.
-    fn closed_to_gateway(&self, key: &str, path: &str) -> Option<String> {
+    fn unreadable_by_gateway(&self, key: &str, path: &str) -> Option<String> {
         let (user, file) = (
             fs::metadata(&self.storage.dir).ok()?.uid(),
             fs::metadata(path).ok()?,
         );
-        let is_closed = user != 0 && file.uid() != user && file.mode() & 0o044 == 0;
-        (is_closed && rustix::process::geteuid().is_root()).then(|| {
+        let is_unreadable = user != 0 && file.uid() != user && file.mode() & 0o044 == 0;
+        (is_unreadable && rustix::process::geteuid().is_root()).then(|| {
             format!(
                 "{key}: the gateway runs as user {user}, which owns its data folder, and cannot \
                  read this file of user {}: {path}; hand it over with LoadCredential=, or give a \
@@ -182,7 +184,7 @@ fn expired(files: &TlsFiles, not_after_s: u64) -> Option<(String, String)> {
 }
 
 /// The reason why the gateway may be able to read a file that this command cannot.
-fn doubt(path: &str) -> Option<&'static str> {
+fn access_hint(path: &str) -> Option<&'static str> {
     // Opening a pipe would wait for a writer.
     let is_file = fs::metadata(path).map(|found| found.is_file() || found.is_dir());
     match is_file.and_then(|is_file| is_file.then(|| File::open(path)).transpose()) {

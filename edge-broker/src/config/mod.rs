@@ -132,7 +132,7 @@ impl From<Refused> for Failure {
     fn from(refused: Refused) -> Failure {
         let lines: Vec<String> = refused.problems.iter().map(Problem::to_string).collect();
         // An invalid flag is a usage error, but errors in the configuration take precedence.
-        let code = match refused.problems.iter().all(Problem::is_of_a_flag) {
+        let code = match refused.problems.iter().all(Problem::is_about_flag) {
             true => Exit::USAGE,
             false => Exit::CONFIG,
         };
@@ -203,19 +203,19 @@ impl Config {
         mut problems: Vec<Problem>,
         overrides: Overrides,
     ) -> Result<Config, Refused> {
-        let (config, mut across) = match Config::typed(values, locator) {
+        let (config, mut conflicts) = match Config::typed(values, locator) {
             Ok(typed) => typed,
             // No further checks are possible. If errors were already found, they caused this one,
             // so only they are reported.
             Err(refused) if problems.is_empty() => return Err(refused),
             Err(_) => return Err(Refused::sorted(problems)),
         };
-        across.extend(config.across(locator));
-        across.retain(|found| !problems.iter().any(|known| known.hides(found)));
-        for problem in &mut across {
+        conflicts.extend(config.across(locator));
+        conflicts.retain(|found| !problems.iter().any(|known| known.hides(found)));
+        for problem in &mut conflicts {
             name_variables(problem, &overrides);
         }
-        problems.extend(across);
+        problems.extend(conflicts);
         match problems.iter().all(|it| it.is_tolerated) {
             true => Ok(Config {
                 tolerated: problems,
@@ -256,11 +256,11 @@ impl Config {
         sections: Sections,
         uplinks: Vec<UplinkConfig>,
         values: Table,
-        at: &KeyLocator<'_>,
+        locator: &KeyLocator<'_>,
     ) -> Config {
         Config {
-            source: at.source.clone(),
-            lines: at.lines.clone(),
+            source: locator.source.clone(),
+            lines: locator.lines.clone(),
             overrides: Overrides::new(),
             ignored: Vec::new(),
             displaced: Vec::new(),
@@ -336,13 +336,17 @@ fn overlay_flags(values: &mut Table, args: &ServeArgs, overrides: &mut Overrides
     let mqtt = args.mqtt.as_deref().map(text);
     let no_socket = mqtt.as_ref().map(|_| text(""));
     let device = args.device.as_deref().map(text);
-    let (anybody, kafka) = ("--allow-anonymous", args.kafka.as_deref().map(text));
+    let (anon_flag, kafka) = ("--allow-anonymous", args.kafka.as_deref().map(text));
     let flags = [
         ("--data", "storage.dir", data),
         ("--admin", "admin.http", args.admin.as_deref().map(text)),
         ("--central", "central.bootstrap", servers),
-        (anybody, "mqtt.listener.allow_anonymous", anonymous.clone()),
-        (anybody, "kafka.listener.allow_anonymous", anonymous),
+        (
+            anon_flag,
+            "mqtt.listener.allow_anonymous",
+            anonymous.clone(),
+        ),
+        (anon_flag, "kafka.listener.allow_anonymous", anonymous),
         ("--mqtt", "mqtt.listener.address", mqtt),
         ("--mqtt", "mqtt.listener.socket", no_socket),
         ("--device", "device.listener", device),
@@ -385,14 +389,14 @@ fn first_listener_only(values: &mut Table, door: &str, flag: Option<&str>) -> Ve
     let mut warnings = Vec::new();
     for (at, listener) in list.iter().enumerate().filter(|_| !flag.is_empty()) {
         let text = |key: &str| listener.get(key)?.as_str().filter(|it| !it.is_empty());
-        let locator = text("socket").or(text("address")).unwrap_or_default();
+        let endpoint = text("socket").or(text("address")).unwrap_or_default();
         let what = match (at, text("cert_file")) {
-            (0, Some(_)) if locator != flag => {
-                format!("moves the TLS listener {locator} to {flag}")
+            (0, Some(_)) if endpoint != flag => {
+                format!("moves the TLS listener {endpoint} to {flag}")
             }
             (0, _) => continue,
-            (_, Some(_)) => format!("turns off the TLS listener {locator}"),
-            (_, None) => format!("turns off the listener {locator}"),
+            (_, Some(_)) => format!("turns off the TLS listener {endpoint}"),
+            (_, None) => format!("turns off the listener {endpoint}"),
         };
         warnings.push(format!(
             "--{door} {what}; to keep it, drop the flag and put the address in a \

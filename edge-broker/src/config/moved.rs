@@ -52,13 +52,13 @@ fn copy_in(data: &Path, named: &Path) -> Option<PathBuf> {
         let [old_ca, new_ca] = [named, &copy].map(|it| it.with_file_name("ca.crt"));
         let was_copied = || {
             old.join("identity").exists()
-                && (are_equal(named, &copy) || are_equal(&old_ca, &new_ca))
+                && (same_content(named, &copy) || same_content(&old_ca, &new_ca))
         };
         (copy.is_file() && !is_same_file(named, &copy) && (is_gone || was_copied())).then_some(copy)
     })
 }
 
-fn are_equal(one: &Path, other: &Path) -> bool {
+fn same_content(one: &Path, other: &Path) -> bool {
     fs::read(one).is_ok_and(|bytes| fs::read(other).ok() == Some(bytes))
 }
 

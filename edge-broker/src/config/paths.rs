@@ -152,12 +152,14 @@ pub fn data_dir_in(text: &str, args: &ServeArgs) -> PathBuf {
 /// `storage.dir` line becomes unreadable. Nothing is recorded if the default data folder is missing
 /// or not writable.
 pub fn note_data_dir(source: &Source, data: &Path) {
-    let usual = data_dir_by_default();
-    let (pointer, noted) = (usual.join(POINTER), noted_data_dir(source));
-    let is_usual = usual.canonicalize().is_ok_and(|usual| usual == data);
-    if is_usual && noted.is_some() {
+    let default_dir = data_dir_by_default();
+    let (pointer, noted) = (default_dir.join(POINTER), noted_data_dir(source));
+    let is_default = default_dir
+        .canonicalize()
+        .is_ok_and(|default_dir| default_dir == data);
+    if is_default && noted.is_some() {
         let _ = std::fs::remove_file(pointer);
-    } else if !is_usual && noted.as_deref() != Some(data) {
+    } else if !is_default && noted.as_deref() != Some(data) {
         let file = source.path().and_then(|it| std::path::absolute(it).ok());
         let bytes = serde_json::to_vec(&(file, data)).unwrap_or_default();
         let _ = durable::replace(&pointer, &bytes, |_| Ok(()));
@@ -202,7 +204,7 @@ mod tests {
 
     /// The file's existence cannot be determined, as in another user's folder of mode 0700.
     #[test]
-    fn a_file_that_cannot_be_looked_at_is_not_taken_for_none() {
+    fn an_inaccessible_file_is_not_treated_as_missing() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("file");
         std::fs::write(&file, "").unwrap();
@@ -217,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn the_remedy_names_what_named_the_file() {
+    fn the_remedy_depends_on_the_source_of_the_path() {
         let missing = PathBuf::from("/nowhere/edge-broker.toml");
         let fixes = |source: Source| source.read().unwrap_err().fixes.join("");
         assert!(fixes(Source::Variable(missing.clone())).contains("$EDGE_BROKER_CONFIG"));

@@ -116,7 +116,7 @@ impl Page<'_> {
         for key in parts.iter().flat_map(Section::keys) {
             let name = quoted(key.name);
             let text = match (table.get(key.name), key.unset) {
-                (Some(value), _) => format!("{prefix}{name} = {}", shown(key, value)),
+                (Some(value), _) => format!("{prefix}{name} = {}", format_value(key, value)),
                 (None, Some(unset)) => format!("# {name} = {unset}"),
                 (None, None) => continue,
             };
@@ -169,7 +169,7 @@ fn quoted(name: &str) -> String {
 }
 
 /// Formats a value as TOML. Integers of 10,000 or more get `_` separators, as in the schema.
-fn shown(key: &Key, value: &Value) -> String {
+fn format_value(key: &Key, value: &Value) -> String {
     match (key.kind, value) {
         (_, Value::Integer(number)) if *number >= 10_000 => {
             host::units::show_count(*number as u64).replace(' ', "_")

@@ -7,15 +7,15 @@ use super::{Config, KeyLocator, Problem, tolerated};
 
 /// Converts `{ "payload.temp" = 0.5 }` to the list form, `["payload.temp = 0.5"]`. TOML parses an
 /// unquoted dotted name as nested tables, which give the same result.
-pub(super) fn bands(table: &Table) -> Vec<String> {
-    let of_field = |(name, value): (&String, &Value)| match value {
-        Value::Table(inner) => bands(inner)
+pub(super) fn table_to_list(table: &Table) -> Vec<String> {
+    let flatten = |(name, value): (&String, &Value)| match value {
+        Value::Table(inner) => table_to_list(inner)
             .iter()
             .map(|rest| format!("{name}.{rest}"))
             .collect(),
         width => vec![format!("{name} = {width}")],
     };
-    table.iter().flat_map(of_field).collect()
+    table.iter().flat_map(flatten).collect()
 }
 
 impl Config {

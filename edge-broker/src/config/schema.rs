@@ -336,8 +336,10 @@ pub fn check(kind: Kind, value: &Value) -> Result<(), String> {
         (Kind::Bool, Value::Boolean(_)) | (Kind::Text, Value::String(_)) => true,
         (Kind::Name, Value::String(text)) => return name(text),
         (Kind::AddressOrOff, Value::String(text)) if text.is_empty() => true,
-        (Kind::Address, Value::String(text)) => return address(text, "localhost:1883 or :1883"),
-        (Kind::AddressOrOff, Value::String(text)) => return address(text, "localhost:9883"),
+        (Kind::Address, Value::String(text)) => {
+            return check_address(text, "localhost:1883 or :1883");
+        }
+        (Kind::AddressOrOff, Value::String(text)) => return check_address(text, "localhost:9883"),
         (Kind::Choice(names), Value::String(text)) => names.contains(&text.as_str()),
         (Kind::Int(least, most), Value::Integer(value)) => (least..=most).contains(value),
         (Kind::BytesAuto(..) | Kind::NumberAuto(..), Value::String(text)) if text == "auto" => true,
@@ -347,13 +349,13 @@ pub fn check(kind: Kind, value: &Value) -> Result<(), String> {
         (Kind::Bytes(least, most) | Kind::BytesAuto(least, most), value) => {
             bytes_of(value).is_some_and(|bytes| (least..=most).contains(&bytes))
         }
-        (Kind::Addresses, Value::Array(items)) => return addresses(items),
+        (Kind::Addresses, Value::Array(items)) => return check_addresses(items),
         (Kind::Texts, Value::Array(items)) => items.iter().all(Value::is_str),
         (Kind::Numbers(least, most), Value::Array(items)) => {
             let mut numbers = items.iter().map(Value::as_integer);
             numbers.all(|number| number.is_some_and(|number| (least..=most).contains(&number)))
         }
-        (Kind::Levels, Value::Table(table)) => return levels(table),
+        (Kind::Levels, Value::Table(table)) => return check_levels(table),
         _ => false,
     };
     match fits {
@@ -363,8 +365,8 @@ pub fn check(kind: Kind, value: &Value) -> Result<(), String> {
 }
 
 fn number_of(value: &Value) -> Option<f64> {
-    let whole = value.as_integer().map(|number| number as f64);
-    whole.or_else(|| value.as_float())
+    let integer = value.as_integer().map(|number| number as f64);
+    integer.or_else(|| value.as_float())
 }
 
 /// Parses a size given as an integer or as a string with a unit.
@@ -378,7 +380,7 @@ fn bytes_of(value: &Value) -> Option<i64> {
 
 /// Validates per-module log levels. Unknown modules are rejected, because they would silently have
 /// no effect.
-fn levels(table: &Table) -> Result<(), String> {
+fn check_levels(table: &Table) -> Result<(), String> {
     for (module, level) in table {
         if !level.as_str().is_some_and(|level| LEVELS.contains(&level)) {
             return Err(format!("allowed: {}", allowed(Kind::Levels)));
@@ -407,23 +409,25 @@ fn name(name: &str) -> Result<(), String> {
     }
 }
 
-fn address(text: &str, like: &str) -> Result<(), String> {
+fn check_address(text: &str, example: &str) -> Result<(), String> {
     let parsed = parse_address(text).map(drop);
-    parsed.map_err(|what| format!("{what}, as in {like}"))
+    parsed.map_err(|what| format!("{what}, as in {example}"))
 }
 
 /// An example of a bootstrap server.
-const LIKE_KAFKA: &str = "as in kafka-1.example.com:9092";
+const KAFKA_EXAMPLE: &str = "as in kafka-1.example.com:9092";
 
-fn addresses(items: &[Value]) -> Result<(), String> {
+fn check_addresses(items: &[Value]) -> Result<(), String> {
     items.iter().try_for_each(|item| {
         let text = item
             .as_str()
             .ok_or("allowed: texts such as \"kafka-1.example.com:9092\"")?;
         match parse_address(text) {
             Ok((host, port)) if !host.is_empty() && port > 0 => Ok(()),
-            Ok(_) => Err(format!("needs a host and a port, {LIKE_KAFKA}: {text:?}")),
-            Err(what) => Err(format!("{what}, {LIKE_KAFKA}: {text:?}")),
+            Ok(_) => Err(format!(
+                "needs a host and a port, {KAFKA_EXAMPLE}: {text:?}"
+            )),
+            Err(what) => Err(format!("{what}, {KAFKA_EXAMPLE}: {text:?}")),
         }
     })
 }

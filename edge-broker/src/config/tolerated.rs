@@ -60,9 +60,9 @@ pub(super) fn remove_unshareable(
         return Vec::new();
     };
     for at in (0..config.r#in.len()).rev() {
-        let (line, key) = (&config.r#in[at], format!("in[{at}].filter"));
-        if line.filter.starts_with("$share/")
-            && !line.remote_prefix.is_empty()
+        let (entry, key) = (&config.r#in[at], format!("in[{at}].filter"));
+        if entry.filter.starts_with("$share/")
+            && !entry.remote_prefix.is_empty()
             && let Some(mistake) = found.iter().position(|it| it.0 == key)
         {
             mistakes.push(found.remove(mistake));

@@ -35,7 +35,7 @@ pub(super) fn typed(tables: Vec<Table>) -> Result<Sections, toml::de::Error> {
 /// uplink's settings are copied into `central`, because acknowledgements and the referee depend on
 /// them.
 pub(super) fn all(central: &mut CentralConfig, sections: &Sections) -> Vec<UplinkConfig> {
-    let of_central = (!central.bootstrap.is_empty()).then(|| UplinkConfig {
+    let central_uplink = (!central.bootstrap.is_empty()).then(|| UplinkConfig {
         settings: UplinkSettings {
             name: CENTRAL.into(),
             start: CursorStart::Oldest,
@@ -45,7 +45,7 @@ pub(super) fn all(central: &mut CentralConfig, sections: &Sections) -> Vec<Uplin
         target: Target::Kafka(central.clone().into()),
     });
     let sections = sections.iter().map(|(_, uplink)| uplink.clone());
-    let mut all: Vec<_> = of_central.into_iter().chain(sections).collect();
+    let mut all: Vec<_> = central_uplink.into_iter().chain(sections).collect();
     all.sort_by_key(|one| (one.kafka().is_none(), one.name() != CENTRAL));
     if let Some(first) = all.first().and_then(UplinkConfig::kafka) {
         *central = CentralConfig {
@@ -83,12 +83,13 @@ pub(super) fn problems(
     sections: &mut Sections,
     locator: &KeyLocator<'_>,
 ) -> Vec<Problem> {
-    let told = |it: ConfigError| locator.problem(&it.key, format!("{} {}", it.key, it.reason));
-    let mut problems: Vec<_> = central.problems().into_iter().map(told).collect();
+    let to_problem =
+        |it: ConfigError| locator.problem(&it.key, format!("{} {}", it.key, it.reason));
+    let mut problems: Vec<_> = central.problems().into_iter().map(to_problem).collect();
     let mut names = Vec::from_iter((!central.bootstrap.is_empty()).then_some(CENTRAL));
     let mut serving = None;
     for (position, uplink) in sections.iter_mut() {
-        problems.extend(of_section(*position, uplink, locator));
+        problems.extend(check_section(*position, uplink, locator));
     }
     for (position, uplink) in sections.iter() {
         let mut found = Vec::new();
@@ -101,11 +102,11 @@ pub(super) fn problems(
         let earlier = sections.iter().take_while(|it| it.0 < *position);
         found.extend(
             earlier
-                .filter_map(|it| of_shared_archive(uplink, &it.1))
+                .filter_map(|it| check_shared_archive(uplink, &it.1))
                 .next(),
         );
-        found.extend(of_name(uplink, &names).map(|reason| ("name".into(), reason)));
-        found.extend(of_topics(&uplink.settings.topics).map(|reason| ("topics".into(), reason)));
+        found.extend(check_name(uplink, &names).map(|reason| ("name".into(), reason)));
+        found.extend(check_topics(&uplink.settings.topics).map(|reason| ("topics".into(), reason)));
         names.push(uplink.name());
         let located = |(key, reason): (String, String)| located(*position, &key, &reason, locator);
         problems.extend(found.into_iter().map(located));
@@ -115,8 +116,8 @@ pub(super) fn problems(
 
 /// Checks that two archive uplinks do not write the same topic to the same destination, which would
 /// store every message twice.
-fn of_shared_archive(uplink: &UplinkConfig, other: &UplinkConfig) -> Option<(String, String)> {
-    let locator = |it: &UplinkConfig| Some(PathBuf::from(it.archive()?.address()));
+fn check_shared_archive(uplink: &UplinkConfig, other: &UplinkConfig) -> Option<(String, String)> {
+    let destination = |it: &UplinkConfig| Some(PathBuf::from(it.archive()?.address()));
     let (own, others) = (&uplink.settings.topics, &other.settings.topics);
     let is_shared = |it: &String| {
         others
@@ -129,26 +130,26 @@ fn of_shared_archive(uplink: &UplinkConfig, other: &UplinkConfig) -> Option<(Str
         "s3"
     };
     let reason = "too, so it would get messages twice: name another place, or other topics";
-    (locator(uplink) == locator(other) && own.iter().any(is_shared))
+    (destination(uplink) == destination(other) && own.iter().any(is_shared))
         .then(|| (key.into(), format!("is that of {} {reason}", other.name())))
 }
 
-fn of_topics(topics: &[String]) -> Option<String> {
+fn check_topics(topics: &[String]) -> Option<String> {
     (topics.is_empty()).then(|| r#"is empty: name topics, or "*" for all"#.into())
 }
 
 /// Validates a single section. Also removes any invalid `in` entries that are tolerated, so that
 /// the gateway can start without them.
-fn of_section(
+fn check_section(
     position: usize,
     uplink: &mut UplinkConfig,
     locator: &KeyLocator<'_>,
 ) -> Vec<Problem> {
     let mut refused = uplink.wrong_keys();
-    let mut others = tolerated::remove_unshareable(&mut uplink.target, &mut refused);
-    others.extend(tolerated::filters_in_topics(&uplink.settings.topics));
+    let mut accepted = tolerated::remove_unshareable(&mut uplink.target, &mut refused);
+    accepted.extend(tolerated::filters_in_topics(&uplink.settings.topics));
     let mut problems = Vec::new();
-    for (mistakes, is_tolerated) in [(refused, false), (others, true)] {
+    for (mistakes, is_tolerated) in [(refused, false), (accepted, true)] {
         problems.extend(mistakes.iter().map(|(key, reason)| Problem {
             is_tolerated,
             ..located(position, key, reason, locator)
@@ -157,7 +158,7 @@ fn of_section(
     problems
 }
 
-fn of_name(uplink: &UplinkConfig, earlier: &[&str]) -> Option<String> {
+fn check_name(uplink: &UplinkConfig, earlier: &[&str]) -> Option<String> {
     Some(match uplink.name() {
         "" => r#"is missing: give the uplink a name, as in name = "cloud""#.into(),
         CENTRAL if uplink.kafka().is_none() => {

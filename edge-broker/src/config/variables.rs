@@ -62,25 +62,25 @@ static NAMES: LazyLock<BTreeMap<String, (&str, &str)>> = LazyLock::new(|| {
 impl<'a> Variables<'a> {
     /// Classifies the environment variables that the command was started with.
     pub fn of(args: &'a ServeArgs) -> Variables<'a> {
-        let mut sorted = Variables::default();
+        let mut found = Variables::default();
         for (name, value) in &args.variables {
             match NAMES.get(name) {
-                Some(&(section, key)) => sorted.known.push(Variable {
+                Some(&(section, key)) => found.known.push(Variable {
                     name,
                     section,
                     key,
                     value,
                 }),
-                None if is_of_a_link(name, value) => {}
-                None if name.contains(DOT) => sorted.problems.push(unknown(name)),
-                None => sorted.warnings.extend(lacks_dots(name)),
+                None if is_service_link(name, value) => {}
+                None if name.contains(DOT) => found.problems.push(unknown(name)),
+                None => found.warnings.extend(single_underscore_warning(name)),
             }
         }
         let mut servers = UPLINKS.iter().map(|(server, _)| *server);
-        let is_flagged = !args.uplink.is_empty() && !sorted.has(UPLINK, "name");
-        let server = servers.find(|server| sorted.has(UPLINK, server));
-        sorted.server = server.or(is_flagged.then_some("mqtt"));
-        sorted
+        let is_flagged = !args.uplink.is_empty() && !found.has(UPLINK, "name");
+        let server = servers.find(|server| found.has(UPLINK, server));
+        found.server = server.or(is_flagged.then_some("mqtt"));
+        found
     }
 
     /// Whether a variable sets this key.
@@ -125,10 +125,10 @@ impl<'a> Variables<'a> {
         };
         let mut keys = keys_in(schema, variable.section);
         let key = keys.find(|key| key.name == variable.key);
-        let key = key.ok_or_else(|| variable.of_other_kind())?;
+        let key = key.ok_or_else(|| variable.wrong_uplink_kind())?;
         let value = variable.checked(key)?;
         let found = first_table(values, schema, variable.section);
-        let (table, path) = found.ok_or_else(|| variable.of_other_kind())?;
+        let (table, path) = found.ok_or_else(|| variable.wrong_uplink_kind())?;
         table.insert(key.name.to_owned(), value);
         Ok(format!("{path}.{}", key.name))
     }
@@ -199,7 +199,7 @@ impl Variable<'_> {
         })
     }
 
-    fn of_other_kind(&self) -> Box<Problem> {
+    fn wrong_uplink_kind(&self) -> Box<Problem> {
         let remedy = "variables set the first uplink; write any other into the file";
         self.problem("is not a key of the first uplink's kind", remedy.into())
     }
@@ -274,7 +274,7 @@ fn parse(kind: Kind, text: &str) -> Value {
 /// Whether Kubernetes or a Docker link created the variable. Such a name contains `__` if the
 /// service has `--` in its name, or if Docker passes on a linked gateway's variables with an `ENV_`
 /// prefix.
-fn is_of_a_link(name: &str, value: &OsStr) -> bool {
+fn is_service_link(name: &str, value: &OsStr) -> bool {
     let is_url = |scheme: &&str| value.as_encoded_bytes().starts_with(scheme.as_bytes());
     let mut ports = name.split("_PORT_").skip(1);
     let service = name.split(DOT).next().unwrap_or_default();
@@ -293,8 +293,8 @@ fn unknown(name: &str) -> Problem {
     let near = nearest(short(name), NAMES.keys().map(|name| short(name)));
     let (near, remedy) = match near {
         _ if NAMES.contains_key(&file) => (Some(file), "secrets stay in files: name the file"),
-        Some(near) => (Some(format!("{VARIABLE_PREFIX}{near}")), UNKNOWN),
-        None => (None, UNKNOWN),
+        Some(near) => (Some(format!("{VARIABLE_PREFIX}{near}")), UNKNOWN_REMEDY),
+        None => (None, UNKNOWN_REMEDY),
     };
     Problem {
         nearest: near,
@@ -308,11 +308,11 @@ fn unknown(name: &str) -> Problem {
     }
 }
 
-const UNKNOWN: &str = "rename or unset it; without it, this lists the keys: edge-broker \
+const UNKNOWN_REMEDY: &str = "rename or unset it; without it, this lists the keys: edge-broker \
                        check-config --effective";
 
 /// The warning about a name such as `EDGE_BROKER_STORAGE_DIR`.
-fn lacks_dots(name: &str) -> Option<String> {
+fn single_underscore_warning(name: &str) -> Option<String> {
     let meant = NAMES.keys().find(|it| it.replace(DOT, "_") == name)?;
     Some(format!("{name} is ignored; did you mean {meant}?"))
 }

@@ -78,11 +78,11 @@ impl<'l> Access<'l> {
         &mut self,
         lines: impl Iterator<Item = &'l Line> + Clone,
         option: &str,
-        of_plugin: &str,
+        plugin_option: &str,
     ) -> Option<&'l Line> {
         let last = lines.clone().filter(|line| line.key == option).last();
-        let of_plugins = lines.filter(|line| line.key == of_plugin);
-        let mut files = last.into_iter().chain(of_plugins);
+        let plugin_lines = lines.filter(|line| line.key == plugin_option);
+        let mut files = last.into_iter().chain(plugin_lines);
         let first = files.next()?;
         self.close(files.find(|other| other.value != first.value), ONE_FILE);
         Some(first).filter(|line| !line.value.is_empty())
@@ -93,10 +93,10 @@ impl<'l> Access<'l> {
         let by_subject = listener.flag("use_subject_as_username");
         let required = listener.flag("require_certificate");
         if listener.line("certfile").is_none() {
-            let of_tls = ["cafile", "capath", "keyfile"].map(|key| listener.line(key));
-            self.close(of_tls.into_iter().flatten().next().or(required), NO_TLS);
+            let tls_lines = ["cafile", "capath", "keyfile"].map(|key| listener.line(key));
+            self.close(tls_lines.into_iter().flatten().next().or(required), NO_TLS);
         } else if required.is_none() {
-            self.close(by_name.or(by_subject), NOBODY_ASKED);
+            self.close(by_name.or(by_subject), CERT_NOT_REQUIRED);
         }
         if required.is_none() {
             return;
@@ -164,8 +164,8 @@ fn blocker(line: &Line) -> Option<Blocker<'_>> {
     let (key, word) = (line.key.as_str(), line.word());
     let remedy = match key {
         _ if key.contains('\r') || line.value.contains('\r') => NO_LINE_FEED,
-        _ if !key.is_ascii() => NO_ASCII,
-        _ if FLAGS.contains(&key) && line.flag().is_none() => NO_FLAG,
+        _ if !key.is_ascii() => NOT_ASCII,
+        _ if FLAGS.contains(&key) && line.flag().is_none() => NOT_A_BOOL,
         _ if TEXTS.contains(&key) && line.value.is_empty() => NO_VALUE,
         _ if plugins::is_foreign(line) => PLUGINS,
         "listener" | "port" if !line.is_valid_endpoint() => NO_PORT,
@@ -195,10 +195,10 @@ pub fn accepts(line: &Line, version: &str) -> bool {
 
 const NO_LINE_FEED: &str = "\
 A carriage return alone does not end a line for Mosquitto. Save the file with line feeds.";
-const NO_ASCII: &str = "\
+const NOT_ASCII: &str = "\
 The name of this option has a character that is not ASCII, such as a no-break space from a web page.
 Type the line anew and import again.";
-const NO_FLAG: &str = "Mosquitto takes true or false here. Correct the line and import again.";
+const NOT_A_BOOL: &str = "Mosquitto takes true or false here. Correct the line and import again.";
 const NO_VALUE: &str = "This option needs a value. Correct the line and import again.";
 const NO_PORT: &str = "\
 This needs a port up to 65535, or 0 and the path of a socket. Correct the line and import again.";
@@ -232,7 +232,7 @@ const PSK: &str = "There are no pre-shared keys. Use passwords over TLS, or cert
 const ORIGIN: &str = "\
 The origin of a web page is not checked here. Give the clients users: `edge-broker user add`.";
 const NO_TLS: &str = "This needs TLS, and the listener has no certfile. Add one and import again.";
-const NOBODY_ASKED: &str = "\
+const CERT_NOT_REQUIRED: &str = "\
 Without `require_certificate true` Mosquitto lets no client in here. Add it and import again.";
 const NO_AUTHORITY: &str = "\
 There is neither cafile nor capath, so no client would be asked for a certificate. Add one of them

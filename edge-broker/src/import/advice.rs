@@ -5,7 +5,7 @@ use host::nearest::nearest;
 use super::source::Line;
 
 /// Options that are translated to settings, or that close their listener if that is not possible.
-pub const TAKEN: &[&str] = &[
+pub const TRANSLATED: &[&str] = &[
     "accept_protocol_versions",
     "acl_file",
     "allow_anonymous",
@@ -38,7 +38,7 @@ pub const TAKEN: &[&str] = &[
 ];
 
 /// Options introduced in Mosquitto 2.1 that are likely to appear in its access configuration.
-const OF_2_1: [&str; 7] = [
+const NEW_IN_2_1: [&str; 7] = [
     "accept_protocol_versions",
     "global_*",
     "listener_*",
@@ -49,22 +49,24 @@ const OF_2_1: [&str; 7] = [
 ];
 
 /// Whether a line shows that the configuration was written for Mosquitto 2.1.
-pub fn is_of_2_1(line: &Line) -> bool {
-    is_among(&OF_2_1, &line.key)
+pub fn is_new_in_2_1(line: &Line) -> bool {
+    is_among(&NEW_IN_2_1, &line.key)
 }
 
 /// Substrings of an option's name that suggest that it controls access.
-const OF_ACCESS: &str = "\
+const ACCESS_WORDS: &str = "\
 access acl allow anon auth bind cert client crl deny key listen login origin pass pattern permi \
 plugin port proxy psk requir secur ssl tls topic user verif";
 
 /// Whether the import knows an option. Only options whose names suggest access control need to be
 /// covered.
 pub fn is_known(option: &str) -> bool {
-    is_among(TAKEN, option)
+    is_among(TRANSLATED, option)
         || option == "persistent_client_expiration"
-        || MISSING.iter().any(|missing| names(missing.key, option))
-        || NEEDLESS.iter().any(|(name, _)| names(name, option))
+        || MISSING
+            .iter()
+            .any(|missing| glob_matches(missing.key, option))
+        || NEEDLESS.iter().any(|(name, _)| glob_matches(name, option))
 }
 
 /// Whether an unknown option may control access. It may if its name contains a related word, looks
@@ -73,12 +75,12 @@ pub fn is_known(option: &str) -> bool {
 pub fn may_be_about_access(option: &str) -> bool {
     let is_plain = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'.');
     !option.bytes().all(is_plain)
-        || OF_ACCESS.split(' ').any(|word| option.contains(word))
-        || nearest(option, TAKEN.iter().copied().chain(["include_dir"])).is_some()
+        || ACCESS_WORDS.split(' ').any(|word| option.contains(word))
+        || nearest(option, TRANSLATED.iter().copied().chain(["include_dir"])).is_some()
 }
 
 /// Options of a bridge to another broker. They belong to the preceding `connection` line.
-pub const OF_BRIDGES: [&str; 18] = [
+pub const BRIDGE_OPTIONS: [&str; 18] = [
     "address*",
     "bridge_*",
     "cleansession",
@@ -131,7 +133,7 @@ This line belongs to no `listener`, since none stands above it in its own file, 
 Move it below its listener and import again.";
 
 /// The remedy for a limit whose value is not a number.
-pub const NO_NUMBER: &str = "\
+pub const NOT_A_NUMBER: &str = "\
 This needs a whole number from 0 on, without a unit, and is left out. Correct it and import again.";
 
 /// Explains how to import Mosquitto's database. The command is printed after this text.
@@ -255,10 +257,10 @@ pub const MISSING: &[Missing] = &[
 const ON_DISK: &str =
     "Every message is on disk before it is acknowledged; the folder is storage.dir.";
 const LOGGED: &str = "The log goes to standard error; with the package: journalctl -u edge-broker.";
-const FLOWS: &str = "A client gets as many messages at once as it takes, in their order.";
+const FLOW_CONTROL: &str = "A client gets as many messages at once as it takes, in their order.";
 
 /// The remark about options that choose cipher suites.
-pub const SAFE: &str = "TLS 1.2 and 1.3 are spoken, only by ECDHE with AES-GCM or ChaCha20.";
+pub const CIPHERS: &str = "TLS 1.2 and 1.3 are spoken, only by ECDHE with AES-GCM or ChaCha20.";
 
 /// Options that this gateway needs no setting for, and why.
 pub const NEEDLESS: &[(&str, &str)] = &[
@@ -280,9 +282,9 @@ pub const NEEDLESS: &[(&str, &str)] = &[
         "check_retain_source",
         "Messages are checked by the rights of whoever reads them.",
     ),
-    ("ciphers*", SAFE),
+    ("ciphers*", CIPHERS),
     ("connection_messages", LOGGED),
-    ("dhparamfile", SAFE),
+    ("dhparamfile", CIPHERS),
     (
         "listener_auto_id_prefix",
         "Ids that the gateway gives begin with edge-.",
@@ -290,8 +292,8 @@ pub const NEEDLESS: &[(&str, &str)] = &[
     ("log_dest", LOGGED),
     ("log_facility", LOGGED),
     ("log_timestamp*", LOGGED),
-    ("max_inflight_bytes", FLOWS),
-    ("max_inflight_messages", FLOWS),
+    ("max_inflight_bytes", FLOW_CONTROL),
+    ("max_inflight_messages", FLOW_CONTROL),
     (
         "max_topic_alias_broker",
         "Clients say how many aliases they take.",
@@ -316,13 +318,13 @@ pub const NEEDLESS: &[(&str, &str)] = &[
 
 /// Whether any pattern in `list` matches `option`.
 pub fn is_among(list: &[&str], option: &str) -> bool {
-    list.iter().any(|name| names(name, option))
+    list.iter().any(|name| glob_matches(name, option))
 }
 
 /// Whether the pattern `name` matches `option`. A trailing `*` matches any suffix.
-pub fn names(name: &str, option: &str) -> bool {
+pub fn glob_matches(name: &str, option: &str) -> bool {
     match name.strip_suffix('*') {
-        Some(begin) => option.starts_with(begin),
+        Some(prefix) => option.starts_with(prefix),
         None => option == name,
     }
 }

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use self::block::Block;
 use self::topics::Topic;
-use super::certificates::{BROKER_UNSEEN, Files};
+use super::certificates::{Files, LEGACY_BROKER_NOTE};
 use super::draft::{Draft, Password, Section, Uplink, quoted};
 use super::source::Line;
 use crate::cli::ServeArgs;
@@ -48,7 +48,7 @@ pub fn take(draft: &mut Draft, lines: &[Line], machine: &Machine) {
     // The name `central` is reserved for the `[central]` section.
     let mut names = vec!["central".to_owned()];
     for block in &blocks {
-        let name = free_name(block.head.word(), &names);
+        let name = unique_name(block.head.word(), &names);
         let mut bridge = Bridge {
             block,
             draft,
@@ -73,7 +73,7 @@ pub fn take(draft: &mut Draft, lines: &[Line], machine: &Machine) {
 }
 
 /// Derives a unique uplink name that is also safe to use in a file name.
-fn free_name(wanted: &str, taken: &[String]) -> String {
+fn unique_name(wanted: &str, taken: &[String]) -> String {
     let words = wanted.split(|c: char| !c.is_ascii_alphanumeric());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
     let mut base = words.join("-").to_ascii_lowercase();
@@ -138,16 +138,17 @@ impl Bridge<'_> {
     fn take_version(&mut self) {
         let block = self.block;
         let line = block.line("bridge_protocol_version");
-        let plain = block.line_with_flag("try_private", false);
+        let no_try_private = block.line_with_flag("try_private", false);
         // No hosted service documents support for `try_private`, so assume that they echo messages.
-        let gets_echoes = block.has_echoes() && (plain.is_some() || block.profile().is_some());
+        let gets_echoes =
+            block.has_echoes() && (no_try_private.is_some() || block.profile().is_some());
         let version = match line.map_or("mqttv311", Line::word) {
             _ if block.profile() == Some(block::AZURE_IOT_HUB) => "3.1.1",
             "mqttv50" => "5",
             "mqttv311" if !gets_echoes => "3.1.1",
             "mqttv311" => {
                 self.draft
-                    .report_unsupported(plain.unwrap_or(block.head), remarks::ECHO);
+                    .report_unsupported(no_try_private.unwrap_or(block.head), remarks::ECHO);
                 "auto"
             }
             _ => {
@@ -157,8 +158,8 @@ impl Bridge<'_> {
             }
         };
         self.keys.add("version", quoted(version), line);
-        if plain.is_some() {
-            self.keys.add("try_private", "false".into(), plain);
+        if no_try_private.is_some() {
+            self.keys.add("try_private", "false".into(), no_try_private);
         }
     }
 
@@ -186,7 +187,7 @@ impl Bridge<'_> {
             match line.word().parse::<u64>() {
                 Ok(0) if key != "keep_alive_s" => {}
                 Ok(n) => (self.keys).add(key, n.clamp(least, most).to_string(), Some(line)),
-                Err(_) => self.draft.report_unsupported(line, remarks::NO_NUMBER),
+                Err(_) => self.draft.report_unsupported(line, remarks::NOT_A_NUMBER),
             }
         }
         // This broker-wide option is usually lowered to suit the upstream broker.
@@ -247,8 +248,8 @@ impl Bridge<'_> {
 
 fn tls(block: &Block, draft: &mut Draft) -> Option<Section> {
     let mut section = block.has_tls().then(Section::default)?;
-    let is_own = |line: &&Line| !SYSTEM_AUTHORITIES.contains(&line.value.trim_end_matches('/'));
-    let folder = block.line("bridge_capath").filter(is_own);
+    let is_custom = |line: &&Line| !SYSTEM_AUTHORITIES.contains(&line.value.trim_end_matches('/'));
+    let folder = block.line("bridge_capath").filter(is_custom);
     let files = Files {
         own: block.line("bridge_certfile"),
         key: block.line("bridge_keyfile"),
@@ -268,7 +269,7 @@ fn tls(block: &Block, draft: &mut Draft) -> Option<Section> {
     {
         section.add("version_min", quoted("1.3"), Some(line));
     }
-    files.take(draft, &mut section, BROKER_UNSEEN);
+    files.take(draft, &mut section, LEGACY_BROKER_NOTE);
     (!section.is_empty()).then_some(section)
 }
 

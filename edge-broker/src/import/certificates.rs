@@ -29,21 +29,21 @@ pub struct Files<'l> {
 
 /// Adds the settings that a listener's certificates require, and reports anything that needs the
 /// operator's attention.
-pub fn of_listener(draft: &mut Draft, section: &mut Section, listener: &Listener) {
-    let Some(own) = listener.line("certfile") else {
+pub fn add_for_listener(draft: &mut Draft, section: &mut Section, listener: &Listener) {
+    let Some(cert) = listener.line("certfile") else {
         return;
     };
     let ca_lines = ["cafile", "capath"].map(|option| listener.line(option));
-    let asks = section.get("client_ca_file").is_some();
+    let verifies_clients = section.get("client_ca_file").is_some();
     let files = Files {
-        own: Some(own),
+        own: Some(cert),
         key: listener.line("keyfile"),
-        authorities: ca_lines[0].or(ca_lines[1]).filter(|_| asks),
+        authorities: ca_lines[0].or(ca_lines[1]).filter(|_| verifies_clients),
     };
-    if let Some(line) = issuers(own, ca_lines).filter(|line| Some(*line) != files.authorities) {
+    if let Some(line) = issuers(cert, ca_lines).filter(|line| Some(*line) != files.authorities) {
         section.add("chain_file", quoted(&line.value), Some(line));
     }
-    if let ([Some(_), Some(folder)], true) = (ca_lines, asks) {
+    if let ([Some(_), Some(folder)], true) = (ca_lines, verifies_clients) {
         draft.report_unsupported(folder, ONLY_CAFILE);
     }
     if let Some(line) = listener
@@ -52,7 +52,7 @@ pub fn of_listener(draft: &mut Draft, section: &mut Section, listener: &Listener
     {
         section.add("tls_version_min", quoted("1.3"), Some(line));
     }
-    files.take(draft, section, CLIENTS_UNSEEN);
+    files.take(draft, section, LEGACY_CLIENTS_NOTE);
 }
 
 /// The file or folder from which Mosquitto completes its chain, unless it is known to add nothing.
@@ -68,48 +68,48 @@ fn issuers<'l>(own: &Line, ca_lines: [Option<&'l Line>; 2]) -> Option<&'l Line> 
 impl Files<'_> {
     /// Sets `legacy_certificates` if a version 1 certificate is found, and otherwise adds the given
     /// note. Also reports unusable files.
-    pub fn take(&self, draft: &mut Draft, section: &mut Section, unseen: &str) {
+    pub fn take(&self, draft: &mut Draft, section: &mut Section, fallback_note: &str) {
         if let Some(line) = self.authorities {
-            match self.version_1(&line.value) {
+            match self.find_version_1(&line.value) {
                 Some(file) => {
                     section.add("legacy_certificates", "true".into(), Some(line));
                     note_once(draft, format!("{file} {VERSION_1}"));
                 }
-                None => note_once(draft, unseen.to_owned()),
+                None => note_once(draft, fallback_note.to_owned()),
             }
             if let Err(why) = Trust::read(&line.value, &line.key, false) {
                 draft.report_unsupported(line, &format!("{UNUSABLE}\n{why}"));
             }
         }
-        let (Some(own), Some(key)) = (self.own, self.key) else {
+        let (Some(cert), Some(key)) = (self.own, self.key) else {
             return;
         };
         draft.report_unsupported(key, KEY_FILE);
-        for (name, why) in Identity::read("", &own.value, &key.value)
+        for (name, why) in Identity::read("", &cert.value, &key.value)
             .err()
             .unwrap_or_default()
         {
-            let line = if name == "key_file" { key } else { own };
+            let line = if name == "key_file" { key } else { cert };
             draft.report_unsupported(line, &format!("{UNUSABLE}\n{why}"));
         }
     }
 
     /// Finds a file that shows that version 1 certificates are in use. Neighbouring files are
     /// searched too, because peers' certificates are often left next to the CA that issued them.
-    fn version_1(&self, authorities: &str) -> Option<String> {
-        let own = self.own.map(|line| line.value.as_str());
-        if let Some(own) = own.filter(|own| read(own).iter().any(|one| is_version_1(one))) {
-            return Some(own.to_owned());
+    fn find_version_1(&self, authorities: &str) -> Option<String> {
+        let cert = self.own.map(|line| line.value.as_str());
+        if let Some(cert) = cert.filter(|cert| read(cert).iter().any(|one| is_version_1(one))) {
+            return Some(cert.to_owned());
         }
         let trusted = read(authorities);
-        let is_telling = |one: &CertificateDer| {
+        let is_trusted_v1 = |one: &CertificateDer| {
             // Ignore the roots in a bundle, because public CA bundles have included version 1
             // roots.
             let is_public = trusted.len() > 1 && is_issued_by(one, one);
             is_version_1(one) && !is_public && trusted.iter().any(|by| is_issued_by(one, by))
         };
-        let mut files = own.into_iter().chain([authorities]).flat_map(neighbours);
-        files.find(|file| read(file).iter().any(is_telling))
+        let mut files = cert.into_iter().chain([authorities]).flat_map(neighbours);
+        files.find(|file| read(file).iter().any(is_trusted_v1))
     }
 }
 
@@ -133,8 +133,8 @@ fn neighbours(path: &str) -> Vec<String> {
     let files = entries.into_iter().flatten().flatten().map(|it| it.path());
     let files = files.take(NEIGHBOURS_MAX).filter(|file| file.is_file());
     let files = files.filter_map(|file| file.into_os_string().into_string().ok());
-    let is_named_so = |file: &String| [".crt", ".pem", ".cer"].iter().any(|it| file.ends_with(it));
-    let mut files: Vec<String> = files.filter(is_named_so).collect();
+    let is_cert_file = |file: &String| [".crt", ".pem", ".cer"].iter().any(|it| file.ends_with(it));
+    let mut files: Vec<String> = files.filter(is_cert_file).collect();
     files.sort();
     files
 }
@@ -142,11 +142,11 @@ fn neighbours(path: &str) -> Vec<String> {
 const VERSION_1: &str = "\
 is X.509 version 1, so legacy_certificates is set.
 It is not needed where all have version 3, and brokers have subject alternative names.";
-const CLIENTS_UNSEEN: &str = "\
+const LEGACY_CLIENTS_NOTE: &str = "\
 Client certificates of X.509 version 1, as `openssl x509 -req` makes them, are refused. None was
 seen here. If clients have them, set legacy_certificates = true in their listener.";
 /// The note for a bridge that uses a private CA.
-pub const BROKER_UNSEEN: &str = "\
+pub const LEGACY_BROKER_NOTE: &str = "\
 A broker whose certificate is X.509 version 1, or has only a common name, needs
 legacy_certificates = true in [uplink.tls]. `edge-broker central check` shows whether it does.";
 const ONLY_CAFILE: &str =

@@ -58,8 +58,8 @@ pub fn remedy(line: &Line) -> Option<String> {
 
 /// Whether a term such as `ECDHE+AESGCM` selects `suite`.
 fn selects(term: &str, suite: &str) -> bool {
-    let is_its = |word| suite.split(' ').chain(ALL.split(' ')).any(|it| it == word);
-    term.split('+').all(is_its)
+    let has_keyword = |word| suite.split(' ').chain(ALL.split(' ')).any(|it| it == word);
+    term.split('+').all(has_keyword)
 }
 
 /// Whether a cipher list enables `suite`. `-` removes a suite until it is added again, and `!`

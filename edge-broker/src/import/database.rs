@@ -137,28 +137,28 @@ const MAGIC: &[u8; 15] = b"\x00\xb5\x00mosquitto db";
 
 /// Reads a whole file.
 pub fn read(file: &[u8]) -> Result<Database<'_>, Unreadable> {
-    let mut walk = Walk { file, at: 0 };
-    if walk.array() != Ok(*MAGIC) {
+    let mut cursor = Cursor { file, at: 0 };
+    if cursor.array() != Ok(*MAGIC) {
         return Err(Unreadable::Foreign);
     }
-    let _checksum = walk.u32()?;
-    let version = walk.u32()?;
+    let _checksum = cursor.u32()?;
+    let version = cursor.u32()?;
     if !(5..=6).contains(&version) {
         return Err(Unreadable::Version(version));
     }
     let mut database = Database::default();
-    while walk.at < file.len() {
-        let (kind, mut part) = walk.part()?;
+    while cursor.at < file.len() {
+        let (kind, mut chunk) = cursor.chunk()?;
         match kind {
-            1 => database.is_final = part.is_final()?,
+            1 => database.is_final = chunk.is_final()?,
             2 => {
-                let (id, message) = part.message()?;
+                let (id, message) = chunk.message()?;
                 database.messages.insert(id, message);
             }
-            3 => database.in_flight.push(part.in_flight()?),
-            4 => database.retained.push(part.u64()?),
-            5 => database.subscriptions.push(part.subscription()?),
-            6 => database.clients.push(part.client(version)?),
+            3 => database.in_flight.push(chunk.in_flight()?),
+            4 => database.retained.push(chunk.u64()?),
+            5 => database.subscriptions.push(chunk.subscription()?),
+            6 => database.clients.push(chunk.client(version)?),
             // Skip unknown kinds of chunk, as Mosquitto does.
             _ => {}
         }
@@ -167,12 +167,12 @@ pub fn read(file: &[u8]) -> Result<Database<'_>, Unreadable> {
 }
 
 /// A read cursor. `file` is cut off at the end of the chunk being read.
-struct Walk<'f> {
+struct Cursor<'f> {
     file: &'f [u8],
     at: usize,
 }
 
-impl<'f> Walk<'f> {
+impl<'f> Cursor<'f> {
     fn take(&mut self, count: usize) -> Result<&'f [u8], Unreadable> {
         let rest = self.file.get(self.at..).unwrap_or_default();
         let taken = rest.get(..count).ok_or(Unreadable::Damaged(self.at))?;
@@ -213,12 +213,12 @@ impl<'f> Walk<'f> {
     }
 
     /// Returns the kind of the next chunk and a cursor over its content.
-    fn part(&mut self) -> Result<(u32, Walk<'f>), Unreadable> {
+    fn chunk(&mut self) -> Result<(u32, Cursor<'f>), Unreadable> {
         let (kind, length) = (self.u32()?, self.u32()?);
         let at = self.at;
         self.take(length as usize)?;
         let file = &self.file[..self.at];
-        Ok((kind, Walk { file, at }))
+        Ok((kind, Cursor { file, at }))
     }
 
     /// Skips to the last `bytes` bytes of the chunk, past any platform-dependent padding after the

@@ -167,11 +167,11 @@ impl Draft {
 }
 
 fn remark(remarks: &mut Vec<Remark>, line: &Line, text: &str) {
-    let option = format!("{}: {}", line.location, line.shown());
+    let option = format!("{}: {}", line.location, line.redacted());
     let option = escape(&option).into_owned();
     match remarks.iter_mut().find(|remark| remark.text == text) {
-        Some(known) if known.options.contains(&option) => {}
-        Some(known) => known.options.push(option),
+        Some(existing) if existing.options.contains(&option) => {}
+        Some(existing) => existing.options.push(option),
         None => remarks.push(Remark {
             options: vec![option],
             text: text.to_owned(),

@@ -25,9 +25,9 @@ impl<'l> Common<'l> {
     /// Adds the shared files to `[mqtt]`, and reports any problems with all files. `is_2_1` means
     /// that the configuration has options that only Mosquitto 2.1 knows.
     pub fn take(draft: &mut Draft, accesses: &[Access<'l>], is_2_1: bool) -> Common<'l> {
-        let asked = accesses.iter().filter(|one| !one.needs_certificate);
+        let password_based = accesses.iter().filter(|one| !one.needs_certificate);
         let common = Common {
-            passwords: shared(asked, |one| one.passwords),
+            passwords: shared(password_based, |one| one.passwords),
             rights: shared(accesses.iter(), |one| one.rights),
         };
         for (key, line) in [(PASSWORD_FILE, common.passwords), (ACL_FILE, common.rights)] {
@@ -37,7 +37,7 @@ impl<'l> Common<'l> {
             }
         }
         for line in accesses.iter().filter_map(|one| one.passwords) {
-            check_file(draft, line, about_passwords);
+            check_file(draft, line, lint_passwords);
         }
         for line in accesses.iter().filter_map(|one| one.rights) {
             take_rights(draft, line, is_2_1);
@@ -78,37 +78,37 @@ fn shared<'a, 'l: 'a>(
 fn take_rights(draft: &mut Draft, line: &Line, is_2_1: bool) {
     // Mosquitto denies access silently, and its clients may rely on that.
     (draft.section("mqtt")).add("not_permitted", quoted("ignore"), Some(line));
-    let text = check_file(draft, line, about_rights);
+    let text = check_file(draft, line, lint_acl);
     let rules = text.and_then(|text| AccessFile::read(&text).ok());
     // If the file cannot be parsed, assume that it has patterns with `%c` or `%u`.
-    if !is_2_1 && rules.as_ref().is_none_or(grants_by_names) {
+    if !is_2_1 && rules.as_ref().is_none_or(grants_by_placeholder) {
         (draft.section("mqtt")).add("acl_slashes_in_names", "true".into(), Some(line));
         draft.report_unsupported(line, SLASHES);
     }
 }
 
-fn grants_by_names(file: &AccessFile) -> bool {
+fn grants_by_placeholder(file: &AccessFile) -> bool {
     let mut allowed = file.patterns.publish.iter().chain(&file.patterns.subscribe);
-    allowed.any(|filter| has_name(filter))
+    allowed.any(|filter| has_placeholder(filter))
 }
 
-fn has_name(filter: &str) -> bool {
+fn has_placeholder(filter: &str) -> bool {
     filter.contains("%c") || filter.contains("%u")
 }
 
 /// Checks the file that `line` names and reports any problems, including those that the callback
 /// finds in its content. Returns the content if it is readable.
-fn check_file(draft: &mut Draft, line: &Line, about: fn(&str) -> Vec<String>) -> Option<String> {
+fn check_file(draft: &mut Draft, line: &Line, lint: fn(&str) -> Vec<String>) -> Option<String> {
     let (path, mut remedies) = (&line.value, Vec::new());
     if path.starts_with("/etc/mosquitto/") {
-        remedies.push(GOES_WITH_PACKAGE.to_owned());
+        remedies.push(DELETED_WITH_PACKAGE.to_owned());
     }
     if fs::metadata(path).is_ok_and(|found| found.permissions().mode() & 0o004 == 0) {
-        remedies.push(NOT_FOR_OTHERS.to_owned());
+        remedies.push(NOT_WORLD_READABLE.to_owned());
     }
     let text = fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     match &text {
-        Ok(text) => remedies.extend(about(text)),
+        Ok(text) => remedies.extend(lint(text)),
         Err(error) => remedies.push(format!(
             "Nobody has anything by it until it can be read: {}.",
             door::why_unreadable(error)
@@ -120,24 +120,24 @@ fn check_file(draft: &mut Draft, line: &Line, about: fn(&str) -> Vec<String>) ->
     text.ok()
 }
 
-fn about_passwords(text: &str) -> Vec<String> {
-    let mistakes = told("Fix", read_passwords(text).1);
+fn lint_passwords(text: &str) -> Vec<String> {
+    let mistakes = describe("Fix", read_passwords(text).1);
     mistakes
-        .chain(told("Check", doubt_passwords(text)))
+        .chain(describe("Check", doubt_passwords(text)))
         .collect()
 }
 
-fn about_rights(text: &str) -> Vec<String> {
+fn lint_acl(text: &str) -> Vec<String> {
     match AccessFile::read(text) {
         Ok(file) => {
-            let doubts = told("Check", AccessFile::doubts(text));
+            let doubts = describe("Check", AccessFile::doubts(text));
             doubts.chain(overruled(&file)).collect()
         }
-        Err(mistakes) => told("Fix", mistakes).collect(),
+        Err(mistakes) => describe("Fix", mistakes).collect(),
     }
 }
 
-fn told(verb: &str, mistakes: Vec<Mistake>) -> impl Iterator<Item = String> {
+fn describe(verb: &str, mistakes: Vec<Mistake>) -> impl Iterator<Item = String> {
     let mistakes = mistakes.into_iter();
     mistakes.map(move |Mistake { line, what }| format!("{verb} its line {line}: {what}."))
 }
@@ -150,26 +150,29 @@ fn overruled(file: &AccessFile) -> Vec<String> {
     let allowed: Vec<&String> = allowed.collect();
     let overrules = |denied: &&String| {
         // `%c` or `%u` may expand to several topic levels.
-        let mut levels: Vec<&str> = denied.split('/').take_while(|it| !has_name(it)).collect();
-        levels.extend(has_name(denied).then_some("#"));
-        let any = levels.join("/");
+        let mut levels: Vec<&str> = denied
+            .split('/')
+            .take_while(|it| !has_placeholder(it))
+            .collect();
+        levels.extend(has_placeholder(denied).then_some("#"));
+        let widened = levels.join("/");
         let mut allowed = allowed.iter();
-        allowed.any(|allowed| filters_overlap(any.as_bytes(), allowed.as_bytes()))
+        allowed.any(|allowed| filters_overlap(widened.as_bytes(), allowed.as_bytes()))
     };
-    let told = |denied| {
+    let describe = |denied| {
         format!(
             "`pattern deny {denied}` wins over every `topic` that allows the same. Where that \
              takes\ntoo much away, write it as `topic deny` below the users that it is for."
         )
     };
     let denied = file.patterns.deny_publish.iter();
-    denied.filter(overrules).map(told).collect()
+    denied.filter(overrules).map(describe).collect()
 }
 
-const GOES_WITH_PACKAGE: &str = "\
+const DELETED_WITH_PACKAGE: &str = "\
 Removing the package mosquitto deletes this file: copy it, and name the copy.";
 
-const NOT_FOR_OTHERS: &str = "\
+const NOT_WORLD_READABLE: &str = "\
 The gateway runs as another user than mosquitto, and has to read this file. Let a group read it
 (chmod 640). Then run `sudo systemctl edit edge-broker`, and write SupplementaryGroups=GROUP below
 [Service].";

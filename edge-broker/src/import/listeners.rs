@@ -33,7 +33,7 @@ impl Listener {
     }
 
     /// Returns the line that sets the listener's port or address.
-    pub fn opened(&self) -> Option<&Line> {
+    pub fn endpoint_line(&self) -> Option<&Line> {
         let mut keys = ["listener", "port", "bind_address"].into_iter();
         keys.find_map(|key| self.line(key))
     }
@@ -42,7 +42,7 @@ impl Listener {
     pub fn section(&self, access: &Access, is_local: bool) -> Section {
         let mut section = Section::default();
         let (key, endpoint) = self.endpoint(is_local);
-        section.add(key, quoted(&endpoint), self.opened());
+        section.add(key, quoted(&endpoint), self.endpoint_line());
         if let Some(line) = self.line("protocol").filter(|l| l.word() == "websockets") {
             section.add("websocket", "true".into(), Some(line));
         }
@@ -70,8 +70,8 @@ impl Listener {
     /// any.
     pub fn ipv6_only(&self) -> Option<&Line> {
         match self.port_and_host() {
-            (_, "::" | "[::]" | "::0") => self.opened(),
-            (_, "") if self.opened().is_some() => {
+            (_, "::" | "[::]" | "::0") => self.endpoint_line(),
+            (_, "") if self.endpoint_line().is_some() => {
                 self.line("socket_domain").filter(|l| l.word() == "ipv6")
             }
             _ => None,

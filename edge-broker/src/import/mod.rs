@@ -102,8 +102,8 @@ fn take_data(draft: &mut Draft, database: Option<PathBuf>, folders: &Folders<'_>
         draft.section("storage").add("dir", dir, None);
     }
     let command = database.map(|file| database_command(&file, folders.data));
-    let told = command.map(|command| format!("{}\n    edge-broker {command}", advice::STORED));
-    draft.differences.extend(told);
+    let note = command.map(|command| format!("{}\n    edge-broker {command}", advice::STORED));
+    draft.differences.extend(note);
 }
 
 /// Returns the shell-quoted arguments that import the database `file` into the gateway at `data`.

@@ -7,7 +7,7 @@ use door::Anonymous;
 use settings::{Kind, Settings};
 
 use super::access::{self, Access};
-use super::advice::{self, DIFFERENCES, MISSING, NEEDLESS, names};
+use super::advice::{self, DIFFERENCES, MISSING, NEEDLESS, glob_matches};
 use super::bridges::{self, Machine};
 use super::draft::{Draft, Section, quoted};
 use super::files::Common;
@@ -24,7 +24,11 @@ pub fn translate(lines: &[Line], machine: &Machine) -> Draft {
     let scopes = Scopes::of(lines);
     let listeners = scopes.listeners.iter();
     let accesses: Vec<Access> = listeners.map(|one| Access::of(one, &scopes)).collect();
-    let files = Common::take(&mut draft, &accesses, lines.iter().any(advice::is_of_2_1));
+    let files = Common::take(
+        &mut draft,
+        &accesses,
+        lines.iter().any(advice::is_new_in_2_1),
+    );
     let mqtt = draft.section("mqtt");
     mqtt.add("refuse_control_characters", "true".into(), None);
     take_listeners(&mut draft, &scopes, &accesses, &files);
@@ -32,10 +36,10 @@ pub fn translate(lines: &[Line], machine: &Machine) -> Draft {
     limit_connections(&mut draft, &scopes.listeners);
     (scopes.orphans.iter()).for_each(|line| draft.report_unsupported(line, advice::ORPHAN));
     let blockers: Vec<_> = accesses.iter().flat_map(|one| &one.blockers).collect();
-    let is_untold = |line: &&Line| blockers.iter().all(|(told, _)| told != line);
-    let of_listeners = scopes.listeners.iter().flat_map(|listener| &listener.lines);
-    (of_listeners.filter(is_untold)).for_each(|line| remark(&mut draft, line));
-    let general = scopes.general.lines.iter().filter(is_untold);
+    let is_unreported = |line: &&Line| blockers.iter().all(|(blocker, _)| blocker != line);
+    let listener_lines = scopes.listeners.iter().flat_map(|listener| &listener.lines);
+    (listener_lines.filter(is_unreported)).for_each(|line| remark(&mut draft, line));
+    let general = scopes.general.lines.iter().filter(is_unreported);
     general.for_each(|line| take_general(&mut draft, line));
     bridges::take(&mut draft, lines, machine);
     draft
@@ -47,7 +51,7 @@ fn take_listeners(draft: &mut Draft, scopes: &Scopes, accesses: &[Access], files
     for (listener, access) in scopes.listeners.iter().zip(accesses) {
         let mut section = listener.section(access, scopes.is_local);
         files.complete(draft, &mut section, access);
-        certificates::of_listener(draft, &mut section, listener);
+        certificates::add_for_listener(draft, &mut section, listener);
         section.is_closed = !access.is_open();
         draft.listeners.push(section);
         for (line, remedy) in &access.blockers {
@@ -67,10 +71,10 @@ fn take_listeners(draft: &mut Draft, scopes: &Scopes, accesses: &[Access], files
 /// Turns off the Kafka door, unless Mosquitto let any local client use every topic.
 fn take_kafka_door(draft: &mut Draft, scopes: &Scopes, accesses: &[Access]) {
     let open = || (scopes.listeners.iter().zip(accesses)).filter(|(_, access)| access.is_open());
-    let takes_anybody = open().any(|(listener, access)| {
+    let allows_anonymous = open().any(|(listener, access)| {
         access.anonymous != Anonymous::No && !access.needs_certificate && !listener.is_socket()
     });
-    if takes_anybody && open().all(|(_, access)| access.rights.is_none()) {
+    if allows_anonymous && open().all(|(_, access)| access.rights.is_none()) {
         return draft.differences.push(advice::KAFKA_OPEN.to_owned());
     }
     let mut section = Section::default();
@@ -152,7 +156,7 @@ fn take_general(draft: &mut Draft, line: &Line) {
             ),
         },
         (_, _, None) if !LIMITS.contains(&option) => remark(draft, line),
-        (_, None, _) => draft.report_unsupported(line, advice::NO_NUMBER),
+        (_, None, _) => draft.report_unsupported(line, advice::NOT_A_NUMBER),
         (_, Some(0), Some((_, key))) if option != "sys_interval" => {
             draft.number(key, i64::MAX, line);
         }
@@ -241,9 +245,10 @@ fn take_log_type(draft: &mut Draft, line: &Line) {
         _ => return draft.report_needless(line, "This is among the lines of the level debug."),
     };
     let log = draft.section("log");
-    let known = log.get("level");
-    let known = known.and_then(|known| LEVELS.iter().position(|level| quoted(level) == known));
-    if known.is_none_or(|known| known < level) {
+    let current = log.get("level");
+    let current =
+        current.and_then(|current| LEVELS.iter().position(|level| quoted(level) == current));
+    if current.is_none_or(|current| current < level) {
         log.add("level", quoted(LEVELS[level]), Some(line));
     }
 }
@@ -253,16 +258,22 @@ fn remark(draft: &mut Draft, line: &Line) {
     if line.key == "accept_protocol_versions" && !access::accepts(line, "3") {
         return draft.report_unsupported(line, access::MQTT_VERSIONS);
     }
-    if line.key == "connection" || advice::is_among(advice::TAKEN, &line.key) {
+    if line.key == "connection" || advice::is_among(advice::TRANSLATED, &line.key) {
         return;
     }
     if let Some(remedy) = ciphers::remedy(line) {
         return draft.report_unsupported(line, &remedy);
     }
-    if let Some((_, why)) = NEEDLESS.iter().find(|(name, _)| names(name, &line.key)) {
+    if let Some((_, why)) = NEEDLESS
+        .iter()
+        .find(|(name, _)| glob_matches(name, &line.key))
+    {
         return draft.report_needless(line, why);
     }
-    match MISSING.iter().find(|missing| names(missing.key, &line.key)) {
+    match MISSING
+        .iter()
+        .find(|missing| glob_matches(missing.key, &line.key))
+    {
         Some(missing) if missing.is_same(line) => {}
         Some(missing) => draft.report_unsupported(line, missing.remedy),
         None => draft.report_unsupported(line, "This option is not known here."),

@@ -18,7 +18,7 @@ const HARMLESS: [&str; 2] = ["mosquitto_persist_sqlite", "mosquitto_sparkplug_aw
 
 /// Whether a line loads or configures a plugin without activating it. Such lines are never printed,
 /// because they may contain passwords.
-pub fn is_description(line: &Line) -> bool {
+pub fn is_declaration(line: &Line) -> bool {
     line.key == "plugin_load" || option_name(line).is_some()
 }
 

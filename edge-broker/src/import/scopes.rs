@@ -5,13 +5,13 @@
 //! belongs to the default listener, which `port` and `bind_address` describe. If the configuration
 //! has none of these three, the default listener serves this machine alone.
 
-use super::advice::{OF_BRIDGES, is_among};
+use super::advice::{BRIDGE_OPTIONS, is_among};
 use super::listeners::Listener;
 use super::plugins;
 use super::source::Line;
 
 /// Options of one listener.
-const OF_LISTENERS: &[&str] = &[
+const LISTENER_OPTIONS: &[&str] = &[
     "accept_protocol_versions",
     "bind_interface",
     "cafile",
@@ -49,7 +49,7 @@ const OF_LISTENERS: &[&str] = &[
 ];
 
 /// Options that belong to a listener if `per_listener_settings` is true.
-const OF_SECURITY: &[&str] = &[
+const SECURITY_OPTIONS: &[&str] = &[
     "acl_file",
     "allow_anonymous",
     "auth_plugin",
@@ -80,37 +80,38 @@ impl Scopes {
         let mut has_bridge = false;
         for (at, line) in lines.iter().enumerate() {
             has_bridge |= line.key == "connection";
-            if plugins::is_description(line) || has_bridge && is_among(&OF_BRIDGES, &line.key) {
+            if plugins::is_declaration(line) || has_bridge && is_among(&BRIDGE_OPTIONS, &line.key) {
                 continue;
             }
-            let is_of_listener = is_among(OF_LISTENERS, &line.key)
-                || per_listener && is_among(OF_SECURITY, &line.key);
-            let meant = match plugins::USES.contains(&line.key.as_str()) {
+            let for_listener = is_among(LISTENER_OPTIONS, &line.key)
+                || per_listener && is_among(SECURITY_OPTIONS, &line.key);
+            let resolved = match plugins::USES.contains(&line.key.as_str()) {
                 true => plugins::resolve(lines, at),
                 false => line.clone(),
             };
-            scopes.add(meant, is_of_listener);
+            scopes.add(resolved, for_listener);
         }
-        scopes.is_local = scopes.listeners.len() == 1 && scopes.listeners[0].opened().is_none();
-        if !scopes.is_local && scopes.listeners[0].opened().is_none() {
+        scopes.is_local =
+            scopes.listeners.len() == 1 && scopes.listeners[0].endpoint_line().is_none();
+        if !scopes.is_local && scopes.listeners[0].endpoint_line().is_none() {
             scopes.orphans = scopes.listeners.remove(0).lines;
         }
         scopes
     }
 
-    fn add(&mut self, line: Line, is_of_listener: bool) {
+    fn add(&mut self, line: Line, for_listener: bool) {
         if line.key == "listener" {
             return self.listeners.push(Listener::of(line));
         }
         if matches!(line.key.as_str(), "port" | "bind_address") {
             return self.listeners[0].lines.push(line);
         }
-        if !is_of_listener {
+        if !for_listener {
             return self.general.lines.push(line);
         }
         let is_above = |listener: &Listener| {
-            let opened = listener.line("listener");
-            opened.is_some_and(|opened| opened.file == line.file)
+            let endpoint_line = listener.line("listener");
+            endpoint_line.is_some_and(|endpoint_line| endpoint_line.file == line.file)
         };
         let at = self.listeners.iter().rposition(is_above).unwrap_or(0);
         // If a `port` follows a `listener`, Mosquitto 2.1 applies later options to the default

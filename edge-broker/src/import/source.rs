@@ -47,7 +47,7 @@ impl Line {
 
     /// Returns the line in a form that is safe to print. Passwords are removed even if their option
     /// is misspelt, and so is everything after a lone carriage return.
-    pub fn shown(&self) -> String {
+    pub fn redacted(&self) -> String {
         let whole = format!("{} {}", self.key, self.value);
         let first = whole.split('\r').next().unwrap_or_default();
         let option = first.split([' ', '=', ':']).next().unwrap_or_default();
@@ -94,15 +94,15 @@ pub fn read(file: &Path) -> io::Result<Vec<Line>> {
 }
 
 fn lines_of(file: &Path) -> io::Result<Vec<Line>> {
-    let text = fs::read(file).map_err(|error| named(file, &error))?;
+    let text = fs::read(file).map_err(|error| with_path(file, &error))?;
     if text.contains(&0) {
         let error = io::Error::new(io::ErrorKind::InvalidData, UTF_16);
-        return Err(named(file, &error));
+        return Err(with_path(file, &error));
     }
     let name = file.file_name().unwrap_or(file.as_os_str());
     let name = name.to_string_lossy();
     let mut lines = parse(&name, &String::from_utf8_lossy(&text));
-    lines.iter_mut().for_each(drop_remark);
+    lines.iter_mut().for_each(strip_comment);
     Ok(lines)
 }
 
@@ -110,14 +110,14 @@ const UTF_16: &str = "it is in UTF-16, which Mosquitto does not read either; sav
 
 /// Strips a trailing comment from a path, unless a file with the full name exists. Mosquitto would
 /// treat the comment as part of the path and fail to find the file.
-fn drop_remark(line: &mut Line) {
+fn strip_comment(line: &mut Line) {
     let ends = ["file", "path", "_dir", "_location"];
     let is_path = ends.iter().any(|end| line.key.ends_with(end)) && line.key != "persistence_file";
     let marks = [" #", "\t#"].into_iter();
-    let remark = marks.filter_map(|mark| line.value.find(mark)).min();
+    let comment_start = marks.filter_map(|mark| line.value.find(mark)).min();
     // Keep a value with a carriage return, which may hide further lines and must be reported.
-    let is_remark = is_path && !line.value.contains('\r') && !Path::new(&line.value).exists();
-    if let Some(at) = remark.filter(|_| is_remark) {
+    let may_strip = is_path && !line.value.contains('\r') && !Path::new(&line.value).exists();
+    if let Some(at) = comment_start.filter(|_| may_strip) {
         line.value = line.value[..at].trim_ascii_end().to_owned();
     }
 }
@@ -145,7 +145,7 @@ pub fn parse(name: &str, text: &str) -> Vec<Line> {
 /// Lists a folder's `.conf` files in the order in which Mosquitto reads them, such as
 /// `00.conf A2.conf a1.conf B.conf _.conf`.
 fn files_in(folder: &Path) -> io::Result<Vec<std::path::PathBuf>> {
-    let entries = fs::read_dir(folder).map_err(|error| named(folder, &error))?;
+    let entries = fs::read_dir(folder).map_err(|error| with_path(folder, &error))?;
     let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
     files.retain(|file| file.extension().is_some_and(|end| end == "conf"));
     files.sort_by_key(|file| {
@@ -156,6 +156,6 @@ fn files_in(folder: &Path) -> io::Result<Vec<std::path::PathBuf>> {
     Ok(files)
 }
 
-fn named(file: &Path, error: &io::Error) -> io::Error {
+fn with_path(file: &Path, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", file.display()))
 }

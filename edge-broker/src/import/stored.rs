@@ -167,16 +167,16 @@ fn waiting(database: &Database, now_s: i64, summary: &mut Summary) -> Vec<Waitin
         };
         let filters = filters.get(one.client).map_or(&[][..], Vec::as_slice);
         let found = message(from, now_s).ok_or(EXPIRED);
-        let found = found.and_then(|found| is_due(one, from, filters).map(|()| found));
+        let found = found.and_then(|found| check_deliverable(one, from, filters).map(|()| found));
         match found {
             Err(why) => summary.leave_out(Kind::Waiting, from.topic, why),
             Ok(message) => {
-                let known = waiting.entry(one.message).or_insert(Waiting {
+                let entry = waiting.entry(one.message).or_insert(Waiting {
                     message,
                     is_for_all: false,
                 });
-                known.is_for_all |= one.is_incoming;
-                known.message.only_for.push(one.client.to_owned());
+                entry.is_for_all |= one.is_incoming;
+                entry.message.only_for.push(one.client.to_owned());
             }
         }
     }
@@ -185,7 +185,11 @@ fn waiting(database: &Database, now_s: i64, summary: &mut Summary) -> Vec<Waitin
 
 /// Checks that the gateway would deliver an in-flight message. The error is the reason why it would
 /// not.
-fn is_due(one: &InFlight, message: &Message, filters: &[&str]) -> Result<(), &'static str> {
+fn check_deliverable(
+    one: &InFlight,
+    message: &Message,
+    filters: &[&str],
+) -> Result<(), &'static str> {
     let topic = message.topic.as_bytes();
     let matches = |filter: &&str| {
         let shared = filter

@@ -74,9 +74,9 @@ impl Summary {
 
     /// Counts a skipped item.
     pub fn leave_out(&mut self, kind: Kind, name: &str, why: &str) {
-        let mut known = self.left_out.iter_mut();
-        match known.find(|one| one.kind == kind && one.why == why) {
-            Some(known) => known.count += 1,
+        let mut existing = self.left_out.iter_mut();
+        match existing.find(|one| one.kind == kind && one.why == why) {
+            Some(existing) => existing.count += 1,
             None => self.left_out.push(LeftOut {
                 kind,
                 why: why.to_owned(),

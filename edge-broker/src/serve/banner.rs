@@ -130,7 +130,7 @@ fn new_identity(opened: &OpenReport) -> Option<String> {
 const READ_ONLY: &str = AlarmCode::StorageReadOnly.as_str();
 
 /// Describes which clients may connect to a listener.
-fn who_may(
+fn access_note(
     address: Option<SocketAddr>,
     tls: Option<&Arc<Tls>>,
     (anonymous, certificate): (Anonymous, Option<ClientCertificate>),
@@ -154,7 +154,7 @@ fn who_may(
 
 /// Formats a bound URL or address for use by a client. A wildcard address is replaced with a
 /// reachable host, and shown in brackets after it.
-fn to_type(url: &str) -> String {
+fn client_url(url: &str) -> String {
     let (scheme, bound) = url.split_at(url.find("://").map_or(0, |at| at + 3));
     match bound.parse::<SocketAddr>() {
         Ok(any) if any.ip().is_unspecified() => {
@@ -181,8 +181,8 @@ pub fn print_doors(config: &Config, app: &App, doors: &Doors, is_verbose: bool) 
             let rules = (door.anonymous, door.client_certificate);
             noted_row(
                 "mqtt",
-                &to_type(&door.url),
-                &who_may(door.address, door.tls(), rules),
+                &client_url(&door.url),
+                &access_note(door.address, door.tls(), rules),
             );
         }
     }
@@ -198,7 +198,7 @@ pub fn print_doors(config: &Config, app: &App, doors: &Doors, is_verbose: bool) 
         };
         noted_row(
             "dashboard",
-            &to_type(&format!("{scheme}://{address}")),
+            &client_url(&format!("{scheme}://{address}")),
             note,
         );
     }
@@ -210,13 +210,17 @@ pub fn print_doors(config: &Config, app: &App, doors: &Doors, is_verbose: bool) 
     {
         let (config, tls) = (&door.config, door.tls());
         let certificate = (!config.client_ca_file.is_empty()).then_some(config.client_certificate);
-        let who = who_may(
+        let who = access_note(
             Some(door.address),
             tls,
             (config.allow_anonymous, certificate),
         );
         let layer = if tls.is_some() { " with TLS" } else { "" };
-        noted_row("kafka", &(to_type(&door.address.to_string()) + layer), &who);
+        noted_row(
+            "kafka",
+            &(client_url(&door.address.to_string()) + layer),
+            &who,
+        );
     }
     for failure in &app.kafka.closed {
         row("kafka", &format!("CLOSED: {}", failure.message));
@@ -225,7 +229,7 @@ pub fn print_doors(config: &Config, app: &App, doors: &Doors, is_verbose: bool) 
     for address in &doors.device {
         noted_row(
             "devices",
-            &to_type(address),
+            &client_url(address),
             "to add one: edge-broker device add NAME",
         );
     }
@@ -291,14 +295,14 @@ pub async fn print_uplinks(config: &Config, app: &App) {
 }
 
 /// Warns at start-up if the file descriptor limit is too low for `connections_max` clients.
-pub fn warn_about_files(files: Option<u64>, connections_max: u64) {
+pub fn warn_about_file_limit(files: Option<u64>, connections_max: u64) {
     /// The descriptors reserved for slices, uplink connections and listeners.
-    const OTHERS: u64 = 200;
-    if let Some(files) = files.filter(|files| *files < connections_max + OTHERS) {
+    const RESERVED: u64 = 200;
+    if let Some(files) = files.filter(|files| *files < connections_max + RESERVED) {
         log::warn!(
             "only about {} clients can connect, mqtt.connections_max is {connections_max}: this \
              process may open {files} files; raise LimitNOFILE (systemd) or ulimit -n",
-            files.saturating_sub(OTHERS)
+            files.saturating_sub(RESERVED)
         );
     }
 }

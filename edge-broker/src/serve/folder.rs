@@ -72,10 +72,11 @@ fn sandbox_fix(dir: &Path) -> Option<String> {
         return Some(fix);
     }
     std::env::var_os("INVOCATION_ID")?;
-    let own = machine::first_folder_in("STATE_DIRECTORY").and_then(|own| own.canonicalize().ok());
+    let state_dir = machine::first_folder_in("STATE_DIRECTORY")
+        .and_then(|state_dir| state_dir.canonicalize().ok());
     let nearest = dir.ancestors().find(|folder| folder.exists())?;
-    let is_closed = rustix::fs::access(nearest, Access::WRITE_OK).is_err();
-    (is_closed && own.is_none_or(|own| !dir.starts_with(own))).then(|| {
+    let is_denied = rustix::fs::access(nearest, Access::WRITE_OK).is_err();
+    (is_denied && state_dir.is_none_or(|state_dir| !dir.starts_with(state_dir))).then(|| {
         format!(
             "the service may write only where its unit allows it: give the folder to its user, \
              run sudo systemctl edit edge-broker, and enter ReadWritePaths={} below [Service]; \
@@ -111,8 +112,9 @@ impl Folder {
         let wear_budget = wear_budget(&config.storage, &medium).description;
         let mut site = site_config(config, &Disk { bytes, medium });
         let memory_budget = config.fit_memory(&mut site, machine::memory_limit());
-        let less = std::env::var(ONE_LEVEL_LESS).map_or(0, |levels| levels.parse().unwrap_or(1));
-        site.level.0 = site.level.0.saturating_sub(less).max(1);
+        let levels_back =
+            std::env::var(ONE_LEVEL_LESS).map_or(0, |levels| levels.parse().unwrap_or(1));
+        site.level.0 = site.level.0.saturating_sub(levels_back).max(1);
         let space_budget = space_budget(config, &site.store, bytes);
         let disk = SledDisk::open(dir, &site.store);
         let disk =

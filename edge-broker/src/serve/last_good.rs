@@ -46,7 +46,7 @@ pub fn choose(args: &ServeArgs) -> Result<Choice, Failure> {
     let file = load(&source, args);
     let (text, data) = match &file {
         Ok(config) => (config.texts.file.clone(), config.storage.dir.clone()),
-        Err(_) => despite_mistakes(&source, args),
+        Err(_) => salvage_text_and_dir(&source, args),
     };
     let earlier = |texts| earlier(texts, &source, &data, args);
     let trial = Trial::read(&data).filter(|it| !it.is_over || it.tried == text);
@@ -59,10 +59,10 @@ pub fn choose(args: &ServeArgs) -> Result<Choice, Failure> {
         None => {
             let copy = fs::read_to_string(data.join(FILE)).ok();
             let (copy, rejected) = (copy.filter(|it| *it != text), Some(text));
-            let could_go_back = !args.last_good && copy.as_ref().is_some_and(|it| !it.is_empty());
+            let could_fall_back = !args.last_good && copy.as_ref().is_some_and(|it| !it.is_empty());
             let copy = copy.filter(|_| args.last_good);
             let copy = copy.and_then(|file| earlier(Texts { file, rejected }));
-            let advise = |failure: Failure| match could_go_back && failure.code == Exit::CONFIG {
+            let advise = |failure: Failure| match could_fall_back && failure.code == Exit::CONFIG {
                 true => failure.fix("to start with the last file that worked, add --last-good"),
                 false => failure,
             };
@@ -94,7 +94,7 @@ pub fn previous(running: &Config, args: &ServeArgs) -> Option<Config> {
 }
 
 /// Returns the text and the data folder of an invalid configuration file.
-fn despite_mistakes(source: &Source, args: &ServeArgs) -> (String, PathBuf) {
+fn salvage_text_and_dir(source: &Source, args: &ServeArgs) -> (String, PathBuf) {
     let text = source.path().filter(|it| it.is_file());
     let text = text
         .and_then(|_| source.read_leniently())
@@ -121,13 +121,13 @@ fn file_or_copy(
     match (file, copy) {
         (Err(failure), Some(copy)) => Ok((copy, Some(failure))),
         (Ok(file), Some(copy))
-            if !file.new_mistakes(&copy).is_empty() && obstacle(&copy).is_none() =>
+            if !file.new_mistakes(&copy).is_empty() && listener_failure(&copy).is_none() =>
         {
             let problems = file.new_mistakes(&copy);
             Ok((copy, Some(Refused { problems }.into())))
         }
-        (Ok(file), Some(copy)) => Ok(match obstacle(&file) {
-            Some(failure) if obstacle(&copy).is_none() => (copy, Some(failure)),
+        (Ok(file), Some(copy)) => Ok(match listener_failure(&file) {
+            Some(failure) if listener_failure(&copy).is_none() => (copy, Some(failure)),
             _ => (file, None),
         }),
         (file, None) => Ok((file?, None)),
@@ -135,7 +135,7 @@ fn file_or_copy(
 }
 
 /// The first thing that keeps a valid configuration from opening its doors.
-fn obstacle(config: &Config) -> Option<Rejection> {
+fn listener_failure(config: &Config) -> Option<Rejection> {
     let mqtt = config.bridge.mqtt.listener.iter();
     let mqtt = mqtt.filter(|it| it.socket.is_empty());
     let others = [
@@ -164,7 +164,7 @@ fn load(source: &Source, args: &ServeArgs) -> Result<Config, Rejection> {
     let config = Config::read(args)?;
     let has_no_text = config.texts.file.is_empty() && source.path().is_some_and(Path::is_file);
     let has_copy = || {
-        let copy = despite_mistakes(source, args).1.join(FILE);
+        let copy = salvage_text_and_dir(source, args).1.join(FILE);
         fs::metadata(copy).is_ok_and(|found| found.len() > 0)
     };
     if args.last_good && has_no_text && has_copy() {
@@ -177,8 +177,8 @@ fn load(source: &Source, args: &ServeArgs) -> Result<Config, Rejection> {
 /// listeners has an unusable certificate.
 pub fn save(config: &Config) {
     let (data, text) = (&config.storage.dir, &config.texts.file);
-    let is_there = fs::read_to_string(data.join(FILE)).is_ok_and(|copy| copy == *text);
-    if is_there || config.texts.rejected.is_some() || !config.certificate_problems().is_empty() {
+    let is_saved = fs::read_to_string(data.join(FILE)).is_ok_and(|copy| copy == *text);
+    if is_saved || config.texts.rejected.is_some() || !config.certificate_problems().is_empty() {
         return;
     }
     if let Err(error) = durable::replace(&data.join(FILE), text.as_bytes(), |_| Ok(())) {

@@ -25,7 +25,7 @@ pub fn with_log<T>(
 
 /// Runs `work` on the log, which is created if there is none. An existing one is opened with the
 /// settings that it last ran with, since other limits could delete messages.
-pub fn with_first_log<T>(
+pub fn with_log_or_create<T>(
     config: Config,
     work: impl AsyncFnOnce(&Site) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
@@ -44,7 +44,7 @@ fn with_any_log<T>(
     let dir = &config.storage.dir;
     let opened = lock(config)?.open();
     let outcome = opened.and_then(|(site, _)| work_and_stop(&site, work));
-    hand_back(dir).map_err(|error| {
+    restore_owner(dir).map_err(|error| {
         let dir = dir.display();
         Failure::io(format!(
             "new files cannot be given to the owner of {dir}: {error}"
@@ -109,21 +109,21 @@ fn lock(config: &Config) -> Result<Folder, Failure> {
 }
 
 /// Gives the files that root has just created to the user that runs the gateway.
-fn hand_back(dir: &Path) -> io::Result<()> {
+fn restore_owner(dir: &Path) -> io::Result<()> {
     let owner = fs::metadata(dir)?;
     if !rustix::process::geteuid().is_root() || owner.uid() == 0 {
         return Ok(());
     }
     let names = STORE_NAMES.iter().chain(&["lock"]);
-    let mut left: Vec<_> = names.map(|name| dir.join(name)).collect();
-    while let Some(path) = left.pop() {
+    let mut pending: Vec<_> = names.map(|name| dir.join(name)).collect();
+    while let Some(path) = pending.pop() {
         let found = match fs::symlink_metadata(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             found => found?,
         };
         if found.is_dir() {
             for entry in fs::read_dir(&path)? {
-                left.push(entry?.path());
+                pending.push(entry?.path());
             }
         }
         // Skip hard links, which may refer to a file outside the data folder.

@@ -19,7 +19,7 @@ impl Program for StatusPart {
     }
 
     fn doctor(&self, report: Report, request: Value) -> Value {
-        let found = examination::of_running(&self.running(), self.reader(), report, request);
+        let found = examination::examine_running(&self.running(), self.reader(), report, request);
         serde_json::json!(found)
     }
 }

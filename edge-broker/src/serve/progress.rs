@@ -30,7 +30,7 @@ const INTERVAL_S: u32 = 2;
 
 /// How long to wait for the log to apply the restored progress. A log that is writable again takes
 /// about a second.
-const TAKEN_MAX: Duration = Duration::from_secs(3);
+const APPLY_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// The forwarded offset of each partition, by uplink name.
 type Progress = BTreeMap<String, Vec<(TopicPartition, i64)>>;
@@ -50,8 +50,8 @@ impl Note {
     }
 
     /// Restores the progress that an earlier process recorded. Returns once the cursors reflect it,
-    /// or after `TAKEN_MAX`.
-    pub async fn recall(&self, site: &Site) {
+    /// or after `APPLY_WAIT_MAX`.
+    pub async fn restore(&self, site: &Site) {
         let status = site.status().await;
         let texts = self.file.read();
         let noted = texts.iter().filter_map(|text| parse(text, status.store_id));
@@ -66,8 +66,12 @@ impl Note {
             cursor.record_progress(marks.clone());
         }
         let begun = Instant::now();
-        let is_taken = || noted.iter().all(|(cursor, marks)| shows(cursor, marks));
-        while !is_taken() && begun.elapsed() < TAKEN_MAX {
+        let is_applied = || {
+            noted
+                .iter()
+                .all(|(cursor, marks)| has_reached(cursor, marks))
+        };
+        while !is_applied() && begun.elapsed() < APPLY_WAIT_MAX {
             Timer::after(Duration::from_millis(20)).await;
         }
         if !status.read_only {
@@ -78,8 +82,11 @@ impl Note {
 
     /// Restores the recorded progress, and starts the task that keeps the note up to date.
     pub async fn start(self, site: &Site) -> NoteWriter {
-        self.recall(site).await;
-        let task = site.spawn("note of progress", self.clone().keep(site.clone()));
+        self.restore(site).await;
+        let task = site.spawn(
+            "note of progress",
+            self.clone().save_periodically(site.clone()),
+        );
         NoteWriter {
             note: self,
             site: site.clone(),
@@ -88,7 +95,7 @@ impl Note {
     }
 
     /// Saves the progress periodically while the log is read-only.
-    async fn keep(self, site: Site) {
+    async fn save_periodically(self, site: Site) {
         loop {
             door::tick::after(INTERVAL_S).await;
             // This cached flag is recent, because the admin server polls the status every second.
@@ -134,7 +141,7 @@ impl Part for NoteWriter {
 }
 
 /// Whether a cursor has reached all offsets in `noted`.
-fn shows(cursor: &Cursor, noted: &[(TopicPartition, i64)]) -> bool {
+fn has_reached(cursor: &Cursor, noted: &[(TopicPartition, i64)]) -> bool {
     noted.iter().all(|&(tp, offset)| {
         let marks = cursor.marks(tp);
         marks.is_none_or(|marks| marks.forwarded >= Some(offset.min(marks.committed_end)))
@@ -142,13 +149,13 @@ fn shows(cursor: &Cursor, noted: &[(TopicPartition, i64)]) -> bool {
 }
 
 fn progress_of(site: &Site) -> Progress {
-    let of_cursor = |name: &str| {
+    let offsets_of = |name: &str| {
         let partitions = site.cursor(name).watch().take().partitions.into_iter();
         let marks = partitions.filter_map(|(tp, marks)| Some((tp, marks.forwarded?)));
         marks.filter(|(_, offset)| *offset > 0).collect::<Vec<_>>()
     };
     let names = site.cursors().into_iter().map(|cursor| cursor.name);
-    let all = names.map(|name| (name.clone(), of_cursor(&name)));
+    let all = names.map(|name| (name.clone(), offsets_of(&name)));
     all.filter(|(_, marks)| !marks.is_empty()).collect()
 }
 

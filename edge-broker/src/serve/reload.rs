@@ -85,7 +85,7 @@ impl Reloader {
             self.good_at = None;
             return last_good::save(&self.state.running);
         }
-        if let Err(failure) = self.go_back().await {
+        if let Err(failure) = self.roll_back().await {
             log::error!(
                 "the trial cannot go back before a restart: {}",
                 failure.message
@@ -98,29 +98,29 @@ impl Reloader {
     }
 
     /// Handles a request from the `reload` command or SIGHUP.
-    pub async fn handle(&mut self, ask: ReloadRequest) -> Reloaded {
+    pub async fn handle(&mut self, request: ReloadRequest) -> Reloaded {
         let mut answer = Reloaded::default();
-        let done = match ask {
+        let result = match request {
             ReloadRequest::Keep => self.keep().await,
-            _ => self.reload(ask, &mut answer).await,
+            _ => self.reload(request, &mut answer).await,
         };
-        if matches!(ask, ReloadRequest::Apply | ReloadRequest::Try(_)) {
+        if matches!(request, ReloadRequest::Apply | ReloadRequest::Try(_)) {
             // Certificates and password and ACL files are reread even if the configuration is
             // unchanged or rejected.
             self.parts.reload().await;
-            match &done {
+            match &result {
                 Ok(_) => self.state.rejected = None,
                 Err(rejection) => self.state.reject(rejection),
             }
         }
-        answer.outcome = *done.as_ref().unwrap_or(&Outcome::Refused);
-        if ask != ReloadRequest::DryRun && (ask != ReloadRequest::Keep || done.is_ok()) {
+        answer.outcome = *result.as_ref().unwrap_or(&Outcome::Refused);
+        if request != ReloadRequest::DryRun && (request != ReloadRequest::Keep || result.is_ok()) {
             self.finish(answer.outcome);
         }
         Reloaded {
             source: self.state.source.to_string(),
             trial_left_s: self.state.trial_left_s(),
-            refusal: done.err().map(|it| it.failure.into()),
+            refusal: result.err().map(|it| it.failure.into()),
             ..answer
         }
     }
@@ -133,22 +133,22 @@ impl Reloader {
 
     async fn reload(
         &mut self,
-        ask: ReloadRequest,
+        request: ReloadRequest,
         answer: &mut Reloaded,
     ) -> Result<Outcome, Rejection> {
         let fresh = self.state.read_file(&self.status.args)?;
         let has_failed = |trial: &Trial| trial.is_over && trial.tried == fresh.texts.file;
-        if ask == ReloadRequest::Apply && self.state.trial.as_ref().is_some_and(has_failed) {
+        if request == ReloadRequest::Apply && self.state.trial.as_ref().is_some_and(has_failed) {
             return Err(not_kept(&self.state.source));
         }
         let bytes_used = self.gateway.app.site.status().await.storage.bytes_used;
         let (new, mut prepared) = self.prepare(&fresh, bytes_used, answer)?;
         let mut outcome = outcome_of(&answer.changes);
-        if ask == ReloadRequest::DryRun {
+        if request == ReloadRequest::DryRun {
             return Ok(outcome);
         }
         let now = Instant::now();
-        let trial_ends = match ask {
+        let trial_ends = match request {
             ReloadRequest::Try(time_ms) => now.checked_add(Duration::from_millis(time_ms)),
             _ => self.state.trial_ends,
         };
@@ -261,7 +261,7 @@ impl Reloader {
     }
 
     /// Switches to the configuration from before the trial, as far as that can be done.
-    async fn go_back(&mut self) -> Result<(), Failure> {
+    async fn roll_back(&mut self) -> Result<(), Failure> {
         let (running, source) = (self.state.running.clone(), &self.state.source);
         let texts = self.state.trial.as_ref().map(|trial| trial.before.clone());
         let texts = texts.unwrap_or_else(|| running.texts.clone());

@@ -37,7 +37,7 @@ pub async fn start(
     let config = &*status.running();
     let mut folder = Folder::lock(config)?;
     status.close_trial();
-    crate::private::close_data_folder(config);
+    crate::private::restrict_data_folder(config);
     let admin = Admin::start(&config.storage.dir, &config.admin)?;
     let admin = parts.add(Stage::Admin, Arc::new(admin));
     let (store, wear_budget) = (folder.site.clone(), folder.wear_budget.clone());
@@ -45,7 +45,7 @@ pub async fn start(
     let budgets = budget_lines(&folder);
     let (site, opened) = folder.open()?;
     parts.add(Stage::Log, Arc::new(site.clone()));
-    signals.stop_in_order();
+    signals.enable_graceful_stop();
     let node = node_id(opened.store_id);
     banner::print_head(config);
     banner::print_damage(&opened, &site.status().await);

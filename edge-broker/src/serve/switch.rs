@@ -81,17 +81,17 @@ impl Gateway {
     pub fn prepare(&self, old: &Config, new: &Config) -> Result<Prepared, Rejection> {
         let app = &self.app;
         let bridge = app.bridge.prepare(&new.bridge);
-        let of_key = |key, failure| Rejection::of_key(&new.source.to_string(), key, failure);
+        let reject = |key, failure| Rejection::of_key(&new.source.to_string(), key, failure);
         let bridge =
-            bridge.map_err(|it| of_key("mqtt", Failure::new(Exit::CONFIG, it.to_string())))?;
-        let kafka = kafka_config(new, &app.site, &app.users).map_err(|it| of_key("route", it))?;
+            bridge.map_err(|it| reject("mqtt", Failure::new(Exit::CONFIG, it.to_string())))?;
+        let kafka = kafka_config(new, &app.site, &app.users).map_err(|it| reject("route", it))?;
         let kafka = app.kafka.prepare(kafka);
         let devices = app.devices.prepare(&new.device, new.acknowledges_central());
         let unbound = bridge.failures().chain(kafka.failures());
         let unbound = unbound.chain(devices.failures());
         let mut failures: Vec<_> = unbound.map(|it| cannot_open(new, it.0, it.1)).collect();
         let admin = self.admin.prepare(&new.admin);
-        let admin = admin.map_err(|it| failures.push(of_key("admin", it)));
+        let admin = admin.map_err(|it| failures.push(reject("admin", it)));
         let (bytes, _) = machine::filesystem(&new.storage.dir).unwrap_or_default();
         let medium = machine::medium(&new.storage.dir);
         let wear_budget = wear_budget(&new.storage, &medium).description;
@@ -150,7 +150,7 @@ impl Gateway {
             .notes
             .iter()
             .for_each(|note| log::info!("{note}"));
-        app.uplinks.complete(&new.uplinks, &app.bridge);
+        app.uplinks.start_missing(&new.uplinks, &app.bridge);
         app.rules.set(&new.rules);
         self.publish(new, prepared.wear_budget);
         app.announce_reload().await;
@@ -171,14 +171,14 @@ impl Gateway {
         let (mqtt, kafka) = (app.bridge.addresses(), app.kafka.listeners());
         let devices = app.devices.addresses();
         let mut routes = config.bridge.routes.iter();
-        let wants_site = routes.find(|route| route.ack == AckLevel::Site);
+        let site_ack_filter = routes.find(|route| route.ack == AckLevel::Site);
         let volatile = machine::Mounts::read().why_volatile(&config.storage.dir);
         app.set_current(Current {
             settings: config.settings(),
             digests: config.digests(app.membership.has_central_referee()),
             wear_budget,
             volatile: volatile.filter(|_| !config.storage.allow_volatile),
-            wants_site: wants_site.map(|route| route.filter.clone()),
+            site_ack_filter: site_ack_filter.map(|route| route.filter.clone()),
             doors: Doors {
                 mqtt: mqtt.iter().map(|(at, _)| at.to_string()).collect(),
                 kafka: kafka.iter().map(|one| one.address.to_string()).collect(),
@@ -204,11 +204,11 @@ async fn switch_mqtt(app: Arc<App>, users: Option<PreparedUsers>, bridge: Prepar
 /// address.
 pub fn cannot_open(config: &Config, endpoint: &Endpoint, error: &BindError) -> Rejection {
     let (door, settings) = (error.key.split('.').next(), config.settings());
-    let names_it = |it: &&admin::api::Setting| {
+    let sets_address = |it: &&admin::api::Setting| {
         let value = it.value.as_str().map(|it| it.trim_start_matches('@'));
         it.key.split('.').next() == door && value == Some(&error.address)
     };
-    let setting = settings.iter().rfind(names_it);
+    let setting = settings.iter().rfind(sets_address);
     let key = setting.map_or(error.key, |it| &it.key);
     let failure = match endpoint {
         Endpoint::Tcp(_) => cannot_listen_by_key(error, key),

@@ -49,7 +49,7 @@ impl TopicPolicy {
     }
 
     /// Returns the settings that routes give a topic, or `None` if no route leads to it.
-    fn of_routes(&self, topic: &str) -> Option<BTreeMap<String, String>> {
+    fn route_settings(&self, topic: &str) -> Option<BTreeMap<String, String>> {
         match self.routes.settings_of(topic) {
             Some(_) => Some(self.routes.values_of(topic)),
             None => self.routes.initial_settings(topic),
@@ -71,28 +71,28 @@ impl TopicPolicy {
         let named = self.routes.fixed_topics();
         for topic in topics.iter().filter(|topic| !topic.is_internal()) {
             let name = &*topic.name;
-            let [before, now] = [old, self].map(|it| it.of_routes(name).unwrap_or_default());
+            let [before, now] = [old, self].map(|it| it.route_settings(name).unwrap_or_default());
             let is_changed = |it: &&TopicSetting| before.get(it.name) != now.get(it.name);
             for setting in TOPIC_SETTINGS.iter().filter(is_changed) {
                 let key = setting.name;
-                let has = topic.config.get(setting);
+                let current = topic.config.get(setting);
                 let default = || after_reset(topic, setting, &self.defaults);
                 let wanted = now.get(key).cloned().unwrap_or_else(default);
-                if has == wanted || self.routes.setting(name, key).is_some() {
+                if current == wanted || self.routes.setting(name, key).is_some() {
                     continue;
                 }
-                let is_of_route = old
+                let set_by_route = old
                     .routes
                     .setting(name, key)
-                    .is_some_and(|it| it.value == has);
+                    .is_some_and(|it| it.value == current);
                 changes
                     .notes
-                    .push(if may_reset && is_of_route && named.contains(name) {
+                    .push(if may_reset && set_by_route && named.contains(name) {
                         changes.resets.push((name.to_owned(), key));
                         format!("topic {name} goes back to {key}={wanted}, as no route sets it now")
                     } else {
                         let command = format!("edge-broker topic set {name} {key}={wanted}");
-                        format!("topic {name} keeps {key}={has}; to change that: {command}")
+                        format!("topic {name} keeps {key}={current}; to change that: {command}")
                     });
             }
         }
@@ -111,17 +111,17 @@ impl TopicPolicy {
 
     /// Returns the changes that give a topic created under `tried` the settings that this policy
     /// would have given it.
-    pub fn take_over(&self, topic: &Topic, tried: &TopicPolicy) -> Settings {
-        let of_trial = tried.of_routes(&topic.name).unwrap_or_default();
-        let own = self.of_routes(&topic.name);
-        let wanted = self.created_with(own.as_ref().unwrap_or(&of_trial));
-        let created = tried.created_with(&of_trial);
+    pub fn rollback_settings(&self, topic: &Topic, tried: &TopicPolicy) -> Settings {
+        let on_trial = tried.route_settings(&topic.name).unwrap_or_default();
+        let own = self.route_settings(&topic.name);
+        let wanted = self.created_with(own.as_ref().unwrap_or(&on_trial));
+        let created = tried.created_with(&on_trial);
         let mut settings = Settings::new();
         for setting in TOPIC_SETTINGS {
             let name = setting.name;
-            let [has, of_trial, own] =
+            let [current, on_trial, own] =
                 [&topic.config, &created, &wanted].map(|it| (it.get(setting), it.is_given(name)));
-            if has == of_trial && has != own {
+            if current == on_trial && current != own {
                 settings.insert(name.to_owned(), wanted.given.get(name).cloned());
             }
         }

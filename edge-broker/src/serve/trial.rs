@@ -73,7 +73,7 @@ impl Trial {
         let bytes = serde_json::to_vec(self).map_err(io::Error::from);
         let written =
             bytes.and_then(|bytes| durable::replace(&data.join(FILE), &bytes, |_| Ok(())));
-        written.map_err(|error| cannot("written", data, &error))
+        written.map_err(|error| io_failure("written", data, &error))
     }
 
     /// Removes the record durably, if there is one.
@@ -82,11 +82,11 @@ impl Trial {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             removed => removed.and_then(|()| durable::sync(data)),
         };
-        removed.map_err(|error| cannot("removed", data, &error))
+        removed.map_err(|error| io_failure("removed", data, &error))
     }
 }
 
-fn cannot(what: &str, data: &Path, error: &io::Error) -> Failure {
+fn io_failure(what: &str, data: &Path, error: &io::Error) -> Failure {
     let file = data.join(FILE);
     Failure::io(format!("{} cannot be {what}: {error}", file.display()))
         .fix("a trial needs a data folder that takes writes; see edge-broker status")
@@ -129,15 +129,15 @@ impl Undo {
     fn note_settings(&mut self, routes: &Routes, site: &Site) {
         let config = site.current_config();
         for topic in site.topics().iter() {
-            let is_decided = |name| routes.setting(&topic.name, name).is_some();
-            for setting in TOPIC_SETTINGS.iter().filter(|it| is_decided(it.name)) {
-                let has = topic.config.get(setting);
+            let set_by_route = |name| routes.setting(&topic.name, name).is_some();
+            for setting in TOPIC_SETTINGS.iter().filter(|it| set_by_route(it.name)) {
+                let current = topic.config.get(setting);
                 let is_set = topic.config.is_given(setting.name)
-                    || has != after_reset(topic, setting, &config.topic_defaults);
+                    || current != after_reset(topic, setting, &config.topic_defaults);
                 let settings = self.topics.entry(topic.name.to_string()).or_default();
                 settings
                     .entry(setting.name.to_owned())
-                    .or_insert(is_set.then_some(has));
+                    .or_insert(is_set.then_some(current));
             }
         }
     }
@@ -149,7 +149,7 @@ impl Undo {
     }
 
     /// Gives the topics created under `tried` the settings of `before`.
-    async fn take_over_topics(&self, app: &App, before: &Config, tried: &Config) {
+    async fn roll_back_new_topics(&self, app: &App, before: &Config, tried: &Config) {
         let policies = [before, tried].map(|config| TopicPolicy::of(config, &app.site.name()));
         let [Some(before), Some(tried)] = policies else {
             return;
@@ -159,7 +159,7 @@ impl Undo {
             if topic.is_internal() || self.older_topics.binary_search(&name).is_ok() {
                 continue;
             }
-            topics::configure(app, &name, before.take_over(topic, &tried)).await;
+            topics::configure(app, &name, before.rollback_settings(topic, &tried)).await;
             let count = topic.partitions;
             if count == tried.partitions && count != before.partitions {
                 log::warn!("topic {name} keeps the number of partitions of the trial: {count}");
@@ -175,7 +175,7 @@ impl Undo {
         }
         for config in &tried {
             agreement::undo(&app, config).await;
-            self.take_over_topics(&app, &before, config).await;
+            self.roll_back_new_topics(&app, &before, config).await;
         }
         if let Some(last) = tried.first() {
             let changes = topics::changes(site, last, &before, false);

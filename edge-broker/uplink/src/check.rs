@@ -111,12 +111,12 @@ impl Check {
             false => "off",
         };
         let login = login.map_or_else(|| "none".to_owned(), |how| format!("accepted {how}"));
-        let [first, second] = reached(dialer, host, port);
+        let [first, second] = tcp_steps(dialer, host, port);
         let (tls, login) = (Step::ok("TLS", tls), Step::ok("login", login));
         let steps = [first, second, Some(tls), Some(login)];
         let (passed, name) = match error {
             None => (steps.len(), ""),
-            Some(error) if error.cause.is_some_and(Cause::is_of_proxy) => (0, "proxy"),
+            Some(error) if error.cause.is_some_and(Cause::is_proxy_error) => (0, "proxy"),
             Some(error) => failed_step(error.stage),
         };
         self.steps.extend(steps.into_iter().take(passed).flatten());
@@ -126,7 +126,7 @@ impl Check {
 }
 
 /// Returns the successful steps that establish a TCP connection, directly or through the proxy.
-fn reached(dialer: &Dialer, host: &str, port: u16) -> [Option<Step>; 2] {
+fn tcp_steps(dialer: &Dialer, host: &str, port: u16) -> [Option<Step>; 2] {
     match dialer.proxy() {
         None => [
             Some(Step::ok("name", format!("{host} has an address"))),

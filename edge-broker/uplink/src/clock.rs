@@ -23,19 +23,19 @@ use door::date::{self, AGREED_MS};
 use door::{Broadcast, lock, within};
 
 /// The clock difference above which the server's time is used.
-const CORRECTED_MS: i64 = 5_000;
+const TOLERANCE_MS: i64 = 5_000;
 /// The wall clock counts as stepped if it has moved by more than this relative to the steady
 /// (monotonic) clock.
 const CLOCK_STEP_MS: i64 = 2_000;
 /// The maximum time that records and commands wait for a comparison.
 const WAIT_MS_MAX: i64 = 15_000;
 /// The minimum interval between comparisons triggered by timestamps from the future.
-const ASK_AGAIN_MS: i64 = 60_000;
+const REQUERY_MS: i64 = 60_000;
 /// How often a task that waits for a comparison checks whether a time service has synchronised the
 /// clock.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the alarm stays raised after a command dated in the future.
-const DOUBT_MS: i64 = 900_000;
+const FUTURE_ALARM_MS: i64 = 900_000;
 /// The maximum time that records wait for the log to record a clock correction.
 const CORRECTIONS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which the site checks the clock. It is also the threshold above which the site
@@ -69,7 +69,7 @@ pub struct ServerClock {
     is_central: bool,
     /// Whether the uplink queries the server's time at all. If it does not, nothing waits for a
     /// comparison.
-    is_asked: bool,
+    queries_server: bool,
     state: Mutex<Comparison>,
     answers: Broadcast,
 }
@@ -113,7 +113,7 @@ impl Now {
     }
 
     /// Whether the machine's clock has run without a step since `then`. False if `then` is `None`.
-    fn continues(self, then: Option<Now>) -> bool {
+    fn no_step_since(self, then: Option<Now>) -> bool {
         then.is_some_and(|then| (self.offset_ms - then.offset_ms).abs() <= CLOCK_STEP_MS)
     }
 }
@@ -123,9 +123,9 @@ impl Now {
 struct Comparison {
     /// The possible range of the server clock's offset from the steady clock. Its width is the
     /// round-trip time.
-    shown: Option<RangeInclusive<i64>>,
-    /// When `shown` was measured.
-    shown_at: Option<Now>,
+    measured: Option<RangeInclusive<i64>>,
+    /// When `measured` was measured.
+    measured_at: Option<Now>,
     /// When the server's time was last requested.
     asked_at: Option<Now>,
     /// When the last wait for a comparison ended, whether or not the server responded.
@@ -133,18 +133,18 @@ struct Comparison {
     /// The steady time at which the current wait began.
     awaited_since_ms: Option<i64>,
     /// The steady time at which a timestamp from the future last triggered a comparison.
-    asked_again_ms: Option<i64>,
+    requeried_ms: Option<i64>,
     /// When the last command dated in the future arrived, and by how many milliseconds it was
     /// ahead.
-    doubt: Option<(Now, i64)>,
+    future_command: Option<(Now, i64)>,
 }
 
 impl Comparison {
     /// Returns the minimum amount by which the server is ahead of a clock with `offset_ms`. The
     /// result is negative if the server is behind.
     fn lead_ms(&self, offset_ms: i64) -> Option<i64> {
-        let shown = self.shown.as_ref()?;
-        Some(offset_ms.clamp(*shown.start(), *shown.end()) - offset_ms)
+        let measured = self.measured.as_ref()?;
+        Some(offset_ms.clamp(*measured.start(), *measured.end()) - offset_ms)
     }
 
     /// Returns the offset to use instead of the machine's, if the machine's clock is behind. The
@@ -153,16 +153,18 @@ impl Comparison {
     fn to_follow(&self, now: Now, followed_ms: Option<i64>) -> Option<i64> {
         let lead_ms = self
             .lead_ms(now.offset_ms)
-            .filter(|ms| *ms > CORRECTED_MS)?;
-        let can_be = |ms: &i64| {
+            .filter(|ms| *ms > TOLERANCE_MS)?;
+        let is_plausible = |ms: &i64| {
             self.lead_ms(*ms)
                 .is_some_and(|it| it.abs() <= CLOCK_STEP_MS)
         };
-        followed_ms.filter(can_be).or(Some(now.offset_ms + lead_ms))
+        followed_ms
+            .filter(is_plausible)
+            .or(Some(now.offset_ms + lead_ms))
     }
 
     fn must_wait(&mut self, now: Now) -> bool {
-        if now.continues(self.settled_at) {
+        if now.no_step_since(self.settled_at) {
             return false;
         }
         if now.steady_ms - *self.awaited_since_ms.get_or_insert(now.steady_ms) < WAIT_MS_MAX {
@@ -174,9 +176,9 @@ impl Comparison {
 
     /// Records a measurement of the server's clock. A comparison from before a clock step is
     /// discarded, so that it does not count again if the clock steps back.
-    fn handle_time(&mut self, now: Now, shown: RangeInclusive<i64>) {
-        (self.shown, self.shown_at) = (Some(shown), Some(now));
-        self.settled_at.take_if(|at| !now.continues(Some(*at)));
+    fn handle_time(&mut self, now: Now, measured: RangeInclusive<i64>) {
+        (self.measured, self.measured_at) = (Some(measured), Some(now));
+        self.settled_at.take_if(|at| !now.no_step_since(Some(*at)));
     }
 
     /// Completes the comparison, provided that the machine's clock has not stepped between the
@@ -185,18 +187,18 @@ impl Comparison {
         let Some(asked_at) = self.asked_at else {
             return;
         };
-        let shown_at = (self.shown_at).filter(|at| at.steady_ms >= asked_at.steady_ms);
-        if now.continues(Some(asked_at)) && now.continues(shown_at.or(Some(asked_at))) {
+        let measured_at = (self.measured_at).filter(|at| at.steady_ms >= asked_at.steady_ms);
+        if now.no_step_since(Some(asked_at)) && now.no_step_since(measured_at.or(Some(asked_at))) {
             self.settle(asked_at);
         }
     }
 
     fn handle_stamp(&mut self, now: Now, stamp_ms: i64) {
-        let latest_ms = self.shown.as_ref().map(|it| it.end() + now.steady_ms);
-        let is_ahead = latest_ms.is_some_and(|ms| stamp_ms > ms + CORRECTED_MS);
-        let is_recent = |ms: i64| now.steady_ms - ms < ASK_AGAIN_MS;
-        if is_ahead && !self.asked_again_ms.is_some_and(is_recent) {
-            (self.settled_at, self.asked_again_ms) = (None, Some(now.steady_ms));
+        let latest_ms = self.measured.as_ref().map(|it| it.end() + now.steady_ms);
+        let is_ahead = latest_ms.is_some_and(|ms| stamp_ms > ms + TOLERANCE_MS);
+        let is_recent = |ms: i64| now.steady_ms - ms < REQUERY_MS;
+        if is_ahead && !self.requeried_ms.is_some_and(is_recent) {
+            (self.settled_at, self.requeried_ms) = (None, Some(now.steady_ms));
         }
     }
 
@@ -206,13 +208,14 @@ impl Comparison {
 
     fn skew(&self, now: Now) -> Option<Skew> {
         let Some(lead_ms) = self.lead_ms(now.offset_ms) else {
-            let (at, ahead_ms) = self.doubt?;
-            let stands = now.continues(Some(at)) && now.steady_ms - at.steady_ms < DOUBT_MS;
-            return stands.then_some(Skew::Command(ahead_ms));
+            let (at, ahead_ms) = self.future_command?;
+            let still_applies =
+                now.no_step_since(Some(at)) && now.steady_ms - at.steady_ms < FUTURE_ALARM_MS;
+            return still_applies.then_some(Skew::Command(ahead_ms));
         };
         // The steady clock stops while the machine is suspended, so a forward step since the
         // measurement may be correct.
-        let is_ahead = lead_ms < -AGREED_MS && now.continues(self.shown_at);
+        let is_ahead = lead_ms < -AGREED_MS && now.no_step_since(self.measured_at);
         (is_ahead || lead_ms > AGREED_MS).then_some(Skew::Server(lead_ms))
     }
 }
@@ -226,11 +229,11 @@ impl Default for ServerClock {
 
 impl ServerClock {
     /// Creates a clock with no measurement yet.
-    pub fn new(is_synced: fn() -> bool, is_central: bool, is_asked: bool) -> ServerClock {
+    pub fn new(is_synced: fn() -> bool, is_central: bool, queries_server: bool) -> ServerClock {
         ServerClock {
             is_synced,
             is_central,
-            is_asked,
+            queries_server,
             state: Mutex::default(),
             answers: Broadcast::default(),
         }
@@ -240,7 +243,7 @@ impl ServerClock {
     /// machine's clock has stepped.
     pub fn is_due(&self) -> bool {
         let state = lock(&self.state);
-        state.awaited_since_ms.is_some() || !Now::read().continues(state.asked_at)
+        state.awaited_since_ms.is_some() || !Now::read().no_step_since(state.asked_at)
     }
 
     /// Records that the server's time is being requested.
@@ -257,8 +260,8 @@ impl ServerClock {
         state.handle_time(now, earliest_ms..=earliest_ms.max(server_ms - sent_ms));
         if self.is_central && !is_synced {
             let followed_ms = state.to_follow(now, date::followed_ms());
-            let shown_ms = now.offset_ms + state.lead_ms(now.offset_ms).unwrap_or(0);
-            date::set_central(followed_ms.unwrap_or(shown_ms), followed_ms.is_some());
+            let measured_ms = now.offset_ms + state.lead_ms(now.offset_ms).unwrap_or(0);
+            date::set_central(followed_ms.unwrap_or(measured_ms), followed_ms.is_some());
         }
     }
 
@@ -277,7 +280,7 @@ impl ServerClock {
 
     /// Records that a command was dated `ahead_ms` in the future.
     pub fn handle_future_command(&self, ahead_ms: i64) {
-        lock(&self.state).doubt = Some((Now::read(), ahead_ms));
+        lock(&self.state).future_command = Some((Now::read(), ahead_ms));
     }
 
     /// Waits until the clocks have been compared, for at most `WAIT_MS_MAX`. Returns immediately if
@@ -285,7 +288,7 @@ impl ServerClock {
     pub async fn compared(&self) {
         loop {
             let answered = self.answers.next();
-            if !self.is_asked || !lock(&self.state).must_wait(Now::read()) {
+            if !self.queries_server || !lock(&self.state).must_wait(Now::read()) {
                 return;
             }
             match (self.is_synced)() {
@@ -297,7 +300,7 @@ impl ServerClock {
 
     /// Whether the machine's clock has not jumped since [`ServerClock::compared`] has returned.
     pub fn is_compared(&self) -> bool {
-        !self.is_asked || Now::read().continues(lock(&self.state).settled_at)
+        !self.queries_server || Now::read().no_step_since(lock(&self.state).settled_at)
     }
 
     /// Returns the current time according to the gateway and the server.
@@ -305,8 +308,9 @@ impl ServerClock {
         let (now, own_ms, is_synced) = (Now::read(), door::wall_ms(), (self.is_synced)());
         let state = lock(&self.state);
         let lead_ms = state.lead_ms(own_ms - now.steady_ms);
-        let lead_ms = lead_ms.filter(|ms| *ms >= -CORRECTED_MS || now.continues(state.shown_at));
-        let differs = |ms: &i64| !is_synced && ms.abs() > CORRECTED_MS;
+        let lead_ms =
+            lead_ms.filter(|ms| *ms >= -TOLERANCE_MS || now.no_step_since(state.measured_at));
+        let differs = |ms: &i64| !is_synced && ms.abs() > TOLERANCE_MS;
         Dates {
             own_ms,
             server_ms: lead_ms.filter(differs).map(|ms| own_ms + ms),
@@ -333,17 +337,17 @@ mod tests {
         }
     }
 
-    fn showing(shown: RangeInclusive<i64>) -> Comparison {
+    fn showing(measured: RangeInclusive<i64>) -> Comparison {
         Comparison {
-            shown: Some(shown),
-            shown_at: Some(at(0, 0)),
+            measured: Some(measured),
+            measured_at: Some(at(0, 0)),
             ..Comparison::default()
         }
     }
 
     #[test]
     fn only_a_server_that_is_surely_ahead_is_followed_and_jitter_makes_no_step() {
-        let follows = |shown, followed_ms| showing(shown).to_follow(at(0, 0), followed_ms);
+        let follows = |measured, followed_ms| showing(measured).to_follow(at(0, 0), followed_ms);
         assert_eq!(follows(HOUR..=HOUR + 300, None), Some(HOUR));
         assert_eq!(follows(HOUR - 9_000..=HOUR, Some(HOUR)), Some(HOUR));
         assert_eq!(follows(HOUR..=HOUR, Some(2 * HOUR)), Some(HOUR));
@@ -364,7 +368,7 @@ mod tests {
 
     #[test]
     fn a_machine_that_may_have_slept_is_not_called_ahead() {
-        let skew = |shown, offset_ms| showing(shown).skew(at(0, offset_ms));
+        let skew = |measured, offset_ms| showing(measured).skew(at(0, offset_ms));
         assert_eq!(skew(-HOUR..=-HOUR, 0), Some(Skew::Server(-HOUR)));
         assert_eq!(skew(0..=0, HOUR), None);
         assert_eq!(skew(0..=0, -HOUR), Some(Skew::Server(HOUR)));

@@ -14,7 +14,7 @@ use crate::token;
 pub const CERTIFICATE_NOTICE_MS: i64 = 30 * 86_400_000;
 /// A token raises an alarm in the last tenth of its lifetime. A fixed period would not suit tokens
 /// that are renewed every few hours.
-const TOKEN_NOTICE_PART: i64 = 10;
+const TOKEN_NOTICE_DIVISOR: i64 = 10;
 
 /// A credential file with a known expiry time.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,12 +33,20 @@ pub struct Credential {
 impl Credential {
     /// Reads a certificate chain, which expires as soon as any of its certificates does.
     pub fn of_chain(key: &'static str, path: &str) -> Option<Credential> {
-        Some(Self::of_certificate(key, path, ends_s(key, path)?.min()?))
+        Some(Self::of_certificate(
+            key,
+            path,
+            expiries_s(key, path)?.min()?,
+        ))
     }
 
     /// Reads a CA bundle, which expires once all of its certificates have.
     pub fn of_authorities(key: &'static str, path: &str) -> Option<Credential> {
-        Some(Self::of_certificate(key, path, ends_s(key, path)?.max()?))
+        Some(Self::of_certificate(
+            key,
+            path,
+            expiries_s(key, path)?.max()?,
+        ))
     }
 
     fn of_certificate(key: &'static str, path: &str, end_s: u64) -> Credential {
@@ -54,7 +62,7 @@ impl Credential {
     /// modification time.
     pub fn of_secret(key: &'static str, path: &str) -> Option<Credential> {
         let text = (!path.is_empty()).then(|| door::read_secret(path))?.ok()?;
-        let end_ms = secret_end_s(&text)?.saturating_mul(1000);
+        let end_ms = secret_expiry_s(&text)?.saturating_mul(1000);
         let written = std::fs::metadata(path).and_then(|it| it.modified()).ok()?;
         let written_ms = written.duration_since(UNIX_EPOCH).unwrap_or_default();
         let life_ms = end_ms.saturating_sub(written_ms.as_millis() as i64);
@@ -62,30 +70,30 @@ impl Credential {
             key,
             path: path.to_owned(),
             end_ms,
-            notice_ms: (life_ms / TOKEN_NOTICE_PART).clamp(0, CERTIFICATE_NOTICE_MS),
+            notice_ms: (life_ms / TOKEN_NOTICE_DIVISOR).clamp(0, CERTIFICATE_NOTICE_MS),
         })
     }
 }
 
-fn ends_s(key: &str, path: &str) -> Option<impl Iterator<Item = u64>> {
+fn expiries_s(key: &str, path: &str) -> Option<impl Iterator<Item = u64>> {
     let all = (!path.is_empty()).then(|| door::certificates(path, key))?;
     Some(all.ok()?.into_iter().filter_map(|it| door::not_after(&it)))
 }
 
 /// Extracts the expiry time of a JSON Web Token, a shared access signature or temporary AWS
 /// credentials.
-fn secret_end_s(text: &str) -> Option<i64> {
-    let of_signature = || {
+fn secret_expiry_s(text: &str) -> Option<i64> {
+    let from_signature = || {
         let (_, fields) = text.split_once("SharedAccessSignature ")?;
         let mut fields = fields.trim().split(['&', ';']);
         fields.find_map(|it| it.strip_prefix("se=")?.parse().ok())
     };
-    let of_aws = || {
+    let from_aws = || {
         let json: Value = serde_json::from_str(text).ok()?;
         let keys = json.get("Credentials").unwrap_or(&json);
         utc_s(keys["Expiration"].as_str()?)
     };
-    let end_s = token::end_s(text).or_else(of_signature).or_else(of_aws);
+    let end_s = token::end_s(text).or_else(from_signature).or_else(from_aws);
     end_s.filter(|end_s| (0..=YEAR_9999_S).contains(end_s))
 }
 
@@ -108,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_of_a_secret_is_found_in_each_form_that_names_it() {
+    fn the_expiry_is_read_from_each_kind_of_secret() {
         let claims = data_encoding::BASE64URL_NOPAD.encode(br#"{"exp": 86461}"#);
         for text in [
             &format!("e30.{claims}.c2ln\n"),
@@ -117,10 +125,10 @@ mod tests {
             r#"{"Credentials": {"Expiration": "1970-01-02T00:01:01+00:00"}}"#,
             r#"{"Version": 1, "Expiration": "1970-01-02T00:01:01.500Z"}"#,
         ] {
-            assert_eq!(secret_end_s(text), Some(86_461), "{text}");
+            assert_eq!(secret_expiry_s(text), Some(86_461), "{text}");
         }
         for text in ["", "hunter.2.se=5", r#"{"Expiration": "soon"}"#] {
-            assert_eq!(secret_end_s(text), None, "{text}");
+            assert_eq!(secret_expiry_s(text), None, "{text}");
         }
     }
 }

@@ -43,9 +43,9 @@ pub async fn write(
     tp: TopicPartition,
     letters: &[(i64, String)],
 ) -> Result<(), String> {
-    let topic = target(site).await?;
+    let topic = letter_topic(site).await?;
     let bytes_max = topic.config.max_message_bytes as usize;
-    let mut waiting = Vec::new();
+    let mut batch = Vec::new();
     let mut bytes = 0;
     let mut rest = letters;
     while let Some((first, _)) = rest.first() {
@@ -64,26 +64,26 @@ pub async fn write(
             let origin = format!("{source}/{}/{offset}", tp.partition);
             let record = letter(record.clone(), label, &origin, reason, bytes_max);
             let size = record.bytes();
-            if bytes + size > APPEND_BYTES_MAX && !waiting.is_empty() {
-                append(site, std::mem::take(&mut waiting)).await?;
+            if bytes + size > APPEND_BYTES_MAX && !batch.is_empty() {
+                append(site, std::mem::take(&mut batch)).await?;
                 bytes = 0;
             }
             bytes += size;
-            waiting.push((topic.partition(0), record));
+            batch.push((topic.partition(0), record));
         }
         rest = &rest[taken.max(1)..];
     }
-    if waiting.is_empty() {
+    if batch.is_empty() {
         Ok(())
     } else {
-        append(site, waiting).await
+        append(site, batch).await
     }
 }
 
 /// Returns the dead-letter topic, creating it if necessary. If its size limit equals the default,
 /// even one that the operator set, this tries to raise it to `LETTER_BYTES_MAX`. Any other limit is
 /// kept.
-async fn target(site: &Site) -> Result<Arc<Topic>, String> {
+async fn letter_topic(site: &Site) -> Result<Arc<Topic>, String> {
     let key = "max.message.bytes".to_owned();
     let size_limit = BTreeMap::from([(key, LETTER_BYTES_MAX.to_string())]);
     let topic = site.ensure_topic_with(TOPIC, &size_limit).await;
@@ -104,16 +104,16 @@ async fn target(site: &Site) -> Result<Arc<Topic>, String> {
 pub async fn letter_at(site: &Site, tp: TopicPartition, offset: i64) -> Option<String> {
     let found = records_from(site, tp, offset).await.ok()?;
     let (_, letter) = found.records.into_iter().find(|(at, _)| *at == offset)?;
-    let label = |name: &str| {
+    let header_text = |name: &str| {
         let header = letter.headers.iter().rfind(|header| header.key == name)?;
         Some(String::from_utf8_lossy(header.value.as_ref()?).into_owned())
     };
-    let uplink = label(UPLINK_HEADER).filter(|name| name != Label::central().name());
+    let uplink = header_text(UPLINK_HEADER).filter(|name| name != Label::central().name());
     let uplink = uplink.map_or_else(String::new, |name| format!(" for {name}"));
     Some(format!(
         "{}{uplink}: {}",
-        label(SOURCE_HEADER)?,
-        label(ERROR_HEADER)?
+        header_text(SOURCE_HEADER)?,
+        header_text(ERROR_HEADER)?
     ))
 }
 
@@ -146,18 +146,18 @@ async fn records_from(site: &Site, tp: TopicPartition, offset: i64) -> Result<Fo
         });
     };
     let last = batch.last_offset();
-    let (records, raw) = background::unblock(move || readable(&batch)).await;
+    let (records, raw) = background::unblock(move || decode_records(&batch)).await;
     Ok(Found { records, last, raw })
 }
 
 /// Returns the records that can be decoded, and also the raw batch if some cannot.
-fn readable(batch: &RecordBatch) -> (Vec<(i64, Record)>, Option<Record>) {
+fn decode_records(batch: &RecordBatch) -> (Vec<(i64, Record)>, Option<Record>) {
     let Ok(items) = batch.records(DECOMPRESSED_BYTES_MAX) else {
         return (Vec::new(), Some(raw(batch)));
     };
     let records: Vec<_> = items.map_while(Result::ok).collect();
-    let whole = records.len() == batch.record_count() as usize;
-    (records, (!whole).then(|| raw(batch)))
+    let is_complete = records.len() == batch.record_count() as usize;
+    (records, (!is_complete).then(|| raw(batch)))
 }
 
 /// Wraps a batch's raw bytes in a record. The bytes are omitted if they exceed `APPEND_BYTES_MAX`.
@@ -236,12 +236,12 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_as_a_record_is_a_letter_of_the_whole_batch() {
-        let (records, raw) = readable(&damaged(7, 5, 2));
+    fn an_undecodable_record_is_stored_as_its_raw_batch() {
+        let (records, raw) = decode_records(&damaged(7, 5, 2));
         assert_eq!(records.len(), 2);
         let raw = raw.unwrap();
         assert_eq!(raw.value.unwrap(), *damaged(7, 5, 2).bytes());
-        let (records, raw) = readable(&damaged(7, 5, 5));
+        let (records, raw) = decode_records(&damaged(7, 5, 5));
         assert_eq!(
             (records.len(), raw),
             (5, None),

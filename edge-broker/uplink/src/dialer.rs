@@ -126,10 +126,11 @@ impl Dialer {
                 |stage, why: String| ConnectError::new(stage, &format!("{host}:{port}"), why);
             let resolved = if door::is_multicast_name(host) {
                 let host = host.to_owned();
-                let found = timed(background::unblock(move || door::resolve(&host, port))).await;
+                let found =
+                    with_timeout(background::unblock(move || door::resolve(&host, port))).await;
                 found.map_err(|why| failed(Stage::Dns, why).because(Cause::MulticastDns))?
             } else {
-                let found = timed(smol::net::resolve((host, port))).await;
+                let found = with_timeout(smol::net::resolve((host, port))).await;
                 found.map_err(|why| failed(Stage::Dns, why))?
             };
             if resolved.is_empty() {
@@ -155,9 +156,9 @@ impl Dialer {
         let host = host.to_owned();
         let target = Server { host, port };
         let tunnel = proxy.tunnel(&mut opened.0, &target, &password);
-        let late = || format!("gives no answer within {} s", PROXY_TIMEOUT.as_secs());
+        let timed_out = || format!("gives no answer within {} s", PROXY_TIMEOUT.as_secs());
         let outcome = within(PROXY_TIMEOUT, tunnel).await;
-        outcome.ok_or_else(|| Refusal::unreachable(late()))??;
+        outcome.ok_or_else(|| Refusal::unreachable(timed_out()))??;
         Ok(opened)
     }
 
@@ -171,12 +172,12 @@ impl Dialer {
         let Some(tls) = &self.tls else {
             return Ok(Box::new(socket));
         };
-        let late = async {
+        let timeout = async {
             stalled(traffic, STAGE_TIMEOUT).await;
             Err(ConnectError::new(Stage::Tls, address, no_answer()))
         };
         Ok(Box::new(
-            tls.handshake(host, address, socket).or(late).await?,
+            tls.handshake(host, address, socket).or(timeout).await?,
         ))
     }
 
@@ -201,17 +202,17 @@ impl Dialer {
 }
 
 async fn connect(addresses: &[SocketAddr]) -> Result<(TcpStream, SocketAddr), String> {
-    let mut last = String::new();
+    let mut last_error = String::new();
     for address in addresses {
-        match timed(TcpStream::connect(address)).await {
+        match with_timeout(TcpStream::connect(address)).await {
             Ok(stream) => {
                 tune(&stream);
                 return Ok((stream, *address));
             }
-            Err(error) => last = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(last)
+    Err(last_error)
 }
 
 /// Disables Nagle's algorithm, and enables keepalive to detect a dead peer on an idle connection.
@@ -227,7 +228,7 @@ fn tune(stream: &TcpStream) {
     let _ = sockopt::set_tcp_keepcnt(stream, 3);
 }
 
-async fn timed<T>(work: impl Future<Output = std::io::Result<T>>) -> Result<T, String> {
+async fn with_timeout<T>(work: impl Future<Output = std::io::Result<T>>) -> Result<T, String> {
     let outcome = within(STAGE_TIMEOUT, work).await.ok_or_else(no_answer)?;
     outcome.map_err(|error| plain_message(&error))
 }

@@ -68,17 +68,17 @@ pub struct ConnectError {
 impl Stage {
     /// Returns the default hint for an error at this stage, using the uplink's key names.
     fn hint(self, label: &Label) -> String {
-        let own = label.key("");
+        let prefix = label.key("");
         let address = label.address_key();
         match self {
             Stage::Dns => format!("check the host name in {address} and this gateway's DNS"),
             Stage::Tcp => "check the uplink, the port and firewalls".into(),
             Stage::Tls => format!(
-                "set {own}tls.ca_file to the authority that signed the broker's certificate; a \
-                 plain listener needs {own}tls.enabled = false"
+                "set {prefix}tls.ca_file to the authority that signed the broker's certificate; a \
+                 plain listener needs {prefix}tls.enabled = false"
             ),
             Stage::TlsName => format!(
-                "connect by a name that stands in the certificate, or set {own}tls.server_name"
+                "connect by a name that stands in the certificate, or set {prefix}tls.server_name"
             ),
             Stage::TlsDate => {
                 "check this gateway's clock first (status shows it), then the certificate's dates"
@@ -86,7 +86,7 @@ impl Stage {
             }
             Stage::LocalFile | Stage::PasswordFile => REPAIR_FILE.into(),
             Stage::Sasl => {
-                format!("check {own}sasl.mechanism, user and password_file against the cluster")
+                format!("check {prefix}sasl.mechanism, user and password_file against the cluster")
             }
             Stage::Refused => "look at the brokers and their logs".into(),
             Stage::Protocol => {
@@ -103,7 +103,7 @@ impl Stage {
 
     /// Returns the hint for an address that a broker advertised, which none of our keys sets.
     fn hint_advertised(self, label: &Label) -> Option<String> {
-        let own = label.key("");
+        let prefix = label.key("");
         let address = label.address_key();
         Some(match self {
             Stage::Dns => {
@@ -122,7 +122,7 @@ impl Stage {
             ),
             Stage::TlsName => format!(
                 "the broker gives this name out (advertised.listeners): its certificate must \
-                 have it, or set {own}tls.server_name"
+                 have it, or set {prefix}tls.server_name"
             ),
             _ => return None,
         })
@@ -130,16 +130,16 @@ impl Stage {
 
     /// Returns the hint for an MQTT broker, if it differs from the default.
     fn hint_mqtt(self, label: &Label) -> Option<String> {
-        let own = label.key("");
+        let prefix = label.key("");
         let address = label.address_key();
         Some(match self {
             Stage::Tls => format!(
-                "set {own}tls.ca_file to the authority that signed the broker's certificate; a \
+                "set {prefix}tls.ca_file to the authority that signed the broker's certificate; a \
                  plain listener needs mqtt:// or ws:// in {address}"
             ),
             Stage::Sasl => format!(
-                "check {own}user, its password or key, the client certificate and {own}client_id \
-                 against the broker"
+                "check {prefix}user, its password or key, the client certificate and \
+                 {prefix}client_id against the broker"
             ),
             Stage::Refused => "look at the broker and its log".into(),
             Stage::Protocol => format!(
@@ -152,11 +152,11 @@ impl Stage {
 
     /// Returns the hint for an HTTP server, if it differs from the default.
     fn hint_http(self, label: &Label) -> Option<String> {
-        let own = label.key("");
+        let prefix = label.key("");
         let address = label.address_key();
         Some(match self {
             Stage::Tls => format!(
-                "set {own}tls.ca_file to the authority that signed the server's certificate; a \
+                "set {prefix}tls.ca_file to the authority that signed the server's certificate; a \
                  port without TLS needs http:// in {address}"
             ),
             Stage::Protocol => format!(

@@ -37,7 +37,7 @@ impl FileProblem {
 
 /// Checks the TLS files and returns all problems. Blocks while it reads them.
 pub fn check_tls_files(label: &Label, tls: &TlsOptions) -> Vec<FileProblem> {
-    let told = |(name, message): (&str, String)| {
+    let to_problem = |(name, message): (&str, String)| {
         let mut keys = CENTRAL_KEYS.into_iter();
         let key = keys.find(|key| key.strip_prefix("central.tls.") == Some(name))?;
         Some(problem(
@@ -47,7 +47,10 @@ pub fn check_tls_files(label: &Label, tls: &TlsOptions) -> Vec<FileProblem> {
             message,
         ))
     };
-    tls.faults(label).into_iter().filter_map(told).collect()
+    tls.faults(label)
+        .into_iter()
+        .filter_map(to_problem)
+        .collect()
 }
 
 /// Checks a file that holds a password or a shared key. Blocks while it reads the file.

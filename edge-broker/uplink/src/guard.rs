@@ -9,7 +9,7 @@ use crate::{ConnectError, Failure, Label, Stage};
 /// Runs the tasks of one uplink, and remembers the first one that panicked.
 #[derive(Debug, Default)]
 pub struct Guard {
-    ended: OnceLock<String>,
+    first_panic: OnceLock<String>,
 }
 
 impl Guard {
@@ -19,14 +19,14 @@ impl Guard {
         if AssertUnwindSafe(work).catch_unwind().await.is_err() {
             let why = format!("the {name} ended by an error of its own");
             log::error!("{why}");
-            self.ended.get_or_init(|| why);
+            self.first_panic.get_or_init(|| why);
             smol::future::pending().await
         }
     }
 
     /// The failure for `status`, once a task has panicked.
     pub fn failure(&self, label: &Label) -> Option<Failure> {
-        let error = ConnectError::new(Stage::Program, "forwarding", self.ended.get()?);
+        let error = ConnectError::new(Stage::Program, "forwarding", self.first_panic.get()?);
         Some(Failure::new(&error, 0, label))
     }
 }

@@ -28,7 +28,7 @@ use crate::{ConnectError, Dialer, Stage, Traffic};
 /// How long an idle connection is reused. After that, a router may have silently dropped it.
 const IDLE_MAX: Duration = Duration::from_secs(50);
 /// The chunk size for request bodies. The headers of a response are limited to twice this size.
-const PIECE_BYTES: usize = 16 << 10;
+const CHUNK_BYTES: usize = 16 << 10;
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// How long to wait for a response body that the caller does not need.
 const OPTIONAL_BODY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -48,7 +48,7 @@ pub struct Client {
     /// The rate limit for request bodies, or 0 for none.
     pub bytes_per_s_max: u64,
     /// When the rate limit allows the next body to start.
-    free_at: Instant,
+    next_send_at: Instant,
     /// The number of recent timeouts. Each one extends the next timeout, in case a proxy hides a
     /// slow link.
     timeouts: u32,
@@ -187,7 +187,7 @@ impl Client {
             url,
             timeout,
             bytes_per_s_max: 0,
-            free_at: Instant::now(),
+            next_send_at: Instant::now(),
             timeouts: 0,
             connection: None,
         }
@@ -216,8 +216,8 @@ impl Client {
         request: &'a Request,
     ) -> BoxFuture<'a, Result<Response, Unanswered>> {
         Box::pin(async move {
-            if self.free_at > Instant::now() {
-                Timer::at(self.free_at).await;
+            if self.next_send_at > Instant::now() {
+                Timer::at(self.next_send_at).await;
             }
             let mut may_arrive = false;
             if let Some(idle) = self.idle_connection() {
@@ -252,7 +252,7 @@ impl Client {
         let dialed = self.dialer.dial(&server.host, server.port).await?;
         let mut builder = Builder::new();
         let stream = FuturesIo::new(dialed.stream);
-        let handshake = builder.max_buf_size(2 * PIECE_BYTES).handshake(stream);
+        let handshake = builder.max_buf_size(2 * CHUNK_BYTES).handshake(stream);
         let (sender, connection) = handshake.await.map_err(|it| self.error(&it))?;
         Ok(Connection {
             sender,
@@ -273,23 +273,23 @@ impl Client {
         let transit = Duration::from_millis(transit_ms(bytes, self.timeouts));
         traffic.expect_silence(transit);
         traffic.set_discard_at_close(true);
-        self.free_at = begun + time_for(bytes, self.bytes_per_s_max);
-        let is_taken = Arc::new(AtomicBool::new(bytes == 0));
-        let late = async {
+        self.next_send_at = begun + time_for(bytes, self.bytes_per_s_max);
+        let body_sent = Arc::new(AtomicBool::new(bytes == 0));
+        let timeout = async {
             stalled(&traffic, self.timeout).await;
             let why = format!("nothing has moved for {} s", self.timeout.as_secs());
             Err(ConnectError::new(Stage::Request, &self.address(), why))
         };
-        let asked = self.ask(&mut connection, request, &is_taken);
-        let outcome = asked.or(late).await;
-        let is_taken = is_taken.load(Ordering::Relaxed);
+        let pending = self.round_trip(&mut connection, request, &body_sent);
+        let outcome = pending.or(timeout).await;
+        let body_sent = body_sent.load(Ordering::Relaxed);
         match &outcome {
-            Ok(response) if response.is_whole && is_taken => {
+            Ok(response) if response.is_whole && body_sent => {
                 traffic.set_discard_at_close(false);
                 traffic.end_silence();
                 connection.used_at = Instant::now();
                 self.connection = Some(connection);
-                if bytes >= PIECE_BYTES && begun.elapsed() < self.timeout {
+                if bytes >= CHUNK_BYTES && begun.elapsed() < self.timeout {
                     self.timeouts = 0;
                 }
             }
@@ -299,21 +299,25 @@ impl Client {
         outcome.map_err(|error| Unanswered {
             error,
             has_begun: true,
-            may_arrive: is_taken,
+            may_arrive: body_sent,
         })
     }
 
-    /// Sends the request and reads the response. `is_taken` is set once the last chunk of the body
+    /// Sends the request and reads the response. `body_sent` is set once the last chunk of the body
     /// has been passed to hyper.
-    async fn ask(
+    async fn round_trip(
         &self,
         connection: &mut Connection,
         request: &Request,
-        is_taken: &Arc<AtomicBool>,
+        body_sent: &Arc<AtomicBool>,
     ) -> Result<Response, ConnectError> {
         let failed = |error: hyper::Error| self.error(&error);
         let moved_before = connection.traffic.moved_bytes();
-        let body = pieces(request.body.clone(), self.bytes_per_s_max, is_taken.clone());
+        let body = paced_body(
+            request.body.clone(),
+            self.bytes_per_s_max,
+            body_sent.clone(),
+        );
         let built = self.build(request, body);
         let built = built.map_err(|it| ConnectError::new(Stage::Protocol, &self.address(), it))?;
         connection.sender.ready().await.map_err(failed)?;
@@ -337,15 +341,15 @@ impl Client {
         // A server may respond with 200 before it has read the body, so wait until the body is
         // delivered.
         let moved_after = moved_before + request.body.len() as u64;
-        let has_left = || {
+        let is_delivered = || {
             let traffic = &connection.traffic;
             let unacknowledged_max = u64::from(connection.task.is_finished()) * CLOSE_BYTES_MAX;
-            is_taken.load(Ordering::Relaxed)
+            body_sent.load(Ordering::Relaxed)
                 && traffic.unacknowledged_bytes() <= unacknowledged_max
                 && traffic.moved_bytes() >= moved_after
         };
-        while response.is_success() && !has_left() {
-            if connection.task.is_finished() && !is_taken.load(Ordering::Relaxed) {
+        while response.is_success() && !is_delivered() {
+            if connection.task.is_finished() && !body_sent.load(Ordering::Relaxed) {
                 let why = "closed by the other side before it had the whole request";
                 return Err(ConnectError::new(Stage::Broken, &self.address(), why));
             }
@@ -390,24 +394,24 @@ fn time_for(bytes: usize, bytes_per_s_max: u64) -> Duration {
 }
 
 /// Streams a body in chunks, paced to the rate limit.
-fn pieces(body: Bytes, bytes_per_s_max: u64, is_taken: Arc<AtomicBool>) -> Body {
-    let piece_bytes = match bytes_per_s_max {
-        0 => PIECE_BYTES,
-        rate => rate.div_ceil(4).min(PIECE_BYTES as u64) as usize,
+fn paced_body(body: Bytes, bytes_per_s_max: u64, body_sent: Arc<AtomicBool>) -> Body {
+    let chunk_bytes = match bytes_per_s_max {
+        0 => CHUNK_BYTES,
+        rate => rate.div_ceil(4).min(CHUNK_BYTES as u64) as usize,
     };
     let (begun, bytes) = (Instant::now(), body.len());
-    let pieces = stream::unfold((body, is_taken), move |(mut rest, is_taken)| async move {
+    let paced_body = stream::unfold((body, body_sent), move |(mut rest, body_sent)| async move {
         if rest.is_empty() {
             return None;
         }
         if bytes_per_s_max > 0 {
             Timer::at(begun + time_for(bytes - rest.len(), bytes_per_s_max)).await;
         }
-        let piece = rest.split_to(piece_bytes.min(rest.len()));
-        is_taken.store(rest.is_empty(), Ordering::Relaxed);
-        Some((Ok(Frame::data(piece)), (rest, is_taken)))
+        let chunk = rest.split_to(chunk_bytes.min(rest.len()));
+        body_sent.store(rest.is_empty(), Ordering::Relaxed);
+        Some((Ok(Frame::data(chunk)), (rest, body_sent)))
     });
-    StreamBody::new(Box::pin(pieces))
+    StreamBody::new(Box::pin(paced_body))
 }
 
 /// Reads `Thu, 31 Dec 2026 01:25:20 GMT`.

@@ -55,8 +55,8 @@ impl Meter {
     }
 
     fn totals(&self) -> (u64, u64) {
-        let of = |total: &AtomicU64| total.load(Ordering::Relaxed);
-        (of(&self.sent), of(&self.received))
+        let load = |total: &AtomicU64| total.load(Ordering::Relaxed);
+        (load(&self.sent), load(&self.received))
     }
 
     /// Returns the current totals, and the usage for the month.
@@ -162,7 +162,7 @@ impl Traffic {
     }
 
     /// Whether the peer's TCP has acknowledged everything that was written.
-    pub fn has_left(&self) -> bool {
+    pub fn is_drained(&self) -> bool {
         self.unacknowledged_bytes() == 0
     }
 

@@ -132,10 +132,10 @@ pub trait Resender: Send + Sync {
 /// is closed was therefore already in the log when it closed, so the job finds it when it checks
 /// for newer values.
 #[derive(Debug, Clone, Default)]
-pub struct Gate(Arc<Mutex<Option<Closure>>>);
+pub struct Gate(Arc<Mutex<Option<Pause>>>);
 
 /// The partition, and a channel that is closed when the gate opens.
-type Closure = (TopicPartition, Receiver<()>);
+type Pause = (TopicPartition, Receiver<()>);
 
 /// Opens the gate when it is dropped.
 #[derive(Debug)]
@@ -153,8 +153,8 @@ impl Gate {
 
     /// Waits until the records just read from a partition may be sent. Cancel-safe.
     pub async fn pass(&self, tp: TopicPartition) {
-        let closure = door::lock(&self.0).clone();
-        if let Some((_, opened)) = closure.filter(|(closed, _)| *closed == tp) {
+        let pause = door::lock(&self.0).clone();
+        if let Some((_, opened)) = pause.filter(|(closed, _)| *closed == tp) {
             let _ = opened.recv().await;
         }
     }

@@ -15,7 +15,7 @@ use crate::Ms;
 
 /// `retry_ms_max` is divided by this to give the longest wait after an early failure, which is 5 s
 /// for the default of 30 s.
-const EARLY_PART: Ms = 6;
+const EARLY_DIVISOR: Ms = 6;
 
 /// The numbers of consecutive early and late failures of one connection.
 #[derive(Debug, Clone, Copy, Default)]
@@ -96,7 +96,7 @@ impl Backoff {
     /// established.
     pub fn wait_after(&mut self, tries: Tries, early: bool) -> Ms {
         if early {
-            self.wait_within(tries.early, (self.ms_max / EARLY_PART).max(self.ms_min))
+            self.wait_within(tries.early, (self.ms_max / EARLY_DIVISOR).max(self.ms_min))
         } else {
             self.wait(tries.late)
         }
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refused_connections_are_tried_often_and_count_nothing_against_what_follows() {
+    fn early_failures_retry_quickly_and_do_not_lengthen_the_late_backoff() {
         let mut backoff = Backoff::new(250, 30_000, 1);
         let mut tries = Tries::default();
         for _ in 0..100 {

@@ -52,7 +52,7 @@ impl IdleTimer {
     }
 
     /// Returns how long a connection has been idle, excluding any period set by `expect_silence`.
-    pub fn quiet_on(&mut self, traffic: &Traffic, now: Instant) -> Duration {
+    pub fn idle_time_on(&mut self, traffic: &Traffic, now: Instant) -> Duration {
         let unannounced = now.saturating_duration_since(traffic.silent_until());
         self.quiet(traffic.moved_bytes(), now).min(unannounced)
     }
@@ -61,7 +61,7 @@ impl IdleTimer {
 /// Resolves once no bytes have been transferred for `limit`.
 pub async fn stalled(traffic: &Traffic, limit: Duration) {
     let mut idle_timer = IdleTimer::new(traffic.moved_bytes(), Instant::now());
-    while idle_timer.quiet_on(traffic, Instant::now()) < limit {
+    while idle_timer.idle_time_on(traffic, Instant::now()) < limit {
         smol::Timer::after(limit / POLLS).await;
     }
 }

@@ -67,16 +67,19 @@ impl Tokens {
     /// and meter of `dialer`.
     pub async fn get(&self, dialer: &Dialer, address: &str) -> Result<String, ConnectError> {
         let mut cached = self.cached.lock().await;
-        let asked_at = Instant::now();
-        if let Some(cached) = cached.as_ref().filter(|cached| asked_at < cached.renew_at) {
+        let requested_at = Instant::now();
+        if let Some(cached) = cached
+            .as_ref()
+            .filter(|cached| requested_at < cached.renew_at)
+        {
             return Ok(cached.text.clone());
         }
         match self.fetch(dialer).await {
-            Ok(Token { text, life }) => {
+            Ok(Token { text, lifetime }) => {
                 *cached = Some(CachedToken {
                     text: text.clone(),
-                    renew_at: asked_at + life * 4 / 5,
-                    expires_at: asked_at + life,
+                    renew_at: requested_at + lifetime * 4 / 5,
+                    expires_at: requested_at + lifetime,
                 });
                 Ok(text)
             }
@@ -111,15 +114,17 @@ impl Tokens {
             TokenSource::Msk(signer) => {
                 let text = read(&signer.credentials_file).await;
                 let signed = text.and_then(|text| signer.sign(&text, wall_ms() / 1000));
-                signed.map(Token::once).map_err(from(AWS_CREDENTIALS_FILE))
+                signed
+                    .map(Token::single_use)
+                    .map_err(from(AWS_CREDENTIALS_FILE))
             }
             TokenSource::File(path) => {
                 let token = read(path).await.and_then(|it| Token::parse(&it, wall_ms()));
-                let token = token.map(|token| Token::once(token.text));
+                let token = token.map(|token| Token::single_use(token.text));
                 token.map_err(from(TOKEN_FILE))
             }
-            TokenSource::Command(words) => {
-                let output = command::output(words, command::TIMEOUT).await;
+            TokenSource::Command(argv) => {
+                let output = command::output(argv, command::TIMEOUT).await;
                 let token = output.and_then(|output| Token::parse(&output, wall_ms()));
                 token.map_err(|why| format!("from the command: {why}"))
             }

@@ -70,9 +70,9 @@ impl Url {
 
     /// The value of the `Host` header, which omits the default port.
     pub fn host_header(&self) -> String {
-        let usual_port = if self.is_https() { ":443" } else { ":80" };
+        let default_port = if self.is_https() { ":443" } else { ":80" };
         let server = self.server.to_string();
-        server.strip_suffix(usual_port).unwrap_or(&server).into()
+        server.strip_suffix(default_port).unwrap_or(&server).into()
     }
 
     /// The URL without its query, which may have a secret.

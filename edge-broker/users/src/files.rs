@@ -45,11 +45,11 @@ pub fn check_files(mqtt: &MqttConfig) -> Vec<(String, String)> {
 pub fn doubts(mqtt: &MqttConfig) -> Vec<String> {
     let mut files = Files::of(mqtt);
     files.read_changed();
-    let of_passwords = files.passwords.iter().flat_map(|file| &file.doubts);
-    let of_access = files.access.iter().flat_map(|file| &file.doubts);
-    let of_lines = of_passwords.chain(of_access).cloned();
+    let passwords = files.passwords.iter().flat_map(|file| &file.doubts);
+    let access = files.access.iter().flat_map(|file| &file.doubts);
+    let line_warnings = passwords.chain(access).cloned();
     let listeners = mqtt.listener.iter().enumerate();
-    let unproved = listeners.filter(|(_, listener)| files.cannot_tell_users_at(listener));
+    let unproved = listeners.filter(|(_, listener)| files.cannot_authenticate_at(listener));
     let unproved = unproved.map(|(at, _)| {
         format!(
             "mqtt.listener[{at}] has an acl_file with `user` lines and no password_file, so those \
@@ -57,7 +57,7 @@ pub fn doubts(mqtt: &MqttConfig) -> Vec<String> {
              give, as Mosquitto does, set trust_user_names = true there"
         )
     });
-    of_lines.chain(unproved).collect()
+    line_warnings.chain(unproved).collect()
 }
 
 impl Files {
@@ -80,21 +80,21 @@ impl Files {
     }
 
     /// Whether the configuration names any file.
-    pub(super) fn are_named(&self) -> bool {
+    pub(super) fn any_configured(&self) -> bool {
         !self.passwords.is_empty() || !self.access.is_empty()
     }
 
     /// Makes the next check reread all files, even if they are unchanged.
-    pub(super) fn forget(&mut self) {
-        self.passwords.iter_mut().for_each(File::forget);
-        self.access.iter_mut().for_each(File::forget);
+    pub(super) fn invalidate(&mut self) {
+        self.passwords.iter_mut().for_each(File::invalidate);
+        self.access.iter_mut().for_each(File::invalidate);
     }
 
     /// Returns the setting and error message for each file that has an error.
     pub(super) fn problems(&self) -> Vec<(String, String)> {
-        let of_passwords = self.passwords.iter().filter_map(File::problem);
-        let of_access = self.access.iter().filter_map(File::problem);
-        of_passwords.chain(of_access).collect()
+        let passwords = self.passwords.iter().filter_map(File::problem);
+        let access = self.access.iter().filter_map(File::problem);
+        passwords.chain(access).collect()
     }
 
     /// The users of all password files.
@@ -117,7 +117,7 @@ impl Files {
     /// Rereads the files that have changed, and updates `accounts`. Blocks.
     pub(super) fn read(&mut self, accounts: &Accounts) {
         // Publish even if there are no files, because the accounts need the listeners' realms.
-        if !self.read_changed() && self.are_named() {
+        if !self.read_changed() && self.any_configured() {
             return;
         }
         self.publish(accounts);
@@ -165,19 +165,19 @@ impl Files {
         let mut files = accounts::Files::default();
         files.passwords = passwords.map(|file| file.contents.clone().unwrap_or_default());
         files.access = access.map(|file| file.contents.clone().unwrap_or_default());
-        files.lacks_users = passwords.is_some_and(|file| !file.is_whole);
+        files.lacks_users = passwords.is_some_and(|file| !file.is_complete);
         files.lacks_access = access.is_some_and(|file| file.contents.is_none());
         files
     }
 
     /// Whether the listener's ACL file has per-user rules, although the listener has no password
     /// file or client CA to authenticate those users.
-    fn cannot_tell_users_at(&self, listener: &ListenerConfig) -> bool {
+    fn cannot_authenticate_at(&self, listener: &ListenerConfig) -> bool {
         let [passwords, access] = self.mqtt.files_of(listener);
         let rules = find(&self.access, access).and_then(|file| file.contents.as_ref());
-        let has_names = !passwords.is_empty() || !listener.client_ca_file.is_empty();
+        let authenticates = !passwords.is_empty() || !listener.client_ca_file.is_empty();
         rules.is_some_and(|rules| !rules.users.is_empty())
-            && !has_names
+            && !authenticates
             && !listener.trust_user_names
     }
 }

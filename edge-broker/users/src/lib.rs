@@ -64,7 +64,7 @@ impl PreparedUsers {
 }
 
 /// The substitute for a group that cannot be read, and whose deny rules are therefore unknown.
-fn closed_group() -> Group {
+fn deny_all_group() -> Group {
     let mut group = Group::default();
     group.rules.deny_publish.push("#".to_owned());
     group.rules.deny_subscribe.push("#".to_owned());
@@ -89,7 +89,7 @@ impl Users {
         let users = Arc::new(Users {
             accounts: Arc::new(Accounts::new(mqtt.not_permitted == NotPermitted::Ignore)),
             users: Table::new(site.clone(), USERS).with_stand_in(User::tombstone),
-            groups: Table::new(site.clone(), GROUPS).with_stand_in(closed_group),
+            groups: Table::new(site.clone(), GROUPS).with_stand_in(deny_all_group),
             quotas: Table::new(site.clone(), QUOTAS),
             changing_quota: smol::lock::Mutex::new(()),
             files: Mutex::new(Files::of(mqtt)),
@@ -108,16 +108,16 @@ impl Users {
     pub async fn refresh(&self) -> Result<(), ReadError> {
         let _refreshing = self.refreshing.lock().await;
         let (users, groups) = (self.users.all().await?, self.groups.all().await?);
-        let now = self.accounts.tables();
-        let is_same = Arc::ptr_eq(&now.users, &users) && Arc::ptr_eq(&now.groups, &groups);
+        let current = self.accounts.tables();
+        let is_same = Arc::ptr_eq(&current.users, &users) && Arc::ptr_eq(&current.groups, &groups);
         // Unreadable quotas must not lock anybody out.
         let quotas = self.quotas.all().await.unwrap_or_else(|error| {
-            if now.is_unread {
+            if current.is_unread {
                 log::error!("no quota holds until they can be read from the log: {error}");
             }
-            now.quotas.clone()
+            current.quotas.clone()
         });
-        if now.is_unread || !is_same || !Arc::ptr_eq(&now.quotas, &quotas) {
+        if current.is_unread || !is_same || !Arc::ptr_eq(&current.quotas, &quotas) {
             self.accounts.update(|tables| {
                 (tables.users, tables.groups) = (users, groups);
                 tables.quotas = quotas;
@@ -134,8 +134,8 @@ impl Users {
             return Ok(());
         }
         let _changing = self.changing_quota.lock().await;
-        let unread = |error| format!("the quotas cannot be read: {error}");
-        let before = self.quotas.get(&key).await.map_err(unread)?;
+        let read_error = |error| format!("the quotas cannot be read: {error}");
+        let before = self.quotas.get(&key).await.map_err(read_error)?;
         let mut quota = before.as_deref().copied().unwrap_or_default();
         for (limit, value) in change {
             quota.set(limit, value);
@@ -146,7 +146,7 @@ impl Users {
             false => self.quotas.set(&key, &quota).await,
         };
         stored.map_err(|error| format!("the quota cannot be stored: {error}"))?;
-        self.refresh().await.map_err(unread)
+        self.refresh().await.map_err(read_error)
     }
 
     /// Polls the log and the files for changes, for as long as the gateway runs.
@@ -156,7 +156,7 @@ impl Users {
             // Ignore errors, because a damaged log repairs itself within seconds. `open` logs them
             // at start-up.
             let _ = self.refresh().await;
-            if lock(&self.files).are_named() {
+            if lock(&self.files).any_configured() {
                 self.clone().read_files().await;
             }
         }
@@ -164,7 +164,7 @@ impl Users {
 
     /// Reads the files again, whether they look changed or not.
     pub async fn reload(self: Arc<Self>) {
-        lock(&self.files).forget();
+        lock(&self.files).invalidate();
         self.read_files().await;
     }
 

@@ -30,7 +30,7 @@ pub struct Table<V> {
     topic: &'static str,
     /// The cached rows. The lock is never held during a read from the log, because thousands of
     /// devices may query the table at once.
-    known: Mutex<Known<V>>,
+    cache: Mutex<Cache<V>>,
     /// Creates the substitute for a row that cannot be parsed. If this is `None`, such a row is
     /// removed.
     stand_in: Option<fn() -> V>,
@@ -39,7 +39,7 @@ pub struct Table<V> {
 /// All rows by name.
 pub type Rows<V> = Arc<BTreeMap<String, Arc<V>>>;
 
-struct Known<V> {
+struct Cache<V> {
     rows: Rows<V>,
     /// The next offset to read.
     next: i64,
@@ -52,7 +52,7 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
         Table {
             site,
             topic,
-            known: Mutex::new(Known { rows, next: 0 }),
+            cache: Mutex::new(Cache { rows, next: 0 }),
             stand_in: None,
         }
     }
@@ -67,13 +67,13 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
     /// Returns all current rows. If nothing has changed, this only compares one offset.
     pub async fn all(&self) -> Result<Rows<V>, ReadError> {
         self.refresh().await?;
-        Ok(lock(&self.known).rows.clone())
+        Ok(lock(&self.cache).rows.clone())
     }
 
     /// Returns the current row with the given name.
     pub async fn get(&self, name: &str) -> Result<Option<Arc<V>>, ReadError> {
         self.refresh().await?;
-        Ok(lock(&self.known).rows.get(name).cloned())
+        Ok(lock(&self.cache).rows.get(name).cloned())
     }
 
     /// Inserts or replaces a row. The change is on disk when this returns.
@@ -107,7 +107,7 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
             return Ok(());
         };
         loop {
-            let (from, end) = (lock(&self.known).next, self.end(&topic));
+            let (from, end) = (lock(&self.cache).next, self.end(&topic));
             if from >= end {
                 return Ok(());
             }
@@ -117,10 +117,10 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
                 .site
                 .partition_reader(topic.partition(0), OnDamage::Fail);
             let read = reader.uncommitted().read(from..end, READ_BYTES).await;
-            let mut known = lock(&self.known);
+            let mut cache = lock(&self.cache);
             // Another task may have applied these records in the meantime.
-            if known.next == from {
-                self.take(&mut known, &read?);
+            if cache.next == from {
+                self.apply(&mut cache, &read?);
             }
         }
     }
@@ -130,9 +130,9 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
         marks.map_or(0, |marks| marks.committed_end)
     }
 
-    fn take(&self, known: &mut Known<V>, piece: &Piece) {
+    fn apply(&self, cache: &mut Cache<V>, piece: &Piece) {
         // Copy on write, so that earlier callers of `all` keep their snapshot.
-        let (topic, rows) = (self.topic, Arc::make_mut(&mut known.rows));
+        let (topic, rows) = (self.topic, Arc::make_mut(&mut cache.rows));
         piece.each_record(&mut |record| {
             let Some(name) = record.key.and_then(|key| std::str::from_utf8(key).ok()) else {
                 return;
@@ -151,6 +151,6 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
                 None => drop(rows.remove(name)),
             }
         });
-        known.next = piece.offsets.end;
+        cache.next = piece.offsets.end;
     }
 }

@@ -13,7 +13,7 @@ pub(super) struct Inbox<const N: usize> {
     /// The end of the frame being received.
     end: usize,
     /// Whether the current frame has overflowed the buffer and is being discarded.
-    is_lost: bool,
+    overflowed: bool,
     /// The number of damaged frames received.
     pub(super) damaged: u32,
     cobs: Cobs,
@@ -27,7 +27,7 @@ impl<const N: usize> Inbox<N> {
             bytes: [0; N],
             command_end: 0,
             end: 0,
-            is_lost: false,
+            overflowed: false,
             damaged: 0,
             cobs,
         }
@@ -35,13 +35,13 @@ impl<const N: usize> Inbox<N> {
 
     /// Decodes one received byte. Returns true if it completes a frame, which `frame` then returns.
     pub(super) fn push(&mut self, byte: u8) -> bool {
-        if self.is_lost && byte != 0 {
+        if self.overflowed && byte != 0 {
             return false;
         }
         match self.cobs.push(byte) {
             Step::Nothing => {}
             Step::Byte(byte) => self.add(byte),
-            Step::End if !self.is_lost => return self.end > self.command_end,
+            Step::End if !self.overflowed => return self.end > self.command_end,
             Step::End | Step::Broken => self.next(true),
         }
         false
@@ -53,7 +53,7 @@ impl<const N: usize> Inbox<N> {
                 *slot = byte;
                 self.end += 1;
             }
-            None => self.is_lost = true,
+            None => self.overflowed = true,
         }
     }
 
@@ -67,7 +67,7 @@ impl<const N: usize> Inbox<N> {
     /// Discards the current frame, ready for the next one.
     pub(super) fn next(&mut self, is_damaged: bool) {
         self.end = self.command_end;
-        self.is_lost = false;
+        self.overflowed = false;
         self.damaged += u32::from(is_damaged);
     }
 
@@ -79,7 +79,7 @@ impl<const N: usize> Inbox<N> {
     }
 
     /// The pending command, if any.
-    pub(super) fn waiting(&self) -> Option<&[u8]> {
+    pub(super) fn pending_command(&self) -> Option<&[u8]> {
         self.bytes
             .get(..self.command_end)
             .filter(|bytes| !bytes.is_empty())
@@ -139,10 +139,10 @@ impl<const N: usize> Outgoing<N> {
 
     /// Starts a new frame at the end of the buffer. The flag says whether the frame belongs to a
     /// session, which HELLO does not.
-    pub(super) fn begin(&mut self, link: &Link, is_inside: bool) -> Frame<'_> {
+    pub(super) fn begin(&mut self, link: &Link, in_session: bool) -> Frame<'_> {
         link.begin(
             self.bytes.get_mut(self.end..).unwrap_or_default(),
-            is_inside,
+            in_session,
         )
     }
 

@@ -134,7 +134,7 @@ impl<O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'_, O, FRAME, TO
     {
         let mut timer = pin!(timer);
         let was_stalled = self.session.is_stalled;
-        let sent = first(self.write_to(line, &clock), timer.as_mut()).await;
+        let sent = with_timer(self.write_to(line, &clock), timer.as_mut()).await;
         self.session.is_stalled = sent.is_none() && !self.outgoing.unsent().is_empty();
         // After a stall, the timer is based on `STALL_MS`, which is too long to wait for responses
         // to what was just sent.
@@ -145,8 +145,8 @@ impl<O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'_, O, FRAME, TO
             }
         };
         let mut chunk = [0; 64];
-        let came = first(line.read(&mut chunk), rest_of_timer).await;
-        match came.transpose()? {
+        let received = with_timer(line.read(&mut chunk), rest_of_timer).await;
+        match received.transpose()? {
             Some(0) => return Err(LineError::Closed),
             Some(len) => self.receive(chunk.get(..len).unwrap_or_default(), clock()),
             None => {}
@@ -180,7 +180,7 @@ impl<O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'_, O, FRAME, TO
 }
 
 /// Returns the output of `work`, or `None` if `timer` fires first.
-async fn first<W: Future>(work: W, timer: impl Future<Output = ()>) -> Option<W::Output> {
+async fn with_timer<W: Future>(work: W, timer: impl Future<Output = ()>) -> Option<W::Output> {
     let (mut work, mut timer) = (pin!(work), pin!(timer));
     poll_fn(|context| {
         if let Poll::Ready(output) = work.as_mut().poll(context) {

@@ -28,11 +28,11 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.nonce = [a, b, c, d, e, f, g, h];
         note!("session {}: hello", self.attempts);
         self.stage = Stage::Hello;
-        self.is_doubted = false;
+        self.mismatch_reported = false;
         self.timers.repeats = 0;
-        self.timers.silent = 0;
+        self.timers.silent_retries = 0;
         self.timers.repeat_at = self.now();
-        self.timers.timed = None;
+        self.timers.rtt_probe = None;
         self.rewind(self.marks.base);
     }
 
@@ -43,7 +43,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.marks.sent_to = number;
         self.topics
             .iter_mut()
-            .for_each(|topic| topic.is_named = false);
+            .for_each(|topic| topic.name_sent = false);
     }
 
     /// Writes HELLO if it is due.
@@ -63,7 +63,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         out.end(len);
         // Time the round trip from the first HELLO, even if the response is to a retransmission. An
         // overestimate is safe, but an underestimate is not.
-        self.timers.timed.get_or_insert((0, self.now()));
+        self.timers.rtt_probe.get_or_insert((0, self.now()));
         self.restart_retry_timer();
         self.timers.repeats = self.timers.repeats.saturating_add(1);
     }
@@ -87,7 +87,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         if !is_equal(&expected.proof, proof) {
             // The challenge may be a response to an older HELLO, so report a wrong key only after a
             // retransmission, and only once.
-            if self.timers.repeats > 1 && !core::mem::replace(&mut self.is_doubted, true) {
+            if self.timers.repeats > 1 && !core::mem::replace(&mut self.mismatch_reported, true) {
                 self.push_event(Event::Denied(Denial::Unknown));
             }
             return;
@@ -188,7 +188,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.timers.pong_at = self.now();
         self.timers.ping_at = self.now();
         self.note_time(welcome.time_ms);
-        self.go_on_from(welcome.next as Number);
+        self.resume_from(welcome.next as Number);
         self.restart_retry_timer();
         self.is_known = true;
         self.retained = self.retained.and(Some(RetainedRequest::Rest));
@@ -199,7 +199,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     }
 
     /// Aligns the outbox and the send position with `next`, the number that the gateway expects.
-    fn go_on_from(&mut self, next: Number) {
+    fn resume_from(&mut self, next: Number) {
         let ever_sent_to = self.marks.ever_sent_to;
         if next > ever_sent_to {
             // An earlier run used the same `boot` value, and the gateway has its messages under

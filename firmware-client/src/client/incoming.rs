@@ -12,7 +12,7 @@ use crate::wire::{Down, Level};
 impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     /// Handles the frame that was just received.
     pub(super) fn handle_frame<const N: usize>(&mut self, inbox: &mut Inbox<N>) {
-        let is_waiting = inbox.waiting().is_some();
+        let has_pending = inbox.pending_command().is_some();
         let frame = inbox.frame();
         let (from, to) = match self.link.open(frame, Down::is_outside_session) {
             Opened::Foreign => return inbox.next(false),
@@ -23,7 +23,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         match packet {
             // Command ids increase, so only an id above `received` is new. A new command is dropped
             // while another is pending, and the gateway retransmits it.
-            Some(Down::Command { id, .. }) if id > self.received && is_waiting => {}
+            Some(Down::Command { id, .. }) if id > self.received && has_pending => {}
             Some(Down::Command { id, .. }) if id > self.received && self.is_open() => {
                 self.has_command = true;
                 self.timers.command_at = self.now();
@@ -44,7 +44,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             } => {
                 return self.handle_challenge(*is_sealed, *nonce, proof);
             }
-            Down::Poll => self.turn = Turn::Fresh,
+            Down::Poll => self.turn = Turn::Polled,
             Down::Who if matches!(self.stage, Stage::Proof | Stage::Open) => self.begin(),
             Down::Denied(reason) => self.push_event(Event::Denied(*reason)),
             Down::Welcome(welcome) => self.handle_welcome(welcome),
@@ -52,7 +52,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         }
         if self.is_open() {
             self.timers.heard_at = self.now();
-            self.timers.silent = 0;
+            self.timers.silent_retries = 0;
             self.handle_answer(packet);
         }
     }
@@ -85,8 +85,8 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             };
             if self
                 .timers
-                .timed
-                .is_some_and(|(timed, _)| timed <= entry.number)
+                .rtt_probe
+                .is_some_and(|(rtt_probe, _)| rtt_probe <= entry.number)
             {
                 self.note_round_trip();
             }
@@ -119,21 +119,21 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     }
 
     /// Resumes sending after a gap in the message numbers, once the gateway has acknowledged SKIP.
-    fn handle_skipped(&mut self, low: u8) {
-        if let Some(to) = self.skipping_to.take_if(|to| *to as u8 == low) {
+    fn handle_skipped(&mut self, low_byte: u8) {
+        if let Some(to) = self.skipping_to.take_if(|to| *to as u8 == low_byte) {
             self.marks.sent_to = to;
         }
     }
 
     /// Retransmits from the number that the gateway requests, at most once per round trip.
-    fn handle_want(&mut self, low: u8) {
-        let Some(entry) = self.in_flight(low) else {
+    fn handle_want(&mut self, low_byte: u8) {
+        let Some(entry) = self.in_flight(low_byte) else {
             return;
         };
         let (wanted, at) = self.timers.wanted;
         if entry.number != wanted || self.since(at) >= self.timers.round_trip_ms {
             self.marks.cursor = entry.number;
-            self.timers.timed = None;
+            self.timers.rtt_probe = None;
             self.timers.wanted = (entry.number, self.now());
         }
     }

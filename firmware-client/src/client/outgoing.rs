@@ -28,14 +28,14 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             // until then.
             self.wake();
         }
-        if self.link.address.is_none() || self.turn == Turn::Fresh {
-            self.turn = Turn::Spoken;
+        if self.link.address.is_none() || self.turn == Turn::Polled {
+            self.turn = Turn::Sent;
             self.fill_any(out);
         }
-        if self.link.address.is_some() && self.turn == Turn::Spoken && out.unsent().is_empty() {
+        if self.link.address.is_some() && self.turn == Turn::Sent && out.unsent().is_empty() {
             self.turn = Turn::No;
-            let is_more = self.is_open() && self.sendable().is_some();
-            self.write_bare_packet(out, over_head(is_more), false);
+            let has_more = self.is_open() && self.sendable().is_some();
+            self.write_bare_packet(out, over_head(has_more), false);
         }
     }
 
@@ -56,12 +56,12 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     fn check_silence(&mut self) {
         if self.has_unanswered() && self.until(self.timers.repeat_at) == 0 {
             self.timers.repeats = self.timers.repeats.saturating_add(1);
-            self.timers.silent += 1;
+            self.timers.silent_retries += 1;
             self.marks.cursor = self.marks.base;
             self.skipping_to = None;
             self.restart_retry_timer();
         }
-        if self.timers.silent > REPEATS_MAX || self.until_lost() == 0 {
+        if self.timers.silent_retries > REPEATS_MAX || self.until_lost() == 0 {
             note!("session {}: the gateway is silent", self.attempts);
             self.begin();
         }
@@ -99,11 +99,11 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         &mut self,
         out: &mut Outgoing<N>,
         head: u8,
-        is_inside: bool,
+        in_session: bool,
     ) -> bool {
-        let mut frame = out.begin(&self.link, is_inside);
+        let mut frame = out.begin(&self.link, in_session);
         frame.byte(head);
-        let len = self.link.finish(frame, is_inside);
+        let len = self.link.finish(frame, in_session);
         out.end(len)
     }
 
@@ -187,7 +187,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             has_key: entry.has_key,
             number: number as u8,
             topic: entry.topic,
-            name: (is_repeat || !topic.is_named).then_some(topic.name),
+            name: (is_repeat || !topic.name_sent).then_some(topic.name),
             age: entry
                 .queued_ms
                 .map_or(AGE_UNKNOWN, |at| now.wrapping_sub(at) / 100),
@@ -199,7 +199,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         if !out.end(len) {
             return false;
         }
-        topic.is_named = true;
+        topic.name_sent = true;
         self.note_sent(number);
         true
     }
@@ -208,7 +208,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         if number >= self.marks.sent_to {
             self.marks.sent_to = number + 1;
             self.marks.ever_sent_to = self.marks.ever_sent_to.max(number + 1);
-            self.timers.timed.get_or_insert((number, self.now()));
+            self.timers.rtt_probe.get_or_insert((number, self.now()));
         }
         if self.is_open() {
             self.restart_retry_timer();

@@ -51,7 +51,7 @@ pub(super) enum Stage {
 pub(super) struct KnownTopic<'a> {
     pub(super) name: &'a str,
     /// Whether the name has been sent to the gateway in this session.
-    pub(super) is_named: bool,
+    pub(super) name_sent: bool,
 }
 
 /// Whether this device may transmit on a shared bus.
@@ -60,9 +60,9 @@ pub(super) enum Turn {
     /// It is not this device's turn.
     No,
     /// The gateway has just polled this device.
-    Fresh,
+    Polled,
     /// The device has sent one buffer, and ends its turn with OVER next.
-    Spoken,
+    Sent,
 }
 
 /// The positions of the send window within the sequence of message numbers.
@@ -92,10 +92,10 @@ pub(super) struct Timers {
     /// The number of consecutive retries, which determines the backoff.
     pub(super) repeats: u8,
     /// The number of retransmissions since the last packet from the gateway.
-    pub(super) silent: u8,
+    pub(super) silent_retries: u8,
     pub(super) round_trip_ms: u32,
     /// The message being timed to measure the round trip, and when it was first sent.
-    pub(super) timed: Option<(Number, Moment)>,
+    pub(super) rtt_probe: Option<(Number, Moment)>,
     pub(super) opened_at: Moment,
     /// The time of the last WELCOME, new command or GOT.
     pub(super) command_at: Moment,
@@ -123,7 +123,7 @@ pub(super) struct Session<'a, O, const TOPICS: usize> {
     /// used it.
     pub(super) is_known: bool,
     /// Whether a key mismatch has already been reported to the application in this handshake.
-    pub(super) is_doubted: bool,
+    pub(super) mismatch_reported: bool,
     /// Whether GOT, the confirmation of a command, still has to be sent.
     pub(super) owes_got: bool,
     /// Whether a command waits for the application.
@@ -179,9 +179,9 @@ impl Timers {
     const NEW: Self = Self {
         repeat_at: 0,
         repeats: 0,
-        silent: 0,
+        silent_retries: 0,
         round_trip_ms: 0,
-        timed: None,
+        rtt_probe: None,
         opened_at: 0,
         command_at: 0,
         heard_at: 0,
@@ -210,7 +210,7 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
             random,
             boot: random,
             is_known: false,
-            is_doubted: false,
+            mismatch_reported: false,
             attempts: 0,
             nonce: random,
             gateway_nonce: [0; 8],
@@ -320,13 +320,13 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
     /// first transmission, and the estimate rises faster than it falls, so that a busy gateway is
     /// not flooded with retransmissions.
     pub(super) fn note_round_trip(&mut self) {
-        if let Some((_, sent_at)) = self.timers.timed.take() {
-            let took = self.since(sent_at).clamp(1, ROUND_TRIP_MS_MAX);
+        if let Some((_, sent_at)) = self.timers.rtt_probe.take() {
+            let sample = self.since(sent_at).clamp(1, ROUND_TRIP_MS_MAX);
             let before = self.timers.round_trip_ms;
-            self.timers.round_trip_ms = if took > before {
-                (before + took).div_ceil(2)
+            self.timers.round_trip_ms = if sample > before {
+                (before + sample).div_ceil(2)
             } else {
-                (before * 7 + took).div_ceil(8)
+                (before * 7 + sample).div_ceil(8)
             };
         }
     }
@@ -356,12 +356,12 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
         self.marks.stored = self.marks.stored.checked_shr(by).unwrap_or_default();
         self.marks.base = to;
         // Stop timing a message below `base`, because it gets no further acknowledgement.
-        self.timers.timed.take_if(|(number, _)| *number < to);
+        self.timers.rtt_probe.take_if(|(number, _)| *number < to);
     }
 
     /// Finds the message in flight whose number has this low byte.
-    pub(super) fn in_flight(&mut self, low: u8) -> Option<Entry> {
-        let number = self.marks.base + u32::from(low.wrapping_sub(self.marks.base as u8));
+    pub(super) fn in_flight(&mut self, low_byte: u8) -> Option<Entry> {
+        let number = self.marks.base + u32::from(low_byte.wrapping_sub(self.marks.base as u8));
         let entry = self.outbox.find(number)?;
         (entry.number == number && number < self.marks.sent_to).then_some(entry)
     }
@@ -383,8 +383,8 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
     /// Returns the milliseconds until the next PING. It serves as a keep-alive, and polls for the
     /// progress of messages that wait for central.
     pub(super) fn until_ping(&mut self) -> u32 {
-        let is_waiting = self.lowest(0) < self.marks.base || self.marks.stored != 0;
-        let since = self.since(if is_waiting {
+        let awaits_central = self.lowest(0) < self.marks.base || self.marks.stored != 0;
+        let since = self.since(if awaits_central {
             self.timers.pong_at
         } else {
             self.timers.heard_at

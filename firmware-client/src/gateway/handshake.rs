@@ -142,7 +142,7 @@ impl Session {
         };
         let Some(key) = &attempt.key else { return };
         let expected = attempt.greeting().prove_device(key, proof.said);
-        let verified = read(proof.said).filter(|_| is_equal(&expected.proof, &proof.proof));
+        let verified = parse_proof(proof.said).filter(|_| is_equal(&expected.proof, &proof.proof));
         let Some((proved, filters)) = verified else {
             self.counters.wrong_proofs += 1;
             return self.deny(Denial::Unknown);
@@ -204,7 +204,7 @@ impl Session {
 }
 
 /// Parses the fields and filters of PROOF, or returns `None` if they are invalid.
-fn read(bytes: &[u8]) -> Option<(ProofFields, Vec<String>)> {
+fn parse_proof(bytes: &[u8]) -> Option<(ProofFields, Vec<String>)> {
     let mut fields = Reader::new(bytes);
     let mut proved = ProofFields {
         from: fields.number(),
@@ -224,6 +224,6 @@ fn read(bytes: &[u8]) -> Option<(ProofFields, Vec<String>)> {
         _ => None,
     };
     let is_short = |filter: &String| filter.len() <= FILTER_BYTES_MAX;
-    let is_fine = proved.first <= NUMBER_MAX && filters.iter().all(is_short);
-    (is_fine && fields.is_whole()).then_some((proved, filters))
+    let is_valid = proved.first <= NUMBER_MAX && filters.iter().all(is_short);
+    (is_valid && fields.is_whole()).then_some((proved, filters))
 }

@@ -17,7 +17,7 @@ use crate::hash::hmac;
 use crate::wire::Down;
 
 /// The maximum number of rounds for which a silent device is skipped.
-const SKIPPED_MAX: u32 = 32;
+const BACKOFF_MAX: u32 = 32;
 
 /// The size of a turn in which a device sends only OVER.
 const OVER_BYTES: usize = 9;
@@ -59,7 +59,7 @@ pub struct Line {
     /// The index of the next device to poll.
     next: usize,
     /// No device is polled before this time.
-    pause_to: u64,
+    pause_until: u64,
     /// Whether any device has sent data in this round.
     is_busy: bool,
     out: Vec<u8>,
@@ -74,7 +74,7 @@ struct Slot {
     /// The number of rounds still to skip before the device is polled again.
     skip: u32,
     /// The current backoff in rounds, which roughly doubles with each missed turn.
-    skipped: u32,
+    backoff: u32,
     /// Whether the device's last turn ended without OVER, although the gateway was not stalled.
     has_timed_out: bool,
 }
@@ -91,7 +91,7 @@ impl Line {
                 address: *address,
                 session,
                 skip: 0,
-                skipped: 0,
+                backoff: 0,
                 has_timed_out: false,
             }
         };
@@ -100,7 +100,7 @@ impl Line {
             devices: addresses.iter().map(slot).collect(),
             turn: None,
             next: 0,
-            pause_to: now_ms,
+            pause_until: now_ms,
             is_busy: false,
             out: Vec::new(),
             turn_ends: TurnEnds::default(),
@@ -129,7 +129,7 @@ impl Line {
         };
         *end = (*end).max(now_ms + self.rules.answer_ms);
         if let Some(slot) = self.devices.get_mut(*at) {
-            slot.skipped = 0;
+            slot.backoff = 0;
             self.is_busy |= bytes.len() > OVER_BYTES;
             slot.session.handle_bytes(now_ms, bytes);
         }
@@ -145,18 +145,18 @@ impl Line {
             let Some(slot) = self.devices.get_mut(at) else {
                 return;
             };
-            let is_over = slot.session.take_turn_ended();
-            if !is_over && now_ms < end {
+            let turn_ended = slot.session.take_turn_ended();
+            if !turn_ended && now_ms < end {
                 return;
             }
-            if !is_over {
+            if !turn_ended {
                 slot.has_timed_out = now_ms < end + STALL_MS;
-                slot.skipped = (slot.skipped * 2 + 1).min(SKIPPED_MAX);
-                slot.skip = slot.skipped;
+                slot.backoff = (slot.backoff * 2 + 1).min(BACKOFF_MAX);
+                slot.skip = slot.backoff;
             }
             self.turn = None;
         }
-        if now_ms >= self.pause_to {
+        if now_ms >= self.pause_until {
             self.give_turn(now_ms);
         }
     }
@@ -180,7 +180,7 @@ impl Line {
             return;
         }
         self.next = 0;
-        self.pause_to = if self.is_busy {
+        self.pause_until = if self.is_busy {
             now_ms
         } else {
             now_ms + self.rules.idle_ms.max(1)
@@ -212,7 +212,7 @@ impl Line {
 
     /// Moment at which `handle_tick` should be called.
     pub fn deadline_ms(&self) -> u64 {
-        self.turn.map_or(self.pause_to, |(_, end)| end)
+        self.turn.map_or(self.pause_until, |(_, end)| end)
     }
 
     /// Returns the next output for the door to handle, with the address of its device.

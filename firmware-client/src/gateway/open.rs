@@ -37,7 +37,7 @@ pub(super) struct Open {
     expected: u64,
     topics: VecDeque<(u8, Arc<str>)>,
     /// The accepted but unacknowledged messages, in order, each with its requested level.
-    taken: VecDeque<(u64, Level)>,
+    unacked: VecDeque<(u64, Level)>,
     refused: VecDeque<(u64, Refusal)>,
     /// For the levels `Memory`, `Disk` and `Site`, the number below which all messages have reached
     /// that level.
@@ -54,7 +54,7 @@ pub(super) struct Open {
 }
 
 /// Outcome of one PUBLISH.
-pub(super) enum Taken {
+pub(super) enum Receipt {
     New(Message),
     /// The message is a duplicate, and this is the response to repeat.
     Answered(Down<'static>),
@@ -85,7 +85,7 @@ impl Open {
             opened_at: now_ms,
             expected: next,
             topics: VecDeque::new(),
-            taken: VecDeque::new(),
+            unacked: VecDeque::new(),
             refused: VecDeque::new(),
             reached: [next, next, 0],
             final_to: 0,
@@ -131,29 +131,29 @@ impl Open {
         }
     }
 
-    pub(super) fn take(&mut self, publish: &Publish<'_>, window: u8) -> Taken {
+    pub(super) fn take(&mut self, publish: &Publish<'_>, window: u8) -> Receipt {
         let Some(number) = nearest(self.expected, publish.number) else {
-            return Taken::Gap;
+            return Receipt::Gap;
         };
         if number > self.expected {
-            return Taken::Gap;
+            return Receipt::Gap;
         }
         let topic = self.topic(publish);
         if number < self.expected {
-            return self.answer_again(number, publish.level);
+            return self.answer_duplicate(number, publish.level);
         }
         let Some(topic) = topic else {
-            return Taken::Gap;
+            return Receipt::Gap;
         };
-        if self.taken.len() >= window.into() {
-            return Taken::TooMany;
+        if self.unacked.len() >= window.into() {
+            return Receipt::TooMany;
         }
         self.expected += 1;
-        self.taken.push_back((number, publish.level));
+        self.unacked.push_back((number, publish.level));
         if publish.level == Level::Central {
             self.central_asked_to = self.expected;
         }
-        Taken::New(Message {
+        Receipt::New(Message {
             number,
             topic,
             key: publish.key.map(Vec::from),
@@ -188,28 +188,28 @@ impl Open {
         Some(name)
     }
 
-    fn answer_again(&self, number: u64, level: Level) -> Taken {
+    fn answer_duplicate(&self, number: u64, level: Level) -> Receipt {
         let low = number as u8;
         if let Some((_, reason)) = self.refused.iter().find(|(refused, _)| *refused == number) {
-            return Taken::Answered(Down::Refused {
+            return Receipt::Answered(Down::Refused {
                 number: low,
                 reason: *reason,
             });
         }
-        match self.answer(number, level) {
-            Some((level, is_final)) => Taken::Answered(Down::Ack(Ack {
+        match self.ack_level(number, level) {
+            Some((level, is_final)) => Receipt::Answered(Down::Ack(Ack {
                 level,
                 is_final,
                 from: low,
                 count: 1,
             })),
-            None => Taken::Pending,
+            None => Receipt::Pending,
         }
     }
 
     /// If a message that requested `level` can be acknowledged, returns the level that it has
     /// reached and whether that is final.
-    fn answer(&self, number: u64, level: Level) -> Option<(Level, bool)> {
+    fn ack_level(&self, number: u64, level: Level) -> Option<(Level, bool)> {
         if number < self.central {
             return Some((self.last_level(), true));
         }
@@ -220,8 +220,8 @@ impl Open {
         // Without a second gateway, `Site` cannot be reached, so `Disk` is final.
         let is_site_missing = level == Level::Site && best == Level::Disk && !self.rules.has_site;
         let is_final = number < self.final_to || is_site_missing;
-        let is_on_its_way = level == Level::Central && best >= Level::Disk;
-        (is_final || best >= level || is_on_its_way).then_some((best, is_final))
+        let awaits_central = level == Level::Central && best >= Level::Disk;
+        (is_final || best >= level || awaits_central).then_some((best, is_final))
     }
 
     pub(super) fn note_stored(&mut self, to: u64, level: Level, is_final: bool) {
@@ -236,12 +236,12 @@ impl Open {
     }
 
     /// Returns the acknowledgements that are now due, merging consecutive ones.
-    pub(super) fn settle(&mut self) -> Vec<Ack> {
+    pub(super) fn take_due_acks(&mut self) -> Vec<Ack> {
         let mut acks: Vec<Ack> = Vec::new();
-        let mut left = VecDeque::new();
-        for (number, asked) in core::mem::take(&mut self.taken) {
-            let Some((level, is_final)) = self.answer(number, asked) else {
-                left.push_back((number, asked));
+        let mut pending = VecDeque::new();
+        for (number, requested) in core::mem::take(&mut self.unacked) {
+            let Some((level, is_final)) = self.ack_level(number, requested) else {
+                pending.push_back((number, requested));
                 continue;
             };
             match acks.last_mut() {
@@ -259,19 +259,19 @@ impl Open {
                 }),
             }
         }
-        self.taken = left;
+        self.unacked = pending;
         acks
     }
 
     /// Records central's progress, and returns a PONG if the device is waiting for it.
     pub(super) fn note_central(&mut self, to: u64, now_ms: u64) -> Option<Pong> {
-        let is_news = to > self.central && self.central < self.central_asked_to;
+        let is_awaited = to > self.central && self.central < self.central_asked_to;
         self.central = to.max(self.central);
-        is_news.then(|| self.pong(now_ms))
+        is_awaited.then(|| self.pong(now_ms))
     }
 
     pub(super) fn note_refused(&mut self, number: u64, reason: Refusal) {
-        self.taken.retain(|(taken, _)| *taken != number);
+        self.unacked.retain(|(unacked, _)| *unacked != number);
         if self.refused.len() >= REFUSED_MAX {
             self.refused.pop_front();
         }
@@ -293,8 +293,8 @@ impl Open {
 
     /// Returns the number to request with WANT, or `None` if it was requested too recently.
     pub(super) fn want(&mut self, now_ms: u64) -> Option<u64> {
-        let is_known = |(at, number)| number == self.expected && now_ms < at + WANT_MS;
-        if self.wanted.is_some_and(is_known) {
+        let is_recent = |(at, number)| number == self.expected && now_ms < at + WANT_MS;
+        if self.wanted.is_some_and(is_recent) {
             return None;
         }
         self.wanted = Some((now_ms, self.expected));

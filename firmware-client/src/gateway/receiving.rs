@@ -53,7 +53,7 @@ impl Session {
     }
 
     fn handle_frame(&mut self, frame: &mut Vec<u8>) {
-        let (opened, is_new) = self.open_frame(frame);
+        let (opened, in_handshake) = self.open_frame(frame);
         let (from, to) = match opened {
             Opened::Packet(from, to) => (from, to),
             Opened::Foreign => return,
@@ -68,7 +68,7 @@ impl Session {
         };
         self.counters.frames += 1;
         self.trace_received(|| format!("{packet:?}"));
-        self.handle(&packet, is_new);
+        self.handle(&packet, in_handshake);
     }
 
     fn note_damaged(&mut self, len: usize) {
@@ -101,9 +101,9 @@ impl Session {
                 }
             }
             (attempt, open) => {
-                let is_new = attempt.is_some();
+                let in_handshake = attempt.is_some();
                 let link = attempt.or(open).unwrap_or(&mut link);
-                (link.open(frame, Up::is_outside_session), is_new)
+                (link.open(frame, Up::is_outside_session), in_handshake)
             }
         }
     }
@@ -116,16 +116,16 @@ impl Session {
         }
     }
 
-    fn handle(&mut self, packet: &Up<'_>, is_new: bool) {
+    fn handle(&mut self, packet: &Up<'_>, in_handshake: bool) {
         match packet {
             Up::Hello(hello) => return self.handle_hello(hello),
             // Ignore a delayed PROOF from the previous session.
-            Up::Proof(_) if self.attempt.is_some() && !is_new => return,
+            Up::Proof(_) if self.attempt.is_some() && !in_handshake => return,
             Up::Proof(proof) => return self.handle_proof(proof),
-            Up::Over { .. } => self.is_over = true,
+            Up::Over { .. } => self.turn_ended = true,
             // The new session is not authenticated yet, and its messages must not reach the
             // previous one.
-            _ if is_new => return,
+            _ if in_handshake => return,
             _ => {}
         }
         let now_ms = self.now_ms;
@@ -167,23 +167,23 @@ impl Session {
     }
 
     fn handle_publish(&mut self, publish: &Publish<'_>) {
-        use super::open::Taken;
+        use super::open::Receipt;
         let Some(open) = &mut self.open else { return };
         match open.take(publish, self.rules.window) {
-            Taken::New(message) => self.outputs.push_back(Output::Message(message)),
-            Taken::Answered(answer) => {
+            Receipt::New(message) => self.outputs.push_back(Output::Message(message)),
+            Receipt::Answered(answer) => {
                 self.counters.repeats += 1;
                 self.send_packet(&answer);
             }
-            Taken::Pending => {
+            Receipt::Pending => {
                 self.counters.repeats += 1;
                 self.want();
             }
-            Taken::Gap => {
+            Receipt::Gap => {
                 self.counters.gaps += 1;
                 self.want();
             }
-            Taken::TooMany => {}
+            Receipt::TooMany => {}
         }
     }
 

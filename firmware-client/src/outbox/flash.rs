@@ -80,7 +80,7 @@ pub struct Flash<F, const WORDS: usize = 8> {
     /// The value of the start counter that the next start would read.
     starts: u32,
     /// Whether the stored counter has advanced since this start.
-    is_counted: bool,
+    start_recorded: bool,
     /// Whether to write META when the outbox becomes empty.
     owes_meta: bool,
     /// A bitmap of freed messages, indexed by `number % (WORDS * 32)`.
@@ -155,7 +155,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             run_from: 0,
             keeps_ages: false,
             starts: 0,
-            is_counted: false,
+            start_recorded: false,
             owes_meta: true,
             freed: [0; WORDS],
             hints: [(u32::MAX, 0); 2],
@@ -259,7 +259,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     }
 
     /// Returns the first intact record at or after `at`.
-    fn walk(&mut self, mut at: u32) -> Option<Record> {
+    fn record_from(&mut self, mut at: u32) -> Option<Record> {
         loop {
             let is_newest = Self::sector(at) == self.newest;
             if is_newest && at >= self.end {
@@ -274,16 +274,16 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     }
 
     /// Returns the first intact record after `record`.
-    fn walk_on(&mut self, record: &Record) -> Option<Record> {
+    fn record_after(&mut self, record: &Record) -> Option<Record> {
         let after = record.at + Self::size(record.len);
         if after < Self::sector(record.at) + Self::SECTOR {
-            return self.walk(after);
+            return self.record_from(after);
         }
         let is_newest = Self::sector(record.at) == self.newest;
         if is_newest {
             None
         } else {
-            self.walk(self.sector_after(record.at))
+            self.record_from(self.sector_after(record.at))
         }
     }
 
@@ -351,10 +351,10 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     /// previous values.
     fn store_progress(&mut self, first: u32, tail: u32) {
         let step = Self::messages_max() / 8;
-        let is_much =
+        let crossed_step =
             first / step != self.first / step || Self::sector(tail) != Self::sector(self.tail);
         let is_empty = self.first == self.next;
-        if is_much || is_empty && self.owes_meta {
+        if crossed_step || is_empty && self.owes_meta {
             self.owes_meta = !is_empty;
             self.store_meta();
         }
@@ -381,10 +381,10 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
 
     /// Ensures that there is space for a record, starting a new sector if necessary. The given
     /// number of further sectors must remain free.
-    fn make_room(&mut self, len: usize, and_free: u32) -> Result<(), Full> {
+    fn make_room(&mut self, len: usize, spare_sectors: u32) -> Result<(), Full> {
         let size = Self::SECTOR;
         let fits = self.end + Self::size(len) <= self.newest + size;
-        if fits && and_free == 0 {
+        if fits && spare_sectors == 0 {
             return Ok(());
         }
         let is_empty = self.first == self.next;
@@ -400,7 +400,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             self.sectors() - 1 - (self.newest - tail) / size
         };
         let is_too_large = Self::size(len) + Self::size(META_BYTES) > size;
-        if is_too_large || free < and_free + u32::from(!fits) {
+        if is_too_large || free < spare_sectors + u32::from(!fits) {
             return Err(Full);
         }
         if !fits {
@@ -475,7 +475,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     /// Restores the state by reading all records, starting at the oldest sector.
     fn replay(&mut self, oldest: u32) {
         let mut end = self.newest;
-        let mut record = self.walk(oldest);
+        let mut record = self.record_from(oldest);
         while let Some(found) = record {
             if found.is_message() {
                 self.next = found.number + 1;
@@ -484,7 +484,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
                 self.read_meta(&found);
             }
             end = found.at + Self::size(found.len);
-            record = self.walk_on(&found);
+            record = self.record_after(&found);
         }
         self.next = self.next.max(self.first);
         self.run_from = self.next;
@@ -529,7 +529,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             .iter()
             .filter(|(known, _)| (self.first..=number).contains(known));
         let at = hints.max().map_or(self.tail, |(_, at)| *at);
-        let mut record = self.walk(at);
+        let mut record = self.record_from(at);
         while let Some(found) = record {
             let is_wanted = found.is_message() && found.number >= number;
             if is_wanted && !self.is_freed(found.number) {
@@ -539,7 +539,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
                 }
                 return Some(found);
             }
-            record = self.walk_on(&found);
+            record = self.record_after(&found);
         }
         None
     }
@@ -553,7 +553,7 @@ fn word(bytes: &[u8], at: usize) -> u32 {
 
 impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
     fn start(&mut self, random: [u8; 8]) -> Kept {
-        self.is_counted = false;
+        self.start_recorded = false;
         match self.find_ends() {
             Some(oldest) => self.replay(oldest),
             None => {
@@ -592,7 +592,7 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
         )?;
         self.next += 1;
         self.starts = self.starts.wrapping_add(1);
-        self.is_counted = true;
+        self.start_recorded = true;
         Ok(())
     }
 
@@ -649,9 +649,9 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
     }
 
     fn note_start(&mut self) {
-        if !self.is_counted && self.make_room_for_start() {
+        if !self.start_recorded && self.make_room_for_start() {
             self.starts = self.starts.wrapping_add(1);
-            self.is_counted = self.write_meta(META, 0).is_ok();
+            self.start_recorded = self.write_meta(META, 0).is_ok();
         }
     }
 

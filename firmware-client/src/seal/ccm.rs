@@ -54,9 +54,9 @@ fn block(cipher: &Aes128Enc, first: u8, nonce: &[u8; 13], last: u16) -> [u8; 16]
 }
 
 fn encrypt(cipher: &Aes128Enc, block: &mut [u8; 16]) {
-    let mut whole = (*block).into();
-    cipher.encrypt_block(&mut whole);
-    *block = whole.into();
+    let mut array = (*block).into();
+    cipher.encrypt_block(&mut array);
+    *block = array.into();
 }
 
 /// CBC-MAC over lengths, nonce, additional data and message.

@@ -37,9 +37,9 @@ impl Cobs {
     /// Decodes the next byte. After `End` or `Broken`, a new frame begins.
     pub fn push(&mut self, byte: u8) -> Step {
         if byte == 0 {
-            let is_whole = self.left == 0;
+            let is_complete = self.left == 0;
             *self = Self::default();
-            return if is_whole { Step::End } else { Step::Broken };
+            return if is_complete { Step::End } else { Step::Broken };
         }
         if self.left > 0 {
             self.left -= 1;

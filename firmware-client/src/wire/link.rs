@@ -43,24 +43,24 @@ impl Link {
     }
 
     /// Starts a frame at the front of `buffer`. The flag says whether it belongs to the session.
-    pub fn begin<'b>(&self, buffer: &'b mut [u8], is_inside: bool) -> Frame<'b> {
+    pub fn begin<'b>(&self, buffer: &'b mut [u8], in_session: bool) -> Frame<'b> {
         let frame = Frame::new(buffer, self.address);
         #[cfg(feature = "seal")]
-        if let Some(sealer) = self.sealer.as_ref().filter(|_| is_inside) {
+        if let Some(sealer) = self.sealer.as_ref().filter(|_| in_session) {
             return frame.with(&sealer.head());
         }
-        let _ = is_inside;
+        let _ = in_session;
         frame
     }
 
     /// Finishes a frame. Returns its encoded length, or `None` if it did not fit.
-    pub fn finish(&mut self, frame: Frame<'_>, is_inside: bool) -> Option<usize> {
+    pub fn finish(&mut self, frame: Frame<'_>, in_session: bool) -> Option<usize> {
         #[cfg(feature = "seal")]
-        if let Some(sealer) = self.sealer.as_mut().filter(|_| is_inside) {
+        if let Some(sealer) = self.sealer.as_mut().filter(|_| in_session) {
             let head = HEAD_BYTES + usize::from(self.address.is_some());
             return frame.finish_sealed(head, |packet| sealer.seal(packet));
         }
-        frame.finish(if is_inside { self.salt } else { 0 })
+        frame.finish(if in_session { self.salt } else { 0 })
     }
 
     /// Verifies a frame, and decrypts it if it is sealed. `is_outside` decides from the head byte
@@ -77,9 +77,13 @@ impl Link {
         #[cfg(feature = "seal")]
         if let Some(sealer) = self.sealer.as_mut().filter(|_| !is_outside) {
             let sealed = frame.get_mut(from..).unwrap_or_default();
-            let is_right = head == SEALED_HEAD && sealer.open(sealed);
+            let is_authentic = head == SEALED_HEAD && sealer.open(sealed);
             let packet = Opened::Packet(from + HEAD_BYTES, frame.len().saturating_sub(TAG_BYTES));
-            return if is_right { packet } else { Opened::Damaged };
+            return if is_authentic {
+                packet
+            } else {
+                Opened::Damaged
+            };
         }
         match checked(frame, if is_outside { 0 } else { self.salt }) {
             Some(_) => Opened::Packet(from, frame.len().saturating_sub(CHECK_BYTES)),

@@ -4,7 +4,7 @@ use std::task::Waker;
 
 use super::*;
 use crate::codec::packet::{Publish, RetainHandling, SubscribeFilter};
-use crate::order::InLine;
+use crate::order::OrderGuard;
 use crate::retained::Found;
 use crate::tests::client::{Door, publish};
 
@@ -66,7 +66,7 @@ fn what_is_still_in_memory_is_taken_from_there_in_its_turn() {
     }
     let hub = &door.bridge.hub;
     // Gathered, and not submitted yet.
-    let mut append = InLine::new(&hub.sequencer.order, 0);
+    let mut append = OrderGuard::new(&hub.sequencer.order, 0);
     for topic in ["b", "c"] {
         let publish = Publish {
             topic: topic.into(),

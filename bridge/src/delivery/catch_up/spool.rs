@@ -21,7 +21,7 @@ use crate::subscription::mailbox::{InFlight, Mailbox};
 
 /// How long to wait before checking again whether the dispatcher has delivered all committed
 /// frames.
-const DISPATCHING: Duration = Duration::from_millis(5);
+const DISPATCH_POLL: Duration = Duration::from_millis(5);
 
 /// Reads the spool for one session.
 #[derive(Default)]
@@ -152,7 +152,7 @@ impl SpoolReader {
         if number > self.read_to {
             self.read(hub, number);
         } else if !has_all_frames {
-            self.pause = Some(smol::Timer::after(DISPATCHING));
+            self.pause = Some(smol::Timer::after(DISPATCH_POLL));
         } else if let Some(proposal) = self.ahead.pop_front_if(|first| first.number == number) {
             self.current = Some(Current::new(
                 proposal,
@@ -183,8 +183,8 @@ impl SpoolReader {
         current: Current,
     ) -> Option<Current> {
         let (proposal, mut bytes) = (current.proposal.clone(), 0);
-        for opened in open_from(hub, &proposal, current.from) {
-            let messages = opened.spooled_messages();
+        for decoded in decode_from(hub, &proposal, current.from) {
+            let messages = decoded.spooled_messages();
             for (from, record) in messages.filter(|(_, record)| may_want(&record.topic)) {
                 if bytes >= piece_bytes_max(mailbox) {
                     return Some(Current { from, ..current });
@@ -214,7 +214,7 @@ impl Current {
 }
 
 /// The batches of a proposal that may hold messages, from a position on.
-pub(crate) fn open_from<'p>(
+pub(crate) fn decode_from<'p>(
     hub: &Hub,
     proposal: &'p SpooledProposal,
     from: LogPosition,

@@ -62,8 +62,8 @@ fn a_session_that_catches_up_holds_a_piece_of_a_frame_not_all_of_it() {
                 catch_up.poll_next(&hub, &mailbox, None, |_| true, std::iter::empty, cx)
             });
             match smol::block_on(next) {
-                Caught::Delivery(mail) => got.push(mail.message.publish.payload.clone()),
-                Caught::Live => break,
+                CatchUpStep::Delivery(mail) => got.push(mail.message.publish.payload.clone()),
+                CatchUpStep::Live => break,
                 _ => panic!("the log is there, and nothing else"),
             }
             held_bytes_max = held_bytes_max.max(catch_up.held_bytes());

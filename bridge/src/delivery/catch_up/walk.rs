@@ -6,9 +6,9 @@
 //! gets its own messages, called its share.
 //!
 //! ```text
-//! a orders    7     12       40          a walk reads 7, 8, 12 and 13, and is full then
-//! b orders    7  8      13               a and b get their shares up to 13, and order again
-//! c orders                   40   41     c waits for the next walk
+//! a requests  7     12       40          a walk reads 7, 8, 12 and 13, and is full then
+//! b requests  7  8      13               a and b get their shares up to 13, and ask again
+//! c requests                 40   41     c waits for the next walk
 //! ```
 //! A share is only a read-ahead. The session's position moves when it takes messages from the
 //! share. A walk ends at a frame with an error, a gap, a transaction commit or more messages than
@@ -25,14 +25,14 @@ use smol::future::{Boxed, yield_now};
 use super::{PIECE_BYTES_MAX, READ_BYTES, SPARSE_BYTES};
 use crate::hub::Hub;
 use crate::message::MqttRecord;
-use crate::read_ahead::{Order, Share};
+use crate::read_ahead::{ReadRequest, Share};
 use crate::router::DecodedBatch;
 
 /// A walk ends once it has read or found this many bytes. It abandons a frame midway if it has
 /// found twice as many.
 const WALK_BYTES_MAX: usize = 4 << 20;
 /// A walk is also limited to the doors' memory budget divided by this number.
-const WALK_PART: usize = 16;
+const BUDGET_DIVISOR: usize = 16;
 /// The bytes counted for each frame in addition to its batches.
 const FRAME_BYTES: usize = 256;
 /// The log is read in large pieces if at least this many consecutive frames are wanted.
@@ -40,15 +40,15 @@ const DENSE_FRAMES: u64 = 16;
 
 /// Requests the messages that match `filters` in `spans` of frames, which must already have been
 /// dispatched.
-pub(super) fn order(
+pub(super) fn request(
     hub: &Arc<Hub>,
     session: u64,
     filters: Vec<Bytes>,
     spans: Vec<(u64, u64)>,
 ) -> Boxed<Option<Share>> {
     let (answer, share) = smol::channel::bounded(1);
-    let mut waiting = lock(&hub.orders.0);
-    waiting.orders.push(Order {
+    let mut waiting = lock(&hub.requests.0);
+    waiting.requests.push(ReadRequest {
         session,
         filters,
         spans,
@@ -65,26 +65,30 @@ pub(super) fn order(
 /// latecomers catch up with the others, and at the oldest request, so that none waits for ever.
 async fn serve(hub: Arc<Hub>) {
     for is_oldest_first in [false, true].into_iter().cycle() {
-        let mut orders = {
-            let mut waiting = lock(&hub.orders.0);
-            waiting.orders.retain(|order| !order.answer.is_closed());
-            waiting.is_walking = !waiting.orders.is_empty();
-            std::mem::take(&mut waiting.orders)
+        let mut requests = {
+            let mut waiting = lock(&hub.requests.0);
+            waiting
+                .requests
+                .retain(|request| !request.answer.is_closed());
+            waiting.is_walking = !waiting.requests.is_empty();
+            std::mem::take(&mut waiting.requests)
         };
-        let Some(oldest) = orders.first() else { return };
+        let Some(oldest) = requests.first() else {
+            return;
+        };
         let from = if is_oldest_first { oldest.first() } else { 0 };
-        let mut walk = Walk::new(&hub, &orders, from);
+        let mut walk = Walk::new(&hub, &requests, from);
         let end = walk.run().await;
         let mut shares = walk.shares.into_iter();
-        orders.retain(|order| {
-            let is_reached = (from..=end.reached).contains(&order.first());
+        requests.retain(|request| {
+            let is_reached = (from..=end.reached).contains(&request.first());
             if let Some(mut share) = shares.next().filter(|_| is_reached) {
                 share.end_before(end.unread);
-                let _ = order.answer.try_send(share);
+                let _ = request.answer.try_send(share);
             }
             !is_reached
         });
-        lock(&hub.orders.0).orders.splice(..0, orders);
+        lock(&hub.requests.0).requests.splice(..0, requests);
         // The sessions take their shares and send their next requests.
         yield_now().await;
     }
@@ -100,7 +104,7 @@ struct End {
 
 struct Walk<'a> {
     hub: &'a Hub,
-    orders: &'a [Order],
+    requests: &'a [ReadRequest],
     /// One for each request.
     shares: Vec<Share>,
     /// The spans that have not begun, each with the number of its request. The next one is last.
@@ -116,30 +120,32 @@ struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     /// Creates a walk for the requests that begin at frame `from` or later.
-    fn new(hub: &'a Hub, orders: &'a [Order], from: u64) -> Walk<'a> {
+    fn new(hub: &'a Hub, requests: &'a [ReadRequest], from: u64) -> Walk<'a> {
         let doors = hub.site.memory().doors();
         let (mut shares, mut ahead) = (Vec::new(), Vec::new());
-        for (number, order) in orders.iter().enumerate() {
+        for (number, request) in requests.iter().enumerate() {
             shares.push(Share {
-                until: order.spans.last().map_or(0, |(_, to)| *to),
+                until: request.spans.last().map_or(0, |(_, to)| *to),
                 found: VecDeque::new(),
                 held: Held::of(doors),
             });
-            if order.first() >= from {
-                ahead.extend(order.spans.iter().map(|(from, to)| (*from, *to, number)));
+            if request.first() >= from {
+                ahead.extend(request.spans.iter().map(|(from, to)| (*from, *to, number)));
             }
         }
         ahead.sort_unstable_by(|one, other| other.cmp(one));
         Walk {
             hub,
-            orders,
+            requests,
             shares,
             ahead,
             begun: BinaryHeap::new(),
             filters: Trie::default(),
             read_bytes: 0,
             found_bytes: 0,
-            bytes_max: WALK_BYTES_MAX.min(doors.bytes_max() / WALK_PART).max(1),
+            bytes_max: WALK_BYTES_MAX
+                .min(doors.bytes_max() / BUDGET_DIVISOR)
+                .max(1),
         }
     }
 
@@ -190,8 +196,8 @@ impl<'a> Walk<'a> {
     fn begin_until(&mut self, frame: u64) {
         while let Some((first, last, number)) = self.ahead.pop_if(|span| span.0 <= frame) {
             self.begun.push((last, number));
-            let order = &self.orders[number];
-            for filter in order.filters.iter().filter(|_| first == order.first()) {
+            let request = &self.requests[number];
+            for filter in request.filters.iter().filter(|_| first == request.first()) {
                 self.filters.insert(filter, number as u64, ());
             }
         }
@@ -202,14 +208,14 @@ impl<'a> Walk<'a> {
         self.begin_until(frame.index);
         let (hub, start) = (self.hub, LogPosition::start_of(frame.index));
         let (table, routes) = (hub.site.topics(), hub.router.routes_at(frame.index));
-        let is_open =
+        let is_public =
             |tp: TopicPartition| !table.by_id(tp.topic).is_some_and(|it| it.is_internal());
         let batches = frame.batches.iter().map(|(_, batch)| batch.bytes().len());
         self.read_bytes += FRAME_BYTES + batches.sum::<usize>();
         let mut numbers = Vec::new();
-        for (first, batch) in frame.batches_from(start, is_open) {
-            let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
-            for (at, record) in opened.of_proposal(proposal, &hub.spool).messages(false) {
+        for (first, batch) in frame.batches_from(start, is_public) {
+            let decoded = DecodedBatch::committed(&routes, &table, frame, first, batch);
+            for (at, record) in decoded.of_proposal(proposal, &hub.spool).messages(false) {
                 let found = |number, _: &()| numbers.push(number as usize);
                 self.filters.matches(&record.topic, found);
                 numbers.drain(..).for_each(|it| self.add(it, at, &record));
@@ -222,7 +228,7 @@ impl<'a> Walk<'a> {
     }
 
     fn add(&mut self, number: usize, at: LogPosition, record: &MqttRecord) {
-        let (share, session) = (&mut self.shares[number], self.orders[number].session);
+        let (share, session) = (&mut self.shares[number], self.requests[number].session);
         let last = share.found.back().and_then(|last| last.position);
         // Two filters of a session may match.
         if at.frame > share.until || last == Some(at) {

@@ -9,7 +9,7 @@ use edge_site::{
 use smol::future::yield_now;
 
 use super::{DELIVERED_AT_ONCE, Dispatcher, RETRY};
-use crate::delivery::catch_up::open_from;
+use crate::delivery::catch_up::decode_from;
 use crate::hub::Hub;
 use crate::router::DecodedBatch;
 
@@ -80,8 +80,8 @@ async fn read_up_to(hub: &Hub, after: u64, last: u64) -> Option<Vec<SpooledPropo
 async fn dispatch(hub: &Hub, proposal: Arc<SpooledProposal>) {
     hub.retained.follow_spool(&proposal);
     let mut count = 0;
-    for opened in open_from(hub, &proposal, LogPosition::start_of(u64::MAX)) {
-        for (position, record) in opened.messages(true) {
+    for decoded in decode_from(hub, &proposal, LogPosition::start_of(u64::MAX)) {
+        for (position, record) in decoded.messages(true) {
             if !record.is_exactly_once {
                 hub.spool
                     .note_message(&record.topic, proposal.number, record.was_live);
@@ -107,11 +107,11 @@ async fn dispatch(hub: &Hub, proposal: Arc<SpooledProposal>) {
 pub(super) fn note_overtaking(hub: &Hub, frame: &CommittedFrame, proposal: u64) {
     let table = hub.site.topics();
     let routes = hub.router.routes_at(frame.index);
-    let is_open = |tp: TopicPartition| !table.by_id(tp.topic).is_some_and(|it| it.is_internal());
+    let is_public = |tp: TopicPartition| !table.by_id(tp.topic).is_some_and(|it| it.is_internal());
     let is_foreign = frame.gateway != hub.site.store_id();
-    for (first, batch) in frame.batches_from(LogPosition::start_of(frame.index), is_open) {
-        let opened = DecodedBatch::committed(&routes, &table, frame, first, batch);
-        for (_, record) in opened
+    for (first, batch) in frame.batches_from(LogPosition::start_of(frame.index), is_public) {
+        let decoded = DecodedBatch::committed(&routes, &table, frame, first, batch);
+        for (_, record) in decoded
             .of_proposal(proposal, &hub.spool)
             .messages(is_foreign)
         {

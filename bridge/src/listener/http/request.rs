@@ -15,7 +15,7 @@ const PROXY_HEADERS: [&str; 4] = ["Forwarded", "X-Forwarded-For", "X-Real-IP", "
 const MALFORMED: &str = "this is no valid HTTP/1 request: it needs a path, %20 for a space in the \
                          URL, and each header on one line; for MQTT use a listener without http = \
                          true, and for HTTPS set cert_file and key_file";
-const PATHS: &str = "use GET or POST with /publish/TOPIC, or GET with /retained/TOPIC";
+const USAGE: &str = "use GET or POST with /publish/TOPIC, or GET with /retained/TOPIC";
 const WEB_PAGE: &str = "a web page may have sent this, because it has an Origin header or a \
                         User-Agent that begins with Mozilla/: use a POST without Origin";
 
@@ -59,12 +59,12 @@ pub(super) fn parse(received: &[u8]) -> Result<Option<Request>, Refusal> {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let (publishes, topic) = match path.strip_prefix("/publish/") {
         Some(topic) => (true, topic),
-        None => (false, path.strip_prefix("/retained/").ok_or((404, PATHS))?),
+        None => (false, path.strip_prefix("/retained/").ok_or((404, USAGE))?),
     };
     let is_get = match head.method {
         Some("GET") => true,
         Some("POST") if publishes => false,
-        _ => return Err((405, PATHS)),
+        _ => return Err((405, USAGE)),
     };
     // An image tag sends no Origin, but it may carry a login that the browser remembers.
     let is_browser = values("User-Agent").any(|it| it.starts_with(b"Mozilla/"));
@@ -75,10 +75,10 @@ pub(super) fn parse(received: &[u8]) -> Result<Option<Request>, Refusal> {
         return Err((411, "send the body with a Content-Length, not in chunks"));
     }
     let length = values("Content-Length").next().unwrap_or(b"0");
-    let is_clear = values("Content-Length").all(|it| it == length);
+    let is_consistent = values("Content-Length").all(|it| it == length);
     let body_bytes = match String::from_utf8_lossy(length).parse::<u64>() {
         Ok(1..) if is_get => return Err((400, "a GET cannot have a body: use POST")),
-        Ok(bytes) if is_clear => usize::try_from(bytes).unwrap_or(usize::MAX),
+        Ok(bytes) if is_consistent => usize::try_from(bytes).unwrap_or(usize::MAX),
         _ => return Err((400, "Content-Length must be one number")),
     };
     let login = values("Authorization").next();
@@ -144,8 +144,11 @@ fn decode(text: &str) -> Result<String, Refusal> {
 
 fn basic_login(header: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
     let (scheme, encoded) = header.split_at_checked("Basic ".len())?;
-    let both = BASE64.decode(encoded.trim_ascii()).ok()?;
-    let colon = both.iter().position(|it| *it == b':')?;
-    let login = (both[..colon].to_vec(), both[colon + 1..].to_vec());
+    let credentials = BASE64.decode(encoded.trim_ascii()).ok()?;
+    let colon = credentials.iter().position(|it| *it == b':')?;
+    let login = (
+        credentials[..colon].to_vec(),
+        credentials[colon + 1..].to_vec(),
+    );
     scheme.eq_ignore_ascii_case(b"Basic ").then_some(login)
 }

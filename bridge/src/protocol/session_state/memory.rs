@@ -19,7 +19,7 @@ const GROUP_BYTES: usize = 3000;
 
 impl Session {
     /// The heap memory of the session.
-    pub(crate) fn remembered_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         let lists = block_bytes(self.shared.capacity() * size_of::<Subscription>())
             + block_bytes(self.wants_retained.capacity() * size_of::<(Subscription, u64)>());
         let tables = table_bytes::<Bytes>(self.filters.capacity())

@@ -29,17 +29,17 @@ use crate::message::{Attempt, Lease};
 pub(crate) struct Outbox {
     /// The session outlives its connection.
     is_persistent: bool,
-    line: VecDeque<Sent>,
+    queue: VecDeque<Sent>,
     /// The number of queued messages that were sent on this connection.
     in_flight: usize,
     /// The counter for sequential packet ids, which includes the ids that were skipped.
     numbered: u64,
     /// For a persistent session, the position after the last log message that this outbox has seen.
-    /// The client has every earlier message that is not in `line`.
+    /// The client has every earlier message that is not in `queue`.
     next: Option<LogPosition>,
     /// QoS 2 messages that a persistent session's client has received, but that may be offered
     /// again. That happens after a gateway restart, and with retained messages.
-    has: BTreeSet<LogPosition>,
+    received: BTreeSet<LogPosition>,
     /// Whether the messages that were in flight at the last disconnect are still being read from
     /// the log.
     is_behind: bool,
@@ -120,7 +120,7 @@ enum Stage {
 
 impl Stage {
     /// Whether the message counts against the client's receive maximum.
-    fn counts(self) -> bool {
+    fn is_in_flight(self) -> bool {
         matches!(self, Stage::Sent | Stage::Received | Stage::Released)
     }
 
@@ -133,9 +133,9 @@ impl Stage {
 /// Whether and when a QoS 1 or 2 message can be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sending {
-    /// Send the message under this packet id. `again` says that it may have been sent on an earlier
-    /// connection.
-    Now { pkid: u16, again: bool },
+    /// Send the message under this packet id. `is_resend` says that it may have been sent on an
+    /// earlier connection.
+    Now { pkid: u16, is_resend: bool },
     /// Wait until another message has freed the packet id, or until the outbox is no longer on
     /// hold.
     Later,
@@ -232,8 +232,8 @@ impl Outbox {
         delivered: impl Iterator<Item = LogPosition>,
         unfinished: impl Iterator<Item = u16>,
     ) {
-        self.has.extend(delivered);
-        self.line.extend(unfinished.map(|pkid| Sent {
+        self.received.extend(delivered);
+        self.queue.extend(unfinished.map(|pkid| Sent {
             number: 0,
             pkid,
             qos: QoS::ExactlyOnce,
@@ -265,8 +265,8 @@ impl Outbox {
 
     /// Reserves capacity for this many messages at once, if none is in flight.
     pub(crate) fn expect(&mut self, count: usize) {
-        if count > 1 && self.line.capacity() == 0 {
-            self.line.reserve(count);
+        if count > 1 && self.queue.capacity() == 0 {
+            self.queue.reserve(count);
         }
     }
 
@@ -291,20 +291,20 @@ impl Outbox {
         if let Some(position) = position.filter(|_| self.is_persistent) {
             return self.send_by_position(position, sent);
         }
-        let (pkid, again) = match lease.and_then(|lease| lease.attempt.as_deref()) {
+        let (pkid, is_resend) = match lease.and_then(|lease| lease.attempt.as_deref()) {
             Some(attempt) => self.begin_attempt(attempt),
             None => (self.next_pkid(), false),
         };
         (sent.number, sent.pkid) = (self.numbered, pkid);
         self.in_flight += 1;
-        self.line.push_back(sent);
-        Sending::Now { pkid, again }
+        self.queue.push_back(sent);
+        Sending::Now { pkid, is_resend }
     }
 
     /// The packet id for a message of a group, and whether the client may have been sent it before.
     fn begin_attempt(&mut self, attempt: &Attempt) -> (u16, bool) {
         let earlier = attempt.packet_id();
-        let is_free = |pkid: &u16| self.line.iter().all(|sent| sent.pkid != *pkid);
+        let is_free = |pkid: &u16| self.queue.iter().all(|sent| sent.pkid != *pkid);
         let pkid = earlier.filter(is_free).unwrap_or_else(|| self.next_pkid());
         attempt.handle_sent(pkid);
         let may_be_repeat = attempt.frame.is_some_and(|frame| frame <= self.sent_until);
@@ -313,54 +313,54 @@ impl Outbox {
 
     /// The shared subscription's delivery attempt for the message with this packet id.
     pub(crate) fn attempt_of(&self, pkid: u16) -> Option<&Attempt> {
-        let lease = self.line[self.index_of(pkid)?].lease.as_ref()?;
+        let lease = self.queue[self.index_of(pkid)?].lease.as_ref()?;
         lease.attempt.as_deref()
     }
 
     fn send_by_position(&mut self, position: LogPosition, sent: Sent) -> Sending {
         let pkid = packet_id(position);
         let is_new = self.pass(Some(position));
-        let is_it = |one: &Sent| one.position == Some(position);
-        let at = match self.line.iter().position(is_it) {
-            Some(at) if self.line[at].stage.counts() => return Sending::Never,
+        let is_match = |one: &Sent| one.position == Some(position);
+        let at = match self.queue.iter().position(is_match) {
+            Some(at) if self.queue[at].stage.is_in_flight() => return Sending::Never,
             Some(at) => at,
             None if !is_new => return Sending::Never,
             None => {
                 let stage = Stage::Held;
-                self.line.push_back(Sent {
+                self.queue.push_back(Sent {
                     pkid,
                     stage,
                     ..sent
                 });
-                self.line.len() - 1
+                self.queue.len() - 1
             }
         };
         self.send_at(at, position)
     }
 
-    /// Sends the message at index `at` of `line`, if its packet id is free.
+    /// Sends the message at index `at` of `queue`, if its packet id is free.
     fn send_at(&mut self, at: usize, position: LogPosition) -> Sending {
-        let Sent { pkid, qos, .. } = self.line[at];
+        let Sent { pkid, qos, .. } = self.queue[at];
         let other = self.index_of(pkid).filter(|other| *other != at);
         if self.is_on_hold && (qos == QoS::ExactlyOnce || other.is_some()) {
             return Sending::Later;
         }
         if let Some(other) = other {
-            let may_change = qos == QoS::AtLeastOnce && self.line[other].overtakes > 0;
+            let may_change = qos == QoS::AtLeastOnce && self.queue[other].overtakes > 0;
             match may_change.then(|| self.spare_pkid(pkid)).flatten() {
-                Some(spare) => self.line[at].pkid = spare,
+                Some(spare) => self.queue[at].pkid = spare,
                 None => return self.wait_for(other, position),
             }
         }
-        let pkid = self.line[at].pkid;
-        let stage = std::mem::replace(&mut self.line[at].stage, Stage::Sent);
+        let pkid = self.queue[at].pkid;
+        let stage = std::mem::replace(&mut self.queue[at].stage, Stage::Sent);
         self.in_flight += 1;
         let may_be_repeat = match position.frame {
             0 => self.repeats_retained,
             frame => frame <= self.sent_until,
         };
-        let again = stage == Stage::Parked || may_be_repeat;
-        Sending::Now { pkid, again }
+        let is_resend = stage == Stage::Parked || may_be_repeat;
+        Sending::Now { pkid, is_resend }
     }
 
     /// A free packet id of the same kind, far from those of the messages that come next.
@@ -371,27 +371,27 @@ impl Outbox {
         };
         let opposite = u64::from(taken) - first + count / 2;
         let mut pkids = (0..count).map(|step| (first + (opposite + step) % count) as u16);
-        pkids.find(|pkid| self.line.iter().all(|sent| sent.pkid != *pkid))
+        pkids.find(|pkid| self.queue.iter().all(|sent| sent.pkid != *pkid))
     }
 
     /// Handles a packet id that the message at index `other` is using. Messages are resent in their
     /// original order, so a parked message that has not been resent by now never will be.
     fn wait_for(&mut self, other: usize, position: LogPosition) -> Sending {
-        let Sent { stage, qos, .. } = self.line[other];
-        let is_skipped = self.line[other].overtakes >= OVERTAKES_MAX;
+        let Sent { stage, qos, .. } = self.queue[other];
+        let is_skipped = self.queue[other].overtakes >= OVERTAKES_MAX;
         match (stage, qos) {
             (Stage::Parked, QoS::ExactlyOnce) => {
-                let other = &mut self.line[other];
+                let other = &mut self.queue[other];
                 (other.stage, other.position) = (Stage::Released, None);
                 self.in_flight += 1;
                 Sending::After(other.pkid)
             }
             (Stage::Parked, _) => {
-                self.line.remove(other);
+                self.queue.remove(other);
                 self.send(Some(position), qos, None)
             }
             (Stage::Released, _) if is_skipped => {
-                let other = &mut self.line[other];
+                let other = &mut self.queue[other];
                 other.overtakes = 0;
                 Sending::After(other.pkid)
             }
@@ -402,14 +402,14 @@ impl Outbox {
 
     /// Gives up the message that waits for its packet id.
     pub(crate) fn give_up_held(&mut self, position: Option<LogPosition>) {
-        let is_it = |one: &Sent| one.stage == Stage::Held && one.position == position;
-        self.line.retain(|one| !is_it(one));
+        let is_match = |one: &Sent| one.stage == Stage::Held && one.position == position;
+        self.queue.retain(|one| !is_match(one));
     }
 
-    /// The index in `line` of the message that was sent with this packet id.
+    /// The index in `queue` of the message that was sent with this packet id.
     fn index_of(&self, pkid: u16) -> Option<usize> {
-        let is_it = |one: &Sent| one.pkid == pkid && one.stage != Stage::Held;
-        self.line.iter().position(is_it)
+        let is_match = |one: &Sent| one.pkid == pkid && one.stage != Stage::Held;
+        self.queue.iter().position(is_match)
     }
 
     /// Advances past a message, and returns false if a persistent session has already seen it. A
@@ -422,7 +422,7 @@ impl Outbox {
         if position.frame > 0 {
             self.next = self.next.max(Some(position_after(position)));
         }
-        !is_passed && !self.has.contains(&position)
+        !is_passed && !self.received.contains(&position)
     }
 
     /// The next packet id that no message in flight has.
@@ -432,9 +432,9 @@ impl Outbox {
             let number = self.numbered;
             let pkid = ((number - 1) % PACKET_IDS + 1) as u16;
             // Sequential ids repeat only after a full cycle, so the search is rarely needed.
-            let oldest = self.line.front().map_or(number, |sent| sent.number);
-            let is_new_round = self.is_persistent || number - oldest >= PACKET_IDS;
-            if !is_new_round || !self.line.iter().any(|sent| sent.pkid == pkid) {
+            let oldest = self.queue.front().map_or(number, |sent| sent.number);
+            let may_collide = self.is_persistent || number - oldest >= PACKET_IDS;
+            if !may_collide || !self.queue.iter().any(|sent| sent.pkid == pkid) {
                 return pkid;
             }
         }
@@ -443,26 +443,26 @@ impl Outbox {
     /// Completes a message after its PUBACK, or after an answer that refuses it.
     pub(crate) fn acknowledge(&mut self, pkid: u16) {
         // Nearly every client answers in order.
-        let is_it = |first: &mut Sent| first.pkid == pkid && first.stage == Stage::Sent;
-        if let Some(sent) = self.line.pop_front_if(is_it) {
+        let is_match = |first: &mut Sent| first.pkid == pkid && first.stage == Stage::Sent;
+        if let Some(sent) = self.queue.pop_front_if(is_match) {
             self.in_flight -= 1;
             sent.lease.inspect(|lease| lease.done());
             return;
         }
-        let is_open = |at: &usize| self.line[*at].stage < Stage::Released;
+        let is_open = |at: &usize| self.queue[*at].stage < Stage::Released;
         let Some(at) = self.index_of(pkid).filter(is_open) else {
             return;
         };
         self.overtake(at);
-        if let Some(sent) = self.line.remove(at) {
-            self.in_flight -= usize::from(sent.stage.counts());
+        if let Some(sent) = self.queue.remove(at) {
+            self.in_flight -= usize::from(sent.stage.is_in_flight());
             sent.lease.inspect(|lease| lease.done());
         }
     }
 
     /// Records that the client has completed the message at index `at` ahead of the earlier ones.
     fn overtake(&mut self, at: usize) {
-        let earlier = self.line.range_mut(..at);
+        let earlier = self.queue.range_mut(..at);
         for sent in earlier.filter(|sent| sent.stage.awaits_client()) {
             sent.overtakes = sent.overtakes.saturating_add(1);
         }
@@ -489,7 +489,7 @@ impl Outbox {
     }
 
     fn awaited(&self) -> impl Iterator<Item = &Sent> {
-        self.line.iter().filter(|sent| sent.stage.awaits_client())
+        self.queue.iter().filter(|sent| sent.stage.awaits_client())
     }
 
     /// PUBREC: the client has a message at QoS 2.
@@ -500,7 +500,7 @@ impl Outbox {
                 false => Receipt::Unknown,
             };
         };
-        let sent = &mut self.line[at];
+        let sent = &mut self.queue[at];
         self.in_flight += usize::from(sent.stage == Stage::Parked);
         match (sent.stage, sent.position) {
             (Stage::Released | Stage::Finished, _) => Receipt::Release,
@@ -519,22 +519,22 @@ impl Outbox {
     /// Releases a message for its PUBREL, once the log says that the client has it.
     pub(crate) fn release(&mut self, pkid: u16) {
         if let Some(at) = self.index_of(pkid) {
-            let sent = &mut self.line[at];
+            let sent = &mut self.queue[at];
             sent.stage = Stage::Released;
             let retained = sent.position.take().filter(|at| at.frame == 0);
-            self.has.extend(retained);
+            self.received.extend(retained);
         }
     }
 
     /// Handles a PUBCOMP. Returns whether the log must record it before the packet id is free.
     pub(crate) fn finish(&mut self, pkid: u16) -> bool {
-        let is_released = |at: &usize| self.line[*at].stage == Stage::Released;
+        let is_released = |at: &usize| self.queue[*at].stage == Stage::Released;
         let Some(at) = self.index_of(pkid).filter(is_released) else {
             return false;
         };
         self.overtake(at);
         self.in_flight -= 1;
-        self.line[at].stage = Stage::Finished;
+        self.queue[at].stage = Stage::Finished;
         if !self.is_persistent {
             self.free(pkid);
         }
@@ -543,8 +543,8 @@ impl Outbox {
 
     /// Frees the packet id of a finished message.
     pub(crate) fn free(&mut self, pkid: u16) {
-        let is_over = |one: &Sent| one.pkid == pkid && one.stage == Stage::Finished;
-        self.line.retain(|one| !is_over(one));
+        let is_finished = |one: &Sent| one.pkid == pkid && one.stage == Stage::Finished;
+        self.queue.retain(|one| !is_finished(one));
     }
 
     /// Messages that count against the client's receive maximum.
@@ -554,14 +554,14 @@ impl Outbox {
 
     /// The oldest position in the log that the client did not acknowledge.
     pub(crate) fn cursor(&self) -> Option<LogPosition> {
-        let positions = self.line.iter().filter_map(|sent| sent.position);
+        let positions = self.queue.iter().filter_map(|sent| sent.position);
         positions.filter(|at| at.frame > 0).min()
     }
 
     /// Frames of the log with messages that the client did not acknowledge.
     pub(crate) fn frames(&self) -> impl Iterator<Item = u64> {
         let frames = self
-            .line
+            .queue
             .iter()
             .filter_map(|sent| Some(sent.position?.frame));
         frames.filter(|frame| *frame > 0)
@@ -570,7 +570,10 @@ impl Outbox {
     /// Returns the client's progress. A session that is not persistent tracks only its
     /// unacknowledged messages.
     pub(crate) fn progress(&self) -> Progress {
-        let open = self.line.iter().filter(|sent| sent.stage < Stage::Received);
+        let open = self
+            .queue
+            .iter()
+            .filter(|sent| sent.stage < Stage::Received);
         let open_positions = open.filter_map(|sent| sent.position);
         Progress::new(
             self.next,
@@ -583,13 +586,13 @@ impl Outbox {
         (self.in_flight, self.is_behind) = (0, true);
         // Retained messages are looked up again, and messages without a position are resent by
         // their source.
-        let is_ours = |sent: &Sent| match sent.position {
+        let is_resent_here = |sent: &Sent| match sent.position {
             Some(at) => at.frame > 0 || sent.qos == QoS::ExactlyOnce,
             None => !matches!(sent.stage, Stage::Sent | Stage::Received),
         };
-        self.line.retain(is_ours);
-        self.line.shrink_to_fit();
-        for sent in &mut self.line {
+        self.queue.retain(is_resent_here);
+        self.queue.shrink_to_fit();
+        for sent in &mut self.queue {
             sent.overtakes = 0;
             sent.stage = match sent.stage {
                 Stage::Sent | Stage::Received => Stage::Parked,
@@ -607,8 +610,8 @@ impl Outbox {
 
     /// The packet ids whose PUBREL the client may lack.
     pub(crate) fn released(&self) -> impl Iterator<Item = u16> {
-        let line = self.line.iter();
-        line.filter_map(|sent| (sent.stage == Stage::Released).then_some(sent.pkid))
+        let queue = self.queue.iter();
+        queue.filter_map(|sent| (sent.stage == Stage::Released).then_some(sent.pkid))
     }
 
     /// Handles reaching the end of the log. Messages that have not been resent by now were deleted
@@ -617,13 +620,13 @@ impl Outbox {
         if !std::mem::take(&mut self.is_behind) {
             return;
         }
-        self.has.retain(|at| at.frame == 0);
-        self.line.retain(|sent| match sent.stage {
+        self.received.retain(|at| at.frame == 0);
+        self.queue.retain(|sent| match sent.stage {
             Stage::Held => sent.position == held,
             Stage::Parked => sent.qos == QoS::ExactlyOnce,
             _ => true,
         });
-        let parked = self.line.iter_mut();
+        let parked = self.queue.iter_mut();
         for sent in parked.filter(|sent| sent.stage == Stage::Parked) {
             sent.position.take_if(|at| at.frame > 0);
         }
@@ -632,26 +635,26 @@ impl Outbox {
     /// Whether a retained message is in flight.
     pub(crate) fn has_retained_in_flight(&self) -> bool {
         let retained = |sent: &Sent| sent.position.is_some_and(|at| at.frame == 0);
-        let mut line = self.line.iter();
-        line.any(|sent| retained(sent) && sent.stage != Stage::Parked)
+        let mut queue = self.queue.iter();
+        queue.any(|sent| retained(sent) && sent.stage != Stage::Parked)
     }
 
     /// Drops the duplicate tracking for retained messages, once none can be offered again.
     pub(crate) fn forget_retained(&mut self) {
-        self.has.retain(|at| at.frame > 0);
+        self.received.retain(|at| at.frame > 0);
         self.repeats_retained = false;
     }
 
     /// The heap memory of the outbox.
     pub(crate) fn held_bytes(&self) -> usize {
-        let line = block_bytes(self.line.capacity() * size_of::<Sent>());
-        line + tree_bytes::<LogPosition>(self.has.len())
+        let queue = block_bytes(self.queue.capacity() * size_of::<Sent>());
+        queue + tree_bytes::<LogPosition>(self.received.len())
     }
 
     /// Frees memory that an idle session does not need.
     pub(crate) fn rest(&mut self) {
-        if self.line.is_empty() && self.line.capacity() > 0 {
-            self.line = VecDeque::new();
+        if self.queue.is_empty() && self.queue.capacity() > 0 {
+            self.queue = VecDeque::new();
         }
     }
 }

@@ -22,7 +22,10 @@ fn offer(outbox: &mut Outbox, position: LogPosition) -> Sending {
 
 fn send(outbox: &mut Outbox, position: Option<LogPosition>) -> u16 {
     match outbox.send(position, QoS::ExactlyOnce, None) {
-        Sending::Now { pkid, again: false } => pkid,
+        Sending::Now {
+            pkid,
+            is_resend: false,
+        } => pkid,
         other => panic!("{other:?}"),
     }
 }
@@ -61,9 +64,12 @@ fn a_persistent_session_sends_again_what_was_not_acknowledged_and_nothing_else()
     outbox.park();
     outbox.resume();
     assert_eq!(outbox.released().count(), 0);
-    let again = places.map(|place| offer(&mut outbox, place));
-    let now = |pkid| Sending::Now { pkid, again: true };
-    assert_eq!(again, [now(sent[0]), Sending::Never, now(sent[2])]);
+    let is_resend = places.map(|place| offer(&mut outbox, place));
+    let now = |pkid| Sending::Now {
+        pkid,
+        is_resend: true,
+    };
+    assert_eq!(is_resend, [now(sent[0]), Sending::Never, now(sent[2])]);
     assert_eq!(outbox.in_flight(), 2);
 }
 
@@ -191,9 +197,12 @@ fn a_message_at_qos_1_takes_a_spare_id_from_a_skipped_one_and_keeps_it() {
     };
     assert_ne!(pkid, sent[0]);
     outbox.park();
-    let again = [10, 10 + 97].map(|offset| offer(&mut outbox, offset));
-    let now = |pkid| Sending::Now { pkid, again: true };
-    assert_eq!(again, [now(sent[0]), now(pkid)]);
+    let is_resend = [10, 10 + 97].map(|offset| offer(&mut outbox, offset));
+    let now = |pkid| Sending::Now {
+        pkid,
+        is_resend: true,
+    };
+    assert_eq!(is_resend, [now(sent[0]), now(pkid)]);
 }
 
 #[test]

@@ -90,12 +90,12 @@ impl Append {
     /// Waits until the append is stored or refused.
     async fn stored(self) -> Stored {
         let appended = self.submitted.outcome().await;
-        let is_for_a_topic = matches!(
+        let is_topic_specific = matches!(
             appended,
             Err(Refused::Full { .. } | Refused::TooLarge { .. } | Refused::UnknownTopic)
         );
         let mut to_retry = Vec::new();
-        if is_for_a_topic && self.items.len() > 1 {
+        if is_topic_specific && self.items.len() > 1 {
             to_retry.extend((0..self.items.len()).filter(|&at| self.items[at].is_ok()));
         }
         let results = self.items.into_iter().map(|item| {

@@ -45,10 +45,13 @@ fn next_possible(filter: &[u8], topic: &[u8]) -> Option<Vec<u8>> {
     for level in topic.split(|byte| *byte == b'/') {
         let parent = &topic[..at];
         match wanted.next() {
-            Some(own) if own == level || own == b"+" => at += level.len() + 1,
-            Some(own) => {
+            Some(expected) if expected == level || expected == b"+" => at += level.len() + 1,
+            Some(expected) => {
                 // Other levels with the same prefix, such as `a-1`, sort between `a` and `a/…`.
-                let jump_keys = [[parent, own].concat(), [parent, own, b"/"].concat()];
+                let jump_keys = [
+                    [parent, expected].concat(),
+                    [parent, expected, b"/"].concat(),
+                ];
                 let next = jump_keys.into_iter().find(|key| **key > *topic);
                 return next.or_else(|| Some(after_children(parent)));
             }
@@ -99,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn no_jump_passes_a_topic_that_matches() {
+    fn a_jump_never_skips_a_matching_topic() {
         let topics = topics(all_of(&["", "$s", "a", "a-", "a0", "b", "ä"], 4).into_iter());
         let plain = all_of(&["", "$s", "a", "a-", "c", "+"], 3).into_iter();
         for filter in plain
@@ -114,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn other_devices_are_not_looked_at() {
+    fn a_search_skips_the_topics_of_other_devices() {
         let name = |n: usize| format!("hall{}/dev{}/value{}", n % 2, n / 20, n % 20);
         let topics = topics((0..20_000).map(name));
         let scanned: Vec<_> = candidates(&topics, b"+/dev50/#", None).collect();

@@ -68,11 +68,11 @@ impl RetainedIndex {
     /// Drops the remaining spooled entries up to `proposal`. The log has those proposals, so the
     /// leader must have discarded these records.
     pub(crate) fn forget_spooled(&mut self, proposal: u64) {
-        let left_out = self
+        let discarded = self
             .spooled
             .iter()
             .filter(|(_, one)| one.proposal <= proposal);
-        let topics: Vec<_> = left_out.map(|(topic, _)| topic.clone()).collect();
+        let topics: Vec<_> = discarded.map(|(topic, _)| topic.clone()).collect();
         topics.iter().for_each(|topic| self.remove_spooled(topic));
     }
 

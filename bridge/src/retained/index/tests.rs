@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::codec::packet::Publish;
-use crate::order::{InLine, TopicOrder};
+use crate::order::{OrderGuard, TopicOrder};
 
 const LOG: TopicId = TopicId::from_u128(1);
 
@@ -33,14 +33,14 @@ fn index(records: &[(&str, bool)]) -> RetainedIndex {
 }
 
 /// An append with a retained publish is about to be submitted.
-fn expect(index: &mut RetainedIndex, name: &str) -> InLine {
-    let mut append = InLine::new(&Arc::<TopicOrder>::default(), 0);
+fn expect(index: &mut RetainedIndex, name: &str) -> OrderGuard {
+    let mut append = OrderGuard::new(&Arc::<TopicOrder>::default(), 0);
     index.expect(&topic(name), append.number());
     append
 }
 
 /// The same at QoS 0, which is delivered at once.
-fn show(index: &mut RetainedIndex, name: &str, payload: &'static str) -> InLine {
+fn make_visible(index: &mut RetainedIndex, name: &str, payload: &'static str) -> OrderGuard {
     let mut append = expect(index, name);
     let publish = Publish {
         topic: topic(name),
@@ -53,12 +53,12 @@ fn show(index: &mut RetainedIndex, name: &str, payload: &'static str) -> InLine 
         client_id,
         ..Message::default()
     });
-    index.show(index.frame, &message, append.number());
+    index.make_visible(index.frame, &message, append.number());
     append
 }
 
 /// Its record was committed: the last one of an append with this number.
-fn land(index: &mut RetainedIndex, name: &str, offset: i64, mut append: InLine, number: u64) {
+fn land(index: &mut RetainedIndex, name: &str, offset: i64, mut append: OrderGuard, number: u64) {
     append.submitted(number);
     let found = Found {
         topic: topic(name),
@@ -132,7 +132,7 @@ fn qos_0_is_seen_before_it_is_in_the_log_and_qos_1_is_not() {
     let mut index = index(&[]);
     let qos_1 = expect(&mut index, "a");
     assert_eq!(found(&index, "a"), [""; 0]);
-    let qos_0 = show(&mut index, "a", "x");
+    let qos_0 = make_visible(&mut index, "a", "x");
     assert!(found(&index, "a")[0].contains("Memory"));
     land(&mut index, "a", 7, qos_1, 1);
     assert!(found(&index, "a")[0].contains("Memory"));
@@ -143,11 +143,11 @@ fn qos_0_is_seen_before_it_is_in_the_log_and_qos_1_is_not() {
 #[test]
 fn a_refused_publish_leaves_what_was_there() {
     let mut index = index(&[("a", true)]);
-    let given_up = show(&mut index, "a", "");
+    let given_up = make_visible(&mut index, "a", "");
     assert_eq!(found(&index, "a"), [""; 0]);
     drop(given_up);
     assert_eq!(found(&index, "a"), ["a Logged(0)"]);
-    let mut refused = show(&mut index, "new", "x");
+    let mut refused = make_visible(&mut index, "new", "x");
     refused.submitted(7);
     refused.refused();
     assert_eq!(all(&index, "new"), []);
@@ -199,7 +199,7 @@ fn a_subscription_gets_each_message_retained_or_live_though_the_dispatcher_is_be
 fn one_at_qos_0_is_retained_for_who_comes_after_it_also_once_it_is_in_the_log() {
     let mut index = index(&[]);
     let before = index.now(0);
-    let append = show(&mut index, "a", "x");
+    let append = make_visible(&mut index, "a", "x");
     let after = index.now(0);
     let seen_by =
         |index: &RetainedIndex| [before, after].map(|moment| index.find(b"a", moment).is_some());

@@ -40,7 +40,7 @@ pub struct ClientInfo {
 
 /// The details of a connection that client lists show.
 #[derive(Clone)]
-pub(crate) struct About {
+pub(crate) struct ConnectionDetails {
     pub(crate) user: Option<Box<str>>,
     pub(crate) version: Version,
     pub(crate) keep_alive_s: u16,
@@ -51,25 +51,25 @@ pub(crate) struct About {
 pub(crate) struct Found {
     client_id: Bytes,
     peer: SocketAddr,
-    about: About,
+    details: ConnectionDetails,
     mailbox: Arc<Mailbox>,
 }
 
 impl Clients {
     /// Records that the connection of a client begins.
-    pub(crate) fn introduce(&self, registered: &Registered, about: About) {
+    pub(crate) fn introduce(&self, registered: &Registered, details: ConnectionDetails) {
         let mut clients = lock(&self.connected);
         let client = clients.get_mut(&registered.client_id);
         if let Some(client) = client.filter(|client| client.number == registered.number) {
-            client.about = Some(about);
+            client.details = Some(details);
         }
     }
 
     /// Whether this user has a connection with this client id.
     pub(crate) fn is_connected_as(&self, client_id: &Bytes, user: Option<&str>) -> bool {
         let clients = lock(&self.connected);
-        let about = clients.get(client_id).and_then(|it| it.about.as_ref());
-        about.is_some_and(|about| about.user.as_deref() == user)
+        let details = clients.get(client_id).and_then(|it| it.details.as_ref());
+        details.is_some_and(|details| details.user.as_deref() == user)
     }
 
     /// How long a connected client has been throttled.
@@ -87,7 +87,7 @@ impl Clients {
             Some(Found {
                 client_id: client_id.clone(),
                 peer: client.peer,
-                about: client.about.clone()?,
+                details: client.details.clone()?,
                 mailbox: client.mailbox.clone()?,
             })
         });
@@ -118,18 +118,18 @@ impl Clients {
 impl Found {
     /// Returns the client's details and current statistics.
     pub(crate) fn info(&self, now_ms: u64) -> ClientInfo {
-        let (about, metrics) = (&self.about, &self.mailbox.metrics);
+        let (details, metrics) = (&self.details, &self.mailbox.metrics);
         ClientInfo {
             client_id: String::from_utf8_lossy(&self.client_id).into_owned(),
             address: self.peer,
-            mqtt_version: match about.version {
+            mqtt_version: match details.version {
                 Version::V3 => "3.1",
                 Version::V4 => "3.1.1",
                 Version::V5 => "5",
             },
-            user: about.user.as_deref().map(str::to_owned),
-            connected_ms: now_ms.saturating_sub(about.since_ms),
-            keep_alive_s: about.keep_alive_s,
+            user: details.user.as_deref().map(str::to_owned),
+            connected_ms: now_ms.saturating_sub(details.since_ms),
+            keep_alive_s: details.keep_alive_s,
             subscriptions: metrics.subscriptions.get(),
             messages_in: metrics.received.get(),
             messages_out: metrics.sent.get(),

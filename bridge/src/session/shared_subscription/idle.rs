@@ -56,7 +56,7 @@ impl SessionStore {
         for (filter, stored) in self.site.ask(StoredGroup::all).await.unwrap_or_default() {
             let filter = Bytes::from(filter);
             let group = lock(&self.groups).get(&filter).cloned();
-            let here_since = group.as_ref().map(|group| group.begins);
+            let here_since = group.as_ref().map(|group| group.start_after);
             if stored.is_abandoned(here_since) && self.knows_all_members() {
                 let checks = before.get(&filter).map_or(1, |checks| checks + 1);
                 let is_due = match lock(&self.last_leaves).contains_key(&filter) {
@@ -65,7 +65,8 @@ impl SessionStore {
                 };
                 if is_due {
                     // After a failure the next check tries again.
-                    let _ = (self.while_led(self.end_group(&filter, &stored, here_since))).await;
+                    let _ = (self.unless_leader_lost(self.end_group(&filter, &stored, here_since)))
+                        .await;
                 }
                 abandoned.insert(filter, checks);
             } else if let Some(group) = group {
@@ -82,8 +83,8 @@ impl SessionStore {
     /// Whether the log can be trusted to have the subscriptions of all gateways.
     pub(super) fn knows_all_members(&self) -> bool {
         let (members, own) = (self.site.members(), self.site.store_id());
-        let is_heard = |id: &u64| *id == own || self.site.silent_for(*id) < SILENT_MAX;
-        self.claims.has_epochs() && self.has_leader() && members.list.keys().all(is_heard)
+        let is_in_contact = |id: &u64| *id == own || self.site.silent_for(*id) < SILENT_MAX;
+        self.claims.has_epochs() && self.has_leader() && members.list.keys().all(is_in_contact)
     }
 
     /// Watches an idle group's backlog if its oldest member belongs to this gateway, and stops
@@ -93,7 +94,10 @@ impl SessionStore {
         let Some(_turn) = group.turn.try_lock().filter(|_| stored.gateway != own) else {
             return;
         };
-        if stored.oldest_member.is_none_or(|(_, at)| at != own) {
+        if stored
+            .oldest_member
+            .is_none_or(|(_, gateway)| gateway != own)
+        {
             return self.stop_watching(group);
         }
         self.load_backlog(group, &stored.checkpoint);
@@ -108,7 +112,9 @@ impl SessionStore {
         let changes = stored.replace(Some(&checkpoint));
         *lock(&group.watched) = Some(checkpoint);
         // After a failure the next check tries again.
-        let _ = self.tell(string(&group.mailbox.client_id), changes).await;
+        let _ = self
+            .submit_changes(string(&group.mailbox.client_id), changes)
+            .await;
     }
 
     pub(super) fn stop_watching(&self, group: &Group) {
@@ -142,9 +148,9 @@ impl SessionStore {
             is_flushed &= std::mem::replace(&mut leave.is_flushed, true);
         }
         if !is_flushed {
-            let nothing = AppendRequest::records(Vec::new(), AckLevel::Disk);
+            let flush = AppendRequest::records(Vec::new(), AckLevel::Disk);
             let site = self.site.clone();
-            door::spawn(async move { drop(site.append(nothing).await) }).detach();
+            door::spawn(async move { drop(site.append(flush).await) }).detach();
         }
     }
 
@@ -157,8 +163,8 @@ impl SessionStore {
     ) -> Result<(), Refused> {
         let logged_since = stored.oldest_member.map(|(since, _)| since);
         let since = logged_since.into_iter().chain(here_since).min();
-        let anew = since.map(|since| Checkpoint::new(since + 1, std::iter::empty()));
-        let (name, changes) = (client_id(filter), stored.replace(anew.as_ref()));
+        let fresh = since.map(|since| Checkpoint::new(since + 1, std::iter::empty()));
+        let (name, changes) = (client_id(filter), stored.replace(fresh.as_ref()));
         self.commit_changes(vec![(string(&name), changes)]).await?;
 
         let (cause, (first, last)) = match lock(&self.last_leaves).remove(filter) {
@@ -169,7 +175,7 @@ impl SessionStore {
         let ended = self.new_group(filter, first.saturating_sub(1));
         ended.merge(&stored.checkpoint);
         ended.mailbox.restore(Backlog::unknown(first, last));
-        (self.subscriptions).restore(&ended.mailbox, &subscription(filter), ended.begins);
+        (self.subscriptions).restore(&ended.mailbox, &subscription(filter), ended.start_after);
         self.discard_group(&ended, cause);
         Ok(())
     }

@@ -20,9 +20,9 @@ use crate::message::name;
 use crate::session::SessionStore;
 
 /// The minimum interval between samples of the end offset of `_wills`.
-const NOTE_PAUSE: Duration = Duration::from_millis(100);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of samples that are remembered.
-const ENDS_MAX: usize = 1024;
+const SAMPLES_MAX: usize = 1024;
 
 /// The growth of `_wills`, and how far it has been searched for returning clients.
 #[derive(Default)]
@@ -125,7 +125,7 @@ impl Wills {
         let old_id = &cancelled.client_id;
         lock(&self.stored).remove(old_id);
         sessions.drop_will(old_id);
-        let count = u64::from(!cancelled.is_in_exchange);
+        let count = u64::from(!cancelled.replaces_earlier);
         self.monitor.counters.wills_cancelled.add(count);
         if self.monitor.should_log(b"", "will cancelled") {
             let (old, new) = (name(old_id), name(new_id));
@@ -154,7 +154,7 @@ impl Wills {
 
     /// Samples the end offset of `_wills`, to determine later which wills arrived after a gateway
     /// fell silent. Never returns.
-    pub(crate) async fn note_ends(&self) {
+    pub(crate) async fn sample_end_offsets(&self) {
         let mut members = self.site.watch_members();
         while self.site.members().list.len() < 2 {
             members.changed().await;
@@ -169,26 +169,26 @@ impl Wills {
         drop(commits);
         let mut appends = self.site.watch_partitions(vec![partition]);
         loop {
-            let noted = (self.monitor.now_ms(), self.end());
+            let sample = (self.monitor.now_ms(), self.end());
             {
                 let ends = &mut lock(&self.progress).ends;
-                ends.push_back(noted);
-                ends.drain(..ends.len().saturating_sub(ENDS_MAX));
+                ends.push_back(sample);
+                ends.drain(..ends.len().saturating_sub(SAMPLES_MAX));
             }
-            smol::Timer::after(NOTE_PAUSE).await;
-            if self.end() == noted.1 {
+            smol::Timer::after(SAMPLE_INTERVAL).await;
+            if self.end() == sample.1 {
                 appends.changed().await;
             }
         }
     }
 
     /// The end offset of `_wills` when another gateway was last heard from.
-    pub(super) fn end_when_heard(&self, gateway: u64) -> i64 {
+    pub(super) fn end_at_last_contact(&self, gateway: u64) -> i64 {
         let silent_ms = self.site.silent_for(gateway).as_millis() as u64;
         let heard_ms = self.monitor.now_ms().saturating_sub(silent_ms);
         let ends = &lock(&self.progress).ends;
         let earlier = ends.partition_point(|(at_ms, _)| *at_ms <= heard_ms);
-        let noted = ends.get(earlier.saturating_sub(1));
-        noted.map_or(self.begun_offset.load(Ordering::Relaxed), |(_, end)| *end)
+        let sample = ends.get(earlier.saturating_sub(1));
+        sample.map_or(self.startup_offset.load(Ordering::Relaxed), |(_, end)| *end)
     }
 }

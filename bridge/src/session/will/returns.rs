@@ -51,7 +51,7 @@ pub(super) struct Cancelled {
     pub(super) client_id: Bytes,
     /// Whether this cancellation replaces an earlier one, whose client returned under its old id
     /// after all.
-    pub(super) is_in_exchange: bool,
+    pub(super) replaces_earlier: bool,
 }
 
 impl Returns {
@@ -107,8 +107,8 @@ impl Returns {
         if self.awaited.get(client_id).is_some_and(is_later) {
             self.forget(client_id);
         }
-        let is_in_exchange = self.cancelled.get(client_id).is_some_and(is_later);
-        if self.is_empty() || self.known.contains(client_id) && !is_in_exchange {
+        let replaces_earlier = self.cancelled.get(client_id).is_some_and(is_later);
+        if self.is_empty() || self.known.contains(client_id) && !replaces_earlier {
             return None;
         }
         let hash = self.hash(will?);
@@ -123,7 +123,7 @@ impl Returns {
         self.forget(&old_id);
         Some(Cancelled {
             client_id: old_id,
-            is_in_exchange,
+            replaces_earlier,
         })
     }
 
@@ -192,12 +192,12 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_returns_after_its_will_was_cancelled_passes_that_on() {
+    fn a_cancellation_moves_to_an_equal_will_if_the_old_id_returns() {
         let mut returns = awaiting(&["a", "b", "c"]);
-        assert!(!connect(&mut returns, "x", 10).unwrap().is_in_exchange);
+        assert!(!connect(&mut returns, "x", 10).unwrap().replaces_earlier);
         assert_eq!(connect(&mut returns, "a", 5), None, "its old record");
         let second = connect(&mut returns, "a", 11).unwrap();
-        assert!(second.client_id == "b" && second.is_in_exchange);
+        assert!(second.client_id == "b" && second.replaces_earlier);
         assert_eq!(connect(&mut returns, "a", 12), None);
     }
 }

@@ -42,12 +42,12 @@ struct Pause {
 }
 
 /// The end of a pause, for a publisher to wait for.
-pub(crate) struct Relief {
+pub(crate) struct PauseEnd {
     closed: Receiver<()>,
     until: Instant,
 }
 
-impl Relief {
+impl PauseEnd {
     pub(crate) async fn wait(self) {
         let left = self.until.saturating_duration_since(Instant::now());
         door::within(left, self.closed.recv()).await;
@@ -65,7 +65,7 @@ impl Backpressure {
 
     /// Starts or joins a pause when the mailbox is backed up. Returns `None` if publishers should
     /// not wait for this subscriber now.
-    fn pause(&mut self, now: Instant) -> Option<Relief> {
+    fn pause(&mut self, now: Instant) -> Option<PauseEnd> {
         if self
             .pause
             .take_if(|pause| now >= pause.since + PAUSE_MAX)
@@ -80,7 +80,7 @@ impl Backpressure {
             since: now,
             channel: bounded(1),
         });
-        Some(Relief {
+        Some(PauseEnd {
             closed: pause.channel.1.clone(),
             until: pause.since + PAUSE_MAX,
         })
@@ -100,7 +100,7 @@ impl Backpressure {
 
 impl Mailbox {
     /// The pause that a publisher has to make after it found the mailbox backed up, if any.
-    pub(crate) fn pause_publishers(&self) -> Option<Relief> {
+    pub(crate) fn pause_publishers(&self) -> Option<PauseEnd> {
         let (mut contents, now) = (self.lock(), Instant::now());
         if contents.live_bytes() <= CROWDED_BYTES {
             return None;

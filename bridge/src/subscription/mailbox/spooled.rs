@@ -32,7 +32,7 @@ pub(crate) struct SpoolCursor {
     /// The proposals whose messages the client has received, unless their delivery failed.
     taken: Range<u64>,
     /// Filters that were subscribed later. For each, `taken` applies only after the given proposal.
-    late: Vec<(Bytes, u64)>,
+    late_filters: Vec<(Bytes, u64)>,
     in_flight: Arc<InFlight>,
 }
 
@@ -84,12 +84,12 @@ impl SpoolCursor {
         }
     }
 
-    fn has_had(&self, proposal: u64, topic: &[u8]) -> bool {
+    fn has_received(&self, proposal: u64, topic: &[u8]) -> bool {
         let is_late =
             |(filter, to): &(Bytes, u64)| proposal <= *to && filter_matches(filter, topic);
         self.taken.contains(&proposal)
             && proposal < self.in_flight.failed.load(Ordering::SeqCst)
-            && !self.late.iter().any(is_late)
+            && !self.late_filters.iter().any(is_late)
     }
 
     /// Adapts the cursor to another copy of its session. `filters` are the new copy's filters, each
@@ -97,15 +97,16 @@ impl SpoolCursor {
     pub(crate) fn carry_over(&mut self, filters: impl Iterator<Item = (Bytes, Option<u64>)>) {
         let taken = &self.taken;
         let filters = filters.map(|(filter, since)| (filter, since.unwrap_or(taken.end - 1)));
-        self.late
+        self.late_filters
             .extend(filters.filter(|(_, to)| *to >= taken.start));
-        self.late.sort_unstable_by(|one, other| other.cmp(one));
-        self.late.dedup_by(|one, other| one.0 == other.0);
+        self.late_filters
+            .sort_unstable_by(|one, other| other.cmp(one));
+        self.late_filters.dedup_by(|one, other| one.0 == other.0);
     }
 
     pub(crate) fn held_bytes(&self) -> usize {
-        let late = self.late.capacity() * size_of::<(Bytes, u64)>();
-        size_of::<(SpoolCursor, InFlight)>() + self.waiting.held_bytes() + late
+        let late_filters = self.late_filters.capacity() * size_of::<(Bytes, u64)>();
+        size_of::<(SpoolCursor, InFlight)>() + self.waiting.held_bytes() + late_filters
     }
 }
 
@@ -138,7 +139,7 @@ impl Mailbox {
     /// Records that the client has already received the messages that an earlier cursor covers.
     pub(crate) fn continue_cursor(&self, earlier: SpoolCursor) {
         self.change_cursor(|cursor| {
-            (cursor.taken, cursor.late) = (earlier.taken, earlier.late);
+            (cursor.taken, cursor.late_filters) = (earlier.taken, earlier.late_filters);
             cursor.in_flight = earlier.in_flight;
         });
     }
@@ -171,13 +172,13 @@ impl Contents {
 
     /// Returns the next spooled proposal, once all earlier logged and live messages are delivered.
     pub(crate) fn next_spooled(&self) -> Option<u64> {
-        let proposal = self.first_spooled().filter(|_| self.has_all_of_log())?;
+        let proposal = self.first_spooled().filter(|_| self.is_log_delivered())?;
         let first = self.queue.front();
         let is_next = first.is_none_or(|first| first.after_proposal >= proposal);
         is_next.then_some(proposal)
     }
 
-    fn has_all_of_log(&self) -> bool {
+    fn is_log_delivered(&self) -> bool {
         let is_live = matches!(self.state, DeliveryState::Live { .. });
         is_live && self.qos_1_bytes + self.logged_qos_0_bytes == 0
     }
@@ -188,7 +189,7 @@ impl Contents {
         let cursor = self.spool.get_or_insert_default();
         if cursor.taken.end <= logged + 1 {
             cursor.taken.start = logged + 1;
-            cursor.late = Vec::new();
+            cursor.late_filters = Vec::new();
             // Earlier failed deliveries have since been repeated from the log.
             let failed = &cursor.in_flight.failed;
             let forget = |proposal: u64| (proposal <= logged).then_some(u64::MAX);
@@ -200,9 +201,9 @@ impl Contents {
     }
 
     /// Whether the client has already received this logged message from the spool.
-    pub(crate) fn has_had(&self, proposal: u64, topic: &[u8]) -> bool {
+    pub(crate) fn has_received(&self, proposal: u64, topic: &[u8]) -> bool {
         let cursor = self.spool.as_ref();
-        cursor.is_some_and(|cursor| cursor.has_had(proposal, topic))
+        cursor.is_some_and(|cursor| cursor.has_received(proposal, topic))
     }
 
     /// Whether delivery from the log must wait for acknowledgements of spooled messages.
@@ -259,8 +260,9 @@ mod tests {
     }
 
     fn had(mailbox: &Mailbox, topic: &str) -> Vec<u64> {
-        let has_had = |proposal: &u64| mailbox.lock().has_had(*proposal, topic.as_bytes());
-        (0..30).filter(has_had).collect()
+        let has_received =
+            |proposal: &u64| mailbox.lock().has_received(*proposal, topic.as_bytes());
+        (0..30).filter(has_received).collect()
     }
 
     #[test]
@@ -291,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proposal_that_was_not_acknowledged_comes_again_with_those_behind_it() {
+    fn an_unacknowledged_proposal_is_redelivered_with_all_later_ones() {
         let mailbox = noted(&[17, 19, 20]);
         take(&mailbox).done();
         drop(take(&mailbox));
@@ -303,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn another_copy_of_the_session_has_had_only_what_the_first_one_subscribed_to() {
+    fn a_carried_over_cursor_covers_only_the_old_subscriptions() {
         let (first, second) = (noted(&[17, 18]), noted(&[17, 18, 19]));
         take(&first).done();
         take(&first).done();

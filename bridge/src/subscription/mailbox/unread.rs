@@ -48,7 +48,7 @@ impl Mailbox {
 
     /// Returns the first frame of an offline client's backlog, and whether the backlog's count is
     /// exact.
-    pub(crate) fn backlog_of_absent(&self) -> Option<(u64, bool)> {
+    pub(crate) fn offline_backlog(&self) -> Option<(u64, bool)> {
         let contents = self.lock();
         let first = contents.backlog.first().filter(|_| contents.is_away)?;
         Some((first, contents.backlog.is_counted()))
@@ -74,8 +74,8 @@ impl Mailbox {
             // it.
             return !contents.is_closed;
         }
-        let is_taken = contents.backlog.replace_head(head, found);
+        let is_replaced = contents.backlog.replace_head(head, found);
         contents.count_backlog();
-        is_taken
+        is_replaced
     }
 }

@@ -38,7 +38,7 @@ impl Checkpoint {
     }
 
     /// Whether the message at this position is still unfinished.
-    fn lacks(&self, at: &LogPosition) -> bool {
+    fn is_unfinished(&self, at: &LogPosition) -> bool {
         let is_later = Some(at) > self.positions.last();
         at.frame >= self.frame && (is_later || self.positions.binary_search(at).is_ok())
     }
@@ -122,7 +122,7 @@ impl Acknowledged {
 
     /// Adds the messages that are finished according to a checkpoint.
     pub(super) fn merge(&mut self, other: &Checkpoint) {
-        self.open.retain(|at, _| other.lacks(at));
+        self.open.retain(|at, _| other.is_unfinished(at));
         if let Some((next, open)) = other.positions.split_last() {
             for at in open.iter().filter(|at| Some(**at) >= self.next) {
                 self.open.insert(*at, Open::default());

@@ -35,9 +35,9 @@ const SITE: &str = "site";
 
 /// The problems that were found so far.
 #[derive(Default)]
-struct Found(Vec<Problem>);
+struct Problems(Vec<Problem>);
 
-impl Found {
+impl Problems {
     /// Records a problem, unless its key already has one.
     fn add(&mut self, key: &str, reason: impl Into<String>) {
         if self.0.iter().all(|known| known.key != key) {
@@ -47,8 +47,8 @@ impl Found {
     }
 
     /// Records the values that are outside their allowed range.
-    fn add_outside(&mut self, section: &str, outside: &[Outside]) {
-        for one in outside {
+    fn add_out_of_range(&mut self, section: &str, out_of_range: &[Outside]) {
+        for one in out_of_range {
             self.add(&format!("{section}{}", one.key), one.to_string());
         }
     }
@@ -104,20 +104,20 @@ impl Found {
         let (filter_key, prefix_key) = (format!("{line}filter"), format!("{line}{name}"));
         self.check_text(&filter_key, filter);
         self.check_topic(&prefix_key, prefix);
-        let whole = format!("{prefix}{filter}");
-        if whole.is_empty() {
+        let full_filter = format!("{prefix}{filter}");
+        if full_filter.is_empty() {
             self.add(
                 &filter_key,
                 format!("is empty: set {name} to one topic, or use \"#\""),
             );
         } else if let Some(why) = check_filter(filter).err().filter(|_| !filter.is_empty()) {
             self.add(&filter_key, format!("is not an MQTT filter, {why}"));
-        } else if check_filter(&whole).is_err() {
+        } else if check_filter(&full_filter).is_err() {
             self.add(
                 &prefix_key,
-                format!("must end with / before a wildcard: {whole:?}"),
+                format!("must end with / before a wildcard: {full_filter:?}"),
             );
-        } else if whole.starts_with("$share/") {
+        } else if full_filter.starts_with("$share/") {
             let key = if prefix.is_empty() {
                 filter_key
             } else {
@@ -125,7 +125,7 @@ impl Found {
             };
             self.add(
                 &key,
-                format!("cannot be shared: leave out $share/GROUP/ from {whole:?}"),
+                format!("cannot be shared: leave out $share/GROUP/ from {full_filter:?}"),
             );
         }
     }
@@ -135,8 +135,8 @@ impl UpstreamConfig {
     /// Returns all problems with these settings. The files that they name are checked separately by
     /// [`check_files`](crate::upstream::check_files).
     pub fn problems(&self) -> Vec<Problem> {
-        let mut found = Found::default();
-        found.add_outside("", &self.outside());
+        let mut found = Problems::default();
+        found.add_out_of_range("", &self.outside());
         self.check_addresses(&mut found);
         self.check_tls(&mut found);
         self.check_login(&mut found);
@@ -145,15 +145,15 @@ impl UpstreamConfig {
         }
         self.check_state_topic(&mut found);
         self.check_limits(&mut found);
-        let before = found.0.len();
+        let count_before_lines = found.0.len();
         self.check_lines(&mut found);
-        if found.0.len() == before {
+        if found.0.len() == count_before_lines {
             self.check_echoes(&mut found);
         }
         found.0
     }
 
-    fn check_addresses(&self, found: &mut Found) {
+    fn check_addresses(&self, found: &mut Problems) {
         if self.mqtt.is_empty() {
             found.add(
                 "mqtt",
@@ -175,7 +175,7 @@ impl UpstreamConfig {
         }
     }
 
-    fn check_tls(&self, found: &mut Found) {
+    fn check_tls(&self, found: &mut Problems) {
         let tls = &self.tls;
         match (tls.cert_file.is_empty(), tls.key_file.is_empty()) {
             (false, true) => found.add("tls.cert_file", "needs its key: set tls.key_file, too"),
@@ -193,7 +193,7 @@ impl UpstreamConfig {
         }
     }
 
-    fn check_login(&self, found: &mut Found) {
+    fn check_login(&self, found: &mut Problems) {
         found.check_text("client_id", &self.client_id);
         found.check_text("user", &self.user);
         if self.client_id.is_empty() {
@@ -222,33 +222,33 @@ impl UpstreamConfig {
         }
     }
 
-    fn check_limits(&self, found: &mut Found) {
+    fn check_limits(&self, found: &mut Problems) {
         let (limits, profile) = (Limits::of(self), self.profile);
-        let ((least, most), value) = (limits.keep_alive_s, self.keep_alive_s);
-        if !(least..=most).contains(&value) {
+        let ((min, max), value) = (limits.keep_alive_s, self.keep_alive_s);
+        if !(min..=max).contains(&value) {
             found.add(
                 "keep_alive_s",
-                format!("must be {least} to {most} for {profile}: {value}"),
+                format!("must be {min} to {max} for {profile}: {value}"),
             );
         }
         if profile == Profile::AzureIotHub && limits.version == MqttVersion::V5 {
             found.add("version", format!("must be \"3.1.1\" for {profile}: \"5\""));
         }
         if self.retry_ms_max < self.retry_ms_min {
-            let (least, value) = (self.retry_ms_min, self.retry_ms_max);
+            let (min, value) = (self.retry_ms_min, self.retry_ms_max);
             found.add(
                 "retry_ms_max",
-                format!("must not be below retry_ms_min, {least}: {value}"),
+                format!("must not be below retry_ms_min, {min}: {value}"),
             );
         }
-        let most = limits.subscriptions_max;
-        if self.r#in.len() > most {
-            let reason = format!("is one too many: use wildcards to get by with {most} in lines");
-            found.add(&format!("in[{most}].filter"), reason);
+        let max = limits.subscriptions_max;
+        if self.r#in.len() > max {
+            let reason = format!("is one too many: use wildcards to get by with {max} in lines");
+            found.add(&format!("in[{max}].filter"), reason);
         }
     }
 
-    fn check_state_topic(&self, found: &mut Found) {
+    fn check_state_topic(&self, found: &mut Problems) {
         found.check_topic("state_topic", &self.state_topic);
         found.check_topic("status_topic", &self.status_topic);
         let goes_to_aws = self.profile == Profile::AwsIot && !Limits::of(self).state_local_only;
@@ -259,10 +259,10 @@ impl UpstreamConfig {
         }
     }
 
-    fn check_lines(&self, found: &mut Found) {
+    fn check_lines(&self, found: &mut Problems) {
         for (number, out) in self.out.iter().enumerate() {
             let line = format!("out[{number}].");
-            found.add_outside(&line, &out.outside());
+            found.add_out_of_range(&line, &out.outside());
             self.check_content(found, &line, out);
             found.check_source(&line, &out.filter, ("local_prefix", &out.local_prefix));
             if out.remote_topic.is_empty() {
@@ -284,16 +284,20 @@ impl UpstreamConfig {
                 found.add(&key, format!("{why}: {text:?}"));
             }
         }
-        for (number, one) in self.r#in.iter().enumerate() {
+        for (number, entry) in self.r#in.iter().enumerate() {
             let line = format!("in[{number}].");
-            found.add_outside(&line, &one.outside());
-            let one = self.check_group(found, &line, one);
-            found.check_source(&line, &one.filter, ("remote_prefix", &one.remote_prefix));
-            found.check_target(&line, &one.filter, ("local_prefix", &one.local_prefix));
+            found.add_out_of_range(&line, &entry.outside());
+            let entry = self.check_group(found, &line, entry);
+            found.check_source(
+                &line,
+                &entry.filter,
+                ("remote_prefix", &entry.remote_prefix),
+            );
+            found.check_target(&line, &entry.filter, ("local_prefix", &entry.local_prefix));
         }
     }
 
-    fn check_content(&self, found: &mut Found, line: &str, out: &OutConfig) {
+    fn check_content(&self, found: &mut Problems, line: &str, out: &OutConfig) {
         found.check_text(&format!("{line}content_type"), &out.content_type);
         let key = format!("{line}content_encoding");
         match &*out.content_encoding.to_ascii_lowercase() {
@@ -307,12 +311,12 @@ impl UpstreamConfig {
     }
 
     /// Checks the group of a shared subscription, and returns the line without it.
-    fn check_group(&self, found: &mut Found, line: &str, one: &InConfig) -> InConfig {
-        let (group, plain) = one.split_group();
+    fn check_group(&self, found: &mut Problems, line: &str, entry: &InConfig) -> InConfig {
+        let (group, plain) = entry.split_group();
         let Some(group) = group else { return plain };
-        let (key, text) = match plain.filter == one.filter {
-            true => (format!("{line}remote_prefix"), &one.remote_prefix),
-            false => (format!("{line}filter"), &one.filter),
+        let (key, text) = match plain.filter == entry.filter {
+            true => (format!("{line}remote_prefix"), &entry.remote_prefix),
+            false => (format!("{line}filter"), &entry.filter),
         };
         found.check_text(&key, group);
         if group.is_empty() || group.contains(['+', '#']) || text.matches('/').count() < 2 {
@@ -333,21 +337,21 @@ impl UpstreamConfig {
     /// Finds `in` lines that would receive what an `out` line sends, if the settings rule out both
     /// ways of suppressing such echoes (MQTT 5 and `try_private`). Neither works for a shared
     /// subscription.
-    fn check_echoes(&self, found: &mut Found) {
+    fn check_echoes(&self, found: &mut Problems) {
         let limits = Limits::of(self);
         let is_plain = limits.version == MqttVersion::V311 && !limits.try_private;
         for (number, line) in Mapping::new(self, "", SITE).ins.iter().enumerate() {
             let Some(out) = line.echoes else { continue };
-            let other_way = match line.group {
+            let alternative = match line.group {
                 Some(_) => "leave out $share/GROUP/",
                 None if is_plain => "set version = \"5\" or try_private = true",
                 None => continue,
             };
-            let one = &self.r#in[number];
-            let filter = format!("{}{}", one.remote_prefix, one.filter);
+            let entry = &self.r#in[number];
+            let filter = format!("{}{}", entry.remote_prefix, entry.filter);
             let reason = format!(
                 "would loop: the broker would send the messages of out[{out}] back by {filter:?}. \
-                 Give the two lines different topics there, or {other_way}"
+                 Give the two lines different topics there, or {alternative}"
             );
             found.add(&format!("in[{number}].filter"), reason);
         }

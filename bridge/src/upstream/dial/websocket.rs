@@ -15,25 +15,28 @@ use crate::upstream::settings::Settings;
 
 /// Returns the path and query to request, or `None` if this is not a WebSocket address.
 fn path(config: &UpstreamConfig, address: &Address) -> Option<String> {
-    let written = address.websocket.as_ref()?;
+    let configured = address.websocket.as_ref()?;
     let default = match config.profile {
-        _ if written.starts_with('/') => "",
+        _ if configured.starts_with('/') => "",
         Profile::AzureIotHub => "/$iothub/websocket",
         _ => "/mqtt",
     };
-    Some(format!("{default}{written}"))
+    Some(format!("{default}{configured}"))
 }
 
 /// Returns the value of the `Host` header. Servers compare it with the TLS server name, and expect
 /// a port only if it is not the scheme's default.
 fn host(config: &UpstreamConfig, address: &Address) -> String {
-    let mut named = address.clone();
+    let mut server = address.clone();
     if address.has_tls && !config.tls.server_name.is_empty() {
-        named.host.clone_from(&config.tls.server_name);
+        server.host.clone_from(&config.tls.server_name);
     }
-    let whole = named.to_string();
-    let usual_port = if address.has_tls { ":443" } else { ":80" };
-    whole.strip_suffix(usual_port).unwrap_or(&whole).to_owned()
+    let authority = server.to_string();
+    let default_port = if address.has_tls { ":443" } else { ":80" };
+    authority
+        .strip_suffix(default_port)
+        .unwrap_or(&authority)
+        .to_owned()
 }
 
 /// Upgrades a connection to a WebSocket if its address requires one.
@@ -46,11 +49,13 @@ pub(super) async fn open(
         return Ok(dialed);
     };
     let host = host(&settings.config, address);
-    let late = async {
+    let timeout = async {
         stalled(&dialed.traffic, ANSWER_TIMEOUT).await;
         Err(UpgradeError::Io(io::ErrorKind::TimedOut.into()))
     };
-    let opened = open_websocket(dialed.stream, &host, &path).or(late).await;
+    let opened = open_websocket(dialed.stream, &host, &path)
+        .or(timeout)
+        .await;
     dialed.stream = Box::new(opened.map_err(|error| {
         let error = explain(&error, &address.to_string(), &settings.label.address_key());
         let path = path.split('?').next().unwrap_or_default();

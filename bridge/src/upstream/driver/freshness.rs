@@ -9,7 +9,7 @@ use crate::upstream::session::{Freshness, Outgoing, Value, hash};
 /// message of a backlog.
 const VALUES_MAX: usize = 16_384;
 /// The bytes that a record of `_retained` adds to a message, at most.
-const RECORD_BYTES: usize = 512;
+const RECORD_OVERHEAD_BYTES: usize = 512;
 
 /// A direct-mapped cache of retained values, keyed by their offset in `_retained`.
 #[derive(Default)]
@@ -33,21 +33,25 @@ pub(super) async fn find(shared: &Shared, messages: &mut [Outgoing], is_exact: b
     }
     retained.caught_up(retained.now()).await;
     for message in messages {
-        let (Some(it), publish) = (&mut message.retention, &message.publish) else {
+        let (Some(retention), publish) = (&mut message.retention, &message.publish) else {
             continue;
         };
         let payload = &publish.payload;
         let logged = {
             let index = retained.index();
-            it.frame = index.frame;
-            index.logged(&it.topic)
+            retention.frame = index.frame;
+            index.logged(&retention.topic)
         };
-        it.freshness = match logged {
-            None if retained.may_lack(publish.bytes() + it.topic.len() + RECORD_BYTES) => {
+        retention.freshness = match logged {
+            None if retained
+                .may_lack(publish.bytes() + retention.topic.len() + RECORD_OVERHEAD_BYTES) =>
+            {
                 Freshness::Replaced
             }
             None => Freshness::of(payload, None),
-            Some((_, ms, bytes)) if !is_exact && (ms, bytes) == (it.stored_ms, payload.len()) => {
+            Some((_, ms, bytes))
+                if !is_exact && (ms, bytes) == (retention.stored_ms, payload.len()) =>
+            {
                 Freshness::Current
             }
             Some((offset, ..)) => match value_at(shared, offset).await {
@@ -59,8 +63,8 @@ pub(super) async fn find(shared: &Shared, messages: &mut [Outgoing], is_exact: b
 }
 
 async fn value_at(shared: &Shared, offset: i64) -> Option<Value> {
-    let known = *lock(&shared.values).slot(offset);
-    if let Some((_, value)) = known.filter(|(at, _)| *at == offset) {
+    let cached = *lock(&shared.values).slot(offset);
+    if let Some((_, value)) = cached.filter(|(at, _)| *at == offset) {
         return Some(value);
     }
     let message = shared.hub.retained.message_at(offset).await?;
@@ -70,7 +74,7 @@ async fn value_at(shared: &Shared, offset: i64) -> Option<Value> {
         .out_line(&message.publish.topic, &message.client_id);
     let value = Value {
         payload_hash: hash(&message.publish.payload),
-        goes_out: line.is_some(),
+        is_forwarded: line.is_some(),
     };
     *lock(&shared.values).slot(offset) = Some((offset, value));
     Some(value)

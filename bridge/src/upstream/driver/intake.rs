@@ -37,7 +37,7 @@ pub(super) async fn store(shared: &Shared, messages: Vec<Incoming>) {
 
 /// The result of one attempt to store a message.
 #[derive(Clone, Copy)]
-enum Tried {
+enum StoreOutcome {
     Stored,
     Lost,
     Postponed,
@@ -52,41 +52,41 @@ async fn try_to_store(shared: &Shared, messages: Vec<Publish>) -> Vec<Publish> {
         .map(|(publish, outcome)| {
             let tried = outcome.map_or_else(
                 |error| classify_refusal(shared, &publish, &error),
-                |()| Tried::Stored,
+                |()| StoreOutcome::Stored,
             );
             (publish, tried)
         });
-    to_repeat(tried)
+    to_resubmit(tried)
 }
 
 /// Decides what becomes of a refused message, and counts it if it is lost.
-fn classify_refusal(shared: &Shared, publish: &Publish, error: &TopicError) -> Tried {
+fn classify_refusal(shared: &Shared, publish: &Publish, error: &TopicError) -> StoreOutcome {
     let cause = match error {
         TopicError::Refused(why) if why.is_retriable() && publish.qos != QoS::AtMostOnce => {
             shared.warn("held", || format!("messages from the broker wait: {error}"));
-            return Tried::Postponed;
+            return StoreOutcome::Postponed;
         }
         TopicError::Refused(why) => cause_of(why),
         _ => LossCause::QueueLimit,
     };
-    lose(shared, publish, cause, &error.to_string());
-    Tried::Lost
+    count_lost(shared, publish, cause, &error.to_string());
+    StoreOutcome::Lost
 }
 
 /// Returns the postponed messages, and any later messages on the same topics that were stored ahead
 /// of them. Storing those again ensures that the newest message of a topic comes last. At QoS 0
 /// this matters only for retained messages.
-fn to_repeat(tried: impl Iterator<Item = (Publish, Tried)>) -> Vec<Publish> {
+fn to_resubmit(tried: impl Iterator<Item = (Publish, StoreOutcome)>) -> Vec<Publish> {
     let mut postponed = HashSet::new();
     let repeated = tried.filter(|(publish, tried)| match tried {
-        Tried::Postponed => {
+        StoreOutcome::Postponed => {
             postponed.insert(publish.topic.clone());
             true
         }
-        Tried::Stored => {
+        StoreOutcome::Stored => {
             (publish.qos != QoS::AtMostOnce || publish.retain) && postponed.contains(&publish.topic)
         }
-        Tried::Lost => false,
+        StoreOutcome::Lost => false,
     });
     repeated.map(|(publish, _)| publish).collect()
 }
@@ -97,15 +97,15 @@ async fn admit(shared: &Shared, messages: Vec<Incoming>) -> Vec<Publish> {
     let sender = &shared.settings.mapping.sender;
     let mut admitted: Vec<Publish> = Vec::with_capacity(messages.len());
     // The index does not know the retained messages of this batch yet.
-    let mut retained = HashSet::new();
+    let mut retained_topics = HashSet::new();
     for mut incoming in messages {
         let topic = &incoming.publish.topic;
         if let Some(why) = topic_problem(shared, topic) {
-            lose(shared, &incoming.publish, LossCause::NotPermitted, why);
+            count_lost(shared, &incoming.publish, LossCause::NotPermitted, why);
             continue;
         }
         if incoming.arrival != Arrival::Always {
-            let known = if retained.contains(topic) {
+            let current = if retained_topics.contains(topic) {
                 let last = admitted.iter().rfind(|it| it.retain && it.topic == topic);
                 last.filter(|it| !it.payload.is_empty())
                     .map(|publish| Message {
@@ -117,7 +117,7 @@ async fn admit(shared: &Shared, messages: Vec<Incoming>) -> Vec<Publish> {
             } else {
                 shared.hub.retained.current(topic).await
             };
-            if !lock(&shared.replayed).admits(&incoming, known.as_ref(), sender, wall_ms()) {
+            if !lock(&shared.replayed).admits(&incoming, current.as_ref(), sender, wall_ms()) {
                 continue;
             }
         }
@@ -125,7 +125,7 @@ async fn admit(shared: &Shared, messages: Vec<Incoming>) -> Vec<Publish> {
             shared.hub.retained.limit(&mut incoming.publish, sender);
         }
         if incoming.publish.retain {
-            retained.insert(incoming.publish.topic.clone());
+            retained_topics.insert(incoming.publish.topic.clone());
         }
         admitted.push(incoming.publish);
     }
@@ -140,9 +140,9 @@ fn is_unstored(shared: &Shared, publish: &Publish) -> bool {
 fn topic_problem(shared: &Shared, topic: &[u8]) -> Option<&'static str> {
     let mqtt = &shared.hub.config.get().mqtt;
     let is_state = || {
-        let own = shared.settings.local_state(true);
+        let local_state = shared.settings.local_state(true);
         filter_matches(b"$SYS/broker/connection/+/state", topic)
-            || own.is_some_and(|it| it.topic == topic)
+            || local_state.is_some_and(|it| it.topic == topic)
     };
     if check_name(topic).is_err() || topic.len() > usize::from(u16::MAX) {
         Some("its topic here would be empty or too long, or contain a wildcard")
@@ -212,7 +212,7 @@ async fn deliver_and_submit(shared: &Shared, publish: &Publish) -> Result<Submit
     submitted
 }
 
-fn lose(shared: &Shared, publish: &Publish, cause: LossCause, why: &str) {
+fn count_lost(shared: &Shared, publish: &Publish, cause: LossCause, why: &str) {
     shared.cursor.count_dropped(cause, None, 1);
     let topic = name(&publish.topic);
     shared.warn(cause.as_str(), || {
@@ -222,19 +222,19 @@ fn lose(shared: &Shared, publish: &Publish, cause: LossCause, why: &str) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Publish, QoS, Tried, to_repeat};
+    use super::{Publish, QoS, StoreOutcome, to_resubmit};
 
     #[test]
-    fn a_message_that_overtook_a_postponed_one_is_stored_again_behind_it() {
+    fn a_message_that_overtook_a_postponed_one_is_stored_again_after_it() {
         let (once, never) = (QoS::AtLeastOnce, QoS::AtMostOnce);
         let tried = [
-            ("a", once, true, Tried::Stored),
-            ("a", once, true, Tried::Postponed),
-            ("b", once, true, Tried::Stored),
-            ("a", once, false, Tried::Stored),
-            ("a", once, true, Tried::Lost),
-            ("a", never, false, Tried::Stored),
-            ("a", never, true, Tried::Stored),
+            ("a", once, true, StoreOutcome::Stored),
+            ("a", once, true, StoreOutcome::Postponed),
+            ("b", once, true, StoreOutcome::Stored),
+            ("a", once, false, StoreOutcome::Stored),
+            ("a", once, true, StoreOutcome::Lost),
+            ("a", never, false, StoreOutcome::Stored),
+            ("a", never, true, StoreOutcome::Stored),
         ];
         let tried = (0..).zip(tried).map(|(pkid, (topic, qos, retain, tried))| {
             let publish = Publish {
@@ -246,7 +246,7 @@ mod tests {
             };
             (publish, tried)
         });
-        let repeated = to_repeat(tried).into_iter().map(|publish| publish.pkid);
+        let repeated = to_resubmit(tried).into_iter().map(|publish| publish.pkid);
         assert_eq!(Vec::from_iter(repeated), [1, 3, 6]);
     }
 }

@@ -28,7 +28,7 @@ const MESSAGES_BYTES_MAX: usize = 512 << 10;
 /// a blocking thread.
 const INLINE_BYTES_MAX: usize = 4 << 10;
 /// A producer's timestamp before 2020 is from a clock that was not set.
-const PLAUSIBLE_MS: i64 = 1_577_836_800_000;
+const PLAUSIBLE_MS_MIN: i64 = 1_577_836_800_000;
 
 pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Result<Read, String> {
     let (site, tp, from) = (&shared.hub.site, request.tp, request.position.reads_from());
@@ -36,15 +36,15 @@ pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Resul
     let marks = marks.ok_or_else(|| ReadError::UnknownTopic.to_string())?;
     let (end, aborted) = (i64::MAX, site.aborted(tp, from, marks.committed_end));
     let reader = site.partition_reader(tp, OnDamage::AwaitCopy).uncommitted();
-    let piece = reader.read(from..i64::MAX, READ_BYTES_MAX).await;
-    let piece = piece.map_err(|error| error.to_string())?;
-    if piece.gap.is_some() {
+    let chunk = reader.read(from..i64::MAX, READ_BYTES_MAX).await;
+    let chunk = chunk.map_err(|error| error.to_string())?;
+    if chunk.gap.is_some() {
         // Retention has removed the records, and has already counted them.
-        request.position.skip_to(piece.offsets.end);
+        request.position.skip_to(chunk.offsets.end);
         return Ok(Read::default().ending_at(request.position));
     }
     request.position.skip_to(marks.start);
-    let list = piece.batches;
+    let list = chunk.batches;
     let batches = Batches {
         // If there is no batch, compaction has removed everything up to the end.
         offsets: from..list.last().map_or(request.end, RecordBatch::next_offset),
@@ -52,7 +52,7 @@ pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Resul
         marks,
         committed: Committed { end, aborted },
     };
-    let mut read = if piece.read_bytes <= INLINE_BYTES_MAX {
+    let mut read = if chunk.read_bytes <= INLINE_BYTES_MAX {
         unpack(&shared, tp, request.position, &batches)
     } else {
         let shared = shared.clone();
@@ -105,7 +105,7 @@ pub(super) fn to_send(
     offset: i64,
 ) -> Option<Outgoing> {
     let is_published = view.kind() == Kind::Published;
-    let message = wanted(shared, view)?;
+    let message = matching_message(shared, view)?;
     // A rule's output inherits the retain flag of its input, but is not itself retained locally.
     let is_retained_here = message.publish.retain && is_published;
     let retention = (is_retained_here && shared.settings.broker_may_retain()).then(|| {
@@ -121,21 +121,21 @@ pub(super) fn to_send(
 }
 
 /// The message of a record, if an `out` line matches it.
-fn wanted(shared: &Shared, view: View<'_>) -> Option<Message> {
+fn matching_message(shared: &Shared, view: View<'_>) -> Option<Message> {
     let is_withheld = view.is_withheld();
-    let Some(found) = mqtt_record(view) else {
+    let Some(record) = mqtt_record(view) else {
         if !is_withheld {
             shared.without_topic.fetch_add(1, Ordering::Relaxed);
         }
         return None;
     };
     let settings = &shared.settings;
-    settings.mapping.out_line(&found.topic, found.client_id)?;
-    is_for_uplink(shared, &found).then(|| found.message())?
+    settings.mapping.out_line(&record.topic, record.client_id)?;
+    is_for_uplink(shared, &record).then(|| record.message())?
 }
 
 pub(super) fn mqtt_record(mut view: View<'_>) -> Option<MqttRecord<'_>> {
-    if view.record.timestamp_ms < PLAUSIBLE_MS && view.origin() == Origin::Kafka {
+    if view.record.timestamp_ms < PLAUSIBLE_MS_MIN && view.origin() == Origin::Kafka {
         view.record.timestamp_ms = door::wall_ms();
     }
     view.is_for_bridges().then(|| MqttRecord::of(view))?
@@ -146,9 +146,9 @@ pub(super) fn mqtt_record(mut view: View<'_>) -> Option<MqttRecord<'_>> {
 /// A record with named recipients was imported from Mosquitto's queues. It is sent if it was queued
 /// for the Mosquitto bridge with this uplink's client id. A record with an empty list dates from
 /// before its gateway joined the site, and was waiting for an uplink.
-pub(super) fn is_for_uplink(shared: &Shared, found: &MqttRecord) -> bool {
-    let bridge = || format!("local.{}", shared.settings.client_id);
-    found.only_for.is_none_or(<[u8]>::is_empty) || found.is_for(bridge().as_bytes())
+pub(super) fn is_for_uplink(shared: &Shared, record: &MqttRecord) -> bool {
+    let bridge_id = || format!("local.{}", shared.settings.client_id);
+    record.only_for.is_none_or(<[u8]>::is_empty) || record.is_for(bridge_id().as_bytes())
 }
 
 fn outgoing(
@@ -159,8 +159,8 @@ fn outgoing(
 ) -> Option<Outgoing> {
     let (mapping, topic) = (&shared.settings.mapping, &message.publish.topic);
     let line = mapping.out_line(topic, &message.client_id)?;
-    if mapping.has_circled(&message.publish) {
-        shared.circled.fetch_add(1, Ordering::Relaxed);
+    if mapping.has_looped(&message.publish) {
+        shared.looped.fetch_add(1, Ordering::Relaxed);
         shared.warn("ring", || {
             let (topic, site) = (name(topic), &shared.settings.site);
             format!("a message for {topic} has left a site named {site} before, and is not sent")
@@ -210,7 +210,10 @@ pub(super) async fn read_retained(
             format!("the retained messages cannot be read: {error}")
         });
     };
-    if let Some(after) = after.as_ref().and_then(|it| it.strip_prefix(outputs::MARK)) {
+    if let Some(after) = after
+        .as_ref()
+        .and_then(|it| it.strip_prefix(outputs::PAGE_PREFIX))
+    {
         return outputs::read(shared, after).await.inspect_err(warn).ok();
     }
     let frame = retained.index().frame;
@@ -226,7 +229,7 @@ pub(super) async fn read_retained(
         retention.frame = frame;
     }
     if page.rest_after.is_none() && shared.hub.site.topics().get(RETAINED_OUTPUTS).is_some() {
-        page.rest_after = Some(Bytes::from_static(outputs::MARK));
+        page.rest_after = Some(Bytes::from_static(outputs::PAGE_PREFIX));
     }
     Some(page)
 }
@@ -238,22 +241,22 @@ async fn read_page(
     mut offsets: BTreeMap<i64, Bytes>,
     mut rest_after: Option<Bytes>,
 ) -> Result<RetainedPage, ReadError> {
-    let (mut found, mut bytes) = (BTreeMap::new(), 0);
+    let (mut by_topic, mut bytes) = (BTreeMap::new(), 0);
     while let Some(first) = offsets.first_key_value().map(|(offset, _)| *offset) {
         for batch in shared.hub.retained.read(first, 1).await? {
             for (topic, message) in retained_in(shared, &batch, &mut offsets) {
                 bytes += message.bytes();
-                found.insert(topic, message);
+                by_topic.insert(topic, message);
             }
         }
         offsets.remove(&first);
-        while bytes > MESSAGES_BYTES_MAX && found.len() > 1 {
-            bytes -= found.pop_last().map_or(0, |(_, last)| last.bytes());
-            rest_after = found.last_key_value().map(|(topic, _)| topic.clone());
+        while bytes > MESSAGES_BYTES_MAX && by_topic.len() > 1 {
+            bytes -= by_topic.pop_last().map_or(0, |(_, last)| last.bytes());
+            rest_after = by_topic.last_key_value().map(|(topic, _)| topic.clone());
             offsets.retain(|_, topic| Some(&*topic) <= rest_after.as_ref());
         }
     }
-    let messages = found.into_values().collect();
+    let messages = by_topic.into_values().collect();
     Ok(RetainedPage {
         messages,
         rest_after,

@@ -40,8 +40,8 @@ fn view(shared: &Shared, topic: &Topic, stored: &Stored, act: &mut dyn FnMut(Vie
         // A dead letter no longer has its original batch, so only its headers show who wrote it.
         let is_foreign = || View::of_own(record).kind() == Kind::Other;
         let batch = stored.batch.as_ref();
-        let is_of_client = batch.map_or_else(is_foreign, RecordBatch::is_of_client);
-        act(routes.viewer(&topic.name, is_of_client).view(record));
+        let is_from_client = batch.map_or_else(is_foreign, RecordBatch::is_of_client);
+        act(routes.viewer(&topic.name, is_from_client).view(record));
     }
 }
 
@@ -57,11 +57,15 @@ async fn send(shared: &Shared, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
         });
     }
     freshness::find(shared, &mut messages, true).await;
-    let number = fastrand::u64(1..);
-    let _in_flight = InFlight { shared, number };
-    shared.with_session(|session, _| session.begin_resend(number, chunk.records.len(), messages));
+    let resend_id = fastrand::u64(1..);
+    let _in_flight = InFlight {
+        shared,
+        number: resend_id,
+    };
+    shared
+        .with_session(|session, _| session.begin_resend(resend_id, chunk.records.len(), messages));
     loop {
-        let polled = shared.with_session(|session, _| session.poll_resend(number));
+        let polled = shared.with_session(|session, _| session.poll_resend(resend_id));
         if let Some(result) = polled.ok_or("the uplink does not run at this gateway")? {
             return result;
         }
@@ -91,12 +95,12 @@ impl Resender for SessionResender {
     fn mqtt_topic(&self, topic: &Topic, stored: &Stored) -> Option<Vec<u8>> {
         let mut mqtt_topic = None;
         view(&self.0, topic, stored, &mut |view| {
-            let found = reader::mqtt_record(view);
-            let may_go = |it: &MqttRecord| {
+            let record = reader::mqtt_record(view);
+            let is_sendable = |it: &MqttRecord| {
                 self.0.settings.mapping.sends_from(it.client_id)
                     && reader::is_for_uplink(&self.0, it)
             };
-            mqtt_topic = found.filter(may_go).map(|it| it.topic.to_vec());
+            mqtt_topic = record.filter(is_sendable).map(|it| it.topic.to_vec());
         });
         mqtt_topic
     }

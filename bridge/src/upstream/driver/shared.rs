@@ -37,14 +37,14 @@ pub(in crate::upstream) struct Shared {
     pub(super) progress: Mutex<HashMap<TopicPartition, i64>>,
     pub(super) events: (Sender<Event>, Receiver<Event>),
     /// Dead letters are written for one partition at a time, because each write takes memory.
-    pub(super) letters_turn: smol::lock::Mutex<()>,
+    pub(super) dead_letter_lock: smol::lock::Mutex<()>,
     /// Keeps new records from overtaking older ones that are being resent.
     pub(super) gate: Gate,
     /// A cache of the current retained values.
     pub(super) values: Mutex<Values>,
     pub(super) replayed: Mutex<Replayed>,
     /// Messages that were not sent because they had left this site before.
-    pub(super) circled: AtomicU64,
+    pub(super) looped: AtomicU64,
     /// Records that were not sent because they have no MQTT topic.
     pub(super) without_topic: AtomicU64,
     pub(super) started: Instant,
@@ -71,11 +71,11 @@ impl Shared {
             session: Mutex::default(),
             progress: Mutex::default(),
             events: bounded(EVENTS_MAX),
-            letters_turn: smol::lock::Mutex::default(),
+            dead_letter_lock: smol::lock::Mutex::default(),
             gate: Gate::default(),
             values: Mutex::default(),
             replayed: Mutex::default(),
-            circled: AtomicU64::new(0),
+            looped: AtomicU64::new(0),
             without_topic: AtomicU64::new(0),
             started: Instant::now(),
             stopping: Signal::default(),
@@ -108,23 +108,20 @@ impl Shared {
         status
             .failure
             .iter_mut()
-            .for_each(|failure| self.blame_clock(failure));
+            .for_each(|failure| self.add_clock_hint(failure));
         if let Some(panic) = self.guard.failure(&self.settings.label) {
             (status.reachable, status.failure) = (false, Some(panic));
         }
-        report.notes.extend(self.passed_over());
+        report.notes.extend(self.skip_notes());
         report
     }
 
     /// Returns notes about skipped records that a user might expect to find at the broker.
-    fn passed_over(&self) -> impl Iterator<Item = String> {
-        let circled = "the uplinks form a ring that leads back to this site, or two sites have \
+    fn skip_notes(&self) -> impl Iterator<Item = String> {
+        let looped = "the uplinks form a ring that leads back to this site, or two sites have \
                        the same site.name";
         let without_topic = "neither a route nor the header mqtt.topic gives an MQTT topic";
-        let counts = [
-            (&self.circled, circled),
-            (&self.without_topic, without_topic),
-        ];
+        let counts = [(&self.looped, looped), (&self.without_topic, without_topic)];
         counts.into_iter().filter_map(|(count, why)| {
             let records = match count.load(Ordering::Relaxed) {
                 0 => return None,
@@ -137,7 +134,7 @@ impl Shared {
 
     /// Adds a hint about the clock. A SAS token that was made with a wrong clock is refused like a
     /// wrong key.
-    fn blame_clock(&self, failure: &mut Failure) {
+    fn add_clock_hint(&self, failure: &mut Failure) {
         let has_token = !self.settings.config.sas_key_file.is_empty();
         if has_token
             && failure.stage == Stage::Sasl

@@ -102,17 +102,17 @@ impl Socket {
         }
         let moved_bytes = self.dialed.traffic.moved_bytes();
         if std::mem::replace(&mut self.moved_bytes, moved_bytes) < moved_bytes {
-            session.handle_moved(now);
+            session.handle_tcp_progress(now);
         }
         true
     }
 
     /// Writes the last bytes, and waits briefly for the broker to close. Dropping a socket with
     /// unread data resets the connection, and the broker might then miss those bytes.
-    pub(super) async fn close(mut self, last: Bytes) {
+    pub(super) async fn close(mut self, last_bytes: Bytes) {
         let stream = &mut self.dialed.stream;
         let close = async {
-            stream.write_all(&last).await?;
+            stream.write_all(&last_bytes).await?;
             stream.flush().await?;
             while stream.read(&mut self.chunk).await? > 0 {}
             io::Result::Ok(())

@@ -26,7 +26,7 @@ const ROUND_MS_MAX: Ms = 30_000;
 const FILTERS_PER_ROUND: usize = 48;
 const FILTERS_PER_PACKET: usize = 8;
 
-pub(super) struct Reading {
+pub(super) struct StatusReader {
     version: Version,
     wildcard: Bytes,
     /// The filters that are still to be subscribed to, the last one first.
@@ -40,8 +40,8 @@ pub(super) struct Reading {
     is_complete: bool,
 }
 
-impl Reading {
-    pub(super) fn new(topic: &str, sites: &[String], version: Version) -> Reading {
+impl StatusReader {
+    pub(super) fn new(topic: &str, sites: &[String], version: Version) -> StatusReader {
         let topic = if topic.is_empty() {
             TOPIC_DEFAULT
         } else {
@@ -52,7 +52,7 @@ impl Reading {
         let wildcard = Bytes::from(levels.collect::<Vec<_>>().join("/"));
         let mut waiting: Vec<Bytes> = sites.iter().map(|it| with_site(topic, it).into()).collect();
         waiting.push(wildcard.clone());
-        Reading {
+        StatusReader {
             version,
             wildcard,
             waiting,

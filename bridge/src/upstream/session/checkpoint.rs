@@ -26,7 +26,7 @@ pub(in crate::upstream) struct Checkpoint {
     pub(super) is_unanswered: bool,
     /// The retained messages are due because the log has dropped a part of the backlog.
     pub(super) has_gap: bool,
-    pub(super) keeps: SessionSupport,
+    pub(super) session_support: SessionSupport,
     pub(super) served: Served,
     /// The filters that the session may be subscribed to.
     pub(super) filters: Vec<Bytes>,
@@ -91,7 +91,7 @@ impl Checkpoint {
         u8::from(self.is_retained_due)
             | u8::from(self.is_unconfirmed) << 1
             | u8::from(self.had_session) << 2
-            | (self.keeps as u8) << 3
+            | (self.session_support as u8) << 3
             | u8::from(self.is_unanswered) << 6
             | u8::from(self.has_gap) << 7
     }
@@ -119,7 +119,7 @@ impl Checkpoint {
             .split(|byte| *byte == 0)
             .filter(|text| !text.is_empty());
         let served = (flags & HAS_SERVED != 0).then(|| texts.next()).flatten();
-        let keeps = [
+        let session_support = [
             SessionSupport::Unknown,
             SessionSupport::Sessions,
             SessionSupport::InDoubt,
@@ -131,7 +131,7 @@ impl Checkpoint {
             had_session: flags & 4 != 0,
             is_unanswered: flags & 64 != 0,
             has_gap: flags & 128 != 0,
-            keeps: keeps[usize::from((flags >> 3) & 3)],
+            session_support: session_support[usize::from((flags >> 3) & 3)],
             served: Served(served.unwrap_or_default().to_vec()),
             clearings: texts.clone().filter_map(Clearing::decode).collect(),
             filters: texts

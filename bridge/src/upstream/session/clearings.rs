@@ -24,8 +24,8 @@ const DIGITS: usize = 9;
 pub(super) struct Clearing {
     /// The local topic of the message.
     pub(super) topic: Bytes,
-    /// The [`identity`] of the last incoming message that is older than the clearing, or 0 if there
-    /// is none.
+    /// The [`fingerprint`] of the last incoming message that is older than the clearing, or 0 if
+    /// there is none.
     pub(super) crossed: u32,
     /// Whether the clearing originated locally and the topic may still hold an older value from the
     /// broker.
@@ -33,7 +33,7 @@ pub(super) struct Clearing {
 }
 
 /// Returns a fingerprint by which a redelivery of an incoming message is recognised, or 0 at QoS 0.
-pub(super) fn identity(received: &Publish) -> u32 {
+pub(super) fn fingerprint(received: &Publish) -> u32 {
     let digest = || kafka_wire::murmur2(&received.payload) as u32;
     match received.pkid {
         0 => 0,

@@ -62,9 +62,9 @@ pub(super) struct Connection {
     /// The packet id of the state message, until it is acknowledged.
     pub(super) state_id: Option<u16>,
     /// The broker has answered a ping since the last message was sent.
-    pub(super) is_proven: bool,
+    pub(super) has_fresh_pong: bool,
     /// The broker has acknowledged a message.
-    pub(super) was_useful: bool,
+    pub(super) has_acked: bool,
     /// Whether the broker has finished delivering the messages that it queued for the uplink.
     pub(super) queue: Queue,
     /// When the broker's retained messages were last requested.
@@ -110,8 +110,8 @@ impl Connection {
             answered_at: now,
             renew_at: login.renew_after_ms.map(|ms| now + ms),
             state_id: None,
-            is_proven: false,
-            was_useful: false,
+            has_fresh_pong: false,
+            has_acked: false,
             queue: Queue::Empty,
             subscribed_at: now,
             replays_until: 0,
@@ -134,7 +134,7 @@ impl Connection {
 
     pub(super) fn publish(&mut self, publish: &Publish, how: Delivered) {
         encode_publish(self.version(), publish, how, &mut self.to_send);
-        self.is_proven = false;
+        self.has_fresh_pong = false;
     }
 
     pub(super) fn ping(&mut self, now: Ms) {

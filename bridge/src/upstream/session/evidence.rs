@@ -125,7 +125,7 @@ impl Suspicion {
 
     fn outcome(&self, cause: Cause, reason: String) -> Outcome {
         match self.have_others_passed(cause) {
-            true => Outcome::Unfit(format!("{reason}; other messages passed in between")),
+            true => Outcome::Undeliverable(format!("{reason}; other messages passed in between")),
             false => Outcome::Suspected(cause, reason),
         }
     }
@@ -150,7 +150,7 @@ pub(super) fn refusal(reason: Reason) -> Option<Outcome> {
     match reason {
         Reason::NOT_AUTHORIZED | Reason::TOPIC_NAME_INVALID => Some(Outcome::Denied(description())),
         Reason::PACKET_TOO_LARGE | Reason::PAYLOAD_FORMAT_INVALID => {
-            Some(Outcome::Unfit(description()))
+            Some(Outcome::Undeliverable(description()))
         }
         _ => None,
     }
@@ -177,12 +177,12 @@ pub(super) struct Evidence {
 
 impl Evidence {
     /// Whether a message that would now be given up is sent once more instead.
-    fn grants_last_try(&mut self, it: &mut Suspicion, cause: Cause, now: Ms) -> bool {
-        if !it.have_others_passed(cause) || it.is_skipped {
+    fn grants_last_try(&mut self, suspicion: &mut Suspicion, cause: Cause, now: Ms) -> bool {
+        if !suspicion.have_others_passed(cause) || suspicion.is_skipped {
             return false;
         }
-        if it.last_tries < LAST_TRIES && now >= self.proven_until {
-            it.last_tries += 1;
+        if suspicion.last_tries < LAST_TRIES && now >= self.proven_until {
+            suspicion.last_tries += 1;
             return true;
         }
         self.proven_until = now + PROVEN_MS;
@@ -192,17 +192,18 @@ impl Evidence {
     /// Handles a message that the broker has not acknowledged although it answered later pings.
     pub(super) fn handle_ignored(
         &mut self,
-        it: &mut Suspicion,
+        suspicion: &mut Suspicion,
         description: &str,
         now: Ms,
     ) -> Option<Outcome> {
-        it.is_alone = true;
-        it.strikes += 1;
+        suspicion.is_alone = true;
+        suspicion.strikes += 1;
         // One strike right after another message is too little, since a rate limit explains it.
-        let strikes_max = STRIKES_MAX - u8::from(it.is_between_passes());
-        let is_due = it.is_probe || it.is_skipped || it.strikes >= strikes_max;
-        (is_due && !self.grants_last_try(it, Cause::Unknown, now))
-            .then(|| it.outcome(Cause::Unknown, format!("again and again {description}")))
+        let strikes_max = STRIKES_MAX - u8::from(suspicion.is_between_passes());
+        let is_conclusive =
+            suspicion.is_probe || suspicion.is_skipped || suspicion.strikes >= strikes_max;
+        (is_conclusive && !self.grants_last_try(suspicion, Cause::Unknown, now))
+            .then(|| suspicion.outcome(Cause::Unknown, format!("again and again {description}")))
     }
 
     fn caution_ms(&self, now: Ms) -> Ms {
@@ -221,23 +222,24 @@ impl Evidence {
 
     /// The age that a connection must have before a suspect is sent on it.
     pub(super) fn age_ms_min(&self, suspicion: &Suspicion, now: Ms) -> Ms {
-        let least = AGES_MS.get(usize::from(suspicion.strikes));
-        let least = least.filter(|_| suspicion.closes >= CLOSES_MAX && suspicion.last_tries == 0);
-        least.map_or(0, |ms| {
+        let base_ms = AGES_MS.get(usize::from(suspicion.strikes));
+        let base_ms =
+            base_ms.filter(|_| suspicion.closes >= CLOSES_MAX && suspicion.last_tries == 0);
+        base_ms.map_or(0, |ms| {
             ms + self.caution_ms(now).max(3 * suspicion.close_ms)
         })
     }
 
     /// Handles a connection that ended after `age_ms`, before the next message was sent.
-    pub(super) fn handle_cut(&mut self, next: &Suspicion, age_ms: Ms, now: Ms) {
+    pub(super) fn handle_early_close(&mut self, next: &Suspicion, age_ms: Ms, now: Ms) {
         if next.closes >= CLOSES_MAX {
             self.raise_caution(2 * age_ms.max(next.close_ms), now);
         }
     }
 
     pub(super) fn handle_pass(&mut self, message: &Outgoing, now: Ms) {
-        let it = &message.suspicion;
-        if it.strikes > 0 || it.codes >= CODES_MAX / 2 || it.cause.is_some() {
+        let suspicion = &message.suspicion;
+        if suspicion.strikes > 0 || suspicion.codes >= CODES_MAX / 2 || suspicion.cause.is_some() {
             self.raise_caution(2 * self.caution_ms(now), now);
             self.proven_until = 0;
         }
@@ -260,59 +262,64 @@ impl Evidence {
         now: Ms,
     ) -> (bool, Option<Outcome>) {
         let kind = message.kind();
-        let it = &mut message.suspicion;
+        let suspect = &mut message.suspicion;
         let is_prompt = close.after_ms <= PROMPT_MS;
         let is_strike = close.was_alone
-            && it.closes >= CLOSES_MAX
+            && suspect.closes >= CLOSES_MAX
             && (close.was_written || is_prompt)
-            && close.after_ms + JITTER_MS >= it.close_ms * 3 / 4
-            && close.after_ms <= it.close_ms * 5 / 2 + JITTER_MS
+            && close.after_ms + JITTER_MS >= suspect.close_ms * 3 / 4
+            && close.after_ms <= suspect.close_ms * 5 / 2 + JITTER_MS
             && close.before_ms >= close.after_ms + close.after_ms / 4;
-        let has_doubled = !is_prompt && close.after_ms >= it.close_ms * 7 / 4;
-        if !is_strike && it.closes >= CLOSES_MAX && it.close_ms.max(close.after_ms) > PROMPT_MS {
+        let has_doubled = !is_prompt && close.after_ms >= suspect.close_ms * 7 / 4;
+        if !is_strike
+            && suspect.closes >= CLOSES_MAX
+            && suspect.close_ms.max(close.after_ms) > PROMPT_MS
+        {
             // Closes at irregular times suggest an unstable link.
             self.raise_caution(close.before_ms, now);
         }
-        it.strikes = if is_strike { it.strikes + 1 } else { 0 };
-        it.closes = it.closes.saturating_add(1);
-        it.close_ms = close.after_ms;
-        if !close.was_alone || it.closes < CLOSES_MAX {
+        suspect.strikes = if is_strike { suspect.strikes + 1 } else { 0 };
+        suspect.closes = suspect.closes.saturating_add(1);
+        suspect.close_ms = close.after_ms;
+        if !close.was_alone || suspect.closes < CLOSES_MAX {
             return (false, None);
         }
         let reason =
             format!("it ends one connection after another, the last time with: {description}");
-        let outcome = if let Some(named) = close.reason.and_then(refusal) {
-            named
-        } else if it.is_probe {
+        let outcome = if let Some(refused) = close.reason.and_then(refusal) {
+            refused
+        } else if suspect.is_probe {
             return (false, Some(Outcome::Suspected(Cause::Unknown, reason)));
-        } else if it.is_skipped {
-            Outcome::Unfit(reason)
-        } else if self.is_known(kind, close, now) {
+        } else if suspect.is_skipped {
+            Outcome::Undeliverable(reason)
+        } else if self.can_give_up_early(kind, close, now) {
             self.given_up_until = now + MEMORY_MS;
             self.letters_in_a_row += 1;
-            Outcome::Unfit(format!("{reason}; so did others before it"))
-        } else if it.last_tries > 0 || it.strikes >= self.strikes_max(it, has_doubled, now) {
+            Outcome::Undeliverable(format!("{reason}; so did others before it"))
+        } else if suspect.last_tries > 0
+            || suspect.strikes >= self.strikes_max(suspect, has_doubled, now)
+        {
             // With late closes, the last tries would hold up all topics for too long.
-            let is_quick = close.after_ms <= JITTER_MS || is_prompt && it.last_tries > 0;
-            if is_quick && self.grants_last_try(it, Cause::Unknown, now) {
+            let is_quick = close.after_ms <= JITTER_MS || is_prompt && suspect.last_tries > 0;
+            if is_quick && self.grants_last_try(suspect, Cause::Unknown, now) {
                 return (true, None);
             }
-            if it.have_others_passed(Cause::Unknown) {
+            if suspect.have_others_passed(Cause::Unknown) {
                 self.given_up += 1;
                 self.passed.entry(kind).and_modify(|count| *count += 1);
                 self.given_up_close_ms = close.after_ms;
                 self.given_up_until = now + MEMORY_MS;
             }
-            it.outcome(Cause::Unknown, reason)
+            suspect.outcome(Cause::Unknown, reason)
         } else {
             return (is_strike, None);
         };
         (true, Some(outcome))
     }
 
-    fn strikes_max(&self, it: &Suspicion, has_doubled: bool, now: Ms) -> u8 {
+    fn strikes_max(&self, suspicion: &Suspicion, has_doubled: bool, now: Ms) -> u8 {
         match self.caution_ms(now) {
-            _ if it.is_between_passes() => 1,
+            _ if suspicion.is_between_passes() => 1,
             0 if has_doubled => LATE_STRIKES_MAX,
             0 => STRIKES_MAX,
             _ => CAUTIOUS_STRIKES_MAX,
@@ -322,7 +329,7 @@ impl Evidence {
     /// Whether a message of this kind can be given up early. That requires two earlier dead letters
     /// to have shown that the broker closes on certain messages, as an MQTT 3.1.1 broker does for a
     /// denied topic. No message of this kind may have passed since.
-    fn is_known(&self, kind: u64, close: &Close, now: Ms) -> bool {
+    fn can_give_up_early(&self, kind: u64, close: &Close, now: Ms) -> bool {
         *self.passed.get(&kind).unwrap_or(&self.given_up) >= 2
             && self.passed.len() < KINDS_MAX
             && self.letters_in_a_row < LETTERS_IN_A_ROW_MAX
@@ -334,32 +341,34 @@ impl Evidence {
     /// Handles an error code that does not blame the message.
     pub(super) fn handle_code(
         &mut self,
-        it: &mut Suspicion,
+        suspicion: &mut Suspicion,
         code: Reason,
         now: Ms,
     ) -> Option<Outcome> {
         let cause = match code {
             Reason::RATE_TOO_HIGH | Reason::QUOTA_EXCEEDED | Reason::SERVER_BUSY => {
-                it.clear();
+                suspicion.clear();
                 return None;
             }
             Reason::IMPLEMENTATION_SPECIFIC => Cause::Busy,
             _ => Cause::Unknown,
         };
-        if it.codes == 0 {
-            it.first_code_at = now;
+        if suspicion.codes == 0 {
+            suspicion.first_code_at = now;
         }
-        it.codes = it.codes.saturating_add(1);
-        let halvings = it.passes.min(1);
-        let is_long =
-            now >= it.first_code_at + ((CODES_MS + 10 * self.caution_ms(now)) >> halvings);
-        let is_due = it.is_probe || it.is_skipped || it.codes >= CODES_MAX >> halvings && is_long;
-        (is_due && !self.grants_last_try(it, cause, now)).then(|| {
+        suspicion.codes = suspicion.codes.saturating_add(1);
+        let halvings = suspicion.passes.min(1);
+        let has_persisted =
+            now >= suspicion.first_code_at + ((CODES_MS + 10 * self.caution_ms(now)) >> halvings);
+        let is_conclusive = suspicion.is_probe
+            || suspicion.is_skipped
+            || suspicion.codes >= CODES_MAX >> halvings && has_persisted;
+        (is_conclusive && !self.grants_last_try(suspicion, cause, now)).then(|| {
             let reason = format!(
                 "the broker answers it again and again with {}",
                 explain(code)
             );
-            it.outcome(cause, reason)
+            suspicion.outcome(cause, reason)
         })
     }
 }

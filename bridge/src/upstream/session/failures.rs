@@ -17,7 +17,7 @@ use crate::codec::packet::Reason;
 
 /// The uplink reconnects after this many consecutive busy responses, since it may then reach
 /// another node.
-const COMPLAINTS_PER_CONNECTION: u32 = 8;
+const BUSY_RESPONSES_PER_CONNECTION: u32 = 8;
 /// Up to this many unsent bytes are assumed to be pings that follow a fully written message.
 const PING_BYTES_MAX: usize = 16;
 /// If the socket accepts no bytes for this long, the peer is assumed to have stopped reading.
@@ -45,7 +45,7 @@ impl Session {
             }
         };
         self.reconnect
-            .handle_loss(loss, age_ms, connection.was_useful, now);
+            .handle_loss(loss, age_ms, connection.has_acked, now);
         if let Some(code) = self.window.postponed_by {
             self.slow_down(explain(code), now);
         } else if connection.disconnected_by == Some(Reason::IMPLEMENTATION_SPECIFIC) {
@@ -55,7 +55,7 @@ impl Session {
         } else if loss == Loss::Closed && had_messages && self.reconnect.keeps_closing() {
             self.rate.handle_closes(now);
         }
-        if connection.disconnected_by.is_some() && self.rate.complaints > 0 {
+        if connection.disconnected_by.is_some() && self.rate.busy_responses > 0 {
             self.reconnect.postpone(now);
         }
         self.requeue();
@@ -83,11 +83,11 @@ impl Session {
         let oldest = self.window.oldest().filter(|it| it.arrived_at.is_none());
         let is_late = oldest.is_some_and(|it| now - it.sent_at >= Ms::from(allowed_s) * 1000);
         if is_late && self.window.is_large() {
-            let most_s = self.settings.limits.keep_alive_s.1;
-            self.announced_keep_alive_s = announced_s.saturating_mul(4).min(most_s);
+            let max_s = self.settings.limits.keep_alive_s.1;
+            self.announced_keep_alive_s = announced_s.saturating_mul(4).min(max_s);
             return true;
         }
-        if connection.was_useful && self.window.is_empty() {
+        if connection.has_acked && self.window.is_empty() {
             self.announced_keep_alive_s = self.settings.config.keep_alive_s;
         }
         false
@@ -103,9 +103,9 @@ impl Session {
     ) -> (Loss, Option<Outcome>) {
         self.window.suspect_all();
         let Some(oldest) = self.window.oldest() else {
-            if let Some(next) = self.window.first_again() {
+            if let Some(next) = self.window.first_retry() {
                 self.evidence
-                    .handle_cut(&next.suspicion, now - connection.began_at, now);
+                    .handle_early_close(&next.suspicion, now - connection.began_at, now);
             }
             return self.blame_nobody(Loss::Closed);
         };
@@ -150,17 +150,17 @@ impl Session {
         self.requeue();
         self.window.start_slowly();
         // The last tries of a suspect hold up all topics, so their pauses do not grow.
-        if (self.window.first_again()).is_some_and(|it| it.suspicion.last_tries > 0) {
+        if (self.window.first_retry()).is_some_and(|it| it.suspicion.last_tries > 0) {
             self.rate.resume();
         }
         self.slow_down(explain(code), now);
-        let oldest = self.window.first_again();
+        let oldest = self.window.first_retry();
         let outcome = oldest.and_then(|it| self.evidence.handle_code(&mut it.suspicion, code, now));
         self.settle_oldest(outcome, now);
         if self
             .rate
-            .complaints
-            .is_multiple_of(COMPLAINTS_PER_CONNECTION)
+            .busy_responses
+            .is_multiple_of(BUSY_RESPONSES_PER_CONNECTION)
         {
             self.connection
                 .iter_mut()
@@ -172,7 +172,7 @@ impl Session {
     fn settle_oldest(&mut self, outcome: Option<Outcome>, now: Ms) {
         debug_assert!(self.window.is_empty());
         if let Some(outcome) = outcome
-            && let Some(message) = self.window.take_again()
+            && let Some(message) = self.window.take_retry()
         {
             if !matches!(outcome, Outcome::Suspected(..)) {
                 self.rate.excuse_closes();
@@ -180,17 +180,20 @@ impl Session {
             self.settle(message, outcome, now);
         }
         self.window
-            .retain_again(|message| !self.outbox.take_back(message));
+            .retain_retries(|message| !self.outbox.take_back(message));
     }
 
     pub(super) fn slow_down(&mut self, why: String, now: Ms) {
         let rate = &mut self.rate;
-        if rate.complaints == 0 {
+        if rate.busy_responses == 0 {
             rate.busy_since = now;
         }
-        let (complaints, age_ms) = (rate.complaints.saturating_add(1), now - rate.busy_since);
-        let pause_ms = self.reconnect.busy_ms(complaints, rate.sent_bytes, age_ms);
-        self.rate.handle_complaint(pause_ms, now);
+        let (busy_responses, age_ms) =
+            (rate.busy_responses.saturating_add(1), now - rate.busy_since);
+        let pause_ms = self
+            .reconnect
+            .busy_ms(busy_responses, rate.sent_bytes, age_ms);
+        self.rate.handle_busy(pause_ms, now);
         self.throttled = Some((now, why));
     }
 }

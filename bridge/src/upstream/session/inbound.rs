@@ -7,7 +7,7 @@ use edge_site::LossCause;
 use uplink::Ms;
 
 use super::Session;
-use super::clearings::identity;
+use super::clearings::fingerprint;
 use super::replay::{Queue, REPLAY_MS, REPLAY_MS_MAX};
 use super::types::{Arrival, Incoming, Outgoing, Output};
 use crate::codec::client::Flaw;
@@ -33,7 +33,7 @@ impl Session {
         let (may_echo, packet) = (line.echoes.is_some(), (received.qos, received.pkid));
         // A broker may ignore No Local. An echo is then recognised by this site's name in
         // `edge-via`.
-        let is_own = may_echo && mapping.has_circled(&publish);
+        let is_own = may_echo && mapping.has_looped(&publish);
         let is_replaying = self.is_replaying(may_echo, now);
         if is_own && !(publish.retain && is_replaying) {
             self.inbox.add(packet, None, now);
@@ -89,15 +89,15 @@ impl Session {
             .mapping
             .out_line(&publish.topic, b"")
             .is_some();
-        forget_last_site(publish);
+        pop_via_site(publish);
         Arrival::Own { if_cleared }
     }
 
     /// Queues a message for the log. If the inbox is full, it is lost unless the broker repeats it.
     fn queue_incoming(&mut self, received: &Publish, incoming: Incoming, now: Ms) {
         let packet = (received.qos, received.pkid);
-        let comes_again = received.qos != QoS::AtMostOnce && !self.settings.config.clean_session;
-        if !self.inbox.add(packet, Some(incoming), now) && !comes_again {
+        let is_redelivered = received.qos != QoS::AtMostOnce && !self.settings.config.clean_session;
+        if !self.inbox.add(packet, Some(incoming), now) && !is_redelivered {
             let lost = Output::Dropped(LossCause::QueueLimit, None, 1);
             self.outputs.push_back(lost);
         }
@@ -109,8 +109,8 @@ impl Session {
             .connection
             .as_ref()
             .is_some_and(|it| now < it.replays_until);
-        let is_asked_for = !(may_echo && self.subscriptions.is_deferred);
-        is_asked_for && (is_recent || !self.subscriptions.is_settled())
+        let is_requested = !(may_echo && self.subscriptions.is_deferred);
+        is_requested && (is_recent || !self.subscriptions.is_settled())
     }
 
     fn handle_retained_publish(
@@ -125,14 +125,14 @@ impl Session {
             return Arrival::Always;
         };
         if let Some(retained) = &mut self.retained
-            && retained.leave_out(&received.topic)
+            && retained.exclude(&received.topic)
         {
             connection.handle_replayed(now);
         }
         let may_have_waited = connection.queue != Queue::Empty;
         let sent_at = may_echo.then(|| {
             self.newest
-                .handle_incoming(local, identity(received), self.outbox.has_backlog())
+                .handle_incoming(local, fingerprint(received), self.outbox.has_backlog())
         });
         if connection.dialect == Dialect::V311 {
             // In plain MQTT 3.1.1 only a replayed message has the flag.
@@ -164,7 +164,7 @@ impl Session {
         let Some(retention) = &message.retention else {
             return;
         };
-        if !mapping.takes_in(&message.publish.topic) {
+        if !mapping.matches_in_line(&message.publish.topic) {
             return self.note_sample(&message.publish, message.expires_at.is_some());
         }
         let mut local = message.publish.clone();
@@ -172,7 +172,7 @@ impl Session {
             .incoming(&mut local)
             .is_some_and(|line| line.echoes.is_some());
         if echoes && local.topic == retention.topic {
-            forget_last_site(&mut local);
+            pop_via_site(&mut local);
             let offset = message.source.map_or(i64::MAX, |_| message.offset);
             self.newest.handle_pass(retention.frame, offset, local);
         }
@@ -187,8 +187,8 @@ impl Session {
     pub(super) fn handle_unusable(&mut self, head: &Publish, flaw: Flaw, now: Ms) {
         match flaw {
             Flaw::TooLarge(bytes) => {
-                let most = self.incoming_bytes_max;
-                let why = format!("it has {bytes} bytes, mqtt.packet_bytes_max is {most}");
+                let bytes_max = self.incoming_bytes_max;
+                let why = format!("it has {bytes} bytes, mqtt.packet_bytes_max is {bytes_max}");
                 self.discard(head, LossCause::TooLarge, &why, now);
             }
             Flaw::Malformed(violation) => {
@@ -199,8 +199,8 @@ impl Session {
 
     /// Acknowledges a message that cannot be stored, so that it does not come again, and counts it.
     fn discard(&mut self, publish: &Publish, cause: LossCause, why: &str, now: Ms) {
-        let is_taken = self.inbox.add((publish.qos, publish.pkid), None, now);
-        if is_taken || publish.qos == QoS::AtMostOnce {
+        let is_queued = self.inbox.add((publish.qos, publish.pkid), None, now);
+        if is_queued || publish.qos == QoS::AtMostOnce {
             self.outputs.push_back(Output::Dropped(cause, None, 1));
             let topic = &publish.topic;
             self.warn(cause.as_str(), now, || {
@@ -214,7 +214,7 @@ impl Session {
 }
 
 /// Removes this site from `edge-via`, so that other uplinks may still send the message.
-fn forget_last_site(publish: &mut Publish) {
+fn pop_via_site(publish: &mut Publish) {
     if let Some(properties) = &mut publish.properties {
         properties.user.retain_mut(|(name, sites)| {
             if name == VIA {

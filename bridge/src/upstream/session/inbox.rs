@@ -70,9 +70,9 @@ impl Inbox {
         now: Ms,
     ) -> bool {
         let is_stuck = self.full_since.is_some() && self.paused_until(now).is_none();
-        let is_acknowledged = qos != QoS::AtMostOnce;
-        if is_stuck || self.has_skipped && is_acknowledged {
-            self.has_skipped |= is_acknowledged;
+        let needs_ack = qos != QoS::AtMostOnce;
+        if is_stuck || self.has_skipped && needs_ack {
+            self.has_skipped |= needs_ack;
             return false;
         }
         // The uplink never requests QoS 2, but a session inherited from another client may still

@@ -76,7 +76,7 @@ impl KeepAlive {
     }
 
     /// Whether a ping is so late that nothing more should be written.
-    pub(super) fn is_in_doubt(&self, now: Ms) -> bool {
+    pub(super) fn is_pong_overdue(&self, now: Ms) -> bool {
         self.pings
             .front()
             .is_some_and(|at| now >= at + self.probe_ms())
@@ -84,9 +84,9 @@ impl KeepAlive {
 
     /// The time at which the connection counts as dead, if a ping is not answered.
     pub(super) fn dead_at(&self) -> Option<Ms> {
-        let last_sign = self.heard_at.max(self.moved_at);
+        let last_activity = self.heard_at.max(self.moved_at);
         self.pings
             .front()
-            .map(|at| last_sign.max(*at) + self.timeout_ms())
+            .map(|at| last_activity.max(*at) + self.timeout_ms())
     }
 }

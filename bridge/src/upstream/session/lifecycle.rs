@@ -116,13 +116,13 @@ impl Session {
         self.granted_expiry_s = connack.properties.session_expiry_s;
         if finding == Finding::Lost {
             let address = self.address().to_string();
-            let result = match self.subscriptions.all.is_empty() {
+            let consequence = match self.subscriptions.all.is_empty() {
                 true => "and perhaps also messages that it had acknowledged",
                 false => "so messages for the in lines may be missing",
             };
             self.warn("session", now, || {
                 format!(
-                    "{address} has lost the uplink's session, {result}; check that the broker \
+                    "{address} has lost the uplink's session, {consequence}; check that the broker \
                      stores sessions on disk, and for long enough"
                 )
             });
@@ -164,7 +164,7 @@ impl Session {
         let may_be_new =
             connack.session_present && self.persistence.unanswered.has(connection.dialect);
         match may_be_new && connection.granted.retain && self.settings.broker_may_retain() {
-            true => self.ask_for_sample(now),
+            true => self.request_sample(now),
             false => self.subscribe(now),
         }
     }
@@ -184,13 +184,13 @@ impl Session {
             self.outbox.has_backlog() || self.has_gap,
         );
         if let Some(state) = self.settings.remote_state(true) {
-            let how = Delivered {
+            let options = Delivered {
                 qos: QoS::AtLeastOnce,
                 pkid: *connection.state_id.insert(self.window.next_id()),
                 retain: connection.granted.retain,
                 ..Delivered::default()
             };
-            connection.publish(&state, how);
+            connection.publish(&state, options);
         }
     }
 
@@ -204,7 +204,7 @@ impl Session {
             return;
         }
         connection.phase = Phase::Ready;
-        if self.persistence.keeps == SessionSupport::InDoubt {
+        if self.persistence.session_support == SessionSupport::InDoubt {
             // Reconnect to find out whether the broker stores sessions (see `persistence`).
             self.persistence.is_checking = true;
             return connection.drain(now + DRAIN_MS);
@@ -358,7 +358,7 @@ impl Session {
     fn close_socket(&mut self, graceful: Option<&mut Connection>) {
         self.inbox.handle_end();
         self.newest.clearings.pinged = 0;
-        let mut last = Bytes::new();
+        let mut last_bytes = Bytes::new();
         if let Some(connection) = graceful {
             let (state, retain) = (self.settings.remote_state(false), connection.granted.retain);
             if let Some(state) = state.filter(|_| connection.phase != Phase::Connecting) {
@@ -371,8 +371,8 @@ impl Session {
                 );
             }
             connection.to_send.put_slice(DISCONNECT);
-            last = connection.to_send.split().freeze();
+            last_bytes = connection.to_send.split().freeze();
         }
-        self.outputs.push_back(Output::Close(last));
+        self.outputs.push_back(Output::Close(last_bytes));
     }
 }

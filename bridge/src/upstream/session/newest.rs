@@ -29,7 +29,7 @@ const RESTORES_BYTES_MAX: usize = 1 << 20;
 pub(in crate::upstream) struct Value {
     pub(in crate::upstream) payload_hash: u64,
     /// Whether the uplink sends this message.
-    pub(in crate::upstream) goes_out: bool,
+    pub(in crate::upstream) is_forwarded: bool,
 }
 
 impl Freshness {
@@ -38,7 +38,7 @@ impl Freshness {
             None if payload.is_empty() => Freshness::Current,
             None => Freshness::Cleared,
             Some(value) if value.payload_hash == hash(payload) => Freshness::Current,
-            Some(value) if value.goes_out => Freshness::Superseded,
+            Some(value) if value.is_forwarded => Freshness::Superseded,
             Some(_) => Freshness::Replaced,
         }
     }
@@ -55,9 +55,9 @@ struct Entry {
     sent: Rank,
     sent_at: Option<Ms>,
     /// The broker has sent a retained message for the topic.
-    came_in: bool,
+    has_incoming: bool,
     /// The fingerprint of the last such message.
-    last_in: u32,
+    last_incoming: u32,
     /// Whether a missing local value may be due to the uplink itself clearing the topic.
     may_be_cleared: bool,
     /// The index of the topic's value in `Newest::restores`.
@@ -66,7 +66,7 @@ struct Entry {
 
 /// Whether a message may be sent with its retain flag.
 #[derive(PartialEq, Eq)]
-pub(super) enum Flag {
+pub(super) enum RetainFlag {
     Set,
     Outdated,
     NotBefore(Ms),
@@ -88,8 +88,8 @@ impl Newest {
         let mut newest = Newest::default();
         for clearing in clearings {
             let entry = newest.entry(&clearing.topic);
-            entry.came_in = true;
-            entry.last_in = clearing.crossed;
+            entry.has_incoming = true;
+            entry.last_incoming = clearing.crossed;
             entry.may_be_cleared = true;
             if clearing.is_due {
                 newest.restore_clearing(&clearing.topic);
@@ -111,23 +111,23 @@ impl Newest {
     /// Processes the messages of one read. An outdated message keeps its retain flag only if the
     /// current value follows it in the same read.
     pub(super) fn handle_read(&mut self, messages: &mut [Outgoing]) {
-        let mut followed = BTreeSet::new();
+        let mut topics_with_newer = BTreeSet::new();
         for message in messages.iter_mut().rev() {
-            let Some(it) = &mut message.retention else {
+            let Some(retention) = &mut message.retention else {
                 continue;
             };
-            let entry = self.entry(&it.topic);
-            entry.came_in |= it.freshness == Freshness::Replaced;
-            let is_last = match it.freshness {
+            let entry = self.entry(&retention.topic);
+            entry.has_incoming |= retention.freshness == Freshness::Replaced;
+            let is_last = match retention.freshness {
                 Freshness::Current | Freshness::Replaced => true,
                 Freshness::Cleared => entry.may_be_cleared,
                 Freshness::Superseded => false,
             };
-            if is_last && followed.insert(hash(&it.topic)) {
-                entry.read = entry.read.max((it.frame, message.offset));
+            if is_last && topics_with_newer.insert(hash(&retention.topic)) {
+                entry.read = entry.read.max((retention.frame, message.offset));
                 entry.restore = None;
-            } else if followed.contains(&hash(&it.topic)) {
-                it.frame = it.frame.min(entry.read.0);
+            } else if topics_with_newer.contains(&hash(&retention.topic)) {
+                retention.frame = retention.frame.min(entry.read.0);
             } else {
                 message.unretain();
             }
@@ -136,30 +136,35 @@ impl Newest {
 
     /// Decides whether a message may be sent as retained. `pause_ms` is the minimum interval
     /// between retained messages of a topic. If it is set, only the newest message keeps its flag.
-    pub(super) fn flag(&mut self, message: &Outgoing, pause_ms: Option<Ms>, now: Ms) -> Flag {
-        let Some(it) = &message.retention else {
-            return Flag::Set;
+    pub(super) fn retain_flag(
+        &mut self,
+        message: &Outgoing,
+        pause_ms: Option<Ms>,
+        now: Ms,
+    ) -> RetainFlag {
+        let Some(retention) = &message.retention else {
+            return RetainFlag::Set;
         };
-        let entry = self.entry(&it.topic);
+        let entry = self.entry(&retention.topic);
         let rank = (
-            it.frame,
+            retention.frame,
             message.source.map_or(i64::MAX, |_| message.offset),
         );
         if rank < entry.sent || pause_ms.is_some() && rank < entry.read {
-            return Flag::Outdated;
+            return RetainFlag::Outdated;
         }
-        let free_at = entry.sent_at.zip(pause_ms).map(|(at, ms)| at + ms);
-        free_at
+        let next_send_at = entry.sent_at.zip(pause_ms).map(|(at, ms)| at + ms);
+        next_send_at
             .filter(|at| now < *at)
-            .map_or(Flag::Set, Flag::NotBefore)
+            .map_or(RetainFlag::Set, RetainFlag::NotBefore)
     }
 
     pub(super) fn handle_sent(&mut self, message: &Outgoing, now: Ms) {
-        if let Some(it) = &message.retention {
-            let entry = self.entry(&it.topic);
+        if let Some(retention) = &message.retention {
+            let entry = self.entry(&retention.topic);
             entry.sent_at = Some(now);
             if message.source.is_some() {
-                entry.sent = (it.frame, message.offset);
+                entry.sent = (retention.frame, message.offset);
             }
         }
     }
@@ -168,8 +173,8 @@ impl Newest {
     /// directions. `local` is that message with its local topic.
     pub(super) fn handle_pass(&mut self, frame: u64, offset: i64, local: Publish) {
         let entry = self.entry(&local.topic);
-        let may_have_crossed = entry.came_in && (frame, offset) >= entry.read;
-        let crossed = entry.last_in;
+        let may_have_crossed = entry.has_incoming && (frame, offset) >= entry.read;
+        let crossed = entry.last_incoming;
         let was_cleared = self.clearings.take(&local.topic).is_some();
         if may_have_crossed && local.payload.is_empty() {
             self.clearings.add(&local.topic, crossed, true);
@@ -202,17 +207,17 @@ impl Newest {
     pub(super) fn handle_incoming(
         &mut self,
         publish: &Publish,
-        identity: u32,
+        fingerprint: u32,
         has_backlog: bool,
     ) -> Option<Ms> {
         let entry = self.entry(&publish.topic);
         entry.restore = None;
-        entry.came_in = true;
-        entry.last_in = identity;
+        entry.has_incoming = true;
+        entry.last_incoming = fingerprint;
         entry.may_be_cleared |= publish.payload.is_empty();
         let sent_at = entry.sent_at;
         if let Some(Clearing { topic, crossed, .. }) = self.clearings.take(&publish.topic) {
-            let is_older = crossed != 0 && crossed == identity;
+            let is_older = crossed != 0 && crossed == fingerprint;
             self.clearings.add(&topic, crossed, is_older);
             if is_older {
                 self.restore_clearing(&topic);

@@ -6,7 +6,7 @@ use uplink::Ms;
 use super::Session;
 use super::connection::{End, Phase};
 use super::evidence::refusal;
-use super::newest::Flag;
+use super::newest::RetainFlag;
 use super::replay::{QUEUE_MS_MAX, Queue};
 use super::retained::RetainedSet;
 use super::types::{Outcome, Outgoing, Output};
@@ -29,12 +29,12 @@ impl Session {
         let Some(connection) = self.connection.as_mut().filter(is_ready) else {
             return false;
         };
-        let how = Delivered {
+        let options = Delivered {
             qos: QoS::AtMostOnce,
             retain: connection.granted.retain,
             ..Delivered::default()
         };
-        connection.publish(&self.settings.status(payload), how);
+        connection.publish(&self.settings.status(payload), options);
         true
     }
 
@@ -69,7 +69,7 @@ impl Session {
             && connection.queue != Queue::Empty
             && publish.retain
             && publish.payload.is_empty()
-            && self.settings.mapping.takes_in(&publish.topic)
+            && self.settings.mapping.matches_in_line(&publish.topic)
         {
             connection.waits_until = *self.queue_awaited_until.get_or_insert(now + QUEUE_MS_MAX);
             return now < connection.waits_until;
@@ -81,19 +81,19 @@ impl Session {
         self.connection.as_ref().is_some_and(|connection| {
             connection.phase == Phase::Ready
                 && connection.to_send.len() < UNSENT_BYTES_HIGH
-                && !connection.keep_alive.is_in_doubt(now)
+                && !connection.keep_alive.is_pong_overdue(now)
                 && self.window.len() < connection.granted.in_flight_max.min(self.in_flight_max)
                 && self.window.is_open()
                 && !self.window.is_out_of_ids()
-                && self.rate.free_at() <= now
+                && self.rate.next_send_at() <= now
         })
     }
 
     fn next_message(&mut self) -> Option<Outgoing> {
-        if self.outbox.goes_first() {
+        if self.outbox.has_urgent_suspect() {
             return self.outbox.take();
         }
-        while let Some(message) = self.window.take_again() {
+        while let Some(message) = self.window.take_retry() {
             if self.outbox.is_wanted(&message) && self.resend.is_wanted(&message) {
                 return Some(message);
             }
@@ -126,45 +126,45 @@ impl Session {
             .settings
             .retained_pause_ms()
             .or(self.rate.is_throttled.then_some(0));
-        match self.newest.flag(&message, pause_ms, now) {
+        match self.newest.retain_flag(&message, pause_ms, now) {
             _ if !connection.granted.retain => message.unretain(),
-            Flag::Set => {}
-            Flag::Outdated if message.chunk != 0 => {
+            RetainFlag::Set => {}
+            RetainFlag::Outdated if message.chunk != 0 => {
                 if !self.resend.handle_outdated(&mut message) {
                     return None;
                 }
             }
-            Flag::Outdated if message.source.is_none() => return None,
-            Flag::Outdated => message.unretain(),
-            Flag::NotBefore(at) => {
+            RetainFlag::Outdated if message.source.is_none() => return None,
+            RetainFlag::Outdated => message.unretain(),
+            RetainFlag::NotBefore(at) => {
                 connection.waits_until = at;
                 return Some(message);
             }
         }
-        let how = delivery(&message, now);
-        let bytes = publish_bytes(connection.version(), &message.publish, how);
+        let options = delivery(&message, now);
+        let bytes = publish_bytes(connection.version(), &message.publish, options);
         let outcome = match message.expires_at.is_some_and(|at| at <= now) {
             true => Some(Outcome::Expired),
             false => connection
                 .granted
-                .breach(&self.settings, &message.publish, bytes)
-                .map(Outcome::Unfit),
+                .violation(&self.settings, &message.publish, bytes)
+                .map(Outcome::Undeliverable),
         };
         if let Some(outcome) = outcome {
             self.settle(message, outcome, now);
             return None;
         }
-        let is_alone =
-            message.suspicion.is_alone || self.outbox.has_suspect() && how.qos != QoS::AtMostOnce;
+        let is_alone = message.suspicion.is_alone
+            || self.outbox.has_suspect() && options.qos != QoS::AtMostOnce;
         if is_alone {
             let age_ms = self.evidence.age_ms_min(&message.suspicion, now);
             connection.waits_until = connection.began_at + age_ms;
             if now < connection.waits_until {
-                connection.is_proven = false;
+                connection.has_fresh_pong = false;
                 return Some(message);
             }
         }
-        if is_alone && !(self.window.is_empty() && connection.is_proven) {
+        if is_alone && !(self.window.is_empty() && connection.has_fresh_pong) {
             if self.window.is_empty() && !connection.keep_alive.awaits_pong() {
                 connection.ping(now);
             }
@@ -173,34 +173,36 @@ impl Session {
         if !self.window.fits(bytes) {
             return Some(message);
         }
-        self.write(message, (how, bytes), is_alone, now);
+        self.write(message, (options, bytes), is_alone, now);
         None
     }
 
     fn write(
         &mut self,
         message: Outgoing,
-        (mut how, bytes): (Delivered, usize),
+        (mut options, bytes): (Delivered, usize),
         is_alone: bool,
         now: Ms,
     ) {
         let Some(connection) = &mut self.connection else {
             return;
         };
-        if how.qos != QoS::AtMostOnce {
-            how.pkid = self.window.next_id();
+        if options.qos != QoS::AtMostOnce {
+            options.pkid = self.window.next_id();
         }
-        connection.publish(&message.publish, how);
+        connection.publish(&message.publish, options);
         self.published += 1;
         self.rate.handle_sent(bytes, now);
         self.newest.handle_sent(&message, now);
-        let replaces_retained = how.retain && message.source.is_some();
+        let replaces_retained = options.retain && message.source.is_some();
         if let Some(retained) = self.retained.as_mut().filter(|_| replaces_retained) {
-            retained.leave_out(&message.publish.topic);
+            retained.exclude(&message.publish.topic);
         }
-        match how.qos {
+        match options.qos {
             QoS::AtMostOnce => self.settle(message, Outcome::Written, now),
-            _ => self.window.add(message, (how.pkid, bytes), is_alone, now),
+            _ => self
+                .window
+                .add(message, (options.pkid, bytes), is_alone, now),
         }
     }
 
@@ -219,7 +221,7 @@ impl Session {
             (None, outcome) if message.chunk != 0 => self.resend.settle(&message, outcome),
             // The message is still retained locally, and a dead letter for it would be repeated
             // with each session.
-            (None, Outcome::Unfit(why) | Outcome::Denied(why)) => {
+            (None, Outcome::Undeliverable(why) | Outcome::Denied(why)) => {
                 let topic = name(&message.publish.topic);
                 self.warn("retained", now, || {
                     format!("the retained message of {topic} is not sent again: {why}")
@@ -233,10 +235,10 @@ impl Session {
         let Some(connection) = &mut self.connection else {
             return;
         };
-        let is_of_state = connection.state_id.take_if(|id| *id == pkid).is_some();
+        let is_state_ack = connection.state_id.take_if(|id| *id == pkid).is_some();
         if !reason.is_error() {
             self.handle_pass(pkid, now);
-        } else if is_of_state {
+        } else if is_state_ack {
             self.warn("state", now, || {
                 format!("the broker refuses state_topic: {}", explain(reason))
             });
@@ -258,7 +260,7 @@ impl Session {
         };
         self.connection
             .iter_mut()
-            .for_each(|connection| connection.was_useful = true);
+            .for_each(|connection| connection.has_acked = true);
         self.rate.handle_pass(now);
         self.evidence.handle_pass(&message, now);
         self.outbox.handle_pass(&message, now);
@@ -278,7 +280,7 @@ impl Session {
         connection.queue.handle_pong();
         connection.replay.handle_pong();
         self.newest.clearings.handle_pong();
-        connection.is_proven = self.window.is_empty();
+        connection.has_fresh_pong = self.window.is_empty();
         if self.window.handle_pong(pinged_at, now) >= IGNORED_MS {
             self.end(End::Ignored, now);
         }
@@ -307,10 +309,10 @@ impl Session {
             has_backlog || self.has_gap,
             now,
         );
-        let is_asked_for = !has_backlog && self.subscriptions.is_settled();
-        let is_awaited =
-            is_asked_for && self.retained.as_ref().is_some_and(RetainedSet::has_waiting);
-        if is_awaited
+        let is_replay_requested = !has_backlog && self.subscriptions.is_settled();
+        let awaits_replay =
+            is_replay_requested && self.retained.as_ref().is_some_and(RetainedSet::has_waiting);
+        if awaits_replay
             && is_quiet
             && connection.replay == Queue::Unknown
             && now >= connection.quiet_at()
@@ -330,7 +332,7 @@ impl Session {
         while let Some(request) = self.outbox.poll_read() {
             self.outputs.push_back(Output::Read(request));
         }
-        if !is_asked_for {
+        if !is_replay_requested {
             return;
         }
         let read = |retained: &mut RetainedSet| retained.poll_read(now);

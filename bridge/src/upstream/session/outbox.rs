@@ -83,20 +83,20 @@ fn partition_in(
 impl Outbox {
     /// Sets the topics that the uplink sends.
     pub(super) fn handle_topics(&mut self, topics: Vec<LocalTopic>) {
-        let mut known = std::mem::take(&mut self.topics);
+        let mut previous = std::mem::take(&mut self.topics);
         for local in topics {
             self.counter += 1;
-            let mut topic = known
+            let mut topic = previous
                 .remove(&local.id)
                 .unwrap_or_else(|| Topic::new(self.counter));
-            let has_moved = topic.is_high != local.is_high;
-            (topic.name, topic.is_high) = (local.name, local.is_high);
+            let priority_changed = topic.is_high_priority != local.is_high_priority;
+            (topic.name, topic.is_high_priority) = (local.name, local.is_high_priority);
             self.topics.insert(local.id, topic);
-            if has_moved {
+            if priority_changed {
                 self.touch_topic(local.id);
             }
         }
-        for (id, gone) in known {
+        for (id, gone) in previous {
             self.suspecting.remove(&id);
             let partitions = gone.partitions.into_keys();
             self.changed
@@ -164,7 +164,7 @@ impl Outbox {
     }
 
     /// Whether the outbox has a suspect that must be sent before any other message.
-    pub(super) fn goes_first(&self) -> bool {
+    pub(super) fn has_urgent_suspect(&self) -> bool {
         self.first.is_some()
     }
 
@@ -189,7 +189,7 @@ impl Outbox {
         match read {
             Ok(read) => {
                 let before = partition.waiting_bytes;
-                partition.trouble = None;
+                partition.last_error = None;
                 partition.add(read);
                 self.waiting_bytes += partition.waiting_bytes - before;
             }
@@ -197,7 +197,7 @@ impl Outbox {
         }
     }
 
-    pub(super) fn handle_letters(
+    pub(super) fn handle_dead_letters(
         &mut self,
         tp: TopicPartition,
         written: Result<(), String>,
@@ -207,16 +207,17 @@ impl Outbox {
             return;
         };
         self.dead_lettered += partition.finish_letters(written.is_ok());
-        partition.trouble = None;
+        partition.last_error = None;
         self.changed.insert(tp);
         if let Err(why) = written {
             self.pause(tp, format!("_dead_letter cannot be written: {why}"), now);
         }
     }
 
-    fn pause(&mut self, tp: TopicPartition, trouble: String, now: Ms) {
+    fn pause(&mut self, tp: TopicPartition, last_error: String, now: Ms) {
         if let Some(partition) = partition_in(&mut self.topics, tp) {
-            (partition.trouble, partition.paused_until) = (Some(trouble), Some(now + PAUSE_MS));
+            (partition.last_error, partition.paused_until) =
+                (Some(last_error), Some(now + PAUSE_MS));
             self.timers.insert((now + PAUSE_MS, tp));
         }
     }
@@ -228,9 +229,9 @@ impl Outbox {
         id.inspect(|id| self.retry(*id, true)).is_some()
     }
 
-    fn retry(&mut self, id: TopicId, is_by_hand: bool) {
+    fn retry(&mut self, id: TopicId, is_manual: bool) {
         if let Some(topic) = self.topics.get_mut(&id) {
-            topic.retry(is_by_hand);
+            topic.retry(is_manual);
         }
         self.touch_topic(id);
     }
@@ -240,12 +241,12 @@ impl Outbox {
         if let Some(tp) = self.first {
             return self.take_from(tp).inspect(|_| self.first = None);
         }
-        for class in 0..self.sendable.len() {
-            while let Some(tp) = self.sendable[class].turn() {
+        for priority in 0..self.sendable.len() {
+            while let Some(tp) = self.sendable[priority].turn() {
                 if let Some(message) = self.take_from(tp) {
                     return Some(message);
                 }
-                self.sendable[class].set(tp, false);
+                self.sendable[priority].set(tp, false);
             }
         }
         None
@@ -285,7 +286,7 @@ impl Outbox {
         let closing = self
             .topics
             .get_mut(&tp.topic)
-            .filter(|it| it.epoch == epoch && it.is_closing());
+            .filter(|it| it.epoch == epoch && it.is_draining());
         let Some(topic) = closing else { return false };
         topic.taken -= 1;
         self.changed.insert(tp);
@@ -299,21 +300,21 @@ impl Outbox {
         };
         let has_passed = matches!(outcome, Outcome::Acknowledged | Outcome::Written);
         let has_expired = outcome == Outcome::Expired;
-        let concerns_all = message.suspicion.is_probe || has_passed && topic.is_holding();
+        let affects_whole_topic = message.suspicion.is_probe || has_passed && topic.is_holding();
         self.forwarded += u64::from(has_passed);
         if topic.settle(tp.partition, message, outcome) && has_expired {
             *self.expired.entry(tp.topic).or_default() += 1;
         }
         self.changed.insert(tp);
-        if concerns_all {
+        if affects_whole_topic {
             self.touch_topic(tp.topic);
         }
     }
 
     /// Records that the broker has acknowledged a message, which ends one topic's `search`.
     pub(super) fn handle_pass(&mut self, message: &Outgoing, now: Ms) {
-        let own = message.source.filter(|_| message.suspicion.is_probe);
-        let Some(topic) = own
+        let probe_source = message.source.filter(|_| message.suspicion.is_probe);
+        let Some(topic) = probe_source
             .map(|(tp, _)| tp.topic)
             .or_else(|| self.suspecting.pop_first())
         else {
@@ -343,7 +344,7 @@ impl Outbox {
         let mut progress = Vec::new();
         while let Some(tp) = self.changed.pop_first() {
             self.decide(tp, now);
-            self.enlist(tp);
+            self.update_sets(tp);
             let Some(partition) = partition_in(&mut self.topics, tp) else {
                 continue;
             };
@@ -408,29 +409,31 @@ impl Outbox {
     }
 
     /// Updates a partition's membership of `readable`, `sendable` and `behind`.
-    fn enlist(&mut self, tp: TopicPartition) {
+    fn update_sets(&mut self, tp: TopicPartition) {
         let topic = self.topics.get(&tp.topic);
         let open = topic.filter(|topic| topic.is_open());
         let partition = open.and_then(|topic| topic.partitions.get(&tp.partition));
-        for (class, is_high) in [true, false].into_iter().enumerate() {
-            let own = partition.filter(|_| open.is_some_and(|topic| topic.is_high == is_high));
-            self.readable[class].set(tp, own.is_some_and(Partition::wants_read));
-            self.sendable[class].set(tp, own.is_some_and(Partition::has_waiting));
+        for (priority, is_high_priority) in [true, false].into_iter().enumerate() {
+            let member = partition
+                .filter(|_| open.is_some_and(|topic| topic.is_high_priority == is_high_priority));
+            self.readable[priority].set(tp, member.is_some_and(Partition::wants_read));
+            self.sendable[priority].set(tp, member.is_some_and(Partition::has_waiting));
         }
-        let moving = topic.filter(|topic| topic.retry_at.is_none());
-        let moving = moving.and_then(|topic| topic.partitions.get(&tp.partition));
-        if !moving.is_some_and(|it| it.first_unsent() < it.backlog_end && it.trouble.is_none()) {
+        let unparked = topic.filter(|topic| topic.retry_at.is_none());
+        let unparked = unparked.and_then(|topic| topic.partitions.get(&tp.partition));
+        if !unparked.is_some_and(|it| it.first_unsent() < it.backlog_end && it.last_error.is_none())
+        {
             self.behind.remove(&tp);
         }
     }
 
     /// The next read, if there is capacity for its result.
     pub(super) fn poll_read(&mut self) -> Option<ReadRequest> {
-        for (turns, share) in self.readable.iter_mut().zip([2, 1]) {
+        for (readable, factor) in self.readable.iter_mut().zip([2, 1]) {
             let has_capacity =
-                self.reads < share * READS_MAX && self.waiting_bytes < share * WAITING_BYTES_MAX;
-            while has_capacity && let Some(tp) = turns.turn() {
-                turns.set(tp, false);
+                self.reads < factor * READS_MAX && self.waiting_bytes < factor * WAITING_BYTES_MAX;
+            while has_capacity && let Some(tp) = readable.turn() {
+                readable.set(tp, false);
                 let Some(partition) = partition_in(&mut self.topics, tp) else {
                     continue;
                 };

@@ -39,7 +39,7 @@ pub(super) struct Partition {
     /// Messages that were taken for sending, and whose outcome is not known.
     pub(super) taken: usize,
     /// The first offset that a `search` has skipped.
-    passed_over: Option<i64>,
+    first_skipped: Option<i64>,
     /// Messages that reached the broker before an earlier one. They are sent again only if the
     /// earlier one is accepted.
     ahead: BTreeSet<i64>,
@@ -55,7 +55,7 @@ pub(super) struct Partition {
     /// The number of the read that is in flight.
     pub(super) reading: Option<u64>,
     /// A read or a write has failed for this reason.
-    pub(super) trouble: Option<String>,
+    pub(super) last_error: Option<String>,
     /// The partition is not tried again before this time.
     pub(super) paused_until: Option<Ms>,
 }
@@ -90,7 +90,7 @@ impl Partition {
 
     fn first_open(&self) -> i64 {
         let first = self.open.first().copied().unwrap_or(i64::MAX);
-        first.min(self.passed_over.unwrap_or(i64::MAX))
+        first.min(self.first_skipped.unwrap_or(i64::MAX))
     }
 
     pub(super) fn first_untaken(&self) -> i64 {
@@ -105,7 +105,7 @@ impl Partition {
 
     /// Whether the partition has more to send, in memory or in the log.
     pub(super) fn has_more(&self) -> bool {
-        let can_read = self.trouble.is_none() && self.letters.len() < LETTERS_MAX;
+        let can_read = self.last_error.is_none() && self.letters.len() < LETTERS_MAX;
         self.has_waiting() || self.position.reads_from() < self.end && can_read
     }
 
@@ -158,7 +158,7 @@ impl Partition {
     /// Skips a message until the next rewind.
     pub(super) fn pass_over(&mut self, offset: i64) {
         self.open.remove(&offset);
-        self.passed_over = Some(self.passed_over.map_or(offset, |first| first.min(offset)));
+        self.first_skipped = Some(self.first_skipped.map_or(offset, |first| first.min(offset)));
     }
 
     /// Whether the broker has received messages after this one, and few enough of them to send them
@@ -196,7 +196,7 @@ impl Partition {
             return None;
         }
         let letter = |offset: &i64| Some((*offset, self.letters.get(offset)?.clone()));
-        let is_at_mark = |offset: &&i64| self.passed_over.is_none_or(|first| **offset < first);
+        let is_at_mark = |offset: &&i64| self.first_skipped.is_none_or(|first| **offset < first);
         let letters: Vec<_> = self
             .open
             .iter()
@@ -218,7 +218,7 @@ impl Partition {
     /// Rewinds to the first unsettled message that is not a dead letter. Everything from there on
     /// is read again.
     pub(super) fn rewind(&mut self) {
-        self.open.extend(self.passed_over.take());
+        self.open.extend(self.first_skipped.take());
         self.taken = 0;
         let mut open = self.open.iter().copied();
         if let Some(first) = open.find(|offset| !self.letters.contains_key(offset)) {

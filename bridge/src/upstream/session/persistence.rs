@@ -29,7 +29,7 @@ pub(super) enum Finding {
 
 #[derive(Default)]
 pub(super) struct Persistence {
-    pub(super) keeps: SessionSupport,
+    pub(super) session_support: SessionSupport,
     /// The broker has accepted a persistent session.
     pub(super) had_session: bool,
     /// The uplink has just ended a connection to check whether its session survives.
@@ -73,7 +73,7 @@ impl Persistence {
     pub(super) fn handle_connack(&mut self, is_present: bool, is_clean: bool) -> Finding {
         let was_checking = std::mem::take(&mut self.is_checking);
         let is_expected = std::mem::replace(&mut self.had_session, !is_clean) && !is_clean;
-        let (keeps, finding) = match (is_present, self.keeps) {
+        let (session_support, finding) = match (is_present, self.session_support) {
             (true, SessionSupport::InDoubt) => (SessionSupport::Sessions, Finding::Lost),
             (true, SessionSupport::Nothing) => (SessionSupport::Sessions, Finding::New),
             (true, _) => (SessionSupport::Sessions, Finding::Unchanged),
@@ -85,7 +85,7 @@ impl Persistence {
             (false, SessionSupport::Nothing) => (SessionSupport::Nothing, Finding::Unchanged),
             (false, _) => (SessionSupport::InDoubt, Finding::Unchanged),
         };
-        self.keeps = keeps;
+        self.session_support = session_support;
         finding
     }
 }

@@ -26,7 +26,7 @@ pub(super) struct Rate {
     raise_at: Ms,
     raise_ms: Ms,
     /// The number of busy responses from the broker since the last acknowledged message.
-    pub(super) complaints: u32,
+    pub(super) busy_responses: u32,
     /// When the first of those responses arrived.
     pub(super) busy_since: Ms,
     /// Whether no message has been acknowledged since the last halving. Halving again would not
@@ -36,7 +36,7 @@ pub(super) struct Rate {
     pub(super) is_throttled: bool,
     /// The bytes sent since the last busy response.
     pub(super) sent_bytes: usize,
-    free_at_us: u64,
+    next_send_us: u64,
     /// The current second, and the messages that were sent in it.
     second: (u64, u64),
     /// The most messages sent in one second since the last halving.
@@ -54,8 +54,8 @@ impl Rate {
     }
 
     /// The time from which the next message may be sent.
-    pub(super) fn free_at(&self) -> Ms {
-        self.free_at_us / 1000
+    pub(super) fn next_send_at(&self) -> Ms {
+        self.next_send_us / 1000
     }
 
     pub(super) fn handle_sent(&mut self, bytes: usize, now: Ms) {
@@ -63,29 +63,29 @@ impl Rate {
         self.sent_bytes = self.sent_bytes.saturating_add(bytes);
         let by_count = SECOND_US.checked_div(per_s);
         let by_bytes = (bytes as u64 * SECOND_US).checked_div(self.bytes_per_s_max);
-        let from_us = self.free_at_us.max((now * 1000).saturating_sub(BURST_US));
-        self.free_at_us = from_us + by_count.max(by_bytes).unwrap_or(0);
-        let earlier = if self.second.0 == now / 1000 {
+        let from_us = self.next_send_us.max((now * 1000).saturating_sub(BURST_US));
+        self.next_send_us = from_us + by_count.max(by_bytes).unwrap_or(0);
+        let sent_this_second = if self.second.0 == now / 1000 {
             self.second.1
         } else {
             0
         };
-        self.second = (now / 1000, earlier + 1);
-        self.peak = self.peak.max(earlier + 1);
+        self.second = (now / 1000, sent_this_second + 1);
+        self.peak = self.peak.max(sent_this_second + 1);
     }
 
     /// Pauses sending and lowers the rate when the broker reports that it is busy.
-    pub(super) fn handle_complaint(&mut self, pause_ms: Ms, now: Ms) {
-        self.complaints = self.complaints.saturating_add(1);
+    pub(super) fn handle_busy(&mut self, pause_ms: Ms, now: Ms) {
+        self.busy_responses = self.busy_responses.saturating_add(1);
         (self.is_throttled, self.sent_bytes) = (true, 0);
-        self.free_at_us = self.free_at_us.max((now + pause_ms) * 1000);
+        self.next_send_us = self.next_send_us.max((now + pause_ms) * 1000);
         self.halve(RAISE_MS, now);
     }
 
     /// Ends the pause that follows a busy response.
     pub(super) fn resume(&mut self) {
-        if std::mem::take(&mut self.complaints) > 0 {
-            self.free_at_us = 0;
+        if std::mem::take(&mut self.busy_responses) > 0 {
+            self.next_send_us = 0;
         }
     }
 
@@ -111,7 +111,7 @@ impl Rate {
 
     /// Handles an acknowledged message, and raises a lowered rate if that is due.
     pub(super) fn handle_pass(&mut self, now: Ms) {
-        (self.complaints, self.is_halved) = (0, false);
+        (self.busy_responses, self.is_halved) = (0, false);
         if let Some(per_s) = self.lowered.filter(|_| now >= self.raise_at) {
             self.lowered = Some(per_s + per_s.div_ceil(4)).filter(|new| *new < self.ceiling());
             self.is_throttled &= self.lowered.is_some();

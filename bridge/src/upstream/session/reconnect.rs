@@ -18,11 +18,11 @@ const GUESSES_MIN: u8 = 3;
 /// Replaces `GUESSES_MIN` if the broker has spoken a better dialect before.
 const GUESSES_MIN_FOR_DOWNGRADE: u8 = 10;
 /// After a connection of this age, the first address is preferred again.
-const LONG_MS: Ms = 60_000;
-/// The longest pause for a busy broker during its first `BRIEF_COMPLAINTS_MAX` consecutive busy
+const FAILBACK_MS: Ms = 60_000;
+/// The longest pause for a busy broker during its first `BRIEF_BUSY_RESPONSES_MAX` consecutive busy
 /// responses.
 const BUSY_MS_MAX: Ms = 8000;
-const BRIEF_COMPLAINTS_MAX: u32 = 20;
+const BRIEF_BUSY_RESPONSES_MAX: u32 = 20;
 /// The approximate traffic of opening a TLS connection.
 pub(super) const CONNECTION_BYTES: usize = 6000;
 
@@ -49,7 +49,7 @@ pub(super) struct Reconnect {
     /// The times in a row that the broker has accepted such a guess.
     guesses: u8,
     /// For each address, the index of the dialect that it last accepted.
-    spoken: Vec<Option<usize>>,
+    last_accepted: Vec<Option<usize>>,
     /// The time of the next attempt. `None` while a connection exists or is being made.
     pub(super) next_at: Option<Ms>,
     backoff: Backoff,
@@ -65,7 +65,7 @@ pub(super) struct Reconnect {
     closes: u32,
     /// Connections younger than this count as short-lived. Another client with the same id would
     /// reconnect within this time.
-    short_ms: Ms,
+    short_lived_ms: Ms,
     retry_ms_min: Ms,
 }
 
@@ -75,11 +75,11 @@ impl Reconnect {
         Reconnect {
             addresses: settings.addresses.len(),
             dialects: settings.dialects(),
-            spoken: vec![None; settings.addresses.len()],
+            last_accepted: vec![None; settings.addresses.len()],
             next_at: (!settings.addresses.is_empty()).then_some(now),
             backoff: Backoff::new(ms_min, ms_max, seed),
             since: now,
-            short_ms: (2 * ms_max).max(5000),
+            short_lived_ms: (2 * ms_max).max(5000),
             retry_ms_min: ms_min,
             ..Reconnect::default()
         }
@@ -103,7 +103,7 @@ impl Reconnect {
     /// Records that the broker has accepted the dialect. Returns false if the better dialects must
     /// be tried again first.
     pub(super) fn confirm_dialect(&mut self, now: Ms) -> bool {
-        let needed = match self.spoken[self.address] {
+        let needed = match self.last_accepted[self.address] {
             None => GUESSES_MIN,
             Some(better) if better < self.dialect => GUESSES_MIN_FOR_DOWNGRADE,
             Some(_) => 1,
@@ -113,11 +113,11 @@ impl Reconnect {
             (self.dialect, self.next_at) = (0, Some(now));
             return false;
         }
-        (self.guesses, self.spoken[self.address]) = (0, Some(self.dialect));
+        (self.guesses, self.last_accepted[self.address]) = (0, Some(self.dialect));
         true
     }
 
-    fn turn_to(&mut self, address: usize) {
+    fn switch_address(&mut self, address: usize) {
         (self.address, self.dialect) = (address, 0);
         (self.is_guess, self.guesses) = (false, 0);
     }
@@ -136,7 +136,7 @@ impl Reconnect {
 
     /// Records a failed address and moves to the next. Returns true if all addresses have failed.
     pub(super) fn handle_failure(&mut self, error: ConnectError, label: &Label, now: Ms) -> bool {
-        self.turn_to((self.address + 1) % self.addresses);
+        self.switch_address((self.address + 1) % self.addresses);
         self.errors.push(error);
         self.next_at = Some(now);
         if self.errors.len() < self.addresses {
@@ -167,38 +167,38 @@ impl Reconnect {
         }
     }
 
-    /// Handles the end of a connection that worked for `age_ms`. `was_useful` is true if the broker
+    /// Handles the end of a connection that worked for `age_ms`. `has_acked` is true if the broker
     /// acknowledged any message on it.
-    pub(super) fn handle_loss(&mut self, loss: Loss, age_ms: Ms, was_useful: bool, now: Ms) {
-        if age_ms >= LONG_MS && self.address != 0 {
-            self.turn_to(0);
+    pub(super) fn handle_loss(&mut self, loss: Loss, age_ms: Ms, has_acked: bool, now: Ms) {
+        if age_ms >= FAILBACK_MS && self.address != 0 {
+            self.switch_address(0);
         }
-        let earlier = if age_ms < self.short_ms {
+        let recent_closes = if age_ms < self.short_lived_ms {
             self.closes
         } else {
             0
         };
         self.closes = match loss {
-            Loss::Expected => earlier,
-            Loss::Closed => earlier.saturating_add(1),
-            Loss::TakenOver => earlier.saturating_add(2),
+            Loss::Expected => recent_closes,
+            Loss::Closed => recent_closes.saturating_add(1),
+            Loss::TakenOver => recent_closes.saturating_add(2),
         };
         let failures = self.closes.saturating_sub(CLOSES_MAX - 2).max(1);
-        let wait_ms = match was_useful && loss != Loss::TakenOver {
+        let wait_ms = match has_acked && loss != Loss::TakenOver {
             true => self.backoff.wait_within(failures, 4 * self.retry_ms_min),
             false => self.backoff.wait(failures),
         };
         self.next_at = Some(now + wait_ms);
     }
 
-    /// Returns the pause after `complaints` consecutive busy responses. The last attempt cost
+    /// Returns the pause after `busy_responses` consecutive busy responses. The last attempt cost
     /// `bytes` of traffic, and the first response arrived `age_ms` ago.
-    pub(super) fn busy_ms(&mut self, complaints: u32, bytes: usize, age_ms: Ms) -> Ms {
-        let ms_max = match complaints {
-            ..=BRIEF_COMPLAINTS_MAX => BUSY_MS_MAX,
+    pub(super) fn busy_ms(&mut self, busy_responses: u32, bytes: usize, age_ms: Ms) -> Ms {
+        let ms_max = match busy_responses {
+            ..=BRIEF_BUSY_RESPONSES_MAX => BUSY_MS_MAX,
             _ => Backoff::for_bytes(bytes + CONNECTION_BYTES).min(Backoff::for_age(age_ms)),
         };
-        self.backoff.wait_within(complaints, ms_max)
+        self.backoff.wait_within(busy_responses, ms_max)
     }
 
     /// Postpones the next connection, because a broker that throttles may count connections, too.
@@ -217,7 +217,7 @@ impl Reconnect {
     }
 
     /// Whether another client seems to use the same id, given the age of the current connection.
-    pub(super) fn is_taken(&self, age_ms: Ms) -> bool {
-        self.closes >= CLOSES_MAX && age_ms < self.short_ms
+    pub(super) fn has_id_conflict(&self, age_ms: Ms) -> bool {
+        self.closes >= CLOSES_MAX && age_ms < self.short_lived_ms
     }
 }

@@ -71,18 +71,18 @@ impl Replayed {
     pub(in crate::upstream) fn admits(
         &mut self,
         incoming: &Incoming,
-        known: Option<&Message>,
+        current: Option<&Message>,
         sender: &[u8],
         wall_ms: i64,
     ) -> bool {
         let publish = &incoming.publish;
-        let is_changed = known.is_none_or(|known| !is_same(publish, known, wall_ms));
+        let is_changed = current.is_none_or(|current| !is_same(publish, current, wall_ms));
         match incoming.arrival {
             Arrival::Always => true,
             Arrival::IfChanged => is_changed,
-            Arrival::Own { if_cleared } => match known {
-                Some(known) => {
-                    known.client_id == sender && known.publish.payload != publish.payload
+            Arrival::Own { if_cleared } => match current {
+                Some(current) => {
+                    current.client_id == sender && current.publish.payload != publish.payload
                 }
                 None => if_cleared && !publish.payload.is_empty(),
             },
@@ -103,29 +103,30 @@ impl Replayed {
                     true => !is_changed,
                     false => is_first || subscriptions > 1,
                 };
-                let count = |n: u8| self.seen.insert(topic.wrapping_add(n.into()));
-                let is_replayed = may_be_replayed && (1..=subscriptions).any(count);
+                let record_replay = |n: u8| self.seen.insert(topic.wrapping_add(n.into()));
+                let is_replayed = may_be_replayed && (1..=subscriptions).any(record_replay);
                 is_changed || !is_replayed
             }
         }
     }
 }
 
-fn is_same(new: &Publish, known: &Message, wall_ms: i64) -> bool {
+fn is_same(new: &Publish, current: &Message, wall_ms: i64) -> bool {
     let content = |it: &Publish, since_ms: i64| {
         let mut properties = it.properties.as_deref().cloned().unwrap_or_default();
         properties.user.retain(|(name, _)| name != VIA);
-        let ends_ms = properties
+        let expiry_ms = properties
             .expiry_s
             .take()
             .map(|s| since_ms + i64::from(s) * 1000);
-        (properties, ends_ms)
+        (properties, expiry_ms)
     };
-    let (properties, ends_ms) = content(new, wall_ms);
-    let (known_properties, known_ends_ms) = content(&known.publish, known.stored_ms);
-    let ends_alike = |ms: i64| known_ends_ms.is_some_and(|it| it.abs_diff(ms) <= EXPIRY_SLACK_MS);
+    let (properties, expiry_ms) = content(new, wall_ms);
+    let (current_properties, current_expiry_ms) = content(&current.publish, current.stored_ms);
+    let same_expiry =
+        |ms: i64| current_expiry_ms.is_some_and(|it| it.abs_diff(ms) <= EXPIRY_SLACK_MS);
     // MQTT 3.1.1 has no properties, so their absence is no change.
-    new.payload == known.publish.payload
-        && ends_ms.is_none_or(ends_alike)
-        && (properties == PublishProperties::default() || properties == known_properties)
+    new.payload == current.publish.payload
+        && expiry_ms.is_none_or(same_expiry)
+        && (properties == PublishProperties::default() || properties == current_properties)
 }

@@ -36,9 +36,15 @@ impl Session {
             topics,
             ..CentralStatus::default()
         });
-        let (taken, throttling) = (self.taken(now), self.throttling(now));
-        let held_up = held_up(&report.status);
-        let alarms = [taken, self.echoes(), self.refused(), throttling, held_up];
+        let (id_conflict, throttling) = (self.taken(now), self.throttling(now));
+        let stall_alarm = stall_alarm(&report.status);
+        let alarms = [
+            id_conflict,
+            self.echoes(),
+            self.refused(),
+            throttling,
+            stall_alarm,
+        ];
         report.alarms.extend(alarms.into_iter().flatten());
         report.notes = self.notes();
         let blocked = self.outbox.topics.values().filter(|it| it.is_blocked());
@@ -48,7 +54,7 @@ impl Session {
 
     /// The end of the pause for a busy broker, unless it is over.
     fn paused_until(&self, now: Ms) -> Option<Ms> {
-        Some(self.rate.free_at()).filter(|at| self.rate.complaints > 0 && *at > now)
+        Some(self.rate.next_send_at()).filter(|at| self.rate.busy_responses > 0 && *at > now)
     }
 
     fn topic_status(&self, topic: &Topic, now: Ms) -> TopicStatus {
@@ -56,11 +62,11 @@ impl Session {
         let waiting = partitions()
             .map(|it| uplink::records_between(it.mark(), it.end))
             .sum();
-        let trouble = partitions().find_map(|partition| partition.trouble.clone());
+        let last_error = partitions().find_map(|partition| partition.last_error.clone());
         let (state, reason) = match (topic.parked_at, topic.retry_at, &topic.refusal) {
             (Some(_), _, Some(last)) => (TopicState::Parked, Some(self.parking_reason(last))),
             (None, Some(_), Some(why)) => (TopicState::HeldUp, Some(suspect_reason(why))),
-            _ if trouble.is_some() => (TopicState::HeldUp, trouble),
+            _ if last_error.is_some() => (TopicState::HeldUp, last_error),
             _ if topic.taken > 0 && !self.window.is_empty() => (TopicState::Sending, None),
             _ if partitions().any(|it| it.mark() < it.first_unsent()) => {
                 let why = "the records of an open Kafka transaction wait for its end, and later \
@@ -87,11 +93,11 @@ impl Session {
         }
     }
 
-    fn parking_reason(&self, last: &str) -> String {
+    fn parking_reason(&self, last_refusal: &str) -> String {
         let out = self.settings.label.key("out");
         format!(
-            "the broker takes none of its next messages (the last one: {last}); let the client \
-             publish them there, or leave them out of {out}"
+            "the broker takes none of its next messages (the last one: {last_refusal}); let the \
+             client publish them there, or leave them out of {out}"
         )
     }
 
@@ -102,7 +108,7 @@ impl Session {
             .as_ref()
             .map_or(0, |it| now.saturating_sub(it.began_at));
         let (id, key) = (&self.settings.client_id, |key| self.settings.label.key(key));
-        self.reconnect.is_taken(age_ms).then(|| {
+        self.reconnect.has_id_conflict(age_ms).then(|| {
             let message = format!(
                 "{} closes one connection after another: probably a second client connects with \
                  the id {id:?}, such as a copy of this gateway",
@@ -187,24 +193,24 @@ impl Session {
                 "a backlog drains at {per_s} messages a second at most, less the new ones"
             ));
         }
-        notes.extend(self.short_session());
+        notes.extend(self.short_session_note());
         notes
     }
 
     /// Returns a note if the broker's session expires sooner than requested, which can lose
     /// incoming messages.
-    fn short_session(&self) -> Option<String> {
-        let asked_s = self.settings.limits.session_expiry_s;
+    fn short_session_note(&self) -> Option<String> {
+        let requested_s = self.settings.limits.session_expiry_s;
         if self.subscriptions.all.is_empty() || self.settings.config.clean_session {
             return None;
         }
         let key = self.settings.label.key("session_expiry_s");
-        let granted_s = self.granted_expiry_s.filter(|it| *it < asked_s);
-        let granted_s =
-            granted_s.or((self.persistence.keeps == SessionSupport::Nothing).then_some(0))?;
+        let granted_s = self.granted_expiry_s.filter(|it| *it < requested_s);
+        let granted_s = granted_s
+            .or((self.persistence.session_support == SessionSupport::Nothing).then_some(0))?;
         Some(format!(
-            "the broker keeps the session for {granted_s} s, although {key} is {asked_s}; a longer \
-             outage loses the messages for the in lines"
+            "the broker keeps the session for {granted_s} s, although {key} is {requested_s}; a \
+             longer outage loses the messages for the in lines"
         ))
     }
 }
@@ -214,7 +220,7 @@ fn suspect_reason(why: &str) -> String {
 }
 
 /// Returns an alarm if a topic is stalled but not parked.
-fn held_up(status: &CentralStatus) -> Option<Alarm> {
+fn stall_alarm(status: &CentralStatus) -> Option<Alarm> {
     let topic = status
         .topics
         .iter()

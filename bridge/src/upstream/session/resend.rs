@@ -47,7 +47,7 @@ impl Resend {
         let outcome = match outcome {
             Outcome::Acknowledged | Outcome::Written => Resent::Delivered,
             Outcome::Expired => Resent::Skipped,
-            Outcome::Unfit(why) | Outcome::Denied(why) => Resent::Refused(why),
+            Outcome::Undeliverable(why) | Outcome::Denied(why) => Resent::Refused(why),
             Outcome::Suspected(..) => return,
         };
         self.set(message, outcome);
@@ -108,10 +108,10 @@ impl Session {
         if obstacle.is_none() && resend.outcomes.iter().any(Option::is_none) {
             return None;
         }
-        let first: Vec<_> = resend.outcomes.iter().map_while(Clone::clone).collect();
+        let finished: Vec<_> = resend.outcomes.iter().map_while(Clone::clone).collect();
         Some(match obstacle {
-            Some(why) if first.is_empty() => Err(why.to_owned()),
-            _ => Ok(first),
+            Some(why) if finished.is_empty() => Err(why.to_owned()),
+            _ => Ok(finished),
         })
     }
 

@@ -32,7 +32,7 @@ pub(super) struct RetainedSet {
     waiting: VecDeque<Outgoing>,
     after: Option<Bytes>,
     is_reading: bool,
-    is_read: bool,
+    is_fully_read: bool,
     pub(super) paused_until: Option<Ms>,
 }
 
@@ -47,7 +47,7 @@ impl RetainedSet {
 
     /// Skips a topic because a retained message for it has crossed the link. Returns false if it
     /// was already skipped.
-    pub(super) fn leave_out(&mut self, topic: &[u8]) -> bool {
+    pub(super) fn exclude(&mut self, topic: &[u8]) -> bool {
         if self.crossed.len() >= CROSSED_MAX {
             self.crossed.clear();
         }
@@ -57,7 +57,7 @@ impl RetainedSet {
     pub(super) fn poll_read(&mut self, now: Ms) -> Option<Output> {
         self.paused_until.take_if(|at| *at <= now);
         let is_busy = self.is_reading || self.paused_until.is_some() || !self.waiting.is_empty();
-        if is_busy || self.is_read {
+        if is_busy || self.is_fully_read {
             return None;
         }
         self.is_reading = true;
@@ -74,7 +74,7 @@ impl RetainedSet {
         self.is_reading = false;
         match page {
             Some(page) => {
-                self.is_read = page.rest_after.is_none();
+                self.is_fully_read = page.rest_after.is_none();
                 (self.waiting, self.after) = (page.messages.into(), page.rest_after);
             }
             None => self.paused_until = Some(now + PAUSE_MS),
@@ -95,11 +95,11 @@ impl RetainedSet {
         };
         while self.waiting.pop_front_if(is_needless).is_some() {}
         self.waiting
-            .pop_front_if(|it| is_replayed || !mapping.takes_in(&it.publish.topic))
+            .pop_front_if(|it| is_replayed || !mapping.matches_in_line(&it.publish.topic))
     }
 
     /// Whether every message has been taken.
     pub(super) fn is_exhausted(&self) -> bool {
-        self.is_read && self.waiting.is_empty()
+        self.is_fully_read && self.waiting.is_empty()
     }
 }

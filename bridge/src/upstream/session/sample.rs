@@ -39,13 +39,13 @@ impl Session {
         }
     }
 
-    pub(super) fn ask_for_sample(&mut self, now: Ms) {
+    pub(super) fn request_sample(&mut self, now: Ms) {
         match (&mut self.connection, &mut self.sample) {
             (Some(connection), Some(sample)) if sample.tries < TRIES_MAX => {
                 sample.tries += 1;
                 connection.awaits_sample = true;
                 self.subscriptions
-                    .ask_for(&sample.topic, connection, &mut self.window);
+                    .request_retained(&sample.topic, connection, &mut self.window);
             }
             _ => self.end_sampling(false, now),
         }
@@ -65,7 +65,8 @@ impl Session {
         if received.retain && self.connection.as_ref().is_some_and(|it| it.awaits_sample) {
             sample.tries = 0;
             // The broker may have got a newer value, whose PUBACK was lost.
-            let is_retained = sample.payload == received.payload || self.window.repeats(received);
+            let is_retained =
+                sample.payload == received.payload || self.window.will_resend(received);
             self.end_sampling(is_retained, now);
         }
         true

@@ -44,12 +44,12 @@ pub(super) enum Step {
 
 impl Search {
     /// Creates a search that follows `failed_searches` unsuccessful ones.
-    pub(super) fn new(cause: Cause, earlier: u32) -> Search {
+    pub(super) fn new(cause: Cause, failed_searches: u32) -> Search {
         let (probes, similar) = match cause {
             Cause::Denied => (DENIED_PROBES, 0),
             Cause::Unknown | Cause::Busy => (COSTLY_PROBES, COSTLY_PROBES / 2),
         };
-        let doublings = (earlier / 2).min(DOUBLINGS_MAX);
+        let doublings = (failed_searches / 2).min(DOUBLINGS_MAX);
         Search {
             cause,
             suspect: None,
@@ -94,7 +94,8 @@ impl Search {
 
     /// Whether the broker accepting this message would be evidence against the failed ones.
     fn is_witness(&self, partition: u32, message: &Outgoing) -> bool {
-        let is_after_suspect = |(of, offset)| of != partition || offset < message.offset;
+        let is_after_suspect =
+            |(suspect_partition, offset)| suspect_partition != partition || offset < message.offset;
         // A queue may be full for one topic only, so other topics prove nothing about a busy code.
         (self.cause != Cause::Busy || self.failed.contains(&self.kind(message)))
             && (self.cause == Cause::Denied || message.publish.qos != QoS::AtMostOnce)

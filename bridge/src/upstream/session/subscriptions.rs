@@ -89,19 +89,19 @@ impl Subscriptions {
     }
 
     /// Subscribes to a topic for its retained message. `begin` unsubscribes from it again.
-    pub(super) fn ask_for(
+    pub(super) fn request_retained(
         &mut self,
         topic: &[u8],
         connection: &mut Connection,
         window: &mut Window,
     ) {
-        let one = Subscription {
+        let subscription = Subscription {
             line: 0,
             filter: Bytes::copy_from_slice(topic),
             qos: QoS::AtMostOnce,
             echoes: false,
         };
-        let mut request = one.request(RetainHandling::Always);
+        let mut request = subscription.request(RetainHandling::Always);
         request.no_local = false;
         encode_subscribe(
             connection.version(),
@@ -109,8 +109,8 @@ impl Subscriptions {
             &[request],
             &mut connection.to_send,
         );
-        if !self.known.contains(&one.filter) {
-            self.known.push(one.filter);
+        if !self.known.contains(&subscription.filter) {
+            self.known.push(subscription.filter);
         }
     }
 

@@ -133,7 +133,7 @@ fn a_link_whose_bytes_still_move_is_not_given_up() {
     world.publish_all(&["large"]);
     for _ in 0..10 {
         world.run(20_000);
-        world.session.handle_moved(world.now);
+        world.session.handle_tcp_progress(world.now);
     }
     assert_eq!(world.dials.len(), 1);
     world.run(32_000);

@@ -21,7 +21,7 @@ const DENIALS_MAX: u32 = 100;
 /// A topic is parked when this many probes after a suspect have failed.
 const FAILED_PROBES_MAX: u32 = 2;
 /// At most this many probes that have failed are remembered.
-const REMEMBERED_MAX: usize = 128;
+const REMEMBERED_PROBES_MAX: usize = 128;
 /// The backoff range for a parked topic. With jitter, the first wait is 30 s on average.
 const PARK_MS_MIN: Ms = 40_000;
 const PARK_MS_MAX: Ms = 900_000;
@@ -32,7 +32,7 @@ const BUSY_MS_MAX: Ms = 120_000;
 #[derive(Default)]
 pub(super) struct Topic {
     pub(super) name: String,
-    pub(super) is_high: bool,
+    pub(super) is_high_priority: bool,
     /// Distinguishes this period from an earlier one in which the uplink forwarded the same topic.
     pub(super) epoch: u64,
     pub(super) partitions: BTreeMap<u32, Partition>,
@@ -87,7 +87,7 @@ impl Topic {
 
     /// Whether the topic is waiting for its messages in flight to settle, so that it can be reread
     /// from its cursor.
-    pub(super) fn is_closing(&self) -> bool {
+    pub(super) fn is_draining(&self) -> bool {
         let has_too_many = !self.held.is_empty() && self.denials >= DENIALS_MAX;
         self.retry_at.is_none() && (has_too_many || self.search.is_some() || self.is_retry_due)
     }
@@ -95,7 +95,7 @@ impl Topic {
     /// Whether the topic may read and send.
     pub(super) fn is_open(&self) -> bool {
         let may_probe = |search: &Search| self.taken == 0 && !search.is_over();
-        !self.is_closing() && !self.is_retry_due && self.search.as_ref().is_none_or(may_probe)
+        !self.is_draining() && !self.is_retry_due && self.search.as_ref().is_none_or(may_probe)
     }
 
     pub(super) fn is_holding(&self) -> bool {
@@ -118,23 +118,23 @@ impl Topic {
 
     /// Takes the next message of a partition. The size of every dequeued message is subtracted from
     /// `waiting_bytes`.
-    pub(super) fn take(&mut self, number: u32, waiting_bytes: &mut usize) -> Option<Outgoing> {
-        let partition = self.partitions.get_mut(&number)?;
+    pub(super) fn take(&mut self, index: u32, waiting_bytes: &mut usize) -> Option<Outgoing> {
+        let partition = self.partitions.get_mut(&index)?;
         loop {
             let mut message = partition.take(waiting_bytes)?;
             if let Some(search) = &mut self.search {
                 message.suspicion.has_failed_as_probe =
-                    self.failed_probes.contains(&(number, message.offset));
-                let step = search.step(number, &message);
+                    self.failed_probes.contains(&(index, message.offset));
+                let step = search.step(index, &message);
                 if step != Step::Probe {
                     partition.pass_over(message.offset);
-                    search.pass_over(number, message);
+                    search.pass_over(index, message);
                     self.is_retry_due |= step == Step::Retry;
                     continue;
                 }
                 message.suspicion.is_probe = true;
             }
-            let is_suspect = |it: &mut (_, _)| it.0 == (number, message.offset);
+            let is_suspect = |it: &mut (_, _)| it.0 == (index, message.offset);
             if let Some((_, suspicion)) = self.suspect.take_if(is_suspect) {
                 message.suspicion = suspicion;
             }
@@ -146,9 +146,9 @@ impl Topic {
     }
 
     /// Applies the outcome of a message. Returns false if the message is to be read again.
-    pub(super) fn settle(&mut self, number: u32, message: &Outgoing, outcome: Outcome) -> bool {
+    pub(super) fn settle(&mut self, index: u32, message: &Outgoing, outcome: Outcome) -> bool {
         let offset = message.offset;
-        let Some(partition) = self.partitions.get_mut(&number) else {
+        let Some(partition) = self.partitions.get_mut(&index) else {
             return false;
         };
         partition.taken -= 1;
@@ -166,7 +166,7 @@ impl Topic {
                 if outcome == Outcome::Acknowledged && self.search.is_none() {
                     (self.denials, self.searches, self.was_denied) = (0, 0, false);
                     self.failed_probes.clear();
-                    self.make_letters();
+                    self.dead_letter_held();
                 }
             }
             (outcome, Some(search)) => {
@@ -174,9 +174,9 @@ impl Topic {
                     search.handle_failure(message);
                 }
                 if !message.suspicion.has_failed_as_probe
-                    && self.failed_probes.len() < REMEMBERED_MAX
+                    && self.failed_probes.len() < REMEMBERED_PROBES_MAX
                 {
-                    self.failed_probes.push((number, offset));
+                    self.failed_probes.push((index, offset));
                 }
                 partition.pass_over(offset);
                 return false;
@@ -191,24 +191,25 @@ impl Topic {
                 self.denials += 1;
                 self.refusal = Some(with_topic(message, &reason));
                 self.held.push(Held {
-                    partition: number,
+                    partition: index,
                     offset,
                     reason,
                 });
             }
-            (Outcome::Denied(reason) | Outcome::Unfit(reason), None) => {
+            (Outcome::Denied(reason) | Outcome::Undeliverable(reason), None) => {
                 partition.add_letter(offset, reason)
             }
             (Outcome::Suspected(cause, reason), None) => {
                 let search = self.search.insert(Search::new(cause, self.searches));
                 // The probes right after a suspect may use up all the time of a search, so every
                 // second search goes straight to the newest message.
-                let was_in_vain = message.suspicion.awaits_pass && !self.failed_probes.is_empty();
-                if was_in_vain && self.searches % 2 == 1 {
+                let last_search_failed =
+                    message.suspicion.awaits_pass && !self.failed_probes.is_empty();
+                if last_search_failed && self.searches % 2 == 1 {
                     search.skip_to_newest();
                 }
-                search.suspect = Some((number, offset));
-                let (_, suspicion) = self.suspect.insert(((number, offset), message.suspicion));
+                search.suspect = Some((index, offset));
+                let (_, suspicion) = self.suspect.insert(((index, offset), message.suspicion));
                 suspicion.hold(cause);
                 search.handle_failure(message);
                 self.refusal = Some(with_topic(message, &reason));
@@ -219,10 +220,10 @@ impl Topic {
 
     /// Handles the resend of a message that later ones have overtaken. Those are read and sent
     /// again, so that they arrive after it.
-    pub(super) fn handle_overtaken(&mut self, number: u32, offset: i64) {
+    pub(super) fn handle_overtaken(&mut self, index: u32, offset: i64) {
         let partition = self
             .partitions
-            .get(&number)
+            .get(&index)
             .filter(|_| self.search.is_none());
         self.is_retry_due |= partition.is_some_and(|it| it.can_repeat_after(offset));
     }
@@ -248,7 +249,7 @@ impl Topic {
     }
 
     /// Turns the held messages into dead letters.
-    fn make_letters(&mut self) {
+    fn dead_letter_held(&mut self) {
         for held in std::mem::take(&mut self.held) {
             if let Some(partition) = self.partitions.get_mut(&held.partition) {
                 partition.add_letter(held.offset, held.reason);
@@ -268,14 +269,14 @@ impl Topic {
             self.rewind();
             (self.search, self.retry_at, self.parked_at) = (None, None, None);
             (self.refusal, self.denials) = (None, 0);
-        } else if self.is_closing() || self.search.is_none() && self.was_denied && !has_more {
+        } else if self.is_draining() || self.search.is_none() && self.was_denied && !has_more {
             self.begin_search(now);
         } else if let Some(search) = &mut self.search {
             if search.failed_probes >= FAILED_PROBES_MAX {
                 self.parked_at.get_or_insert(now);
             }
-            if let Some((number, newest)) = search.newest.take_if(|_| !has_more) {
-                self.partitions.entry(number).or_default().push(newest);
+            if let Some((index, newest)) = search.newest.take_if(|_| !has_more) {
+                self.partitions.entry(index).or_default().push(newest);
                 return true;
             }
             if !has_more {
@@ -289,7 +290,7 @@ impl Topic {
         } else if has_more {
             return false;
         } else {
-            self.make_letters();
+            self.dead_letter_held();
         }
         true
     }
@@ -308,8 +309,8 @@ impl Topic {
             self.searched_since = now;
         }
         self.searches += 1;
-        let for_age = Backoff::for_age(now - self.searched_since);
-        self.retry_at = Some(now + backoff.wait(self.searches).min(for_age));
+        let wait_ms_max = Backoff::for_age(now - self.searched_since);
+        self.retry_at = Some(now + backoff.wait(self.searches).min(wait_ms_max));
         self.rewind();
     }
 
@@ -325,12 +326,12 @@ impl Topic {
 
     /// Allows each message of a partition before `end` only one more attempt. Those already held
     /// become dead letters immediately.
-    pub(super) fn skip(&mut self, number: u32, end: i64) {
-        let Some(partition) = self.partitions.get_mut(&number) else {
+    pub(super) fn skip(&mut self, index: u32, end: i64) {
+        let Some(partition) = self.partitions.get_mut(&index) else {
             return;
         };
         (self.suspect, partition.skip_before) = (None, end.min(partition.end));
-        let is_skipped = |it: &mut Held| it.partition == number && it.offset < end;
+        let is_skipped = |it: &mut Held| it.partition == index && it.offset < end;
         for held in self.held.extract_if(.., is_skipped) {
             partition.add_letter(held.offset, held.reason);
         }
@@ -338,9 +339,9 @@ impl Topic {
     }
 
     /// Retries the refused messages. A manual retry also resets the backoff.
-    pub(super) fn retry(&mut self, is_by_hand: bool) {
+    pub(super) fn retry(&mut self, is_manual: bool) {
         self.is_retry_due |= self.retry_at.is_some();
-        if is_by_hand && self.is_retry_due {
+        if is_manual && self.is_retry_due {
             (self.searches, self.was_denied) = (0, false);
         }
     }

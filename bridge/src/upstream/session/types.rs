@@ -41,7 +41,7 @@ pub(in crate::upstream) struct LocalTopic {
     pub(in crate::upstream) id: TopicId,
     pub(in crate::upstream) name: String,
     /// Whether the topic has high priority.
-    pub(in crate::upstream) is_high: bool,
+    pub(in crate::upstream) is_high_priority: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -140,7 +140,7 @@ pub(super) enum Outcome {
     Written,
     Expired,
     /// The broker will never accept the message, because the message itself is at fault.
-    Unfit(String),
+    Undeliverable(String),
     /// The broker refuses the message's topic.
     Denied(String),
     /// The message keeps failing on a healthy link, and no other message has been accepted since.

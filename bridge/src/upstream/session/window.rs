@@ -26,7 +26,7 @@ const LATE_CLOSE_MS: Ms = 60_000;
 pub(super) struct Window {
     in_flight: VecDeque<InFlight>,
     /// The messages to send again, ahead of any new ones.
-    again: VecDeque<Outgoing>,
+    retries: VecDeque<Outgoing>,
     /// The size of the packets in flight.
     pub(super) bytes: usize,
     bytes_max: usize,
@@ -127,21 +127,21 @@ impl Window {
         self.last_id
     }
 
-    pub(super) fn take_again(&mut self) -> Option<Outgoing> {
-        self.again.pop_front()
+    pub(super) fn take_retry(&mut self) -> Option<Outgoing> {
+        self.retries.pop_front()
     }
 
     pub(super) fn put_back(&mut self, message: Outgoing) {
-        self.again.push_front(message);
+        self.retries.push_front(message);
     }
 
-    pub(super) fn retain_again(&mut self, stays: impl FnMut(&Outgoing) -> bool) {
-        self.again.retain(stays);
+    pub(super) fn retain_retries(&mut self, keep: impl FnMut(&Outgoing) -> bool) {
+        self.retries.retain(keep);
     }
 
     /// Whether a message with this topic and payload is to be sent again.
-    pub(super) fn repeats(&self, publish: &Publish) -> bool {
-        let mut all = self.again.iter().map(|it| &it.publish);
+    pub(super) fn will_resend(&self, publish: &Publish) -> bool {
+        let mut all = self.retries.iter().map(|it| &it.publish);
         all.any(|it| it.topic == publish.topic && it.payload == publish.payload)
     }
 
@@ -149,7 +149,7 @@ impl Window {
     pub(super) fn has_retained(&self) -> bool {
         let in_flight = self.in_flight.iter().map(|one| &one.message);
         in_flight
-            .chain(&self.again)
+            .chain(&self.retries)
             .any(|message| message.source.is_none() && message.chunk == 0)
     }
 
@@ -173,8 +173,8 @@ impl Window {
     }
 
     /// The first message that is to be sent again.
-    pub(super) fn first_again(&mut self) -> Option<&mut Outgoing> {
-        self.again.front_mut()
+    pub(super) fn first_retry(&mut self) -> Option<&mut Outgoing> {
+        self.retries.front_mut()
     }
 
     pub(super) fn add(
@@ -201,25 +201,25 @@ impl Window {
     /// Removes and returns the message that a PUBACK refers to, if any. A message that has
     /// overtaken a postponed one of its partition stays in the window, and is sent again after it.
     pub(super) fn answer(&mut self, pkid: u16, now: Ms) -> Option<Outgoing> {
-        let at = self.in_flight.iter().position(|one| one.pkid == pkid)?;
+        let at = self.in_flight.iter().position(|acked| acked.pkid == pkid)?;
         let source = self.in_flight[at].message.source;
         let mut earlier = self.in_flight.range(..at);
-        if earlier.any(|one| one.is_postponed && one.message.source == source) {
+        if earlier.any(|acked| acked.is_postponed && acked.message.source == source) {
             self.in_flight[at].is_postponed = true;
             return None;
         }
         self.in_flight
             .range_mut(..at)
             .for_each(|earlier| earlier.is_overtaken = true);
-        let one = self.in_flight.remove(at)?;
-        self.bytes -= one.bytes;
+        let acked = self.in_flight.remove(at)?;
+        self.bytes -= acked.bytes;
         self.count_max = self.count_max.saturating_add(1);
-        if self.slowdowns > 0 && now - one.sent_at < self.pace.way_ms(one.bytes_ahead) / 2 {
+        if self.slowdowns > 0 && now - acked.sent_at < self.pace.way_ms(acked.bytes_ahead) / 2 {
             self.slowdowns -= 1;
         }
         self.pace
-            .learn(one.bytes_ahead, now - one.sent_at, self.bytes_max);
-        Some(one.message)
+            .learn(acked.bytes_ahead, now - acked.sent_at, self.bytes_max);
+        Some(acked.message)
     }
 
     /// Marks a message that the broker has temporarily refused, so that it is sent again.
@@ -264,7 +264,7 @@ impl Window {
     /// nothing about a message.
     pub(super) fn clear_suspects(&mut self) {
         let in_flight = self.in_flight.iter_mut().map(|one| &mut one.message);
-        for message in in_flight.chain(&mut self.again) {
+        for message in in_flight.chain(&mut self.retries) {
             message.suspicion.clear();
         }
     }
@@ -272,7 +272,7 @@ impl Window {
     /// Queues all messages in flight to be sent again.
     pub(super) fn requeue(&mut self) {
         while let Some(one) = self.in_flight.pop_back() {
-            self.again.push_front(one.message);
+            self.retries.push_front(one.message);
         }
         self.bytes = 0;
         self.postponed_by = None;

@@ -177,7 +177,7 @@ fn a_message_stops_where_it_has_gone_round_a_ring() {
         [("edge-via".into(), "a,ab".into())]
     );
     assert_eq!(
-        [a, b, c].map(|site| site.has_circled(&twice)),
+        [a, b, c].map(|site| site.has_looped(&twice)),
         [true, true, false]
     );
 }
@@ -216,8 +216,8 @@ fn for_iot_hub_the_topic_travels_as_a_property() {
 /// The signature was computed with the `hmac` module of Python.
 #[test]
 fn a_sas_token_signs_the_device_and_the_time() {
-    let key = iot_hub::key_in("HostName=h;DeviceId=d;SharedAccessKey=c2VjcmV0\n").unwrap();
-    assert_eq!(iot_hub::key_in("c2VjcmV0\n"), Some(key.clone()));
+    let key = iot_hub::parse_key("HostName=h;DeviceId=d;SharedAccessKey=c2VjcmV0\n").unwrap();
+    assert_eq!(iot_hub::parse_key("c2VjcmV0\n"), Some(key.clone()));
     assert_eq!(
         iot_hub::token("hub.example", "north", &key, 1_800_000_000),
         "SharedAccessSignature sr=hub.example%2Fdevices%2Fnorth&\

@@ -67,12 +67,15 @@ fn get<'t>(table: &'t Table, key: &str) -> Option<&'t str> {
 fn a_record_counts_once_its_transaction_is_committed() {
     let begun = || Log::default().plain("a", "1").by(7, "a", "2");
     let open = begun().read("");
-    assert_eq!((get(&open, "a"), open.is_undecided()), (Some("1"), true));
+    assert_eq!(
+        (get(&open, "a"), open.has_open_transaction()),
+        (Some("1"), true)
+    );
     let committed = begun().commit(7).read("");
-    let told = (get(&committed, "a"), committed.is_undecided());
+    let told = (get(&committed, "a"), committed.has_open_transaction());
     assert_eq!(told, (Some("2"), false));
     let aborted = begun().abort(7).read("");
-    let told = (get(&aborted, "a"), aborted.is_undecided());
+    let told = (get(&aborted, "a"), aborted.has_open_transaction());
     assert_eq!(told, (Some("1"), false));
 }
 
@@ -89,7 +92,7 @@ fn open_transactions_on_other_keys_decide_nothing_here() {
     let log = Log::default().by(8, "other", "1").by(7, "site", "1");
     let table = log.commit(7).read("site");
     assert_eq!(
-        (get(&table, "site"), table.is_undecided()),
+        (get(&table, "site"), table.has_open_transaction()),
         (Some("1"), false)
     );
     assert_eq!(get(&table, "other"), None);

@@ -61,19 +61,27 @@ impl Way {
                 (bytes, number) = (bytes - size, number + 1);
                 link.push(number, size, Vec::new(), now);
                 free_at = self.delivered_at(free_at.max(now), size);
-                let left_at = if self.tunnel {
+                let transmitted_at = if self.tunnel {
                     now
                 } else {
                     free_at + self.round_trip_ms
                 };
                 broker_free_at = broker_free_at.max(free_at) + self.broker_ms;
-                in_flight.push_back((number, now, left_at, broker_free_at + self.round_trip_ms));
+                in_flight.push_back((
+                    number,
+                    now,
+                    transmitted_at,
+                    broker_free_at + self.round_trip_ms,
+                ));
             }
             now += 1;
             // As the shell does: it looks twice a second whether all that was written has left.
-            if now.is_multiple_of(500) && in_flight.iter().all(|(_, _, left_at, _)| *left_at <= now)
+            if now.is_multiple_of(500)
+                && in_flight
+                    .iter()
+                    .all(|(_, _, transmitted_at, _)| *transmitted_at <= now)
             {
-                link.left(number, now);
+                link.note_transmitted(number, now);
             }
             while in_flight.front().is_some_and(|(.., at)| *at <= now) {
                 let (answered, sent_at, ..) = in_flight.pop_front().unwrap();
@@ -182,7 +190,7 @@ fn an_answer_is_late_only_once_the_link_has_carried_the_request() {
     };
     link.push(1, 800_000, Vec::new(), 0);
     assert_eq!(link.unanswered_since(1, 90_000), None);
-    link.left(1, 100_000);
+    link.note_transmitted(1, 100_000);
     assert_eq!(link.unanswered_since(1, 102_000), None);
     assert_eq!(link.unanswered_since(1, 110_000), Some(100_000));
 }

@@ -171,7 +171,7 @@ impl Entry {
         let sendable = p.sendable(link, now, settings.in_flight_max, settings.producer_idle_ms);
         let to_plan = p.is_exactly_once.then(|| p.next_to_plan()).flatten();
         let (may_read, lingers) = (p.may_read(now), !p.due && p.unread() > 0);
-        let is_coming = may_read || p.reading.is_some();
+        let expects_batch = may_read || p.reading.is_some();
         let needs = [
             (
                 Need::Connect,
@@ -186,9 +186,9 @@ impl Entry {
             ),
             (
                 Need::PlanSoon,
-                p.is_exactly_once && to_plan.is_none() && is_coming,
+                p.is_exactly_once && to_plan.is_none() && expects_batch,
             ),
-            (Need::SendSoon, sendable.is_none() && is_coming),
+            (Need::SendSoon, sendable.is_none() && expects_batch),
         ];
         for (need, has) in needs {
             self.push(Some(link), need, has.then_some(0));
@@ -244,14 +244,14 @@ impl Entry {
         *arrivals += 1;
         for (queue, position) in &mut self.positions {
             if !queue.1.is_ordered_by_time() {
-                let known = before.positions.iter().find(|(other, _)| other == queue);
-                position.order = known.map_or(*arrivals, |(_, known)| known.order);
+                let previous = before.positions.iter().find(|(other, _)| other == queue);
+                position.order = previous.map_or(*arrivals, |(_, previous)| previous.order);
             }
         }
     }
 
     /// Returns this entry's queue positions that the other entry does not have.
-    pub fn positions_beyond(&self, other: &Self) -> impl Iterator<Item = (Queue, QueuePosition)> {
+    pub fn positions_not_in(&self, other: &Self) -> impl Iterator<Item = (Queue, QueuePosition)> {
         let positions = self.positions.iter().copied();
         positions.filter(|position| !other.positions.contains(position))
     }

@@ -5,7 +5,7 @@
 
 use super::{outage::world, queries::address, world::World};
 use crate::{
-    control::turns::Turns,
+    control::turns::BrokerOrder,
     forwarder::types::{Control, Ms},
     status::TopicState,
 };
@@ -29,7 +29,7 @@ fn young_cluster(seed: u64) -> World {
     let mut world = world(seed, 0);
     world.faulty = false;
     world.central.brokers = vec![1, 2, 3];
-    world.turns = Turns::new([1, 2, 3].map(address).into());
+    world.turns = BrokerOrder::new([1, 2, 3].map(address).into());
     for topic in world.central.topics.values_mut() {
         topic.in_sync_min = 2;
     }
@@ -194,10 +194,10 @@ fn a_broker_that_hangs_costs_its_silence_once() {
 #[test]
 fn a_silent_broker_is_not_asked_first_where_no_connection_is_left() {
     let mut world = cluster(1);
-    world.turns = Turns::new([1, 2, 3].map(address).into());
+    world.turns = BrokerOrder::new([1, 2, 3].map(address).into());
     let query = |silent| Control::Metadata {
         topics: Vec::new(),
-        elsewhere: false,
+        switch_broker: false,
         silent,
     };
     let (_, at) = world.ask(&query(vec![]));

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::forwarder::{
     outcome,
-    types::{Finding, Identity, LastBatch, Query, Seen},
+    types::{FetchedHeader, Finding, Identity, LastBatch, Query},
 };
 
 /// Batches of one producer that are recognised when they come again.
@@ -18,7 +18,7 @@ const STRANGER: i64 = 1;
 pub(super) struct Producers {
     states: BTreeMap<i64, State>,
     /// The headers of all batches, with their bytes.
-    log: Vec<(Seen, usize)>,
+    log: Vec<(FetchedHeader, usize)>,
     /// The topic has `LogAppendTime`.
     pub has_append_time: bool,
 }
@@ -131,7 +131,7 @@ impl Producers {
 
     fn push(&mut self, header: Header) {
         let (producer_id, epoch) = (-1, -1);
-        let seen = Seen {
+        let seen = FetchedHeader {
             offsets: self.end()..self.end() + i64::from(header.count),
             identity: header.identity.unwrap_or(Identity { producer_id, epoch }),
             base_sequence: header.first,

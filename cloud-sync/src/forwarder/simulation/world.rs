@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     config::OnRejected,
-    control::turns::{Address, Turns},
+    control::turns::{Address, BrokerOrder},
     error::{ConnectError, Stage},
     forwarder::{
         Forwarder,
@@ -94,7 +94,7 @@ pub(super) struct World {
     pub site: Site,
     pub central: Central,
     /// The order in which brokers are asked, as in `control.rs`, and the connection there is.
-    pub turns: Turns,
+    pub turns: BrokerOrder,
     pub asks: Option<Address>,
     /// Live connections and a number that tells one life from the next; with what is unanswered.
     pub links: BTreeMap<LinkId, u64>,
@@ -226,7 +226,7 @@ impl World {
             });
         }
         let core = Forwarder::new(settings.clone(), seed, 0);
-        let turns = Turns::new(central.brokers.iter().map(|node| address(*node)).collect());
+        let turns = BrokerOrder::new(central.brokers.iter().map(|node| address(*node)).collect());
         let mut world = Self {
             chance,
             now: 0,

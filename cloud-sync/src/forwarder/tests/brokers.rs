@@ -94,7 +94,7 @@ fn a_request_without_an_answer_for_seconds_is_told() {
     let request = &bench.sent[0].1;
     bench
         .core
-        .handle_left(request.link, request.number, bench.now);
+        .handle_transmitted(request.link, request.number, bench.now);
     bench.pass(4_000);
     assert_eq!(bench.state("a").0, TopicState::Sending);
     bench.pass(1_000);

@@ -1,7 +1,7 @@
 //! Reading central back keeps to the same limits as sending.
 
 use super::*;
-use crate::forwarder::types::{Inquiry, Seen};
+use crate::forwarder::types::{FetchedHeader, Inquiry};
 
 impl Bench {
     /// A batch has lost its answer, and central has forgotten its producer.
@@ -43,7 +43,7 @@ impl Bench {
             panic!("{it:?}");
         };
         let (producer_id, epoch) = (999, 0);
-        let seen = Seen {
+        let seen = FetchedHeader {
             offsets: from..from + 1,
             identity: Identity { producer_id, epoch },
             base_sequence: 0,

@@ -218,7 +218,7 @@ fn a_leader_that_stays_unknown_is_asked_for_at_another_broker() {
     bench.leaderless = true;
     bench.commit(tp(1, 0), 5);
     bench.pass(20_000);
-    assert!(bench.elsewhere);
+    assert!(bench.switch_broker);
 }
 
 /// Two partitions with a record too large: one asked central for its limit while the other was told

@@ -62,7 +62,7 @@ impl Tally {
         record.offset < self.mark && Some(record.timestamp_ms) < self.expired_before_ms
     }
 
-    pub fn count_letter(&mut self, offset: i64) {
+    pub fn count_dead_letter(&mut self, offset: i64) {
         self.absent.add(offset);
         self.findings.counts.dead_letters += 1;
     }
@@ -82,14 +82,14 @@ impl Tally {
     }
 
     /// Whether a record that was sent again could change the verdict.
-    pub fn has_doubt(&self) -> bool {
+    pub fn verdict_may_change(&self) -> bool {
         let counts = &self.findings.counts;
         !self.has_given_up && counts.missing + counts.dead_letters + self.alike > 0
     }
 
     /// Removes a record at central from the possible duplicates or from `others`, because a later
     /// round has matched it.
-    pub fn explain_spare(&mut self, central_offset: i64) {
+    pub fn uncount_spare(&mut self, central_offset: i64) {
         self.alike_copies.remove(central_offset);
         let others = &mut self.findings.counts.others;
         match self.surplus {
@@ -99,10 +99,10 @@ impl Tally {
     }
 
     /// Reclassifies a local record as present after a later round has found it.
-    pub fn count_sent_again(&mut self, entry: &Entry, is_letter: bool) {
+    pub fn count_resent(&mut self, entry: &Entry, is_dead_letter: bool) {
         let offset = entry.record.offset;
         let counts = &mut self.findings.counts;
-        let before = if is_letter {
+        let old_category = if is_dead_letter {
             &mut counts.dead_letters
         } else if self.findings.missing_offsets.remove(offset) {
             &mut counts.missing
@@ -111,7 +111,7 @@ impl Tally {
         } else {
             &mut counts.compacted
         };
-        *before = before.saturating_sub(1);
+        *old_category = old_category.saturating_sub(1);
         self.absent.remove(offset);
         self.count_present(entry);
     }

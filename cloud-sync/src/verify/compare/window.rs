@@ -36,7 +36,7 @@ pub(super) struct Entry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum State {
     /// Not matched yet.
-    Open,
+    Unmatched,
     Once,
     Repeated,
 }
@@ -48,7 +48,7 @@ impl Entry {
     /// Returns the record's keys in the index by content and in the index by timestamp.
     fn keys(&self) -> (Key, Key) {
         let state = |is_found, is_repeated| match (is_found, is_repeated) {
-            (false, _) => State::Open,
+            (false, _) => State::Unmatched,
             (true, false) => State::Once,
             (true, true) => State::Repeated,
         };
@@ -119,7 +119,7 @@ impl Window {
 
     /// The first record with this content and timestamp that has no certain match.
     pub fn unconfirmed(&self, record: &Digest) -> Option<i64> {
-        first_open(&self.by_timestamp, record.stamped(), 0)
+        first_unmatched(&self.by_timestamp, record.stamped(), 0)
     }
 
     /// A record with this content and timestamp that already has a certain match.
@@ -129,7 +129,7 @@ impl Window {
 
     /// The first record from an offset on that has this content and was not found.
     pub fn absent(&self, content: u64, from: i64) -> Option<i64> {
-        first_open(&self.by_content, content, from)
+        first_unmatched(&self.by_content, content, from)
     }
 
     /// A record with this content that was found.
@@ -172,8 +172,8 @@ impl Window {
     }
 }
 
-fn first_open(index: &BTreeSet<Key>, hash: u64, from: i64) -> Option<i64> {
-    let mut open = index.range((hash, State::Open, from)..=(hash, State::Open, i64::MAX));
+fn first_unmatched(index: &BTreeSet<Key>, hash: u64, from: i64) -> Option<i64> {
+    let mut open = index.range((hash, State::Unmatched, from)..=(hash, State::Unmatched, i64::MAX));
     open.next().map(|(.., offset)| *offset)
 }
 

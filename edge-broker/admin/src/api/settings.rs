@@ -13,11 +13,11 @@ pub const LEFT_OUT: &str = "[left out]";
 
 /// Some brokers take a token as the user name. A name of at least this length is treated as a
 /// token.
-const TOKEN_LETTERS_MIN: usize = 16;
+const TOKEN_LEN_MIN: usize = 16;
 
 /// The minimum length of an argument that is redacted from other texts. A shorter one may be an
 /// ordinary word, which a reader could guess from where it was removed.
-const ARGUMENT_LETTERS_MIN: usize = 8;
+const ARGUMENT_LEN_MIN: usize = 8;
 
 /// One configuration key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -71,15 +71,15 @@ impl Setting {
 
     /// The parts of the value that are or may be secrets, and must be redacted from other texts.
     pub fn secrets(&self) -> impl Iterator<Item = &str> {
-        let has_words = matches!(self.holds, Holds::Command | Holds::Parameters);
+        let has_arguments = matches!(self.holds, Holds::Command | Holds::Parameters);
         let texts = self.texts().enumerate();
         let all = texts.flat_map(|(position, text)| secrets_in(self.holds, position, text));
         // Only texts written by an older version contain a webhook's path. Short paths are left
         // out, because they would also match other addresses.
         let urls = self.texts().filter(|_| self.is_webhook);
         let paths = urls.filter_map(|url| webhook_path(url.trim()).split(['?', '#']).next());
-        all.filter(move |secret| !has_words || secret.len() >= ARGUMENT_LETTERS_MIN)
-            .chain(paths.filter(|path| path.len() >= TOKEN_LETTERS_MIN))
+        all.filter(move |secret| !has_arguments || secret.len() >= ARGUMENT_LEN_MIN)
+            .chain(paths.filter(|path| path.len() >= TOKEN_LEN_MIN))
     }
 
     /// Takes all secrets out of the value, however short they are.
@@ -108,7 +108,7 @@ fn secrets_in(holds: Holds, position: usize, text: &str) -> impl Iterator<Item =
         // The whole command may have been written as one text.
         Holds::Command => [text.split_once(' ').map(|it| it.1), None],
         Holds::Parameters => [text.splitn(2, '=').last(), None],
-        Holds::User if text.len() >= TOKEN_LETTERS_MIN => [Some(text), None],
+        Holds::User if text.len() >= TOKEN_LEN_MIN => [Some(text), None],
         Holds::SecretFile if !text.is_empty() && !is_path() => [Some(text), None],
         _ if text.contains(':') => {
             let address = text.split_once("://").map_or(text, |it| it.1);

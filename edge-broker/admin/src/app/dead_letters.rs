@@ -37,12 +37,12 @@ pub fn topic(site: &SiteStatus) -> Option<(&TopicStatus, TopicPartition, i64)> {
 /// Describes the dead letter at `offset`. The text is cached, because retention may delete the
 /// record.
 async fn newest(app: &App, tp: TopicPartition, offset: i64) -> Option<String> {
-    let known = || lock(&app.newest_letter.0);
-    let (read, text) = known().clone();
-    if read == offset && text.is_some() {
+    let cache = || lock(&app.newest_letter.0);
+    let (cached_offset, text) = cache().clone();
+    if cached_offset == offset && text.is_some() {
         return text;
     }
     let text = cloud_sync::letter_at(&app.site, tp, offset).await;
-    *known() = (offset, text.clone());
+    *cache() = (offset, text.clone());
     text
 }

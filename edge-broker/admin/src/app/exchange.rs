@@ -79,11 +79,11 @@ impl App {
         digests.insert("the users of password_file".to_owned(), passwords);
         digests.insert("the rules of acl_file".to_owned(), rights);
         let config = self.site.current_config();
-        let lasting = config
+        let permanent = config
             .selections
             .as_ref()
             .filter(|it| it.trial != TrialPhase::On);
-        let has_central = lasting.map(|_| config.uplinks.iter().any(|it| it.name == CENTRAL));
+        let has_central = permanent.map(|_| config.uplinks.iter().any(|it| it.name == CENTRAL));
         Summary {
             digests,
             has_central,
@@ -94,7 +94,7 @@ impl App {
     /// by version, because the files may be too long to hash every second.
     fn account_digests(&self) -> [u64; 2] {
         let (mut cached, version) = (lock(&self.account_digests), self.users.accounts.version());
-        cached.take_if(|(of, _)| *of != version);
+        cached.take_if(|(cached_version, _)| *cached_version != version);
         let compute = || (version, self.users.normal_forms().map(|it| digest(&it)));
         cached.get_or_insert_with(compute).1
     }

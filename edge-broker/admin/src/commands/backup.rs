@@ -14,8 +14,8 @@ const BUILT_IN: &str = "built-in defaults";
 
 /// Returns a backup as a stream. It is produced as the client reads it, and stops if the client
 /// disconnects.
-pub fn backup(app: &App, ask: BackupRequest) -> Result<Response<Body>, Refused> {
-    let (mut configuration, source) = (ask.configuration, &app.facts.config);
+pub fn backup(app: &App, request: BackupRequest) -> Result<Response<Body>, Refused> {
+    let (mut configuration, source) = (request.configuration, &app.facts.config);
     configuration.path = (source != BUILT_IN).then(|| PathBuf::from(source));
     let origin = Origin {
         site: app.site.clone(),
@@ -23,6 +23,6 @@ pub fn backup(app: &App, ask: BackupRequest) -> Result<Response<Body>, Refused> 
         settings: SiteConfig::clone(&app.site.current_config()),
         configuration,
     };
-    let chunks = streamed(::backup::start(origin, ask.order)?);
+    let chunks = streamed(::backup::start(origin, request.order)?);
     Ok(respond(StatusCode::OK, "application/octet-stream", chunks))
 }

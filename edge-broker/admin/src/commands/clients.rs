@@ -18,9 +18,9 @@ use crate::record::Blob;
 pub(super) const ITEMS_MAX: usize = 10_000;
 
 /// Clients that are connected.
-pub async fn clients(app: &App, asked: ListRequest) -> List<Client> {
-    let (pattern, count_max) = (&asked.pattern, asked.count_max.min(ITEMS_MAX));
-    let listed = app.bridge.clients(pattern, asked.order, count_max).await;
+pub async fn clients(app: &App, request: ListRequest) -> List<Client> {
+    let (pattern, count_max) = (&request.pattern, request.count_max.min(ITEMS_MAX));
+    let listed = app.bridge.clients(pattern, request.order, count_max).await;
     let mut clients: List<Client> = list(listed);
     for one in &mut clients.items {
         one.throttled = app.bridge.throttled(&one.client);
@@ -29,49 +29,49 @@ pub async fn clients(app: &App, asked: ListRequest) -> List<Client> {
 }
 
 /// Persistent sessions.
-pub async fn sessions(app: &App, asked: ListRequest) -> List<Session> {
-    let count_max = asked.count_max.min(ITEMS_MAX);
-    list(app.bridge.sessions(&asked.pattern, count_max).await)
+pub async fn sessions(app: &App, request: ListRequest) -> List<Session> {
+    let count_max = request.count_max.min(ITEMS_MAX);
+    list(app.bridge.sessions(&request.pattern, count_max).await)
 }
 
 /// Subscriptions of all clients.
-pub async fn subscriptions(app: &App, asked: ListRequest) -> List<Subscription> {
-    let (pattern, count_max) = (&asked.pattern, asked.count_max.min(ITEMS_MAX));
-    let found = app.bridge.subscriptions(pattern, asked.topic, count_max);
+pub async fn subscriptions(app: &App, request: ListRequest) -> List<Subscription> {
+    let (pattern, count_max) = (&request.pattern, request.count_max.min(ITEMS_MAX));
+    let found = app.bridge.subscriptions(pattern, request.topic, count_max);
     list(found.await)
 }
 
 /// Retained messages.
-pub async fn retained(app: &App, asked: ListRequest) -> Result<List<RetainedMessage>, Refused> {
-    door::check_filter(&asked.pattern).map_err(Refused::bad_request)?;
-    let count_max = asked.count_max.min(ITEMS_MAX);
-    Ok(list(app.bridge.retained(&asked.pattern, count_max).await))
+pub async fn retained(app: &App, request: ListRequest) -> Result<List<RetainedMessage>, Refused> {
+    door::check_filter(&request.pattern).map_err(Refused::bad_request)?;
+    let count_max = request.count_max.min(ITEMS_MAX);
+    Ok(list(app.bridge.retained(&request.pattern, count_max).await))
 }
 
 /// Clears retained messages, and notifies their subscribers.
-pub async fn clear_retained(app: &App, asked: ClearRetained) -> Result<Cleared, Refused> {
-    door::check_filter(&asked.filter).map_err(Refused::bad_request)?;
-    let cleared = app.bridge.clear_retained(&asked.filter).await;
+pub async fn clear_retained(app: &App, request: ClearRetained) -> Result<Cleared, Refused> {
+    door::check_filter(&request.filter).map_err(Refused::bad_request)?;
+    let cleared = app.bridge.clear_retained(&request.filter).await;
     let cleared = cleared.map_err(|error| refuse_topic(app, error))?;
     Ok(Cleared { cleared })
 }
 
 /// Disconnects the matching clients, or only counts them.
-pub async fn kick(app: &App, order: Kick) -> Result<Kicked, Refused> {
-    let concerned = match order.only_count {
-        true => app.bridge.concerned(&order.client),
-        false => app.bridge.kick(&order.client, order.forget).await,
+pub async fn kick(app: &App, request: Kick) -> Result<Kicked, Refused> {
+    let matched = match request.only_count {
+        true => app.bridge.concerned(&request.client),
+        false => app.bridge.kick(&request.client, request.forget).await,
     };
     let kicked = Kicked {
-        clients: concerned.clients,
-        sessions: if order.forget { concerned.sessions } else { 0 },
+        clients: matched.clients,
+        sessions: if request.forget { matched.sessions } else { 0 },
     };
     if kicked.clients + kicked.sessions > 0 {
         return Ok(kicked);
     }
-    let name = &order.client;
+    let name = &request.client;
     let refused = Refused::not_found(format!("no such client is connected: {name}"));
-    Err(match concerned.sessions {
+    Err(match matched.sessions {
         0 => refused
             .fix("edge-broker clients")
             .fix("edge-broker sessions"),
@@ -156,16 +156,16 @@ impl From<RetainedInfo> for RetainedMessage {
             topic: info.topic,
             stored_ms: content.map(|content| content.stored_ms),
             payload_bytes: content.map(|content| content.payload_bytes),
-            payload_begins: content.map(|content| begin_of(&content.payload_begins)),
+            payload_begins: content.map(|content| payload_preview(&content.payload_begins)),
         }
     }
 }
 
 /// Converts a truncated payload, dropping an incomplete UTF-8 character at its end.
-fn begin_of(bytes: &[u8]) -> Blob {
-    let whole = match std::str::from_utf8(bytes) {
+fn payload_preview(bytes: &[u8]) -> Blob {
+    let trimmed = match std::str::from_utf8(bytes) {
         Err(error) if error.error_len().is_none() => &bytes[..error.valid_up_to()],
         _ => bytes,
     };
-    Blob::compact(whole)
+    Blob::compact(trimmed)
 }

@@ -14,22 +14,24 @@ use crate::App;
 use crate::api::{ClientKind, Connected, Gone, List, ListRequest};
 
 /// Lists the connected clients whose ids match the pattern.
-pub async fn all(app: &App, asked: ListRequest) -> List<Connected> {
-    let (pattern, count_max) = (&asked.pattern, asked.count_max.min(ITEMS_MAX));
-    let mqtt = app.bridge.clients(pattern, asked.order, count_max).await;
+pub async fn all(app: &App, request: ListRequest) -> List<Connected> {
+    let (pattern, count_max) = (&request.pattern, request.count_max.min(ITEMS_MAX));
+    let mqtt = app.bridge.clients(pattern, request.order, count_max).await;
     let (kafka, devices) = (app.kafka.clients(), app.devices.connected());
     let bridge = app.bridge.clone();
     background::unblock(move || {
         let kafka = kafka.into_iter().map(Connected::from);
         let others = kafka.chain(devices.into_iter().map(Connected::from));
-        let fits = |one: &Connected| stands_for(&asked.pattern, one.client.as_bytes());
-        let mut items = Vec::from_iter(others.filter(fits));
+        let is_match = |one: &Connected| stands_for(&request.pattern, one.client.as_bytes());
+        let mut items = Vec::from_iter(others.filter(is_match));
         let total = items.len() as u64 + mqtt.total;
         items.extend(mqtt.rows.into_iter().map(|info| Connected {
             throttled: bridge.throttled(&info.client_id),
             ..info.into()
         }));
-        items.sort_by(|one, other| rank(asked.order, one).cmp(&rank(asked.order, other)));
+        items.sort_by(|one, other| {
+            sort_key(request.order, one).cmp(&sort_key(request.order, other))
+        });
         items.truncate(count_max);
         List { total, items }
     })
@@ -38,29 +40,34 @@ pub async fn all(app: &App, asked: ListRequest) -> List<Connected> {
 
 /// Lists the clients that disconnected or were refused, newest first. Some have no id, so the
 /// pattern is also matched against the user and the address.
-pub fn gone(app: &App, asked: &ListRequest) -> List<Gone> {
+pub fn gone(app: &App, request: &ListRequest) -> List<Gone> {
     let doors = [
         (ClientKind::Mqtt, app.bridge.departures()),
         (ClientKind::Kafka, app.kafka.departures()),
         (ClientKind::Device, app.devices.departures()),
     ];
-    let fits = |one: &Departure| {
+    let is_match = |one: &Departure| {
         let mut texts = [&one.client, &one.address].into_iter().chain(&one.user);
-        texts.any(|text| stands_for(&asked.pattern, text.as_bytes()))
+        texts.any(|text| stands_for(&request.pattern, text.as_bytes()))
     };
     let mut items = Vec::new();
     for (door, departures) in doors {
-        items.extend(departures.into_iter().filter(fits).map(|it| of(door, it)));
+        items.extend(
+            departures
+                .into_iter()
+                .filter(is_match)
+                .map(|it| to_gone(door, it)),
+        );
     }
     items.sort_by_key(|one| Reverse(one.time_ms));
     keep_newest(&mut items, |one| one.refused);
     let total = items.len() as u64;
-    items.truncate(asked.count_max);
+    items.truncate(request.count_max);
     List { total, items }
 }
 
 /// The sort key of a client. It gives the same order as in the list of MQTT clients.
-fn rank(order: ClientOrder, one: &Connected) -> (Reverse<u64>, &str, &str) {
+fn sort_key(order: ClientOrder, one: &Connected) -> (Reverse<u64>, &str, &str) {
     let figure = match order {
         ClientOrder::Id => 0,
         ClientOrder::Newest => u64::MAX - one.connected_ms,
@@ -71,7 +78,7 @@ fn rank(order: ClientOrder, one: &Connected) -> (Reverse<u64>, &str, &str) {
     (Reverse(figure), &one.client, &one.address)
 }
 
-fn of(door: ClientKind, departure: Departure) -> Gone {
+fn to_gone(door: ClientKind, departure: Departure) -> Gone {
     Gone {
         time_ms: departure.time_ms,
         door,

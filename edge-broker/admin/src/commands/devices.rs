@@ -13,34 +13,34 @@ use crate::http::Refused;
 const NAME_BYTES_MAX: usize = 32;
 
 /// Registers a device. The response contains its key, which is never shown again.
-pub async fn add(app: &App, wanted: AddDevice) -> Result<DeviceInfo, Refused> {
-    check_name(&wanted.name)?;
-    let (name, registry) = (&wanted.name, app.devices.registry());
+pub async fn add(app: &App, request: AddDevice) -> Result<DeviceInfo, Refused> {
+    check_name(&request.name)?;
+    let (name, registry) = (&request.name, app.devices.registry());
     if registry.get(name).await.map_err(registry_error)?.is_some() {
         let text = format!("this device already exists: {name}");
         let fix = format!("for a new key, first: edge-broker device revoke {name}");
         return Err(Refused::conflict(text).fix(fix));
     }
-    let device = device_of(&wanted)?;
+    let device = device_of(&request)?;
     let added = registry.set(name, &device).await;
     added.map_err(|error| refuse_topic(app, error))?;
     Ok(DeviceInfo {
         key: Some(hex::text(&device.key)),
         addresses: app.current().doors.device.clone(),
-        ..info(wanted.name, &device)
+        ..info(request.name, &device)
     })
 }
 
 /// Builds a device from the request, with a random key and a default filter unless they are given.
-fn device_of(wanted: &AddDevice) -> Result<Device, Refused> {
-    let allow = match wanted.allow.is_empty() {
-        true => vec![format!("dev/{}/#", wanted.name)],
-        false => wanted.allow.clone(),
+fn device_of(request: &AddDevice) -> Result<Device, Refused> {
+    let allow = match request.allow.is_empty() {
+        true => vec![format!("dev/{}/#", request.name)],
+        false => request.allow.clone(),
     };
     for filter in &allow {
         door::check_filter(filter).map_err(Refused::bad_request)?;
     }
-    let key = match &wanted.key {
+    let key = match &request.key {
         Some(text) => hex::parse(text).ok_or_else(|| {
             let text = "a key has 32 hexadecimal digits";
             Refused::bad_request(text).fix("leave --key out: a new key is made")
@@ -97,8 +97,8 @@ fn info(name: String, device: &Device) -> DeviceInfo {
 }
 
 fn check_name(name: &str) -> Result<(), Refused> {
-    let is_good = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_good) {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
         return Ok(());
     }
     let text = format!(

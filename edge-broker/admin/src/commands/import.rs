@@ -8,11 +8,11 @@ use crate::http::Refused;
 use crate::record::Blob;
 
 /// Imports the items that the gateway does not have yet. Returns one outcome per item, in order.
-pub async fn take_over(app: &App, order: TakeOver) -> Result<Vec<TakenOver>, Refused> {
+pub async fn take_over(app: &App, request: TakeOver) -> Result<Vec<TakenOver>, Refused> {
     let bridge = &app.bridge;
-    let outcomes = match order {
-        TakeOver::Retained(messages) => bridge.take_over_retained(read(messages)?).await,
-        TakeOver::Waiting(messages) => bridge.take_over_waiting(read(messages)?).await,
+    let outcomes = match request {
+        TakeOver::Retained(messages) => bridge.take_over_retained(decode_messages(messages)?).await,
+        TakeOver::Waiting(messages) => bridge.take_over_waiting(decode_messages(messages)?).await,
         TakeOver::Sessions(sessions) => {
             let sessions = sessions.into_iter().map(|one| (one.client, one.kept));
             bridge.take_over_sessions(sessions.collect()).await
@@ -21,7 +21,7 @@ pub async fn take_over(app: &App, order: TakeOver) -> Result<Vec<TakenOver>, Ref
     Ok(outcomes.into_iter().map(TakenOver::from).collect())
 }
 
-fn read(messages: Vec<StoredMessage>) -> Result<Vec<bridge::StoredMessage>, Refused> {
+fn decode_messages(messages: Vec<StoredMessage>) -> Result<Vec<bridge::StoredMessage>, Refused> {
     let message = |from: StoredMessage| {
         Ok(bridge::StoredMessage {
             topic: from.topic,

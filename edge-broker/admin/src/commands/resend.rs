@@ -23,23 +23,23 @@ static DRY_RUN: Semaphore = Semaphore::new(1);
 
 /// Streams the job's progress, ending with its result. A real job continues if the client
 /// disconnects, but a dry run stops.
-pub async fn resend(app: &Arc<App>, ask: ResendRequest) -> Result<Boxed<Resent>, Refused> {
-    let uplink = check(app, &ask)?;
-    if ask.dry_run {
+pub async fn resend(app: &Arc<App>, request: ResendRequest) -> Result<Boxed<Resent>, Refused> {
+    let uplink = check(app, &request)?;
+    if request.dry_run {
         let busy = || Refused::conflict("another dry run is running").fix("wait until it ends");
         let permit = DRY_RUN.try_acquire().ok_or_else(busy)?;
         // The last second's forwarded offsets may not be in the log yet. A dry run can do without
         // them, so a failure to store them is ignored.
         let _ = app.uplinks.store_progress().await;
         let state = app.resends.refresh().await;
-        let job = plan::job(&app.site, &state, &ask).await;
+        let job = plan::job(&app.site, &state, &request).await;
         let runner = Runner::new(&app.uplinks, &uplink, job.map_err(Refused::unavailable)?);
         let lines = stream::unfold(Box::new((runner, permit)), |mut run| async move {
             Some((run.0.count().await?, run))
         });
         return Ok(lines.boxed());
     }
-    let first = submit(app, &ask).await?;
+    let first = submit(app, &request).await?;
     let start = (app.clone(), first.clone());
     let later = stream::unfold(start, |(app, last)| async move {
         let next = next_progress(&app, &last).await?;
@@ -49,10 +49,10 @@ pub async fn resend(app: &Arc<App>, ask: ResendRequest) -> Result<Boxed<Resent>,
 }
 
 /// Validates the request, and returns the uplink that it names.
-fn check(app: &App, ask: &ResendRequest) -> Result<Arc<Uplink>, Refused> {
-    let name = &ask.uplink;
+fn check(app: &App, request: &ResendRequest) -> Result<Arc<Uplink>, Refused> {
+    let name = &request.uplink;
     let (uplink, cursor) = super::uplinks::forwarding(app, name)?;
-    if let Some(topic) = &ask.topic {
+    if let Some(topic) = &request.topic {
         let found = app.site.topics().get(topic).cloned();
         if !cursor.takes(&*found.ok_or_else(|| unknown_topic(app, topic))?) {
             let text = format!("topic is not forwarded to {name}: {topic}");
@@ -61,8 +61,10 @@ fn check(app: &App, ask: &ResendRequest) -> Result<Arc<Uplink>, Refused> {
         }
     }
     // This only tests for support. The future from `missing` is not awaited, so nothing is read.
-    let any = PartitionPlan::OF_CURSOR;
-    if ask.mode == Some(ResendMode::Missing) && uplink.resender().missing(any, 0).is_none() {
+    let placeholder = PartitionPlan::OF_CURSOR;
+    if request.mode == Some(ResendMode::Missing)
+        && uplink.resender().missing(placeholder, 0).is_none()
+    {
         let text = format!("--missing needs a server that can be read back, unlike that of {name}");
         let fix = format!("send a period again: edge-broker uplink resend {name} --since 1h");
         return Err(Refused::conflict(text).fix(fix));
@@ -71,29 +73,29 @@ fn check(app: &App, ask: &ResendRequest) -> Result<Arc<Uplink>, Refused> {
 }
 
 /// Writes a new or cancelled job to the log, or finds the one to follow.
-async fn submit(app: &App, ask: &ResendRequest) -> Result<Resent, Refused> {
-    let name = &ask.uplink;
-    if ask.mode.is_some() || ask.cancel {
+async fn submit(app: &App, request: &ResendRequest) -> Result<Resent, Refused> {
+    let name = &request.uplink;
+    if request.mode.is_some() || request.cancel {
         prepare_write(app).await?;
     }
-    let mut begun = None;
+    let mut started_job = None;
     loop {
         let state = app.resends.refresh().await;
         let mut job = Job::of(&state, name);
-        let is_open = job.is_running() || begun == Some(job.report.job);
+        let is_open = job.is_running() || started_job == Some(job.report.job);
         let mut changes = Vec::new();
-        match ask.mode {
+        match request.mode {
             None if job.report.job == 0 => {
                 let text = format!("nothing has been sent again to this uplink: {name}");
                 return Err(Refused::not_found(text).fix("edge-broker uplink resend --help"));
             }
-            None if ask.cancel && is_open => changes = job.cancel(),
+            None if request.cancel && is_open => changes = job.cancel(),
             Some(_) if !is_open => {
-                let planned = plan::job(&app.site, &state, ask).await;
+                let planned = plan::job(&app.site, &state, request).await;
                 job = planned.map_err(Refused::unavailable)?;
-                begun = Some(job.report.job);
+                started_job = Some(job.report.job);
             }
-            Some(_) if !includes(&job.report, ask) => {
+            Some(_) if !includes(&job.report, request) => {
                 return Err(
                     Refused::conflict(format!("another resend is running for {name}"))
                         .fix(format!(
@@ -114,11 +116,11 @@ async fn submit(app: &App, ask: &ResendRequest) -> Result<Resent, Refused> {
 
 /// Whether `job` covers the request. An earlier start time is accepted, because the same
 /// `--since 1h` means a later time when the command is repeated.
-fn includes(job: &Resent, ask: &ResendRequest) -> bool {
-    Some(job.mode) == ask.mode
-        && job.topic == ask.topic
-        && job.force == ask.force
-        && job.since_ms <= ask.since_ms
+fn includes(job: &Resent, request: &ResendRequest) -> bool {
+    Some(job.mode) == request.mode
+        && job.topic == request.topic
+        && job.force == request.force
+        && job.since_ms <= request.since_ms
 }
 
 /// Checks that the log can store a job, and writes the latest forwarded offsets to it.
@@ -145,8 +147,8 @@ async fn next_progress(app: &App, last: &Resent) -> Option<Resent> {
     Timer::after(PROGRESS_EVERY).await;
     let state = app.resends.refresh().await;
     let job = Job::of(&state, &last.uplink);
-    let known = [job.progress(&state), job.previous];
-    known.into_iter().find(|it| it.job == last.job)
+    let reports = [job.progress(&state), job.previous];
+    reports.into_iter().find(|it| it.job == last.job)
 }
 
 /// Gives up on an uplink's abandoned records, which a configuration change left unsent. This clears

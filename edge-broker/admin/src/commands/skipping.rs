@@ -20,7 +20,7 @@ use crate::uplinks::Uplink;
 const STEP_BYTES_MAX: u64 = 32 << 20;
 const READ_BYTES: usize = 256 << 10;
 /// The approximate overhead of a dead letter: its extra headers and its log frame.
-const LETTER_BYTES: u64 = 512;
+const LETTER_OVERHEAD_BYTES: u64 = 512;
 const POLL_EVERY: Duration = Duration::from_millis(100);
 const NO_SPACE: &str = "more dead letters would push messages out of the log: repair the \
                         server, or raise storage.bytes_max and reload";
@@ -66,14 +66,14 @@ impl Skipping {
 
     /// Runs until the uplink has passed all records. An error is the reason for stopping early.
     async fn run(&self) -> Result<(), String> {
-        let letters = || self.uplink.report().status.records_dead_lettered;
-        let (mut left_bytes, mut counted) = (u64::MAX, letters());
+        let dead_letters = || self.uplink.report().status.records_dead_lettered;
+        let (mut left_bytes, mut counted) = (u64::MAX, dead_letters());
         while !self.waiting(&self.ends).is_empty() {
             // The log's usage figures lag, so they may only lower this run's own estimate.
             left_bytes = left_bytes.min(spare_bytes(&self.app.site).await);
             let step = self.next_step(left_bytes.min(STEP_BYTES_MAX)).await?;
-            self.carry_out(&step).await?;
-            let before = std::mem::replace(&mut counted, letters());
+            self.run_step(&step).await?;
+            let before = std::mem::replace(&mut counted, dead_letters());
             let written_bytes = counted.saturating_sub(before) * step.largest_bytes;
             left_bytes -= written_bytes.min(step.bytes);
         }
@@ -124,33 +124,33 @@ impl Skipping {
 
     /// Lets the uplink skip the step's records. Waits until it has passed them all, or until a
     /// partition needs the next step.
-    async fn carry_out(&self, step: &Step) -> Result<(), String> {
-        let mut cut = step.ends.clone();
-        cut.retain(|it| !self.ends.contains(it));
+    async fn run_step(&self, step: &Step) -> Result<(), String> {
+        let mut partial_ends = step.ends.clone();
+        partial_ends.retain(|it| !self.ends.contains(it));
         let (mut before, mut since) = (self.waiting(&step.ends), Instant::now());
         let mut pause = Duration::from_secs(2);
-        self.permit(step).await;
-        while !before.is_empty() && self.waiting(&cut).len() == cut.len() {
+        self.allow_skipping(step).await;
+        while !before.is_empty() && self.waiting(&partial_ends).len() == partial_ends.len() {
             Timer::after(POLL_EVERY).await;
             let running = self.app.uplinks.get(self.uplink.config.name());
             let is_same = running.is_some_and(|it| Arc::ptr_eq(&it, &self.uplink));
             if !is_same || !self.app.site.lead().is_here {
                 return Err("a reload or a new leader has restarted the uplink".into());
             }
-            let now = self.waiting(&step.ends);
-            if now != before {
-                (before, since) = (now, Instant::now());
+            let current = self.waiting(&step.ends);
+            if current != before {
+                (before, since) = (current, Instant::now());
             } else if since.elapsed() > pause {
                 // A rejection between two steps may have blocked the uplink again.
                 pause *= 2;
-                self.permit(step).await;
+                self.allow_skipping(step).await;
             }
         }
         Ok(())
     }
 
     /// Lets the uplink turn the step's records into dead letters if the server rejects them.
-    async fn permit(&self, step: &Step) {
+    async fn allow_skipping(&self, step: &Step) {
         let topics = self.app.site.topics();
         for &(tp, end) in &step.ends {
             if let Some(topic) = topics.by_id(tp.topic) {
@@ -169,7 +169,9 @@ fn letter_sizes(batches: &[RecordBatch]) -> Vec<(i64, u64)> {
     for batch in batches {
         let records = batch.records(DECOMPRESSED_BYTES_MAX).into_iter().flatten();
         let records = records.map_while(Result::ok);
-        sizes.extend(records.map(|(at, record)| (at, record.bytes() as u64 + LETTER_BYTES)));
+        sizes.extend(
+            records.map(|(at, record)| (at, record.bytes() as u64 + LETTER_OVERHEAD_BYTES)),
+        );
     }
     sizes
 }

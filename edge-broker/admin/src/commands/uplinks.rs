@@ -19,22 +19,23 @@ use crate::uplinks::Uplink;
 
 const PROGRESS_EVERY: Duration = Duration::from_millis(100);
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
-const REMOVE: &str = "remove it there, on every gateway of the site, and run edge-broker reload";
+const REMOVE_HINT: &str =
+    "remove it there, on every gateway of the site, and run edge-broker reload";
 
 /// An end offset for each partition.
 pub(super) type Ends = Vec<(TopicPartition, i64)>;
 
 /// Retries a topic on every uplink that forwards it.
 pub async fn retry(app: &App, Named { topic }: Named) -> Result<Retried, Refused> {
-    let (mut is_taken, mut was_parked) = (false, false);
+    let (mut is_forwarded, mut was_parked) = (false, false);
     for uplink in app.uplinks.all() {
         let topics = uplink.report().status.topics;
         let state = topics.iter().find(|one| one.topic == topic);
         let state = state.map(|one| one.state);
         was_parked |= matches!(state, Some(TopicState::Parked | TopicState::HeldUp));
-        is_taken |= uplink.client.retry(&topic).await;
+        is_forwarded |= uplink.client.retry(&topic).await;
     }
-    if is_taken {
+    if is_forwarded {
         return Ok(Retried { topic, was_parked });
     }
     if app.site.topics().get(&topic).is_none() {
@@ -79,8 +80,8 @@ pub async fn flush(app: &Arc<App>, ByName { name }: ByName) -> Result<Boxed<Flus
 
 /// Retries the records of an uplink's blocked topics once, turning rejected ones into dead letters.
 /// Streams progress as `flush` does.
-pub async fn skip(app: &Arc<App>, ask: SkipRequest) -> Result<Boxed<Skipped>, Refused> {
-    let SkipRequest { name, dry_run } = ask;
+pub async fn skip(app: &Arc<App>, request: SkipRequest) -> Result<Boxed<Skipped>, Refused> {
+    let SkipRequest { name, dry_run } = request;
     let (uplink, mut ends) = backlog(app, &name).await?;
     if uplink.config.archive().is_some() {
         let text = format!("an archive has no dead letters, so it cannot skip messages: {name}");
@@ -128,9 +129,9 @@ fn follow(app: Arc<App>, name: String, ends: Ends) -> Boxed<Flushed> {
         let left = (ends.iter()).filter_map(|&(tp, end)| Some(records_between(mark(tp)?, end)));
         let report = app.uplinks.get(&name).map(|it| it.report().status);
         let problem = report.and_then(|it| {
-            let of_topic = it.topics.into_iter().find_map(|topic| topic.reason);
-            let of_link = it.failure.map(|it| format!("{}; {}", it.message, it.hint));
-            of_link.or(of_topic)
+            let topic_problem = it.topics.into_iter().find_map(|topic| topic.reason);
+            let link_problem = it.failure.map(|it| format!("{}; {}", it.message, it.hint));
+            link_problem.or(topic_problem)
         });
         Flushed {
             uplink: name.clone(),
@@ -144,8 +145,8 @@ fn follow(app: Arc<App>, name: String, ends: Ends) -> Boxed<Flushed> {
             Timer::after(PROGRESS_EVERY).await;
         }
         let line = progress();
-        let goes_on = line.waiting > 0;
-        Some((line, (goes_on.then_some(progress), false)))
+        let has_more = line.waiting > 0;
+        Some((line, (has_more.then_some(progress), false)))
     });
     lines.boxed()
 }
@@ -156,7 +157,7 @@ pub async fn forget(app: &App, ByName { name }: ByName) -> Result<Forgotten, Ref
         Ok(waiting) => Ok(Forgotten { name, waiting }),
         Err(ForgetError::InUse) => {
             let text = format!("the uplink is still in the configuration: {name}");
-            Err(Refused::conflict(text).fix(REMOVE))
+            Err(Refused::conflict(text).fix(REMOVE_HINT))
         }
         Err(ForgetError::Failed(error)) => Err(refuse_topic(app, error)),
         Err(_) => {
@@ -176,7 +177,7 @@ pub async fn forget_rule(app: &App, ByName { name }: ByName) -> Result<Forgotten
         Err(ForgetError::InUse) => Err(Refused::conflict(format!(
             "the rule is still in the configuration: {name}"
         ))
-        .fix(REMOVE)),
+        .fix(REMOVE_HINT)),
         Err(ForgetError::Failed(error)) => Err(refuse_topic(app, error)),
         Err(_) => {
             Err(Refused::not_found(format!("no such rule: {name}")).fix("edge-broker rule list"))

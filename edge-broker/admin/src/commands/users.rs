@@ -30,10 +30,10 @@ use crate::level::Level;
 const NAME_BYTES_MAX: usize = 64;
 
 /// Adds a user. A generated password is returned in the response, and never shown again.
-pub async fn add(app: &App, mut wanted: AddUser) -> Result<UserInfo, Refused> {
-    let quota = take_quota(&mut wanted.change)?;
-    check_name("user", &wanted.name)?;
-    let name = &wanted.name;
+pub async fn add(app: &App, mut request: AddUser) -> Result<UserInfo, Refused> {
+    let quota = take_quota(&mut request.change)?;
+    check_name("user", &request.name)?;
+    let name = &request.name;
     let before = app.users.users.get(name).await.map_err(registry_error)?;
     if before.is_some_and(|user| !user.is_tombstone()) {
         let text = format!("this user already exists: {name}");
@@ -50,9 +50,9 @@ pub async fn add(app: &App, mut wanted: AddUser) -> Result<UserInfo, Refused> {
         added_ms: door::wall_ms(),
         ..User::default()
     };
-    apply(app, wanted.change, &mut user).await?;
+    apply(app, request.change, &mut user).await?;
     let had_passwords = app.users.accounts.tables().has_passwords();
-    let added = store_with_password(app, name, user, wanted.password, quota).await?;
+    let added = store_with_password(app, name, user, request.password, quota).await?;
     Ok(UserInfo {
         is_first: !had_passwords && added.has_password,
         ..added
@@ -67,11 +67,11 @@ async fn store_with_password(
     password: Password,
     quota: QuotaChange,
 ) -> Result<UserInfo, Refused> {
-    let (user, drawn) = with_password(app, user, password).await?;
+    let (user, generated) = with_password(app, user, password).await?;
     set_quota(app, Holder::User(name), quota).await?;
     store(app, name, &user).await?;
     Ok(UserInfo {
-        password: drawn,
+        password: generated,
         ..example::add_to(app, &user, info(app, name, &user))
     })
 }
@@ -81,51 +81,51 @@ async fn store_with_password(
 pub async fn list(app: &App) -> Result<Vec<UserInfo>, Refused> {
     let users = app.users.users.all().await.map_err(registry_error)?;
     catch_up(app).await;
-    let of_files = app.users.of_files().into_iter();
-    let of_files = of_files.filter(|one| !users.contains_key(&one.name));
-    let of_files = of_files.map(|one| info_of_file(app, one));
+    let file_users = app.users.of_files().into_iter();
+    let file_users = file_users.filter(|one| !users.contains_key(&one.name));
+    let file_users = file_users.map(|one| file_user_info(app, one));
     let added = users.iter().filter(|(_, user)| !user.is_tombstone());
     let added = added.map(|(name, user)| info(app, name, user));
-    let mut all: Vec<UserInfo> = added.chain(of_files).collect();
+    let mut all: Vec<UserInfo> = added.chain(file_users).collect();
     all.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(all)
 }
 
 /// Changes the rights or the quota of a user, or locks it. For a user from a password file, only
 /// the quota can be changed.
-pub async fn set(app: &App, mut wanted: SetUser) -> Result<UserInfo, Refused> {
-    let quota = take_quota(&mut wanted.change)?;
-    let holder = Holder::User(&wanted.name);
-    let is_only_quota = wanted.change == Change::default() && wanted.locked.is_none();
+pub async fn set(app: &App, mut request: SetUser) -> Result<UserInfo, Refused> {
+    let quota = take_quota(&mut request.change)?;
+    let holder = Holder::User(&request.name);
+    let is_only_quota = request.change == Change::default() && request.locked.is_none();
     let is_added = app
         .users
         .users
-        .get(&wanted.name)
+        .get(&request.name)
         .await
         .map_err(registry_error)?
         .is_some();
-    let of_file = app
+    let file_user = app
         .users
         .of_files()
         .into_iter()
-        .find(|it| it.name == wanted.name);
-    if let Some(of_file) = of_file.filter(|_| is_only_quota && !quota.is_empty() && !is_added) {
+        .find(|it| it.name == request.name);
+    if let Some(file_user) = file_user.filter(|_| is_only_quota && !quota.is_empty() && !is_added) {
         set_quota(app, holder, quota).await?;
-        return Ok(info_of_file(app, of_file));
+        return Ok(file_user_info(app, file_user));
     }
-    let mut user = known(app, &wanted.name).await?;
+    let mut user = stored_user(app, &request.name).await?;
     let was_default = is_in(&user, DEFAULT);
-    let names_groups = wanted.change.groups.is_some();
-    apply(app, wanted.change, &mut user).await?;
+    let names_groups = request.change.groups.is_some();
+    apply(app, request.change, &mut user).await?;
     if was_default && !names_groups && !is_in(&user, DEFAULT) {
         keep_default_denials(app, &mut user.rules).await?;
     }
-    user.locked = wanted.locked.unwrap_or(user.locked);
+    user.locked = request.locked.unwrap_or(user.locked);
     set_quota(app, holder, quota).await?;
     if !is_only_quota {
-        store(app, &wanted.name, &user).await?;
+        store(app, &request.name, &user).await?;
     }
-    Ok(info(app, &wanted.name, &user))
+    Ok(info(app, &request.name, &user))
 }
 
 /// Validates the quota changes and moves them out of `change`, which leaves only the rights.
@@ -172,14 +172,14 @@ async fn keep_default_denials(app: &App, rules: &mut Rules) -> Result<(), Refuse
 }
 
 /// Gives a user a new password, and disconnects the clients that logged in with the old one.
-pub async fn password(app: &App, wanted: NewPassword) -> Result<UserInfo, Refused> {
-    let user = known(app, &wanted.name).await?;
-    store_with_password(app, &wanted.name, user, wanted.password, Vec::new()).await
+pub async fn password(app: &App, request: NewPassword) -> Result<UserInfo, Refused> {
+    let user = stored_user(app, &request.name).await?;
+    store_with_password(app, &request.name, user, request.password, Vec::new()).await
 }
 
 /// Removes a user and closes its connections. The name stays blocked until it is added again.
 pub async fn remove(app: &App, named: ByName) -> Result<ByName, Refused> {
-    known(app, &named.name).await?;
+    stored_user(app, &named.name).await?;
     store(app, &named.name, &User::tombstone()).await?;
     remove_quota(app, Holder::User(&named.name)).await?;
     Ok(named)
@@ -191,12 +191,12 @@ pub async fn groups(app: &App) -> Result<Vec<GroupInfo>, Refused> {
     catch_up(app).await;
     let mut all = Vec::new();
     for (name, group) in groups.iter() {
-        all.push(about_group(app, name, Some(group)).await?);
+        all.push(group_info(app, name, Some(group)).await?);
     }
     for name in [ANONYMOUS, DEFAULT] {
         if !groups.contains_key(name) && has_quota(app, name) {
             let at = all.partition_point(|one| one.name.as_str() < name);
-            all.insert(at, about_group(app, name, None).await?);
+            all.insert(at, group_info(app, name, None).await?);
         }
     }
     Ok(all)
@@ -214,32 +214,32 @@ fn has_quota(app: &App, group: &str) -> bool {
 }
 
 /// Creates a group, or changes its rules or its quota.
-pub async fn set_group(app: &App, mut wanted: SetGroup) -> Result<GroupInfo, Refused> {
-    check_name("group", &wanted.name)?;
-    let quota = take_quota(&mut wanted.change)?;
-    let holder = Holder::Group(&wanted.name);
+pub async fn set_group(app: &App, mut request: SetGroup) -> Result<GroupInfo, Refused> {
+    check_name("group", &request.name)?;
+    let quota = take_quota(&mut request.change)?;
+    let holder = Holder::Group(&request.name);
     let group = app
         .users
         .groups
-        .get(&wanted.name)
+        .get(&request.name)
         .await
         .map_err(registry_error)?;
     // The built-in groups allow every topic until an entry is stored for them, and an empty entry
     // allows nothing. So a change of only the quota must not store one.
-    let is_built_in = [ANONYMOUS, DEFAULT].contains(&wanted.name.as_str());
-    if is_built_in && !quota.is_empty() && wanted.change == Change::default() {
+    let is_built_in = [ANONYMOUS, DEFAULT].contains(&request.name.as_str());
+    if is_built_in && !quota.is_empty() && request.change == Change::default() {
         set_quota(app, holder, quota).await?;
-        return about_group(app, &wanted.name, group.as_deref()).await;
+        return group_info(app, &request.name, group.as_deref()).await;
     }
     let mut group = group.map_or_else(Group::default, |group| (*group).clone());
-    if let Some(ids) = &wanted.change.client_ids {
+    if let Some(ids) = &request.change.client_ids {
         group.client_ids.clone_from(ids);
     }
-    change_rules(wanted.change, &mut group.rules)?;
-    let stored = app.users.groups.set(&wanted.name, &group).await;
-    settle(app, stored).await?;
+    change_rules(request.change, &mut group.rules)?;
+    let stored = app.users.groups.set(&request.name, &group).await;
+    finish_write(app, stored).await?;
     set_quota(app, holder, quota).await?;
-    about_group(app, &wanted.name, Some(&group)).await
+    group_info(app, &request.name, Some(&group)).await
 }
 
 /// Removes a group and the rights that it grants. If removing it would give anyone more rights, the
@@ -251,20 +251,20 @@ pub async fn remove_group(app: &App, named: ByName) -> Result<GroupInfo, Refused
     if group.is_none() && !has_quota(app, &named.name) {
         return Err(unknown("group", &named.name, groups.keys()));
     }
-    let before = about_group(app, &named.name, group).await?;
+    let before = group_info(app, &named.name, group).await?;
     if group.is_some() {
         let removed = match app.users.accounts.tables().remainder_of(&named.name) {
             Some(remainder) => app.users.groups.set(&named.name, &remainder).await,
             None => app.users.groups.remove(&named.name).await,
         };
-        settle(app, removed).await?;
+        finish_write(app, removed).await?;
     }
     remove_quota(app, Holder::Group(&named.name)).await?;
     Ok(before)
 }
 
 /// Describes a group. `group` is `None` if the group has only a quota.
-async fn about_group(app: &App, name: &str, group: Option<&Group>) -> Result<GroupInfo, Refused> {
+async fn group_info(app: &App, name: &str, group: Option<&Group>) -> Result<GroupInfo, Refused> {
     let users = app.users.users.all().await.map_err(registry_error)?;
     let members = users.iter().filter(|(_, user)| is_in(user, name));
     let Group { client_ids, rules } = group.cloned().unwrap_or_default();
@@ -284,7 +284,7 @@ fn is_in(user: &User, group: &str) -> bool {
 
 /// Looks up a user that was added by command. Fails for a user from a password file, which must be
 /// edited in that file.
-async fn known(app: &App, name: &str) -> Result<User, Refused> {
+async fn stored_user(app: &App, name: &str) -> Result<User, Refused> {
     let users = app.users.users.all().await.map_err(registry_error)?;
     let added = users.iter().filter(|(_, user)| !user.is_tombstone());
     let unknown = || unknown("user", name, added.map(|(name, _)| name));
@@ -305,18 +305,18 @@ async fn known(app: &App, name: &str) -> Result<User, Refused> {
     Err(unknown())
 }
 
-fn unknown<'a>(what: &str, name: &str, known: impl Iterator<Item = &'a String>) -> Refused {
+fn unknown<'a>(what: &str, name: &str, names: impl Iterator<Item = &'a String>) -> Refused {
     let refused = Refused::not_found(format!("no such {what}: {name}"));
     let list = format!("edge-broker {what} list");
-    refused.fix(suggest(name, known.map(String::as_str), &list))
+    refused.fix(suggest(name, names.map(String::as_str), &list))
 }
 
 async fn apply(app: &App, change: Change, user: &mut User) -> Result<(), Refused> {
     if let Some(groups) = &change.groups {
-        let known = app.users.groups.all().await.map_err(registry_error)?;
-        let is_known = |name: &&String| known.contains_key(*name) || name.as_str() == DEFAULT;
+        let existing = app.users.groups.all().await.map_err(registry_error)?;
+        let is_known = |name: &&String| existing.contains_key(*name) || name.as_str() == DEFAULT;
         if let Some(name) = groups.iter().find(|name| !is_known(name)) {
-            return Err(unknown("group", name, known.keys()).fix(format!(
+            return Err(unknown("group", name, existing.keys()).fix(format!(
                 "to make it: edge-broker group set {name} --publish FILTER"
             )));
         }
@@ -349,9 +349,9 @@ fn change_rules(change: Change, rules: &mut Rules) -> Result<(), Refused> {
 async fn with_password(
     app: &App,
     mut user: User,
-    wanted: Password,
+    password: Password,
 ) -> Result<(User, Option<String>), Refused> {
-    let (text, is_drawn) = match wanted {
+    let (text, is_generated) = match password {
         Password::Draw => (draw(random()?), true),
         Password::Chosen(text) => (text, false),
         Password::None => {
@@ -370,9 +370,9 @@ async fn with_password(
     let supports_sha512 =
         app.site.members().list.len() < 2 || app.site.ask(supports_sha512).await == Ok(true);
     let set = move || {
-        let is_set = user.set_password(&text, is_drawn, salts);
+        let is_set = user.set_password(&text, is_generated, salts);
         user.scram_sha512.take_if(|_| !supports_sha512);
-        is_set.then(|| (user, is_drawn.then_some(text)))
+        is_set.then(|| (user, is_generated.then_some(text)))
     };
     background::unblock(set).await.ok_or_else(|| {
         let text = "there is no memory to store a password";
@@ -386,12 +386,12 @@ pub(super) fn random() -> Result<[u8; 16], Refused> {
 
 async fn store(app: &App, name: &str, user: &User) -> Result<(), Refused> {
     let stored = app.users.users.set(name, user).await;
-    settle(app, stored).await
+    finish_write(app, stored).await
 }
 
 /// Checks the result of a write and refreshes the tables, so that the change is in effect when the
 /// command returns.
-async fn settle(app: &App, stored: Result<(), TopicError>) -> Result<(), Refused> {
+async fn finish_write(app: &App, stored: Result<(), TopicError>) -> Result<(), Refused> {
     stored.map_err(|error| refuse_topic(app, error))?;
     app.users.refresh().await.map_err(registry_error)
 }
@@ -400,8 +400,8 @@ fn info(app: &App, name: &str, user: &User) -> UserInfo {
     UserInfo {
         groups: user.groups.clone(),
         rules: user.rules.clone(),
-        every_topic: uses_all(app, Realm::default(), name),
-        dashboard: levels(app, Realm::default(), name),
+        every_topic: allows_every_topic(app, Realm::default(), name),
+        dashboard: dashboard_levels(app, Realm::default(), name),
         locked: user.locked,
         has_password: user.password.is_some(),
         added_ms: Some(user.added_ms),
@@ -409,11 +409,11 @@ fn info(app: &App, name: &str, user: &User) -> UserInfo {
     }
 }
 
-fn info_of_file(app: &App, user: FileUser) -> UserInfo {
+fn file_user_info(app: &App, user: FileUser) -> UserInfo {
     UserInfo {
         groups: vec![DEFAULT.to_owned()],
-        every_topic: uses_all(app, user.realm, &user.name),
-        dashboard: levels(app, user.realm, &user.name),
+        every_topic: allows_every_topic(app, user.realm, &user.name),
+        dashboard: dashboard_levels(app, user.realm, &user.name),
         has_password: true,
         file: Some(user.key),
         ..with_quota(app, &user.name)
@@ -431,12 +431,12 @@ fn with_quota(app: &App, name: &str) -> UserInfo {
     }
 }
 
-fn uses_all(app: &App, realm: Realm, name: &str) -> bool {
+fn allows_every_topic(app: &App, realm: Realm, name: &str) -> bool {
     let rights = app.users.accounts.rights_at(realm, name, name);
     rights.reads_all() && rights.writes_all()
 }
 
-fn levels(app: &App, realm: Realm, name: &str) -> Vec<String> {
+fn dashboard_levels(app: &App, realm: Realm, name: &str) -> Vec<String> {
     let rights = app.users.accounts.rights_at(realm, name, name);
     let has = |level: &Level| level.is_granted(|action, resource| rights.allows(action, resource));
     Level::ALL
@@ -449,9 +449,9 @@ fn levels(app: &App, realm: Realm, name: &str) -> Vec<String> {
 /// Validates a user or group name. A name is substituted for `%u` in rules, so it must not contain
 /// characters that are special there.
 fn check_name(what: &str, name: &str) -> Result<(), Refused> {
-    let is_good = |letter: char| !letter.is_control() && !"+#/:".contains(letter);
+    let is_allowed = |letter: char| !letter.is_control() && !"+#/:".contains(letter);
     let is_trimmed = name.trim() == name && !name.starts_with('$');
-    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_good) && is_trimmed {
+    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_allowed) && is_trimmed {
         return Ok(());
     }
     let text = format!(

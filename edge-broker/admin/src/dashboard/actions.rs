@@ -41,12 +41,12 @@ pub async fn act(
     name: &str,
     body: &[u8],
 ) -> Result<Value, Refused> {
-    let entry = |what: String| Entry::new(format!("{who} {what}"));
+    let entry = |what: String| AuditEntry::new(format!("{who} {what}"));
     match name {
         "retry" => {
-            let ask: Named = parse(body)?;
-            let entry = entry(format!("retries the topic {:.256?}", ask.topic));
-            entry.close(commands::uplinks::retry(app, ask).await)
+            let request: Named = parse(body)?;
+            let entry = entry(format!("retries the topic {:.256?}", request.topic));
+            entry.close(commands::uplinks::retry(app, request).await)
         }
         "seen" => {
             let entry = entry("marks the dead letters as seen".to_owned());
@@ -55,25 +55,28 @@ pub async fn act(
         "kick" => kick(app, parse(body)?, entry).await,
         "clear" => clear(app, visitor, parse(body)?, entry).await,
         "publish" => {
-            let ask: PublishRequest = parse(body)?;
-            let how = if ask.retain { " and retains" } else { "" };
-            let entry = entry(format!("publishes{how} a message on {:.256?}", ask.topic));
-            entry.close(publish(app, visitor, ask).await)
+            let request: PublishRequest = parse(body)?;
+            let how = if request.retain { " and retains" } else { "" };
+            let entry = entry(format!(
+                "publishes{how} a message on {:.256?}",
+                request.topic
+            ));
+            entry.close(publish(app, visitor, request).await)
         }
         _ => Err(no_route(name)),
     }
 }
 
 /// The log line for an action. It is written on drop, so disconnecting cannot hide an action.
-struct Entry {
+struct AuditEntry {
     what: String,
     outcome: String,
 }
 
-impl Entry {
-    fn new(what: String) -> Entry {
+impl AuditEntry {
+    fn new(what: String) -> AuditEntry {
         let outcome = "the browser left before the end".to_owned();
-        Entry { what, outcome }
+        AuditEntry { what, outcome }
     }
 
     fn close<T: serde::Serialize>(mut self, result: Result<T, Refused>) -> Result<Value, Refused> {
@@ -85,26 +88,34 @@ impl Entry {
     }
 }
 
-impl Drop for Entry {
+impl Drop for AuditEntry {
     fn drop(&mut self) {
         log::info!("dashboard: {}: {}", self.what, self.outcome);
     }
 }
 
-async fn kick(app: &App, order: Kick, entry: impl Fn(String) -> Entry) -> Result<Value, Refused> {
-    if order.only_count {
-        return Ok(json!(clients::kick(app, order).await?));
+async fn kick(
+    app: &App,
+    request: Kick,
+    entry: impl Fn(String) -> AuditEntry,
+) -> Result<Value, Refused> {
+    if request.only_count {
+        return Ok(json!(clients::kick(app, request).await?));
     }
-    let more = if order.forget { " and its session" } else { "" };
-    let entry = entry(format!("kicks the client {:.256?}{more}", order.client));
-    entry.close(clients::kick(app, order).await)
+    let more = if request.forget {
+        " and its session"
+    } else {
+        ""
+    };
+    let entry = entry(format!("kicks the client {:.256?}{more}", request.client));
+    entry.close(clients::kick(app, request).await)
 }
 
 async fn clear(
     app: &App,
     visitor: &Visitor,
     ClearRequest { filter, count }: ClearRequest,
-    entry: impl Fn(String) -> Entry,
+    entry: impl Fn(String) -> AuditEntry,
 ) -> Result<Value, Refused> {
     door::check_filter(&filter).map_err(Refused::bad_request)?;
     let may_write = |resource| visitor.allows(Action::Write, resource);
@@ -130,18 +141,18 @@ async fn clear(
     })
 }
 
-async fn publish(app: &App, visitor: &Visitor, ask: PublishRequest) -> Result<Value, Refused> {
-    if !visitor.allows(Action::Write, Resource::Topic(ask.topic.as_bytes())) {
-        return Err(may_not_publish(visitor, &ask.topic));
+async fn publish(app: &App, visitor: &Visitor, request: PublishRequest) -> Result<Value, Refused> {
+    if !visitor.allows(Action::Write, Resource::Topic(request.topic.as_bytes())) {
+        return Err(may_not_publish(visitor, &request.topic));
     }
     let message = Publish {
-        topic: ask.topic,
+        topic: request.topic,
         mqtt: true,
-        retain: ask.retain,
+        retain: request.retain,
         partition: None,
         key: None,
         headers: Vec::new(),
-        value: ask.value,
+        value: request.value,
     };
     Ok(json!(commands::publish(app, message).await?))
 }

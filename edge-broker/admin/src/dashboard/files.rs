@@ -60,17 +60,19 @@ pub fn protect(headers: &mut HeaderMap) {
 }
 
 /// Serves a static file. Returns `None` if `path` does not name one.
-pub async fn file(path: &str, asked: &HeaderMap) -> Option<Response<Body>> {
+pub async fn file(path: &str, request_headers: &HeaderMap) -> Option<Response<Body>> {
     let name = path.strip_prefix('/')?;
     let name = if name.is_empty() { "index.html" } else { name };
     let position = FILES.iter().position(|(known, _)| *known == name)?;
     let packed = &background::unblock(|| PACKED.get_or_init(pack)).await[position];
-    let known = asked.get(IF_NONE_MATCH).and_then(|it| it.to_str().ok());
+    let known = request_headers
+        .get(IF_NONE_MATCH)
+        .and_then(|it| it.to_str().ok());
     let gzip = packed.gzip.clone();
-    let gzip = gzip.filter(|_| takes_gzip(asked.get(ACCEPT_ENCODING)));
+    let gzip = gzip.filter(|_| accepts_gzip(request_headers.get(ACCEPT_ENCODING)));
     let mut answer = match known.is_some_and(|known| known.contains(&packed.etag[2..])) {
-        true => respond(StatusCode::NOT_MODIFIED, kind_of(name), full("")),
-        false => encoded(kind_of(name), gzip, Bytes::from_static(FILES[position].1)),
+        true => respond(StatusCode::NOT_MODIFIED, mime_type(name), full("")),
+        false => encoded(mime_type(name), gzip, Bytes::from_static(FILES[position].1)),
     };
     let headers = answer.headers_mut();
     headers.insert(ETAG, HeaderValue::from_str(&packed.etag).ok()?);
@@ -84,14 +86,14 @@ pub async fn file(path: &str, asked: &HeaderMap) -> Option<Response<Body>> {
 /// Builds a JSON response for `api/…`, compressed if that is worthwhile.
 pub fn json(answer: &Value, encodings: Option<&HeaderValue>) -> Response<Body> {
     let plain = Bytes::from(answer.to_string());
-    let is_worth_it = plain.len() >= COMPRESSED_BYTES_MIN && takes_gzip(encodings);
+    let is_worth_it = plain.len() >= COMPRESSED_BYTES_MIN && accepts_gzip(encodings);
     let gzip = is_worth_it.then(|| compress(&plain, Compression::default()));
     encoded("application/json", gzip.flatten(), plain)
 }
 
-fn encoded(kind: &'static str, gzip: Option<Bytes>, plain: Bytes) -> Response<Body> {
+fn encoded(mime: &'static str, gzip: Option<Bytes>, plain: Bytes) -> Response<Body> {
     let encoding = gzip.is_some().then(|| HeaderValue::from_static("gzip"));
-    let mut answer = respond(StatusCode::OK, kind, full(gzip.unwrap_or(plain)));
+    let mut answer = respond(StatusCode::OK, mime, full(gzip.unwrap_or(plain)));
     let header = encoding.map(|encoding| (CONTENT_ENCODING, encoding));
     answer.headers_mut().extend(header);
     answer
@@ -115,7 +117,7 @@ fn compress(bytes: &[u8], level: Compression) -> Option<Bytes> {
     encoder.finish().ok().map(Bytes::from)
 }
 
-fn takes_gzip(encodings: Option<&HeaderValue>) -> bool {
+fn accepts_gzip(encodings: Option<&HeaderValue>) -> bool {
     let listed = encodings.and_then(|it| it.to_str().ok());
     listed.unwrap_or_default().split(',').any(|encoding| {
         let (name, weight) = encoding.split_once(';').unwrap_or((encoding, ""));
@@ -124,7 +126,7 @@ fn takes_gzip(encodings: Option<&HeaderValue>) -> bool {
     })
 }
 
-fn kind_of(name: &str) -> &'static str {
+fn mime_type(name: &str) -> &'static str {
     match name.rsplit('.').next() {
         Some("html") => "text/html; charset=utf-8",
         Some("js") => "text/javascript; charset=utf-8",

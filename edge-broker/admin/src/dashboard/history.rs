@@ -79,11 +79,11 @@ impl History {
         }
     }
 
-    pub fn columns(&self, ask: &HistoryRequest, zero_ms: i64) -> Columns {
-        let which = usize::from(ask.day);
+    pub fn columns(&self, request: &HistoryRequest, zero_ms: i64) -> Columns {
+        let which = usize::from(request.day);
         let points = self.0[which].points.iter();
-        let points = points.filter(|point| Some(point.second) > ask.after_s);
-        let column = |of: fn(&Point) -> f32| points.clone().map(|it| round(of(it))).collect();
+        let points = points.filter(|point| Some(point.second) > request.after_s);
+        let column = |field: fn(&Point) -> f32| points.clone().map(|it| round(field(it))).collect();
         let mut before = 0;
         let elapsed_s = |point: &Point| point.second - std::mem::replace(&mut before, point.second);
         Columns {
@@ -137,8 +137,8 @@ impl Series {
 /// The incoming messages per second, over all doors.
 pub fn in_per_s(report: &Report) -> f64 {
     let topics = report.topics.iter();
-    let of_clients = topics.filter(|topic| !edge_site::is_internal(&topic.name));
-    let logged = of_clients.fold(0.0, |sum, topic| sum + topic.in_per_s);
+    let client_topics = topics.filter(|topic| !edge_site::is_internal(&topic.name));
+    let logged = client_topics.fold(0.0, |sum, topic| sum + topic.in_per_s);
     report.spool_in_per_s.map_or(logged, |it| it.max(logged))
 }
 
@@ -153,7 +153,7 @@ mod tests {
     use crate::report::Topic;
 
     #[test]
-    fn two_days_leave_an_hour_and_a_day_with_mean_rates_and_the_peak_of_the_backlog() {
+    fn keeps_mean_rates_and_peak_backlog_for_the_last_hour_and_day() {
         let (mut history, mut report) = (History::default(), Report::default());
         (report.topics, report.uplinks) = (vec![Topic::default()], vec![Uplink::default()]);
         for second in 0..=2 * 86_400 {

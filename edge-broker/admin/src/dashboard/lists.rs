@@ -47,16 +47,16 @@ impl PageRequest {
     }
 
     /// Extracts the requested page from a list that is already filtered and sorted.
-    fn rest_of<T: Serialize>(&self, list: &List<T>) -> Value {
+    fn paginate<T: Serialize>(&self, list: &List<T>) -> Value {
         let items = list.items.iter().skip(self.skip).take(ROWS_MAX);
         json!({ "total": list.total, "items": Vec::from_iter(items) })
     }
 
     /// Filters `rows` by name, and extracts the requested page.
-    fn page_of<T: Serialize>(&self, mut rows: Vec<T>, name: impl Fn(&T) -> &str) -> Value {
+    fn filtered_page<T: Serialize>(&self, mut rows: Vec<T>, name: impl Fn(&T) -> &str) -> Value {
         let pattern = self.pattern().to_lowercase();
         rows.retain(|row| door::stands_for(&pattern, name(row).to_lowercase().as_bytes()));
-        self.rest_of(&List {
+        self.paginate(&List {
             total: rows.len() as u64,
             items: rows,
         })
@@ -64,18 +64,18 @@ impl PageRequest {
 }
 
 /// Answers the routes that need only the running gateway.
-pub async fn answer(app: &App, name: &str, ask: &PageRequest) -> Result<Value, Refused> {
+pub async fn answer(app: &App, name: &str, query: &PageRequest) -> Result<Value, Refused> {
     let mut answer = match name {
-        "clients" => ask.rest_of(&clients::all(app, ask.as_list()).await),
-        "sessions" => ask.rest_of(&clients::sessions(app, ask.as_list()).await),
-        "subscriptions" => subscriptions(app, ask).await,
-        "gone" => ask.rest_of(&clients::gone(app, &ask.as_list())),
-        "devices" => ask.page_of(devices::list(app).await?, |device| &device.name),
-        "users" => ask.page_of(users::list(app).await?, |user| &user.name),
-        "groups" => ask.page_of(users::groups(app).await?, |group| &group.name),
-        "consumers" => consumers(app, ask).await?,
-        "topic" => topic(app, &ask.filter).await?,
-        "log" => log_lines(ask),
+        "clients" => query.paginate(&clients::all(app, query.as_list()).await),
+        "sessions" => query.paginate(&clients::sessions(app, query.as_list()).await),
+        "subscriptions" => subscriptions(app, query).await,
+        "gone" => query.paginate(&clients::gone(app, &query.as_list())),
+        "devices" => query.filtered_page(devices::list(app).await?, |device| &device.name),
+        "users" => query.filtered_page(users::list(app).await?, |user| &user.name),
+        "groups" => query.filtered_page(users::groups(app).await?, |group| &group.name),
+        "consumers" => consumers(app, query).await?,
+        "topic" => topic(app, &query.filter).await?,
+        "log" => log_lines(query),
         _ => return Err(no_route(name)),
     };
     if matches!(
@@ -117,25 +117,29 @@ pub fn overview(report: &Report) -> Value {
 
 /// Lists the topics. Unless a sort column is chosen, parked topics come first and internal topics
 /// last.
-pub fn topics(report: &Report, ask: &PageRequest) -> Value {
+pub fn topics(report: &Report, query: &PageRequest) -> Value {
     let worst = worst_uplinks(report);
     let worst_of = |name: &str| worst.get(name).copied();
-    let figure = |topic: &Topic| match (ask.sort.as_str(), worst_of(&topic.name)) {
+    let sort_key = |topic: &Topic| match (query.sort.as_str(), worst_of(&topic.name)) {
         ("size", _) => topic.stored_bytes as f64,
         ("rate", _) => topic.in_per_s,
-        ("waiting", worst) => worst.map_or(0, |(_, taken)| taken.waiting) as f64,
-        (_, Some((_, taken))) if taken.state == "parked" => 1.0,
+        ("waiting", worst) => worst.map_or(0, |(_, progress)| progress.waiting) as f64,
+        (_, Some((_, progress))) if progress.state == "parked" => 1.0,
         _ => -f64::from(edge_site::is_internal(&topic.name)),
     };
     let mut rows: Vec<&Topic> = report.topics.iter().collect();
-    rows.sort_by(|a, b| figure(b).total_cmp(&figure(a)).then(a.name.cmp(&b.name)));
-    let mut page = ask.page_of(rows, |topic| &topic.name);
+    rows.sort_by(|a, b| {
+        sort_key(b)
+            .total_cmp(&sort_key(a))
+            .then(a.name.cmp(&b.name))
+    });
+    let mut page = query.filtered_page(rows, |topic| &topic.name);
     for row in page["items"].as_array_mut().into_iter().flatten() {
         let name = row["name"].as_str().unwrap_or_default().to_owned();
         row["partitions"] = json!(row["partitions"].as_array().map(Vec::len));
         row["is_internal"] = json!(edge_site::is_internal(&name));
-        if let Some((uplink, taken)) = worst_of(&name) {
-            row["worst"] = json!(taken);
+        if let Some((uplink, progress)) = worst_of(&name) {
+            row["worst"] = json!(progress);
             row["worst"]["uplink"] = json!(uplink.name);
         }
     }
@@ -145,13 +149,13 @@ pub fn topics(report: &Report, ask: &PageRequest) -> Value {
 /// For each forwarded topic, an uplink that has parked it, or else the one with the largest
 /// backlog.
 fn worst_uplinks(report: &Report) -> BTreeMap<&str, (&Uplink, &UplinkTopic)> {
-    let rank = |taken: &UplinkTopic| (taken.state == "parked", taken.waiting);
+    let rank = |topic: &UplinkTopic| (topic.state == "parked", topic.waiting);
     let mut worst = BTreeMap::new();
     for uplink in &report.uplinks {
-        for taken in &uplink.topics {
-            let known = worst.entry(taken.name.as_str()).or_insert((uplink, taken));
-            if rank(taken) > rank(known.1) {
-                *known = (uplink, taken);
+        for topic in &uplink.topics {
+            let entry = worst.entry(topic.name.as_str()).or_insert((uplink, topic));
+            if rank(topic) > rank(entry.1) {
+                *entry = (uplink, topic);
             }
         }
     }
@@ -159,16 +163,16 @@ fn worst_uplinks(report: &Report) -> BTreeMap<&str, (&Uplink, &UplinkTopic)> {
 }
 
 /// The subscriptions of one client.
-async fn subscriptions(app: &App, ask: &PageRequest) -> Value {
+async fn subscriptions(app: &App, query: &PageRequest) -> Value {
     let listing = ListRequest {
-        pattern: ask.filter.clone(),
+        pattern: query.filter.clone(),
         count_max: usize::MAX,
         ..ListRequest::default()
     };
     let mut items = clients::subscriptions(app, listing).await.items;
-    items.retain(|subscription| subscription.client == ask.filter);
+    items.retain(|subscription| subscription.client == query.filter);
     let total = items.len() as u64;
-    ask.rest_of(&List { total, items })
+    query.paginate(&List { total, items })
 }
 
 async fn topic(app: &App, name: &str) -> Result<Value, Refused> {
@@ -180,8 +184,8 @@ async fn topic(app: &App, name: &str) -> Result<Value, Refused> {
 
 /// Lists the Kafka consumer groups by name. Lag is computed only for the groups on the requested
 /// page.
-async fn consumers(app: &App, ask: &PageRequest) -> Result<Value, Refused> {
-    let (pattern, skip) = (ask.pattern(), ask.skip);
+async fn consumers(app: &App, query: &PageRequest) -> Result<Value, Refused> {
+    let (pattern, skip) = (query.pattern(), query.skip);
     let page = move |state: &State| {
         let groups = state.coordinated.groups.iter();
         let groups = groups.filter(|(id, _)| door::stands_for(&pattern, id.as_bytes()));
@@ -209,21 +213,21 @@ fn consumer(state: &State, id: &str, group: &GroupState) -> Value {
 }
 
 /// Lists recent log lines, newest first. If `sort` is `problems`, lists only warnings and errors.
-fn log_lines(ask: &PageRequest) -> Value {
+fn log_lines(query: &PageRequest) -> Value {
     let mut lines = host::logger::recent();
     lines.reverse();
-    lines.retain(|line| ask.sort != "problems" || matches!(&*line.level, "error" | "warn"));
-    ask.page_of(lines, |line| &line.text)
+    lines.retain(|line| query.sort != "problems" || matches!(&*line.level, "error" | "warn"));
+    query.filtered_page(lines, |line| &line.text)
 }
 
 /// Lists the settings. If `sort` is `changed`, lists only those that were set explicitly.
-pub fn settings(mut all: Vec<Setting>, ask: &PageRequest) -> Value {
-    all.retain(|setting| ask.sort != "changed" || setting.source != SettingSource::Default);
-    ask.page_of(all, |setting| &setting.key)
+pub fn settings(mut all: Vec<Setting>, query: &PageRequest) -> Value {
+    all.retain(|setting| query.sort != "changed" || setting.source != SettingSource::Default);
+    query.filtered_page(all, |setting| &setting.key)
 }
 
 /// The `[[route]]` sections, in the order of the file.
-pub fn routes(settings: Vec<Setting>, ask: &PageRequest) -> Value {
+pub fn routes(settings: Vec<Setting>, query: &PageRequest) -> Value {
     let mut routes = BTreeMap::<usize, Value>::new();
     for Setting { key, value, .. } in settings {
         let route_key = key
@@ -234,11 +238,11 @@ pub fn routes(settings: Vec<Setting>, ask: &PageRequest) -> Value {
         }
     }
     let routes = routes.into_values().collect();
-    ask.page_of(routes, |it| it["filter"].as_str().unwrap_or_default())
+    query.filtered_page(routes, |it| it["filter"].as_str().unwrap_or_default())
 }
 
 /// Lists every listener, with the expiry time of its certificate.
-pub fn doors(app: &App, report: &Report, own: Option<&Arc<Tls>>) -> Value {
+pub fn doors(app: &App, report: &Report, http_tls: Option<&Arc<Tls>>) -> Value {
     let row = |door: &str, address: &str, tls: Option<&Arc<Tls>>| {
         json!({
             "door": door,
@@ -257,7 +261,7 @@ pub fn doors(app: &App, report: &Report, own: Option<&Arc<Tls>>) -> Value {
     }
     let doors = &report.doors;
     rows.extend(doors.device.iter().map(|at| row("Devices", at, None)));
-    rows.extend(doors.http.iter().map(|at| row("HTTP", at, own)));
+    rows.extend(doors.http.iter().map(|at| row("HTTP", at, http_tls)));
     rows.extend((!doors.socket.is_empty()).then(|| row("Commands", &doors.socket, None)));
     json!({ "total": rows.len(), "items": rows })
 }

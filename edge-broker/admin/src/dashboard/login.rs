@@ -25,10 +25,10 @@ use crate::level::Level;
 /// may use it for its own login.
 const TOKEN_HEADER: &str = "x-edge-token";
 
-const LOGIN_MS: u64 = 12 * 3_600_000;
+const LOGIN_LIFETIME_MS: u64 = 12 * 3_600_000;
 const LOGINS_MAX: usize = 64;
 const LOGINS_PER_USER_MAX: usize = 8;
-const TICKET_MS: u64 = 60_000;
+const TICKET_LIFETIME_MS: u64 = 60_000;
 const TICKETS_MAX: usize = 16;
 
 /// The maximum delay before a failed password login is answered.
@@ -53,8 +53,8 @@ impl Logins {
     pub fn new() -> Logins {
         Logins {
             begun: Instant::now(),
-            tokens: Mutex::new(Tokens::new(LOGIN_MS, LOGINS_MAX)),
-            tickets: Mutex::new(Tokens::new(TICKET_MS, TICKETS_MAX)),
+            tokens: Mutex::new(Tokens::new(LOGIN_LIFETIME_MS, LOGINS_MAX)),
+            tickets: Mutex::new(Tokens::new(TICKET_LIFETIME_MS, TICKETS_MAX)),
             penalties: Mutex::new(Penalties::new(HOLD_MS_MAX)),
         }
     }
@@ -64,11 +64,11 @@ impl Logins {
     }
 
     pub fn ticket(&self) -> Result<Ticket, Refused> {
-        let secret = draw()?;
+        let secret = new_secret()?;
         lock(&self.tickets).insert(self.now_ms(), secret, ());
         Ok(Ticket {
             ticket: BASE64URL_NOPAD.encode(&secret),
-            valid_s: TICKET_MS / 1000,
+            valid_s: TICKET_LIFETIME_MS / 1000,
             ..Ticket::default()
         })
     }
@@ -80,7 +80,7 @@ impl Logins {
 
     /// Looks up the visitor by the request's session token.
     pub fn visitor(&self, visit: &Visit, headers: &HeaderMap) -> Option<Visitor> {
-        let secret = token_in(headers).filter(|_| takes_tokens(visit))?;
+        let secret = token_in(headers).filter(|_| accepts_tokens(visit))?;
         self.sweep();
         lock(&self.tokens).get(self.now_ms(), &secret).cloned()
     }
@@ -104,12 +104,14 @@ impl Logins {
         app: &App,
         visit: &Visit,
         headers: &HeaderMap,
-        ask: LoginRequest,
+        request: LoginRequest,
     ) -> Result<Value, Refused> {
         let from = address(visit.peer, headers);
-        let visitor = match ask {
+        let visitor = match request {
             LoginRequest::Ticket { ticket } => self.redeem(&ticket, visit)?,
-            LoginRequest::Password { .. } if !visit.peer.is_private() => return Err(not_private()),
+            LoginRequest::Password { .. } if !visit.peer.is_private() => {
+                return Err(refuse_insecure());
+            }
             LoginRequest::Password { user, password } => {
                 let peer = (visit.peer.address, from.as_str());
                 self.check_password(app, (&user, &password), peer).await?
@@ -120,7 +122,7 @@ impl Logins {
             return Err(visitor.lacks(Level::View));
         }
         log::info!("dashboard: {visitor} at {from} logs in");
-        let (secret, mut tokens) = (draw()?, lock(&self.tokens));
+        let (secret, mut tokens) = (new_secret()?, lock(&self.tokens));
         tokens.evict_if_full(LOGINS_PER_USER_MAX, |other| other.user() == visitor.user());
         tokens.insert(self.now_ms(), secret, visitor);
         Ok(json!({ "token": BASE64URL_NOPAD.encode(&secret) }))
@@ -131,7 +133,7 @@ impl Logins {
     fn redeem(&self, ticket: &str, visit: &Visit) -> Result<Visitor, Refused> {
         let take = |secret| lock(&self.tickets).take(self.now_ms(), &secret);
         match decode(ticket.as_bytes()).and_then(take) {
-            _ if !takes_tokens(visit) => Err(not_private()),
+            _ if !accepts_tokens(visit) => Err(refuse_insecure()),
             Some(()) => Ok(Visitor::Operator),
             None => {
                 let text = "this link has been used, or is older than a minute";
@@ -197,11 +199,11 @@ pub fn address(peer: Peer, headers: &HeaderMap) -> String {
 /// Whether tickets and tokens are accepted on this connection. A browser that addresses localhost
 /// is talking to its own machine, even if a container's published port gives it a different peer
 /// address. Anyone can claim that host name, so it is not enough for password logins.
-fn takes_tokens(visit: &Visit) -> bool {
-    visit.peer.is_private() || visit.asks_localhost
+fn accepts_tokens(visit: &Visit) -> bool {
+    visit.peer.is_private() || visit.targets_localhost
 }
 
-fn not_private() -> Refused {
+fn refuse_insecure() -> Refused {
     let text = "logins are accepted only over HTTPS, or from the gateway's own machine";
     Refused::new(StatusCode::FORBIDDEN, text)
         .fix("use the SSH tunnel that this command prints: edge-broker dashboard")
@@ -216,6 +218,6 @@ fn decode(text: &[u8]) -> Option<Secret> {
     BASE64URL_NOPAD.decode(text).ok()?.try_into().ok()
 }
 
-fn draw() -> Result<Secret, Refused> {
+fn new_secret() -> Result<Secret, Refused> {
     door::random().map_err(Refused::unavailable)
 }

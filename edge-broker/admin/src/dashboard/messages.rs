@@ -72,14 +72,14 @@ pub struct MessageRequest {
 }
 
 /// Decides which records a visitor may read: those that an MQTT or a Kafka client would get.
-struct Reader<'a> {
+struct ReadRights<'a> {
     visitor: &'a Visitor,
     /// The topics that the visitor could read in full as a Kafka client.
     whole: HashSet<TopicId>,
 }
 
-impl<'a> Reader<'a> {
-    fn new(app: &App, visitor: &'a Visitor, topics: &[Arc<Topic>]) -> Reader<'a> {
+impl<'a> ReadRights<'a> {
+    fn new(app: &App, visitor: &'a Visitor, topics: &[Arc<Topic>]) -> ReadRights<'a> {
         let reads_whole = |topic: &&Arc<Topic>| {
             let routed = || {
                 Vec::from_iter(
@@ -96,7 +96,7 @@ impl<'a> Reader<'a> {
             visitor.allows(Action::Read, resource)
         };
         let whole = topics.iter().filter(reads_whole).map(|it| it.id).collect();
-        Reader { visitor, whole }
+        ReadRights { visitor, whole }
     }
 
     fn may_read(&self, topic: &Topic, view: &View<'_>) -> bool {
@@ -127,7 +127,7 @@ pub fn topics(app: &App, name: &str) -> Result<Vec<Arc<Topic>>, Refused> {
 pub async fn spans(
     app: &App,
     topics: &[Arc<Topic>],
-    ask: &SearchRequest,
+    query: &SearchRequest,
 ) -> (Vec<Span>, Positions) {
     let (mut spans, mut ends) = (Vec::new(), Positions::new());
     for topic in topics {
@@ -142,11 +142,11 @@ pub async fn spans(
                 next: marks.stable_end,
                 is_late: false,
             };
-            walk::note(&mut ends, &whole, whole.next);
-            narrow(app, whole, ask, &mut spans).await;
+            walk::set_offset(&mut ends, &whole, whole.next);
+            narrow(app, whole, query, &mut spans).await;
         }
     }
-    if let Some(before) = &ask.before {
+    if let Some(before) = &query.before {
         for span in &mut spans {
             span.next = span.next.min(walk::offset_in(before, span));
         }
@@ -156,7 +156,7 @@ pub async fn spans(
 
 /// Narrows `span`, a whole partition, to the ranges that the request covers, and adds them to
 /// `spans`.
-async fn narrow(app: &App, mut span: Span, ask: &SearchRequest, spans: &mut Vec<Span>) {
+async fn narrow(app: &App, mut span: Span, query: &SearchRequest, spans: &mut Vec<Span>) {
     let partition = span.topic.partition(span.partition);
     let end = span.next;
     // If the time lookup fails, a wider range is read and filtered by each record's timestamp.
@@ -164,14 +164,14 @@ async fn narrow(app: &App, mut span: Span, ask: &SearchRequest, spans: &mut Vec<
         let found = app.site.offset_for_timestamp(partition, ms?).await.ok()?;
         Some(found.unwrap_or(end).min(end))
     };
-    let floor = match &ask.after {
+    let floor = match &query.after {
         Some(after) => Some(walk::offset_in(after, &span)),
-        None => at_time(ask.since_ms).await,
+        None => at_time(query.since_ms).await,
     };
     span.floor = span.floor.max(floor.unwrap_or(0));
     // Matches can also follow the first record that is too new, because Kafka clients choose their
     // own timestamps and clocks can be set back.
-    if let Some(too_new) = at_time(ask.until_ms).await {
+    if let Some(too_new) = at_time(query.until_ms).await {
         spans.push(Span {
             topic: span.topic.clone(),
             floor: span.floor.max(too_new),
@@ -196,11 +196,11 @@ impl SearchRequest {
         let record = &view.record;
         let times = self.since_ms.unwrap_or(i64::MIN)..self.until_ms.unwrap_or(i64::MAX);
         let (text, value) = (self.text.as_bytes(), record.value.unwrap_or_default());
-        let is_text = |part: &[u8]| part.eq_ignore_ascii_case(text);
+        let equals_text = |part: &[u8]| part.eq_ignore_ascii_case(text);
         times.contains(&record.timestamp_ms)
             && (self.key.is_empty() || record.key == Some(self.key.as_bytes()))
             && (self.mqtt.is_empty() || view.fits(&self.mqtt, !self.topic.is_empty()))
-            && (text.is_empty() || value.windows(text.len()).any(is_text))
+            && (text.is_empty() || value.windows(text.len()).any(equals_text))
     }
 }
 
@@ -217,18 +217,18 @@ pub fn check_filter(filter: &str) -> Result<(), Refused> {
 async fn find(
     app: &App,
     visitor: &Visitor,
-    ask: &SearchRequest,
+    query: &SearchRequest,
     make: &mut (dyn FnMut(&Span, &View<'_>) -> Option<Value> + Send),
 ) -> Result<Value, Refused> {
-    ask.check()?;
-    let topics = topics(app, &ask.topic)?;
-    let reader = Reader::new(app, visitor, &topics);
-    let (spans, ends) = spans(app, &topics, ask).await;
+    query.check()?;
+    let topics = topics(app, &query.topic)?;
+    let reader = ReadRights::new(app, visitor, &topics);
+    let (spans, ends) = spans(app, &topics, query).await;
     let pick = |span: &Span, view: &View<'_>| {
-        let is_found = reader.may_read(&span.topic, view) && ask.matches(view);
+        let is_found = reader.may_read(&span.topic, view) && query.matches(view);
         is_found.then(|| make(span, view))?
     };
-    let follows = ask.after.as_ref();
+    let follows = query.after.as_ref();
     let bytes_max = follows.map_or(SEARCH_BYTES_MAX, |_| FOLLOW_BYTES_MAX);
     let walk = Walk::new(app, bytes_max, pick);
     let (items, progress): (_, Progress) = walk.run(spans, ROWS_MAX).await;
@@ -237,18 +237,18 @@ async fn find(
     Ok(answer)
 }
 
-pub async fn search(app: &App, visitor: &Visitor, ask: &SearchRequest) -> Result<Value, Refused> {
-    find(app, visitor, ask, &mut |span, view| {
-        Some(line(span, view, LISTED_BYTES_MAX))
+pub async fn search(app: &App, visitor: &Visitor, query: &SearchRequest) -> Result<Value, Refused> {
+    find(app, visitor, query, &mut |span, view| {
+        Some(record_json(span, view, LISTED_BYTES_MAX))
     })
     .await
 }
 
 /// Returns downsampled pairs of a timestamp and a number, newest first, from as many records as one
 /// search may read.
-pub async fn series(app: &App, visitor: &Visitor, ask: &SearchRequest) -> Result<Value, Refused> {
-    let (pointer, mut peaks) = (Pointer::parse(&ask.pointer), Peaks::default());
-    let mut answer = find(app, visitor, ask, &mut |span, view| {
+pub async fn series(app: &App, visitor: &Visitor, query: &SearchRequest) -> Result<Value, Refused> {
+    let (pointer, mut peaks) = (Pointer::parse(&query.pointer), Peaks::default());
+    let mut answer = find(app, visitor, query, &mut |span, view| {
         let record = &view.record;
         peaks.handle_point(Point {
             timestamp_ms: record.timestamp_ms,
@@ -268,18 +268,22 @@ pub async fn series(app: &App, visitor: &Visitor, ask: &SearchRequest) -> Result
 }
 
 /// Returns one message, with a higher payload limit than in a list.
-pub async fn message(app: &App, visitor: &Visitor, ask: &MessageRequest) -> Result<Value, Refused> {
-    let topics = topics(app, &ask.topic)?;
-    let reader = Reader::new(app, visitor, &topics);
+pub async fn message(
+    app: &App,
+    visitor: &Visitor,
+    query: &MessageRequest,
+) -> Result<Value, Refused> {
+    let topics = topics(app, &query.topic)?;
+    let reader = ReadRights::new(app, visitor, &topics);
     let (mut spans, _) = spans(app, &topics, &SearchRequest::default()).await;
     spans.retain_mut(|span| {
-        let is_there = (span.floor..span.next).contains(&ask.offset);
-        (span.floor, span.next) = (ask.offset, ask.offset.saturating_add(1));
-        is_there && *span.topic.name == *ask.topic && span.partition == ask.partition
+        let in_range = (span.floor..span.next).contains(&query.offset);
+        (span.floor, span.next) = (query.offset, query.offset.saturating_add(1));
+        in_range && *span.topic.name == *query.topic && span.partition == query.partition
     });
     let pick = |span: &Span, view: &View<'_>| {
         let may_read = reader.may_read(&span.topic, view);
-        may_read.then(|| line(span, view, SHOWN_BYTES_MAX))
+        may_read.then(|| record_json(span, view, SHOWN_BYTES_MAX))
     };
     let walk = Walk::new(app, SEARCH_BYTES_MAX, pick);
     let found = walk.run(spans, 1).await.0.pop();
@@ -287,8 +291,8 @@ pub async fn message(app: &App, visitor: &Visitor, ask: &MessageRequest) -> Resu
 }
 
 /// The retained messages of a filter that the visitor may subscribe to.
-pub async fn retained(app: &App, visitor: &Visitor, ask: &PageRequest) -> Result<Value, Refused> {
-    let pattern = Some(ask.filter.as_str()).filter(|filter| !filter.is_empty());
+pub async fn retained(app: &App, visitor: &Visitor, query: &PageRequest) -> Result<Value, Refused> {
+    let pattern = Some(query.filter.as_str()).filter(|filter| !filter.is_empty());
     let pattern = pattern.unwrap_or("#").to_owned();
     if !visitor.allows(Action::Read, Resource::Filter(pattern.as_bytes())) {
         let text = format!("{visitor} may not subscribe to all of {pattern:.256?}");
@@ -297,18 +301,18 @@ pub async fn retained(app: &App, visitor: &Visitor, ask: &PageRequest) -> Result
     }
     let listing = ListRequest {
         pattern,
-        count_max: ask.skip.saturating_add(ROWS_MAX),
+        count_max: query.skip.saturating_add(ROWS_MAX),
         ..ListRequest::default()
     };
     let mut list = clients::retained(app, listing).await?;
-    list.items.drain(..ask.skip.min(list.items.len()));
+    list.items.drain(..query.skip.min(list.items.len()));
     list.items
         .retain(|it| visitor.allows(Action::Read, Resource::Topic(it.topic.as_bytes())));
     Ok(json!(list))
 }
 
 /// Formats a record as `tail --json` does, adding its MQTT topic and the full size of its payload.
-fn line(span: &Span, view: &View<'_>, bytes_max: usize) -> Value {
+fn record_json(span: &Span, view: &View<'_>, bytes_max: usize) -> Value {
     let record = &view.record;
     let headers = record.headers().take(HEADERS_MAX);
     let headers = headers.map(|(name, value)| (label(name), value.map(label)));
@@ -320,7 +324,7 @@ fn line(span: &Span, view: &View<'_>, bytes_max: usize) -> Value {
         "mqtt_topic": view.topic().map(label),
         "rule": view.rule().map(label),
         "key": record.key.map(label),
-        "value": record.value.map(|value| beginning(value, bytes_max)),
+        "value": record.value.map(|value| truncated(value, bytes_max)),
         "value_bytes": record.value.map_or(0, <[u8]>::len),
         "headers": Vec::from_iter(headers),
         "header_count": record.headers().count(),
@@ -329,20 +333,22 @@ fn line(span: &Span, view: &View<'_>, bytes_max: usize) -> Value {
 
 /// Formats a key or a header, with an ellipsis at the end if it is truncated.
 fn label(bytes: &[u8]) -> Blob {
-    let more = if bytes.len() > LABEL_BYTES_MAX {
+    let ellipsis = if bytes.len() > LABEL_BYTES_MAX {
         "…"
     } else {
         ""
     };
-    match beginning(bytes, LABEL_BYTES_MAX) {
-        Blob::Text(text) => Blob::Text(text + more),
-        Blob::Hex { hex } => Blob::Hex { hex: hex + more },
+    match truncated(bytes, LABEL_BYTES_MAX) {
+        Blob::Text(text) => Blob::Text(text + ellipsis),
+        Blob::Hex { hex } => Blob::Hex {
+            hex: hex + ellipsis,
+        },
     }
 }
 
 /// Truncates a payload to `bytes_max`. An incomplete UTF-8 character at the end is dropped, so that
 /// text is still shown as text.
-pub fn beginning(bytes: &[u8], bytes_max: usize) -> Blob {
+pub fn truncated(bytes: &[u8], bytes_max: usize) -> Blob {
     let Some(cut) = bytes.get(..bytes_max).filter(|it| it.len() < bytes.len()) else {
         return Blob::new(bytes);
     };

@@ -9,10 +9,10 @@ use crate::App;
 use crate::api::{LEFT_OUT, Setting};
 
 /// Shorter secrets are not redacted, because they would match inside ordinary words.
-const LETTERS_MIN: usize = 6;
+const SECRET_LEN_MIN: usize = 6;
 
 fn secrets(setting: &Setting) -> impl Iterator<Item = &str> {
-    setting.secrets().filter(|it| it.len() >= LETTERS_MIN)
+    setting.secrets().filter(|it| it.len() >= SECRET_LEN_MIN)
 }
 
 /// Whether [`without_secrets`] has anything to look for.
@@ -31,7 +31,7 @@ pub fn without_secrets(app: &App, mut answer: Value) -> Value {
             // redacted only where its @ follows.
             let login = format!("{secret}@");
             let is_login = setting.texts().any(|text| text.contains(&login));
-            leave_out(if is_login { &login } else { secret }, &mut answer);
+            redact(if is_login { &login } else { secret }, &mut answer);
         }
     }
     answer
@@ -39,13 +39,13 @@ pub fn without_secrets(app: &App, mut answer: Value) -> Value {
 
 /// Replaces `secret` in all strings that look like a sentence or an address. Single words are left
 /// alone, because a command argument that counts as a secret may also be the site's name.
-fn leave_out(secret: &str, value: &mut Value) {
+fn redact(secret: &str, value: &mut Value) {
     match value {
         Value::String(text) if text.contains(secret) && text.contains([' ', ':']) => {
             *text = text.replace(secret, LEFT_OUT);
         }
-        Value::Array(items) => items.iter_mut().for_each(|it| leave_out(secret, it)),
-        Value::Object(fields) => fields.values_mut().for_each(|it| leave_out(secret, it)),
+        Value::Array(items) => items.iter_mut().for_each(|it| redact(secret, it)),
+        Value::Object(fields) => fields.values_mut().for_each(|it| redact(secret, it)),
         _ => {}
     }
 }

@@ -14,14 +14,15 @@ pub struct Tokens<T> {
 
 struct Entry<T> {
     secret: Secret,
-    end_ms: u64,
+    expires_ms: u64,
     value: T,
 }
 
 impl<T> Entry<T> {
     /// Whether `secret` matches and the entry has not expired. The comparison takes constant time.
-    fn opens_with(&self, now_ms: u64, secret: &Secret) -> bool {
-        bool::from(subtle::ConstantTimeEq::ct_eq(&self.secret[..], secret)) && now_ms < self.end_ms
+    fn accepts(&self, now_ms: u64, secret: &Secret) -> bool {
+        bool::from(subtle::ConstantTimeEq::ct_eq(&self.secret[..], secret))
+            && now_ms < self.expires_ms
     }
 }
 
@@ -37,20 +38,20 @@ impl<T> Tokens<T> {
     /// Adds an entry. In a full table it replaces the oldest.
     pub fn insert(&mut self, now_ms: u64, secret: Secret, value: T) {
         self.evict_if_full(self.count_max, |_| true);
-        let end_ms = now_ms + self.lifetime_ms;
+        let expires_ms = now_ms + self.lifetime_ms;
         self.entries.push_back(Entry {
             secret,
-            end_ms,
+            expires_ms,
             value,
         });
     }
 
     /// Removes the oldest entry that matches `predicate`, if at least `count_max` entries match.
-    pub fn evict_if_full(&mut self, count_max: usize, is_of_kind: impl Fn(&T) -> bool) {
+    pub fn evict_if_full(&mut self, count_max: usize, predicate: impl Fn(&T) -> bool) {
         let entries = self.entries.iter().enumerate();
-        let mut of_kind = entries.filter(|(_, entry)| is_of_kind(&entry.value));
-        if let Some((oldest, _)) = of_kind.next()
-            && 1 + of_kind.count() >= count_max
+        let mut matching = entries.filter(|(_, entry)| predicate(&entry.value));
+        if let Some((oldest, _)) = matching.next()
+            && 1 + matching.count() >= count_max
         {
             self.entries.remove(oldest);
         }
@@ -58,20 +59,20 @@ impl<T> Tokens<T> {
 
     pub fn get(&self, now_ms: u64, secret: &Secret) -> Option<&T> {
         let mut entries = self.entries.iter();
-        let found = entries.find(|entry| entry.opens_with(now_ms, secret))?;
+        let found = entries.find(|entry| entry.accepts(now_ms, secret))?;
         Some(&found.value)
     }
 
     pub fn take(&mut self, now_ms: u64, secret: &Secret) -> Option<T> {
         let mut entries = self.entries.iter();
-        let position = entries.position(|entry| entry.opens_with(now_ms, secret))?;
+        let position = entries.position(|entry| entry.accepts(now_ms, secret))?;
         Some(self.entries.remove(position)?.value)
     }
 
     /// Removes the entries that have expired, and those that `keep` refuses.
     pub fn retain(&mut self, now_ms: u64, mut keep: impl FnMut(&mut T) -> bool) {
         self.entries
-            .retain_mut(|entry| now_ms < entry.end_ms && keep(&mut entry.value));
+            .retain_mut(|entry| now_ms < entry.expires_ms && keep(&mut entry.value));
     }
 }
 
@@ -80,7 +81,7 @@ mod tests {
     use super::Tokens;
 
     #[test]
-    fn a_token_holds_until_its_end_and_can_be_taken_once() {
+    fn a_token_is_valid_until_it_expires_or_is_taken() {
         let mut tokens = Tokens::new(60_000, 4);
         tokens.insert(1000, [1; 24], "anna");
         assert_eq!(tokens.get(60_999, &[1; 24]), Some(&"anna"));
@@ -91,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn one_user_replaces_its_own_tokens_and_a_full_table_the_oldest() {
+    fn the_oldest_token_is_evicted_at_the_user_limit_and_at_the_table_limit() {
         let mut tokens = Tokens::new(60_000, 4);
         let held = |tokens: &Tokens<_>| {
             Vec::from_iter((0..20).filter(|number| tokens.get(0, &[*number; 24]).is_some()))

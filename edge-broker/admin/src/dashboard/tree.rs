@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::ROWS_MAX;
-use super::messages::{self, FOLLOW_BYTES_MAX, SearchRequest, beginning};
+use super::messages::{self, FOLLOW_BYTES_MAX, SearchRequest, truncated};
 use super::visitor::Visitor;
 use super::walk::{Positions, Progress, Span, Walk};
 use crate::App;
@@ -51,7 +51,7 @@ pub struct TreeRequest {
 
 /// The last value of an MQTT topic.
 #[derive(Serialize)]
-struct Last {
+struct LastValue {
     /// The pass over the log that found this value. A later pass wins, regardless of timestamps.
     #[serde(skip)]
     pass: u64,
@@ -71,7 +71,7 @@ struct Row<'t> {
     depth: usize,
     /// The number of topics below this row.
     below: usize,
-    last: Option<&'t Last>,
+    last: Option<&'t LastValue>,
     /// The key of the first topic at or below this row.
     #[serde(skip)]
     first: &'t str,
@@ -79,15 +79,15 @@ struct Row<'t> {
 
 #[derive(Default)]
 pub struct Tree {
-    topics: BTreeMap<String, Last>,
+    topics: BTreeMap<String, LastValue>,
     /// Whether a topic was left out because of a limit.
-    is_cut: bool,
+    is_truncated: bool,
     passes: u64,
     refreshed: Option<Instant>,
     /// The offsets from which the next refresh reads.
     after: Positions,
     /// How far back the log has been read.
-    back: Progress,
+    scanned: Progress,
 }
 
 impl Tree {
@@ -101,20 +101,21 @@ impl Tree {
         &mut self,
         app: &App,
         visitor: &Visitor,
-        ask: &TreeRequest,
+        query: &TreeRequest,
     ) -> Result<Value, Refused> {
-        messages::check_filter(&ask.filter)?;
-        self.refresh(app, ask.further).await?;
-        let rows = self.rows(&ask.open, |name| {
-            let fits = || door::fits(ask.filter.as_bytes(), name, |_| ());
-            (ask.filter.is_empty() || fits()) && visitor.allows(Action::Read, Resource::Topic(name))
+        messages::check_filter(&query.filter)?;
+        self.refresh(app, query.further).await?;
+        let rows = self.rows(&query.open, |name| {
+            let fits = || door::fits(query.filter.as_bytes(), name, |_| ());
+            (query.filter.is_empty() || fits())
+                && visitor.allows(Action::Read, Resource::Topic(name))
         });
         Ok(json!({
             "total": rows.len(),
-            "items": Vec::from_iter(rows.iter().skip(ask.skip).take(ROWS_MAX)),
-            "complete": self.back.complete,
-            "reached_ms": self.back.reached_ms,
-            "cut": self.is_cut,
+            "items": Vec::from_iter(rows.iter().skip(query.skip).take(ROWS_MAX)),
+            "complete": self.scanned.complete,
+            "reached_ms": self.scanned.reached_ms,
+            "cut": self.is_truncated,
         }))
     }
 
@@ -127,21 +128,21 @@ impl Tree {
         {
             *self = Tree::default();
         }
-        let mut ask = SearchRequest::default();
+        let mut query = SearchRequest::default();
         if further && self.refreshed.is_some() {
-            ask.before = Some(self.back.before.clone());
-            self.back = self.read(app, &ask, 0).await?.0;
+            query.before = Some(self.scanned.before.clone());
+            self.scanned = self.read(app, &query, 0).await?.0;
             return Ok(());
         }
         match self.refreshed {
             Some(at) if at.elapsed() < REFRESH_INTERVAL => return Ok(()),
             Some(_) => {
                 self.passes += 1;
-                ask.after = Some(self.after.clone());
-                self.after = self.read(app, &ask, self.passes).await?.1;
+                query.after = Some(self.after.clone());
+                self.after = self.read(app, &query, self.passes).await?.1;
             }
             None => {
-                (self.back, self.after) = self.read(app, &ask, 0).await?;
+                (self.scanned, self.after) = self.read(app, &query, 0).await?;
                 self.add_retained(app).await?;
             }
         }
@@ -154,10 +155,10 @@ impl Tree {
     async fn read(
         &mut self,
         app: &App,
-        ask: &SearchRequest,
+        query: &SearchRequest,
         pass: u64,
     ) -> Result<(Progress, Positions), Refused> {
-        let (spans, ends) = messages::spans(app, &messages::topics(app, "")?, ask).await;
+        let (spans, ends) = messages::spans(app, &messages::topics(app, "")?, query).await;
         // The offset breaks ties between records with the same timestamp.
         let mut offsets = BTreeMap::new();
         let pick = |_: &Span, view: &View<'_>| {
@@ -171,14 +172,14 @@ impl Tree {
             let key = self.key_for(std::str::from_utf8(view.topic()?).ok()?)?;
             let rank = (pass, record.timestamp_ms, record.offset);
             let offset = offsets.get(&key).copied().unwrap_or(i64::MAX);
-            let known = self.topics.get(&key);
-            if known.is_none_or(|it| rank > (it.pass, it.timestamp_ms, offset)) {
+            let current = self.topics.get(&key);
+            if current.is_none_or(|it| rank > (it.pass, it.timestamp_ms, offset)) {
                 offsets.insert(key.clone(), record.offset);
-                self.topics.insert(key, Last::of(view, pass));
+                self.topics.insert(key, LastValue::of(view, pass));
             }
             None::<()>
         };
-        let follows = ask.after.as_ref();
+        let follows = query.after.as_ref();
         let bytes_max = follows.map_or(LOOK_BACK_BYTES, |_| FOLLOW_BYTES_MAX);
         let (_, progress) = Walk::new(app, bytes_max, pick).run(spans, 1).await;
         Ok((progress, ends))
@@ -191,15 +192,15 @@ impl Tree {
             ..ListRequest::default()
         };
         let list = clients::retained(app, all).await?;
-        self.is_cut |= list.total > list.items.len() as u64;
+        self.is_truncated |= list.total > list.items.len() as u64;
         for message in list.items {
             let bytes = message.payload_begins.as_ref().and_then(Blob::bytes);
             if let Some((key, bytes)) = self.key_for(&message.topic).zip(bytes) {
-                self.topics.entry(key).or_insert(Last {
+                self.topics.entry(key).or_insert(LastValue {
                     pass: 0,
                     is_cleared: false,
                     timestamp_ms: message.stored_ms.unwrap_or_default(),
-                    value: beginning(&bytes, VALUE_BYTES_MAX),
+                    value: truncated(&bytes, VALUE_BYTES_MAX),
                     value_bytes: message.payload_bytes.unwrap_or_default(),
                 });
             }
@@ -211,7 +212,7 @@ impl Tree {
     fn key_for(&mut self, name: &str) -> Option<String> {
         let key = (name.len() <= NAME_BYTES_MAX).then(|| name.replace('/', SEPARATOR));
         let key = key.filter(|key| self.topics.len() < TOPICS_MAX || self.topics.contains_key(key));
-        self.is_cut |= key.is_none();
+        self.is_truncated |= key.is_none();
         key
     }
 
@@ -268,15 +269,15 @@ impl<'t> Row<'t> {
     }
 }
 
-impl Last {
-    fn of(view: &View<'_>, pass: u64) -> Last {
+impl LastValue {
+    fn of(view: &View<'_>, pass: u64) -> LastValue {
         let record = &view.record;
         let value = record.value.unwrap_or_default();
-        Last {
+        LastValue {
             pass,
             is_cleared: value.is_empty() && view.is_retained(),
             timestamp_ms: record.timestamp_ms,
-            value: beginning(value, VALUE_BYTES_MAX),
+            value: truncated(value, VALUE_BYTES_MAX),
             value_bytes: value.len() as u64,
         }
     }
@@ -290,7 +291,7 @@ mod tests {
     fn children_follow_their_branch_and_hidden_topics_are_not_counted() {
         let mut tree = Tree::default();
         for name in ["a-b", "a/x/1", "a", "a/x/2", "a/secret", "/lead", "a//y"] {
-            let last = Last {
+            let last = LastValue {
                 pass: 0,
                 is_cleared: false,
                 timestamp_ms: 0,
@@ -315,6 +316,6 @@ mod tests {
             ("a-b", 0, true),
         ];
         assert_eq!(rows, expected);
-        assert!(tree.key_for(&"x".repeat(257)).is_none() && tree.is_cut);
+        assert!(tree.key_for(&"x".repeat(257)).is_none() && tree.is_truncated);
     }
 }

@@ -47,7 +47,7 @@ impl Visitor {
 
     /// The error for a visitor who lacks `level`.
     pub fn lacks(&self, level: Level) -> Refused {
-        let (name, flag) = (level.name(), level.side().1);
+        let (name, flag) = (level.name(), level.required_right().1);
         let text = format!("{self} lacks the right $admin/{name}");
         let user = self.user().unwrap_or_default().replace('\'', r"'\''");
         Refused::new(StatusCode::FORBIDDEN, text).fix(format!(

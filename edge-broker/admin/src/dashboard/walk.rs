@@ -28,7 +28,7 @@ const GROWTH: i64 = 8;
 const TIME_MAX: Duration = Duration::from_secs(4);
 
 /// While messages are arriving, the walk pauses for this multiple of the time that it has worked.
-const REST_FACTOR: u32 = 3;
+const PAUSE_FACTOR: u32 = 3;
 /// The walk considers a pause each time it has worked for this long.
 const WORK_MAX: Duration = Duration::from_millis(5);
 
@@ -146,7 +146,7 @@ pub struct Walk<'s, F> {
     progress: Progress,
     begun: Instant,
     /// When the last pause ended, and the committed index at that time.
-    rested: (Instant, u64),
+    last_pause: (Instant, u64),
 }
 
 impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
@@ -159,7 +159,7 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
             bytes_max,
             progress: Progress::default(),
             begun: Instant::now(),
-            rested: (Instant::now(), site.committed_index()),
+            last_pause: (Instant::now(), site.committed_index()),
         }
     }
 
@@ -176,17 +176,17 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
             reached_ms: None,
             found: VecDeque::new(),
         }));
-        let turn = |(position, lane): (usize, &Lane<T>)| Some((lane.newest_ms()?, position));
-        let mut turns = BinaryHeap::from_iter(lanes.iter().enumerate().filter_map(turn));
+        let heap_entry = |(position, lane): (usize, &Lane<T>)| Some((lane.newest_ms()?, position));
+        let mut heap = BinaryHeap::from_iter(lanes.iter().enumerate().filter_map(heap_entry));
         let mut items = Vec::new();
-        while let Some((_, position)) = turns.pop().filter(|_| items.len() < count) {
+        while let Some((_, position)) = heap.pop().filter(|_| items.len() < count) {
             let lane = &mut lanes[position];
             match lane.found.pop_back() {
                 Some(found) => items.push(found.item),
-                None if self.is_spent(&lane.span) => continue,
+                None if self.is_over_budget(&lane.span) => continue,
                 None => self.read_window(lane, count - items.len()).await,
             }
-            turns.extend(turn((position, lane)));
+            heap.extend(heap_entry((position, lane)));
         }
         (items, self.conclude(&lanes))
     }
@@ -199,15 +199,16 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
             newest_ms.filter(|ms| *ms < i64::MAX && !lanes.iter().any(is_unread));
         for lane in lanes {
             let next = lane.found.back().map_or(lane.span.next, |it| it.offset + 1);
-            note(&mut self.progress.before, &lane.span, next);
+            set_offset(&mut self.progress.before, &lane.span, next);
         }
         self.progress
     }
 
-    fn is_spent(&self, span: &Span) -> bool {
-        let shares = if span.is_late { 2 } else { 1 };
-        let is_overdue = self.progress.read_bytes > 0 && self.begun.elapsed() > TIME_MAX / shares;
-        is_overdue || self.progress.read_bytes + WINDOW_BYTES_MAX > self.bytes_max / shares as usize
+    fn is_over_budget(&self, span: &Span) -> bool {
+        let divisor = if span.is_late { 2 } else { 1 };
+        let is_overdue = self.progress.read_bytes > 0 && self.begun.elapsed() > TIME_MAX / divisor;
+        is_overdue
+            || self.progress.read_bytes + WINDOW_BYTES_MAX > self.bytes_max / divisor as usize
     }
 
     async fn read_window(&mut self, lane: &mut Lane<T>, wanted: usize) {
@@ -223,11 +224,11 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
         };
         let mut at = window.start;
         while at < lane.span.next {
-            if window.bytes > WINDOW_BYTES_MAX || self.is_spent(&lane.span) {
+            if window.bytes > WINDOW_BYTES_MAX || self.is_over_budget(&lane.span) {
                 return lane.stride.handle_overshoot();
             }
             at = self.read_some(lane, at, &mut window).await;
-            self.rest().await;
+            self.pause_if_busy().await;
         }
         let oldest_match = window.found.front();
         let oldest_match = oldest_match.filter(|_| window.found.len() == window.found_max);
@@ -291,20 +292,20 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
     }
 
     /// Pauses if messages are arriving, to leave CPU and disk time for storing them.
-    async fn rest(&mut self) {
-        let worked = self.rested.0.elapsed();
+    async fn pause_if_busy(&mut self) {
+        let worked = self.last_pause.0.elapsed();
         if worked < WORK_MAX {
             return;
         }
-        if self.site.committed_index() != self.rested.1 {
-            self.rested.1 = self.site.committed_index();
-            smol::Timer::after((worked * REST_FACTOR).min(TIME_MAX)).await;
+        if self.site.committed_index() != self.last_pause.1 {
+            self.last_pause.1 = self.site.committed_index();
+            smol::Timer::after((worked * PAUSE_FACTOR).min(TIME_MAX)).await;
         }
-        self.rested.0 = Instant::now();
+        self.last_pause.0 = Instant::now();
     }
 }
 
-/// The offset that [`note`] has stored for a span.
+/// The offset that [`set_offset`] has stored for a span.
 pub fn offset_in(positions: &Positions, span: &Span) -> i64 {
     let offsets = positions.get(&span.name());
     let offset = offsets.and_then(|offsets| offsets.get(span.partition as usize));
@@ -312,7 +313,7 @@ pub fn offset_in(positions: &Positions, span: &Span) -> i64 {
 }
 
 /// Stores an offset for the span's partition. Other partitions default to 0.
-pub fn note(positions: &mut Positions, span: &Span, offset: i64) {
+pub fn set_offset(positions: &mut Positions, span: &Span, offset: i64) {
     let offsets = positions.entry(span.name()).or_default();
     offsets.resize(span.topic.partitions as usize, 0);
     offsets[span.partition as usize] = offset;
@@ -350,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn windows_settle_at_their_size() {
+    fn windows_converge_on_the_target_size() {
         let mut stride = Stride::FIRST;
         (0..8).for_each(|_| stride.handle_window(stride.offsets as usize * 256));
         assert_eq!(stride.offsets, 1024);

@@ -33,7 +33,7 @@ const COLUMNS: [Column; 8] = [
 ];
 
 pub(super) fn page(rows: &[Row], progress: &Progress, warning: Option<&str>) -> String {
-    let (tone, word, mut sentence) = verdict(rows, progress);
+    let (tone, lead, mut sentence) = verdict(rows, progress);
     sentence.extend(warning.map(|warning| format!(" {warning}")));
     let stale = if matches!(progress, Progress::Current) {
         ""
@@ -49,10 +49,10 @@ pub(super) fn page(rows: &[Row], progress: &Progress, warning: Option<&str>) -> 
         r#"<!doctype html><html lang="en"><head><meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <meta name="color-scheme" content="light dark"><meta http-equiv="refresh" content="{REFRESH_S}">
-<title>{word} · fleet</title><link rel="icon" href="icon.svg">
+<title>{lead} · fleet</title><link rel="icon" href="icon.svg">
 <link rel="stylesheet" href="style.css"></head><body>
 <header><div class="bar"><div class="brand"><img src="icon.svg" alt=""><strong>Fleet</strong>
-</div></div></header><main><div class="verdict large {tone}">{}<div><h1>{word}</h1><p>{}</p></div>
+</div></div></header><main><div class="verdict large {tone}">{}<div><h1>{lead}</h1><p>{}</p></div>
 </div><div class="content{stale}">{table}</div></main>
 <footer><span>The same in a terminal: <code>edge-broker fleet</code></span></footer>
 </body></html>"#,

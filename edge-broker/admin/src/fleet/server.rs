@@ -22,13 +22,13 @@ pub fn serve(reader: Reader, address: &str, names: &[String]) -> Result<Vec<Sock
     let (shared, mut addresses) = (Arc::new((reader, names.to_vec())), Vec::new());
     for (address, listener) in listeners {
         let (shared, permits) = (shared.clone(), http::permits());
-        let converse = move |stream, _| {
+        let on_accept = move |stream, _| {
             let shared = shared.clone();
             http::serve(stream, &permits, move |request| {
                 handle(shared.clone(), request)
             });
         };
-        background::spawn(door::accept(listener, TcpListener::accept, converse)).detach();
+        background::spawn(door::accept(listener, TcpListener::accept, on_accept)).detach();
         addresses.push(address);
     }
     Ok(addresses)
@@ -50,12 +50,12 @@ async fn answer(
     let (path, headers) = (request.uri().path(), request.headers());
     let host = headers.get("host").and_then(|it| it.to_str().ok());
     hosts::check(path, host.unwrap_or("localhost"), names)?;
-    let (progress, found) = (reader.progress(), |kind, text: String| {
+    let (progress, ok_response) = (reader.progress(), |kind, text: String| {
         respond(StatusCode::OK, kind, full(text))
     });
     let missing = || Refused::not_found("there are /, /fleet.json and /metrics");
     match (path, &progress) {
-        ("/", _) => Ok(found(
+        ("/", _) => Ok(ok_response(
             "text/html; charset=utf-8",
             page(&reader.rows(), &progress, reader.warning()),
         )),
@@ -64,7 +64,7 @@ async fn answer(
         (_, Progress::Failed(failure)) => Err(Refused::unavailable(&failure.message)),
         (_, Progress::Reading(_)) => Err(Refused::unavailable("the records are still being read")),
         ("/fleet.json", _) => http::ok(&reader.rows()),
-        ("/metrics", _) => Ok(found(
+        ("/metrics", _) => Ok(ok_response(
             metrics::CONTENT_TYPE,
             super::metrics::text(&reader.rows()),
         )),

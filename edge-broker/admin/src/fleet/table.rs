@@ -54,10 +54,10 @@ pub struct Row {
 }
 
 #[derive(Default)]
-pub(super) struct Table(HashMap<String, Seen>);
+pub(super) struct Table(HashMap<String, LastSeen>);
 
 #[derive(Default)]
-struct Seen {
+struct LastSeen {
     record: StatusRecord,
     at_ms: i64,
     /// The run ids seen under this name, most recent first. Each start of a gateway has a new id.
@@ -81,13 +81,13 @@ impl Table {
         };
         let seen = self.0.entry(key.to_owned()).or_default();
         seen.at_ms = stamp_ms.unwrap_or(record.time_ms);
-        if let Some(age) = seen.runs.iter().position(|run| *run == record.run) {
-            seen.alternated_ms = if age > 0 {
+        if let Some(index) = seen.runs.iter().position(|run| *run == record.run) {
+            seen.alternated_ms = if index > 0 {
                 Some(seen.at_ms)
             } else {
                 seen.alternated_ms
             };
-            seen.runs.remove(age);
+            seen.runs.remove(index);
         }
         seen.runs.push_front(record.run.clone());
         seen.runs.truncate(RUNS_MAX);
@@ -109,7 +109,7 @@ impl Table {
     }
 }
 
-impl Seen {
+impl LastSeen {
     fn row(&self, now_ms: i64) -> Row {
         let timeout_ms = MISSED_MAX * 1000 * self.record.interval_s.clamp(1, 86_400) as i64;
         let age_ms = now_ms.saturating_sub(self.at_ms);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn restarts_are_no_clone_and_starts_that_alternate_are() {
+    fn only_alternating_run_ids_indicate_a_clone() {
         assert_eq!(state("aabcd", 0), State::Ok);
         assert_eq!(state("aba", 0), State::Clone);
         assert_eq!(state("abcab", 0), State::Clone);

@@ -66,9 +66,9 @@ struct Part {
     /// The approximate number of records to examine, as of the start of the export.
     records: u64,
     /// The number of records examined so far.
-    seen: u64,
+    examined: u64,
     /// The number of rule outputs in this topic that were left out although they match the filter.
-    outputs: u64,
+    omitted_outputs: u64,
 }
 
 struct Export {
@@ -89,23 +89,23 @@ struct Export {
 pub async fn chunks(
     site: &Site,
     routes: Arc<Routes>,
-    ask: ExportRequest,
+    request: ExportRequest,
 ) -> Result<impl Stream<Item = Vec<u8>> + Send + use<>, Failure> {
-    check_not_secret(ask.topic.as_deref()).map_err(failure)?;
-    if let Some(name) = &ask.topic
+    check_not_secret(request.topic.as_deref()).map_err(failure)?;
+    if let Some(name) = &request.topic
         && site.topics().get(name).is_none()
     {
         return Err(failure(no_such_topic(site, name)));
     }
-    let ask = Arc::new(ask);
-    let asked = Arc::clone(&ask);
-    let found = site.ask(move |state| (plan(state, &asked), state.applied_index));
+    let request = Arc::new(request);
+    let shared = Arc::clone(&request);
+    let found = site.ask(move |state| (plan(state, &shared), state.applied_index));
     let ((parts, mut first), applied_index) = found.await.map_err(Failure::refused)?;
-    write_absent(site, applied_index, &mut first).await;
+    report_unapplied(site, applied_index, &mut first).await;
     let export = Export {
         site: site.clone(),
         routes,
-        ask,
+        ask: request,
         records: parts.iter().map(|part| part.records).sum(),
         parts,
         done: 0,
@@ -125,14 +125,18 @@ fn failure(Refused(_, refusal): Refused) -> Failure {
 }
 
 /// The partitions to read, and remarks about them.
-fn plan(state: &State, ask: &ExportRequest) -> (VecDeque<Part>, Vec<u8>) {
+fn plan(state: &State, request: &ExportRequest) -> (VecDeque<Part>, Vec<u8>) {
     let (mut parts, mut remarks) = (Vec::new(), Vec::new());
     let mut remark = |text| write_line(&mut remarks, &News::Remark(text));
-    for (&topic, stored) in state.topics.iter().filter(|(_, it)| ask.takes(&it.name)) {
+    for (&topic, stored) in state
+        .topics
+        .iter()
+        .filter(|(_, it)| request.includes_topic(&it.name))
+    {
         let name = stored.name.to_string();
         for (partition, marks) in (0..).zip(&stored.partitions) {
             let tp = TopicPartition { topic, partition };
-            let next = match ask.unsent {
+            let next = match request.unsent {
                 true => state.first_waiting(tp),
                 false => Some(marks.start),
             };
@@ -149,8 +153,8 @@ fn plan(state: &State, ask: &ExportRequest) -> (VecDeque<Part>, Vec<u8>) {
                 next,
                 committed: Committed::for_good(state, tp),
                 records: marks.records_between(next, marks.end),
-                seen: 0,
-                outputs: 0,
+                examined: 0,
+                omitted_outputs: 0,
             });
         }
     }
@@ -159,7 +163,7 @@ fn plan(state: &State, ask: &ExportRequest) -> (VecDeque<Part>, Vec<u8>) {
 }
 
 /// Reports messages that are on this gateway's disk but not yet in any partition.
-async fn write_absent(site: &Site, applied_index: u64, out: &mut Vec<u8>) {
+async fn report_unapplied(site: &Site, applied_index: u64, out: &mut Vec<u8>) {
     let status = site.status().await;
     let mut missing = |text: &str| write_line(out, &News::Missing(text.to_owned()));
     if status.members.iter().any(|one| one.is_self && one.spools) {
@@ -181,17 +185,20 @@ impl Export {
             return Some(out);
         };
         if let Some(piece) = self.read(&mut part, &mut out).await {
-            let ask = Arc::clone(&self.ask);
+            let request = Arc::clone(&self.ask);
             let routes = Arc::clone(&self.routes);
             // Encoding takes milliseconds, which is too long to block the executor.
             let written = background::unblock(move || {
-                part.write(&ask, &routes, &piece, &mut out);
+                part.write(&request, &routes, &piece, &mut out);
                 (part, out)
             });
             (part, out) = written.await;
         }
-        let seen = self.done + part.seen.min(part.records);
-        write_line(&mut out, &News::Percent(seen * 100 / self.records.max(1)));
+        let examined = self.done + part.examined.min(part.records);
+        write_line(
+            &mut out,
+            &News::Percent(examined * 100 / self.records.max(1)),
+        );
         match part.next < part.committed.end {
             true => self.parts.push_front(part),
             false => self.finish(&part, &mut out),
@@ -207,12 +214,13 @@ impl Export {
             .front_mut()
             .filter(|next| next.topic == part.topic)
         {
-            Some(next) => next.outputs = part.outputs,
-            None if part.outputs > 0 => {
-                let outputs = host::table::counted(part.outputs, "message");
+            Some(next) => next.omitted_outputs = part.omitted_outputs,
+            None if part.omitted_outputs > 0 => {
+                let omitted_outputs = host::table::counted(part.omitted_outputs, "message");
                 let topic = &part.topic;
                 let text = format!(
-                    "left out {outputs} that rules wrote; to get them: edge-broker export {topic}"
+                    "left out {omitted_outputs} that rules wrote; to get them: \
+                     edge-broker export {topic}"
                 );
                 write_line(out, &News::Remark(text));
             }
@@ -225,11 +233,11 @@ impl Export {
     async fn read(&self, part: &mut Part, out: &mut Vec<u8>) -> Option<Piece> {
         let (site, tp, end) = (&self.site, part.tp, part.committed.end);
         // If the timestamp lookup fails, all records are examined.
-        if let Some(ms) = self.ask.since_ms.filter(|_| part.seen == 0)
+        if let Some(ms) = self.ask.since_ms.filter(|_| part.examined == 0)
             && let Ok(found) = site.offset_for_timestamp(tp, ms).await
         {
             let skipped = (found.unwrap_or(end).min(end) - part.next).max(0);
-            (part.next, part.seen) = (part.next + skipped, skipped.max(1).cast_unsigned());
+            (part.next, part.examined) = (part.next + skipped, skipped.max(1).cast_unsigned());
         }
         if part.next >= end {
             return None;
@@ -243,7 +251,7 @@ impl Export {
             Ok(gap) => (gap.offsets.end, "deleted while the export ran".to_owned()),
             Err(error) => (end, error.to_string()),
         };
-        part.pass(next, &why, out);
+        part.skip_to(next, &why, out);
         None
     }
 }
@@ -251,7 +259,13 @@ impl Export {
 impl Part {
     /// Writes the matching messages to `out`. Stops when the chunk is full, leaving the rest of
     /// `piece` to be read again.
-    fn write(&mut self, ask: &ExportRequest, routes: &Routes, piece: &Piece, out: &mut Vec<u8>) {
+    fn write(
+        &mut self,
+        request: &ExportRequest,
+        routes: &Routes,
+        piece: &Piece,
+        out: &mut Vec<u8>,
+    ) {
         let topic = self.topic.clone();
         for batch in &piece.batches {
             let viewer = routes.viewer(&topic, batch.is_of_client());
@@ -261,18 +275,18 @@ impl Part {
                     return;
                 }
                 let Ok(record) = record else {
-                    self.pass(batch.next_offset(), "their batch cannot be decoded", out);
+                    self.skip_to(batch.next_offset(), "their batch cannot be decoded", out);
                     break;
                 };
-                (self.next, self.seen) = (offset + 1, self.seen + 1);
+                (self.next, self.examined) = (offset + 1, self.examined + 1);
                 let view = viewer.view(record);
-                if ask.wants(&view, ask.topic.is_some()) {
+                if request.matches(&view, request.topic.is_some()) {
                     let (position, ms) = ((self.tp.partition, offset), record.timestamp_ms);
                     let message =
                         Message::exact(&self.topic, position, ms, record.parts(), Blob::new);
-                    write_line(out, &message.viewed(&view));
-                } else if view.rule().is_some() && ask.wants(&view, true) {
-                    self.outputs += 1;
+                    write_line(out, &message.with_mqtt_topic(&view));
+                } else if view.rule().is_some() && request.matches(&view, true) {
+                    self.omitted_outputs += 1;
                 }
             }
         }
@@ -280,7 +294,7 @@ impl Part {
     }
 
     /// Skips to `next`, and reports the skipped offsets as missing.
-    fn pass(&mut self, next: i64, why: &str, out: &mut Vec<u8>) {
+    fn skip_to(&mut self, next: i64, why: &str, out: &mut Vec<u8>) {
         let (name, partition, first) = (&self.topic, self.tp.partition, self.next);
         let text = format!("{name}[{partition}]@{first} to {}: {why}", next - 1);
         write_line(out, &News::Missing(text));
@@ -289,14 +303,14 @@ impl Part {
 }
 
 impl ExportRequest {
-    fn takes(&self, topic: &str) -> bool {
+    fn includes_topic(&self, topic: &str) -> bool {
         let named = self.topic.as_ref();
         named.map_or(!is_internal(topic), |named| named == topic)
     }
 
     /// Whether a record matches the request. Every timestamp is checked, because clients choose
     /// timestamps, so they need not increase with the offsets.
-    fn wants(&self, view: &View<'_>, with_outputs: bool) -> bool {
+    fn matches(&self, view: &View<'_>, with_outputs: bool) -> bool {
         let record = &view.record;
         let fits = |filter: &String| view.fits(filter, with_outputs);
         self.since_ms.is_none_or(|ms| record.timestamp_ms >= ms)

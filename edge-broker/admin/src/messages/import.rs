@@ -28,7 +28,7 @@ const BATCH_BYTES_MAX: usize = 128 << 10;
 
 /// Ensures that only one part is stored at a time, so that two imports of the same file cannot both
 /// store it.
-static TURN: smol::lock::Mutex<()> = smol::lock::Mutex::new(());
+static STORE_LOCK: smol::lock::Mutex<()> = smol::lock::Mutex::new(());
 
 /// A request to check that a file can be imported, and to create its topics.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,14 +81,14 @@ pub struct Store {
 pub(crate) async fn prepare(app: &App, file: Prepare) -> Result<Prepared, Refused> {
     let (table, mut id, mut created) = (app.site.topics(), file.digest, Vec::new());
     let packet_bytes_max = app.bridge.packet_bytes_max();
-    let mut take = |topic: &Topic, needs| {
+    let mut include = |topic: &Topic, needs| {
         id ^= topic.id.as_u64_pair().1;
         check(topic, needs, packet_bytes_max)
     };
     for (name, needs) in &file.topics {
         match table.get(name) {
-            _ if is_internal(name) => return Err(own_topic(name)),
-            Some(topic) => take(topic, needs)?,
+            _ if is_internal(name) => return Err(refuse_internal(name)),
+            Some(topic) => include(topic, needs)?,
             None => created.push(name.clone()),
         }
     }
@@ -97,7 +97,7 @@ pub(crate) async fn prepare(app: &App, file: Prepare) -> Result<Prepared, Refuse
         let made = app.site.ensure_topic_with(name, &settings).await;
         let create = format!("create the topic first: edge-broker topic create {name}");
         let topic = made.map_err(|error| refuse_topic(app, error).fix(create))?;
-        take(&topic, &file.topics[name])?;
+        include(&topic, &file.topics[name])?;
     }
     for (name, needs) in file.topics.iter().filter(|_| !file.dry_run) {
         if let Some(topic) = app.site.topics().get(name) {
@@ -115,7 +115,7 @@ pub(crate) async fn prepare(app: &App, file: Prepare) -> Result<Prepared, Refuse
     })
 }
 
-fn own_topic(name: &str) -> Refused {
+fn refuse_internal(name: &str) -> Refused {
     Refused::conflict(format!("only the gateway writes to this topic: {name}"))
         .fix("store the messages in another one: --topic NAME")
 }
@@ -161,7 +161,7 @@ async fn stored(site: &Site, id: u64) -> Result<u64, Refused> {
 
 /// Atomically stores the messages of the [`Store`] in `body`. Returns the total stored so far.
 pub(crate) async fn store(site: &Site, body: Vec<u8>) -> Result<u64, Refused> {
-    let (_turn, handle) = (TURN.lock().await, site.clone());
+    let (_guard, handle) = (STORE_LOCK.lock().await, site.clone());
     // Parsing and batching take milliseconds, which is too long to block the executor.
     let packed = background::unblock(move || {
         let part: Store = parse(&body)?;

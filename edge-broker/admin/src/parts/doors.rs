@@ -73,7 +73,7 @@ impl Part for Devices {
                 .iter_mut()
                 .find(|it| it.path == line.path)
             {
-                Some(twin) if twin.up => *twin = line,
+                Some(existing) if existing.up => *existing = line,
                 Some(_) => {}
                 None => report.serial_lines.push(line),
             }
@@ -112,11 +112,11 @@ impl Part for Users {
 
 fn check_certificate(url: &str, tls: Option<&Arc<Tls>>, report: &mut Report) {
     let Some(tls) = tls else { return };
-    let known = |end_s: u64| report::Certificate {
+    let entry = |end_s: u64| report::Certificate {
         listener: url.to_owned(),
         end_ms: end_s.cast_signed().saturating_mul(1000),
     };
-    report.certificates.extend(tls.not_after().map(known));
+    report.certificates.extend(tls.not_after().map(entry));
     let certificate = (url, tls.fault(), tls.not_after());
     let alarm = alarms::of_certificate(certificate, &report.clock, report.time_ms);
     report.alarms.extend(alarm);
@@ -127,7 +127,7 @@ const SHARED_BACKLOGS_MAX: usize = 100;
 
 fn mqtt_metrics(bridge: &Bridge, rates: &Rates) -> report::Devices {
     let stats = bridge.stats();
-    let known = |us: u64| (us > 0).then_some(us);
+    let nonzero = |us: u64| (us > 0).then_some(us);
     let limits = bridge.limits_reached().into_iter();
     let limits = limits.map(|(key, count)| LimitReached {
         key: key.to_owned(),
@@ -141,8 +141,8 @@ fn mqtt_metrics(bridge: &Bridge, rates: &Rates) -> report::Devices {
         in_per_s: rates.received_per_s(),
         counts: bridge.counts(),
         limits: limits.collect(),
-        ack_us_p50: known(stats.puback_p50_us),
-        ack_us_p99: known(stats.puback_p99_us),
+        ack_us_p50: nonzero(stats.puback_p50_us),
+        ack_us_p99: nonzero(stats.puback_p99_us),
         ack_times: bridge.ack_times(),
     }
 }

@@ -21,7 +21,7 @@ impl Part for RulesPart {
             let name = rule_name(&cursor.name);
             let state = states.iter().find(|it| it.config.name == name);
             let config = state.map(|it| it.config.clone()).unwrap_or_default();
-            let alarm = trouble(&cursor, state, now_ms).map(|(since_ms, cause, fix)| {
+            let alarm = stop_reason(&cursor, state, now_ms).map(|(since_ms, cause, fix)| {
                 let message = format!("the rule {name} has stopped, because {cause}");
                 Alarm::new(AlarmCode::RuleStopped, since_ms, message, fix).about(name)
             });
@@ -46,7 +46,7 @@ impl Part for RulesPart {
 }
 
 /// If the rule has stopped, returns when it stopped, the cause and the remedy.
-fn trouble(
+fn stop_reason(
     cursor: &CursorStatus,
     state: Option<&RuleState>,
     now_ms: i64,

@@ -20,11 +20,11 @@ const SYNCS_MIN: u64 = 1;
 const WEAR_S_MIN: u64 = 60;
 
 impl Part for Site {
-    fn status(&self, at: &Snapshot<'_>, report: &mut Report) {
-        let (site, rates, facts) = (at.site, at.rates, at.facts);
+    fn status(&self, snapshot: &Snapshot<'_>, report: &mut Report) {
+        let (site, rates, facts) = (snapshot.site, snapshot.rates, snapshot.facts);
         report.site.clone_from(&site.name);
         report.log = log(site);
-        report.disk = disk(at, report.up_s);
+        report.disk = disk(snapshot, report.up_s);
         report.memory = Memory {
             resident_bytes: machine::resident_bytes(),
             buffers_bytes: self.memory().bytes() as u64,
@@ -54,7 +54,7 @@ impl Part for Membership {
         members::add_alarms(report, self.link_state());
         report
             .alarms
-            .extend(members::missing(report, current.wants_site.as_deref()));
+            .extend(members::missing(report, current.site_ack_filter.as_deref()));
         for duplicates in self.duplicates() {
             let alarm = uplink_alarms::of_join(&duplicates, report.time_ms);
             report.alarms.push(alarm);
@@ -94,8 +94,8 @@ fn log(site: &SiteStatus) -> Log {
     }
 }
 
-fn disk(at: &Snapshot<'_>, up_s: u64) -> Disk {
-    let (site, rates, facts) = (at.site, at.rates, at.facts);
+fn disk(snapshot: &Snapshot<'_>, up_s: u64) -> Disk {
+    let (site, rates, facts) = (snapshot.site, snapshot.rates, snapshot.facts);
     let (bytes, free_bytes) = machine::filesystem(&facts.data).unwrap_or_default();
     let storage = &site.storage;
     let quota_left = storage.bytes_max.saturating_sub(storage.bytes_kept);
@@ -110,7 +110,7 @@ fn disk(at: &Snapshot<'_>, up_s: u64) -> Disk {
         payload_bytes: site.wear.bytes_payload,
         written_bytes_per_day: (up_s >= WEAR_S_MIN).then_some(per_day),
         written_bytes_per_day_max: (site.wear.gb_per_day_max * 1e9) as u64,
-        wear_budget: at.current.wear_budget.clone(),
+        wear_budget: snapshot.current.wear_budget.clone(),
         wear_left_bytes: site.wear.left_bytes,
         room_s: rates.until_full_s(quota_left.min(disk_left)),
         retention_s: None,
@@ -131,7 +131,7 @@ fn topic(status: &TopicStatus, rates: &Rates) -> Topic {
 
 /// Converts each partition's offsets to the report's format.
 pub fn partitions(marks: &[Marks]) -> Vec<Partition> {
-    let one = |(number, marks): (usize, &Marks)| Partition {
+    let convert = |(number, marks): (usize, &Marks)| Partition {
         partition: number as u32,
         start: marks.start,
         committed_end: marks.committed_end,
@@ -139,7 +139,7 @@ pub fn partitions(marks: &[Marks]) -> Vec<Partition> {
         forwarded: marks.forwarded,
         archive_start: None,
     };
-    marks.iter().enumerate().map(one).collect()
+    marks.iter().enumerate().map(convert).collect()
 }
 
 fn ledger(site: &SiteStatus) -> Ledger {

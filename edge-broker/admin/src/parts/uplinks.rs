@@ -34,8 +34,8 @@ impl Part for Uplinks {
                 .iter()
                 .find(|one| *one.name == *uplink.config.name());
             add(uplink, cursor, snapshot, report);
-            if let Some(shown) = report.uplinks.last_mut() {
-                shown.notes.extend(uplink.config.unmatched(&topics));
+            if let Some(entry) = report.uplinks.last_mut() {
+                entry.notes.extend(uplink.config.unmatched(&topics));
             }
         }
         for cursor in &cursors {
@@ -56,12 +56,14 @@ impl Part for Uplinks {
             .filter(|it| it.forward.is_none() && it.topics.is_empty())
         {
             let cursor = self.site.cursor(&uplink.name);
-            let taken = snapshot
+            let forwarded = snapshot
                 .site
                 .topics
                 .iter()
                 .filter(|it| cursor.takes(&it.topic));
-            uplink.topics = taken.map(|it| topic_in_log(&cursor, &it.topic)).collect();
+            uplink.topics = forwarded
+                .map(|it| topic_in_log(&cursor, &it.topic))
+                .collect();
         }
         // Iterate in reverse, so that a topic shows the state of the first uplink that forwards it.
         for uplink in report.uplinks.iter().rev() {
@@ -79,38 +81,47 @@ impl Part for Uplinks {
 }
 
 /// Adds an uplink of the configuration, with its alarms.
-fn add(uplink: &Uplink, cursor: Option<&CursorStatus>, at: &Snapshot<'_>, report: &mut Report) {
-    let (config, now_ms, own) = (&uplink.config, report.time_ms, uplink.report());
+fn add(
+    uplink: &Uplink,
+    cursor: Option<&CursorStatus>,
+    snapshot: &Snapshot<'_>,
+    report: &mut Report,
+) {
+    let (config, now_ms, live) = (&uplink.config, report.time_ms, uplink.report());
     let stored = cursor.map(|cursor| of_cursor(cursor, now_ms));
     let credentials = uplink.credentials.get();
-    let mut shown = report::Uplink {
+    let mut entry = report::Uplink {
         name: config.name().to_owned(),
         protocol: config.cursor().kind.to_string(),
         addresses: config.addresses(),
-        link: Some(own.status.link),
-        topics: own.status.topics.iter().map(topic).collect(),
-        notes: own.notes.clone(),
+        link: Some(live.status.link),
+        topics: live.status.topics.iter().map(topic).collect(),
+        notes: live.notes.clone(),
         commands: uplink.commands.as_ref().map(|it| it.counts()),
         credentials: credentials.iter().map(credential).collect(),
         ..stored.unwrap_or_default()
     };
     let refusal = uplink.reporter.as_ref().and_then(|it| it.note());
-    shown.notes.extend(refusal);
+    entry.notes.extend(refusal);
     let is_active = cursor.is_none_or(|cursor| cursor.phase == CursorPhase::Active);
-    if is_active && !members::is_led_by_others(at.site) {
+    if is_active && !members::is_led_by_others(snapshot.site) {
         // Prefer the uplink's counts, because it sees acknowledgements before the log does. It has
         // no counts until it has started in the current term.
-        if !shown.topics.is_empty() {
-            shown.waiting = shown.topics.iter().map(|topic| topic.waiting).sum();
+        if !entry.topics.is_empty() {
+            entry.waiting = entry.topics.iter().map(|topic| topic.waiting).sum();
         }
-        shown.oldest_age_ms = shown.oldest_age_ms.filter(|_| shown.waiting > 0);
-        shown.forward = Some(forward(&shown, &own, at.rates.uplink_per_s(&shown.name)));
+        entry.oldest_age_ms = entry.oldest_age_ms.filter(|_| entry.waiting > 0);
+        entry.forward = Some(forward(
+            &entry,
+            &live,
+            snapshot.rates.uplink_per_s(&entry.name),
+        ));
     }
     report
         .alarms
-        .extend(judge_backlog(uplink, &shown, &own.status, now_ms));
-    report.uplinks.push(shown);
-    let mut alarms = uplink_alarms::of_report(&config.label(), &own, now_ms);
+        .extend(backlog_alarm(uplink, &entry, &live.status, now_ms));
+    report.uplinks.push(entry);
+    let mut alarms = uplink_alarms::of_report(&config.label(), &live, now_ms);
     if let Some(failure) = uplink.commands.as_ref().and_then(|it| it.failure()) {
         uplink_alarms::add_commands(&mut alarms, &config.label(), &failure, now_ms);
     }
@@ -131,9 +142,9 @@ fn add(uplink: &Uplink, cursor: Option<&CursorStatus>, at: &Snapshot<'_>, report
 }
 
 /// Returns an alarm if the backlog is too old. Only the gateway that runs the uplink raises it.
-fn judge_backlog(
+fn backlog_alarm(
     uplink: &Uplink,
-    shown: &report::Uplink,
+    entry: &report::Uplink,
     status: &CentralStatus,
     now_ms: i64,
 ) -> Option<Alarm> {
@@ -142,7 +153,7 @@ fn judge_backlog(
         .iter()
         .any(|it| it.state == TopicState::Parked);
     let is_explained = is_parked || status.failure.is_some() || status.clock.is_some();
-    let oldest_age_ms = shown.forward.as_ref().and_then(|it| it.oldest_age_ms);
+    let oldest_age_ms = entry.forward.as_ref().and_then(|it| it.oldest_age_ms);
     let mut age = door::lock(&uplink.backlog_age);
     age.handle_report(
         door::date::steady_ms().unsigned_abs(),
@@ -150,14 +161,14 @@ fn judge_backlog(
         is_explained,
     );
     let label = uplink.config.label();
-    let alarm = || uplink_alarms::of_problem(&label, &backlog::problem(&label, shown), now_ms);
+    let alarm = || uplink_alarms::of_problem(&label, &backlog::problem(&label, entry), now_ms);
     age.exceeds(uplink.config.backlog_age_ms_max()?).then(alarm)
 }
 
-fn credential(read: &Credential) -> report::Credential {
+fn credential(source: &Credential) -> report::Credential {
     report::Credential {
-        key: read.key.to_owned(),
-        end_ms: read.end_ms,
+        key: source.key.to_owned(),
+        end_ms: source.end_ms,
     }
 }
 
@@ -173,20 +184,20 @@ fn of_cursor(cursor: &CursorStatus, now_ms: i64) -> report::Uplink {
     }
 }
 
-fn forward(shown: &report::Uplink, own: &uplink::Report, out_per_s: f64) -> Forward {
-    let status = &own.status;
+fn forward(entry: &report::Uplink, live: &uplink::Report, out_per_s: f64) -> Forward {
+    let status = &live.status;
     let retries_ms = status.topics.iter().filter_map(|topic| topic.retry_in_ms);
     Forward {
         reachable: status.reachable,
         since_ms: status.since_ms,
-        guarantee: own.guarantee().to_owned(),
+        guarantee: live.guarantee().to_owned(),
         forwarded: status.records_forwarded,
-        waiting: shown.waiting,
+        waiting: entry.waiting,
         out_per_s,
-        oldest_age_ms: shown.oldest_age_ms,
+        oldest_age_ms: entry.oldest_age_ms,
         next_try_ms: status.next_try_ms.or(retries_ms.min()),
         dead_lettered: status.records_dead_lettered,
-        perhaps_twice: own.perhaps_twice,
+        perhaps_twice: live.perhaps_twice,
     }
 }
 
@@ -221,15 +232,15 @@ fn topic_in_log(cursor: &Cursor, topic: &edge_site::Topic) -> UplinkTopic {
 }
 
 /// Copies the forwarding state from `forwarded` to the matching entries of `topics`.
-fn describe_topics(topics: &mut [Topic], taken: &[UplinkTopic]) {
-    let by_name: HashMap<_, _> = taken.iter().map(|one| (&*one.name, one)).collect();
+fn describe_topics(topics: &mut [Topic], forwarded: &[UplinkTopic]) {
+    let by_name: HashMap<_, _> = forwarded.iter().map(|one| (&*one.name, one)).collect();
     for topic in topics {
-        if let Some(taken) = by_name.get(&*topic.name) {
-            topic.waiting = Some(taken.waiting);
-            topic.central_topic = Some(taken.remote_topic.clone()).filter(|it| !it.is_empty());
-            topic.state.clone_from(&taken.state);
-            topic.reason.clone_from(&taken.reason);
-            topic.parked_ms = taken.parked_ms;
+        if let Some(forwarded) = by_name.get(&*topic.name) {
+            topic.waiting = Some(forwarded.waiting);
+            topic.central_topic = Some(forwarded.remote_topic.clone()).filter(|it| !it.is_empty());
+            topic.state.clone_from(&forwarded.state);
+            topic.reason.clone_from(&forwarded.reason);
+            topic.parked_ms = forwarded.parked_ms;
         }
     }
 }

@@ -24,38 +24,38 @@ pub async fn upkeep(uplinks: Arc<Uplinks>, state: Arc<ResendState>) {
     let topics = site.topics();
     let mut changes = Vec::new();
     let mut after_trial = None;
-    for one in &state.abandoned {
-        let Some(topic) = topics.by_id(one.topic) else {
+    for entry in &state.abandoned {
+        let Some(topic) = topics.by_id(entry.topic) else {
             continue;
         };
         let is_gone = |span: &Span| {
             let marks = site.marks(topic.partition(span.partition));
             span.from >= span.to || marks.is_some_and(|marks| marks.start >= span.to)
         };
-        if one.cause == Cause::Trial {
+        if entry.cause == Cause::Trial {
             if state.selections.trial == TrialPhase::On || after_trial.is_some() {
                 continue;
             }
-            let is_idle = !Job::of(&state, &one.uplink).is_running();
-            if is_idle && site.cursor(&one.uplink).takes(topic) {
-                after_trial = Some(&one.uplink);
+            let is_idle = !Job::of(&state, &entry.uplink).is_running();
+            if is_idle && site.cursor(&entry.uplink).takes(topic) {
+                after_trial = Some(&entry.uplink);
             }
-        } else if one.spans.iter().all(is_gone) {
-            changes.push(ResendChange::Counted(one.number, 0));
-        } else if one.count.is_none()
-            && let Some(uplink) = counting_uplink(&uplinks, one)
-            && let Ok(count) = count(site, &uplink, topic, one).await
+        } else if entry.spans.iter().all(is_gone) {
+            changes.push(ResendChange::Counted(entry.number, 0));
+        } else if entry.count.is_none()
+            && let Some(uplink) = counting_uplink(&uplinks, entry)
+            && let Ok(count) = count(site, &uplink, topic, entry).await
         {
-            changes.push(ResendChange::Counted(one.number, count));
+            changes.push(ResendChange::Counted(entry.number, count));
         }
     }
     if let Some(uplink) = after_trial {
-        let ask = ResendRequest {
+        let request = ResendRequest {
             uplink: uplink.clone(),
             mode: Some(ResendMode::Trial),
             ..ResendRequest::default()
         };
-        let job = plan::job(site, &state, &ask).await;
+        let job = plan::job(site, &state, &request).await;
         changes.extend(job.map(|job| ResendChange::Job(job.to_stored())));
     }
     if !changes.is_empty() {
@@ -65,26 +65,32 @@ pub async fn upkeep(uplinks: Arc<Uplinks>, state: Arc<ResendState>) {
 
 /// The uplink with which to count an entry's records. If the entry's own uplink was removed, any
 /// uplink with MQTT filters can determine their MQTT topics.
-fn counting_uplink(uplinks: &Uplinks, one: &Abandoned) -> Option<Arc<Uplink>> {
+fn counting_uplink(uplinks: &Uplinks, entry: &Abandoned) -> Option<Arc<Uplink>> {
     let has_filters = |it: &Arc<Uplink>| it.config.filters().is_some();
     let other = || uplinks.all().into_iter().find(has_filters);
-    uplinks.get(&one.uplink).or_else(other)
+    uplinks.get(&entry.uplink).or_else(other)
 }
 
 async fn count(
     site: &Site,
     uplink: &Uplink,
     topic: &Topic,
-    one: &Abandoned,
+    entry: &Abandoned,
 ) -> Result<u64, String> {
     let resender = uplink.resender();
     let mut count = 0;
-    for span in &one.spans {
+    for span in &entry.spans {
         let mut from = span.from;
         while from < span.to {
             let mut page = read::page(site, topic.partition(span.partition), from..span.to).await?;
             if uplink.config.filters().is_some() {
-                page.keep_matching(site, &*resender, topic, one.only.as_deref(), &one.except);
+                page.keep_matching(
+                    site,
+                    &*resender,
+                    topic,
+                    entry.only.as_deref(),
+                    &entry.except,
+                );
             }
             count += page.records.len() as u64;
             from = page.next;
@@ -97,29 +103,29 @@ async fn count(
 pub fn alarms(site: &Site, bridge: &Bridge, state: &ResendState, now_ms: i64) -> Vec<Alarm> {
     let topics = site.topics();
     let mut sums: Vec<(&Abandoned, &Topic, u64)> = Vec::new();
-    for one in &state.abandoned {
-        let Some((topic, count)) = topics.by_id(one.topic).zip(one.count) else {
+    for entry in &state.abandoned {
+        let Some((topic, count)) = topics.by_id(entry.topic).zip(entry.count) else {
             continue;
         };
-        if one.cause == Cause::NotForwarded && is_explicitly_local(bridge, topic) {
+        if entry.cause == Cause::NotForwarded && is_explicitly_local(bridge, topic) {
             continue;
         }
-        match sums.iter_mut().find(|sum| sum.0.uplink == one.uplink) {
+        match sums.iter_mut().find(|sum| sum.0.uplink == entry.uplink) {
             Some((.., sum)) => *sum += count,
-            None => sums.push((one, topic, count)),
+            None => sums.push((entry, topic, count)),
         }
     }
-    let alarm = |(one, topic, sum): (&Abandoned, &Topic, u64)| {
-        let name = &one.uplink;
-        let (cause, remedy) = explain(site, state, one, topic);
+    let alarm = |(entry, topic, sum): (&Abandoned, &Topic, u64)| {
+        let name = &entry.uplink;
+        let (cause, remedy) = explain(site, state, entry, topic);
         let messages = counted(sum, "message");
-        let message = match one.count.filter(|count| *count < sum) {
-            Some(count) if one.cause != Cause::Removed => format!("{count} of them because"),
+        let message = match entry.count.filter(|count| *count < sum) {
+            Some(count) if entry.cause != Cause::Removed => format!("{count} of them because"),
             _ => "because".to_owned(),
         };
         let message =
             format!("{messages} waited for {name} and will not be sent, {message} {cause}");
-        let fix = match one.is_on_trial {
+        let fix = match entry.is_on_trial {
             true => "do not keep the trial: they are sent when it has gone back".to_owned(),
             false => format!(
                 "{remedy}; or give them up with edge-broker uplink forget {name} --abandoned"
@@ -136,19 +142,19 @@ fn is_explicitly_local(bridge: &Bridge, topic: &Topic) -> bool {
 }
 
 /// Returns why the records were abandoned, and how to get them sent.
-fn explain(site: &Site, state: &ResendState, one: &Abandoned, topic: &Topic) -> (String, String) {
+fn explain(site: &Site, state: &ResendState, entry: &Abandoned, topic: &Topic) -> (String, String) {
     let resend =
         |name: &str| format!("send them with edge-broker uplink resend {name} --abandoned");
     let name = &topic.name;
-    match one.cause {
+    match entry.cause {
         Cause::Removed => {
             let uplinks = state.selections.uplinks.iter().map(|it| &it.cursor.name);
-            let takers = uplinks.filter(|name| site.cursor(name).takes(topic));
-            let mut ways: Vec<_> = takers.map(|name| resend(name)).collect();
-            ways.push("put [central] back".into());
+            let candidates = uplinks.filter(|name| site.cursor(name).takes(topic));
+            let mut remedies: Vec<_> = candidates.map(|name| resend(name)).collect();
+            remedies.push("put [central] back".into());
             (
                 "[central] has left the configuration".into(),
-                ways.join("; or "),
+                remedies.join("; or "),
             )
         }
         Cause::Topics => (
@@ -161,7 +167,7 @@ fn explain(site: &Site, state: &ResendState, one: &Abandoned, topic: &Topic) -> 
         ),
         Cause::Filters | Cause::Trial => (
             format!("its out lines did not match them in the topic {name}"),
-            format!("once an out line matches them, {}", resend(&one.uplink)),
+            format!("once an out line matches them, {}", resend(&entry.uplink)),
         ),
     }
 }

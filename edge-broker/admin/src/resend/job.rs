@@ -142,11 +142,11 @@ impl Job {
     }
 
     /// Restricts `filters` to those that are also among the uplink's `current` filters.
-    pub fn narrow(&mut self, present: Option<Vec<String>>) {
-        match (&mut self.filters, present) {
-            (Some(filters), Some(present)) => filters.retain(|it| present.contains(it)),
+    pub fn narrow(&mut self, current: Option<Vec<String>>) {
+        match (&mut self.filters, current) {
+            (Some(filters), Some(current)) => filters.retain(|it| current.contains(it)),
             (Some(_), None) => {}
-            (None, present) => self.filters = present,
+            (None, current) => self.filters = current,
         }
     }
 

@@ -38,7 +38,7 @@ impl Letter {
 
     /// Whether `stored` is this dead letter's original. The offset is no proof, because the topic
     /// may have been recreated.
-    fn is_of(&self, stored: &Stored) -> bool {
+    fn is_copy_of(&self, stored: &Stored) -> bool {
         let original = &stored.record;
         match &self.copy.value {
             Some(_) => self.copy.value == original.value && self.copy.key == original.key,
@@ -83,14 +83,15 @@ impl Originals {
         if !stored.contains(&offset) {
             return Ok(letter.into_copy());
         }
-        let has_it = |(of, from)| of == tp && (from..self.page.next).contains(&offset);
-        if !self.start.is_some_and(has_it) {
+        let is_cached =
+            |(cached_tp, from)| cached_tp == tp && (from..self.page.next).contains(&offset);
+        if !self.start.is_some_and(is_cached) {
             self.page = read::page(site, tp, offset..stored.end).await?;
             self.start = Some((tp, offset));
             self.reads += 1;
         }
         let original = self.page.records.iter().find(|it| it.offset == offset);
-        let original = original.filter(|it| letter.is_of(it));
+        let original = original.filter(|it| letter.is_copy_of(it));
         Ok(original.cloned().or_else(|| letter.into_copy()))
     }
 }

@@ -84,7 +84,9 @@ impl Newest {
         let end = site.marks(tp).map_or(0, |marks| marks.stable_end);
         while self.read_to < end {
             let page = read::page(site, tp, self.read_to..end).await?;
-            page.records.iter().for_each(|stored| self.note(stored));
+            page.records
+                .iter()
+                .for_each(|stored| self.track_local(stored));
             self.read_to = page.next;
         }
         Ok(())
@@ -104,12 +106,12 @@ impl Newest {
         let Some(since_ms) = self.oldest_ms else {
             return Ok(());
         };
-        let there = resender.offsets_there(topic, partition, since_ms).await?;
-        if !(there.start..=there.end).contains(&self.fetched_to) {
-            self.fetched_to = there.start;
+        let remote = resender.offsets_there(topic, partition, since_ms).await?;
+        if !(remote.start..=remote.end).contains(&self.fetched_to) {
+            self.fetched_to = remote.start;
         }
         let source = format!("{}/{}/{partition}/", site.name(), topic.name);
-        while self.fetched_to < there.end {
+        while self.fetched_to < remote.end {
             let batches = resender.fetch(topic, partition, self.fetched_to).await?;
             let next = batches.last().map_or(0, RecordBatch::next_offset);
             if next <= self.fetched_to {
@@ -122,7 +124,7 @@ impl Newest {
                 let page =
                     read::decode(batches.clone(), self.fetched_to..next, Arc::default()).await;
                 for stored in &page.records {
-                    self.note_there(stored, &source);
+                    self.track_remote(stored, &source);
                 }
                 self.fetched_to = page.next;
             }
@@ -132,12 +134,12 @@ impl Newest {
 
     /// Handles a record from the server. If its `edge-src` names an earlier offset of this
     /// partition, it counts as older regardless of its timestamp.
-    fn note_there(&mut self, there: &Stored, source: &str) {
-        let hash = self.value_hash(there);
-        let Some(own) = self.hash(there).and_then(|key| self.by_hash.get_mut(&key)) else {
+    fn track_remote(&mut self, remote: &Stored, source: &str) {
+        let hash = self.value_hash(remote);
+        let Some(local) = self.hash(remote).and_then(|key| self.by_hash.get_mut(&key)) else {
             return;
         };
-        let header = there
+        let header = remote
             .record
             .headers
             .last()
@@ -146,9 +148,9 @@ impl Newest {
             let source_header = str::from_utf8(it.value.as_ref()?).ok()?;
             source_header.strip_prefix(source)?.parse::<i64>().ok()
         });
-        own.is_replaced = hash != own.hash
-            && there.record.timestamp_ms > own.timestamp_ms
-            && offset.is_none_or(|it| it > own.offset);
+        local.is_replaced = hash != local.hash
+            && remote.record.timestamp_ms > local.timestamp_ms
+            && offset.is_none_or(|it| it > local.offset);
     }
 
     fn value_hash(&self, stored: &Stored) -> u32 {
@@ -160,7 +162,7 @@ impl Newest {
         Some(self.by_hash.hasher().hash_one(stored.record.key.as_ref()?))
     }
 
-    fn note(&mut self, stored: &Stored) {
+    fn track_local(&mut self, stored: &Stored) {
         let Some(hash) = self.hash(stored) else {
             return;
         };
@@ -201,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_window_ends_and_still_follows_its_keys() {
+    fn a_full_window_takes_no_new_keys_but_tracks_its_own() {
         let stored = |offset: usize, key: usize| Stored {
             offset: offset as i64,
             record: Record {
@@ -215,9 +217,9 @@ mod tests {
             window: 0..i64::MAX,
             ..Newest::default()
         };
-        (0..KEYS_MAX + 5).for_each(|number| newest.note(&stored(number, number)));
+        (0..KEYS_MAX + 5).for_each(|number| newest.track_local(&stored(number, number)));
         let newer = stored(KEYS_MAX + 5, 7);
-        newest.note(&newer);
+        newest.track_local(&newer);
         assert_eq!(newest.window, 0..KEYS_MAX as i64);
         assert_eq!(newest.by_hash.len(), KEYS_MAX);
         assert_eq!(

@@ -8,36 +8,44 @@ use super::job::{Job, Part};
 use crate::api::{ResendMode, ResendRequest, Resent};
 
 /// Plans the uplink's next job.
-pub async fn job(site: &Site, state: &ResendState, ask: &ResendRequest) -> Result<Job, ReadError> {
-    let mode = ask.mode.unwrap_or_default();
-    let cursor = site.cursor(&ask.uplink);
-    let topics = site.topics();
+pub async fn job(
+    site: &Site,
+    state: &ResendState,
+    request: &ResendRequest,
+) -> Result<Job, ReadError> {
+    let mode = request.mode.unwrap_or_default();
+    let cursor = site.cursor(&request.uplink);
+    let (topics, named_topic) = (site.topics(), request.topic.as_ref());
     let mut parts = Vec::new();
     for topic in topics.iter() {
-        let is_named = ask.topic.as_ref().is_none_or(|name| **name == *topic.name);
+        let is_named = named_topic.is_none_or(|name| **name == *topic.name);
         match mode {
-            ResendMode::DeadLetters if *topic.name == *LETTERS => parts.push(whole(site, topic)),
+            ResendMode::DeadLetters if *topic.name == *LETTERS => {
+                parts.push(whole_topic_part(site, topic))
+            }
             ResendMode::DeadLetters => {}
             _ if !is_named || !cursor.takes(topic) => {}
-            ResendMode::Missing => parts.push(passed(site, &cursor, topic, ask.since_ms).await?),
+            ResendMode::Missing => {
+                parts.push(forwarded_part(site, &cursor, topic, request.since_ms).await?)
+            }
             ResendMode::Since => {
-                let mut part = passed(site, &cursor, topic, ask.since_ms).await?;
-                for one in abandoned_for(site, state, &cursor, topic).await? {
-                    if covers(site, topic, &part, &one) {
-                        part.settles.push(one.number);
+                let mut part = forwarded_part(site, &cursor, topic, request.since_ms).await?;
+                for entry in abandoned_for(site, state, &cursor, topic).await? {
+                    if covers(site, topic, &part, &entry) {
+                        part.settles.push(entry.number);
                     }
                 }
                 parts.push(part);
             }
             ResendMode::Abandoned | ResendMode::Trial => {
-                for one in abandoned_for(site, state, &cursor, topic).await? {
-                    if (one.cause == Cause::Trial) == (mode == ResendMode::Trial) {
+                for entry in abandoned_for(site, state, &cursor, topic).await? {
+                    if (entry.cause == Cause::Trial) == (mode == ResendMode::Trial) {
                         parts.push(Part {
-                            topic: one.topic,
-                            spans: one.spans,
-                            only: one.only,
-                            except: one.except,
-                            settles: vec![one.number],
+                            topic: entry.topic,
+                            spans: entry.spans,
+                            only: entry.only,
+                            except: entry.except,
+                            settles: vec![entry.number],
                             ..Part::default()
                         });
                     }
@@ -48,17 +56,17 @@ pub async fn job(site: &Site, state: &ResendState, ask: &ResendRequest) -> Resul
     for part in &mut parts {
         part.spans.retain(|span| span.from < span.to);
     }
-    let last = Job::of(state, &ask.uplink);
+    let last = Job::of(state, &request.uplink);
     let mut job = Job {
         revision: last.revision,
         report: Resent {
-            uplink: ask.uplink.clone(),
+            uplink: request.uplink.clone(),
             job: last.report.job + 1,
             mode,
-            topic: ask.topic.clone(),
-            since_ms: ask.since_ms,
-            dry_run: ask.dry_run,
-            force: ask.force,
+            topic: request.topic.clone(),
+            since_ms: request.since_ms,
+            dry_run: request.dry_run,
+            force: request.force,
             ..Resent::default()
         },
         previous: last.report,
@@ -72,7 +80,7 @@ pub async fn job(site: &Site, state: &ResendState, ask: &ResendRequest) -> Resul
 }
 
 /// A part that covers all of a single-partition topic.
-fn whole(site: &Site, topic: &Topic) -> Part {
+fn whole_topic_part(site: &Site, topic: &Topic) -> Part {
     let span = site.marks(topic.partition(0)).map(|marks| Span {
         partition: 0,
         from: marks.start,
@@ -87,7 +95,7 @@ fn whole(site: &Site, topic: &Topic) -> Part {
 
 /// A part that covers the offsets from `since_ms` on, up to the cursor. That includes those from
 /// before the uplink was added.
-async fn passed(
+async fn forwarded_part(
     site: &Site,
     cursor: &Cursor,
     topic: &Topic,
@@ -125,21 +133,21 @@ async fn abandoned_for(
     topic: &Topic,
 ) -> Result<Vec<Abandoned>, ReadError> {
     let mut all = Vec::new();
-    for one in &state.abandoned {
-        if one.topic != topic.id || one.is_on_trial {
+    for entry in &state.abandoned {
+        if entry.topic != topic.id || entry.is_on_trial {
             continue;
         }
-        let mut one = one.clone();
-        if one.cause == Cause::Removed {
-            for span in &mut one.spans {
+        let mut entry = entry.clone();
+        if entry.cause == Cause::Removed {
+            for span in &mut entry.spans {
                 let name = cursor.name().to_owned();
                 let tp = topic.partition(span.partition);
                 let origin = site.ask(move |state| state.cursor_origin(&name, tp)).await;
                 span.to = span.to.min(origin.map_err(|_| ReadError::Stopping)?);
             }
-            all.push(one);
-        } else if one.uplink == cursor.name() {
-            all.push(one);
+            all.push(entry);
+        } else if entry.uplink == cursor.name() {
+            all.push(entry);
         }
     }
     Ok(all)

@@ -34,7 +34,8 @@ const RETRY_MS_MAX: u64 = 15_000;
 /// may still deliver it.
 const LATE_ARRIVAL: Duration = Duration::from_secs(15);
 
-const RESTORED: &str = "they are retained messages from before a restore or a repair of the log";
+const RESTORED_REASON: &str =
+    "they are retained messages from before a restore or a repair of the log";
 
 /// Runs one job on one instance of an uplink.
 pub struct Runner {
@@ -142,8 +143,8 @@ impl Runner {
     /// Whether this gateway still leads and the uplink has not been restarted. Otherwise closing
     /// the uplink's gate would no longer hold back live records.
     fn is_current(&self) -> bool {
-        let present = self.uplinks.get(self.uplink.config.name());
-        self.site.lead().is_here && present.is_some_and(|it| Arc::ptr_eq(&it, &self.uplink))
+        let running = self.uplinks.get(self.uplink.config.name());
+        self.site.lead().is_here && running.is_some_and(|it| Arc::ptr_eq(&it, &self.uplink))
     }
 
     async fn save(&mut self) -> bool {
@@ -166,9 +167,9 @@ impl Runner {
         };
         // A resend must not leak a topic that is no longer forwarded.
         let cursor = self.site.cursor(self.uplink.config.name());
-        let is_of_letters = self.job.report.mode == ResendMode::DeadLetters;
+        let resends_letters = self.job.report.mode == ResendMode::DeadLetters;
         let topic = self.site.topics().by_id(part.topic).cloned();
-        let topic = topic.filter(|topic| is_of_letters || cursor.takes(topic));
+        let topic = topic.filter(|topic| resends_letters || cursor.takes(topic));
         match topic {
             Some(topic) if !part.spans.is_empty() => {
                 if self.source.items.is_empty() {
@@ -232,7 +233,7 @@ impl Runner {
         let rest = self.source.items.split_off(outcomes.len());
         let answered = std::mem::replace(&mut self.source.items, rest);
         for (item, outcome) in answered.iter().zip(outcomes) {
-            self.note(item, outcome);
+            self.count_outcome(item, outcome);
         }
         self.in_doubt = self.in_doubt.max(unanswered as u64);
         Ok(())
@@ -240,7 +241,7 @@ impl Runner {
 
     async fn compaction(&mut self, topic: &Topic) -> Result<Compaction, String> {
         let compaction = match self.compaction.take() {
-            Some((id, known)) if id == topic.id => known,
+            Some((id, cached)) if id == topic.id => cached,
             _ => self.resender.compaction(topic).await?,
         };
         self.compaction = Some((topic.id, compaction.clone()));
@@ -264,7 +265,7 @@ impl Runner {
             let may_be_outdated =
                 stored.offset < restored_below && self.resender.is_retained(&item.topic, stored);
             let doubt = doubt.filter(|_| stored.record.key.is_some());
-            match doubt.or(may_be_outdated.then_some(RESTORED)) {
+            match doubt.or(may_be_outdated.then_some(RESTORED_REASON)) {
                 Some(doubt) => self.job.note_unchecked(doubt),
                 None => self.source.items.push(item),
             }
@@ -301,7 +302,7 @@ impl Runner {
         let mut rest = self.source.items.split_off(covered);
         for item in std::mem::take(&mut self.source.items) {
             match self.windows.of(tp).is_superseded(&item.stored) {
-                true => self.note(&item, Outcome::Superseded),
+                true => self.count_outcome(&item, Outcome::Superseded),
                 false => self.source.items.push(item),
             }
         }
@@ -346,11 +347,11 @@ impl Runner {
         dead_letter::write(&self.site, &label, &source, tp, &letters).await
     }
 
-    fn note(&mut self, item: &Item, outcome: Outcome) {
+    fn count_outcome(&mut self, item: &Item, outcome: Outcome) {
         let report = &mut self.job.report;
         let is_settled = matches!(outcome, Outcome::Delivered | Outcome::Superseded);
         if is_settled && report.mode == ResendMode::DeadLetters {
-            self.job.settled_letters.insert(item.at);
+            self.job.settled_letters.insert(item.span_offset);
         }
         match outcome {
             Outcome::Delivered => {

@@ -21,7 +21,7 @@ const ORIGINAL_READS_MAX: usize = 4;
 pub struct Item {
     /// The item's offset in the job's span. For a dead letter, that is its offset in
     /// `_dead_letter`.
-    pub at: i64,
+    pub span_offset: i64,
     pub topic: Arc<Topic>,
     pub partition: u32,
     pub stored: Stored,
@@ -55,7 +55,9 @@ impl Source {
 
     /// The offset up to which the job's span is done.
     pub fn position(&self) -> i64 {
-        self.items.first().map_or(self.read_to, |item| item.at)
+        self.items
+            .first()
+            .map_or(self.read_to, |item| item.span_offset)
     }
 
     /// Reads the next page of the job's span, which may have nothing to send.
@@ -71,7 +73,11 @@ impl Source {
         };
         let mode = job.report.mode;
         if mode == ResendMode::Missing {
-            if self.missing.as_ref().is_none_or(|(of, _)| *of != tp) {
+            if self
+                .missing
+                .as_ref()
+                .is_none_or(|(cached_tp, _)| *cached_tp != tp)
+            {
                 self.compare(site, resender, topic, span, &mut job.report)
                     .await?;
             }
@@ -94,7 +100,7 @@ impl Source {
         };
         match mode {
             ResendMode::DeadLetters => {
-                self.items = self.open_letters(site, page, job).await?;
+                self.items = self.originals_of(site, page, job).await?;
                 return Ok(());
             }
             ResendMode::Missing => {
@@ -119,7 +125,7 @@ impl Source {
         }
         self.items
             .extend(page.records.into_iter().map(|stored| Item {
-                at: stored.offset,
+                span_offset: stored.offset,
                 topic: topic.clone(),
                 partition: tp.partition,
                 stored,
@@ -165,7 +171,7 @@ impl Source {
     }
 
     /// Returns the original records of the dead letters in `page` that the job selects.
-    async fn open_letters(
+    async fn originals_of(
         &mut self,
         site: &Site,
         page: Page,
@@ -186,8 +192,8 @@ impl Source {
                 job.settled_letters.insert(offset);
                 continue;
             };
-            let is_of_other_topic = report.topic.as_ref().is_some_and(|it| *it != letter.topic);
-            if is_too_old || is_of_other_topic || job.settled_letters.contains(offset) {
+            let is_other_topic = report.topic.as_ref().is_some_and(|it| *it != letter.topic);
+            if is_too_old || is_other_topic || job.settled_letters.contains(offset) {
                 continue;
             }
             let topic = topics.get(&letter.topic);
@@ -200,7 +206,7 @@ impl Source {
             let found = originals.record_of(site, topic.partition(partition), letter);
             match found.await? {
                 Some(stored) => items.push(Item {
-                    at: offset,
+                    span_offset: offset,
                     topic: topic.clone(),
                     partition,
                     stored,

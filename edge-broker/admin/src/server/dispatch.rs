@@ -94,17 +94,17 @@ pub fn unknown(name: &str) -> Refused {
         .fix("the command and the gateway may be of different versions")
 }
 
-async fn remove_gateway(app: &App, wanted: RemoveFromSite) -> Result<RemoveFromSite, Refused> {
-    app.membership.remove(&wanted.name).await?;
-    Ok(wanted)
+async fn remove_gateway(app: &App, request: RemoveFromSite) -> Result<RemoveFromSite, Refused> {
+    app.membership.remove(&request.name).await?;
+    Ok(request)
 }
 
 /// Checks the uplinks that this gateway runs.
-async fn check(app: &App, ask: CheckRequest) -> Result<Vec<Checked>, Refused> {
+async fn check(app: &App, request: CheckRequest) -> Result<Vec<Checked>, Refused> {
     let mut site = CheckedSite::of(&app.site);
     site.has_central_referee = app.membership.has_central_referee();
     let mut checked = Vec::new();
-    for uplink in choose(&app.uplinks.configs(), ask.name.as_deref())? {
+    for uplink in choose(&app.uplinks.configs(), request.name.as_deref())? {
         checked.push(crate::check::check(&uplink, &site).await);
     }
     Ok(checked)
@@ -112,8 +112,8 @@ async fn check(app: &App, ask: CheckRequest) -> Result<Vec<Checked>, Refused> {
 
 /// Streams a verification's progress, and then its result. It is cancelled if the client
 /// disconnects.
-fn verify(app: &App, ask: VerifyRequest) -> Result<Response<Body>, Refused> {
-    let lines = Verifier::new(&app.site, &app.uplinks.configs(), ask)?.lines()?;
+fn verify(app: &App, request: VerifyRequest) -> Result<Response<Body>, Refused> {
+    let lines = Verifier::new(&app.site, &app.uplinks.configs(), request)?.lines()?;
     Ok(json_lines(lines))
 }
 
@@ -123,20 +123,20 @@ fn json_lines(lines: impl Stream<Item = impl serde::Serialize> + Send + 'static)
 }
 
 /// Joins a site, and streams one line per step. The join continues if the client disconnects.
-fn join(app: &App, order: JoinSite) -> Response<Body> {
+fn join(app: &App, request: JoinSite) -> Response<Body> {
     let (sender, steps) = smol::channel::bounded(8);
-    background::spawn(app.membership.clone().join(order, sender)).detach();
+    background::spawn(app.membership.clone().join(request, sender)).detach();
     json_lines(steps)
 }
 
-async fn export(app: &App, ask: ExportRequest) -> Result<Response<Body>, Refused> {
-    let chunks = messages::export::chunks(&app.site, app.bridge.routes_at(u64::MAX), ask).await?;
+async fn export(app: &App, query: ExportRequest) -> Result<Response<Body>, Refused> {
+    let chunks = messages::export::chunks(&app.site, app.bridge.routes_at(u64::MAX), query).await?;
     Ok(respond(StatusCode::OK, JSON_LINES, streamed(chunks)))
 }
 
 /// Streams a device's frames, one per line.
-fn watch(app: &App, what: ByName) -> Response<Body> {
-    let lines = app.devices.watch(what.name).map(|line| line + "\n");
+fn watch(app: &App, device: ByName) -> Response<Body> {
+    let lines = app.devices.watch(device.name).map(|line| line + "\n");
     respond(StatusCode::OK, "text/plain; charset=utf-8", streamed(lines))
 }
 
@@ -150,7 +150,7 @@ async fn tail(app: &Arc<App>, query: Query) -> Result<Response<Body>, Refused> {
             TailError::UnknownPartition(number) => {
                 Refused::not_found(format!("no such partition: {number}"))
             }
-            TailError::Filter(what) => Refused::bad_request(what),
+            TailError::Filter(reason) => Refused::bad_request(reason),
             TailError::Read(error) => refuse_read(&error),
         })?;
     let chunks = stream::unfold(tail, |mut tail| async move {
@@ -163,8 +163,8 @@ async fn tail(app: &Arc<App>, query: Query) -> Result<Response<Body>, Refused> {
 /// details of the damage are only logged.
 fn refuse_read(error: &ReadError) -> Refused {
     match error {
-        ReadError::Storage(what) => {
-            log::warn!("edge-broker tail finds no message to begin with: {what}");
+        ReadError::Storage(reason) => {
+            log::warn!("edge-broker tail finds no message to begin with: {reason}");
             Refused::unavailable("no message found to begin with: the log is damaged there")
                 .fix("the gateway repairs it within seconds: try again, or use --from-beginning")
                 .fix("to see which messages were lost: edge-broker status")

@@ -12,13 +12,15 @@ use hyper::StatusCode;
 use crate::http::Refused;
 
 /// Paths that are exempt from the check, because monitoring tools may use any host name.
-const FOR_ANY_NAME: [&str; 3] = ["/health", "/ready", "/metrics"];
+const EXEMPT_PATHS: [&str; 3] = ["/health", "/ready", "/metrics"];
 
 /// Refuses a request for `path` unless its `Host` is one of ours.
-pub fn check(path: &str, host: &str, more: &[String]) -> Result<(), Refused> {
+pub fn check(path: &str, host: &str, allowed: &[String]) -> Result<(), Refused> {
     let machine = rustix::system::uname();
     let name = name_of(host);
-    if FOR_ANY_NAME.contains(&path) || is_ours(&name, &machine.nodename().to_string_lossy(), more) {
+    if EXEMPT_PATHS.contains(&path)
+        || is_ours(&name, &machine.nodename().to_string_lossy(), allowed)
+    {
         return Ok(());
     }
     let text = format!("this gateway is not known by the name {name:.253?}");
@@ -48,12 +50,12 @@ fn name_of(host: &str) -> String {
     bare.trim_end_matches([']', '.']).to_ascii_lowercase()
 }
 
-fn is_ours(name: &str, machine: &str, more: &[String]) -> bool {
+fn is_ours(name: &str, machine: &str, allowed: &[String]) -> bool {
     let machine = machine.to_ascii_lowercase();
     let short = machine.split('.').next().unwrap_or_default();
     let own = ["localhost", &machine, short, &format!("{short}.local")];
     let is_listed = |listed: &String| door::stands_for(&name_of(listed), name.as_bytes());
-    let is_known = own.contains(&name) || more.iter().any(is_listed);
+    let is_known = own.contains(&name) || allowed.iter().any(is_listed);
     !name.is_empty() && (is_known || name.parse::<IpAddr>().is_ok())
 }
 

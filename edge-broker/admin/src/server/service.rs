@@ -30,7 +30,7 @@ pub enum Door {
 }
 
 /// The methods allowed on read-only paths.
-const READING: &str = "GET, HEAD";
+const READ_METHODS: &str = "GET, HEAD";
 
 /// Answers one request.
 pub async fn handle(state: Arc<State>, door: Door, request: Request<Incoming>) -> Response<Body> {
@@ -38,13 +38,13 @@ pub async fn handle(state: Arc<State>, door: Door, request: Request<Incoming>) -
     let closes = admitted.is_err();
     let answer = match admitted {
         Ok(()) if lacks_tls(&state, door) => Ok(redirect::to_https(&request, host_of(&request))),
-        Ok(()) => Box::pin(enter(&state, door, request)).await,
+        Ok(()) => Box::pin(route_when_ready(&state, door, request)).await,
         Err(refused) => Err(refused),
     };
     let mut answer = answer.unwrap_or_else(|Refused(status, refusal)| json(status, &refusal));
     let is_wrong_method = answer.status() == StatusCode::METHOD_NOT_ALLOWED;
     let headers = answer.headers_mut();
-    headers.extend(is_wrong_method.then_some((ALLOW, HeaderValue::from_static(READING))));
+    headers.extend(is_wrong_method.then_some((ALLOW, HeaderValue::from_static(READ_METHODS))));
     headers.extend(closes.then_some((CONNECTION, HeaderValue::from_static("close"))));
     if matches!(door, Door::Http(..)) {
         dashboard::protect(headers);
@@ -57,21 +57,21 @@ fn admit(state: &State, door: Door, request: &Request<Incoming>) -> Result<(), R
     let Door::Http(_, generation) = door else {
         return Ok(());
     };
-    let rules = state.rules.get();
-    if generation != rules.generation {
+    let active = state.active.get();
+    if generation != active.generation {
         let refused = Refused::unavailable("a reload has changed admin.http or its certificate");
         return Err(refused.fix("connect again"));
     }
     let host = host_of(request);
-    match &rules.tls {
+    match &active.tls {
         Some(tls) if hosts::is_certified(host, tls) => Ok(()),
-        _ => hosts::check(request.uri().path(), host, &rules.settings.hosts),
+        _ => hosts::check(request.uri().path(), host, &active.settings.hosts),
     }
 }
 
 /// Whether another machine speaks plain HTTP although the port has a certificate.
 fn lacks_tls(state: &State, door: Door) -> bool {
-    matches!(door, Door::Http(peer, _) if !peer.is_private()) && state.rules.get().tls.is_some()
+    matches!(door, Door::Http(peer, _) if !peer.is_private()) && state.active.get().tls.is_some()
 }
 
 fn host_of(request: &Request<Incoming>) -> &str {
@@ -81,7 +81,7 @@ fn host_of(request: &Request<Incoming>) -> &str {
 
 /// Routes a request, waiting briefly if the gateway is still starting. `/health` does not wait, so
 /// that a watchdog does not kill a gateway that is slow to open its log.
-async fn enter(
+async fn route_when_ready(
     state: &State,
     door: Door,
     request: Request<Incoming>,
@@ -93,7 +93,7 @@ async fn enter(
             return state.dashboard.answer(&visit, route, request).await;
         }
         if let Some(file) = dashboard::file(&name, request.headers()).await {
-            return check_reads(request.method(), &name).map(|()| file);
+            return check_read_method(request.method(), &name).map(|()| file);
         }
     }
     let app = match name.as_str() {
@@ -110,13 +110,13 @@ async fn enter(
 }
 
 fn visit(state: &State, peer: Peer, request: &Request<Incoming>) -> Visit {
-    let (rules, app) = (state.rules.get(), state.gate.app().cloned());
+    let (active, app) = (state.active.get(), state.gate.app().cloned());
     Visit {
         app: app.ok_or_else(|| Box::new(state.gate.report())),
         peer,
-        asks_localhost: hosts::is_loopback(host_of(request)),
-        allows_actions: rules.settings.actions,
-        tls: rules.tls.clone(),
+        targets_localhost: hosts::is_loopback(host_of(request)),
+        allows_actions: active.settings.actions,
+        tls: active.tls.clone(),
     }
 }
 
@@ -127,7 +127,7 @@ async fn route(
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Refused> {
     if matches!(name, "/health" | "/ready" | "/metrics" | path::STATUS) {
-        check_reads(request.method(), name)?;
+        check_read_method(request.method(), name)?;
     }
     let board = &state.dashboard;
     match (door, name) {
@@ -159,16 +159,16 @@ async fn route(
     }
 }
 
-fn check_reads(method: &Method, name: &str) -> Result<(), Refused> {
+fn check_read_method(method: &Method, name: &str) -> Result<(), Refused> {
     if matches!(*method, Method::GET | Method::HEAD) {
         return Ok(());
     }
     let text = format!("this path only reads: {name}");
-    Err(Refused::new(StatusCode::METHOD_NOT_ALLOWED, text).fix(format!("ask with {READING}")))
+    Err(Refused::new(StatusCode::METHOD_NOT_ALLOWED, text).fix(format!("ask with {READ_METHODS}")))
 }
 
 fn ticket(state: &State) -> Result<Ticket, Refused> {
-    let rules = state.rules.get();
+    let active = state.active.get();
     let address = door::lock(&state.addresses).first().copied();
     let address = address.ok_or_else(|| {
         Refused::conflict("the dashboard is off, because admin.http is empty")
@@ -176,8 +176,8 @@ fn ticket(state: &State) -> Result<Ticket, Refused> {
     })?;
     Ok(Ticket {
         address: address.to_string(),
-        tls: rules.tls.is_some(),
-        actions: rules.settings.actions,
+        tls: active.tls.is_some(),
+        actions: active.settings.actions,
         ..state.dashboard.ticket()?
     })
 }

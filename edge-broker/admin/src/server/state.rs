@@ -39,23 +39,23 @@ impl AdminSettings {
 
     /// Returns the invalid keys, each with an explanation that is worded to follow the key's name.
     pub fn contradictions(&self) -> Vec<(&'static str, String)> {
-        let is_of_name = |letter: char| letter.is_ascii_alphanumeric() || "-_.*".contains(letter);
-        let is_wrong = |name: &&String| name.is_empty() || !name.chars().all(is_of_name);
+        let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_.*".contains(letter);
+        let is_wrong = |name: &&String| name.is_empty() || !name.chars().all(is_allowed);
         let wrong = self.hosts.iter().filter(is_wrong).map(|name| {
             let remedy = "takes names such as gw7.example.com, without scheme, port or path";
             ("hosts", format!("{remedy}: {name:?}"))
         });
-        let half = match (self.cert_file.is_empty(), self.key_file.is_empty()) {
+        let unpaired = match (self.cert_file.is_empty(), self.key_file.is_empty()) {
             (false, true) => Some(("cert_file", "needs admin.key_file, too".to_owned())),
             (true, false) => Some(("key_file", "needs admin.cert_file, too".to_owned())),
             _ => None,
         };
-        wrong.chain(half).collect()
+        wrong.chain(unpaired).collect()
     }
 }
 
 /// The settings in force.
-pub struct Rules {
+pub struct ActiveSettings {
     pub settings: AdminSettings,
     pub tls: Option<Arc<Tls>>,
     /// Incremented when the address changes, or TLS is turned on or off. Older connections are then
@@ -69,12 +69,12 @@ pub struct State {
     pub dashboard: Arc<Dashboard>,
     /// The addresses that the listeners are bound to.
     pub addresses: Mutex<Vec<SocketAddr>>,
-    pub rules: Live<Rules>,
+    pub active: Live<ActiveSettings>,
 }
 
 impl State {
     pub fn new(gate: StartupGate, settings: &AdminSettings) -> State {
-        let rules = Rules {
+        let active = ActiveSettings {
             settings: settings.clone(),
             tls: settings.tls_files().map(Tls::open),
             generation: 0,
@@ -83,7 +83,7 @@ impl State {
             gate,
             dashboard: Arc::new(Dashboard::new()),
             addresses: Mutex::default(),
-            rules: Live::new(rules),
+            active: Live::new(active),
         }
     }
 }

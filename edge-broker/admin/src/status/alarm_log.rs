@@ -26,7 +26,7 @@ struct Raised {
     since_ms: i64,
     /// The message without its digits, which change all the time.
     without_digits: String,
-    noted_at_ms: u64,
+    first_seen_ms: u64,
 }
 
 /// A line for the log.
@@ -45,23 +45,27 @@ impl AlarmLog {
         let mut before = std::mem::take(&mut self.raised);
         for alarm in alarms {
             let without_digits = without_digits(&alarm.message);
-            let known = before.remove(&key(alarm));
-            if known
+            let previous = before.remove(&key(alarm));
+            if previous
                 .as_ref()
-                .is_none_or(|known| known.without_digits != without_digits)
+                .is_none_or(|previous| previous.without_digits != without_digits)
             {
                 lines.push(raised(alarm));
             }
-            let (since_ms, noted_at_ms) =
-                known.map_or((alarm.since_ms, now_ms), |k| (k.since_ms, k.noted_at_ms));
+            let (since_ms, first_seen_ms) =
+                previous.map_or((alarm.since_ms, now_ms), |k| (k.since_ms, k.first_seen_ms));
             let raised = Raised {
                 since_ms,
                 without_digits,
-                noted_at_ms,
+                first_seen_ms,
             };
             self.raised.insert(key(alarm), raised);
         }
-        lines.extend(before.iter().map(|(key, known)| ended(key, known, now_ms)));
+        lines.extend(
+            before
+                .iter()
+                .map(|(key, previous)| ended(key, previous, now_ms)),
+        );
         lines
     }
 
@@ -91,12 +95,12 @@ fn raised(alarm: &Alarm) -> Line {
     Line { level, text }
 }
 
-fn ended((code, topic): &Key, known: &Raised, now_ms: u64) -> Line {
-    let after = show_age(now_ms - known.noted_at_ms);
-    let about = if topic.is_empty() {
+fn ended((code, subject): &Key, alarm: &Raised, now_ms: u64) -> Line {
+    let after = show_age(now_ms - alarm.first_seen_ms);
+    let about = if subject.is_empty() {
         String::new()
     } else {
-        format!(" of {topic}")
+        format!(" of {subject}")
     };
     let text = format!("alarm {code}{about} is over after {after}");
     let level = Level::Info;
@@ -116,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_is_said_when_it_begins_changes_and_ends_and_not_in_between() {
+    fn an_alarm_is_logged_only_when_it_begins_changes_or_ends() {
         let mut log = AlarmLog::default();
         let refused = alarm("central.unreachable", "connection refused");
         let again = Alarm {
@@ -153,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alarm_is_raised_since_it_was_met_first() {
+    fn an_alarm_keeps_its_first_start_time() {
         let mut log = AlarmLog::default();
         let mut pressure = alarm("memory.pressure", "full");
         log.handle_alarms(0, std::slice::from_ref(&pressure));

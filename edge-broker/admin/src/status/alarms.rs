@@ -65,16 +65,16 @@ pub fn of_accounts(problems: &[String], now_ms: i64) -> Option<Alarm> {
 }
 
 /// How long the alarm stays raised after something was refused for lack of memory.
-const REFUSAL_SHOWN: Duration = Duration::from_secs(300);
+const REFUSAL_ALARM_TIME: Duration = Duration::from_secs(300);
 
 /// The alarm for a current memory shortage, or for a recent refusal or drop that one caused.
 pub fn of_memory(report: &Report, memory: &Memory) -> Option<Alarm> {
     let show = |bytes: usize| show_bytes(bytes as u64);
     let refusal = memory
         .last_refusal()
-        .filter(|last| last.age < REFUSAL_SHOWN);
+        .filter(|last| last.age < REFUSAL_ALARM_TIME);
     let resident = report.memory.resident_bytes.unwrap_or(0);
-    let what = match refusal {
+    let cause = match refusal {
         Some(last) => format!(
             "there was no memory for {} (refused or dropped since the start: {})",
             last.what,
@@ -88,7 +88,7 @@ pub fn of_memory(report: &Report, memory: &Memory) -> Option<Alarm> {
         None => return None,
     };
     let message = format!(
-        "{what}; sessions and other state use {}, connections {} and their buffers {}; \
+        "{cause}; sessions and other state use {}, connections {} and their buffers {}; \
          memory.bytes_max is {}",
         show(memory.kept().bytes()),
         show(memory.connections().bytes()),
@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_is_an_alarm_a_month_before_its_end() {
+    fn a_certificate_raises_an_alarm_a_month_before_it_expires() {
         let told = |fault: Option<&str>, days: i64, trusted| {
             let clock = Clock {
                 trusted,

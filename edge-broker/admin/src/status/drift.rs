@@ -50,8 +50,8 @@ impl Drift {
     pub fn handle_status(&mut self, from: u64, message: &[u8]) {
         match serde_json::from_slice::<Status>(message) {
             Ok(status) if status.version == env!("CARGO_PKG_VERSION") => {
-                let known = self.peers.entry(from).or_default();
-                *known = status.summary.or(known.take());
+                let summary = self.peers.entry(from).or_default();
+                *summary = status.summary.or(summary.take());
             }
             _ => drop(self.peers.remove(&from)),
         }

@@ -12,7 +12,7 @@ use crate::report::{Alarm, Member, Report};
 const AWAY_MS: u64 = 60_000;
 
 /// A gateway counts as running if there was contact with it within this time.
-const RUNS_MS: u64 = 2000;
+const RECENT_CONTACT_MS: u64 = 2000;
 
 /// Lists all members. The list is empty if this gateway has never been in a site with others.
 pub fn of(site: &SiteStatus) -> Vec<Member> {
@@ -35,14 +35,14 @@ pub fn of(site: &SiteStatus) -> Vec<Member> {
 
 /// Whether the other gateways could continue automatically if `one` failed now.
 fn may_fail(one: &MemberStatus, site: &SiteStatus) -> bool {
-    let runs = |one: &MemberStatus| one.silent_ms.is_some_and(|ms| ms < RUNS_MS);
+    let runs = |one: &MemberStatus| one.silent_ms.is_some_and(|ms| ms < RECENT_CONTACT_MS);
     let voters = site.members.iter().filter(|one| one.votes);
-    let left = voters
+    let survivors = voters
         .clone()
         .filter(|other| other.id != one.id && runs(other));
-    match (&left.collect::<Vec<_>>()[..], voters.count()) {
+    match (&survivors.collect::<Vec<_>>()[..], voters.count()) {
         ([only], 2) => only.may_go_on,
-        (left, all) => left.len() > all / 2,
+        (survivors, all) => survivors.len() > all / 2,
     }
 }
 
@@ -54,8 +54,8 @@ pub fn takes_messages(site: &SiteStatus) -> bool {
         .alarms
         .iter()
         .filter_map(|alarm| AlarmCode::parse(alarm.code));
-    let shares = site.members.len() > 1 && !site.read_only && site.fatal.is_none();
-    site.ready || (shares && !raised.any(stops))
+    let can_spool = site.members.len() > 1 && !site.read_only && site.fatal.is_none();
+    site.ready || (can_spool && !raised.any(stops))
 }
 
 /// Whether another gateway forwards to central.
@@ -141,7 +141,7 @@ fn away(member: &Member, report: &Report) -> Option<Alarm> {
 /// The remedy for an unreachable gateway. A member can be removed only while the site has a leader,
 /// and a gateway can be promoted only while it reaches no other.
 fn away_fix(name: &str, members: &[Member]) -> String {
-    let runs = |one: &&Member| one.silent_ms.is_some_and(|ms| ms < RUNS_MS);
+    let runs = |one: &&Member| one.silent_ms.is_some_and(|ms| ms < RECENT_CONTACT_MS);
     let running: Vec<&Member> = members.iter().filter(runs).collect();
     let remove = format!("edge-broker site remove {name}");
     let otherwise = match (running.iter().any(|one| one.leads), running.len()) {
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_that_restarts_is_no_alarm_and_one_that_stays_away_is() {
+    fn only_a_gateway_that_stays_away_raises_an_alarm() {
         assert!(alarms(report(Some(20_000), 500), None).is_empty());
         assert!(alarms(report(None, 20), None).is_empty());
         let away = alarms(report(Some(300_000), 500), None);

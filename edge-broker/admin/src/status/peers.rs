@@ -45,7 +45,7 @@ fn excerpt(report: &Report, rows: usize) -> Report {
     short.devices.connected = report.devices.connected;
     let own = |alarm: &&Alarm| alarm.gateway.is_empty() && !is_note(&alarm.code);
     for alarm in report.alarms.iter().filter(own).take(rows) {
-        short.alarms.push(match is_of_site(&alarm.code) {
+        short.alarms.push(match is_site_wide(&alarm.code) {
             true => alarm.clone(),
             false => Alarm::new(&alarm.code, 0, "", ""),
         });
@@ -69,7 +69,7 @@ fn excerpt(report: &Report, rows: usize) -> Report {
 }
 
 /// Whether an alarm is about the work that the leader does for the whole site.
-fn is_of_site(code: &str) -> bool {
+fn is_site_wide(code: &str) -> bool {
     let family = code.split('.').next().unwrap_or_default();
     matches!(family, "central" | "uplink" | "topic" | "link" | "rule")
         || code == AlarmCode::ClockRefused.as_str()
@@ -93,7 +93,7 @@ pub fn add(report: &mut Report, member_index: usize, message: &[u8], age_ms: i64
     let ahead_ms = (report.time_ms - age_ms).saturating_sub(other.time_ms);
     for mut alarm in other.alarms {
         let is_same = |own: &Alarm| own.code == alarm.code && own.about == alarm.about;
-        if is_of_site(&alarm.code) && !report.alarms.iter().any(is_same) {
+        if is_site_wide(&alarm.code) && !report.alarms.iter().any(is_same) {
             alarm.since_ms = alarm.since_ms.saturating_add(ahead_ms);
             alarm.gateway.clone_from(&member.name);
             if !alarm.fix.is_empty() {
@@ -107,13 +107,13 @@ pub fn add(report: &mut Report, member_index: usize, message: &[u8], age_ms: i64
     }
 }
 
-fn add_uplink(report: &mut Report, of_leader: Uplink) {
-    let is_same = |it: &&mut Uplink| it.name == of_leader.name;
+fn add_uplink(report: &mut Report, remote: Uplink) {
+    let is_same = |it: &&mut Uplink| it.name == remote.name;
     let Some(uplink) = report.uplinks.iter_mut().find(is_same) else {
         return;
     };
-    uplink.at_leader = of_leader.forward;
-    for stuck in of_leader.topics {
+    uplink.at_leader = remote.forward;
+    for stuck in remote.topics {
         if let Some(topic) = report.topics.iter_mut().find(|it| it.name == stuck.name) {
             topic.state.clone_from(&stuck.state);
             topic.reason.clone_from(&stuck.reason);
@@ -148,7 +148,7 @@ mod tests {
     use crate::report::Member;
 
     #[test]
-    fn an_alarm_of_the_leader_keeps_its_age_on_another_clock_and_is_not_sent_on() {
+    fn a_relayed_alarm_keeps_its_age_and_is_not_relayed_again() {
         let leader = Report {
             time_ms: 100_000,
             alarms: vec![Alarm::new("topic.parked", 10_000, "x".repeat(5000), ""); 500],

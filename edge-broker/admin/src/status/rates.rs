@@ -26,7 +26,7 @@ pub struct Sample {
     /// Messages received at the MQTT door.
     pub received: u64,
     /// Messages received at the device door.
-    pub received_of_firmware: u64,
+    pub device_received: u64,
     /// Records that the server of each uplink has acknowledged.
     pub forwarded: BTreeMap<String, u64>,
     /// The bytes of the log that must be retained.
@@ -46,7 +46,7 @@ impl Sample {
         let forwarded = |one: &Uplink| Some((one.name.clone(), one.forward.as_ref()?.forwarded));
         Sample {
             received: report.devices.counts.received,
-            received_of_firmware: report.device_door.counts.received,
+            device_received: report.device_door.counts.received,
             forwarded: report.uplinks.iter().filter_map(forwarded).collect(),
             pinned_bytes: report.log.bytes_kept,
             topics: report.topics.iter().map(ends).collect(),
@@ -81,7 +81,7 @@ impl Rates {
 
     /// Incoming messages per second at the doors that can use the spool.
     pub fn spool_in_per_s(&self) -> f64 {
-        self.rate(|sample| sample.received + sample.received_of_firmware)
+        self.rate(|sample| sample.received + sample.device_received)
     }
 
     /// Records forwarded per second by the uplink `name`.
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_that_went_back_is_no_rate() {
+    fn a_counter_that_decreased_gives_a_rate_of_zero() {
         let mut rates = Rates::default();
         rates.handle_sample(0, received(100));
         rates.handle_sample(1000, received(0));
@@ -184,7 +184,7 @@ mod tests {
 
     /// After a data loss, offsets skip `INCARNATION_JUMP`. That gap must not count as messages.
     #[test]
-    fn a_jump_of_the_offsets_is_no_rate() {
+    fn an_offset_jump_does_not_count_as_messages() {
         let mut rates = Rates::default();
         rates.handle_sample(0, received(7));
         rates.handle_sample(1000, received(7 + (1 << 32) + 5));
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_told_after_ten_minutes_of_growth() {
+    fn time_until_full_needs_ten_minutes_of_growth() {
         let mut rates = Rates::default();
         let grow = |rates: &mut Rates, minute: u64| {
             let sample = Sample {

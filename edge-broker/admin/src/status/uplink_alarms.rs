@@ -19,26 +19,29 @@ use crate::report::{Alarm, Report};
 /// The alarms of an uplink that runs.
 pub fn of_report(label: &Label, report: &uplink::Report, now_ms: i64) -> Vec<Alarm> {
     let status = &report.status;
-    let own = |one: &uplink::Alarm| Alarm::new(one.code, now_ms, &*one.message, &*one.hint);
+    let convert = |one: &uplink::Alarm| Alarm::new(one.code, now_ms, &*one.message, &*one.hint);
     let mut alarms = Vec::from_iter(of_failure(status, now_ms));
     alarms.extend(of_parked(status, now_ms));
     alarms.extend(of_link(label, &status.link, now_ms));
     alarms.extend(of_refused_clock(status, now_ms));
-    alarms.extend(report.alarms.iter().map(own));
+    alarms.extend(report.alarms.iter().map(convert));
     for alarm in &mut alarms {
-        let is_of_uplink = alarm.tries > 0 || alarm.code == AlarmCode::CentralDegraded.as_str();
-        if (report.blocked.iter()).any(|topic| is_of_uplink || *topic == alarm.about) {
+        let is_uplink_wide = alarm.tries > 0 || alarm.code == AlarmCode::CentralDegraded.as_str();
+        if (report.blocked.iter()).any(|topic| is_uplink_wide || *topic == alarm.about) {
             alarm.fix += "; if the messages themselves are bad: edge-broker uplink skip ";
             alarm.fix += label.name();
         }
     }
-    alarms.into_iter().map(|one| named(label, one)).collect()
+    alarms
+        .into_iter()
+        .map(|one| for_uplink(label, one))
+        .collect()
 }
 
 /// The alarm for a problem that has existed since `since_ms`.
 pub fn of_problem(label: &Label, problem: &Problem, since_ms: i64) -> Alarm {
     let alarm = Alarm::new(problem.cause, since_ms, &*problem.message, problem.remedy());
-    named(label, alarm.about(&problem.subject))
+    for_uplink(label, alarm.about(&problem.subject))
 }
 
 /// The alarm of the records that an uplink sends again because this gateway has joined a site.
@@ -47,10 +50,10 @@ pub fn of_join(duplicates: &Duplicates, now_ms: i64) -> Alarm {
     let code = AlarmCode::CentralPerhapsTwice;
     let alarm = Alarm::new(code, now_ms, duplicates.to_string(), fix);
     // The label's protocol does not matter, because an alarm shows only its name.
-    named(&Label::kafka(&duplicates.uplink), alarm)
+    for_uplink(&Label::kafka(&duplicates.uplink), alarm)
 }
 
-fn named(label: &Label, mut alarm: Alarm) -> Alarm {
+fn for_uplink(label: &Label, mut alarm: Alarm) -> Alarm {
     label.name().clone_into(&mut alarm.uplink);
     if !label.is_central() {
         let name = label.name();
@@ -69,7 +72,7 @@ pub fn add_commands(alarms: &mut Vec<Alarm>, label: &Label, failure: &TopicFailu
     let code = failure.code.unwrap_or(AlarmCode::CentralCommands.as_str());
     if alarms.iter().all(|known| known.code != code) {
         let message = format!("no command arrives: {}", failure.message);
-        alarms.push(named(
+        alarms.push(for_uplink(
             label,
             Alarm::new(code, now_ms, message, &*failure.hint),
         ));
@@ -79,8 +82,8 @@ pub fn add_commands(alarms: &mut Vec<Alarm>, label: &Label, failure: &TopicFailu
 /// Turns authentication alarms into clock alarms. This is for uplinks that sign their logins with
 /// the time, while the clock is not set.
 pub fn blame_clock(alarms: &mut [Alarm], uplink: &str) {
-    let is_of_login = |alarm: &&mut Alarm| alarm.code == AlarmCode::CentralAuth.as_str();
-    for alarm in alarms.iter_mut().filter(is_of_login) {
+    let is_auth = |alarm: &&mut Alarm| alarm.code == AlarmCode::CentralAuth.as_str();
+    for alarm in alarms.iter_mut().filter(is_auth) {
         let message = format!("a signed login needs the right time: {}", alarm.message);
         let fix = "set the clock (timedatectl); until then messages wait";
         *alarm = Alarm::new(AlarmCode::ClockUnsynced, alarm.since_ms, message, fix).about(uplink);
@@ -90,7 +93,7 @@ pub fn blame_clock(alarms: &mut [Alarm], uplink: &str) {
 /// The alarm for a clock that disagrees with the uplink's server or with a command's timestamp.
 /// `machine_ms` is this machine's time.
 pub fn of_skew(label: &Label, skew: Skew, report: &Report, machine_ms: i64) -> Alarm {
-    let set = "give this machine a time service (timedatectl set-ntp true)";
+    let use_ntp = "give this machine a time service (timedatectl set-ntp true)";
     let (message, fix) = match skew {
         Skew::Server(lead_ms) => {
             let (name, apart) = (label.name(), show_age(lead_ms.unsigned_abs()));
@@ -98,8 +101,8 @@ pub fn of_skew(label: &Label, skew: Skew, report: &Report, machine_ms: i64) -> A
             let (own, other) = (show_time(machine_ms), show_time(machine_ms + lead_ms));
             let fix = match report.clock.synced {
                 Some(true) => format!("set the clock of {name}; a time service confirms this one"),
-                _ if label.protocol() == Protocol::Http => set.to_owned(),
-                _ => format!("{set}; until then commands are judged by the time of {name}"),
+                _ if label.protocol() == Protocol::Http => use_ntp.to_owned(),
+                _ => format!("{use_ntp}; until then commands are judged by the time of {name}"),
             };
             let what = format!("this machine's clock is {apart} {side} that of {name}");
             (format!("{what}: it shows {own}, and {name} {other}"), fix)
@@ -110,12 +113,12 @@ pub fn of_skew(label: &Label, skew: Skew, report: &Report, machine_ms: i64) -> A
                 format!(
                     "a command was refused that is dated {ahead} ahead of this machine's clock"
                 ),
-                format!("{set}, or let {key} name a topic with LogAppendTime"),
+                format!("{use_ntp}, or let {key} name a topic with LogAppendTime"),
             )
         }
     };
     let alarm = Alarm::new(AlarmCode::ClockWrong, report.time_ms, message, fix);
-    named(label, alarm)
+    for_uplink(label, alarm)
 }
 
 /// The alarm for the certificate or token that expires first, if it expires soon.
@@ -130,7 +133,7 @@ pub fn of_credentials(label: &Label, all: &[Credential], now_ms: i64) -> Option<
     let path = &first.path;
     let fix = format!("get a new one from its issuer, and save it as {path}; no restart is needed");
     let alarm = Alarm::new(AlarmCode::UplinkCertificate, now_ms, message, fix);
-    Some(named(label, alarm))
+    Some(for_uplink(label, alarm))
 }
 
 /// Adds alarms for unusable credential files, unless a failed connection has already raised the
@@ -138,7 +141,7 @@ pub fn of_credentials(label: &Label, all: &[Credential], now_ms: i64) -> Option<
 pub fn add_files(alarms: &mut Vec<Alarm>, problems: &[(Label, FileProblem)], now_ms: i64) {
     for (label, problem) in problems {
         let (code, message) = (problem.alarm_code, &*problem.message);
-        let alarm = named(label, Alarm::new(code, now_ms, message, problem.hint()));
+        let alarm = for_uplink(label, Alarm::new(code, now_ms, message, problem.hint()));
         let is_known = |known: &Alarm| known.code == code && known.about == alarm.about;
         if !alarms.iter().any(is_known) {
             alarms.push(alarm);
@@ -194,11 +197,11 @@ fn of_parked(status: &CentralStatus, now_ms: i64) -> impl Iterator<Item = Alarm>
     let topics = status.topics.iter();
     let parked = topics.filter(|topic| topic.state == TopicState::Parked);
     parked.map(move |topic| {
-        let (name, since_ms) = (&topic.topic, topic.parked_ms.unwrap_or(0) as i64);
+        let (name, parked_ms) = (&topic.topic, topic.parked_ms.unwrap_or(0) as i64);
         let reason = topic.reason.as_deref().unwrap_or("central refuses it");
         let fix = format!("remove the cause, then: edge-broker central retry {name}");
         let message = format!("{name}: {reason}");
-        Alarm::new(AlarmCode::TopicParked, now_ms - since_ms, message, fix).about(name)
+        Alarm::new(AlarmCode::TopicParked, now_ms - parked_ms, message, fix).about(name)
     })
 }
 
@@ -229,7 +232,7 @@ fn of_link(label: &Label, link: &LinkStatus, now_ms: i64) -> Option<Alarm> {
 /// The alarm raised when central rejects this gateway's timestamps.
 fn of_refused_clock(central: &CentralStatus, now_ms: i64) -> Option<Alarm> {
     let refusal = central.clock.as_ref()?;
-    let taken = match refusal.taken_ms {
+    let accepted = match refusal.taken_ms {
         Some((_, latest)) if now_ms > latest => {
             format!(", central takes none after {}", show_time(latest))
         }
@@ -242,7 +245,7 @@ fn of_refused_clock(central: &CentralStatus, now_ms: i64) -> Option<Alarm> {
         AlarmCode::ClockRefused,
         now_ms - refusal.since_ms as i64,
         format!(
-            "central refuses the timestamps of this gateway's clock: it shows {}{taken}",
+            "central refuses the timestamps of this gateway's clock: it shows {}{accepted}",
             show_time(now_ms)
         ),
         "set the clock (timedatectl), to UTC and not to local time, or central's where that \
@@ -284,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn the_links_budget_is_an_alarm_before_it_is_used_up() {
+    fn the_link_budget_raises_an_alarm_before_it_is_used_up() {
         const GB: u64 = 1_000_000_000;
         assert_eq!(with(9 * GB, Some(20 * GB), None), None, "no budget");
         assert_eq!(with(2 * GB, Some(9 * GB), Some(10 * GB)), None);

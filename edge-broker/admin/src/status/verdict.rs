@@ -34,7 +34,7 @@ pub fn verdict(report: &Report, ready: bool) -> Verdict {
     let (degree, text) = match (worst, ready) {
         (None, true) => match trouble_elsewhere(report) {
             Some(text) => (Degree::Degraded, text),
-            None => (Degree::Ok, all_well(report)),
+            None => (Degree::Ok, healthy_text(report)),
         },
         (None, false) => (Degree::NotStoring, STARTING.to_owned()),
         (Some(worst), false) => {
@@ -42,9 +42,9 @@ pub fn verdict(report: &Report, ready: bool) -> Verdict {
             (Degree::NotStoring, text)
         }
         (Some(worst), true) if worst.code.starts_with("central.") => {
-            (Degree::Degraded, link_down(report, worst))
+            (Degree::Degraded, outage_text(report, worst))
         }
-        (Some(worst), true) => (Degree::Degraded, served(report, worst)),
+        (Some(worst), true) => (Degree::Degraded, degraded_text(report, worst)),
     };
     // Dead letters never reach central by themselves, so mention them whatever else is wrong.
     let refused = report
@@ -71,7 +71,7 @@ fn trouble_elsewhere(report: &Report) -> Option<String> {
 }
 
 /// The verdict text for a problem that does not stop messages from being stored.
-fn served(report: &Report, worst: &Alarm) -> String {
+fn degraded_text(report: &Report, worst: &Alarm) -> String {
     let space_text = forecast::space_text(&report.disk)
         .map(|space_text| format!(" There is {space_text}."))
         .unwrap_or_default();
@@ -83,12 +83,12 @@ fn served(report: &Report, worst: &Alarm) -> String {
     format!(
         "{} {}.{space_text}{next_try}",
         full_stop(&worst.text()),
-        devices(report)
+        can_publish_text(report)
     )
 }
 
 /// A sentence saying that devices can still publish, with any exception that an alarm implies.
-fn devices(report: &Report) -> &'static str {
+fn can_publish_text(report: &Report) -> &'static str {
     let is_raised = |code: AlarmCode| report.alarms.iter().any(|one| one.code == code);
     if is_raised(AlarmCode::StorageFull) {
         "Devices can still publish, except to topics with when_full = \"refuse\""
@@ -103,31 +103,31 @@ fn devices(report: &Report) -> &'static str {
     }
 }
 
-fn all_well(report: &Report) -> String {
-    let well = match report.has_named_uplinks() {
-        true => devices_and_uplinks(report),
-        false => devices_and_central(report),
+fn healthy_text(report: &Report) -> String {
+    let text = match report.has_named_uplinks() {
+        true => uplinks_text(report),
+        false => central_text(report),
     };
-    let well = match report.uplinks.iter().find_map(backlog::cause) {
-        Some(cause) => format!("{well} Topic {}", full_stop(&cause)),
-        None => well,
+    let text = match report.uplinks.iter().find_map(backlog::cause) {
+        Some(cause) => format!("{text} Topic {}", full_stop(&cause)),
+        None => text,
     };
-    let well = match last_expired_age_ms(report) {
+    let text = match last_expired_age_ms(report) {
         Some(age_ms) => format!(
-            "{well} But retention deleted unsent ones {} ago; edge-broker ledger counts them.",
+            "{text} But retention deleted unsent ones {} ago; edge-broker ledger counts them.",
             show_age(age_ms)
         ),
-        None => well,
+        None => text,
     };
     let log = &report.log;
     let is_full = log.bytes_max > 0 && log.bytes_used >= log.bytes_max / 5 * 4;
     match log.oldest_age_ms.filter(|_| is_full) {
         Some(age_ms) => format!(
-            "{well} The log is full: the oldest message is {} old, and new messages replace the \
+            "{text} The log is full: the oldest message is {} old, and new messages replace the \
              oldest.",
             show_age(age_ms)
         ),
-        None => well,
+        None => text,
     }
 }
 
@@ -142,7 +142,7 @@ fn last_expired_age_ms(report: &Report) -> Option<u64> {
     (age_ms < 86_400_000).then_some(age_ms)
 }
 
-fn devices_and_uplinks(report: &Report) -> String {
+fn uplinks_text(report: &Report) -> String {
     let uplinks = &report.uplinks;
     let behind = uplinks.iter().filter(|one| one.waiting > 0);
     let on_the_way = |one: &Uplink| {
@@ -156,13 +156,13 @@ fn devices_and_uplinks(report: &Report) -> String {
     }
 }
 
-fn devices_and_central(report: &Report) -> String {
+fn central_text(report: &Report) -> String {
     match &report.forward {
         None if report.link.is_some() => {
             "All messages are stored here; the leader forwards them to central.".into()
         }
         None => "Storing messages locally. Forwarding is not set up.".into(),
-        Some(Forward { waiting: 0, .. }) if report.topics.iter().any(stays_here) => {
+        Some(Forward { waiting: 0, .. }) if report.topics.iter().any(is_local) => {
             "All messages are stored here, and central has those of the forwarded topics.".into()
         }
         Some(Forward { waiting: 0, .. }) => {
@@ -176,13 +176,13 @@ fn devices_and_central(report: &Report) -> String {
 }
 
 /// Whether `topic` is a non-internal topic that is not forwarded.
-fn stays_here(topic: &Topic) -> bool {
+fn is_local(topic: &Topic) -> bool {
     topic.state == "local" && !edge_site::is_internal(&topic.name)
 }
 
 /// The verdict text for an uplink failure: what has failed and for how long, the backlog, the
 /// forecast and the next retry.
-fn link_down(report: &Report, alarm: &Alarm) -> String {
+fn outage_text(report: &Report, alarm: &Alarm) -> String {
     let age = show_age((report.time_ms - alarm.since_ms).max(0) as u64);
     let uplink = report.uplinks.iter().find(|one| one.name == alarm.about);
     let (who, forward) = match uplink {
@@ -196,10 +196,10 @@ fn link_down(report: &Report, alarm: &Alarm) -> String {
         Some(AlarmCode::CentralUnreachable) => format!("{who} unreachable for {age}"),
         Some(AlarmCode::CentralAuth) => format!("{who} has refused the login for {age}"),
         Some(AlarmCode::CentralTls) => format!("TLS to {who} has failed for {age}"),
-        Some(AlarmCode::CentralDegraded) if uplink.is_none() => disturbed(report, alarm, &age),
+        Some(AlarmCode::CentralDegraded) if uplink.is_none() => stalled_text(report, alarm, &age),
         _ => alarm.text(),
     };
-    let mut parts = vec![format!("{what}. {}", devices(report))];
+    let mut parts = vec![format!("{what}. {}", can_publish_text(report))];
     if let Some(forward) = forward {
         parts.push(match forward.waiting {
             0 => "no backlog".into(),
@@ -218,7 +218,7 @@ const TOPICS_NAMED: usize = 3;
 
 /// The verdict text when central is reachable but does not accept everything. It names the stalled
 /// topics.
-fn disturbed(report: &Report, alarm: &Alarm, age: &str) -> String {
+fn stalled_text(report: &Report, alarm: &Alarm, age: &str) -> String {
     let held_up = report
         .topics
         .iter()
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_says_what_waits_and_for_how_long_there_is_room() {
+    fn an_outage_shows_the_backlog_and_the_time_until_full() {
         let report = report(vec![alarm("central.unreachable", 7 * HOUR_MS, "timed out")]);
         let verdict = verdict(&report, true);
         assert_eq!(verdict.degree, Degree::Degraded);
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_message_waits_in_the_singular() {
+    fn a_backlog_of_one_message_uses_the_singular() {
         let mut report = report(vec![alarm("central.unreachable", 0, "timed out")]);
         report.forward.as_mut().unwrap().waiting = 1;
         let text = verdict(&report, true).text;
@@ -309,7 +309,7 @@ mod tests {
 
     /// Central must not be called unreachable while some of its brokers accept records.
     #[test]
-    fn a_central_that_answers_in_part_is_told_with_its_brokers_and_topics() {
+    fn a_partial_outage_names_the_brokers_and_topics() {
         let what = "kafka-2:9092: no connection: connection refused, 12 tries";
         let mut report = report(vec![alarm("central.degraded", 7 * HOUR_MS, what)]);
         let topic = |name: &str, state: &str| Topic {
@@ -344,7 +344,7 @@ mod tests {
 
     /// A log that is full of deletable records is normal, and must not degrade the verdict.
     #[test]
-    fn a_log_full_of_what_may_go_is_well_and_says_how_far_it_reaches_back() {
+    fn a_log_full_of_deletable_records_is_ok_and_shows_its_age() {
         let mut report = report(vec![]);
         report.forward = Some(Forward::default());
         report.log.oldest_age_ms = Some(26 * HOUR_MS as u64);
@@ -394,7 +394,7 @@ mod tests {
 
     /// The verdict must not claim that central has everything while there are unseen dead letters.
     #[test]
-    fn records_that_central_refused_are_said_whatever_else_is_the_matter() {
+    fn dead_letters_are_mentioned_beside_any_other_alarm() {
         let refused = alarm(
             "letters.unseen",
             0,

@@ -29,7 +29,7 @@ pub(super) struct Damage {
 
 impl Damage {
     /// Records that a read has failed, perhaps not for the first time.
-    pub(super) fn met(before: Option<Damage>) -> Damage {
+    pub(super) fn after_failure(before: Option<Damage>) -> Damage {
         let now = Instant::now();
         Damage {
             since: before.map_or(now, |it| it.since),
@@ -54,7 +54,7 @@ pub(super) fn policy(damage: Option<Damage>) -> OnDamage {
 impl Tail {
     /// Clears a cursor's damage state when reading resumes at `found`, and reports any offsets that
     /// were skipped.
-    pub(super) fn leave_damage(&mut self, position: usize, found: i64, out: &mut Vec<u8>) {
+    pub(super) fn clear_damage(&mut self, position: usize, found: i64, out: &mut Vec<u8>) {
         let cursor = &mut self.cursors[position];
         if cursor.damage.take().is_none() || found <= cursor.next {
             return;

@@ -63,7 +63,7 @@ impl Tail {
         let mut back = LOOK_BACK_MIN.max(count as i64);
         loop {
             let from = cursor.next.saturating_sub(back).max(marks.start);
-            let found = self.found_from(position, from, count).await;
+            let found = self.last_matches(position, from, count).await;
             if found.len() >= count || from == marks.start {
                 return found;
             }
@@ -73,7 +73,7 @@ impl Tail {
 
     /// The last `count` matching records from offset `from` on. Unreadable records are skipped
     /// silently, because the tail reports them when it reaches them.
-    async fn found_from(&self, position: usize, from: i64, count: usize) -> VecDeque<Found> {
+    async fn last_matches(&self, position: usize, from: i64, count: usize) -> VecDeque<Found> {
         let cursor = &self.cursors[position];
         let (mut next, mut found) = (from, VecDeque::new());
         let reader = self.site.partition_reader(cursor.partition, OnDamage::Skip);

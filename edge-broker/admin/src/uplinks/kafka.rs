@@ -31,12 +31,14 @@ impl Kind for CentralConfig {
             let reason = r#"is empty: name a server, as in "kafka-1.example.com:9092""#;
             return vec![("kafka".into(), reason.into())];
         }
-        let own = |key: &str| match key.trim_start_matches("central.") {
+        let uplink_key = |key: &str| match key.trim_start_matches("central.") {
             "bootstrap" => "kafka".to_owned(),
             key => key.to_owned(),
         };
         let problems = self.problems_with_prefix("").into_iter();
-        problems.map(|it| (own(&it.key), it.reason)).collect()
+        problems
+            .map(|it| (uplink_key(&it.key), it.reason))
+            .collect()
     }
 
     fn linger_ms(&self) -> u64 {
@@ -75,7 +77,7 @@ impl Kind for CentralConfig {
         } = context;
         let client =
             cloud_sync::start_with_clock(self.clone(), site.clone(), cursor, clock.clone());
-        let report = || {
+        let reporter = || {
             let outlet = StatusOutlet {
                 topic: client.status_topic(self),
                 clock,
@@ -86,7 +88,7 @@ impl Kind for CentralConfig {
         };
         Started {
             commands: (self.commands.is_on()).then(|| client.fetch_commands(self, site, encode)),
-            reporter: (!self.status_topic.is_empty()).then(report),
+            reporter: (!self.status_topic.is_empty()).then(reporter),
             client: Box::new(client.clone()),
             new_resender: {
                 let config = self.clone();
@@ -154,7 +156,7 @@ struct StatusOutlet {
 }
 
 impl Outlet for StatusOutlet {
-    fn is_of_site(&self) -> bool {
+    fn is_site_wide(&self) -> bool {
         false
     }
 

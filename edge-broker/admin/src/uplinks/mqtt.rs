@@ -52,10 +52,10 @@ impl Kind for UpstreamConfig {
 
     fn start(&self, context: Context<'_>) -> Started {
         let client = upstream::start(self.clone(), context.bridge, context.cursor);
-        let report = || Reporter::start(Box::new(client.clone()), self.status_interval_s);
+        let reporter = || Reporter::start(Box::new(client.clone()), self.status_interval_s);
         Started {
             commands: None,
-            reporter: (!self.status_topic.is_empty()).then(report),
+            reporter: (!self.status_topic.is_empty()).then(reporter),
             client: Box::new(client.clone()),
             new_resender: Box::new(move || client.resender()),
         }
@@ -85,7 +85,7 @@ impl Client for Upstream {
 }
 
 impl Outlet for Upstream {
-    fn is_of_site(&self) -> bool {
+    fn is_site_wide(&self) -> bool {
         true
     }
 

@@ -40,13 +40,13 @@ async fn compare(
         .iter()
         .filter(|it| cursor.takes(it) && is_named(&it.name));
     let topics: Vec<_> = topics.collect();
-    let of = topics.iter().map(|it| it.partitions as usize).sum();
+    let total = topics.iter().map(|it| it.partitions as usize).sum();
     for topic in topics {
         for partition in 0..topic.partitions {
             let survey = verifier.survey(topic, partition, (selection.since_ms, selection.adopt));
             surveys.push((&topic.name, partition, survey.await?));
             let done = surveys.len();
-            progress(Progress::Surveying { done, of });
+            progress(Progress::Surveying { done, of: total });
         }
     }
     let sizes = surveys.iter().map(|(.., survey)| survey.size());

@@ -34,7 +34,7 @@ pub struct Book {
     /// that.
     awaited_since: Option<Instant>,
     /// The time from `await_first_ack` to the awaited PUBACK, once that has arrived.
-    pub awaited_took: Option<Duration>,
+    pub first_ack_after: Option<Duration>,
     /// The longest time from a message's first transmission to its PUBACK, since `await_first_ack`.
     pub waited_max: Duration,
 }
@@ -99,13 +99,13 @@ impl Book {
             self.gap_max = self.gap_max.max(now - last);
         }
         if let Some(since) = self.awaited_since.take_if(|since| sent_at > *since) {
-            self.awaited_took = Some(now - since);
+            self.first_ack_after = Some(now - since);
         }
     }
 
     /// Starts to wait for the first PUBACK of the next gateway, after the previous one is gone.
     pub fn await_first_ack(&mut self) {
-        (self.awaited_since, self.awaited_took) = (Some(Instant::now()), None);
+        (self.awaited_since, self.first_ack_after) = (Some(Instant::now()), None);
         self.waited_max = Duration::ZERO;
     }
 }

@@ -41,9 +41,9 @@ pub fn compare<S: Hash + Eq>(
             verdict.foreign += 1;
             continue;
         };
-        let before = times.entry(id).or_default();
-        *before += 1;
-        match *before - 1 {
+        let count = times.entry(id).or_default();
+        *count += 1;
+        match *count - 1 {
             0 => {
                 let newest = newest.entry((id.0, stream)).or_default();
                 if *newest > id.1 {

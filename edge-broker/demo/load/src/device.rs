@@ -88,25 +88,25 @@ impl Device {
         let connected = within(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
         let mut stream = connected.ok_or(io::ErrorKind::TimedOut)??;
         stream.set_nodelay(true)?;
-        let by = Connection {
+        let via = Connection {
             door,
             port: stream.local_addr()?.port(),
         };
         let connect = mqtt::connect(&self.field.script.name(self.number), KEEP_ALIVE_S);
         stream.write_all(&connect).await?;
         let mut inbox = Vec::new();
-        if read(&mut stream, &mut inbox, CONNECT_TIMEOUT).await? != [Answer::Welcome] {
+        if read(&mut stream, &mut inbox, CONNECT_TIMEOUT).await? != [Answer::ConnAck] {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let mut heard_at = Instant::now();
-        let mut out = self.repeat_all(by);
+        let mut out = self.repeat_all(via);
         while !self.done() {
-            self.publish_due(&mut out, by);
+            self.publish_due(&mut out, via);
             stream.write_all(&out).await?;
             out.clear();
-            for answer in read(&mut stream, &mut inbox, self.pause()).await? {
+            for answer in read(&mut stream, &mut inbox, self.read_timeout()).await? {
                 heard_at = Instant::now();
-                self.take(answer)?;
+                self.handle_answer(answer)?;
             }
             if !self.outstanding.is_empty() && heard_at.elapsed() > SILENCE_MAX {
                 return Err(io::ErrorKind::TimedOut.into());
@@ -117,7 +117,7 @@ impl Device {
 
     /// Encodes all outstanding messages again after a reconnect, in their original order (MQTT
     /// 3.1.1 §4.6).
-    fn repeat_all(&mut self, by: Connection) -> Vec<u8> {
+    fn repeat_all(&mut self, via: Connection) -> Vec<u8> {
         let mut out = Vec::new();
         for message in &mut self.outstanding {
             let id = (self.number, message.number);
@@ -125,12 +125,12 @@ impl Device {
             mqtt::publish(&mut out, &topic, &payload, message.packet_id, true);
             message.sent_at = Instant::now();
             self.field.book().repeat(id);
-            self.field.script.handle_sent(by, message.packet_id, id);
+            self.field.script.handle_sent(via, message.packet_id, id);
         }
         out
     }
 
-    fn publish_due(&mut self, out: &mut Vec<u8>, by: Connection) {
+    fn publish_due(&mut self, out: &mut Vec<u8>, via: Connection) {
         let now = Instant::now();
         while self.next_due <= now && self.may_publish() {
             let (number, packet_id) = (self.next, self.next_packet_id);
@@ -147,7 +147,7 @@ impl Device {
                 sent_at: now,
             });
             self.field.book().publish(self.number, payload.len());
-            self.field.script.handle_sent(by, packet_id, id);
+            self.field.script.handle_sent(via, packet_id, id);
         }
     }
 
@@ -156,7 +156,7 @@ impl Device {
     }
 
     /// How long to listen before there is something to send.
-    fn pause(&self) -> Duration {
+    fn read_timeout(&self) -> Duration {
         let due_in = self.next_due.saturating_duration_since(Instant::now());
         if self.may_publish() {
             due_in.min(POLL_INTERVAL)
@@ -165,7 +165,7 @@ impl Device {
         }
     }
 
-    fn take(&mut self, answer: Answer) -> io::Result<()> {
+    fn handle_answer(&mut self, answer: Answer) -> io::Result<()> {
         let Answer::PubAck(packet_id) = answer else {
             return Err(io::ErrorKind::InvalidData.into());
         };
@@ -192,8 +192,8 @@ async fn read(
         Some(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
         count => inbox.extend_from_slice(&chunk[..count.unwrap_or(0)]),
     }
-    let whole = inbox.len() / mqtt::ANSWER_BYTES * mqtt::ANSWER_BYTES;
-    let packets: Vec<u8> = inbox.drain(..whole).collect();
+    let complete_bytes = inbox.len() / mqtt::ANSWER_BYTES * mqtt::ANSWER_BYTES;
+    let packets: Vec<u8> = inbox.drain(..complete_bytes).collect();
     let packets = packets.chunks(mqtt::ANSWER_BYTES);
     Ok(packets.map(Answer::parse).collect())
 }

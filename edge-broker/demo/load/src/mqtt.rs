@@ -21,19 +21,19 @@ pub fn connect(client_id: &str, keep_alive_s: u16) -> Vec<u8> {
 }
 
 /// Appends a PUBLISH at QoS 1; `repeated` sets its DUP flag (MQTT 3.1.1 §3.3.1.1).
-pub fn publish(to: &mut Vec<u8>, topic: &str, payload: &[u8], packet_id: u16, repeated: bool) {
-    to.push(0x32 | u8::from(repeated) << 3);
-    remaining_length(to, 2 + topic.len() + 2 + payload.len());
-    text(to, topic);
-    to.extend_from_slice(&packet_id.to_be_bytes());
-    to.extend_from_slice(payload);
+pub fn publish(out: &mut Vec<u8>, topic: &str, payload: &[u8], packet_id: u16, repeated: bool) {
+    out.push(0x32 | u8::from(repeated) << 3);
+    remaining_length(out, 2 + topic.len() + 2 + payload.len());
+    text(out, topic);
+    out.extend_from_slice(&packet_id.to_be_bytes());
+    out.extend_from_slice(payload);
 }
 
 /// A packet received from the gateway.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer {
     /// A CONNACK that accepts the connection.
-    Welcome,
+    ConnAck,
     /// PUBACK of that packet id.
     PubAck(u16),
     /// Bytes that no gateway may send to this device, or a CONNACK that refuses it.
@@ -44,7 +44,7 @@ impl Answer {
     /// Parses one packet of length [`ANSWER_BYTES`].
     pub fn parse(packet: &[u8]) -> Answer {
         match packet {
-            [0x20, 2, _, 0] => Answer::Welcome,
+            [0x20, 2, _, 0] => Answer::ConnAck,
             [0x40, 2, high, low] => Answer::PubAck(u16::from_be_bytes([*high, *low])),
             _ => Answer::Unexpected,
         }
@@ -52,17 +52,17 @@ impl Answer {
 }
 
 /// Appends the Remaining Length: seven bits per byte, least significant first (MQTT 3.1.1 §2.2.3).
-fn remaining_length(to: &mut Vec<u8>, mut length: usize) {
+fn remaining_length(out: &mut Vec<u8>, mut length: usize) {
     while length > 0x7F {
-        to.push(length as u8 & 0x7F | 0x80);
+        out.push(length as u8 & 0x7F | 0x80);
         length >>= 7;
     }
-    to.push(length as u8);
+    out.push(length as u8);
 }
 
-fn text(to: &mut Vec<u8>, text: &str) {
-    to.extend_from_slice(&(text.len() as u16).to_be_bytes());
-    to.extend_from_slice(text.as_bytes());
+fn text(out: &mut Vec<u8>, text: &str) {
+    out.extend_from_slice(&(text.len() as u16).to_be_bytes());
+    out.extend_from_slice(text.as_bytes());
 }
 
 #[cfg(test)]
@@ -70,7 +70,7 @@ mod tests {
     use super::{Answer, connect, publish};
 
     #[test]
-    fn packets_are_as_the_standard_draws_them() {
+    fn packets_match_the_standard() {
         assert_eq!(
             connect("d1", 30),
             b"\x10\x0E\0\x04MQTT\x04\x02\0\x1E\0\x02d1"
@@ -89,8 +89,8 @@ mod tests {
     }
 
     #[test]
-    fn a_device_that_only_publishes_gets_a_welcome_and_pubacks() {
-        assert_eq!(Answer::parse(b"\x20\x02\0\0"), Answer::Welcome);
+    fn only_connack_and_puback_are_expected() {
+        assert_eq!(Answer::parse(b"\x20\x02\0\0"), Answer::ConnAck);
         assert_eq!(Answer::parse(b"\x40\x02\x01\x02"), Answer::PubAck(258));
         for other in [b"\x20\x02\0\x05", b"\x30\x02\0\0"] {
             assert_eq!(Answer::parse(other), Answer::Unexpected);

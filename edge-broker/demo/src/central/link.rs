@@ -38,10 +38,10 @@ async fn connect(near: TcpStream, server: SocketAddr, uplink: Uplink) -> io::Res
     }
     let far = TcpStream::connect(server).await?;
     far.set_nodelay(true)?;
-    let there = carry(near.clone(), far.clone(), &uplink, breaks);
-    let back = carry(far, near, &uplink, breaks);
+    let outbound = copy_delayed(near.clone(), far.clone(), &uplink, breaks);
+    let inbound = copy_delayed(far, near, &uplink, breaks);
     let both = async {
-        zip(there, back).await;
+        zip(outbound, inbound).await;
     };
     or(uplink.broken(breaks), both).await;
     Ok(())
@@ -49,7 +49,7 @@ async fn connect(near: TcpStream, server: SocketAddr, uplink: Uplink) -> io::Res
 
 /// Copies one direction with a delay, until the sender has closed and all data has arrived, or the
 /// receiver is gone.
-async fn carry(mut from: TcpStream, mut to: TcpStream, uplink: &Uplink, breaks: u64) {
+async fn copy_delayed(mut from: TcpStream, mut to: TcpStream, uplink: &Uplink, breaks: u64) {
     let (sender, pieces) = bounded(PIECES_MAX);
     let read = async move {
         let mut buffer = vec![0; PIECE_BYTES];

@@ -13,7 +13,7 @@ use kafka_wire::protocol::{
 use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch};
 
 use super::wire::{SIZE_BYTES, Wire};
-use crate::payloads::{Sighting, sighting};
+use crate::payloads::{PayloadDigest, payload_digest};
 
 /// Kafka supports this version and `FETCH_VERSION` from 2.4 on.
 const METADATA_VERSION: i16 = 9;
@@ -22,14 +22,14 @@ const FETCH_BYTES: i32 = 8 << 20;
 const FETCH_WAIT_MS: i32 = 500;
 
 /// Everything in a topic, from offset 0 to the high watermarks.
-pub async fn read_topic(bootstrap: &str, topic: &str) -> io::Result<Vec<Vec<Sighting>>> {
+pub async fn read_topic(bootstrap: &str, topic: &str) -> io::Result<Vec<Vec<PayloadDigest>>> {
     let wanted = MetadataRequestTopic::default().with_name(Some(topic.to_owned().into()));
     let request = MetadataRequest::default().with_topics(Some(vec![wanted]));
     let mut connection = Wire::connect(bootstrap).await?;
     let response = ask(&mut connection, METADATA_VERSION, &request).await?;
     let found = response.topics.into_iter().next();
     let found = found.ok_or_else(|| io::Error::other("no answer about the topic"))?;
-    refuse(found.error_code)?;
+    check_code(found.error_code)?;
     let mut partitions = Vec::new();
     for partition in found.partitions {
         let mut brokers = response.brokers.iter();
@@ -45,7 +45,7 @@ async fn read_partition(
     leader: &mut Wire,
     topic: &str,
     partition: i32,
-) -> io::Result<Vec<Sighting>> {
+) -> io::Result<Vec<PayloadDigest>> {
     let mut seen = Vec::new();
     let mut next_offset = 0;
     loop {
@@ -54,9 +54,9 @@ async fn read_partition(
         let topics = response.responses.into_iter();
         let found = topics.flat_map(|topic| topic.partitions).next();
         let found = found.ok_or_else(|| io::Error::other("no answer about the partition"))?;
-        refuse(found.error_code)?;
+        check_code(found.error_code)?;
         let records = found.records.unwrap_or_default();
-        take(records, &mut next_offset, &mut seen).map_err(io::Error::other)?;
+        decode_batches(records, &mut next_offset, &mut seen).map_err(io::Error::other)?;
         if next_offset >= found.high_watermark {
             return Ok(seen);
         }
@@ -64,11 +64,15 @@ async fn read_partition(
 }
 
 /// Sends one request and waits for its answer.
-pub async fn ask<R: Request>(to: &mut Wire, version: i16, request: &R) -> io::Result<R::Response> {
+pub async fn ask<R: Request>(
+    wire: &mut Wire,
+    version: i16,
+    request: &R,
+) -> io::Result<R::Response> {
     let frame = request_frame(version, 0, Some("edge-broker-demo"), request);
-    to.send(&frame.map_err(io::Error::other)?[SIZE_BYTES..])
+    wire.send(&frame.map_err(io::Error::other)?[SIZE_BYTES..])
         .await?;
-    let answer = to.next().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+    let answer = wire.next().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
     let (_, response) = parse_response::<R>(version, answer).map_err(io::Error::other)?;
     Ok(response)
 }
@@ -89,10 +93,10 @@ fn fetch(topic: &str, partition: i32, fetch_offset: i64) -> FetchRequest {
 }
 
 /// Decodes the complete batches in `records`. A truncated last batch is ignored, and fetched again.
-fn take(
+fn decode_batches(
     mut records: Bytes,
     next_offset: &mut i64,
-    seen: &mut Vec<Sighting>,
+    seen: &mut Vec<PayloadDigest>,
 ) -> Result<(), BatchError> {
     loop {
         let batch = match RecordBatch::split_first(&mut records) {
@@ -104,14 +108,14 @@ fn take(
             let (offset, record) = record?;
             // There are no control records to skip, because the demo uses no transactions.
             if offset >= *next_offset {
-                seen.push(sighting(record.value.as_deref().unwrap_or_default()));
+                seen.push(payload_digest(record.value.as_deref().unwrap_or_default()));
             }
         }
         *next_offset = batch.next_offset().max(*next_offset);
     }
 }
 
-fn refuse(error: i16) -> io::Result<()> {
+fn check_code(error: i16) -> io::Result<()> {
     match ErrorCode(error) {
         ErrorCode::NONE => Ok(()),
         error => Err(io::Error::other(error.to_string())),

@@ -46,13 +46,13 @@ impl Relays {
             return Ok(*address);
         }
         let (relays, to) = (self.clone(), broker.to_owned());
-        let relay = serve(move |near| relays.clone().pass(Wire::new(near), to.clone()))?;
+        let relay = serve(move |near| relays.clone().proxy(Wire::new(near), to.clone()))?;
         let address = link::start(relay, self.uplink.clone())?;
         addresses.insert(broker.to_owned(), address);
         Ok(address)
     }
 
-    async fn pass(self, mut near: Wire, broker: String) -> io::Result<()> {
+    async fn proxy(self, mut near: Wire, broker: String) -> io::Result<()> {
         let mut far = Wire::connect(&broker).await?;
         while let Some(request) = near.next().await? {
             far.send(&request).await?;

@@ -16,7 +16,7 @@ const FRAME_BYTES_MAX: usize = 100 << 20;
 /// The length of the size prefix of an encoded frame.
 pub const SIZE_BYTES: usize = 4;
 const READ_BYTES: usize = 64 << 10;
-const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 
 /// A connection that sends and receives Kafka frames. It adds and strips their size prefix.
 pub struct Wire {
@@ -71,7 +71,7 @@ where
     let accept = async move {
         loop {
             let Ok((stream, _)) = listener.accept().await else {
-                Timer::after(ACCEPT_AGAIN).await;
+                Timer::after(ACCEPT_RETRY).await;
                 continue;
             };
             // This fails only if the connection is already closed.

@@ -4,7 +4,7 @@ use load_generator::book::{Book, Sent};
 use load_generator::{Id, Script};
 
 use super::{Destination, Findings, Found, Missing, check};
-use crate::payloads::{Payloads, Sighting, sighting};
+use crate::payloads::{PayloadDigest, Payloads, payload_digest};
 
 const PAYLOADS: Payloads = Payloads { seed: 7 };
 
@@ -21,7 +21,7 @@ fn world() -> (Book, Found) {
         for device in 0..2 {
             let (times, acked) = (1, true);
             book.devices[device as usize].push(Sent { times, acked });
-            log.push(sighting(&payload((device, n))));
+            log.push(payload_digest(&payload((device, n))));
         }
     }
     let log = vec![log];
@@ -30,12 +30,12 @@ fn world() -> (Book, Found) {
 }
 
 /// The only partition of the log.
-fn log(found: &mut Found) -> &mut Vec<Sighting> {
+fn log(found: &mut Found) -> &mut Vec<PayloadDigest> {
     &mut found.0[0].1[0]
 }
 
 /// The same of central.
-fn central(found: &mut Found) -> &mut Vec<Sighting> {
+fn central(found: &mut Found) -> &mut Vec<PayloadDigest> {
     &mut found.0[1].1[0]
 }
 
@@ -169,7 +169,7 @@ fn a_changed_byte_is_not_the_message() {
     let (book, mut found) = world();
     let mut bytes = payload((0, 0));
     bytes[30] ^= 1;
-    log(&mut found)[0] = sighting(&bytes);
+    log(&mut found)[0] = payload_digest(&bytes);
     let findings = check(&book, &PAYLOADS, &found);
     assert_eq!((findings.foreign, findings.lost), (1, 1));
 }
@@ -177,7 +177,7 @@ fn a_changed_byte_is_not_the_message() {
 #[test]
 fn records_of_nobody_are_foreign() {
     let (book, mut found) = world();
-    central(&mut found).push(sighting(b"71.3"));
+    central(&mut found).push(payload_digest(b"71.3"));
     assert_eq!(check(&book, &PAYLOADS, &found).foreign, 1);
     assert!(!check(&book, &PAYLOADS, &found).pass());
 }

@@ -48,7 +48,7 @@ impl Gateway {
     }
 
     /// Kills the gateway.
-    pub fn cut(&mut self) {
+    pub fn kill(&mut self) {
         self.process = None;
         self.metrics.handle_end();
     }
@@ -64,7 +64,7 @@ impl Gateway {
     }
 
     /// Restarts the gateway on the data that it left.
-    pub async fn restore(&mut self) -> io::Result<()> {
+    pub async fn restart(&mut self) -> io::Result<()> {
         let (process, _) = self.spec.start().await?;
         self.metrics.pid = Some(process.pid());
         self.process = Some(process);
@@ -97,7 +97,7 @@ pub async fn start(folder: &Path) -> io::Result<([Gateway; 2], Process)> {
 }
 
 /// Joins the gateways into a site, using the same commands as an operator would.
-pub async fn bring_together(gateways: &[Gateway; 2], screen: &mut Screen) -> io::Result<()> {
+pub async fn form_site(gateways: &[Gateway; 2], screen: &mut Screen) -> io::Result<()> {
     let [first, second] = gateways;
     let invite = ["invite", "--name", first.name, "--json"];
     let invited: Invited = serde_json::from_str(&first.command(&invite).await?)?;

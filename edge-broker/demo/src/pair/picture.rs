@@ -40,13 +40,13 @@ pub fn draw(head: &Head, gateways: &[Gateway; 2], watch: &Watch) -> String {
     let mut lines = vec![
         bar(head, rates.elapsed()),
         sent(
-            rates.of(|of| of.published),
-            rates.of(|of| of.acked),
+            rates.of(|it| it.published),
+            rates.of(|it| it.acked),
             watch.ack_us,
         ),
     ];
     lines.extend(gateways.iter().enumerate().map(|(at, gateway)| {
-        let in_log = columns(watch.rates.of(|of| of.in_logs[at]));
+        let in_log = columns(watch.rates.of(|it| it.in_logs[at]));
         let devices = gateway.metrics.report.devices.connected;
         let state = match state(gateway) {
             OFF => OFF.to_owned(),
@@ -66,12 +66,12 @@ pub fn line(gateways: &[Gateway; 2], watch: &Watch) -> String {
         watch.rates.elapsed().as_secs(),
         NAMES[0],
         NAMES[1],
-        counter(|of| of.published),
-        counter(|of| of.acked),
+        counter(|it| it.published),
+        counter(|it| it.acked),
         NAMES[0],
-        counter(|of| of.in_logs[0]),
+        counter(|it| it.in_logs[0]),
         NAMES[1],
-        counter(|of| of.in_logs[1]),
+        counter(|it| it.in_logs[1]),
     )
 }
 

@@ -36,10 +36,12 @@ impl Commands {
         // The commands of a deleted topic are counted individually when the device resumes reading.
         let exists = self.site.topics().by_id(topic).is_some();
         let mut count = 0;
-        for one in lock(&self.mailboxes).iter() {
-            count += one.take_removed(is_gone);
-            let is_reached = one.resume_from.is_some_and(|from| from.frame <= last_frame);
-            if exists && is_reached && !std::mem::replace(&mut one.has_gap, true) {
+        for mailbox in lock(&self.mailboxes).iter() {
+            count += mailbox.take_removed(is_gone);
+            let is_affected = mailbox
+                .resume_from
+                .is_some_and(|from| from.frame <= last_frame);
+            if exists && is_affected && !std::mem::replace(&mut mailbox.has_gap, true) {
                 self.site.count_gap(topic);
             }
         }
@@ -56,23 +58,24 @@ impl Commands {
     /// Counts a message of a deleted topic as lost if it was due to be delivered to this mailbox.
     pub(super) fn count_deleted(
         &self,
-        one: Option<&mut Mailbox>,
+        mailbox: Option<&mut Mailbox>,
         position: LogPosition,
         message: &Message,
     ) {
-        let waited = one.is_some_and(|one| {
-            one.session.place <= Some(position) && message.is_for(&one.name, &one.session.filters)
+        let was_pending = mailbox.is_some_and(|mailbox| {
+            mailbox.session.place <= Some(position)
+                && message.is_for(&mailbox.name, &mailbox.session.filters)
         });
         let topic = Some(position.partition.topic);
         self.site
-            .count_dropped(LossCause::RemovedUnread, topic, u64::from(waited));
+            .count_dropped(LossCause::RemovedUnread, topic, u64::from(was_pending));
     }
 
     /// The number of commands that wait for a device and that none of these filters matches.
     pub(super) async fn unwanted(&self, name: &str, filters: &[String]) -> u64 {
-        let (mut count, before, resume_from, to) = {
+        let (mut count, old_filters, resume_from, to) = {
             let mut mailboxes = lock(&self.mailboxes);
-            let to = mailboxes.begun_to();
+            let to = mailboxes.first_unscanned();
             let Some(one) = mailboxes.of(name) else {
                 return 0;
             };
@@ -88,7 +91,7 @@ impl Commands {
             match frames.next_committed().await {
                 Ok(Some(frame)) => self.walk(&frame, from, |_, message| {
                     let is_unwanted =
-                        message.is_for(name, &before) && !message.is_for(name, filters);
+                        message.is_for(name, &old_filters) && !message.is_for(name, filters);
                     count += u64::from(is_unwanted);
                     true
                 }),

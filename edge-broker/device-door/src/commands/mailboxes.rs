@@ -90,13 +90,13 @@ pub struct Mailbox {
 
 impl Mailboxes {
     /// Creates an empty set of mailboxes, to be filled from this frame on.
-    pub fn from(scanned_to: u64, doors: &Arc<Gauge>) -> Mailboxes {
+    pub fn from(scanned_to: u64, gauge: &Arc<Gauge>) -> Mailboxes {
         Mailboxes {
             by_id: HashMap::new(),
             ids: HashMap::new(),
             filters: Trie::default(),
             next_id: 0,
-            held: Held::of(doors),
+            held: Held::of(gauge),
             scanned_to,
             last_begun: None,
             too_large: Vec::new(),
@@ -111,9 +111,9 @@ impl Mailboxes {
 
     /// The first frame that the shared scan has not started. A mailbox that lacks earlier frames
     /// must read them itself.
-    pub fn begun_to(&self) -> u64 {
-        let begun_to = self.last_begun.map_or(0, |frame| frame + 1);
-        begun_to.max(self.scanned_to)
+    pub fn first_unscanned(&self) -> u64 {
+        let first_unscanned = self.last_begun.map_or(0, |frame| frame + 1);
+        first_unscanned.max(self.scanned_to)
     }
 
     /// Whether no device subscribed to anything.
@@ -123,41 +123,41 @@ impl Mailboxes {
 
     /// Opens the mailbox of a device, replacing any earlier one.
     pub fn open(&mut self, name: &str, session: Session, from: LogPosition) {
-        let before = self.close(name);
+        let previous = self.close(name);
         self.next_id += 1;
         for filter in &session.filters {
             self.filters.insert(filter.as_bytes(), self.next_id, ());
         }
         let position = Some(from);
-        let one = Mailbox {
+        let mailbox = Mailbox {
             name: name.to_owned(),
             session: Session {
                 place: position,
                 ..session
             },
             waiting: VecDeque::new(),
-            resume_from: (from.frame < self.begun_to()).then_some(from),
+            resume_from: (from.frame < self.first_unscanned()).then_some(from),
             has_gap: false,
             counted: Vec::new(),
-            too_large_at: before.as_ref().and_then(|before| before.too_large_at),
-            is_ahead: before.as_ref().is_some_and(|before| before.is_ahead),
-            skips_to: before.as_ref().map_or(0, |before| before.skips_to),
-            skips: before.map_or(0, |before| before.skips),
+            too_large_at: previous.as_ref().and_then(|previous| previous.too_large_at),
+            is_ahead: previous.as_ref().is_some_and(|previous| previous.is_ahead),
+            skips_to: previous.as_ref().map_or(0, |previous| previous.skips_to),
+            skips: previous.map_or(0, |previous| previous.skips),
             wakeup: bounded(1),
         };
-        self.by_id.insert(self.next_id, one);
+        self.by_id.insert(self.next_id, mailbox);
         self.ids.insert(name.to_owned(), self.next_id);
     }
 
     /// Closes the mailbox of a device, if it has one.
     pub fn close(&mut self, name: &str) -> Option<Mailbox> {
         let id = self.ids.remove(name)?;
-        let one = self.by_id.remove(&id)?;
-        for filter in &one.session.filters {
+        let mailbox = self.by_id.remove(&id)?;
+        for filter in &mailbox.session.filters {
             self.filters.remove(filter.as_bytes(), id);
         }
-        self.free(&one.waiting);
-        Some(one)
+        self.free(&mailbox.waiting);
+        Some(mailbox)
     }
 
     fn free<'c>(&mut self, commands: impl IntoIterator<Item = &'c Command>) {
@@ -175,9 +175,9 @@ impl Mailboxes {
     /// Returns a device's session and the earliest position at which it may have a pending message.
     pub fn known(&mut self, name: &str) -> Option<(Session, LogPosition)> {
         let scanned_to = LogPosition::start_of(self.scanned_to);
-        let one = self.of(name)?;
-        let begins = one.session.place.unwrap_or(scanned_to).max(scanned_to);
-        Some((one.session.clone(), one.first().unwrap_or(begins)))
+        let mailbox = self.of(name)?;
+        let start = mailbox.session.place.unwrap_or(scanned_to).max(scanned_to);
+        Some((mailbox.session.clone(), mailbox.first().unwrap_or(start)))
     }
 
     /// All mailboxes.
@@ -195,8 +195,11 @@ impl Mailboxes {
             ..
         } = self;
         filters.matches(message.topic.as_bytes(), |id, ()| {
-            if let Some(one) = by_id.get_mut(&id).filter(|one| one.resume_from.is_none()) {
-                one.take(position, message, held, too_large, false);
+            if let Some(mailbox) = by_id
+                .get_mut(&id)
+                .filter(|mailbox| mailbox.resume_from.is_none())
+            {
+                mailbox.take(position, message, held, too_large, false);
             }
         });
     }
@@ -212,21 +215,21 @@ impl Mailboxes {
             too_large,
             ..
         } = self;
-        let Some(one) = ids.get(name).and_then(|id| by_id.get_mut(id)) else {
+        let Some(mailbox) = ids.get(name).and_then(|id| by_id.get_mut(id)) else {
             return false;
         };
-        !is_matched(&one.session.filters, topic)
-            || one.take(position, message, held, too_large, true)
+        !is_matched(&mailbox.session.filters, topic)
+            || mailbox.take(position, message, held, too_large, true)
     }
 
     /// Removes `command` from the front of a mailbox. `session` is the state after that command.
     pub fn pop(&mut self, name: &str, command: &Command, session: Session) {
-        let Some(one) = self.of(name) else { return };
+        let Some(mailbox) = self.of(name) else { return };
         let is_first = |first: &Command| first.position == command.position;
-        if one.waiting.front().is_some_and(is_first) {
-            one.waiting.pop_front();
-            one.session = session;
-            (one.has_gap, one.is_ahead) = (false, false);
+        if mailbox.waiting.front().is_some_and(is_first) {
+            mailbox.waiting.pop_front();
+            mailbox.session = session;
+            (mailbox.has_gap, mailbox.is_ahead) = (false, false);
             self.free([command]);
         }
     }
@@ -238,25 +241,28 @@ impl Mailboxes {
     /// longer has. `jumped_at` is then the last frame before that event, and no later command is
     /// skipped.
     pub fn resume(&mut self, name: &str, received: u32, jumped_at: Option<u64>) {
-        let Some(one) = self.of(name).filter(|one| received > one.session.done) else {
+        let Some(mailbox) = self
+            .of(name)
+            .filter(|mailbox| received > mailbox.session.done)
+        else {
             return;
         };
-        let ahead = received - std::mem::replace(&mut one.session.done, received);
-        if one.has_gap || ahead > AHEAD_MAX && jumped_at.is_none() {
+        let ahead = received - std::mem::replace(&mut mailbox.session.done, received);
+        if mailbox.has_gap || ahead > AHEAD_MAX && jumped_at.is_none() {
             return;
         }
-        (one.is_ahead, one.skips) = (true, one.skips.saturating_add(ahead));
-        one.skips_to = jumped_at.unwrap_or(u64::MAX);
-        let is_earlier = |command: &Command| command.position.frame <= one.skips_to;
-        let earlier = one.waiting.partition_point(is_earlier);
-        if earlier < one.waiting.len() {
-            one.skips = one.skips.min(earlier as u32);
+        (mailbox.is_ahead, mailbox.skips) = (true, mailbox.skips.saturating_add(ahead));
+        mailbox.skips_to = jumped_at.unwrap_or(u64::MAX);
+        let is_earlier = |command: &Command| command.position.frame <= mailbox.skips_to;
+        let earlier = mailbox.waiting.partition_point(is_earlier);
+        if earlier < mailbox.waiting.len() {
+            mailbox.skips = mailbox.skips.min(earlier as u32);
         }
-        let done = earlier.min(one.skips as usize);
-        let done: Vec<Command> = one.waiting.drain(..done).collect();
-        one.skips -= done.len() as u32;
+        let done = earlier.min(mailbox.skips as usize);
+        let done: Vec<Command> = mailbox.waiting.drain(..done).collect();
+        mailbox.skips -= done.len() as u32;
         if let Some(last) = done.last() {
-            one.session.place = Some(last.next_position());
+            mailbox.session.place = Some(last.next_position());
         }
         self.free(&done);
     }
@@ -296,7 +302,7 @@ impl Mailbox {
         message: &Message,
         held: &mut Held,
         too_large: &mut Vec<TopicId>,
-        always: bool,
+        force_first: bool,
     ) -> bool {
         if !self.wants(position, message, too_large) || self.skip(position) {
             return true;
@@ -304,9 +310,9 @@ impl Mailbox {
         let payload = message.payload.to_vec();
         // If the channel is full, a signal is already pending.
         let _ = self.wakeup.0.try_send(());
-        let is_owed = always && self.waiting.is_empty();
+        let is_forced = force_first && self.waiting.is_empty();
         let bytes = held.bytes() + held_bytes(message.topic, &payload);
-        if !is_owed && (self.waiting.len() >= WAITING_MAX || bytes > BYTES_MAX) {
+        if !is_forced && (self.waiting.len() >= WAITING_MAX || bytes > BYTES_MAX) {
             self.resume_from = Some(position);
             return false;
         }
@@ -344,12 +350,12 @@ impl Mailbox {
         too_large: &mut Vec<TopicId>,
     ) -> bool {
         let is_old = self.session.place.is_some_and(|first| position < first);
-        let is_there = self
+        let is_queued = self
             .waiting
             .back()
             .is_some_and(|last| position <= last.position);
         let is_own = message.sender == Some(self.name.as_bytes());
-        let is_wanted = !is_old && !is_there && !is_own;
+        let is_wanted = !is_old && !is_queued && !is_own;
         let is_too_large = message.payload.len() > PAYLOAD_BYTES_MAX;
         if is_wanted && is_too_large && self.too_large_at < Some(position) {
             too_large.push(position.partition.topic);

@@ -67,7 +67,7 @@ impl Commands {
     }
 
     /// Notes that a device no longer needs the retained message of this topic.
-    pub fn pass_retained(&self, name: &str, topic: &str) {
+    pub fn dequeue_retained(&self, name: &str, topic: &str) {
         if let Some(pending) = lock(&self.retained).get_mut(name)
             && pending.topics.remove(topic)
         {
@@ -83,7 +83,7 @@ impl Commands {
                 self.catch_up().await;
                 return Some(Retained { topic, payload });
             }
-            self.pass_retained(name, &topic);
+            self.dequeue_retained(name, &topic);
         }
     }
 
@@ -104,14 +104,14 @@ impl Commands {
     /// after a crash, the id that the device reports would be mistaken for that of a queued
     /// command.
     pub async fn reserve_id(&self, name: &str) -> Result<u32, Refused> {
-        let (known, first) = lock(&self.mailboxes).known(name).ok_or(Refused::Unknown)?;
-        let (position, done) = (Some(first), known.done + 1);
+        let (session, first) = lock(&self.mailboxes).known(name).ok_or(Refused::Unknown)?;
+        let (position, done) = (Some(first), session.done + 1);
         self.store(
             name,
             Some(Session {
                 place: position,
                 done,
-                ..known
+                ..session
             }),
         )
         .await?;

@@ -46,10 +46,10 @@ impl Port {
     /// Opens a port. If another program has locked it, its settings are left unchanged.
     pub fn open(settings: &SerialSettings) -> Result<Port, Fault> {
         let file = open_file(&settings.path)?;
-        let found = tcgetattr(&file)?;
+        let current = tcgetattr(&file)?;
         // picocom, pyserial and other gateways respect this lock.
         flock(&file, FlockOperation::NonBlockingLockExclusive)?;
-        let mode = raw_8n1(found, settings)?;
+        let mode = raw_8n1(current, settings)?;
         tcsetattr(&file, OptionalActions::Now, &mode)?;
         let mode = tcgetattr(&file)?;
         let file = Async::new(file)?;
@@ -83,12 +83,12 @@ impl Port {
 
     /// Undoes changes of the settings, and returns whether there were any.
     pub fn restore_mode(&self) -> io::Result<bool> {
-        let essence = |mode: &Termios| {
+        let compared = |mode: &Termios| {
             let flags = (mode.input_modes, mode.output_modes, mode.local_modes);
             let frame = mode.control_modes - ControlModes::HUPCL;
             (flags, frame, mode.output_speed())
         };
-        let is_changed = essence(&tcgetattr(&self.file)?) != essence(&self.mode);
+        let is_changed = compared(&tcgetattr(&self.file)?) != compared(&self.mode);
         if is_changed {
             tcsetattr(&self.file, OptionalActions::Now, &self.mode)?;
         }

@@ -33,7 +33,7 @@ pub struct Material {
     /// The contents of the password and key files.
     pub(super) secrets: Vec<String>,
     /// Names that may occur in the parts. This does not go into the bundle.
-    pub(super) known: Value,
+    pub(super) known_names: Value,
 }
 
 impl Material {
@@ -55,7 +55,7 @@ impl Material {
         Material {
             parts,
             settings,
-            known: json!({ "host": machine::own_names() }),
+            known_names: json!({ "host": machine::own_names() }),
             ..Material::default()
         }
     }
@@ -66,8 +66,8 @@ impl Material {
         Setting::classify(&mut self.settings, holds);
         let mut shown = self.settings.clone();
         shown.iter_mut().for_each(Setting::conceal);
-        let is_it = |part: &&mut Part| part.0 == "settings.json" && !part.1.is_null();
-        if let Some(part) = self.parts.iter_mut().find(is_it) {
+        let is_settings = |part: &&mut Part| part.0 == "settings.json" && !part.1.is_null();
+        if let Some(part) = self.parts.iter_mut().find(is_settings) {
             part.1 = json!(shown);
         }
     }
@@ -97,11 +97,11 @@ impl Material {
             ("log.txt", json!(log.or_else(|| is_service.then(journal)?))),
             ("files.txt", json!(files(data))),
         ];
-        let secrets = named(&settings, &SECRET_FILES).flat_map(read);
+        let secrets = configured_paths(&settings, &SECRET_FILES).flat_map(read);
         Material {
             parts,
             secrets: secrets.collect(),
-            known: known(gateway, data, &settings),
+            known_names: known_names(gateway, data, &settings),
             settings,
         }
     }
@@ -116,7 +116,7 @@ fn ask<A: serde::de::DeserializeOwned>(
 }
 
 /// The paths given by the settings whose keys have one of these endings.
-pub(super) fn named<'s>(
+pub(super) fn configured_paths<'s>(
     settings: &'s [Setting],
     endings: &'s [&str],
 ) -> impl Iterator<Item = &'s str> {
@@ -129,8 +129,8 @@ pub(super) fn named<'s>(
 }
 
 fn read(path: &str) -> Option<String> {
-    let found = fs::metadata(path).ok()?;
-    let is_small = found.is_file() && found.len() <= SECRET_BYTES_MAX;
+    let metadata = fs::metadata(path).ok()?;
+    let is_small = metadata.is_file() && metadata.len() <= SECRET_BYTES_MAX;
     is_small.then(|| fs::read_to_string(path).ok())?
 }
 
@@ -167,37 +167,41 @@ fn journal() -> Option<String> {
 /// The size and the name of each file in the data folder. Links are not followed.
 fn files(data: &Path) -> Option<String> {
     fs::read_dir(data).ok()?;
-    let (mut left, mut found) = (vec![PathBuf::new()], Vec::new());
-    while let Some(folder) = left.pop() {
+    let (mut pending, mut listing) = (vec![PathBuf::new()], Vec::new());
+    while let Some(folder) = pending.pop() {
         let entries = fs::read_dir(data.join(&folder))
             .into_iter()
             .flatten()
             .flatten();
-        for entry in entries.take(FILES_MAX - found.len()) {
+        for entry in entries.take(FILES_MAX - listing.len()) {
             let (name, file) = (folder.join(entry.file_name()), entry.metadata().ok());
-            left.extend(file.as_ref().filter(|it| it.is_dir()).map(|_| name.clone()));
-            found.push((
+            pending.extend(file.as_ref().filter(|it| it.is_dir()).map(|_| name.clone()));
+            listing.push((
                 name,
                 file.filter(|it| it.is_file()).map_or(0, |it| it.len()),
             ));
         }
     }
-    found.sort();
-    Some(found.iter().fold(String::new(), |mut text, (name, bytes)| {
-        let _ = writeln!(
-            text,
-            "{bytes:>12} {}",
-            door::escape(&name.to_string_lossy())
-        );
-        text
-    }))
+    listing.sort();
+    Some(
+        listing
+            .iter()
+            .fold(String::new(), |mut text, (name, bytes)| {
+                let _ = writeln!(
+                    text,
+                    "{bytes:>12} {}",
+                    door::escape(&name.to_string_lossy())
+                );
+                text
+            }),
+    )
 }
 
 /// Collects the names to anonymise: those of the machine, its user accounts, its certificates and
 /// its clients.
-fn known(gateway: Option<&Gateway>, data: &Path, settings: &[Setting]) -> Value {
+fn known_names(gateway: Option<&Gateway>, data: &Path, settings: &[Setting]) -> Value {
     let mut hosts = machine::own_names();
-    for path in named(settings, &["cert_file", "ca_file"]) {
+    for path in configured_paths(settings, &["cert_file", "ca_file"]) {
         let certificates = door::certificates(path, "").unwrap_or_default();
         hosts.extend(
             certificates

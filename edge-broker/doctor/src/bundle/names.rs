@@ -49,7 +49,7 @@ const FIELDS: [(&str, &str); 7] = [
 const INTRODUCTIONS: [&str; 6] = ["client id", "client", "user", "device", "topic", "called"];
 
 /// Ordinary words that mark the end of a name in a log line. A name never begins with one.
-const SENTENCE_WORDS: &str = "a add are at by can cannot closed connects does ended from gets goes \
+const STOP_WORDS: &str = "a add are at by can cannot closed connects does ended from gets goes \
     has id in is may name of on or stays that to was will with";
 
 /// The names collected from one gateway.
@@ -67,12 +67,12 @@ fn is_listed(list: &str, word: &str) -> bool {
     list.split(' ').any(|listed| listed == word)
 }
 
-fn is_of_word(letter: char) -> bool {
+fn is_word_char(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '_'
 }
 
 fn first_word(text: &str) -> &str {
-    text.split(|letter| !is_of_word(letter))
+    text.split(|letter| !is_word_char(letter))
         .next()
         .unwrap_or_default()
 }
@@ -83,7 +83,7 @@ fn last_part(key: &str) -> &str {
 
 impl Names {
     /// Collects the names in the findings, in the parts and in `known`.
-    pub fn learn(found: &Examination, parts: &[Part], known: &Value) -> Names {
+    pub fn learn(findings: &Examination, parts: &[Part], known: &Value) -> Names {
         let mut names = Names::default();
         let settings = parts.iter().filter_map(|part| part.1.as_array()).flatten();
         let keys = settings.filter_map(|setting| setting["key"].as_str());
@@ -92,26 +92,26 @@ impl Names {
         names.endings = endings.map(str::to_owned).collect();
         for (name, content) in parts {
             match (*name, content.as_str()) {
-                ("metrics.txt", Some(text)) => names.in_metrics(text),
-                ("files.txt", Some(text)) => text.lines().for_each(|it| names.in_file_name(it)),
-                (_, Some(text)) => text.lines().for_each(|line| names.in_log(line)),
-                (_, None) => names.in_value("", content),
+                ("metrics.txt", Some(text)) => names.scan_metrics(text),
+                ("files.txt", Some(text)) => text.lines().for_each(|it| names.scan_file_name(it)),
+                (_, Some(text)) => text.lines().for_each(|line| names.scan_log_line(line)),
+                (_, None) => names.scan_value("", content),
             }
         }
-        names.in_value("", known);
-        for line in &found.lines {
+        names.scan_value("", known);
+        for line in &findings.lines {
             if line.about.starts_with('/') || line.check == "configuration" {
                 names.add_as("path", &line.about);
             }
-            names.in_sentence(&line.detail);
-            names.in_sentence(&line.fix);
+            names.scan_sentence(&line.detail);
+            names.scan_sentence(&line.fix);
         }
         names
     }
 
     /// Collects the value of a setting that is not listed in `FIELDS`, such as an expression. Its
     /// quoted strings and dotted paths are collected too, because a warning may repeat just those.
-    pub fn in_free_text(&mut self, key: &str, text: &str) {
+    pub fn scan_free_text(&mut self, key: &str, text: &str) {
         let has_kind = FIELDS.iter().any(|it| is_listed(it.1, last_part(key)));
         if has_kind || key.ends_with("_file") || text == LEFT_OUT {
             return;
@@ -123,7 +123,7 @@ impl Names {
             names.for_each(|name| self.add("text", name));
         }
         let quoted = text.split(['\'', '"']).skip(1).step_by(2);
-        let words = text.split(|letter| !is_of_word(letter) && letter != '.');
+        let words = text.split(|letter| !is_word_char(letter) && letter != '.');
         let paths = words.filter(|it| it.contains('.') && it.starts_with(char::is_alphabetic));
         quoted.chain(paths).for_each(|name| self.add("text", name));
     }
@@ -131,30 +131,31 @@ impl Names {
     /// Returns `text` with every name replaced by its placeholder.
     pub fn replace(&self, mut text: &str) -> String {
         let mut out = String::with_capacity(text.len());
-        while let Some(start) = text.find(is_of_word) {
+        while let Some(start) = text.find(is_word_char) {
             out += &text[..start];
             text = &text[start..];
             let word = first_word(text);
             let is_here = |(name, _): &&(String, String)| {
-                (text.strip_prefix(name.as_str())).is_some_and(|rest| !rest.starts_with(is_of_word))
+                (text.strip_prefix(name.as_str()))
+                    .is_some_and(|rest| !rest.starts_with(is_word_char))
             };
             let found = self
                 .by_first_word
                 .get(word)
                 .and_then(|all| all.iter().find(is_here));
-            let (name, stand_in) = found.map_or((word, word), |it| (&*it.0, &*it.1));
-            out += stand_in;
+            let (name, placeholder) = found.map_or((word, word), |it| (&*it.0, &*it.1));
+            out += placeholder;
             text = &text[name.len()..];
         }
         out + text
     }
 
     fn add(&mut self, kind: &'static str, name: &str) {
-        let name = name.trim_matches(|letter| !is_of_word(letter));
+        let name = name.trim_matches(|letter| !is_word_char(letter));
         let ip = name.parse::<IpAddr>();
-        let is_general = ip.is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified());
+        let is_generic = ip.is_ok_and(|ip| ip.is_loopback() || ip.is_unspecified());
         let is_number = name.len() < 6 && name.bytes().all(|byte| byte.is_ascii_digit());
-        if is_general || is_number || is_listed(COMMON, name) {
+        if is_generic || is_number || is_listed(COMMON, name) {
             return;
         }
         let all = self
@@ -193,7 +194,7 @@ impl Names {
         }
     }
 
-    fn in_field(&mut self, field: &str, text: &str) {
+    fn scan_field(&mut self, field: &str, text: &str) {
         let field = if field.ends_with("_file") {
             "file"
         } else {
@@ -201,24 +202,24 @@ impl Names {
         };
         match FIELDS.iter().find(|(_, fields)| is_listed(fields, field)) {
             Some((kind, _)) => self.add_as(kind, text),
-            None => self.in_sentence(text),
+            None => self.scan_sentence(text),
         }
     }
 
-    fn in_value(&mut self, field: &str, value: &Value) {
+    fn scan_value(&mut self, field: &str, value: &Value) {
         match value {
-            Value::String(text) => self.in_field(field, text),
-            Value::Array(items) => items.iter().for_each(|item| self.in_value(field, item)),
+            Value::String(text) => self.scan_field(field, text),
+            Value::Array(items) => items.iter().for_each(|item| self.scan_value(field, item)),
             Value::Object(fields) => {
                 // A setting's value is classified by its key. Default values identify nobody.
                 let key = value["key"].as_str().map_or("", last_part);
                 for (name, inner) in fields {
                     match name.as_str() {
                         "value" if value["source"] == "default" => {}
-                        "value" if key == "key" => self.in_value("topic", inner),
-                        "value" => self.in_value(key, inner),
+                        "value" if key == "key" => self.scan_value("topic", inner),
+                        "value" => self.scan_value(key, inner),
                         "key" => {}
-                        _ => self.in_value(name, inner),
+                        _ => self.scan_value(name, inner),
                     }
                 }
             }
@@ -226,19 +227,19 @@ impl Names {
         }
     }
 
-    fn in_metrics(&mut self, text: &str) {
+    fn scan_metrics(&mut self, text: &str) {
         for line in text.lines().filter(|line| !line.starts_with('#')) {
             let labels = line.split_once('{').and_then(|it| it.1.rsplit_once("\"}"));
             let labels = labels.map_or("", |it| it.0).split("\",");
             for (label, value) in labels.filter_map(|label| label.split_once("=\"")) {
-                self.in_field(label, value);
+                self.scan_field(label, value);
             }
         }
     }
 
     /// Collects names from a line of the file listing. Client certificates are named after their
     /// clients, and other programs' files may have any name.
-    fn in_file_name(&mut self, line: &str) {
+    fn scan_file_name(&mut self, line: &str) {
         let path = line.trim_start().split_once(' ').map_or("", |it| it.1);
         let (top, rest) = path.split_once('/').unwrap_or((path, ""));
         let stem = |name: &'_ str| name.rsplit_once('.').map_or(name, |it| it.0).to_owned();
@@ -260,7 +261,7 @@ impl Names {
 
     /// Collects names from a log line, which may mention clients that left long ago and MQTT topics
     /// that are listed nowhere else.
-    fn in_log(&mut self, line: &str) {
+    fn scan_log_line(&mut self, line: &str) {
         for quoted in line.split('"').skip(1).step_by(2) {
             self.add("name", quoted);
         }
@@ -276,7 +277,7 @@ impl Names {
                     .next()
                     .unwrap_or_default();
                 let words = rest.split(": ").next().unwrap_or_default().split(' ');
-                let words = words.take_while(|word| !is_listed(SENTENCE_WORDS, word));
+                let words = words.take_while(|word| !is_listed(STOP_WORDS, word));
                 self.add(kind, &words.collect::<Vec<_>>().join(" "));
             }
         }
@@ -287,13 +288,13 @@ impl Names {
                 false => self.add("topic", word),
             }
         }
-        self.in_sentence(line);
+        self.scan_sentence(line);
     }
 
     /// Finds addresses and host names by their shape.
-    fn in_sentence(&mut self, text: &str) {
-        let is_of_address = |letter: char| is_of_word(letter) || ".-:".contains(letter);
-        for word in text.split(|letter| !is_of_address(letter)) {
+    fn scan_sentence(&mut self, text: &str) {
+        let is_address_char = |letter: char| is_word_char(letter) || ".-:".contains(letter);
+        for word in text.split(|letter| !is_address_char(letter)) {
             let word = word.trim_end_matches(['.', ':']);
             let (host, port) = word.rsplit_once(':').unwrap_or((word, ""));
             let has_port = port.len() > 1 && port.parse::<u16>().is_ok();
@@ -349,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_has_one_stand_in_and_is_replaced_as_a_whole_word() {
+    fn a_name_has_one_placeholder_and_is_replaced_as_a_whole_word() {
         let names = names("");
         let text = "plant-north-check sends recipes of plant-north to iot, no riot, by mqtt";
         let expected = "name-1-check sends name-2 of name-1 to host-1, no riot, by mqtt";
@@ -375,7 +376,7 @@ mod tests {
     #[test]
     fn the_field_of_a_deadband_is_replaced_in_a_warning() {
         let mut names = names("");
-        names.in_free_text("rule[0].deadband", "payload.acme-x = 1");
+        names.scan_free_text("rule[0].deadband", "payload.acme-x = 1");
         let warning = names.replace(r#"payload."acme-x" is missing"#);
         assert!(!warning.contains("acme"), "{warning}");
     }

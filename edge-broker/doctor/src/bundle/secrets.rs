@@ -5,7 +5,7 @@
 
 use admin::api::{LEFT_OUT as MARK, Setting, SettingSource};
 
-use super::material::{Material, named};
+use super::material::{Material, configured_paths};
 use crate::line::Examination;
 
 /// The minimum length of a password that is redacted by value. A shorter one may be an ordinary
@@ -40,21 +40,21 @@ pub struct Secrets {
 }
 
 impl Secrets {
-    pub fn new(material: &Material, found: &Examination) -> Secrets {
+    pub fn new(material: &Material, findings: &Examination) -> Secrets {
         let settings = &material.settings;
         let lines = material.secrets.iter().flat_map(|text| text.lines());
         // A line of a password file or of AWS credentials starts with a name. Hashes are recognised
         // by their form instead.
-        let value = |line: &'_ str| line.find([':', '=']).map_or(0, |at| at + 1);
-        let lines = lines.flat_map(|line| [line, &line[value(line)..]]);
+        let value_start = |line: &'_ str| line.find([':', '=']).map_or(0, |at| at + 1);
+        let lines = lines.flat_map(|line| [line, &line[value_start(line)..]]);
         let lines = lines
             .map(str::trim)
             .filter(|it| it.len() >= LETTERS_MIN && !is_hash(it));
         let misplaced = settings.iter().flat_map(Setting::secrets);
         let values = misplaced.chain(lines).take(VALUES_MAX);
         let mut values: Vec<String> = values.map(str::to_owned).collect();
-        values.sort_by_key(|value| std::cmp::Reverse(value.len()));
-        let checked = found
+        values.sort_by_key(|value_start| std::cmp::Reverse(value_start.len()));
+        let checked = findings
             .lines
             .iter()
             .filter(|line| line.check == "configuration");
@@ -67,13 +67,15 @@ impl Secrets {
         Secrets {
             values,
             configuration,
-            files: named(settings, &["_file"]).map(str::to_owned).collect(),
+            files: configured_paths(settings, &["_file"])
+                .map(str::to_owned)
+                .collect(),
         }
     }
 
     /// Returns `text` with its secrets redacted.
-    pub fn leave_out(&self, text: &str) -> String {
-        let mut text = match self.quotation(text) {
+    pub fn redact(&self, text: &str) -> String {
+        let mut text = match self.quotation_start(text) {
             Some(start) => format!("{} {MARK}", text[..start].trim_end()),
             None => text.to_owned(),
         };
@@ -82,14 +84,17 @@ impl Secrets {
                 text = text.replace(value, MARK);
             }
         }
-        text.split(' ').map(by_shape).collect::<Vec<_>>().join(" ")
+        text.split(' ')
+            .map(redact_by_shape)
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     /// The offset from which an error message may quote a line of a file or an environment
     /// variable.
-    fn quotation(&self, text: &str) -> Option<usize> {
+    fn quotation_start(&self, text: &str) -> Option<usize> {
         let end_of = |start: &str| text.find(start).map(|at| at + start.len());
-        let lines = self
+        let after_line_number = self
             .configuration
             .iter()
             .chain(&self.files)
@@ -101,12 +106,12 @@ impl Secrets {
                     number.parse::<u32>().ok().map(|_| text.len() - rest.len())
                 })
             });
-        let whole = self
+        let after_path = self
             .configuration
             .iter()
             .flat_map(|path| end_of(&format!("{path}: ")));
         let variable = end_of("EDGE_BROKER_").and_then(|at| Some(at + text[at..].find(": ")? + 2));
-        let message = lines.chain(whole).chain(variable).min();
+        let message = after_line_number.chain(after_path).chain(variable).min();
         let message = message.map(|at| at + key_length(&text[at..]));
         quoted_value(text).into_iter().chain(message).min()
     }
@@ -127,8 +132,9 @@ fn quoted_value(text: &str) -> Option<usize> {
 /// The length of the key that a message begins with, or 0.
 fn key_length(message: &str) -> usize {
     let word = message.split(' ').next().unwrap_or_default();
-    let is_of_key = |letter: char| matches!(letter, 'a'..='z' | '0'..='9' | '_' | '.' | '[' | ']');
-    match word.contains('.') && word.chars().all(is_of_key) {
+    let is_key_char =
+        |letter: char| matches!(letter, 'a'..='z' | '0'..='9' | '_' | '.' | '[' | ']');
+    match word.contains('.') && word.chars().all(is_key_char) {
         true => word.len(),
         false => 0,
     }
@@ -140,7 +146,7 @@ fn is_hash(word: &str) -> bool {
 
 /// Redacts what looks like a secret in one word: a hash, a key, a URL's credentials or query, or a
 /// labelled value.
-fn by_shape(word: &str) -> String {
+fn redact_by_shape(word: &str) -> String {
     let mut runs = word.split(|letter: char| !letter.is_ascii_alphanumeric());
     if is_hash(word) || runs.any(|run| run.len() >= KEY_LETTERS_MIN) {
         // For a metric, keep the name and redact only the labels.
@@ -158,10 +164,10 @@ fn by_shape(word: &str) -> String {
             word.replace_range(start + query + 1.., MARK);
         }
     }
-    let small = word.to_ascii_lowercase();
+    let lowercase = word.to_ascii_lowercase();
     let labelled = LABELS
         .iter()
-        .flat_map(|label| small.find(label).map(|at| at + label.len()));
+        .flat_map(|label| lowercase.find(label).map(|at| at + label.len()));
     if let Some(start) = labelled.min() {
         word.replace_range(start.., MARK);
     }
@@ -205,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_goes_wherever_it_stands() {
+    fn a_secret_is_redacted_wherever_it_appears() {
         let secrets = secrets();
         for text in [
             "mqtts://anna:hunter@broker:8883 is wrong",
@@ -229,7 +235,7 @@ mod tests {
             "old.toml:3: site.name is refused in other words: 'hunter'",
             "EDGE_BROKER_SITE__NAME: hunter",
         ] {
-            let cleaned = secrets.leave_out(text);
+            let cleaned = secrets.redact(text);
             assert!(
                 !cleaned.contains("hunter") && cleaned.contains(MARK),
                 "{cleaned}"
@@ -238,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rest_stays_useful() {
+    fn text_other_than_secrets_is_preserved() {
         let secrets = secrets();
         for text in [
             "mqtts://broker.example.com:8883: connection refused",
@@ -246,11 +252,11 @@ mod tests {
             "the log cannot be read at _retained@12, see $SYS/broker/load",
             "edge_mqtt_limit_refusals{key=\"mqtt.sessions_max\"} 3",
         ] {
-            assert_eq!(secrets.leave_out(text), text);
+            assert_eq!(secrets.redact(text), text);
         }
-        let cleaned = secrets.leave_out("gw.toml:3: storage.bytes_max is 1 GB");
+        let cleaned = secrets.redact("gw.toml:3: storage.bytes_max is 1 GB");
         assert_eq!(cleaned, "gw.toml:3: storage.bytes_max [left out]");
-        let cleaned = secrets.leave_out("mqtt://a:b@broker:1883");
+        let cleaned = secrets.redact("mqtt://a:b@broker:1883");
         assert_eq!(cleaned, "mqtt://[left out]@broker:1883");
     }
 }

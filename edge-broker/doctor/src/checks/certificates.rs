@@ -7,7 +7,7 @@ use std::path::Path;
 use host::machine;
 use host::units::show_day;
 
-use super::files::is_of_uplink;
+use super::files::is_uplink_key;
 use crate::line::{Line, Outcome, quoted};
 use crate::subject::{Listener, Settings, Subject};
 
@@ -15,7 +15,7 @@ const CHECK: &str = "certificate";
 
 /// A certificate that expires within this time causes a warning. The gateway's alarm has the same
 /// threshold.
-const EARLY_MS: i64 = 30 * 86_400_000;
+const EXPIRY_WARNING_MS: i64 = 30 * 86_400_000;
 
 /// A certificate in use.
 #[derive(Default)]
@@ -23,7 +23,7 @@ struct Certificate {
     /// The key of the setting that names the file.
     key: String,
     path: String,
-    end_ms: i64,
+    expiry_ms: i64,
     names: Vec<String>,
     /// The listener that presents the certificate.
     listener: Option<Listener>,
@@ -33,32 +33,32 @@ struct Certificate {
 
 /// Reports one line per certificate file. Unreadable files are left to the `files` check.
 pub fn check(subject: &Subject, settings: &Settings) -> Vec<Line> {
-    let (now_ms, own) = (machine::date_ms(), machine::own_addresses());
+    let (now_ms, own_addresses) = (machine::date_ms(), machine::own_addresses());
     let mut lines: Vec<Line> = Vec::new();
     for (key, path) in &settings.files {
         let Some(certificate) = read(key, path, subject, settings) else {
             continue;
         };
-        let line = judge(&certificate, now_ms, &own);
-        match lines.iter_mut().find(|known| known.about == *path) {
-            Some(known) if known.outcome < line.outcome => *known = line,
+        let line = judge(&certificate, now_ms, &own_addresses);
+        match lines.iter_mut().find(|existing| existing.about == *path) {
+            Some(existing) if existing.outcome < line.outcome => *existing = line,
             Some(_) => {}
             None => lines.push(line),
         }
     }
-    let has_none = !settings.files.iter().any(|(key, _)| is_dated(key));
+    let has_none = !settings.files.iter().any(|(key, _)| expiry_matters(key));
     lines.extend(has_none.then(|| Line::ok(CHECK, "none configured")));
     lines
 }
 
 /// Whether this setting names a certificate whose expiry matters. That of a pinned certificate does
 /// not.
-fn is_dated(key: &str) -> bool {
+fn expiry_matters(key: &str) -> bool {
     key.ends_with(".cert_file") || key.ends_with("ca_file")
 }
 
 fn read(key: &str, path: &str, subject: &Subject, settings: &Settings) -> Option<Certificate> {
-    let all = is_dated(key).then(|| door::certificates(path, key).ok())??;
+    let all = expiry_matters(key).then(|| door::certificates(path, key).ok())??;
     let ends = all.iter().filter_map(|one| door::not_after(one));
     let section = key.strip_suffix(".cert_file");
     // A chain fails as soon as any of its certificates expires, and a CA bundle only when all have.
@@ -70,24 +70,27 @@ fn read(key: &str, path: &str, subject: &Subject, settings: &Settings) -> Option
     let mut listeners = settings.listeners.iter();
     let listener = listeners.find(|it| Some(&*it.section) == section);
     let file = Path::new(path);
-    let is_own = file.ends_with("server.crt") && file.with_file_name("ca.key").exists();
+    let is_generated = file.ends_with("server.crt") && file.with_file_name("ca.key").exists();
     let folder = quoted(file.parent()?.display());
     Some(Certificate {
         key: key.to_owned(),
         path: path.to_owned(),
-        end_ms: end_s.cast_signed().saturating_mul(1000),
+        expiry_ms: end_s.cast_signed().saturating_mul(1000),
         names: door::host_names(all.first()?),
-        listener: listener.filter(|_| !is_of_uplink(key)).cloned(),
-        renewal: is_own.then(|| subject.command(&format!("certificate --out {folder}"))),
+        listener: listener.filter(|_| !is_uplink_key(key)).cloned(),
+        renewal: is_generated.then(|| subject.command(&format!("certificate --out {folder}"))),
     })
 }
 
-fn judge(certificate: &Certificate, now_ms: i64, own: &[IpAddr]) -> Line {
+fn judge(certificate: &Certificate, now_ms: i64, own_addresses: &[IpAddr]) -> Line {
     let Certificate { key, path, .. } = certificate;
-    let (day, left_ms) = (show_day(certificate.end_ms), certificate.end_ms - now_ms);
+    let (day, left_ms) = (
+        show_day(certificate.expiry_ms),
+        certificate.expiry_ms - now_ms,
+    );
     let (mut outcome, end) = match left_ms {
         ..0 => (Outcome::Fail, format!("expired on {day}")),
-        0..EARLY_MS => (Outcome::Warn, format!("expires on {day}, within 30 days")),
+        0..EXPIRY_WARNING_MS => (Outcome::Warn, format!("expires on {day}, within 30 days")),
         _ => (Outcome::Ok, format!("is valid until {day}")),
     };
     let mut detail = format!("{key} {end}");
@@ -97,8 +100,8 @@ fn judge(certificate: &Certificate, now_ms: i64, own: &[IpAddr]) -> Line {
         if !names.is_empty() {
             detail += &format!(", for {}", names.join(", "));
         }
-        if let Some((lack, host)) = lacking_name(names, listener, own) {
-            (outcome, detail) = (outcome.max(Outcome::Warn), format!("{detail}; {lack}"));
+        if let Some((problem, host)) = name_problem(names, listener, own_addresses) {
+            (outcome, detail) = (outcome.max(Outcome::Warn), format!("{detail}; {problem}"));
             flag = host.map_or(flag, |host| format!(" --name {}", quoted(host)));
         }
     }
@@ -111,17 +114,17 @@ fn judge(certificate: &Certificate, now_ms: i64, own: &[IpAddr]) -> Line {
 }
 
 /// Returns why host name verification will fail for clients, and the name to add if it is known.
-fn lacking_name(
+fn name_problem(
     names: &[String],
     listener: &Listener,
-    own: &[IpAddr],
+    own_addresses: &[IpAddr],
 ) -> Option<(String, Option<String>)> {
-    let stands_for = |name: &String, host: &str| match name.strip_prefix("*.") {
+    let covers = |name: &String, host: &str| match name.strip_prefix("*.") {
         Some(domain) => (host.split_once('.')).is_some_and(|it| it.1.eq_ignore_ascii_case(domain)),
         None => name.eq_ignore_ascii_case(host),
     };
     if let Ok((host, _)) = door::parse_address(&listener.advertised) {
-        let is_lacking = !names.iter().any(|name| stands_for(name, &host));
+        let is_lacking = !names.iter().any(|name| covers(name, &host));
         return is_lacking.then(|| (format!("it lacks the advertised {host}"), Some(host)));
     }
     let public: Vec<&String> = names
@@ -129,18 +132,18 @@ fn lacking_name(
         .filter(|name| !door::is_loopback(name))
         .collect();
     let addresses: Vec<IpAddr> = public.iter().flat_map(|name| name.parse()).collect();
-    let lack = if names.is_empty() {
+    let problem = if names.is_empty() {
         "it has no alternative names, which most clients insist on"
     } else if listener.is_local() {
         return None;
     } else if public.is_empty() {
         "other machines cannot use any of these names"
-    } else if !addresses.is_empty() && !addresses.iter().any(|it| own.contains(it)) {
+    } else if !addresses.is_empty() && !addresses.iter().any(|it| own_addresses.contains(it)) {
         "this machine has none of these addresses now"
     } else {
         return None;
     };
-    Some((lack.to_owned(), None))
+    Some((problem.to_owned(), None))
 }
 
 #[cfg(test)]
@@ -150,7 +153,7 @@ mod tests {
 
     fn line(days: i64, names: &str, address: &str, advertised: &str) -> Line {
         let certificate = Certificate {
-            end_ms: days * 86_400_000,
+            expiry_ms: days * 86_400_000,
             names: names.split_whitespace().map(String::from).collect(),
             listener: Some(Listener {
                 address: address.into(),
@@ -164,13 +167,13 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_a_warning_a_month_ahead() {
+    fn expiry_causes_a_warning_a_month_ahead() {
         let outcome = |days| line(days, "gw7", ":8883", "").outcome;
         assert_eq!([31, 29, -1].map(outcome), [Ok, Warn, Fail]);
     }
 
     #[test]
-    fn a_certificate_needs_a_name_by_which_clients_can_come() {
+    fn a_certificate_needs_a_name_that_clients_can_connect_to() {
         let outcome = |names, address| line(99, names, address, "").outcome;
         assert_eq!(outcome("gw7 127.0.0.1 192.168.7.2", ":8883"), Ok);
         assert_eq!(outcome("gw7.example.com", ":8883"), Ok);

@@ -43,7 +43,7 @@ mod tests {
     use crate::line::Outcome::{Fail, Ok, Warn};
 
     #[test]
-    fn a_container_without_a_time_service_is_in_order() {
+    fn a_container_without_a_time_service_passes() {
         let outcome = |trust, is_synced| judge(0, trust, is_synced).outcome;
         assert_eq!(outcome(ClockTrust::Right, None), Ok);
         assert_eq!(outcome(ClockTrust::Unsynced, Some(false)), Warn);

@@ -15,19 +15,25 @@ const CHECK: &str = "files";
 pub const CREDENTIALS: &str = "/run/credentials/";
 
 /// Checks the files. Those that `certificate_lines` already cover get no second warning.
-pub fn check(subject: &Subject, settings: &Settings, dated: &[Line]) -> Vec<Line> {
+pub fn check(subject: &Subject, settings: &Settings, certificate_lines: &[Line]) -> Vec<Line> {
     if matches!(subject.state, State::Hidden) && !settings.files.is_empty() {
         return vec![Line::skipped(CHECK, "the gateway runs as another user")];
     }
     let user = User::of(subject);
     // An uplink's own check already reads its files with this process's permissions.
-    let is_ours = |(key, _): &&(String, String)| user.groups.is_some() || !is_of_uplink(key);
-    let named = settings.files.iter().filter(is_ours);
-    let closed = named.filter(|(_, path)| !user.may(Path::new(path), READ));
-    let mut lines: Vec<Line> = closed.map(|(key, path)| denied(key, path, &user)).collect();
-    let found = settings.configuration.load_files();
-    let reported: Vec<&str> = lines.iter().chain(dated).map(|it| &*it.about).collect();
-    let more = judge(found, &settings.files, &reported);
+    let needs_check = |(key, _): &&(String, String)| user.groups.is_some() || !is_uplink_key(key);
+    let named = settings.files.iter().filter(needs_check);
+    let unreadable = named.filter(|(_, path)| !user.may(Path::new(path), READ));
+    let mut lines: Vec<Line> = unreadable
+        .map(|(key, path)| denied(key, path, &user))
+        .collect();
+    let findings = settings.configuration.load_files();
+    let reported: Vec<&str> = lines
+        .iter()
+        .chain(certificate_lines)
+        .map(|it| &*it.about)
+        .collect();
+    let more = judge(findings, &settings.files, &reported);
     lines.extend(more);
     if lines.is_empty() {
         lines.push(Line::ok(
@@ -41,7 +47,7 @@ pub fn check(subject: &Subject, settings: &Settings, dated: &[Line]) -> Vec<Line
     lines
 }
 
-pub fn is_of_uplink(key: &str) -> bool {
+pub fn is_uplink_key(key: &str) -> bool {
     key.starts_with("central.") || key.starts_with("uplink[")
 }
 
@@ -65,7 +71,7 @@ fn denied(key: &str, path: &str, user: &User) -> Line {
 fn unusable(key: &str, path: &str, detail: String, fix: String) -> Line {
     let mut line = Line::fail(CHECK, detail, fix).about(path);
     line.raises = match key.rsplit('.').next() {
-        _ if is_of_uplink(key) => None,
+        _ if is_uplink_key(key) => None,
         Some("password_file" | "acl_file") => Some(AlarmCode::AccountsFile),
         _ => Some(AlarmCode::MqttCertificate),
     };
@@ -74,7 +80,7 @@ fn unusable(key: &str, path: &str, detail: String, fix: String) -> Line {
 
 /// Turns the findings into lines. Omits the files of uplinks, and warnings about files that already
 /// have a line.
-fn judge(found: FileFindings, files: &[(String, String)], reported: &[&str]) -> Vec<Line> {
+fn judge(findings: FileFindings, files: &[(String, String)], reported: &[&str]) -> Vec<Line> {
     let problem = |(key, message): (String, String)| {
         let path = files.iter().find(|(named, _)| *named == key);
         let path = path.map_or("", |(_, path)| path);
@@ -84,17 +90,17 @@ fn judge(found: FileFindings, files: &[(String, String)], reported: &[&str]) -> 
         };
         unusable(&key, path, message, fix)
     };
-    let of_uplinks = files.iter().filter(|(key, _)| is_of_uplink(key));
-    let of_uplinks = of_uplinks.map(|(_, path)| path.as_str());
-    let reported: Vec<&str> = of_uplinks.chain(reported.iter().copied()).collect();
+    let uplink_files = files.iter().filter(|(key, _)| is_uplink_key(key));
+    let uplink_files = uplink_files.map(|(_, path)| path.as_str());
+    let reported: Vec<&str> = uplink_files.chain(reported.iter().copied()).collect();
     let is_new =
         |(path, _): &(String, String)| path.is_empty() || !reported.contains(&path.as_str());
     let warning = |(path, text): (String, String)| match path.starts_with(CREDENTIALS) {
         true => Line::skipped(CHECK, text),
         false => Line::warn(CHECK, text, "correct the file, unless this is intended"),
     };
-    let problems = found.problems.into_iter();
-    let problems = problems.filter(|(key, _)| !is_of_uplink(key)).map(problem);
-    let warnings = found.warnings.into_iter().filter(is_new).map(warning);
+    let problems = findings.problems.into_iter();
+    let problems = problems.filter(|(key, _)| !is_uplink_key(key)).map(problem);
+    let warnings = findings.warnings.into_iter().filter(is_new).map(warning);
     problems.chain(warnings).collect()
 }

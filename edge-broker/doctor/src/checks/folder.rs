@@ -20,7 +20,7 @@ const SPACE: &str = "room";
 const FILES_MAX: usize = 20_000;
 
 /// The check warns if the remaining space lasts for fewer seconds than this.
-const SPACE_S_MIN: u64 = 3 * 86_400;
+const UNTIL_FULL_S_MIN: u64 = 3 * 86_400;
 
 /// Checks the data folder. `nearest` is that folder, or the nearest one above it that exists.
 pub fn check(subject: &Subject, nearest: &Path) -> Vec<Line> {
@@ -40,72 +40,75 @@ enum Folder {
     /// The folder does not exist, but the first start can create it.
     Missing,
     /// The folder does not exist, and the user may not write to its parent.
-    Unmakeable,
-    NoDirectory,
+    CannotCreate,
+    NotADirectory,
     ReadOnly,
     /// The user has no access to the folder or to a file in it. Holds that path and its owner.
-    Closed(PathBuf, String),
+    Inaccessible(PathBuf, String),
 }
 
 impl Folder {
     fn read(subject: &Subject, nearest: &Path, user: &User) -> Folder {
         let flags = rustix::fs::statvfs(nearest).map(|facts| facts.f_flag);
-        let Ok(found) = fs::metadata(&subject.data) else {
+        let Ok(metadata) = fs::metadata(&subject.data) else {
             let is_read_only = flags.is_ok_and(|it| it.contains(StatVfsMountFlags::RDONLY));
-            let may = user.given_folder.is_some() || user.may(nearest, WRITE | ENTER);
-            return match may && !is_read_only && nearest.is_dir() {
+            let may_create = user.managed_folder.is_some() || user.may(nearest, WRITE | ENTER);
+            return match may_create && !is_read_only && nearest.is_dir() {
                 true => Folder::Missing,
-                false => Folder::Unmakeable,
+                false => Folder::CannotCreate,
             };
         };
-        if !found.is_dir() {
-            return Folder::NoDirectory;
+        if !metadata.is_dir() {
+            return Folder::NotADirectory;
         }
         if flags.is_ok_and(|it| it.contains(StatVfsMountFlags::RDONLY)) {
             return Folder::ReadOnly;
         }
         // systemd gives a whole folder to the service if the folder itself has another owner.
-        let is_handed_over = user.given_folder.is_some() && found.uid() != user.uid;
-        let closed = first_closed(&subject.data, user).filter(|_| !is_handed_over);
-        closed.map_or(Folder::Usable, |(path, uid)| {
-            Folder::Closed(path, user_name(uid))
+        let is_handed_over = user.managed_folder.is_some() && metadata.uid() != user.uid;
+        let inaccessible = first_inaccessible(&subject.data, user).filter(|_| !is_handed_over);
+        inaccessible.map_or(Folder::Usable, |(path, uid)| {
+            Folder::Inaccessible(path, user_name(uid))
         })
     }
 }
 
 /// Finds the first path that the user cannot access, among the folder and its log files. Returns
 /// the path and its owner.
-fn first_closed(data: &Path, user: &User) -> Option<(PathBuf, u32)> {
+fn first_inaccessible(data: &Path, user: &User) -> Option<(PathBuf, u32)> {
     let names = STORE_NAMES.iter().chain(&["lock", "site"]);
-    let mut left: Vec<PathBuf> = names.map(|name| data.join(name)).collect();
-    left.push(data.to_owned());
+    let mut pending: Vec<PathBuf> = names.map(|name| data.join(name)).collect();
+    pending.push(data.to_owned());
     for _ in 0..FILES_MAX {
-        let path = left.pop()?;
-        let Ok(found) = fs::metadata(&path) else {
+        let path = pending.pop()?;
+        let Ok(metadata) = fs::metadata(&path) else {
             continue;
         };
-        let rights = READ | WRITE | if found.is_dir() { ENTER } else { 0 };
+        let rights = READ | WRITE | if metadata.is_dir() { ENTER } else { 0 };
         if !user.may(&path, rights) {
-            return Some((path, found.uid()));
+            return Some((path, metadata.uid()));
         }
-        if found.is_dir() && path != data {
+        if metadata.is_dir() && path != data {
             let entries = fs::read_dir(&path).into_iter().flatten().flatten();
-            left.extend(entries.map(|entry| entry.path()));
+            pending.extend(entries.map(|entry| entry.path()));
         }
     }
     None
 }
 
 fn judge_folder(data: &Path, folder: &Folder, user: &User) -> Line {
-    let (shown, word, name) = (data.display(), quoted(data.display()), &user.name);
+    let (shown, argument, name) = (data.display(), quoted(data.display()), &user.name);
     let (detail, fix) = match folder {
         Folder::Usable => return Line::ok(FOLDER, format!("user {name} can use {shown}")),
         Folder::Missing => return Line::ok(FOLDER, format!("the first start makes {shown}")),
-        Folder::Unmakeable => (
+        Folder::CannotCreate => (
             format!("{shown} does not exist, and user {name} cannot make it"),
-            for_user(user, &format!("sudo install -d -m 700 -o {name} {word}")),
+            with_permanent_user(
+                user,
+                &format!("sudo install -d -m 700 -o {name} {argument}"),
+            ),
         ),
-        Folder::NoDirectory => (
+        Folder::NotADirectory => (
             format!("{shown} is not a folder"),
             "name a folder in storage.dir".to_owned(),
         ),
@@ -114,13 +117,13 @@ fn judge_folder(data: &Path, folder: &Folder, user: &User) -> Line {
             "replace an SD card that became read-only by itself; see the cause: sudo dmesg"
                 .to_owned(),
         ),
-        Folder::Closed(path, owner) => closed(path, owner, &word, user),
+        Folder::Inaccessible(path, owner) => inaccessible(path, owner, &argument, user),
     };
     Line::fail(FOLDER, detail, fix)
 }
 
 /// The finding and the remedy for a file in `folder` that the user may not use.
-fn closed(path: &Path, owner: &str, folder: &str, user: &User) -> (String, String) {
+fn inaccessible(path: &Path, owner: &str, folder: &str, user: &User) -> (String, String) {
     let (path, name) = (path.display(), &user.name);
     match owner == name {
         true => (
@@ -129,21 +132,21 @@ fn closed(path: &Path, owner: &str, folder: &str, user: &User) -> (String, Strin
         ),
         false => (
             format!("user {name} may not use {path}, which belongs to {owner}"),
-            give_back(folder, user),
+            chown_command(folder, user),
         ),
     }
 }
 
 /// The command that gives ownership of the folder back to the gateway's user.
-fn give_back(folder: &str, user: &User) -> String {
-    match user.given_folder {
+fn chown_command(folder: &str, user: &User) -> String {
+    match user.managed_folder {
         Some(_) => format!("sudo chown -R --reference={folder}/ {folder}/"),
-        None => for_user(user, &format!("sudo chown -R {} {folder}/", user.name)),
+        None => with_permanent_user(user, &format!("sudo chown -R {} {folder}/", user.name)),
     }
 }
 
 /// Prefixes `command` with the creation of a permanent user, if the gateway's user is transient.
-fn for_user(user: &User, command: &str) -> String {
+fn with_permanent_user(user: &User, command: &str) -> String {
     match user.is_transient() {
         true => format!("sudo useradd --system --no-create-home edge-broker && {command}"),
         false => command.to_owned(),
@@ -175,7 +178,7 @@ struct Space {
     growth_bytes: Option<u64>,
     /// The estimated number of seconds until the log is full.
     until_full_s: Option<u64>,
-    is_out_of_files: bool,
+    is_out_of_inodes: bool,
 }
 
 impl Space {
@@ -191,7 +194,7 @@ impl Space {
             free_bytes_min: store.map_or(0, |store| store.free_bytes_min),
             growth_bytes: report.map(|it| it.log.bytes_max.saturating_sub(it.log.bytes_used)),
             until_full_s: report.and_then(|report| report.disk.room_s),
-            is_out_of_files: files.f_files > 0 && files.f_favail == 0,
+            is_out_of_inodes: files.f_files > 0 && files.f_favail == 0,
         })
     }
 }
@@ -204,14 +207,14 @@ fn cleanup_advice(folder: &Path, flag: &str) -> String {
 }
 
 fn judge_space(space: &Space, folder: &Path) -> Line {
-    let (free, all) = (show_bytes(space.free_bytes), show_bytes(space.bytes));
+    let (free, total) = (show_bytes(space.free_bytes), show_bytes(space.bytes));
     let (figures, fix) = (
-        format!("{free} of {all} are free"),
+        format!("{free} of {total} are free"),
         cleanup_advice(folder, "-h"),
     );
     let usable = space.free_bytes.saturating_sub(space.free_bytes_min);
     let growth = space.growth_bytes.filter(|growth| *growth > usable);
-    if space.is_out_of_files {
+    if space.is_out_of_inodes {
         let detail = "the filesystem is full: it has no inode left";
         Line::fail(SPACE, detail, cleanup_advice(folder, "--inodes"))
     } else if usable == 0 {
@@ -221,7 +224,7 @@ fn judge_space(space: &Space, folder: &Path) -> Line {
         Line::fail(SPACE, detail, fix)
     } else if let Some(until_full_s) = space
         .until_full_s
-        .filter(|until_full_s| *until_full_s < SPACE_S_MIN)
+        .filter(|until_full_s| *until_full_s < UNTIL_FULL_S_MIN)
     {
         let detail = format!(
             "at this rate it is full in {}",
@@ -253,11 +256,11 @@ mod tests {
                 free_bytes_min: 50,
                 growth_bytes,
                 until_full_s,
-                is_out_of_files: false,
+                is_out_of_inodes: false,
             };
             judge_space(&space, Path::new("/data")).outcome
         };
-        assert_eq!(outcome(500, Some(250), Some(SPACE_S_MIN)), Ok);
+        assert_eq!(outcome(500, Some(250), Some(UNTIL_FULL_S_MIN)), Ok);
         assert_eq!(outcome(500, Some(250), Some(3600)), Warn);
         assert_eq!(outcome(290, Some(250), None), Warn);
         assert_eq!(outcome(90, None, None), Warn);

@@ -21,14 +21,14 @@ const MEMORY_BYTES_MIN: u64 = 128 << 20;
 /// Checks the open-file limit and the memory limit.
 pub fn check(subject: &Subject) -> Vec<Line> {
     let settings = subject.settings.as_ref();
-    let is_ours = match subject.state {
+    let has_same_limit = match subject.state {
         State::Running(_) => true,
         State::Stopped => User::of(subject).groups.is_none(),
         State::Silent | State::Hidden => false,
     };
     // A gateway raises its limit to the maximum when it starts.
     let files = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
-    let files = match settings.filter(|_| is_ours) {
+    let files = match settings.filter(|_| has_same_limit) {
         Some(settings) => judge_files(files, settings.connections_max),
         None => Line::skipped(FILES, "only the running gateway knows its limit"),
     };
@@ -69,11 +69,11 @@ fn judge_memory(limit: Option<MemoryLimit>, budget: Option<u64>, resident: Optio
     let allows = format!("{source} allows {}", show_bytes(bytes));
     let used = resident.map(|it| format!(", and the gateway uses {}", show_bytes(it)));
     let detail = format!("{allows}{}", used.unwrap_or_default());
-    let is_most = |part: &u64| *part > bytes / 10 * 9;
-    if let Some(budget) = budget.filter(is_most) {
+    let is_near_limit = |part: &u64| *part > bytes / 10 * 9;
+    if let Some(budget) = budget.filter(is_near_limit) {
         let detail = format!("memory.bytes_max is {}, but {allows}", show_bytes(budget));
         Line::warn(MEMORY, detail, "set memory.bytes_max to \"auto\"")
-    } else if bytes < MEMORY_BYTES_MIN || resident.filter(is_most).is_some() {
+    } else if bytes < MEMORY_BYTES_MIN || resident.filter(is_near_limit).is_some() {
         Line::warn(
             MEMORY,
             detail,

@@ -7,7 +7,7 @@ use host::machine::Mounts;
 use crate::line::Line;
 
 const CHECK: &str = "filesystem";
-const MOVE: &str = "set storage.dir to a folder on a local disk with ext4, xfs or btrfs";
+const MOVE_FIX: &str = "set storage.dir to a folder on a local disk with ext4, xfs or btrfs";
 
 const REMOTE: [&str; 9] = [
     "nfs",
@@ -38,7 +38,7 @@ fn judge(mounts: &Mounts, folder: &Path, allows_volatile: bool) -> Line {
         let what = format!("the data folder is {why}");
         return match allows_volatile {
             true => Line::ok(CHECK, format!("{what}, as storage.allow_volatile allows")),
-            false => Line::fail(CHECK, what + ": a power cut loses every message", MOVE),
+            false => Line::fail(CHECK, what + ": a power cut loses every message", MOVE_FIX),
         };
     }
     let kind = mount.kind;
@@ -52,9 +52,9 @@ fn judge(mounts: &Mounts, folder: &Path, allows_volatile: bool) -> Line {
         _ if REMOTE.contains(&kind) => Line::warn(
             CHECK,
             on("a network filesystem: nothing is stored while its server is away"),
-            MOVE,
+            MOVE_FIX,
         ),
-        "vfat" | "exfat" => Line::warn(CHECK, on("which a power cut can damage"), MOVE),
+        "vfat" | "exfat" => Line::warn(CHECK, on("which a power cut can damage"), MOVE_FIX),
         _ => Line::ok(CHECK, kind),
     }
 }

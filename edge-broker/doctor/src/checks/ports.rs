@@ -16,9 +16,9 @@ const DOORS: &str = "doors";
 pub fn check(subject: &Subject, settings: &Settings) -> Vec<Line> {
     let listeners = &settings.listeners;
     let mut lines = match &subject.state {
-        State::Running(report) => of_running(listeners, &report.doors),
+        State::Running(report) => judge_running(listeners, &report.doors),
         State::Stopped => {
-            let faults = listeners.iter().filter_map(obstacle).collect();
+            let faults = listeners.iter().filter_map(bind_problem).collect();
             let free = listeners
                 .iter()
                 .map(|it| format!("{} {}", it.door, it.address));
@@ -43,7 +43,7 @@ fn or_ok(faults: Vec<Line>, check: &str, detail: String) -> Vec<Line> {
     }
 }
 
-fn of_running(listeners: &[Listener], doors: &Doors) -> Vec<Line> {
+fn judge_running(listeners: &[Listener], doors: &Doors) -> Vec<Line> {
     let port = |address: &str| door::parse_address(address).map_or(0, |(_, port)| port);
     let (mut open, mut faults) = (Vec::new(), Vec::new());
     for listener in listeners {
@@ -55,14 +55,14 @@ fn of_running(listeners: &[Listener], doors: &Doors) -> Vec<Line> {
         };
         let wanted = port(&listener.address);
         let named = |address: &String| format!("{} {address}", listener.door);
-        let mut fitting = addresses
+        let mut matching = addresses
             .iter()
             .filter(|it| wanted == 0 || port(it) == wanted);
-        let first = fitting.clone().next();
+        let first = matching.clone().next();
         // Several listeners may use port 0, so prefer an address that has not been matched yet.
-        match fitting.find(|it| !open.contains(&named(it))).or(first) {
+        match matching.find(|it| !open.contains(&named(it))).or(first) {
             Some(address) => open.push(named(address)),
-            None => faults.push(obstacle(listener).unwrap_or_else(|| stayed_closed(listener))),
+            None => faults.push(bind_problem(listener).unwrap_or_else(|| stayed_closed(listener))),
         }
     }
     let detail = format!("the gateway has {}", open.join(", "));
@@ -72,10 +72,10 @@ fn of_running(listeners: &[Listener], doors: &Doors) -> Vec<Line> {
 fn stayed_closed(listener: &Listener) -> Line {
     let why = "it was in use at the start, or is that of an uplink";
     let fix = format!("restart the gateway, or change {}", listener.key);
-    closed(listener, why, &fix)
+    cannot_bind(listener, why, &fix)
 }
 
-fn closed(listener: &Listener, why: &str, fix: &str) -> Line {
+fn cannot_bind(listener: &Listener, why: &str, fix: &str) -> Line {
     let outcome = match listener.is_optional {
         true => Outcome::Warn,
         false => Outcome::Fail,
@@ -87,7 +87,7 @@ fn closed(listener: &Listener, why: &str, fix: &str) -> Line {
 
 /// Returns why a listener could not be opened now. The check never binds the port, because a
 /// gateway starting at the same moment would find it taken.
-fn obstacle(listener: &Listener) -> Option<Line> {
+fn bind_problem(listener: &Listener) -> Option<Line> {
     let key = &listener.key;
     let (host, port) = door::parse_address(&listener.address).ok()?;
     let addresses = door::resolve(&host, port).unwrap_or_default();
@@ -97,7 +97,7 @@ fn obstacle(listener: &Listener) -> Option<Line> {
     };
     if addresses.iter().all(is_foreign) {
         let fix = format!("set {key} to \":{port}\", which stands for every address");
-        return Some(closed(
+        return Some(cannot_bind(
             listener,
             &format!("{host} is not an address of this machine"),
             &fix,
@@ -108,7 +108,7 @@ fn obstacle(listener: &Listener) -> Option<Line> {
         "choose another port in {key}, or {}",
         failure.fixes.join("; ")
     );
-    Some(closed(listener, &failure.message, &fix))
+    Some(cannot_bind(listener, &failure.message, &fix))
 }
 
 fn judge_doors(listeners: &[Listener], add_user: &str) -> Vec<Line> {
@@ -125,7 +125,10 @@ fn judge_doors(listeners: &[Listener], add_user: &str) -> Vec<Line> {
         );
         Line::warn(DOORS, detail, fix).about(address)
     };
-    let faults = public().filter(|it| it.takes_anybody).map(open).collect();
+    let faults = public()
+        .filter(|it| it.allows_anonymous)
+        .map(open)
+        .collect();
     let detail = match (public().next(), public().find(|it| it.door == "http")) {
         (None, _) => "only this machine can connect".to_owned(),
         (_, None) => "other machines must log in".to_owned(),
@@ -145,7 +148,7 @@ mod tests {
         Listener {
             door,
             address: address.into(),
-            takes_anybody: true,
+            allows_anonymous: true,
             ..Listener::default()
         }
     }
@@ -168,7 +171,7 @@ mod tests {
         let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = other.local_addr().unwrap().to_string();
         let listeners = [listener("mqtt", "localhost:0"), listener("kafka", &taken)];
-        let lines = of_running(&listeners, &doors);
+        let lines = judge_running(&listeners, &doors);
         assert_eq!((lines.len(), lines[0].outcome), (1, Outcome::Fail));
         assert!(
             lines[0].detail.contains(&format!("{taken} is in use")),

@@ -27,7 +27,7 @@ struct Port {
     /// A program other than the gateway that has the port open.
     holder: Option<Holder>,
     /// A stable symbolic link to the port.
-    lasting_name: Option<PathBuf>,
+    stable_name: Option<PathBuf>,
 }
 
 /// Checks each port.
@@ -42,7 +42,7 @@ pub fn check(subject: &Subject, settings: &Settings) -> Vec<Line> {
 
 fn read(path: &str, subject: &Subject, user: &User) -> Option<Port> {
     let device = fs::canonicalize(path).ok()?;
-    let found = fs::metadata(&device).ok()?;
+    let metadata = fs::metadata(&device).ok()?;
     let is_gateway = |holder: &Holder| match &subject.state {
         State::Stopped => false,
         State::Running(report) if report.pid == holder.pid => true,
@@ -54,41 +54,41 @@ fn read(path: &str, subject: &Subject, user: &User) -> Option<Port> {
     let links = ["/dev/serial/by-id", "/dev/serial/by-path"].map(fs::read_dir);
     let mut links = links.into_iter().flatten().flatten().flatten();
     let link = links.find(|link| link.path().canonicalize().is_ok_and(|it| it == device));
-    let is_shared = found.gid() != 0 && found.mode() & 0o060 == 0o060;
+    let is_shared = metadata.gid() != 0 && metadata.mode() & 0o060 == 0o060;
     Some(Port {
-        is_device: found.file_type().is_char_device(),
+        is_device: metadata.file_type().is_char_device(),
         is_permitted: matches!(subject.state, State::Hidden) || user.may(&device, READ | WRITE),
-        group: is_shared.then(|| group_name(found.gid())),
+        group: is_shared.then(|| group_name(metadata.gid())),
         holder: holder.cloned(),
-        lasting_name: link.map(|link| link.path()),
+        stable_name: link.map(|link| link.path()),
         device,
     })
 }
 
 fn judge(path: &str, port: Option<&Port>, user: &User) -> Line {
     let fail = |what: &str, fix: &str| Line::fail(CHECK, format!("the port {path} {what}"), fix);
-    let other = "plug the adapter in, or set device.serial.path to one of these: ls /dev/tty[AU]* \
-                 /dev/serial/by-id/*";
+    let path_fix = "plug the adapter in, or set device.serial.path to one of these: ls \
+                 /dev/tty[AU]* /dev/serial/by-id/*";
     let Some(port) = port else {
-        return fail("does not exist", other);
+        return fail("does not exist", path_fix);
     };
     if !port.is_device {
-        return fail("is some other kind of file", other);
+        return fail("is some other kind of file", path_fix);
     }
     if !port.is_permitted {
         return fail(
             &format!("is closed to user {}", user.name),
-            &permit(port, user),
+            &permission_fix(port, user),
         );
     }
     if let Some(holder @ Holder { name, pid, .. }) = &port.holder {
         return fail(
             &format!("is in use by {name} (pid {pid})"),
-            &release(holder),
+            &in_use_fix(holder),
         );
     }
     if NUMBERED.iter().any(|start| path.starts_with(start)) {
-        let fix = match &port.lasting_name {
+        let fix = match &port.stable_name {
             Some(name) => format!("set device.serial.path to \"{}\"", name.display()),
             None => "set device.serial.path to its name in /dev/serial/by-id".to_owned(),
         };
@@ -102,7 +102,7 @@ fn judge(path: &str, port: Option<&Port>, user: &User) -> Line {
 }
 
 /// The remedy for a port that the gateway's user may not open.
-fn permit(port: &Port, user: &User) -> String {
+fn permission_fix(port: &Port, user: &User) -> String {
     let device = quoted(port.device.display());
     match &port.group {
         Some(group) if user.is_service => format!(
@@ -122,7 +122,7 @@ fn permit(port: &Port, user: &User) -> String {
 }
 
 /// The remedy for a port that another program has open.
-fn release(holder: &Holder) -> String {
+fn in_use_fix(holder: &Holder) -> String {
     let terminal = holder.terminal.file_name().unwrap_or_default();
     match holder.name.as_str() {
         "agetty" | "getty" | "login" => format!(
@@ -144,7 +144,7 @@ mod tests {
             is_device: true,
             is_permitted: true,
             group: Some("dialout".into()),
-            lasting_name: Some("/dev/serial/by-id/usb-FTDI_A10K-if00-port0".into()),
+            stable_name: Some("/dev/serial/by-id/usb-FTDI_A10K-if00-port0".into()),
             ..Port::default()
         }
     }
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_numbered_adapter_is_given_its_lasting_name() {
+    fn the_fix_for_a_numbered_adapter_gives_its_stable_name() {
         let numbered = line("/dev/ttyUSB0", &port());
         assert_eq!(numbered.outcome, Warn);
         assert!(
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_port_and_a_console_on_it_have_their_remedies() {
+    fn denied_access_and_a_serial_console_each_have_a_remedy() {
         let mut port = port();
         port.holder = Some(Holder {
             terminal: "/dev/ttyAMA0".into(),

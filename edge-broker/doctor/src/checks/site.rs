@@ -17,7 +17,7 @@ const SILENT_MS_MAX: u64 = 5000;
 pub fn check(subject: &Subject) -> Vec<Line> {
     let mut lines = match &subject.state {
         State::Running(report) => judge_members(report),
-        State::Stopped if !subject.has_joined() => vec![alone()],
+        State::Stopped if !subject.has_joined() => vec![single_gateway()],
         _ => vec![Line::skipped(
             SITE,
             "only a running gateway knows the others",
@@ -27,14 +27,14 @@ pub fn check(subject: &Subject) -> Vec<Line> {
     lines
 }
 
-fn alone() -> Line {
+fn single_gateway() -> Line {
     Line::ok(SITE, "a single gateway")
 }
 
 fn judge_members(report: &Report) -> Vec<Line> {
     let others = || report.members.iter().filter(|member| !member.is_self);
     let silence = |member: &Member| member.silent_ms.unwrap_or(report.up_s * 1000);
-    let away = |member: &Member| {
+    let unreachable = |member: &Member| {
         let (name, addresses) = (&member.name, member.addresses.join(", "));
         let detail = format!(
             "{name} has been unreachable for {}",
@@ -44,11 +44,11 @@ fn judge_members(report: &Report) -> Vec<Line> {
         Line::fail(SITE, detail, fix).about(name)
     };
     let silent = others().filter(|member| silence(member) > SILENT_MS_MAX);
-    let mut lines: Vec<Line> = silent.map(away).collect();
+    let mut lines: Vec<Line> = silent.map(unreachable).collect();
     if lines.is_empty() {
         let names: Vec<&str> = others().map(|member| member.name.as_str()).collect();
         lines.push(match others().all(|member| member.silent_ms.is_some()) {
-            _ if names.is_empty() => alone(),
+            _ if names.is_empty() => single_gateway(),
             true => Line::ok(SITE, format!("it hears {}", names.join(", "))),
             false => Line::skipped(SITE, "the gateway has only just started"),
         });

@@ -24,20 +24,20 @@ pub fn check(
     until: Instant,
 ) -> Line {
     let name = uplink.name();
-    let line = without_a_call(uplink, subject, settings).unwrap_or_else(|| {
+    let line = check_offline(uplink, subject, settings).unwrap_or_else(|| {
         let site = settings.configuration.topics();
-        let left = until.saturating_duration_since(Instant::now());
+        let timeout = until.saturating_duration_since(Instant::now());
         let checking = Box::pin(check::check(uplink, &site));
-        match smol::block_on(door::within(left, checking)) {
-            Some(checked) => judge(&checked, &all_steps(name, subject)),
-            None => late(uplink, subject),
+        match smol::block_on(door::within(timeout, checking)) {
+            Some(checked) => judge(&checked, &details_hint(name, subject)),
+            None => timed_out(uplink, subject),
         }
     });
     line.about(name)
 }
 
 /// Returns the result for an uplink that cannot or must not be contacted, and otherwise `None`.
-fn without_a_call(uplink: &UplinkConfig, subject: &Subject, settings: &Settings) -> Option<Line> {
+fn check_offline(uplink: &UplinkConfig, subject: &Subject, settings: &Settings) -> Option<Line> {
     let name = uplink.name();
     let skipped = |why: &str| Line::skipped(CHECK, format!("{name}: {why}"));
     if matches!(subject.state, State::Hidden) {
@@ -79,13 +79,13 @@ fn connected(uplink: &UplinkConfig, forward: &Forward) -> Line {
     )
 }
 
-fn all_steps(name: &str, subject: &Subject) -> String {
+fn details_hint(name: &str, subject: &Subject) -> String {
     let command = subject.command(&format!("central check {}", quoted(name)));
     format!("see every step: {command}")
 }
 
 /// The line for a check that timed out. On a slow link, the gateway may be forwarding anyway.
-pub fn late(uplink: &UplinkConfig, subject: &Subject) -> Line {
+pub fn timed_out(uplink: &UplinkConfig, subject: &Subject) -> Line {
     let (name, addresses) = (uplink.name(), uplink.addresses().join(", "));
     let forward = subject.report().and_then(|report| forward(name, report));
     let outcome = match forward.is_some_and(|it| it.reachable && it.forwarded > 0) {
@@ -94,7 +94,7 @@ pub fn late(uplink: &UplinkConfig, subject: &Subject) -> Line {
     };
     let fix = format!(
         "look at the link and its firewalls, and {}",
-        all_steps(name, subject)
+        details_hint(name, subject)
     );
     let line = Line::new(
         outcome,
@@ -105,7 +105,7 @@ pub fn late(uplink: &UplinkConfig, subject: &Subject) -> Line {
 }
 
 /// Summarises the steps in one line, by reporting the first step with the worst outcome.
-fn judge(checked: &Checked, all_steps: &str) -> Line {
+fn judge(checked: &Checked, details_hint: &str) -> Line {
     let name = &checked.name;
     // The step `topics` only reports that there is no topic to try yet.
     let steps = checked.check.steps.iter().filter(|it| it.name != "topics");
@@ -120,7 +120,7 @@ fn judge(checked: &Checked, all_steps: &str) -> Line {
         _ => Outcome::Warn,
     };
     let fix = match step.fixes.is_empty() {
-        true => all_steps.to_owned(),
+        true => details_hint.to_owned(),
         false => step.fixes.join("; "),
     };
     Line::new(

@@ -32,23 +32,27 @@ pub fn check(subject: &Subject, folder: &Path) -> Vec<Line> {
     let medium = machine::medium(folder);
     let sync = match &subject.state {
         State::Running(report) => report.log.sync_us_p50.map(Duration::from_micros),
-        State::Stopped => time_of_sync(folder),
+        State::Stopped => measure_sync(folder),
         State::Silent | State::Hidden => None,
     };
     let writes = judge_writes(subject.report(), &medium);
-    vec![judge_sync(sync), writes, of_emmc(Path::new("/"), &medium)]
+    vec![
+        judge_sync(sync),
+        writes,
+        check_emmc(Path::new("/"), &medium),
+    ]
 }
 
 /// Measures the median of five syncs, on an unnamed temporary file that leaves nothing behind.
-fn time_of_sync(folder: &Path) -> Option<Duration> {
+fn measure_sync(folder: &Path) -> Option<Duration> {
     let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
     let file = File::from(rustix::fs::open(folder, flags, Mode::WUSR).ok()?);
     let mut times = [Duration::ZERO; 5];
     for time in &mut times {
         file.write_all_at(&[1; 4096], 0).ok()?;
-        let begun = Instant::now();
+        let started = Instant::now();
         file.sync_data().ok()?;
-        *time = begun.elapsed();
+        *time = started.elapsed();
     }
     times.sort();
     Some(times[2])
@@ -92,7 +96,7 @@ fn judge_writes(report: Option<&Report>, medium: &Medium) -> Line {
 }
 
 /// Reads the wear estimates that an eMMC of version 5.0 or later reports.
-fn of_emmc(root: &Path, medium: &Medium) -> Line {
+fn check_emmc(root: &Path, medium: &Medium) -> Line {
     let Medium::Card(name) = medium else {
         return Line::skipped(WEAR, medium.to_string());
     };
@@ -156,7 +160,7 @@ mod tests {
     fn an_emmc_is_judged_by_the_worse_of_its_estimates() {
         let root = tempfile::tempdir().unwrap();
         assert_eq!(
-            of_emmc(root.path(), &card()).outcome,
+            check_emmc(root.path(), &card()).outcome,
             NotChecked,
             "an SD card"
         );
@@ -172,7 +176,7 @@ mod tests {
         ] {
             fs::write(device.join("life_time"), life).unwrap();
             fs::write(device.join("pre_eol_info"), spare).unwrap();
-            let line = of_emmc(root.path(), &card());
+            let line = check_emmc(root.path(), &card());
             assert!(
                 line.outcome == outcome && line.detail.contains(words),
                 "{line}"
@@ -197,7 +201,7 @@ mod tests {
         assert_eq!(judge_sync(Some(Duration::from_millis(400))).outcome, Warn);
         assert_eq!(judge_sync(Some(Duration::from_millis(12))).outcome, Ok);
         let folder = tempfile::tempdir().unwrap();
-        time_of_sync(folder.path());
+        measure_sync(folder.path());
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
     }
 }

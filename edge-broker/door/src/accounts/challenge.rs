@@ -29,7 +29,7 @@ pub struct Challenge {
     binding: String,
     nonce: String,
     /// The client's and the server's first messages, joined by a comma.
-    so_far: String,
+    transcript: String,
 }
 
 impl Challenge {
@@ -44,11 +44,11 @@ impl Challenge {
         first: &str,
     ) -> Result<(Challenge, String), Denied> {
         let denied = |why| Denied { user: None, why };
-        let (header, user, theirs) = read_first(first).ok_or(denied(Why::NoScram))?;
-        let ours = random::<18>().map_err(|_| denied(Why::NotReady))?;
-        let nonce = format!("{theirs}{}", STANDARD.encode(ours));
+        let (header, user, client_nonce) = parse_client_first(first).ok_or(denied(Why::NoScram))?;
+        let server_nonce = random::<18>().map_err(|_| denied(Why::NotReady))?;
+        let nonce = format!("{client_nonce}{}", STANDARD.encode(server_nonce));
         let (salt, iterations) = match verifier(&accounts.tables(), &user, hash) {
-            Ok(known) => (known.salt.to_vec(), known.iterations),
+            Ok(keys) => (keys.salt.to_vec(), keys.iterations),
             Err(_) => {
                 let halves = [0, 1].map(|half| accounts.hasher.hash_one((&user, half)));
                 (halves.map(u64::to_be_bytes).concat(), DRAWN_ITERATIONS)
@@ -60,7 +60,7 @@ impl Challenge {
             user,
             binding: STANDARD.encode(header),
             nonce,
-            so_far: format!("{},{reply}", &first[header.len()..]),
+            transcript: format!("{},{reply}", &first[header.len()..]),
         };
         Ok((challenge, reply))
     }
@@ -94,40 +94,41 @@ impl Challenge {
         let (without_proof, proof) = last.rsplit_once(",p=").ok_or(Why::NoScram)?;
         let proof = STANDARD.decode(proof).map_err(|_| Why::NoScram)?;
         // librdkafka before 2.6.1 sends its own part of the nonce twice.
-        let is_ours = field(without_proof, 'r').is_some_and(|nonce| nonce.ends_with(&self.nonce));
-        if !is_ours || field(without_proof, 'c') != Some(&self.binding) {
+        let nonce_matches =
+            field(without_proof, 'r').is_some_and(|nonce| nonce.ends_with(&self.nonce));
+        if !nonce_matches || field(without_proof, 'c') != Some(&self.binding) {
             return Err(Why::NoScram);
         }
-        if !accounts.slow.may_guess(login.address) {
+        if !accounts.slow.take_guess(login.address) {
             return Err(Why::TooManyGuesses);
         }
         let (tables, messages) = (
             accounts.tables(),
-            format!("{},{without_proof}", self.so_far),
+            format!("{},{without_proof}", self.transcript),
         );
-        let known = verifier(&tables, &self.user, self.hash)?;
+        let keys = verifier(&tables, &self.user, self.hash)?;
         let stored = tables.password_of(&self.user).ok_or(Why::NoPassword)?;
-        if !known.proves(messages.as_bytes(), &proof) {
+        if !keys.proves(messages.as_bytes(), &proof) {
             return Err(Why::WrongPassword);
         }
         accounts.slow.refund_guess(login.address);
         if tables.is_locked(&self.user) {
             return Err(Why::Locked);
         }
-        let signature = STANDARD.encode(known.signature(messages.as_bytes()));
+        let signature = STANDARD.encode(keys.signature(messages.as_bytes()));
         let proof = Proof::Password(accounts.hasher.hash_one(stored));
         Ok((proof, format!("v={signature}")))
     }
 }
 
 /// Parses the client's first message into its GS2 header, user name and nonce.
-fn read_first(first: &str) -> Option<(&str, String, &str)> {
+fn parse_client_first(first: &str) -> Option<(&str, String, &str)> {
     let mut parts = first.splitn(3, ',');
-    let (binds, _acts_for, bare) = (parts.next()?, parts.next()?, parts.next()?);
+    let (binding_flag, _authzid, bare) = (parts.next()?, parts.next()?, parts.next()?);
     let user = field(bare, 'n')?.replace("=2C", ",").replace("=3D", "=");
     let nonce = field(bare, 'r').filter(|nonce| (1..=256).contains(&nonce.len()))?;
     let header = &first[..first.len() - bare.len()];
-    matches!(binds, "n" | "y").then_some((header, user, nonce))
+    matches!(binding_flag, "n" | "y").then_some((header, user, nonce))
 }
 
 fn verifier<'t>(tables: &'t Tables, name: &str, hash: Hash) -> Result<&'t Verifier, Why> {
@@ -141,11 +142,11 @@ fn verifier<'t>(tables: &'t Tables, name: &str, hash: Hash) -> Result<&'t Verifi
     if user.is_tombstone() {
         return Err(Why::UnknownUser);
     }
-    let known = match hash {
+    let keys = match hash {
         Hash::Sha256 => &user.scram,
         Hash::Sha512 => &user.scram_sha512,
     };
-    known.as_ref().ok_or(Why::NoScramKeys)
+    keys.as_ref().ok_or(Why::NoScramKeys)
 }
 
 #[cfg(test)]

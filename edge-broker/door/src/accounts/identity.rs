@@ -27,7 +27,7 @@ impl Identity {
         let origin = &rights.origin;
         let (kind, name) = match (rights.proof, rights.user()) {
             (_, None) => (CLAIMED, origin.claimed.as_deref()),
-            (Proof::Password(_), user) if origin.is_of_own_file => (FILE, user),
+            (Proof::Password(_), user) if origin.is_from_realm_file => (FILE, user),
             (Proof::Password(_), user) => (PASSWORD, user),
             (Proof::Certificate | Proof::Nothing, user) => (CERTIFICATE, user),
         };
@@ -41,7 +41,7 @@ impl Identity {
     /// Parses the output of [`Identity::as_str`], and returns `None` for any other text.
     pub fn parse(text: &str) -> Option<Identity> {
         let identity = Identity(text.into());
-        let name = identity.name_by(&[PASSWORD, FILE, CERTIFICATE, CLAIMED]);
+        let name = identity.name_if_kind(&[PASSWORD, FILE, CERTIFICATE, CLAIMED]);
         (name.is_some() || identity.parts().1.is_empty()).then_some(identity)
     }
 
@@ -52,24 +52,24 @@ impl Identity {
 
     /// The name of the user, if there is one.
     pub fn user(&self) -> Option<&str> {
-        self.name_by(&[PASSWORD, FILE, CERTIFICATE])
+        self.name_if_kind(&[PASSWORD, FILE, CERTIFICATE])
     }
 
     /// Whether both identities have the same user. The same name in two password files means two
     /// different users.
     pub fn has_user_of(&self, other: &Identity) -> bool {
-        let file = |one: &Identity| one.name_by(&[FILE]).map(|_| one.realm().passwords);
+        let file = |one: &Identity| one.name_if_kind(&[FILE]).map(|_| one.realm().passwords);
         self.user() == other.user() && file(self) == file(other)
     }
 
     /// Whether the client logged in by a password.
     pub(super) fn has_password(&self) -> bool {
-        self.name_by(&[PASSWORD, FILE]).is_some()
+        self.name_if_kind(&[PASSWORD, FILE]).is_some()
     }
 
     /// The unverified name that the client gave, if any.
     pub(super) fn claimed(&self) -> Option<&str> {
-        self.name_by(&[CLAIMED])
+        self.name_if_kind(&[CLAIMED])
     }
 
     pub(super) fn realm(&self) -> Realm {
@@ -80,11 +80,11 @@ impl Identity {
         Origin {
             realm: self.realm(),
             claimed: self.claimed().map(Into::into),
-            is_of_own_file: false,
+            is_from_realm_file: false,
         }
     }
 
-    fn name_by(&self, kinds: &[&str]) -> Option<&str> {
+    fn name_if_kind(&self, kinds: &[&str]) -> Option<&str> {
         let login = self.parts().1;
         kinds.iter().find_map(|kind| login.strip_prefix(kind))
     }
@@ -105,7 +105,7 @@ impl fmt::Display for Identity {
         let Some(user) = self.user().map(super::shorten) else {
             return out.write_str("a client without a user name");
         };
-        match self.name_by(&[FILE]) {
+        match self.name_if_kind(&[FILE]) {
             Some(_) => write!(out, "user {user:?} of a listener's own password_file"),
             None => write!(out, "user {user:?}"),
         }

@@ -19,50 +19,50 @@ use crate::passwords::Stored;
 use crate::{background, random};
 
 /// The checker for passwords with a slow hash.
-pub(super) struct Slow {
+pub(super) struct SlowChecker {
     /// Allows one check at a time.
     turn: Arc<Semaphore>,
-    memory: Arc<Memory>,
+    cache: Arc<Cache>,
     begun: Instant,
 }
 
-struct Memory {
+struct Cache {
     /// The cache's HMAC key. If the system provides no random numbers, this is `None` and nothing
     /// is cached.
     key: Option<hmac::Key>,
-    notes: Mutex<Notes>,
+    state: Mutex<State>,
 }
 
-struct Notes {
+struct State {
     /// The cache of correct passwords.
-    right: HashSet<Mark>,
+    verified: HashSet<Fingerprint>,
     /// The login attempts that each address has left.
     guesses: Allowance,
 }
 
 /// A truncated HMAC of a password and its stored form.
-type Mark = [u8; 16];
+type Fingerprint = [u8; 16];
 
 /// The most passwords in the cache, at 16 bytes each. One more clears the cache.
-const RIGHT_MAX: usize = 10_000;
+const VERIFIED_MAX: usize = 10_000;
 
-impl Default for Slow {
-    fn default() -> Slow {
+impl Default for SlowChecker {
+    fn default() -> SlowChecker {
         let key = random::<32>().ok();
         let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
-        let notes = Mutex::new(Notes {
-            right: HashSet::new(),
+        let state = Mutex::new(State {
+            verified: HashSet::new(),
             guesses: Allowance::guesses(),
         });
-        Slow {
+        SlowChecker {
             turn: Arc::new(Semaphore::new(1)),
-            memory: Arc::new(Memory { key, notes }),
+            cache: Arc::new(Cache { key, state }),
             begun: Instant::now(),
         }
     }
 }
 
-impl Slow {
+impl SlowChecker {
     /// Returns whether the password is correct. For an unknown user, `stored` is a decoy and the
     /// cache is not used.
     pub(super) async fn check(
@@ -72,30 +72,33 @@ impl Slow {
         is_known: bool,
         address: Option<IpAddr>,
     ) -> Result<bool, Why> {
-        let mark = self.memory.mark(stored, password).filter(|_| is_known);
-        if self.memory.has(mark) {
+        let fingerprint = self
+            .cache
+            .fingerprint(stored, password)
+            .filter(|_| is_known);
+        if self.cache.has(fingerprint) {
             return Ok(true);
         }
         let turn = self.turn.acquire_arc().await;
         // The same password may have been checked for another connection meanwhile.
-        if self.memory.has(mark) {
+        if self.cache.has(fingerprint) {
             return Ok(true);
         }
-        if !self.may_guess(address) {
+        if !self.take_guess(address) {
             return Err(Why::TooManyGuesses);
         }
-        let memory = self.memory.clone();
+        let cache = self.cache.clone();
         let (stored, password) = (stored.clone(), password.to_vec());
-        let is_right = background::unblock(move || {
-            let is_right = stored.check(&password);
-            if is_right && is_known {
-                memory.notes().was_right(mark, address);
+        let is_correct = background::unblock(move || {
+            let is_correct = stored.check(&password);
+            if is_correct && is_known {
+                cache.state().record_success(fingerprint, address);
             }
             // Release the permit only now, so that two checks never hold their memory at once.
             drop(turn);
-            is_right
+            is_correct
         });
-        Ok(is_right.await)
+        Ok(is_correct.await)
     }
 
     /// Blocks all slow checks until the returned guard is dropped.
@@ -107,19 +110,19 @@ impl Slow {
     /// Refunds a login attempt to an address, because its password was correct.
     pub(super) fn refund_guess(&self, address: Option<IpAddr>) {
         if let Some(address) = address {
-            self.memory.notes().guesses.give_back(address);
+            self.cache.state().guesses.give_back(address);
         }
     }
 
     /// Uses up one of an address's login attempts. Returns false if it has none left.
-    pub(super) fn may_guess(&self, address: Option<IpAddr>) -> bool {
+    pub(super) fn take_guess(&self, address: Option<IpAddr>) -> bool {
         let now_ms = self.begun.elapsed().as_millis() as u64;
-        address.is_none_or(|address| self.memory.notes().guesses.take(now_ms, address))
+        address.is_none_or(|address| self.cache.state().guesses.take(now_ms, address))
     }
 }
 
-impl Memory {
-    fn mark(&self, stored: &Stored, password: &[u8]) -> Option<Mark> {
+impl Cache {
+    fn fingerprint(&self, stored: &Stored, password: &[u8]) -> Option<Fingerprint> {
         let mut context = hmac::Context::with_key(self.key.as_ref()?);
         // The stored form contains no NUL, so the separator is unambiguous.
         context.update(stored.to_string().as_bytes());
@@ -129,21 +132,21 @@ impl Memory {
     }
 
     /// Whether this password is cached as correct.
-    fn has(&self, mark: Option<Mark>) -> bool {
-        mark.is_some_and(|mark| self.notes().right.contains(&mark))
+    fn has(&self, fingerprint: Option<Fingerprint>) -> bool {
+        fingerprint.is_some_and(|fingerprint| self.state().verified.contains(&fingerprint))
     }
 
-    fn notes(&self) -> MutexGuard<'_, Notes> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Notes {
-    fn was_right(&mut self, mark: Option<Mark>, address: Option<IpAddr>) {
-        if self.right.len() >= RIGHT_MAX {
-            self.right.clear();
+impl State {
+    fn record_success(&mut self, fingerprint: Option<Fingerprint>, address: Option<IpAddr>) {
+        if self.verified.len() >= VERIFIED_MAX {
+            self.verified.clear();
         }
-        self.right.extend(mark);
+        self.verified.extend(fingerprint);
         address
             .into_iter()
             .for_each(|address| self.guesses.give_back(address));

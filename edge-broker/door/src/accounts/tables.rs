@@ -80,16 +80,16 @@ impl User {
     /// the password was generated at random. Returns false if there was not enough memory for
     /// hashing.
     pub fn set_password(&mut self, text: &str, is_drawn: bool, salts: [[u8; 16]; 2]) -> bool {
-        let [salt, salt_of_scram] = salts;
-        let (stored, [of_256, of_512]) = match is_drawn {
+        let [salt, scram_salt] = salts;
+        let (stored, [rounds_256, rounds_512]) = match is_drawn {
             true => (Stored::drawn(text, salt), [DRAWN_ITERATIONS; 2]),
             false => (
                 Stored::chosen(text, salt),
                 [CHOSEN_ITERATIONS, CHOSEN_ITERATIONS_SHA512],
             ),
         };
-        self.scram = Some(Verifier::of(Hash::Sha256, text, salt_of_scram, of_256));
-        self.scram_sha512 = Some(Verifier::of(Hash::Sha512, text, salt_of_scram, of_512));
+        self.scram = Some(Verifier::of(Hash::Sha256, text, scram_salt, rounds_256));
+        self.scram_sha512 = Some(Verifier::of(Hash::Sha512, text, scram_salt, rounds_512));
         self.password = stored;
         self.password.is_some()
     }
@@ -186,7 +186,7 @@ impl Tables {
     }
 
     /// Recomputes the decoys after a change.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn refresh_decoys(&mut self) {
         self.decoys = decoys(&self.users, self.passwords.as_deref());
         for files in Arc::make_mut(&mut self.realms).values_mut() {
             files.decoys = decoys(&self.users, files.passwords.as_deref());
@@ -272,16 +272,17 @@ impl Tables {
             subscribe: Vec::new(),
             ..group.rules.clone()
         };
-        let names_ids =
+        let has_client_ids =
             |(other, group): (&String, &Arc<Group>)| other != name && !group.client_ids.is_empty();
-        let all_have_more = self.has_access_file() || self.groups.iter().any(names_ids);
+        let has_shared_rules = self.has_access_file() || self.groups.iter().any(has_client_ids);
         let mut members = self.users.values();
-        let has_more = members.any(|user| {
+        let has_other_grants = members.any(|user| {
             let has_rules = !user.rules.publish.is_empty() || !user.rules.subscribe.is_empty();
             let is_member = user.groups.iter().any(|group| group == name);
-            is_member && (all_have_more || has_rules || user.groups.len() > 1)
+            is_member && (has_shared_rules || has_rules || user.groups.len() > 1)
         });
-        let denies = rules != Rules::default() && (has_more || !group.client_ids.is_empty());
+        let denies =
+            rules != Rules::default() && (has_other_grants || !group.client_ids.is_empty());
         let client_ids = group.client_ids.clone();
         (denies || [DEFAULT, ANONYMOUS].contains(&name)).then_some(Group { client_ids, rules })
     }
@@ -289,8 +290,8 @@ impl Tables {
     /// Whether a user of this name was added, or is listed in the password file of any listener.
     #[doc(hidden)]
     pub fn has_user(&self, name: &str) -> bool {
-        let of_realms = self.realms.values().flat_map(|files| &files.passwords);
-        let mut files = self.passwords.iter().chain(of_realms);
+        let realm_files = self.realms.values().flat_map(|files| &files.passwords);
+        let mut files = self.passwords.iter().chain(realm_files);
         match self.users.get(name) {
             Some(user) => !user.is_tombstone(),
             None => files.any(|file| file.contains_key(name)),
@@ -331,7 +332,7 @@ impl Tables {
         let by_client_id = self
             .groups
             .iter()
-            .filter(|(_, group)| group.names(rights.client_id()));
+            .filter(|(_, group)| group.matches_client_id(rights.client_id()));
         groups.extend(by_client_id.map(|(name, _)| name.as_str()));
         let mut rules: Vec<&Rules> = user.iter().map(|user| &user.rules).collect();
         let everything = Rules::everything();
@@ -358,8 +359,8 @@ fn decoys(
     file: Option<&BTreeMap<String, Stored>>,
 ) -> Arc<[Stored]> {
     let passwords = || {
-        let of_users = users.values().filter_map(|user| user.password.as_ref());
-        of_users.chain(file.into_iter().flat_map(BTreeMap::values))
+        let added = users.values().filter_map(|user| user.password.as_ref());
+        added.chain(file.into_iter().flat_map(BTreeMap::values))
     };
     let step = passwords().count().div_ceil(DECOYS_MAX).max(1);
     passwords().step_by(step).cloned().collect()
@@ -389,7 +390,7 @@ fn denials_of(rules: &Rules) -> Rules {
 }
 
 impl Group {
-    fn names(&self, client_id: &str) -> bool {
+    fn matches_client_id(&self, client_id: &str) -> bool {
         let mut patterns = self.client_ids.iter();
         patterns.any(|pattern| stands_for(pattern, client_id.as_bytes()))
     }

@@ -15,7 +15,7 @@ use crate::lock;
 use crate::quota::{Bucket, Cost, Flow, Limit, Quota, Turn};
 
 /// How long a client still counts as throttled after its last wait.
-const LATELY_MS: u64 = 2000;
+const THROTTLED_LINGER_MS: u64 = 2000;
 /// The most disconnected users whose throttling statistics are retained.
 const REMEMBERED_MAX: usize = 1024;
 
@@ -121,7 +121,7 @@ impl Usages {
     }
 
     /// Updates each bucket with its user's current limits.
-    pub(super) fn follow(&self, tables: &Tables) {
+    pub(super) fn update_limits(&self, tables: &Tables) {
         for (name, usage) in &self.by_user {
             usage.set_limits(tables.limits_of(user_of(name)));
         }
@@ -204,14 +204,14 @@ impl QuotaLease {
     }
 
     /// Returns the time until `turn`, and records it as a wait of both the user and the connection.
-    pub fn wait_ms(&self, turn: Turn, of_connection: &Waits) -> u64 {
+    pub fn wait_ms(&self, turn: Turn, connection_waits: &Waits) -> u64 {
         let (bucket, now_ms) = (lock(&self.usage.bucket), now_ms());
         let Some(wait_ms) = bucket.wait_ms(now_ms, turn) else {
-            of_connection.end();
+            connection_waits.end();
             return 0;
         };
         self.usage.waits.add(now_ms, wait_ms);
-        of_connection.add(now_ms, wait_ms);
+        connection_waits.add(now_ms, wait_ms);
         wait_ms
     }
 }
@@ -261,7 +261,7 @@ impl Waits {
         let left_ms = until_ms.saturating_sub(now_ms);
         Throttled {
             throttled_ms: self.total_ms.load(Relaxed).saturating_sub(left_ms),
-            is_throttled: until_ms > 0 && now_ms < until_ms + LATELY_MS,
+            is_throttled: until_ms > 0 && now_ms < until_ms + THROTTLED_LINGER_MS,
         }
     }
 }

@@ -22,7 +22,7 @@ use super::version_1::readable;
 
 /// Verifies certificates as webpki does, but accepts those that are not valid yet.
 #[derive(Debug)]
-struct Clients {
+struct ClientVerifier {
     trust: Trust,
     webpki: Arc<dyn ClientCertVerifier>,
 }
@@ -40,40 +40,40 @@ impl Trust {
             false => builder.allow_unauthenticated(),
         };
         let (trust, webpki) = (self, builder.build().ok()?);
-        Some(Arc::new(Clients { trust, webpki }))
+        Some(Arc::new(ClientVerifier { trust, webpki }))
     }
 }
 
 /// How often verification is retried with a later time. Each certificate in a chain may become
 /// valid later than the one before.
-const LATER_MAX: usize = 4;
+const RETRIES_MAX: usize = 4;
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn verify_client_cert(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let judge = |at| {
-            self.trust.verify(end_entity, |shown| {
+        let verify_at = |at| {
+            self.trust.verify(end_entity, |certificate| {
                 self.webpki
-                    .verify_client_cert(shown, intermediates, at)
+                    .verify_client_cert(certificate, intermediates, at)
                     .map(drop)
             })
         };
-        let mut judged = judge(now);
-        for _ in 0..LATER_MAX {
+        let mut result = verify_at(now);
+        for _ in 0..RETRIES_MAX {
             let Err(Error::InvalidCertificate(CertificateError::NotValidYetContext {
                 not_before,
                 ..
-            })) = judged
+            })) = result
             else {
                 break;
             };
-            judged = judge(not_before);
+            result = verify_at(not_before);
         }
-        judged.map(|()| ClientCertVerified::assertion())
+        result.map(|()| ClientCertVerified::assertion())
     }
 
     fn offer_client_auth(&self) -> bool {

@@ -40,8 +40,11 @@ impl Identity {
                     .collect());
             }
         };
-        let own = key.public_key().map(|public| public.to_vec());
-        let (name, text, path) = match chain.iter().position(|one| public_key(one) == own) {
+        let own_public_key = key.public_key().map(|public| public.to_vec());
+        let (name, text, path) = match chain
+            .iter()
+            .position(|one| public_key(one) == own_public_key)
+        {
             Some(0) => return Ok(Identity(CertifiedKey::new(chain, key))),
             Some(_) => ("cert_file", WRONG_ORDER, cert_file),
             None => ("key_file", "does not belong to cert_file", key_file),

@@ -20,7 +20,7 @@ pub fn certificates(path: &str, key: &str) -> Result<Vec<CertificateDer<'static>
     let mut list = Vec::new();
     for file in files_of(path).map_err(|why| format!("{key}: {why}"))? {
         let bytes = read_small(&file).map_err(|why| format!("{key}: {why}"))?;
-        list.extend(in_file(&bytes, &file, key)?);
+        list.extend(parse_certificates(&bytes, &file, key)?);
     }
     if list.is_empty() {
         let remedy = "run openssl rehash on it, or name a file";
@@ -31,12 +31,16 @@ pub fn certificates(path: &str, key: &str) -> Result<Vec<CertificateDer<'static>
     Ok(list)
 }
 
-fn in_file(bytes: &[u8], path: &str, key: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+fn parse_certificates(
+    bytes: &[u8],
+    path: &str,
+    key: &str,
+) -> Result<Vec<CertificateDer<'static>>, String> {
     let text = tidy(bytes);
     let list: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let list = list.map_err(|_| format!("{key} {DAMAGED}: {path}"))?;
     if list.is_empty() {
-        let remark = instead(bytes, &text, "x509");
+        let remark = content_hint(bytes, &text, "x509");
         return Err(format!("{key} holds no PEM certificate: {path}{remark}"));
     }
     Ok(list)
@@ -46,8 +50,8 @@ fn in_file(bytes: &[u8], path: &str, key: &str) -> Result<Vec<CertificateDer<'st
 pub fn private_key(path: &str, key: &str) -> Result<PrivateKeyDer<'static>, String> {
     let bytes = read_private(path).map_err(|why| format!("{key}: {why}"))?;
     let text = tidy(&bytes);
-    let is_encrypted = ["-----BEGIN ENCRYPTED ", "Proc-Type: 4,ENCRYPTED"];
-    if is_encrypted.iter().any(|mark| text.contains(mark)) {
+    let encryption_marks = ["-----BEGIN ENCRYPTED ", "Proc-Type: 4,ENCRYPTED"];
+    if encryption_marks.iter().any(|mark| text.contains(mark)) {
         return Err(format!(
             "{key} is protected by a passphrase, which a gateway cannot ask for: {path}; remove \
              it with: openssl pkey -in FILE -out NEW"
@@ -55,7 +59,7 @@ pub fn private_key(path: &str, key: &str) -> Result<PrivateKeyDer<'static>, Stri
     }
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|error| match error {
         Error::NoItemsFound => {
-            let remark = instead(&bytes, &text, "pkey");
+            let remark = content_hint(&bytes, &text, "pkey");
             format!("{key} holds no PEM private key: {path}{remark}")
         }
         _ => format!("{key} {DAMAGED}: {path}"),
@@ -83,8 +87,8 @@ fn files_of(path: &str) -> Result<Vec<String>, String> {
         .filter(|name| is_hashed(name))
         .map(|name| format!("{path}/{name}"));
     // Skip dangling links, which remain when a certificate is removed.
-    let is_there = |file: &String| Path::new(file).try_exists().unwrap_or(true);
-    let mut files: Vec<String> = files.filter(is_there).collect();
+    let exists = |file: &String| Path::new(file).try_exists().unwrap_or(true);
+    let mut files: Vec<String> = files.filter(exists).collect();
     files.sort();
     Ok(files)
 }
@@ -108,7 +112,7 @@ fn tidy(bytes: &[u8]) -> String {
 
 /// Returns a suffix for an error message that says what the file contains instead. `command` is the
 /// OpenSSL subcommand that would convert it.
-fn instead(bytes: &[u8], text: &str, command: &str) -> String {
+fn content_hint(bytes: &[u8], text: &str, command: &str) -> String {
     let convert =
         |from: &str| format!("convert it with: openssl {command} {from}-in FILE -out NEW");
     let has = |label: &str| text.contains(&format!("{label}-----"));

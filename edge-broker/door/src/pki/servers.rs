@@ -15,7 +15,7 @@ use super::version_1::{plain, readable};
 use crate::certificate::{has_name_constraints, host_names, is_for_host, public_key, server_names};
 
 #[derive(Debug)]
-enum Servers {
+enum ServerVerifier {
     Signed(Trust),
     /// The servers' public keys. The handshake proves that the server has the private one.
     Pinned(Vec<Vec<u8>>),
@@ -27,31 +27,31 @@ pub fn pinned(path: &str, key: &str) -> Result<Arc<dyn ServerCertVerifier>, Stri
     let certificates = certificates(path, key)?;
     let keys: Option<_> = certificates.iter().map(|one| public_key(one)).collect();
     let keys = keys.ok_or_else(|| format!("{key} holds a damaged certificate: {path}"))?;
-    Ok(Arc::new(Servers::Pinned(keys)))
+    Ok(Arc::new(ServerVerifier::Pinned(keys)))
 }
 
 impl Trust {
     /// Accepts servers that one of the authorities vouches for under their name.
     pub fn for_servers(self) -> Arc<dyn ServerCertVerifier> {
-        Arc::new(Servers::Signed(self))
+        Arc::new(ServerVerifier::Signed(self))
     }
 
     fn verify_name(
         &self,
-        shown: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         issuers: &[CertificateDer<'_>],
         name: &ServerName<'_>,
     ) -> Result<(), Error> {
-        if verify_server_name(&ParsedCertificate::try_from(&readable(shown))?, name).is_ok() {
+        if verify_server_name(&ParsedCertificate::try_from(&readable(end_entity))?, name).is_ok() {
             return Ok(());
         }
         // webpki checks only alternative names against an authority's name constraints, so the
         // common name is used only if there are no constraints.
         let has_constraints =
             |all: &[CertificateDer<'_>]| all.iter().any(|it| has_name_constraints(it));
-        let is_free = !has_constraints(self.certificates()) && !has_constraints(issuers);
-        let presented = server_names(shown, self.is_legacy && is_free);
-        if host_names(shown).is_empty() && is_for_host(&presented, &name.to_str()) {
+        let is_unconstrained = !has_constraints(self.certificates()) && !has_constraints(issuers);
+        let presented = server_names(end_entity, self.is_legacy && is_unconstrained);
+        if host_names(end_entity).is_empty() && is_for_host(&presented, &name.to_str()) {
             return Ok(());
         }
         let expected = name.to_owned();
@@ -63,27 +63,28 @@ impl Trust {
     }
 }
 
-impl ServerCertVerifier for Servers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         issuers: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         match self {
-            Servers::Pinned(keys) if public_key(shown).is_some_and(|key| keys.contains(&key)) => {}
-            Servers::Pinned(_) => {
+            ServerVerifier::Pinned(keys)
+                if public_key(end_entity).is_some_and(|key| keys.contains(&key)) => {}
+            ServerVerifier::Pinned(_) => {
                 return Err(CertificateError::ApplicationVerificationFailure.into());
             }
-            Servers::Signed(trust) => {
+            ServerVerifier::Signed(trust) => {
                 let (roots, all) = (&trust.roots, trust.algorithms().all);
-                trust.verify(shown, |shown| {
-                    let shown = ParsedCertificate::try_from(shown)?;
-                    verify_server_cert_signed_by_trust_anchor(&shown, roots, issuers, now, all)
+                trust.verify(end_entity, |end_entity| {
+                    let end_entity = ParsedCertificate::try_from(end_entity)?;
+                    verify_server_cert_signed_by_trust_anchor(&end_entity, roots, issuers, now, all)
                 })?;
-                trust.verify_name(shown, issuers, name)?;
+                trust.verify_name(end_entity, issuers, name)?;
             }
         }
         Ok(ServerCertVerified::assertion())

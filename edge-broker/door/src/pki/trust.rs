@@ -8,7 +8,7 @@ use rustls_pki_types::CertificateDer;
 
 use super::pem::certificates;
 use super::version_1;
-use super::words::of_webpki;
+use super::words::webpki_error;
 
 /// A set of certificate authorities against which peers are verified.
 #[derive(Debug)]
@@ -65,16 +65,21 @@ impl Trust {
     /// itself in the trusted file, since its key could sign any other certificate anyway.
     pub(super) fn verify(
         &self,
-        shown: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         by_webpki: impl FnOnce(&CertificateDer<'_>) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let verified = match self.is_legacy {
-            true => by_webpki(&version_1::readable(shown)),
-            false => by_webpki(shown),
+            true => by_webpki(&version_1::readable(end_entity)),
+            false => by_webpki(end_entity),
         };
         verified.or_else(|error| {
-            let is_authority = matches!(of_webpki(&error), Some(webpki::Error::CaUsedAsEndEntity));
-            let is_listed = || self.certificates.iter().any(|one| one[..] == shown[..]);
+            let is_authority =
+                matches!(webpki_error(&error), Some(webpki::Error::CaUsedAsEndEntity));
+            let is_listed = || {
+                self.certificates
+                    .iter()
+                    .any(|one| one[..] == end_entity[..])
+            };
             (is_authority && is_listed()).then_some(()).ok_or(error)
         })
     }

@@ -47,7 +47,7 @@ impl Fault {
     pub fn of(error: &Error) -> Option<Fault> {
         use CertificateError as Reason;
         Some(match error {
-            Error::InvalidCertificate(reason) => match (reason, of_webpki(error)) {
+            Error::InvalidCertificate(reason) => match (reason, webpki_error(error)) {
                 (Reason::NotValidForName, _) => Fault::NoName,
                 (Reason::NotValidForNameContext { presented, .. }, _) if presented.is_empty() => {
                     Fault::NoName
@@ -84,8 +84,10 @@ pub fn describe(error: &Error) -> String {
                 expected.to_str()
             );
         }
-        Error::InvalidCertificate(reason) => of_certificate(reason, of_webpki(error)),
-        Error::AlertReceived(alert) => return of_alert(*alert),
+        Error::InvalidCertificate(reason) => {
+            describe_certificate_error(reason, webpki_error(error))
+        }
+        Error::AlertReceived(alert) => return describe_alert(*alert),
         Error::NoCertificatesPresented => "it showed no certificate",
         Error::PeerIncompatible(reason) if is_about_version(reason) => NO_VERSION,
         Error::PeerIncompatible(_) => NO_CIPHER,
@@ -99,7 +101,7 @@ pub fn describe(error: &Error) -> String {
 }
 
 /// Extracts a webpki error for which rustls has no variant of its own.
-pub(super) fn of_webpki(error: &Error) -> Option<&webpki::Error> {
+pub(super) fn webpki_error(error: &Error) -> Option<&webpki::Error> {
     match error {
         Error::InvalidCertificate(CertificateError::Other(other)) => other.0.downcast_ref(),
         _ => None,
@@ -119,7 +121,10 @@ fn is_about_version(reason: &PeerIncompatible) -> bool {
     )
 }
 
-fn of_certificate(reason: &CertificateError, other: Option<&webpki::Error>) -> &'static str {
+fn describe_certificate_error(
+    reason: &CertificateError,
+    other: Option<&webpki::Error>,
+) -> &'static str {
     use CertificateError as Reason;
     match reason {
         Reason::UnknownIssuer => "its certificate is from no authority that is trusted here",
@@ -141,11 +146,11 @@ fn of_certificate(reason: &CertificateError, other: Option<&webpki::Error>) -> &
             "the extended key usage of its certificate does not allow this use"
         }
         Reason::ApplicationVerificationFailure => NOT_PINNED,
-        _ => of_other(other),
+        _ => describe_webpki_error(other),
     }
 }
 
-fn of_other(error: Option<&webpki::Error>) -> &'static str {
+fn describe_webpki_error(error: Option<&webpki::Error>) -> &'static str {
     use webpki::Error as Reason;
     match error {
         Some(Reason::UnsupportedCertVersion) => VERSION_1,
@@ -163,7 +168,7 @@ fn of_other(error: Option<&webpki::Error>) -> &'static str {
     }
 }
 
-fn of_alert(alert: AlertDescription) -> String {
+fn describe_alert(alert: AlertDescription) -> String {
     use AlertDescription as Alert;
     if let Some(why) = why_refused(alert) {
         return format!("{REFUSES_OURS}{why}");

@@ -23,7 +23,7 @@ pub(super) struct Turn {
 impl Turn {
     pub(super) fn add(&mut self, waker: &Waker) {
         self.calls += 1;
-        if !self.wakers.iter().any(|known| known.will_wake(waker)) {
+        if !self.wakers.iter().any(|stored| stored.will_wake(waker)) {
             self.wakers.push(waker.clone());
         }
     }
@@ -32,8 +32,8 @@ impl Turn {
     /// `None` if it continues.
     pub(super) fn end(&mut self, since: Instant) -> Option<Vec<Waker>> {
         let begun = *self.begun.get_or_insert(since);
-        let goes_on = std::mem::take(&mut self.calls) > 1 && since < begun + TURN_TIME_MAX;
-        (!goes_on).then(|| std::mem::take(self).wakers)
+        let continues = std::mem::take(&mut self.calls) > 1 && since < begun + TURN_TIME_MAX;
+        (!continues).then(|| std::mem::take(self).wakers)
     }
 }
 
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn a_turn_goes_on_only_while_several_requests_come_and_not_for_long() {
+    fn a_turn_is_extended_only_while_several_requests_arrive_and_up_to_a_limit() {
         assert_eq!(looks(&[1, 9]), Some(0));
         assert_eq!(looks(&[9, 2, 0, 9]), Some(2));
         assert_eq!(looks(&[9; 100]), Some(4));

@@ -22,8 +22,8 @@ impl Realm {
     /// file.
     pub fn new(password_file: Option<&str>, acl_file: Option<&str>, trusts_names: bool) -> Realm {
         Realm {
-            passwords: password_file.map_or(0, mark),
-            access: acl_file.map_or(0, mark),
+            passwords: password_file.map_or(0, path_hash),
+            access: acl_file.map_or(0, path_hash),
             trusts_names,
         }
     }
@@ -46,10 +46,10 @@ impl Realm {
 }
 
 /// The first bytes of the SHA-256 of a path. It is never 0.
-fn mark(path: &str) -> u64 {
+fn path_hash(path: &str) -> u64 {
     let hash = digest::digest(&digest::SHA256, path.as_bytes());
     let bytes = hash.as_ref().iter().take(8);
-    bytes.fold(0, |mark, byte| mark << 8 | u64::from(*byte)) | 1
+    bytes.fold(0, |path_hash, byte| path_hash << 8 | u64::from(*byte)) | 1
 }
 
 /// The realm in which a client logged in, and the status of its name there.
@@ -60,5 +60,5 @@ pub(crate) struct Origin {
     pub(crate) claimed: Option<Box<str>>,
     /// Whether the user comes from the realm's own password file, and so differs from users of the
     /// same name elsewhere.
-    pub(crate) is_of_own_file: bool,
+    pub(crate) is_from_realm_file: bool,
 }

@@ -24,10 +24,10 @@ const SEARCHED_BYTES_MAX: usize = 512;
 
 /// The rules about reading, or those about writing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Side {
+pub(super) struct RuleSet {
     /// Whether every topic is allowed unless it is denied. Most clients thus need no `allowed`
     /// list.
-    is_open: bool,
+    allows_by_default: bool,
     /// Both lists are sorted by filter.
     allowed: Vec<Rule>,
     denied: Vec<Rule>,
@@ -57,7 +57,7 @@ struct Expanded<'a> {
     names: Vec<&'a str>,
 }
 
-impl Side {
+impl RuleSet {
     /// The heap memory that these rules use.
     pub(super) fn held_bytes(&self) -> usize {
         let rules = self.allowed.iter().chain(&self.denied);
@@ -74,11 +74,11 @@ impl Side {
     ) {
         let expand = |filter: &String| Expanded::new(filter, names);
         let may_have_slashes = names.is_some_and(|names| names.may_have_slashes);
-        let fits = |name: &&str| is_ordinary(name) && (may_have_slashes || !name.contains('/'));
+        let fits = |name: &&str| is_safe_name(name) && (may_have_slashes || !name.contains('/'));
         for one in allowed.iter().filter_map(expand) {
             match one.filter.as_str() {
                 _ if !one.names.iter().all(fits) => {}
-                "#" if dollar == Dollar::Included => self.is_open = true,
+                "#" if dollar == Dollar::Included => self.allows_by_default = true,
                 _ => self.allowed.push(one.into_allowance(dollar)),
             }
         }
@@ -92,43 +92,45 @@ impl Side {
 
     /// Whether the rules allow everything.
     #[inline]
-    pub(super) fn is_all(&self) -> bool {
-        self.is_open && self.denied.is_empty()
+    pub(super) fn allows_all(&self) -> bool {
+        self.allows_by_default && self.denied.is_empty()
     }
 
     #[inline]
     pub(super) fn allows_topic(&self, topic: &[u8]) -> bool {
-        self.decides(topic, |rule| rule.matches(topic))
+        self.allows_by(topic, |rule| rule.matches(topic))
     }
 
     /// Whether one rule allows all that a filter can match, and none denies all of that.
     pub(super) fn allows_filter(&self, filter: &[u8]) -> bool {
-        self.decides(filter, |rule| rule.covers(filter))
+        self.allows_by(filter, |rule| rule.covers(filter))
     }
 
     /// Whether one rule allows a part of what a filter can match, and none denies all of it.
     pub(super) fn allows_part_of(&self, filter: &[u8]) -> bool {
-        let is_allowed = self.is_open || self.allowed.iter().any(|rule| rule.overlaps(filter));
+        let is_allowed =
+            self.allows_by_default || self.allowed.iter().any(|rule| rule.overlaps(filter));
         is_allowed && !self.denied.iter().any(|rule| rule.covers(filter))
     }
 
     /// Whether a rule denies some of the MQTT topics that a filter matches.
     pub(super) fn denies_part_of(&self, filter: &[u8]) -> bool {
         let denied = self.denied.iter();
-        let mut of_topics = denied.filter(|rule| !rule.is_about(KAFKA) && !rule.is_about(ADMIN));
-        of_topics.any(|rule| rule.overlaps(filter))
+        let mut mqtt_rules =
+            denied.filter(|rule| !rule.has_prefix(KAFKA) && !rule.has_prefix(ADMIN));
+        mqtt_rules.any(|rule| rule.overlaps(filter))
     }
 
     /// Whether the rules allow a name such as `$kafka/topic/orders`.
     pub(super) fn allows_name(&self, name: &str) -> bool {
-        let is_allowed = self.is_open || self.allowed.iter().any(|rule| rule.names(name));
+        let is_allowed = self.allows_by_default || self.allowed.iter().any(|rule| rule.names(name));
         is_allowed && !self.denies_name(name)
     }
 
     /// Whether the rules allow a name such as `$admin/view`. No wildcard matches the level
     /// `$admin`.
     pub(super) fn allows_admin(&self, name: &str) -> bool {
-        let allows = |rule: &Rule| rule.is_about(ADMIN) && rule.names(name);
+        let allows = |rule: &Rule| rule.has_prefix(ADMIN) && rule.names(name);
         self.allowed.iter().any(allows) && !self.denies_name(name)
     }
 
@@ -142,57 +144,66 @@ impl Side {
     }
 
     #[inline]
-    fn decides(&self, topic: &[u8], applies: impl Fn(&Rule) -> bool) -> bool {
+    fn allows_by(&self, topic: &[u8], applies: impl Fn(&Rule) -> bool) -> bool {
         // As a filter, `#` is the same as `+/#`.
         let levels = Some(if topic == b"#" { b"+/#" } else { topic });
-        let any = |rules| any_near(rules, 0, levels, &applies);
-        (self.is_open || any(&self.allowed)) && !any(&self.denied)
+        let any = |rules| any_applies(rules, 0, levels, &applies);
+        (self.allows_by_default || any(&self.allowed)) && !any(&self.denied)
     }
 }
 
 /// Whether any of the sorted rules applies, given that their filters share the first `at` bytes.
 /// Only rules that continue with `levels` or with wildcards are tested, so the cost depends on the
 /// topic's depth rather than on the number of rules.
-fn any_near(rules: &[Rule], at: usize, levels: Levels, applies: &impl Fn(&Rule) -> bool) -> bool {
+fn any_applies(
+    rules: &[Rule],
+    at: usize,
+    levels: Levels,
+    applies: &impl Fn(&Rule) -> bool,
+) -> bool {
     if rules.len() <= FEW_RULES || at > SEARCHED_BYTES_MAX {
         return rules.iter().any(applies);
     }
-    if going_on_with(rules, at, b"#").iter().any(applies) {
+    if continuing_with(rules, at, b"#").iter().any(applies) {
         return true;
     }
     let Some((level, rest)) = levels.map(first_level) else {
         return false;
     };
-    let any_with = |own: &[u8]| {
-        let (rules, end) = (going_on_with(rules, at, own), at + own.len());
+    let any_with = |filter_level: &[u8]| {
+        let (rules, end) = (
+            continuing_with(rules, at, filter_level),
+            at + filter_level.len(),
+        );
         let mut ending = rules.iter().take_while(|rule| rule.filter.len() == end);
-        ending.any(applies) || any_near(going_on_with(rules, end, b"/"), end + 1, rest, applies)
+        ending.any(applies)
+            || any_applies(continuing_with(rules, end, b"/"), end + 1, rest, applies)
     };
     any_with(level) || level != b"+" && any_with(b"+")
 }
 
 /// The rules whose filter continues with `text` after the `at` bytes that they all share.
-fn going_on_with<'a>(rules: &'a [Rule], at: usize, text: &[u8]) -> &'a [Rule] {
+fn continuing_with<'a>(rules: &'a [Rule], at: usize, text: &[u8]) -> &'a [Rule] {
     let rules = &rules[rules.partition_point(|rule| rule.filter.as_bytes()[at..] < *text)..];
     &rules[..rules.partition_point(|rule| rule.filter.as_bytes()[at..].starts_with(text))]
 }
 
 impl Rule {
-    fn is_about(&self, prefix: &str) -> bool {
+    fn has_prefix(&self, prefix: &str) -> bool {
         self.filter.starts_with(prefix)
     }
 
-    fn reaches(&self, topic: &[u8]) -> bool {
+    fn may_match(&self, topic: &[u8]) -> bool {
         let skips = |prefix: &&str| topic.starts_with(prefix.as_bytes());
         !self.skips.iter().any(skips)
     }
 
     fn matches(&self, topic: &[u8]) -> bool {
-        self.reaches(topic) && fits(self.filter.as_bytes(), topic, |_| ())
+        self.may_match(topic) && fits(self.filter.as_bytes(), topic, |_| ())
     }
 
     fn covers(&self, filter: &[u8]) -> bool {
-        self.reaches(filter) && covers(self.filter.as_bytes(), filter)
+        self.may_match(filter) && covers(self.filter.as_bytes(), filter)
     }
 
     fn overlaps(&self, filter: &[u8]) -> bool {
@@ -207,7 +218,7 @@ impl Rule {
 
 /// Whether a name is safe to substitute into a filter. With the client id `+`, `dev/%c/#` would
 /// match the topics of all clients.
-fn is_ordinary(name: &str) -> bool {
+fn is_safe_name(name: &str) -> bool {
     !name.is_empty() && !name.starts_with('$') && !name.contains(['+', '#'])
 }
 
@@ -273,8 +284,8 @@ mod tests {
 
     use super::*;
 
-    fn side(allowed: &[String], denied: &[String]) -> Side {
-        let mut side = Side::default();
+    fn side(allowed: &[String], denied: &[String]) -> RuleSet {
+        let mut side = RuleSet::default();
         side.add((allowed, denied), None, Dollar::Named);
         side
     }
@@ -305,11 +316,11 @@ mod tests {
     }
 
     #[test]
-    fn few_of_many_rules_are_asked() {
+    fn a_search_tests_only_a_few_of_many_rules() {
         let both = |n| [format!("plant/dev{n}/#"), format!("+/dev{n}/+/state")];
         let rules: Vec<_> = (0..10_000).flat_map(both).collect();
         let (side, asked) = (side(&rules, &[]), Cell::new(0));
-        let allows = side.decides(b"hall/dev9999/door/state", |rule| {
+        let allows = side.allows_by(b"hall/dev9999/door/state", |rule| {
             asked.set(asked.get() + 1);
             rule.matches(b"hall/dev9999/door/state")
         });

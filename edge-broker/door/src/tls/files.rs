@@ -59,8 +59,8 @@ impl TlsFiles {
     }
 
     pub(super) fn stamps(&self) -> Vec<Option<Stamp>> {
-        let (own, key) = (&self.cert_file, &self.key_file);
-        pki::stamps(&[own, key, &self.chain_file, &self.client_ca_file])
+        let (cert, key) = (&self.cert_file, &self.key_file);
+        pki::stamps(&[cert, key, &self.chain_file, &self.client_ca_file])
     }
 
     pub(super) fn load(&self) -> Result<Loaded, Faults> {
@@ -69,15 +69,15 @@ impl TlsFiles {
         let chain = self.optional("chain_file", &self.chain_file, certificates);
         let read = |path: &str, key: &str| Trust::read(path, key, self.legacy_certificates);
         let trust = self.optional("client_ca_file", &self.client_ca_file, read);
-        let (mut identity, mut known, trust) = match (identity, chain, trust) {
+        let (mut identity, mut issuers, trust) = match (identity, chain, trust) {
             (Ok(identity), Ok(chain), Ok(trust)) => (identity, chain.unwrap_or_default(), trust),
             (identity, chain, trust) => {
                 let faults = [identity.err(), chain.err(), trust.err()];
                 return Err(faults.into_iter().flatten().flatten().collect());
             }
         };
-        known.extend(trust.iter().flat_map(Trust::certificates).cloned());
-        identity.complete(&known);
+        issuers.extend(trust.iter().flat_map(Trust::certificates).cloned());
+        identity.complete(&issuers);
         let not_after = not_after(identity.certificate());
         let names = server_names(identity.certificate(), true);
         let failed = || {

@@ -18,7 +18,7 @@ const RECORD_HEADER_BYTES: usize = 5;
 const MAX_FRAGMENT_LENGTH: [u8; 2] = [0, 1];
 
 /// Peeks at the ClientHello, and returns the maximum fragment length that it requests.
-pub(super) async fn fragment_bytes_asked(stream: &Stream) -> Option<usize> {
+pub(super) async fn requested_fragment_bytes(stream: &Stream) -> Option<usize> {
     let Stream::Tcp(socket) = stream else {
         return None;
     };
@@ -26,14 +26,17 @@ pub(super) async fn fragment_bytes_asked(stream: &Stream) -> Option<usize> {
     let peek_hello = |socket: &TcpStream| {
         let mut hello = [0; HELLO_BYTES_MAX];
         let count = socket.peek(&mut hello)?;
-        Ok(asked_in(&hello[..count]))
+        Ok(parse_fragment_bytes(&hello[..count]))
     };
     socket.read_with(peek_hello).await.ok()?
 }
 
 /// Returns the listener's configuration, with a smaller record size if the client requested one.
-pub(super) fn fit(config: Arc<ServerConfig>, asked: Option<usize>) -> Arc<ServerConfig> {
-    let size = asked.map(|bytes| bytes + RECORD_HEADER_BYTES);
+pub(super) fn limit_record_size(
+    config: Arc<ServerConfig>,
+    requested: Option<usize>,
+) -> Arc<ServerConfig> {
+    let size = requested.map(|bytes| bytes + RECORD_HEADER_BYTES);
     if size.is_none()
         || config
             .max_fragment_size
@@ -46,7 +49,7 @@ pub(super) fn fit(config: Arc<ServerConfig>, asked: Option<usize>) -> Arc<Server
     Arc::new(own)
 }
 
-fn asked_in(record: &[u8]) -> Option<usize> {
+fn parse_fragment_bytes(record: &[u8]) -> Option<usize> {
     // The header of the message, the version and the random bytes come first.
     let mut rest = record.get(RECORD_HEADER_BYTES + 4 + 2 + 32..)?;
     // Then the session id, the ciphers and the methods of compression.
@@ -75,7 +78,7 @@ fn vector(bytes: &[u8], length_bytes: usize) -> Option<(&[u8], &[u8])> {
 
 #[cfg(test)]
 mod tests {
-    use super::asked_in;
+    use super::parse_fragment_bytes;
 
     /// A hello with one cipher, and with `supported_groups` before the request.
     fn hello(code: u8) -> Vec<u8> {
@@ -85,13 +88,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_whole_and_known_request_counts() {
-        let asked = [0, 1, 2, 3, 4, 5].map(|code| asked_in(&hello(code)));
+    fn a_truncated_or_unknown_fragment_length_is_ignored() {
+        let asked = [0, 1, 2, 3, 4, 5].map(|code| parse_fragment_bytes(&hello(code)));
         assert_eq!(
             asked,
             [None, Some(512), Some(1024), Some(2048), Some(4096), None]
         );
         let whole = hello(2);
-        assert!((0..whole.len()).all(|end| asked_in(&whole[..end]).is_none()));
+        assert!((0..whole.len()).all(|end| parse_fragment_bytes(&whole[..end]).is_none()));
     }
 }

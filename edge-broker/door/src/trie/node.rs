@@ -175,16 +175,16 @@ impl<V> Node<V> {
         let Some(tail) = self.tail.clone() else {
             return levels;
         };
-        let mut left = Some(&*tail);
-        while let Some((own, own_rest)) = left.map(first_level) {
+        let mut unmatched = Some(&*tail);
+        while let Some((own, own_rest)) = unmatched.map(first_level) {
             match levels.map(first_level) {
-                Some((level, rest)) if level == own => (left, levels) = (own_rest, rest),
+                Some((level, rest)) if level == own => (unmatched, levels) = (own_rest, rest),
                 _ => break,
             }
         }
-        if let Some(left) = left {
-            let shared = (tail.len() - left.len()).checked_sub(1);
-            let (level, rest) = first_level(left);
+        if let Some(unmatched) = unmatched {
+            let shared = (tail.len() - unmatched.len()).checked_sub(1);
+            let (level, rest) = first_level(unmatched);
             *bytes -= self.bytes();
             let mut lower = std::mem::replace(self, Node::new(shared.map(|len| &tail[..len])));
             lower.tail = rest.map(Box::from);
@@ -225,12 +225,12 @@ pub(super) fn strip_levels<'l>(
     mut levels: Levels<'l>,
     fits: impl Fn(&[u8], &[u8]) -> bool,
 ) -> Option<Levels<'l>> {
-    while let Some((own, own_rest)) = tail.map(first_level) {
+    while let Some((tail_level, tail_rest)) = tail.map(first_level) {
         let (level, rest) = first_level(levels?);
-        if !fits(own, level) {
+        if !fits(tail_level, level) {
             return None;
         }
-        (tail, levels) = (own_rest, rest);
+        (tail, levels) = (tail_rest, rest);
     }
     Some(levels)
 }

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use smol::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::frames::Role;
-use super::upgrade::proof;
+use super::upgrade::accept_key;
 use super::{REQUEST_BYTES_MAX, REQUEST_END, WebSocket};
 use crate::random;
 
@@ -79,7 +79,7 @@ fn check_response(head: &[u8], key: &str) -> Result<(), UpgradeError> {
     };
     // Some brokers name no subprotocol, and speak MQTT all the same.
     let protocol = value("Sec-WebSocket-Protocol");
-    let flaw = if value("Sec-WebSocket-Accept") != proof(key).as_bytes() {
+    let flaw = if value("Sec-WebSocket-Accept") != accept_key(key).as_bytes() {
         "its Sec-WebSocket-Accept does not match the request"
     } else if !protocol.is_empty() && !protocol.eq_ignore_ascii_case(b"mqtt") {
         "the server has chosen another subprotocol than mqtt"

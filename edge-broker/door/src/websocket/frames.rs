@@ -9,14 +9,14 @@
 pub(super) const BINARY: u8 = 2;
 pub(super) const CLOSE: u8 = 8;
 pub(super) const PONG: u8 = 10;
-const CONTINUED: u8 = 0;
+const CONTINUATION: u8 = 0;
 const TEXT: u8 = 1;
 const PING: u8 = 9;
 
 /// Close codes (§7.4.1).
 pub(super) const NORMAL: u16 = 1000;
 const PROTOCOL_ERROR: u16 = 1002;
-const NOT_ACCEPTED: u16 = 1003;
+const UNSUPPORTED_DATA: u16 = 1003;
 
 /// The longest frame header: two fixed bytes, eight for the length and four for the mask.
 const HEAD_BYTES_MAX: usize = 14;
@@ -81,7 +81,7 @@ impl Frames {
                 }
                 self.left -= part.len() as u64;
                 at = part.end;
-                match self.kind() {
+                match self.opcode() {
                     PING | PONG | CLOSE => self.control.extend_from_slice(&bytes[part]),
                     _ => {
                         bytes.copy_within(part.clone(), payload_bytes);
@@ -106,7 +106,7 @@ impl Frames {
         self.closed
     }
 
-    fn kind(&self) -> u8 {
+    fn opcode(&self) -> u8 {
         self.head[0] & 0x0f
     }
 
@@ -114,7 +114,7 @@ impl Frames {
         self.head[self.head_bytes] = byte;
         self.head_bytes += 1;
         match self.head_bytes {
-            1 => return self.check_kind().map_err(|fault| self.fail(fault)),
+            1 => return self.check_opcode().map_err(|fault| self.fail(fault)),
             2 => self.check_length().map_err(|fault| self.fail(fault))?,
             _ => {}
         }
@@ -128,10 +128,12 @@ impl Frames {
         if self.head_bytes < mask_at + mask_bytes {
             return Ok(());
         }
-        let long = &self.head[2..mask_at];
+        let extended = &self.head[2..mask_at];
         self.left = match length_bytes {
             0 => u64::from(self.head[1] & 0x7f),
-            _ => long.iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte)),
+            _ => extended
+                .iter()
+                .fold(0, |sum, byte| sum << 8 | u64::from(*byte)),
         };
         // Move the mask to a fixed offset, regardless of the size of the length field.
         self.head.copy_within(mask_at..mask_at + 4, 2);
@@ -139,8 +141,8 @@ impl Frames {
         Ok(())
     }
 
-    fn check_kind(&mut self) -> Result<(), Fault> {
-        let (first, kind) = (self.head[0], self.kind());
+    fn check_opcode(&mut self) -> Result<(), Fault> {
+        let (first, opcode) = (self.head[0], self.opcode());
         let is_last = first & 0x80 != 0;
         if first & 0x70 != 0 {
             return Err((
@@ -148,13 +150,16 @@ impl Frames {
                 "a frame uses an extension that was not agreed",
             ));
         }
-        match kind {
-            TEXT => Err((NOT_ACCEPTED, "MQTT needs binary frames, and this is a text")),
-            BINARY | CONTINUED if (kind == CONTINUED) != self.in_message => Err((
+        match opcode {
+            TEXT => Err((
+                UNSUPPORTED_DATA,
+                "MQTT needs binary frames, and this is a text",
+            )),
+            BINARY | CONTINUATION if (opcode == CONTINUATION) != self.in_message => Err((
                 PROTOCOL_ERROR,
                 "a frame does not follow from the one before",
             )),
-            BINARY | CONTINUED => {
+            BINARY | CONTINUATION => {
                 self.in_message = !is_last;
                 Ok(())
             }
@@ -164,7 +169,7 @@ impl Frames {
     }
 
     fn check_length(&mut self) -> Result<(), Fault> {
-        let (second, is_control) = (self.head[1], self.kind() >= CLOSE);
+        let (second, is_control) = (self.head[1], self.opcode() >= CLOSE);
         match (self.role, second & 0x80 != 0) {
             (Role::Server, false) => {
                 return Err((PROTOCOL_ERROR, "a client has to mask its frames"));
@@ -194,7 +199,7 @@ impl Frames {
 
     fn end_frame(&mut self) {
         (self.in_payload, self.head_bytes) = (false, 0);
-        match self.kind() {
+        match self.opcode() {
             PING => self.ping = Some(std::mem::take(&mut self.control)),
             PONG => self.control.clear(),
             CLOSE => self.closed = Some(NORMAL),
@@ -207,9 +212,9 @@ impl Frames {
 type Fault = (u16, &'static str);
 
 /// Encodes an unmasked frame, as a server sends it.
-pub(super) fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
+pub(super) fn frame(opcode: u8, payload: &[u8]) -> Vec<u8> {
     let mut frame = Vec::with_capacity(payload.len() + HEAD_BYTES_MAX);
-    frame.push(0x80 | kind);
+    frame.push(0x80 | opcode);
     match payload.len() {
         length @ 0..126 => frame.push(length as u8),
         length @ 126..0x1_0000 => {
@@ -226,8 +231,8 @@ pub(super) fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {
 }
 
 /// Encodes a masked frame, as a client sends it.
-pub(super) fn masked_frame(kind: u8, payload: &[u8], mask: [u8; 4]) -> Vec<u8> {
-    let mut frame = frame(kind, payload);
+pub(super) fn masked_frame(opcode: u8, payload: &[u8], mask: [u8; 4]) -> Vec<u8> {
+    let mut frame = frame(opcode, payload);
     let head_bytes = frame.len() - payload.len();
     frame[1] |= 0x80;
     frame.truncate(head_bytes);

@@ -9,7 +9,7 @@ use httparse::{EMPTY_HEADER, Header, ParserConfig};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 /// The response to a valid upgrade request.
-pub(super) struct Welcome {
+pub(super) struct Accepted {
     pub response: String,
     /// Whether the request comes through a proxy or from a remote web page. Such a client does not
     /// count as local, even if its address is.
@@ -29,7 +29,7 @@ const PROTOCOL: &str = "the client of the WebSocket does not offer the subprotoc
                         the client";
 
 /// Returns the error message for a connection whose first byte does not start an HTTP request.
-pub(super) fn foreign(first: u8) -> Option<&'static str> {
+pub(super) fn non_http_message(first: u8) -> Option<&'static str> {
     match first {
         b'A'..=b'Z' => None,
         0x10 => Some(PLAIN),
@@ -48,7 +48,7 @@ pub(super) struct Rejection {
 }
 
 /// Answers the complete head of an upgrade request.
-pub(super) fn answer(request: &str) -> Result<Welcome, Rejection> {
+pub(super) fn answer(request: &str) -> Result<Accepted, Rejection> {
     let head = normalize(request);
     let mut headers = vec![EMPTY_HEADER; head.lines().count()];
     let mut parsed = httparse::Request::new(&mut headers);
@@ -65,11 +65,11 @@ pub(super) fn answer(request: &str) -> Result<Welcome, Rejection> {
     let protocol = request.protocol();
     let protocol = protocol.map(|name| format!("Sec-WebSocket-Protocol: {name}\r\n"));
     let protocol = protocol.unwrap_or_default();
-    Ok(Welcome {
+    Ok(Accepted {
         response: format!(
             "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\
              Sec-WebSocket-Accept: {}\r\n{protocol}\r\n",
-            proof(key)
+            accept_key(key)
         ),
         is_for_others: request.is_for_others(),
     })
@@ -94,7 +94,7 @@ pub(crate) fn refusal(status: &str, what: &str) -> String {
 }
 
 /// Computes the `Sec-WebSocket-Accept` value for a key (§4.2.2).
-pub(super) fn proof(key: &str) -> String {
+pub(super) fn accept_key(key: &str) -> String {
     let text = format!("{key}258EAFA5-E914-47DA-95CA-C5AB0DC85B11");
     BASE64.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, text.as_bytes()))
 }
@@ -127,9 +127,9 @@ impl<'r> Request<'r> {
     /// The subprotocol to answer with. It keeps the client's spelling, because the client compares
     /// it. MQTT 3.1 clients offer `mqttv3.1`, but the MQTT version is taken from the CONNECT.
     fn protocol(&self) -> Option<&'r str> {
-        ["mqtt", "mqttv3.1"].into_iter().find_map(|known| {
+        ["mqtt", "mqttv3.1"].into_iter().find_map(|supported| {
             let mut offered = self.values("Sec-WebSocket-Protocol");
-            offered.find(|name| name.eq_ignore_ascii_case(known))
+            offered.find(|name| name.eq_ignore_ascii_case(supported))
         })
     }
 
@@ -162,14 +162,14 @@ impl<'r> Request<'r> {
         let by_proxy = proxies
             .iter()
             .any(|name| self.values(name).next().is_some());
-        let mut pages = self.values("Origin");
-        by_proxy || pages.any(|page| !is_of_this_machine(page))
+        let mut origins = self.values("Origin");
+        by_proxy || origins.any(|origin| !is_local_origin(origin))
     }
 }
 
 /// Whether a page's origin is local, such as `http://localhost:3000`.
-fn is_of_this_machine(page: &str) -> bool {
-    let host = page.split_once("://").map_or("", |(_, host)| host);
+fn is_local_origin(origin: &str) -> bool {
+    let host = origin.split_once("://").map_or("", |(_, host)| host);
     let host = match host.strip_prefix('[') {
         Some(host) => host.split(']').next(),
         None => host.split(':').next(),

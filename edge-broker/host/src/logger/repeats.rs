@@ -16,7 +16,7 @@ pub enum Verdict {
     /// Log the line, with the number of times that it was suppressed since it was last logged.
     Emit {
         /// The number of suppressed repeats.
-        left_out: u64,
+        suppressed: u64,
     },
     /// Suppress the line, because it was logged recently.
     Suppress,
@@ -43,20 +43,20 @@ impl Repeats {
         let mut hasher = DefaultHasher::new();
         (target, message).hash(&mut hasher);
         let id = hasher.finish();
-        if let Some((logged, left_out)) = self.logged.get_mut(&id) {
+        if let Some((logged, suppressed)) = self.logged.get_mut(&id) {
             if now.saturating_sub(*logged) < self.interval {
-                *left_out += 1;
+                *suppressed += 1;
                 return Verdict::Suppress;
             }
             let verdict = Verdict::Emit {
-                left_out: *left_out,
+                suppressed: *suppressed,
             };
-            (*logged, *left_out) = (now, 0);
+            (*logged, *suppressed) = (now, 0);
             return verdict;
         }
         self.evict_if_full();
         self.logged.insert(id, (now, 0));
-        Verdict::Emit { left_out: 0 }
+        Verdict::Emit { suppressed: 0 }
     }
 
     fn evict_if_full(&mut self) {

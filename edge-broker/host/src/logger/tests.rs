@@ -39,7 +39,7 @@ fn the_longest_module_name_decides() {
     assert_eq!(levels.of("bridge::codec"), LevelFilter::Error);
     assert_eq!(levels.of("bridged"), LevelFilter::Warn);
     assert_eq!(levels.of("edge_site::core"), LevelFilter::Info);
-    assert_eq!(levels.most(), LevelFilter::Debug);
+    assert_eq!(levels.max_level(), LevelFilter::Debug);
 }
 
 #[test]
@@ -117,11 +117,11 @@ fn json_is_one_object_per_line() {
 fn the_same_warning_is_said_once_an_interval() {
     let mut repeats = Repeats::new(Duration::from_secs(60));
     let mut observe = |message, at_s| repeats.observe("bridge", message, Duration::from_secs(at_s));
-    assert_eq!(observe("a", 0), Verdict::Emit { left_out: 0 });
+    assert_eq!(observe("a", 0), Verdict::Emit { suppressed: 0 });
     assert_eq!(observe("a", 1), Verdict::Suppress);
-    assert_eq!(observe("b", 1), Verdict::Emit { left_out: 0 });
+    assert_eq!(observe("b", 1), Verdict::Emit { suppressed: 0 });
     assert_eq!(observe("a", 59), Verdict::Suppress);
-    assert_eq!(observe("a", 60), Verdict::Emit { left_out: 2 });
+    assert_eq!(observe("a", 60), Verdict::Emit { suppressed: 2 });
 }
 
 #[test]
@@ -133,5 +133,5 @@ fn many_different_warnings_stay_within_memory() {
     let last = repeats.observe("bridge", "4999", Duration::from_secs(5));
     assert_eq!(last, Verdict::Suppress);
     let forgotten = repeats.observe("bridge", "0", Duration::from_secs(5));
-    assert_eq!(forgotten, Verdict::Emit { left_out: 0 });
+    assert_eq!(forgotten, Verdict::Emit { suppressed: 0 });
 }

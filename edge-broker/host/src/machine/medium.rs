@@ -36,8 +36,8 @@ impl fmt::Display for Medium {
 
 /// The kind of disk that holds `folder`.
 pub fn medium(folder: &Path) -> Medium {
-    fs::metadata(folder).map_or(Medium::Unknown, |found| {
-        let device = found.dev();
+    fs::metadata(folder).map_or(Medium::Unknown, |metadata| {
+        let device = metadata.dev();
         let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
         of_device(Path::new("/sys"), major, minor)
     })
@@ -60,17 +60,17 @@ fn of_device(sys: &Path, major: u32, minor: u32) -> Medium {
 
 /// Names of the whole disks below a block device.
 fn disks(device: &Path, layers: usize) -> Vec<String> {
-    let whole = match device.join("partition").exists() {
+    let disk = match device.join("partition").exists() {
         true => device.parent().unwrap_or(device),
         false => device,
     };
-    let below = fs::read_dir(whole.join("slaves")).into_iter().flatten();
+    let below = fs::read_dir(disk.join("slaves")).into_iter().flatten();
     let below: Vec<PathBuf> = below
         .flatten()
         .filter_map(|slave| slave.path().canonicalize().ok())
         .collect();
     if below.is_empty() || layers == 0 {
-        let name = whole.file_name().unwrap_or_default();
+        let name = disk.file_name().unwrap_or_default();
         return vec![name.to_string_lossy().into_owned()];
     }
     let below = below.iter();

@@ -17,14 +17,14 @@ pub struct MemoryLimit {
 
 /// The memory limit of this process, or `None` if it cannot be determined.
 pub fn memory_limit() -> Option<MemoryLimit> {
-    least(Path::new("/"), getrlimit(Resource::Data).current)
+    tightest_limit(Path::new("/"), getrlimit(Resource::Data).current)
 }
 
-fn least(root: &Path, data_bytes: Option<u64>) -> Option<MemoryLimit> {
-    let of_machine = super::bytes_in(&root.join("proc/meminfo"), "MemTotal:");
+fn tightest_limit(root: &Path, data_bytes: Option<u64>) -> Option<MemoryLimit> {
+    let machine_bytes = super::bytes_in(&root.join("proc/meminfo"), "MemTotal:");
     let limits = [
-        (of_machine, "the machine"),
-        (of_control_group(root), "the control group"),
+        (machine_bytes, "the machine"),
+        (cgroup_limit(root), "the control group"),
         (data_bytes, "ulimit -d"),
     ];
     let known = limits.into_iter();
@@ -35,7 +35,7 @@ fn least(root: &Path, data_bytes: Option<u64>) -> Option<MemoryLimit> {
 
 /// A group's limit also binds the groups below it, so every ancestor is read. In a container the
 /// root of the hierarchy is the container's own group.
-fn of_control_group(root: &Path) -> Option<u64> {
+fn cgroup_limit(root: &Path) -> Option<u64> {
     let groups = fs::read_to_string(root.join("proc/self/cgroup")).ok()?;
     let limits = groups.lines().filter_map(|line| {
         let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
@@ -68,7 +68,7 @@ mod tests {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, text).unwrap();
         }
-        let limit = least(root.path(), data_bytes).unwrap();
+        let limit = tightest_limit(root.path(), data_bytes).unwrap();
         (limit.bytes, limit.source)
     }
 

@@ -38,8 +38,8 @@ impl<'t> Mount<'t> {
     /// If the mount is backed by memory, returns the name of its device or filesystem type.
     fn memory(&self) -> Option<&'t str> {
         let disk = self.device.trim_end_matches(|c: char| c.is_ascii_digit());
-        let of_device = RAM_DISKS.contains(&disk).then_some(self.device);
-        of_device.or(IN_MEMORY.contains(&self.kind).then_some(self.kind))
+        let ram_disk = RAM_DISKS.contains(&disk).then_some(self.device);
+        ram_disk.or(IN_MEMORY.contains(&self.kind).then_some(self.kind))
     }
 
     /// Whether the mount is a layer over another filesystem.

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn the_address_to_type_is_in_the_network_of_the_router() {
+    fn the_lan_address_is_in_the_network_of_the_router() {
         let own = [[127, 0, 0, 1], [172, 17, 0, 1], [10, 0, 0, 7]].map(Ipv4Addr::from);
         let routes = "docker0\t000011AC\t00000000\t0001\neth0\t00000000\t0100000A\t0003\n";
         assert_eq!(nearest_to_router(&own, routes), Some(own[2]));

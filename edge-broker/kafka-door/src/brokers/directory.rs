@@ -71,7 +71,7 @@ impl Announcement {
 pub struct Caller {
     pub address: IpAddr,
     /// The local address that the client connected to.
-    pub came_to: SocketAddr,
+    pub connected_to: SocketAddr,
     /// The address to which the client's listener is bound.
     pub listener: SocketAddr,
     pub is_anonymous: bool,
@@ -84,11 +84,11 @@ pub struct Caller {
 pub struct Directory {
     own: Announcement,
     networks: Vec<Network>,
-    others: BTreeMap<u64, Other>,
+    others: BTreeMap<u64, Peer>,
 }
 
 #[derive(Default)]
-struct Other {
+struct Peer {
     announcement: Announcement,
     reached: BTreeSet<SocketAddr>,
     next_probe: Duration,
@@ -108,9 +108,9 @@ impl Directory {
         announcement.endpoints.truncate(ENDPOINTS_MAX);
         let other = self.others.entry(gateway).or_default();
         if other.announcement != announcement {
-            *other = Other {
+            *other = Peer {
                 announcement,
-                ..Other::default()
+                ..Peer::default()
             };
         }
     }
@@ -142,7 +142,7 @@ impl Directory {
 
     /// Whether `ip` leads to the other gateway, and is in a network in which this gateway also
     /// listens.
-    fn is_neighbour(&self, other: &Other, ip: IpAddr) -> bool {
+    fn is_neighbour(&self, other: &Peer, ip: IpAddr) -> bool {
         let Some(network) = self.network_of(ip) else {
             return false;
         };
@@ -155,8 +155,8 @@ impl Directory {
     }
 
     fn network_of(&self, ip: IpAddr) -> Option<&Network> {
-        let around = self.networks.iter().filter(|network| network.contains(ip));
-        around.max_by_key(|network| network.prefix_bits)
+        let containing = self.networks.iter().filter(|network| network.contains(ip));
+        containing.max_by_key(|network| network.prefix_bits)
     }
 
     /// The gateways that a client can use instead of this one, each with its host and port.
@@ -178,23 +178,24 @@ impl Directory {
     fn endpoint_of(&self, caller: &Caller) -> Option<&Endpoint> {
         let own = self.own.endpoints.iter().find(|it| match it.advertised {
             Some(_) => it.address == caller.listener,
-            None => it.address == caller.came_to,
+            None => it.address == caller.connected_to,
         })?;
-        let network = self.network_of(caller.came_to.ip());
-        let is_near = network.is_some_and(|network| network.contains(caller.address));
+        let network = self.network_of(caller.connected_to.ip());
+        let shares_network = network.is_some_and(|network| network.contains(caller.address));
         // The client may not trust the other certificates, or may be behind address translation.
         let is_plain = !own.has_tls && own.advertised.is_none();
-        (caller.reaches_all || is_near && is_plain).then_some(own)
+        (caller.reaches_all || shares_network && is_plain).then_some(own)
     }
 
     /// The host and port of another gateway's endpoint for the clients of `own`.
-    fn name_of(&self, own: &Endpoint, theirs: &Endpoint, other: &Other) -> Option<(String, u16)> {
+    fn name_of(&self, own: &Endpoint, theirs: &Endpoint, other: &Peer) -> Option<(String, u16)> {
         match (&own.advertised, &theirs.advertised) {
             (Some(ours), Some(name)) => (name != ours).then(|| name.clone()),
             (None, None) => {
                 let (ip, port) = (theirs.address.ip(), theirs.address.port());
-                let is_near = self.network_of(own.address.ip())?.contains(ip);
-                (is_near && other.reached.contains(&theirs.address)).then(|| (ip.to_string(), port))
+                let shares_network = self.network_of(own.address.ip())?.contains(ip);
+                (shares_network && other.reached.contains(&theirs.address))
+                    .then(|| (ip.to_string(), port))
             }
             _ => None,
         }
@@ -264,10 +265,10 @@ mod tests {
         directory
     }
 
-    fn caller(address: &str, came_to: &str) -> Caller {
+    fn caller(address: &str, connected_to: &str) -> Caller {
         Caller {
             address: address.parse().unwrap(),
-            came_to: SocketAddr::new(came_to.parse().unwrap(), 9092),
+            connected_to: SocketAddr::new(connected_to.parse().unwrap(), 9092),
             listener: "0.0.0.0:9092".parse().unwrap(),
             is_anonymous: true,
             reaches_all: false,
@@ -288,13 +289,17 @@ mod tests {
     fn only_a_client_in_the_network_of_both_gateways_is_told() {
         let directory = probed(&everywhere(), &everywhere(), "b");
         assert_eq!(listed(&directory, &near()), "10.0.0.2:9092");
-        for (why, address, came_to) in [
+        for (why, address, connected_to) in [
             ("behind a router", "10.9.0.50", "10.0.0.1"),
             ("at a virtual address", "10.0.0.50", "10.0.0.10"),
             ("on this machine", "127.0.0.1", "127.0.0.1"),
             ("in a container here", "172.17.0.5", "172.17.0.1"),
         ] {
-            assert_eq!(listed(&directory, &caller(address, came_to)), "", "{why}");
+            assert_eq!(
+                listed(&directory, &caller(address, connected_to)),
+                "",
+                "{why}"
+            );
         }
     }
 

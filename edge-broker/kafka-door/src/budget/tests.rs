@@ -21,7 +21,7 @@ fn large_ones_leave_room_for_usual_ones_and_those_for_small_ones() {
     assert!(now(&budget, Need::Usual, 1).is_none());
     assert!(now(&budget, Need::Small, 100).is_some());
     drop(held);
-    assert_eq!((budget.used(), budget.is_wanted()), (0, false));
+    assert_eq!((budget.used(), budget.has_waiters()), (0, false));
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn the_smallest_that_waits_goes_first() {
     let mut smaller = pin!(budget.take(Need::Usual, MIB));
     assert!(block_on(poll_once(&mut larger)).is_none());
     assert!(block_on(poll_once(&mut smaller)).is_none());
-    assert!(budget.is_wanted());
+    assert!(budget.has_waiters());
     full.set(2 * MIB);
     assert!(block_on(poll_once(&mut larger)).is_none());
     assert!(block_on(poll_once(&mut smaller)).is_some());

@@ -29,7 +29,7 @@ pub enum Closed {
     Idle,
     /// The gateway closes the connection. Holds a fixed message with the cause and remedy, and
     /// details of this occurrence.
-    For(&'static str, String),
+    ByGateway(&'static str, String),
 }
 
 impl From<std::io::Error> for Closed {
@@ -40,6 +40,6 @@ impl From<std::io::Error> for Closed {
 
 impl From<ProtocolError> for Closed {
     fn from(error: ProtocolError) -> Closed {
-        Closed::For("its request cannot be read", error.to_string())
+        Closed::ByGateway("its request cannot be read", error.to_string())
     }
 }

@@ -29,7 +29,7 @@ pub const MECHANISMS: [(&str, Option<Hash>); 3] = [
 /// The state of a client's SASL exchange.
 pub enum Sasl {
     /// No exchange is in progress: it has either not begun or already succeeded.
-    Unasked,
+    Idle,
     /// The client has chosen SCRAM with `hash`, or PLAIN if that is `None`. `bare` means that its
     /// SASL messages have no Kafka header.
     Chosen { hash: Option<Hash>, bare: bool },
@@ -44,14 +44,14 @@ pub enum Sasl {
 
 impl Client {
     /// Whether the client has completed SASL or does not need it.
-    pub fn may_come_in(&self) -> bool {
+    pub fn needs_no_sasl(&self) -> bool {
         self.access.is_some()
             || self.certificate.is_some()
             || self.listener.takes_anonymous(self.peer)
     }
 
     /// Whether the next frame is a SASL message without a Kafka header, as after SaslHandshake v0.
-    pub fn speaks_bare(&self) -> bool {
+    pub fn expects_bare_sasl(&self) -> bool {
         matches!(
             self.sasl,
             Sasl::Chosen { bare: true, .. } | Sasl::Challenged { bare: true, .. }
@@ -60,13 +60,16 @@ impl Client {
 
     /// Ensures that the client is logged in, and that its account is still valid.
     pub async fn admit(&mut self) -> Result<(), Closed> {
-        self.follow_listener()?;
+        self.refresh_listener()?;
         if let Some(access) = &mut self.access {
             let what = "its user is gone, locked, or has another password";
-            return (access.renew().then_some(())).ok_or(Closed::For(what, String::new()));
+            return (access.renew().then_some(())).ok_or(Closed::ByGateway(what, String::new()));
         }
-        if !matches!(self.sasl, Sasl::Unasked) {
-            return Err(Closed::For("it has not finished its login", String::new()));
+        if !matches!(self.sasl, Sasl::Idle) {
+            return Err(Closed::ByGateway(
+                "it has not finished its login",
+                String::new(),
+            ));
         }
         let login = Login {
             certificate: self.certificate.as_deref(),
@@ -77,17 +80,18 @@ impl Client {
             Why::NoName => {
                 let what = "it has to log in by SASL, as a user of edge-broker user add; or see \
                             kafka.listener.allow_anonymous";
-                Closed::For(what, String::new())
+                Closed::ByGateway(what, String::new())
             }
-            _ => Closed::For("its login failed", denied.to_string()),
+            _ => Closed::ByGateway("its login failed", denied.to_string()),
         })?;
         let what = "its user has too many connections, see edge-broker user list";
-        (self.let_in(access)).map_err(|too_many| Closed::For(what, too_many.to_string()))
+        (self.complete_login(access))
+            .map_err(|too_many| Closed::ByGateway(what, too_many.to_string()))
     }
 
     /// Records the SASL mechanism that the client has chosen.
     pub fn choose(&mut self, mechanism: &str, bare: bool) -> Result<(), ErrorCode> {
-        if self.access.is_some() || !matches!(self.sasl, Sasl::Unasked) {
+        if self.access.is_some() || !matches!(self.sasl, Sasl::Idle) {
             return Err(ErrorCode::ILLEGAL_SASL_STATE);
         }
         let Some(&(_, hash)) = MECHANISMS.iter().find(|(name, _)| *name == mechanism) else {
@@ -101,7 +105,7 @@ impl Client {
     /// Processes the client's next SASL message, and returns the reply.
     pub async fn authenticate(&mut self, message: &[u8]) -> Result<Bytes, ApiError> {
         let (accounts, text) = (self.door.accounts.clone(), String::from_utf8_lossy(message));
-        let outcome = match std::mem::replace(&mut self.sasl, Sasl::Unasked) {
+        let outcome = match std::mem::replace(&mut self.sasl, Sasl::Idle) {
             Sasl::Chosen { hash: None, .. } => self
                 .plain(message)
                 .await
@@ -118,7 +122,7 @@ impl Client {
                 let proven = challenge.finish(&accounts, &self.login(), &text);
                 proven.map(|(access, reply)| (Some(access), reply))
             }
-            Sasl::Unasked | Sasl::Failed(_) => {
+            Sasl::Idle | Sasl::Failed(_) => {
                 return Err(ApiError::new(ErrorCode::ILLEGAL_SASL_STATE, FAILED));
             }
         };
@@ -128,7 +132,7 @@ impl Client {
             self.denied_user = denied.user;
             ApiError::new(code, FAILED)
         })?;
-        if let Some(Err(too_many)) = access.map(|access| self.let_in(access)) {
+        if let Some(Err(too_many)) = access.map(|access| self.complete_login(access)) {
             self.sasl = Sasl::Failed(too_many.to_string());
             return Err(ApiError::new(code, too_many));
         }

@@ -57,10 +57,10 @@ impl Client {
 
     /// Waits up to `limit` for the throttle to end, and returns whether it has.
     pub async fn await_turn(&mut self, flow: Flow, limit: Duration) -> bool {
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
             let wait = self.wait(flow);
-            let left = limit.saturating_sub(begun.elapsed());
+            let left = limit.saturating_sub(started.elapsed());
             if wait.is_zero() || left.is_zero() {
                 return wait.is_zero();
             }

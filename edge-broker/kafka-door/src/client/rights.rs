@@ -93,8 +93,8 @@ impl Client {
     /// All topics that the client may describe, ordered by name.
     pub fn topics(&self) -> Vec<Arc<Topic>> {
         let table = self.site().topics();
-        let known = |one: &&Arc<Topic>| self.may(Resource::Topic(&one.name, Action::Describe));
-        table.iter().filter(known).cloned().collect()
+        let is_visible = |one: &&Arc<Topic>| self.may(Resource::Topic(&one.name, Action::Describe));
+        table.iter().filter(is_visible).cloned().collect()
     }
 }
 

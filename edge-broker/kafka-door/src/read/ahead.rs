@@ -13,7 +13,7 @@ use door::{Signal, background, within};
 use kafka_wire::RecordBatch;
 use smol::Task;
 
-use super::{Found, Position, Query, Read};
+use super::{PartitionRead, Position, Query, Read};
 use crate::Door;
 
 /// A consumer whose response has at least this size is assumed to be catching up.
@@ -26,52 +26,53 @@ const UNCLAIMED_TIMEOUT: Duration = Duration::from_millis(250);
 #[derive(Default)]
 pub(crate) struct ReadAhead {
     expected: Option<Query>,
-    was_right: bool,
+    was_predicted: bool,
     pending: Option<Pending>,
 }
 
 struct Pending {
-    asked: Arc<Signal>,
+    claimed: Arc<Signal>,
     task: Task<Option<Read>>,
 }
 
 impl ReadAhead {
     /// Returns the result of `query`, if it was read ahead and is still valid.
     pub async fn take(&mut self, door: &Door, query: &Query) -> Option<Read> {
-        self.was_right = self.expected.take().as_ref() == Some(query);
-        let pending = self.pending.take().filter(|_| self.was_right)?;
-        pending.asked.give();
+        self.was_predicted = self.expected.take().as_ref() == Some(query);
+        let pending = self.pending.take().filter(|_| self.was_predicted)?;
+        pending.claimed.give();
         let mut read = pending.task.await?;
         let has_records = read.found.iter().any(|one| !one.batches.is_empty());
         let mut all = query.positions.iter().zip(&mut read.found);
-        let holds = all.all(|(at, found)| {
+        let is_valid = all.all(|(at, found)| {
             at.topic_partition
                 .is_ok_and(|tp| found.renew(door, tp, at.offset))
         });
-        (has_records && holds).then_some(read)
+        (has_records && is_valid).then_some(read)
     }
 
     /// Records the response to a session's query, predicts the next query, and may start to read
     /// it.
-    pub fn note_answer(&mut self, door: &Arc<Door>, query: Query, found: &[Found]) {
-        if found.iter().map(Found::bytes).sum::<usize>() < BYTES_MIN {
+    pub fn note_answer(&mut self, door: &Arc<Door>, query: Query, found: &[PartitionRead]) {
+        if found.iter().map(PartitionRead::bytes).sum::<usize>() < BYTES_MIN {
             return;
         }
-        let next = following(query, found);
+        let next = predict_next(query, found);
         // Records of an archive are in memory already.
         let is_in_log = |at: &Position| {
             let marks = at.topic_partition.and_then(|tp| door.marks(tp));
             marks.is_ok_and(|marks| marks.start <= at.offset)
         };
-        let may = !door.answers.is_tight() && next.positions.iter().all(is_in_log);
-        self.pending = (self.was_right && may).then(|| start(door.clone(), next.clone()));
+        let may_prefetch = !door.answers.is_tight() && next.positions.iter().all(is_in_log);
+        self.pending =
+            (self.was_predicted && may_prefetch).then(|| start(door.clone(), next.clone()));
         self.expected = Some(next);
     }
 }
 
 /// Predicts the query that follows these records. It starts after the last partition that returned
 /// any.
-fn following(mut query: Query, found: &[Found]) -> Query {
+fn predict_next(mut query: Query, found: &[PartitionRead]) -> Query {
     let mut served = 0;
     for (at, (position, found)) in query.positions.iter_mut().zip(found).enumerate() {
         if let Some(offset) = found.batches.last().map(RecordBatch::next_offset) {
@@ -84,13 +85,13 @@ fn following(mut query: Query, found: &[Found]) -> Query {
 }
 
 fn start(door: Arc<Door>, query: Query) -> Pending {
-    let asked = Arc::new(Signal::default());
-    let signal = asked.clone();
+    let claimed = Arc::new(Signal::default());
+    let signal = claimed.clone();
     let task = background::spawn(async move {
         let read = query.read(&door).await;
         within(UNCLAIMED_TIMEOUT, signal.given())
             .await
             .map(|()| read)
     });
-    Pending { asked, task }
+    Pending { claimed, task }
 }

@@ -33,7 +33,7 @@ const FIRST_READ_BYTES_MAX: usize = 128 << 10;
 pub(crate) struct ReadOptions {
     pub version: i16,
     /// Whether the isolation level is `read_committed`, which stops at the first open transaction.
-    pub is_committed: bool,
+    pub read_committed: bool,
     /// The size limit for the records of all partitions together.
     pub bytes_max: usize,
     /// Whether the user is over its quota, in which case the response has offsets but no records.
@@ -41,13 +41,13 @@ pub(crate) struct ReadOptions {
 }
 
 /// One partition of an answer.
-pub(crate) struct Found {
+pub(crate) struct PartitionRead {
     /// All response fields except the records.
     pub data: PartitionData,
     pub batches: Vec<RecordBatch>,
 }
 
-impl Found {
+impl PartitionRead {
     /// The total size of the batches.
     pub fn bytes(&self) -> usize {
         self.batches.iter().map(|batch| batch.bytes().len()).sum()
@@ -109,8 +109,8 @@ impl Served {
     fn next_read(&self, end: i64, bytes_max: usize) -> Option<(i64, usize)> {
         let (last, left) = (self.batches.last()?, bytes_max.saturating_sub(self.bytes));
         let stored_bytes = left as u64 * self.stored_bytes as u64 / self.bytes as u64;
-        let goes_on = last.next_offset() < end && left >= last.bytes().len();
-        goes_on.then_some((last.next_offset(), stored_bytes as usize))
+        let has_more = last.next_offset() < end && left >= last.bytes().len();
+        has_more.then_some((last.next_offset(), stored_bytes as usize))
     }
 }
 
@@ -130,7 +130,7 @@ impl ReadOptions {
         topic_partition: Result<TopicPartition, ErrorCode>,
         offset: i64,
         limit: Limit,
-    ) -> (Found, bool) {
+    ) -> (PartitionRead, bool) {
         let read = async {
             let tp = topic_partition?;
             let local = self.read(door, tp, offset, limit).await;
@@ -155,11 +155,11 @@ impl ReadOptions {
             }
             Ok((found, has_more))
         };
-        let of_version = |code| match self.version < STORAGE_ERROR_VERSION {
+        let for_version = |code| match self.version < STORAGE_ERROR_VERSION {
             true if code == ErrorCode::KAFKA_STORAGE_ERROR => ErrorCode::NOT_LEADER_OR_FOLLOWER,
             _ => code,
         };
-        (read.await).unwrap_or_else(|code| (failed(of_version(code)), false))
+        (read.await).unwrap_or_else(|code| (failed(for_version(code)), false))
     }
 
     /// Reads offsets from the archive. A failure is never reported as out of range, because clients
@@ -168,13 +168,13 @@ impl ReadOptions {
         &self,
         door: &Door,
         reader: &Arc<Reader>,
-        (tp, lacking): (TopicPartition, Range<i64>),
+        (tp, offsets): (TopicPartition, Range<i64>),
         limit: Limit,
-    ) -> Result<(Found, bool), ErrorCode> {
+    ) -> Result<(PartitionRead, bool), ErrorCode> {
         let (marks, mut served) = (door.marks(tp)?, Served::default());
         let mut take = |batch| served.add(batch, limit);
         let fetched = reader
-            .read((tp, lacking.start), lacking.end, &mut take)
+            .read((tp, offsets.start), offsets.end, &mut take)
             .await;
         // The archive does not record who wrote a batch, so treat it as a client's, for which the
         // access checks are stricter.
@@ -186,10 +186,10 @@ impl ReadOptions {
             Fetched::OutOfRange => return Err(ErrorCode::OFFSET_OUT_OF_RANGE),
         };
         let data = PartitionData {
-            aborted_transactions: self.is_committed.then(Vec::new),
-            ..with_watermarks(marks, door.start(tp, marks).await?.min(lacking.start))
+            aborted_transactions: self.read_committed.then(Vec::new),
+            ..with_watermarks(marks, door.start(tp, marks).await?.min(offsets.start))
         };
-        Ok((Found { data, batches }, fetched != Fetched::Pending))
+        Ok((PartitionRead { data, batches }, fetched != Fetched::Pending))
     }
 
     async fn read(
@@ -198,28 +198,28 @@ impl ReadOptions {
         tp: TopicPartition,
         offset: i64,
         limit: Limit,
-    ) -> Result<(Found, bool), ErrorCode> {
-        let marks = marks_around(door, tp, offset).await?;
+    ) -> Result<(PartitionRead, bool), ErrorCode> {
+        let marks = checked_marks(door, tp, offset).await?;
         let end = self.end(marks);
-        let wants = offset < end && (limit.0 > 0 || limit.1);
+        let should_read = offset < end && (limit.0 > 0 || limit.1);
         // Look up the aborted transactions before reading the records, because retention removes
         // both together.
-        let mut aborted = match wants && self.is_committed {
+        let mut aborted = match should_read && self.read_committed {
             true => door.site.aborted(tp, offset, end),
             false => Vec::new(),
         };
-        let batches = match wants {
+        let batches = match should_read {
             true => self.batches(door, tp, (offset, end), limit).await?,
             false => Vec::new(),
         };
         let next = batches.last().map_or(i64::MIN, RecordBatch::next_offset);
         aborted.retain(|one| one.first_offset < next);
-        let aborted = aborted.iter().map(listed);
+        let aborted = aborted.iter().map(aborted_entry);
         let data = PartitionData {
-            aborted_transactions: self.is_committed.then(|| aborted.collect()),
+            aborted_transactions: self.read_committed.then(|| aborted.collect()),
             ..with_watermarks(marks, door.start(tp, marks).await.unwrap_or(marks.start))
         };
-        Ok((Found { data, batches }, next.max(offset) < end))
+        Ok((PartitionRead { data, batches }, next.max(offset) < end))
     }
 
     async fn batches(
@@ -262,7 +262,7 @@ impl ReadOptions {
 
     /// The first offset that this consumer may not see.
     fn end(&self, marks: Marks) -> i64 {
-        match self.is_committed {
+        match self.read_committed {
             true => marks.stable_end,
             false => marks.committed_end,
         }
@@ -272,15 +272,15 @@ impl ReadOptions {
 /// Returns a partition's watermarks, or an error if `offset` is out of range. An offset beyond the
 /// end may come from a gateway that is ahead of this one, so the consumer keeps its position and
 /// waits until this gateway has caught up.
-async fn marks_around(door: &Door, tp: TopicPartition, offset: i64) -> Result<Marks, ErrorCode> {
-    let known = door.marks(tp)?;
+async fn checked_marks(door: &Door, tp: TopicPartition, offset: i64) -> Result<Marks, ErrorCode> {
+    let current = door.marks(tp)?;
     let is_beyond = |marks: Marks| offset > marks.committed_end;
-    if offset < known.start
-        || is_beyond(known) && door.is_caught_up().await && is_beyond(door.marks(tp)?)
+    if offset < current.start
+        || is_beyond(current) && door.is_caught_up().await && is_beyond(door.marks(tp)?)
     {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
-    Ok(known)
+    Ok(current)
 }
 
 /// A commit marker without a producer, which moves any client past an offset that has no record. An
@@ -289,20 +289,20 @@ pub(crate) fn placeholder(offset: i64, leader_epoch: i32, timestamp_ms: i64) -> 
     RecordBatch::marker(-1, -1, true, timestamp_ms).with_base_offset(offset, leader_epoch)
 }
 
-fn listed(aborted: &Aborted) -> AbortedTransaction {
+fn aborted_entry(aborted: &Aborted) -> AbortedTransaction {
     AbortedTransaction {
         producer_id: aborted.producer_id,
         first_offset: aborted.first_offset,
     }
 }
 
-fn failed(code: ErrorCode) -> Found {
+fn failed(code: ErrorCode) -> PartitionRead {
     let data = PartitionData {
         error_code: code.0,
         high_watermark: -1,
         ..PartitionData::default()
     };
-    Found {
+    PartitionRead {
         data,
         batches: Vec::new(),
     }

@@ -11,21 +11,21 @@ use kafka_wire::protocol::{
 use super::{Client, text};
 
 const CODE: i16 = ErrorCode::SECURITY_DISABLED.0;
-const ELSEWHERE: &str = "rights are set on the gateway: edge-broker user set";
+const MESSAGE: &str = "rights are set on the gateway: edge-broker user set";
 
 pub async fn describe(_: &Client, _: i16, _: DescribeAclsRequest) -> DescribeAclsResponse {
     let response = DescribeAclsResponse::default().with_error_code(CODE);
-    response.with_error_message(Some(text(ELSEWHERE)))
+    response.with_error_message(Some(text(MESSAGE)))
 }
 
 pub async fn create(_: &Client, _: i16, request: CreateAclsRequest) -> CreateAclsResponse {
     let result = AclCreationResult::default().with_error_code(CODE);
-    let result = result.with_error_message(Some(text(ELSEWHERE)));
+    let result = result.with_error_message(Some(text(MESSAGE)));
     CreateAclsResponse::default().with_results(vec![result; request.creations.len()])
 }
 
 pub async fn delete(_: &Client, _: i16, request: DeleteAclsRequest) -> DeleteAclsResponse {
     let result = DeleteAclsFilterResult::default().with_error_code(CODE);
-    let result = result.with_error_message(Some(text(ELSEWHERE)));
+    let result = result.with_error_message(Some(text(MESSAGE)));
     DeleteAclsResponse::default().with_filter_results(vec![result; request.filters.len()])
 }

@@ -17,17 +17,17 @@ pub async fn answer(
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
     let mut lookups = Vec::new();
-    for asked in &request.v3_and_below_topics {
-        let topic = client.topic(&asked.name, Action::Write);
-        lookups.extend(asked.partitions.iter().map(|at| partition(&topic, *at)));
+    for entry in &request.v3_and_below_topics {
+        let topic = client.topic(&entry.name, Action::Write);
+        lookups.extend(entry.partitions.iter().map(|at| partition(&topic, *at)));
     }
     let added = match lookups.iter().copied().collect() {
         Ok(partitions) => add(client, version, &request, partitions).await,
         Err(_) => Err(ErrorCode::OPERATION_NOT_ATTEMPTED),
     };
     let mut codes = lookups.into_iter().map(|lookup| code(&lookup.and(added)));
-    let topics = request.v3_and_below_topics.into_iter().map(|asked| {
-        let partitions = asked
+    let topics = request.v3_and_below_topics.into_iter().map(|entry| {
+        let partitions = entry
             .partitions
             .iter()
             .zip(&mut codes)
@@ -36,7 +36,7 @@ pub async fn answer(
                     AddPartitionsToTxnPartitionResult::default().with_partition_index(*index);
                 result.with_partition_error_code(code)
             });
-        let result = AddPartitionsToTxnTopicResult::default().with_name(asked.name);
+        let result = AddPartitionsToTxnTopicResult::default().with_name(entry.name);
         result.with_results_by_partition(partitions.collect())
     });
     AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics.collect())

@@ -11,36 +11,38 @@ use crate::error::ApiError;
 
 pub async fn answer(client: &Client, _: i16, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let mut response = AlterConfigsResponse::default();
-    for asked in request.resources {
-        let (code, message) = ApiError::of(replace(client, &asked, request.validate_only).await);
+    for resource in request.resources {
+        let (code, message) = ApiError::of(replace(client, &resource, request.validate_only).await);
         let result = AlterConfigsResourceResponse::default().with_error_code(code);
         let result = result
             .with_error_message(message)
-            .with_resource_type(asked.resource_type);
+            .with_resource_type(resource.resource_type);
         response
             .responses
-            .push(result.with_resource_name(asked.resource_name));
+            .push(result.with_resource_name(resource.resource_name));
     }
     response
 }
 
 async fn replace(
     client: &Client,
-    asked: &AlterConfigsResource,
-    only_checks: bool,
+    resource: &AlterConfigsResource,
+    validate_only: bool,
 ) -> Result<(), ApiError> {
-    let topic = topic_of(client, asked.resource_type, &asked.resource_name)?;
+    let topic = topic_of(client, resource.resource_type, &resource.resource_name)?;
     // Do not reset the `edge.*` settings, so that a tool unaware of them cannot stop or start
     // forwarding.
-    let of_kafka = TOPIC_SETTINGS
+    let kafka_settings = TOPIC_SETTINGS
         .iter()
         .filter(|one| !one.name.starts_with("edge."));
-    let mut changes: Changes = of_kafka.map(|one| (one.name.to_owned(), None)).collect();
-    for one in &asked.configs {
+    let mut changes: Changes = kafka_settings
+        .map(|one| (one.name.to_owned(), None))
+        .collect();
+    for one in &resource.configs {
         changes.insert(
             one.name.to_string(),
             one.value.as_ref().map(KafkaString::to_string),
         );
     }
-    configure(client, &topic, changes, only_checks).await
+    configure(client, &topic, changes, validate_only).await
 }

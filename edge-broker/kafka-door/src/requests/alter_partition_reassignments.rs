@@ -13,12 +13,12 @@ use kafka_wire::protocol::{
 
 use super::{Client, text};
 
-pub async fn answer(_: &Client, _: i16, asked: Request) -> Response {
+pub async fn answer(_: &Client, _: i16, request: Request) -> Response {
     let why = "replicas cannot be assigned, because each gateway of the site has a copy of every \
                partition; set the replication factor to 1";
     let code = ErrorCode::INVALID_REPLICA_ASSIGNMENT.0;
     // The Java client shows the message only if each partition has a result.
-    let topics = asked.topics.into_iter().map(|topic| {
+    let topics = request.topics.into_iter().map(|topic| {
         let refused = ReassignablePartitionResponse::default().with_error_code(code);
         let partitions = topic.partitions.iter();
         let partitions =

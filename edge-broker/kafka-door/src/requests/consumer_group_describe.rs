@@ -12,7 +12,7 @@ use kafka_wire::protocol::{
     KafkaString,
 };
 
-use super::{Client, by_topic, each_once, text};
+use super::{Client, by_topic, text, unique_by};
 use crate::client::rights::Action;
 
 /// The type of a member that speaks this protocol.
@@ -21,7 +21,7 @@ const CONSUMER: i8 = 1;
 pub async fn answer(client: &mut Client, version: i16, request: Request) -> Response {
     let (mut response, ids) = (
         Response::default(),
-        each_once(request.group_ids, KafkaString::to_string),
+        unique_by(request.group_ids, KafkaString::to_string),
     );
     let names = ids.iter().map(KafkaString::to_string).collect();
     client

@@ -23,7 +23,7 @@ use crate::pattern;
 /// The heartbeat interval for a member that has all of its partitions.
 const INTERVAL_MS: i32 = 3000;
 /// The heartbeat interval for a member that is still waiting for partitions.
-const HURRY_MS: i32 = 250;
+const SHORT_INTERVAL_MS: i32 = 250;
 
 /// A heartbeat that needs at most this much memory goes ahead of responses with records.
 const SMALL_BYTES_MAX: usize = 64 << 10;
@@ -47,17 +47,17 @@ async fn share(client: &mut Client, request: &Request) -> Result<Share, ApiError
     reserve(client, request).await;
     let mut beat = beat(client, request)?;
     if request.member_epoch >= 0 {
-        let known = known(client, request, |member| member.subscription.clone()).await;
-        let is_known = beat
+        let stored = stored(client, request, |member| member.subscription.clone()).await;
+        let is_same_pattern = beat
             .pattern
             .as_ref()
-            .is_none_or(|new| *new == known.pattern);
-        let subscription = known.with(beat.names.as_ref(), beat.pattern.as_ref());
+            .is_none_or(|new| *new == stored.pattern);
+        let subscription = stored.with(beat.names.as_ref(), beat.pattern.as_ref());
         match topics(client, &subscription).await? {
             Some(topics) => beat.found = (subscription, topics),
             // Matching timed out, but the pattern is unchanged, so the member keeps its topics and
             // stays in the group.
-            None if is_known => {}
+            None if is_same_pattern => {}
             None => return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS.into()),
         }
     }
@@ -78,7 +78,7 @@ fn check(request: &Request) -> Result<(), ApiError> {
     let subscribes =
         request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
     let owns = request.topic_partitions.iter().flatten().next().is_some();
-    let wrong = match request.member_epoch {
+    let problem = match request.member_epoch {
         _ if !ids.all(is_id) || !request.instance_id.iter().all(is_id) => {
             "the ids of group, member and instance must have 1 to 1,024 bytes"
         }
@@ -88,7 +88,7 @@ fn check(request: &Request) -> Result<(), ApiError> {
         }
         _ => return Ok(()),
     };
-    Err(ApiError::new(ErrorCode::INVALID_REQUEST, wrong))
+    Err(ApiError::new(ErrorCode::INVALID_REQUEST, problem))
 }
 
 fn beat(client: &Client, request: &Request) -> Result<Beat, ApiError> {
@@ -125,16 +125,16 @@ fn owned(request: &Request) -> Option<Partitions> {
 /// Reserves memory for a heartbeat. Even a tiny one involves the member's whole subscription, and
 /// may be assigned all topics.
 async fn reserve(client: &mut Client, request: &Request) {
-    let known = known(client, request, |member| member.bytes("")).await;
+    let stored = stored(client, request, |member| member.bytes("")).await;
     let named = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
     let entries = 2 * named + client.site().topics().len();
-    let bytes = known + entries * PLACE_BYTES;
+    let bytes = stored + entries * PLACE_BYTES;
     client.reserve(bytes, SMALL_BYTES_MAX).await;
 }
 
 /// Applies `extract` to the member's state in this gateway's log. Returns the default for a member
 /// that is unknown or just joining.
-async fn known<T: Default + Send + 'static>(
+async fn stored<T: Default + Send + 'static>(
     client: &Client,
     request: &Request,
     extract: fn(&Consumer) -> T,
@@ -145,8 +145,8 @@ async fn known<T: Default + Send + 'static>(
         let members = &state.coordinated.groups.get(&group)?.consumers.members;
         members.get(&id).filter(|_| has_joined).map(extract)
     };
-    let known = client.site().ask(extract).await;
-    known.ok().flatten().unwrap_or_default()
+    let stored = client.site().ask(extract).await;
+    stored.ok().flatten().unwrap_or_default()
 }
 
 /// Resolves a subscription to topics, or returns `None` if matching its pattern timed out. A
@@ -184,7 +184,7 @@ fn response(share: Share) -> Response {
         member_epoch: share.epoch,
         heartbeat_interval_ms: match share.is_settled {
             true => INTERVAL_MS,
-            false => HURRY_MS,
+            false => SHORT_INTERVAL_MS,
         },
         assignment,
         ..Response::default()

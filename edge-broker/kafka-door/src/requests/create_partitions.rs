@@ -5,8 +5,8 @@ use kafka_wire::protocol::create_partitions_request::CreatePartitionsTopic;
 use kafka_wire::protocol::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_wire::protocol::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-use super::create_topics::{check_brokers, count_in, keep_counted};
-use super::{Client, each_once};
+use super::create_topics::{check_brokers, reserve_partitions, with_reservation};
+use super::{Client, unique_by};
 use crate::client::rights::Action;
 use crate::error::ApiError;
 
@@ -16,9 +16,9 @@ pub async fn answer(
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
     let mut response = CreatePartitionsResponse::default();
-    for asked in each_once(request.topics, |topic| topic.name.to_string()) {
-        let (code, message) = ApiError::of(grow(client, &asked, request.validate_only).await);
-        let result = CreatePartitionsTopicResult::default().with_name(asked.name);
+    for entry in unique_by(request.topics, |topic| topic.name.to_string()) {
+        let (code, message) = ApiError::of(grow(client, &entry, request.validate_only).await);
+        let result = CreatePartitionsTopicResult::default().with_name(entry.name);
         response
             .results
             .push(result.with_error_code(code).with_error_message(message));
@@ -28,22 +28,22 @@ pub async fn answer(
 
 async fn grow(
     client: &Client,
-    asked: &CreatePartitionsTopic,
-    only_checks: bool,
+    request: &CreatePartitionsTopic,
+    validate_only: bool,
 ) -> Result<(), ApiError> {
-    let topic = client.topic(&asked.name, Action::Manage)?;
-    let count = asked.count.max(0).cast_unsigned();
+    let topic = client.topic(&request.name, Action::Manage)?;
+    let count = request.count.max(0).cast_unsigned();
     check_partitions(count, topic.partitions + 1)?;
-    let mut assignments = asked.assignments.iter().flatten();
+    let mut assignments = request.assignments.iter().flatten();
     assignments.try_for_each(|one| check_brokers(client, &one.broker_ids))?;
-    let counted = count_in(client, count - topic.partitions)?;
-    if !only_checks {
+    let reservation = reserve_partitions(client, count - topic.partitions)?;
+    if !validate_only {
         let site = client.site().clone();
         let alter = async move {
             site.alter_topic(&topic.name, Some(count), &Default::default())
                 .await
         };
-        keep_counted(counted, alter).await?;
+        with_reservation(reservation, alter).await?;
     }
     Ok(())
 }

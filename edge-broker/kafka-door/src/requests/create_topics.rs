@@ -14,13 +14,13 @@ use kafka_wire::protocol::{
 
 use super::describe_configs::{is_read_only, is_shown, source};
 use super::incremental_alter_configs::check_route;
-use super::{Client, each_once, text};
+use super::{Client, text, unique_by};
 use crate::brokers::Cluster;
 use crate::budget::Permit;
 use crate::client::rights::{Action, Resource};
 use crate::error::ApiError;
 use crate::reserved::check_not_reserved;
-use crate::{NODE, PARTITIONS_MAX};
+use crate::{PARTITIONS_MAX, SOLE_BROKER_ID};
 
 /// The partition count or replication factor that selects the gateway's default.
 const DEFAULT: i32 = -1;
@@ -30,26 +30,26 @@ const DEFAULT: i32 = -1;
 const TOPICS_MAX: usize = 1000;
 
 pub async fn answer(client: &Client, _: i16, request: CreateTopicsRequest) -> CreateTopicsResponse {
-    let mut times: BTreeMap<String, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<String, usize> = BTreeMap::new();
     for topic in &request.topics {
-        *times.entry(topic.name.to_string()).or_default() += 1;
+        *occurrences.entry(topic.name.to_string()).or_default() += 1;
     }
     let mut response = CreateTopicsResponse::default();
-    for asked in each_once(request.topics, |topic| topic.name.to_string()) {
-        let made = match times.get(asked.name.as_str()) {
+    for entry in unique_by(request.topics, |topic| topic.name.to_string()) {
+        let outcome = match occurrences.get(entry.name.as_str()) {
             _ if response.topics.len() >= TOPICS_MAX => Err(ErrorCode::POLICY_VIOLATION.into()),
             Some(2..) => Err(ApiError::new(
                 ErrorCode::INVALID_REQUEST,
                 "the topic is named twice",
             )),
-            _ => create(client, &asked, request.validate_only).await,
+            _ => create(client, &entry, request.validate_only).await,
         };
-        let result = made
+        let result = outcome
             .as_ref()
             .map(|topic| created(client, topic))
             .unwrap_or_default();
-        let (error_code, error_message) = ApiError::of(made);
-        let name = asked.name;
+        let (error_code, error_message) = ApiError::of(outcome);
+        let name = entry.name;
         response.topics.push(CreatableTopicResult {
             name,
             error_code,
@@ -64,10 +64,10 @@ pub async fn answer(client: &Client, _: i16, request: CreateTopicsRequest) -> Cr
 /// would be created.
 async fn create(
     client: &Client,
-    asked: &CreatableTopic,
-    only_checks: bool,
+    request: &CreatableTopic,
+    validate_only: bool,
 ) -> Result<Topic, ApiError> {
-    let (name, site) = (asked.name.as_str(), client.site());
+    let (name, site) = (request.name.as_str(), client.site());
     check_topic_name(name)?;
     check_not_reserved(name)?;
     if !client.may(Resource::Topic(name, Action::Manage)) {
@@ -76,11 +76,11 @@ async fn create(
     if site.topics().get(name).is_some() {
         return Err(TopicError::Exists(name.to_owned()).into());
     }
-    let (partitions, settings) = (partitions(client, asked)?, settings(client, asked)?);
+    let (partitions, settings) = (partitions(client, request)?, settings(client, request)?);
     let mut config: TopicConfig = site.current_config().topic_defaults.clone();
     config.set_all(&settings)?;
-    let counted = count_in(client, partitions)?;
-    if only_checks {
+    let reservation = reserve_partitions(client, partitions)?;
+    if validate_only {
         let (id, name) = (Default::default(), name.into());
         return Ok(Topic {
             id,
@@ -91,13 +91,16 @@ async fn create(
     }
     let (site, name) = (site.clone(), name.to_owned());
     let create = async move { site.create_topic(&name, Some(partitions), &settings).await };
-    let topic = keep_counted(counted, create).await?;
-    log_replication_factor(client, asked);
+    let topic = with_reservation(reservation, create).await?;
+    log_replication_factor(client, request);
     Ok(Topic::clone(&topic))
 }
 
-fn partitions(client: &Client, asked: &CreatableTopic) -> Result<u32, ApiError> {
-    let (count, factor) = (asked.num_partitions, i32::from(asked.replication_factor));
+fn partitions(client: &Client, request: &CreatableTopic) -> Result<u32, ApiError> {
+    let (count, factor) = (
+        request.num_partitions,
+        i32::from(request.replication_factor),
+    );
     if factor != DEFAULT && factor < 1 {
         let message = format_args!("the replication factor must be 1 or more: {factor}");
         return Err(ApiError::new(
@@ -105,9 +108,9 @@ fn partitions(client: &Client, asked: &CreatableTopic) -> Result<u32, ApiError> 
             message,
         ));
     }
-    let mut brokers = asked.assignments.iter().map(|one| &one.broker_ids);
+    let mut brokers = request.assignments.iter().map(|one| &one.broker_ids);
     brokers.try_for_each(|brokers| check_brokers(client, brokers))?;
-    let count = match (asked.assignments.len(), count) {
+    let count = match (request.assignments.len(), count) {
         (0, DEFAULT) => client.site().current_config().partitions_default,
         (0, count) => count.max(0).cast_unsigned(),
         (listed, DEFAULT) => listed as u32,
@@ -122,12 +125,12 @@ fn partitions(client: &Client, asked: &CreatableTopic) -> Result<u32, ApiError> 
 
 /// Reserves capacity for partitions while they are being created, or fails if the site would have
 /// too many. Each partition takes memory at every gateway, and in every response that lists it.
-pub(super) fn count_in(client: &Client, partitions: u32) -> Result<Permit, ApiError> {
+pub(super) fn reserve_partitions(client: &Client, partitions: u32) -> Result<Permit, ApiError> {
     let creating = &client.door.creating;
-    let mut counted = creating.nothing();
-    counted.set(partitions as usize);
+    let mut reservation = creating.empty_permit();
+    reservation.set(partitions as usize);
     if creating.used() <= partitions_left(client) {
-        return Ok(counted);
+        return Ok(reservation);
     }
     let message = format_args!("all topics together may have so many partitions: {PARTITIONS_MAX}");
     Err(ApiError::new(ErrorCode::POLICY_VIOLATION, message))
@@ -135,14 +138,14 @@ pub(super) fn count_in(client: &Client, partitions: u32) -> Result<Permit, ApiEr
 
 /// Runs an operation that adds partitions, holding the reservation until it finishes. The site
 /// completes the operation even if the client disconnects or the request stops waiting.
-pub(super) async fn keep_counted(
-    counted: Permit,
+pub(super) async fn with_reservation(
+    reservation: Permit,
     operation: impl Future<Output = Result<Arc<Topic>, TopicError>> + Send + 'static,
 ) -> Result<Arc<Topic>, TopicError> {
     let (sender, outcome) = smol::channel::bounded(1);
     let run = async move {
         let done = operation.await;
-        drop(counted);
+        drop(reservation);
         let _ = sender.try_send(done);
     };
     background::spawn(run).detach();
@@ -158,7 +161,7 @@ pub(super) fn partitions_left(client: &Client) -> usize {
 
 /// Checks that a manual replica assignment names exactly one known broker.
 pub(super) fn check_brokers(client: &Client, brokers: &[i32]) -> Result<(), ApiError> {
-    let message = format_args!("the site is one broker, and its id is {NODE}");
+    let message = format_args!("the site is one broker, and its id is {SOLE_BROKER_ID}");
     match brokers {
         [id] if Cluster::of(client).has(*id) => Ok(()),
         _ => Err(ApiError::new(
@@ -168,10 +171,13 @@ pub(super) fn check_brokers(client: &Client, brokers: &[i32]) -> Result<(), ApiE
     }
 }
 
-fn settings(client: &Client, asked: &CreatableTopic) -> Result<BTreeMap<String, String>, ApiError> {
-    let topic = asked.name.as_str();
+fn settings(
+    client: &Client,
+    request: &CreatableTopic,
+) -> Result<BTreeMap<String, String>, ApiError> {
+    let topic = request.name.as_str();
     let mut settings = client.door.config.get().forward_rules.settings_for(topic);
-    for one in &asked.configs {
+    for one in &request.configs {
         let (name, value) = (one.name.as_str(), one.value.as_ref());
         let no_value =
             || ApiError::new(ErrorCode::INVALID_CONFIG, format_args!("no value: {name}"));
@@ -187,8 +193,8 @@ fn settings(client: &Client, asked: &CreatableTopic) -> Result<BTreeMap<String, 
     Ok(settings)
 }
 
-fn log_replication_factor(client: &Client, asked: &CreatableTopic) {
-    let (name, wanted, copies) = (&asked.name, asked.replication_factor, copies(client));
+fn log_replication_factor(client: &Client, request: &CreatableTopic) {
+    let (name, wanted, copies) = (&request.name, request.replication_factor, copies(client));
     if wanted > copies {
         log::info!("topic {name} has a copy on each gateway: {copies}, and not {wanted}");
     }

@@ -9,7 +9,7 @@ use kafka_wire::protocol::delete_records_response::{
 };
 use kafka_wire::protocol::{DeleteRecordsRequest, DeleteRecordsResponse, ErrorCode};
 
-use super::{Client, code, each_once};
+use super::{Client, code, unique_by};
 use crate::client::rights::{Action, partition};
 use crate::error::ApiError;
 
@@ -23,17 +23,17 @@ pub async fn answer(
 ) -> DeleteRecordsResponse {
     client.door.is_caught_up().await;
     let mut response = DeleteRecordsResponse::default();
-    for asked in each_once(request.topics, |topic| topic.name.to_string()) {
+    for entry in unique_by(request.topics, |topic| topic.name.to_string()) {
         // Kafka Streams purges its own repartition topics as it runs, so write access is enough for
         // those.
-        let is_own = asked.name.as_str().ends_with("-repartition");
-        let action = if is_own {
+        let is_repartition = entry.name.as_str().ends_with("-repartition");
+        let action = if is_repartition {
             Action::Write
         } else {
             Action::Manage
         };
-        let (topic, mut partitions) = (client.topic(&asked.name, action), Vec::new());
-        for one in each_once(asked.partitions, |one| one.partition_index) {
+        let (topic, mut partitions) = (client.topic(&entry.name, action), Vec::new());
+        for one in unique_by(entry.partitions, |one| one.partition_index) {
             let start = trim(client, &topic, &one).await;
             partitions.push(DeleteRecordsPartitionResult {
                 partition_index: one.partition_index,
@@ -42,7 +42,7 @@ pub async fn answer(
                 ..Default::default()
             });
         }
-        let topic = DeleteRecordsTopicResult::default().with_name(asked.name);
+        let topic = DeleteRecordsTopicResult::default().with_name(entry.name);
         response.topics.push(topic.with_partitions(partitions));
     }
     response
@@ -52,9 +52,9 @@ pub async fn answer(
 async fn trim(
     client: &Client,
     topic: &Result<Arc<Topic>, ErrorCode>,
-    asked: &DeleteRecordsPartition,
+    request: &DeleteRecordsPartition,
 ) -> Result<i64, ErrorCode> {
-    let (site, tp) = (client.site(), partition(topic, asked.partition_index)?);
+    let (site, tp) = (client.site(), partition(topic, request.partition_index)?);
     if topic
         .as_ref()
         .is_ok_and(|topic| !topic.config.cleanup_policy.expires())
@@ -62,7 +62,7 @@ async fn trim(
         return Err(ErrorCode::POLICY_VIOLATION);
     }
     let marks = client.door.marks(tp)?;
-    let start = match asked.offset {
+    let start = match request.offset {
         END => marks.committed_end,
         offset if (0..=marks.committed_end).contains(&offset) => offset,
         _ => return Err(ErrorCode::OFFSET_OUT_OF_RANGE),

@@ -12,9 +12,9 @@ pub async fn answer(client: &Client, _: i16, request: DeleteTopicsRequest) -> De
     let by_name = request.topic_names.into_iter();
     let by_name = by_name.map(|name| DeleteTopicState::default().with_name(Some(name)));
     let mut response = DeleteTopicsResponse::default();
-    for asked in by_name.chain(request.topics) {
-        let mut result = DeletableTopicResult::default().with_topic_id(asked.topic_id);
-        result.name = asked.name;
+    for entry in by_name.chain(request.topics) {
+        let mut result = DeletableTopicResult::default().with_topic_id(entry.topic_id);
+        result.name = entry.name;
         (result.error_code, result.error_message) = ApiError::of(delete(client, &mut result).await);
         response.responses.push(result);
     }

@@ -8,8 +8,8 @@ use kafka_wire::protocol::{
     DescribeConfigsResponse, DescribeConfigsResult, DescribeConfigsSynonym, ErrorCode,
 };
 
-use super::{Client, each_once, text};
-use crate::NODE;
+use super::{Client, text, unique_by};
+use crate::SOLE_BROKER_ID;
 use crate::brokers::Cluster;
 use crate::client::rights::Action;
 use crate::error::ApiError;
@@ -20,8 +20,8 @@ const BROKER: i8 = 4;
 
 /// Kafka's codes for the source of a value: the topic, the configuration file or the built-in
 /// default.
-const OF_TOPIC: i8 = 1;
-const OF_FILE: i8 = 4;
+const FROM_TOPIC: i8 = 1;
+const FROM_FILE: i8 = 4;
 const BUILT_IN: i8 = 5;
 
 type Entry = DescribeConfigsResourceResult;
@@ -32,8 +32,10 @@ pub async fn answer(
     request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
     let named = |one: &DescribeConfigsResource| (one.resource_type, one.resource_name.to_string());
-    let resources = each_once(request.resources, named).into_iter();
-    let mut results: Vec<_> = resources.map(|asked| described(client, asked)).collect();
+    let resources = unique_by(request.resources, named).into_iter();
+    let mut results: Vec<_> = resources
+        .map(|resource| described(client, resource))
+        .collect();
     for entry in results.iter_mut().flat_map(|result| &mut result.configs) {
         entry.synonyms.retain(|_| request.include_synonyms);
         entry
@@ -43,42 +45,42 @@ pub async fn answer(
     DescribeConfigsResponse::default().with_results(results)
 }
 
-fn described(client: &Client, asked: DescribeConfigsResource) -> DescribeConfigsResult {
-    let mut found = entries(client, &asked);
+fn described(client: &Client, resource: DescribeConfigsResource) -> DescribeConfigsResult {
+    let mut found = entries(client, &resource);
     let mut configs = found.as_mut().map(std::mem::take).unwrap_or_default();
-    let keys = asked.configuration_keys.unwrap_or_default();
+    let keys = resource.configuration_keys.unwrap_or_default();
     configs.retain(|entry| keys.is_empty() || keys.contains(&entry.name));
     let (error_code, error_message) = ApiError::of(found);
     DescribeConfigsResult {
         error_code,
         error_message,
-        resource_type: asked.resource_type,
-        resource_name: asked.resource_name,
+        resource_type: resource.resource_type,
+        resource_name: resource.resource_name,
         configs,
         ..Default::default()
     }
 }
 
-fn entries(client: &Client, asked: &DescribeConfigsResource) -> Result<Vec<Entry>, ApiError> {
-    match (asked.resource_type, asked.resource_name.as_str()) {
+fn entries(client: &Client, resource: &DescribeConfigsResource) -> Result<Vec<Entry>, ApiError> {
+    match (resource.resource_type, resource.resource_name.as_str()) {
         (TOPIC, _) => {
-            let topic = client.topic(&asked.resource_name, Action::Describe)?;
+            let topic = client.topic(&resource.resource_name, Action::Describe)?;
             let shown = TOPIC_SETTINGS.iter().filter(is_shown);
             Ok(shown
-                .map(|setting| of_topic(client, &topic, setting))
+                .map(|setting| topic_entry(client, &topic, setting))
                 .collect())
         }
         // An empty name requests the cluster-wide dynamic settings, of which there are none.
         (BROKER, "") => Ok(Vec::new()),
         (BROKER, id)
-            if [NODE, Cluster::of(client).own_id]
+            if [SOLE_BROKER_ID, Cluster::of(client).own_id]
                 .map(Ok)
                 .contains(&id.parse()) =>
         {
-            Ok(of_broker(client))
+            Ok(broker_entries(client))
         }
         _ => {
-            let message = format_args!("only topics and broker {NODE} have settings");
+            let message = format_args!("only topics and broker {SOLE_BROKER_ID} have settings");
             Err(ApiError::new(ErrorCode::INVALID_REQUEST, message))
         }
     }
@@ -99,19 +101,19 @@ pub(super) fn is_read_only(setting: &TopicSetting) -> bool {
 pub(super) fn source(client: &Client, topic: &Topic, setting: &TopicSetting) -> i8 {
     let value = topic.config.get(setting);
     if topic.config.is_given(setting.name) {
-        return OF_TOPIC;
+        return FROM_TOPIC;
     }
     if value == TopicConfig::default().get(setting) {
         return BUILT_IN;
     }
-    let of_file = client.site().current_config().topic_defaults.get(setting);
-    match value == of_file || setting.name == "edge.forward" {
-        true => OF_FILE,
-        false => OF_TOPIC,
+    let configured = client.site().current_config().topic_defaults.get(setting);
+    match value == configured || setting.name == "edge.forward" {
+        true => FROM_FILE,
+        false => FROM_TOPIC,
     }
 }
 
-fn of_topic(client: &Client, topic: &Topic, setting: &TopicSetting) -> Entry {
+fn topic_entry(client: &Client, topic: &Topic, setting: &TopicSetting) -> Entry {
     let (value, source) = (topic.config.get(setting), source(client, topic, setting));
     let mut entry = entry(setting.name, setting.values, &value, source);
     if source != BUILT_IN {
@@ -125,7 +127,7 @@ fn of_topic(client: &Client, topic: &Topic, setting: &TopicSetting) -> Entry {
 }
 
 /// The gateway's settings under the names that Kafka has for them.
-fn of_broker(client: &Client) -> Vec<Entry> {
+fn broker_entries(client: &Client) -> Vec<Entry> {
     let (site, door) = (
         client.site().current_config(),
         &client.door.config.get().settings,
@@ -150,7 +152,7 @@ fn of_broker(client: &Client) -> Vec<Entry> {
         ("socket.request.max.bytes", int, &door.request_bytes_max),
         ("transaction.max.timeout.ms", int, &TIMEOUT_MS_MAX),
     ];
-    let rows = rows.map(|(name, values, value)| entry(name, values, &value.to_string(), OF_FILE));
+    let rows = rows.map(|(name, values, value)| entry(name, values, &value.to_string(), FROM_FILE));
     rows.map(|entry| entry.with_read_only(true)).into()
 }
 

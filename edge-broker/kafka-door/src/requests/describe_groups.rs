@@ -5,7 +5,7 @@ use edge_site::state::{GroupMember, GroupState};
 use kafka_wire::protocol::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_wire::protocol::{DescribeGroupsRequest, DescribeGroupsResponse, ErrorCode, KafkaString};
 
-use super::{Client, each_once, text};
+use super::{Client, text, unique_by};
 
 pub async fn answer(
     client: &mut Client,
@@ -13,7 +13,7 @@ pub async fn answer(
     request: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
     let mut response = DescribeGroupsResponse::default();
-    let ids = each_once(request.groups, KafkaString::to_string);
+    let ids = unique_by(request.groups, KafkaString::to_string);
     let members = |group: &GroupState| {
         group
             .generation

@@ -17,8 +17,8 @@ pub async fn answer(
 ) -> DescribeLogDirsResponse {
     let status = client.site().status().await;
     let all = status.topics.iter();
-    let known = all.filter(|one| client.may(Resource::Topic(&one.topic.name, Action::Describe)));
-    let topics = known.filter_map(|topic| described(topic, request.topics.as_deref()));
+    let visible = all.filter(|one| client.may(Resource::Topic(&one.topic.name, Action::Describe)));
+    let topics = visible.filter_map(|topic| described(topic, request.topics.as_deref()));
     let storage = &status.storage;
     let folder = DescribeLogDirsResult {
         log_dir: text("log"),

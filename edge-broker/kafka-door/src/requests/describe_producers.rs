@@ -8,7 +8,7 @@ use kafka_wire::protocol::describe_producers_response::{
 };
 use kafka_wire::protocol::{DescribeProducersRequest, DescribeProducersResponse, ErrorCode};
 
-use super::{Client, code, each_once};
+use super::{Client, code, unique_by};
 use crate::client::rights::{Action, partition};
 
 pub async fn answer(
@@ -18,9 +18,9 @@ pub async fn answer(
 ) -> DescribeProducersResponse {
     client.reserve_for_list().await;
     let mut response = DescribeProducersResponse::default();
-    for asked in each_once(request.topics, |topic| topic.name.to_string()) {
-        let (topic, mut partitions) = (client.topic(&asked.name, Action::Read), Vec::new());
-        for index in each_once(asked.partition_indexes, |index| *index) {
+    for entry in unique_by(request.topics, |topic| topic.name.to_string()) {
+        let (topic, mut partitions) = (client.topic(&entry.name, Action::Read), Vec::new());
+        for index in unique_by(entry.partition_indexes, |index| *index) {
             let found = async { describe(client, partition(&topic, index)?).await }.await;
             partitions.push(PartitionResponse {
                 partition_index: index,
@@ -29,7 +29,7 @@ pub async fn answer(
                 ..Default::default()
             });
         }
-        let topic = TopicResponse::default().with_name(asked.name);
+        let topic = TopicResponse::default().with_name(entry.name);
         response.topics.push(topic.with_partitions(partitions));
     }
     response

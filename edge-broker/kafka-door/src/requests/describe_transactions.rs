@@ -7,7 +7,7 @@ use kafka_wire::protocol::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, ErrorCode, KafkaString,
 };
 
-use super::{Client, each_once, text};
+use super::{Client, text, unique_by};
 use crate::client::rights::{Action, Resource};
 
 pub async fn answer(
@@ -17,7 +17,7 @@ pub async fn answer(
 ) -> DescribeTransactionsResponse {
     client.door.is_caught_up().await;
     let mut response = DescribeTransactionsResponse::default();
-    for id in each_once(request.transactional_ids, KafkaString::to_string) {
+    for id in unique_by(request.transactional_ids, KafkaString::to_string) {
         let found = describe(client, id.to_string()).await;
         let found =
             found.unwrap_or_else(|code| TransactionState::default().with_error_code(code.0));
@@ -37,9 +37,9 @@ async fn describe(client: &Client, id: String) -> Result<TransactionState, Error
     let found = client.site().ask(find).await;
     let found = found.map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
     let mut found = found.ok_or(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND)?;
-    let is_known =
+    let is_visible =
         |one: &TopicData| client.may(Resource::Topic(one.topic.as_str(), Action::Describe));
-    found.topics.retain(is_known);
+    found.topics.retain(is_visible);
     Ok(found)
 }
 

@@ -27,7 +27,7 @@ use smol::future::or;
 use super::{Answer, Api, Client, Closed, text};
 use crate::client::rights::{Action, partition};
 use crate::client::{Consumer, Key};
-use crate::read::{Found, Position, Query, ReadOptions};
+use crate::read::{PartitionRead, Position, Query, ReadOptions};
 
 pub(super) const API: Api = Api {
     key: ApiKey::Fetch,
@@ -47,9 +47,9 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 const THROTTLED_WAIT_MIN: Duration = Duration::from_millis(100);
 
 /// The memory that one partition takes in a session, excluding its topic's name.
-const WANTED_BYTES: usize = 160;
+const PARTITION_BYTES: usize = 160;
 /// The session memory that each consumer may use without being charged to the budget.
-const OWN_BYTES: usize = 4096;
+const UNCHARGED_BYTES: usize = 4096;
 
 /// The first version that names topics by their ids.
 const IDS_VERSION: i16 = 13;
@@ -76,31 +76,31 @@ impl Consumer {
                 told: None,
             })
         });
-        let gone = request.forgotten_topics_data.iter();
-        let gone = gone.flat_map(|topic| {
+        let forgotten = request.forgotten_topics_data.iter();
+        let forgotten = forgotten.flat_map(|topic| {
             let indexes = topic.partitions.iter().copied();
             indexes.map(keys(&topic.topic, topic.topic_id))
         });
-        let (at, gone) = (
+        let (id_and_epoch, forgotten) = (
             (request.session_id, request.session_epoch),
-            Vec::from_iter(gone),
+            Vec::from_iter(forgotten),
         );
         let (session, fresh_id) = (&mut self.session, fastrand::i32(1..));
-        session.handle_fetch(at, fresh_id, changed.collect(), &gone)?;
-        self.keep(by_id)
+        session.handle_fetch(id_and_epoch, fresh_id, changed.collect(), &forgotten)?;
+        self.charge_session(by_id)
     }
 
     /// Checks that the session names its topics consistently, and charges its memory to the budget.
-    fn keep(&mut self, by_id: bool) -> Result<bool, ErrorCode> {
+    fn charge_session(&mut self, by_id: bool) -> Result<bool, ErrorCode> {
         let names = self.session.wanted.iter().map(|one| &one.key.name);
         if names.clone().any(|name| name.is_none() != by_id) {
             self.session = FetchSession::default();
             return Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
         }
-        let bytes = names.map(|name| WANTED_BYTES + name.as_deref().map_or(0, str::len));
+        let bytes = names.map(|name| PARTITION_BYTES + name.as_deref().map_or(0, str::len));
         let fits = self
             .permit
-            .try_set(bytes.sum::<usize>().saturating_sub(OWN_BYTES));
+            .try_set(bytes.sum::<usize>().saturating_sub(UNCHARGED_BYTES));
         if !fits {
             self.session.close();
         }
@@ -130,9 +130,9 @@ async fn answer(
     let mut options = read_options(version, &request, bytes_per_s);
     let bytes_min = (request.min_bytes.max(0) as usize).min(options.bytes_max / 2 + 1);
     let wait = Duration::from_millis(request.max_wait_ms.max(0) as u64).min(WAIT_MAX);
-    let taken = client.consumer.take(version, &request);
+    let may_wait = client.consumer.take(version, &request);
     drop(request);
-    let mut wait = match taken {
+    let mut wait = match may_wait {
         Ok(true) => wait,
         Ok(false) => Duration::ZERO,
         Err(code) => return (refusal(code), Vec::new()),
@@ -141,16 +141,16 @@ async fn answer(
         client.request.set(0);
     }
     if bytes_per_s.is_some() {
-        let begun = Instant::now();
+        let started = Instant::now();
         client.request.set(0);
         options.is_throttled = !client
             .await_turn(Flow::Fetch, wait.max(THROTTLED_WAIT_MIN))
             .await;
-        wait = wait.saturating_sub(begun.elapsed());
+        wait = wait.saturating_sub(started.elapsed());
     }
     let mut found = poll(client, &options, bytes_min, wait).await;
     if let Some(access) = &client.access {
-        denied::leave_out(client, access, &mut found).await;
+        denied::filter_out(client, access, &mut found).await;
     }
     let throttle_time_ms = match options.is_throttled {
         true => client.throttle_time_ms(Flow::Fetch),
@@ -171,7 +171,7 @@ async fn answer(
 }
 
 /// Counts the records of an answer, and returns its `throttle_time_ms`.
-fn charge(client: &mut Client, found: &[Found]) -> i32 {
+fn charge(client: &mut Client, found: &[PartitionRead]) -> i32 {
     let batches = found.iter().flat_map(|one| &one.batches);
     let cost = Cost {
         messages: batches.map(|batch| u64::from(batch.record_count())).sum(),
@@ -190,7 +190,7 @@ fn read_options(version: i16, request: &FetchRequest, bytes_per_s: Option<u64>) 
     let bytes_max = bytes_per_s.map_or(BYTES_MAX, |rate| rate.min(BYTES_MAX as u64) as usize);
     ReadOptions {
         version,
-        is_committed: request.isolation_level == 1,
+        read_committed: request.isolation_level == 1,
         bytes_max: (request.max_bytes.max(0) as usize).min(bytes_max),
         is_throttled: false,
     }
@@ -217,15 +217,15 @@ fn resolved(client: &Client) -> Resolved {
 }
 
 /// Applies any change of the client's rights. Returns true if that affects one of these partitions.
-fn update_resolved(client: &mut Client, known: &mut Resolved) -> bool {
+fn update_resolved(client: &mut Client, partitions: &mut Resolved) -> bool {
     let Some(access) = client.access.as_mut().filter(|access| !access.is_current()) else {
         return false;
     };
     // A client whose login is no longer valid may read nothing, and is disconnected at its next
     // request.
     access.renew();
-    let before = std::mem::replace(known, resolved(client));
-    before != *known
+    let before = std::mem::replace(partitions, resolved(client));
+    before != *partitions
 }
 
 /// Reads until `bytes_min` is reached, an error occurs or `wait` has passed.
@@ -234,8 +234,8 @@ async fn poll(
     options: &ReadOptions,
     bytes_min: usize,
     wait: Duration,
-) -> Vec<Found> {
-    let (mut resolved, until, mut watch) = (resolved(client), Instant::now() + wait, None);
+) -> Vec<PartitionRead> {
+    let (mut resolved, deadline, mut watch) = (resolved(client), Instant::now() + wait, None);
     loop {
         let downloaded = client.door.history.reader().map(|it| it.changed());
         let query = query(client, options, &resolved);
@@ -243,7 +243,7 @@ async fn poll(
         if update_resolved(client, &mut resolved) {
             continue;
         }
-        let left = until.saturating_duration_since(Instant::now());
+        let left = deadline.saturating_duration_since(Instant::now());
         if bytes >= bytes_min || left.is_zero() || found.iter().any(|one| one.data.error_code != 0)
         {
             if client.consumer.session.id() != 0 {
@@ -288,7 +288,7 @@ fn query(client: &Client, options: &ReadOptions, resolved: &Resolved) -> Query {
 }
 
 /// Reads all partitions of a query. Also returns the bytes that count towards `min_bytes`.
-async fn read_all(client: &mut Client, query: &Query) -> (Vec<Found>, usize) {
+async fn read_all(client: &mut Client, query: &Query) -> (Vec<PartitionRead>, usize) {
     let read = match client.consumer.ahead.take(&client.door, query).await {
         Some(read) => read,
         None => query.read(&client.door).await,
@@ -303,11 +303,11 @@ async fn read_all(client: &mut Client, query: &Query) -> (Vec<Found>, usize) {
 /// partitions that have nothing new to report.
 fn told(
     session: &mut FetchSession<Key>,
-    found: Vec<Found>,
+    found: Vec<PartitionRead>,
 ) -> (Vec<FetchableTopicResponse>, Batches) {
     let (mut responses, mut last, mut served) = (Vec::new(), None::<Key>, None);
     let mut all_batches = Vec::new();
-    for (at, Found { data, batches }) in found.into_iter().enumerate() {
+    for (at, PartitionRead { data, batches }) in found.into_iter().enumerate() {
         let marks = [
             data.log_start_offset,
             data.last_stable_offset,

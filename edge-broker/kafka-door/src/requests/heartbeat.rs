@@ -9,6 +9,6 @@ use super::{Client, code, who};
 pub async fn answer(client: &Client, _: i16, request: HeartbeatRequest) -> HeartbeatResponse {
     let instance = request.group_instance_id.as_ref();
     let call = GroupCall::Heartbeat(who(&request.member_id, instance, request.generation_id));
-    let heard = client.call_group::<()>(&request.group_id, call).await;
-    HeartbeatResponse::default().with_error_code(code(&heard))
+    let outcome = client.call_group::<()>(&request.group_id, call).await;
+    HeartbeatResponse::default().with_error_code(code(&outcome))
 }

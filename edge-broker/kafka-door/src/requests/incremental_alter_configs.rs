@@ -32,14 +32,14 @@ pub async fn answer(
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let mut response = IncrementalAlterConfigsResponse::default();
-    for asked in request.resources {
+    for resource in request.resources {
         let (error_code, error_message) =
-            ApiError::of(alter(client, &asked, request.validate_only).await);
+            ApiError::of(alter(client, &resource, request.validate_only).await);
         response.responses.push(AlterConfigsResourceResponse {
             error_code,
             error_message,
-            resource_type: asked.resource_type,
-            resource_name: asked.resource_name,
+            resource_type: resource.resource_type,
+            resource_name: resource.resource_name,
             ..Default::default()
         });
     }
@@ -48,12 +48,12 @@ pub async fn answer(
 
 async fn alter(
     client: &Client,
-    asked: &AlterConfigsResource,
-    only_checks: bool,
+    resource: &AlterConfigsResource,
+    validate_only: bool,
 ) -> Result<(), ApiError> {
-    let topic = topic_of(client, asked.resource_type, &asked.resource_name)?;
+    let topic = topic_of(client, resource.resource_type, &resource.resource_name)?;
     let mut changes = Changes::new();
-    for one in &asked.configs {
+    for one in &resource.configs {
         if changes
             .insert(one.name.to_string(), new_value(&topic, one)?)
             .is_some()
@@ -62,7 +62,7 @@ async fn alter(
             return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
         }
     }
-    configure(client, &topic, changes, only_checks).await
+    configure(client, &topic, changes, validate_only).await
 }
 
 fn new_value(topic: &Topic, change: &AlterableConfig) -> Result<Option<String>, ApiError> {
@@ -113,14 +113,14 @@ pub(super) async fn configure(
     client: &Client,
     topic: &Topic,
     changes: Changes,
-    only_checks: bool,
+    validate_only: bool,
 ) -> Result<(), ApiError> {
     let mut config = topic.config.clone();
     config.change_all(&changes, &client.site().current_config().topic_defaults)?;
     for (name, value) in &changes {
         check_route(client, &topic.name, name, value.as_deref())?;
     }
-    if !only_checks && config != topic.config {
+    if !validate_only && config != topic.config {
         client.site().configure_topic(&topic.name, changes).await?;
     }
     Ok(())

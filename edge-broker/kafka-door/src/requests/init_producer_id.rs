@@ -41,7 +41,7 @@ async fn init(
             epoch: 0,
         });
     };
-    let was = match (request.producer_id, request.producer_epoch) {
+    let previous = match (request.producer_id, request.producer_epoch) {
         (-1, -1) => None,
         (id @ 0.., epoch @ 0..) => Some(ProducerEpoch { id, epoch }),
         _ => return Err(ErrorCode::INVALID_REQUEST),
@@ -49,7 +49,7 @@ async fn init(
     let timeout_ms = request.transaction_timeout_ms;
     let call = TransactionCall::Init {
         timeout_ms,
-        was,
+        was: previous,
         fresh_id,
     };
     client

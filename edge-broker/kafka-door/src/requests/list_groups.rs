@@ -17,7 +17,7 @@ fn kind(group: &Listed) -> &'static str {
 }
 
 pub async fn answer(client: &mut Client, _: i16, request: ListGroupsRequest) -> ListGroupsResponse {
-    if !Cluster::of(client).lists_here() {
+    if !Cluster::of(client).answers_list_requests() {
         return ListGroupsResponse::default();
     }
     client.reserve_for_list().await;

@@ -7,7 +7,7 @@ use kafka_wire::protocol::{
     ListOffsetsTopicResponse,
 };
 
-use super::{Client, code, each_once};
+use super::{Client, code, unique_by};
 use crate::client::rights::{Action, partition};
 use crate::error::unreadable;
 
@@ -21,18 +21,18 @@ const EARLIEST_LOCAL: i64 = -4;
 const READ_BYTES: usize = 64 << 10;
 
 /// An offset, and the time of its record or -1.
-type Found = Option<(i64, i64)>;
+type OffsetAndTime = Option<(i64, i64)>;
 
 pub async fn answer(client: &Client, _: i16, request: ListOffsetsRequest) -> ListOffsetsResponse {
     // Try to catch up first. If the site has no leader, answer from this gateway's own state.
     client.door.is_caught_up().await;
-    let (is_committed, mut response) =
+    let (read_committed, mut response) =
         (request.isolation_level == 1, ListOffsetsResponse::default());
-    for asked in each_once(request.topics, |topic| topic.name.to_string()) {
-        let (topic, mut partitions) = (client.topic(&asked.name, Action::Describe), Vec::new());
-        for one in each_once(asked.partitions, |one| one.partition_index) {
+    for entry in unique_by(request.topics, |topic| topic.name.to_string()) {
+        let (topic, mut partitions) = (client.topic(&entry.name, Action::Describe), Vec::new());
+        for one in unique_by(entry.partitions, |one| one.partition_index) {
             let tp = partition(&topic, one.partition_index);
-            let found = async { find(client, tp?, one.timestamp, is_committed).await }.await;
+            let found = async { find(client, tp?, one.timestamp, read_committed).await }.await;
             let (offset, timestamp) = found.ok().flatten().unwrap_or((-1, -1));
             partitions.push(ListOffsetsPartitionResponse {
                 partition_index: one.partition_index,
@@ -42,7 +42,7 @@ pub async fn answer(client: &Client, _: i16, request: ListOffsetsRequest) -> Lis
                 ..Default::default()
             });
         }
-        let topic = ListOffsetsTopicResponse::default().with_name(asked.name);
+        let topic = ListOffsetsTopicResponse::default().with_name(entry.name);
         response.topics.push(topic.with_partitions(partitions));
     }
     response
@@ -52,10 +52,10 @@ async fn find(
     client: &Client,
     tp: TopicPartition,
     time: i64,
-    is_committed: bool,
-) -> Result<Found, ErrorCode> {
+    read_committed: bool,
+) -> Result<OffsetAndTime, ErrorCode> {
     let (site, marks) = (client.site(), client.door.marks(tp)?);
-    let end = match is_committed {
+    let end = match read_committed {
         true => marks.stable_end,
         false => marks.committed_end,
     };
@@ -63,7 +63,7 @@ async fn find(
         LATEST => Ok(Some((end, -1))),
         EARLIEST => Ok(Some((client.door.start(tp, marks).await?, -1))),
         EARLIEST_LOCAL => Ok(Some((marks.start, -1))),
-        MAX_TIMESTAMP => latest(site, tp, end).await,
+        MAX_TIMESTAMP => find_max_timestamp(site, tp, end).await,
         0.. => {
             let local = first_from(site, tp, time, end).await?;
             Ok(archived(client, tp, time, local).await?.or(local))
@@ -79,8 +79,8 @@ async fn archived(
     client: &Client,
     tp: TopicPartition,
     time: i64,
-    local: Found,
-) -> Result<Found, ErrorCode> {
+    local: OffsetAndTime,
+) -> Result<OffsetAndTime, ErrorCode> {
     let Some(reader) = client.door.history.reader() else {
         return Ok(None);
     };
@@ -100,7 +100,7 @@ async fn first_from(
     tp: TopicPartition,
     time: i64,
     end: i64,
-) -> Result<Found, ErrorCode> {
+) -> Result<OffsetAndTime, ErrorCode> {
     let near = site.offset_for_timestamp(tp, time).await;
     let mut from = near.map_err(|error| unreadable(&error))?.unwrap_or(end);
     // The first record usually matches, unless the index pointed to one that has been deleted.
@@ -129,14 +129,18 @@ async fn first_from(
 }
 
 /// Finds the first record with the largest timestamp, by binary search over timestamps.
-async fn latest(site: &Site, tp: TopicPartition, end: i64) -> Result<Found, ErrorCode> {
-    let (mut best, mut least, mut most) = (None, 0, i64::MAX);
-    while least <= most {
-        let middle = least.midpoint(most);
+async fn find_max_timestamp(
+    site: &Site,
+    tp: TopicPartition,
+    end: i64,
+) -> Result<OffsetAndTime, ErrorCode> {
+    let (mut best, mut low, mut high) = (None, 0, i64::MAX);
+    while low <= high {
+        let middle = low.midpoint(high);
         match first_from(site, tp, middle, end).await? {
             Some(found @ (_, i64::MAX)) => return Ok(Some(found)),
-            Some(found) => (best, least) = (Some(found), found.1 + 1),
-            None => most = middle - 1,
+            Some(found) => (best, low) = (Some(found), found.1 + 1),
+            None => high = middle - 1,
         }
     }
     Ok(best)

@@ -32,7 +32,7 @@ pub async fn answer(
         .cloned()
         .collect();
     let response = ListTransactionsResponse::default().with_unknown_state_filters(unknown);
-    if !Cluster::of(client).lists_here() {
+    if !Cluster::of(client).answers_list_requests() {
         return response;
     }
     let Ok(mut all) = client.site().ask(move |state| list(state, &request)).await else {

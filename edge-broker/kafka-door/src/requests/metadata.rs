@@ -11,9 +11,9 @@ use kafka_wire::protocol::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 
-use super::create_topics::{count_in, keep_counted, partitions_left};
+use super::create_topics::{partitions_left, reserve_partitions, with_reservation};
 use super::describe_cluster::cluster_id;
-use super::{Client, code, each_once, text};
+use super::{Client, code, text, unique_by};
 use crate::PARTITIONS_MAX;
 use crate::brokers::{Broker, Cluster};
 use crate::client::rights::{Action, Resource};
@@ -22,7 +22,7 @@ use crate::reserved::check_not_reserved;
 
 /// How long a request waits for the topics that it auto-creates. The client retries for any that
 /// are not ready.
-const CREATE_MAX: Duration = Duration::from_secs(2);
+const CREATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The codes of the operations in Kafka's ACLs that each action allows.
 const OPERATIONS: [(Action, &[i32]); 4] = [
@@ -35,12 +35,12 @@ const OPERATIONS: [(Action, &[i32]); 4] = [
 pub async fn answer(client: &Client, version: i16, request: MetadataRequest) -> MetadataResponse {
     let may_create =
         request.allow_auto_topic_creation && client.site().current_config().auto_create;
-    let until = may_create.then(|| Instant::now() + CREATE_MAX);
+    let until = may_create.then(|| Instant::now() + CREATE_TIMEOUT);
     let cluster = Cluster::of(client);
     let leader = cluster.own_id;
     let mut topics = match request.topics {
         Some(named) if version > 0 || !named.is_empty() => {
-            named_ones(client, named, until, leader).await
+            describe_named(client, named, until, leader).await
         }
         _ => client
             .topics()
@@ -53,7 +53,7 @@ pub async fn answer(client: &Client, version: i16, request: MetadataRequest) -> 
             .iter_mut()
             .for_each(|one| add_operations(client, one));
     }
-    let brokers = cluster.brokers.into_iter().map(listed);
+    let brokers = cluster.brokers.into_iter().map(broker_entry);
     MetadataResponse {
         brokers: brokers.collect(),
         cluster_id: Some(cluster_id(client)),
@@ -63,7 +63,7 @@ pub async fn answer(client: &Client, version: i16, request: MetadataRequest) -> 
     }
 }
 
-fn listed(Broker { id, host, port }: Broker) -> MetadataResponseBroker {
+fn broker_entry(Broker { id, host, port }: Broker) -> MetadataResponseBroker {
     let broker = MetadataResponseBroker::default().with_node_id(id);
     broker.with_host(host).with_port(port)
 }
@@ -80,7 +80,7 @@ fn add_operations(client: &Client, topic: &mut MetadataResponseTopic) {
     }
 }
 
-async fn named_ones(
+async fn describe_named(
     client: &Client,
     named: Vec<MetadataRequestTopic>,
     until: Option<Instant>,
@@ -89,7 +89,7 @@ async fn named_ones(
     let id = |one: &MetadataRequestTopic| Some(one.topic_id).filter(|id| *id != Default::default());
     let name = |one: &MetadataRequestTopic| one.name.as_ref().map(KafkaString::to_string);
     let mut topics = Vec::new();
-    for one in each_once(named, |one| id(one).ok_or_else(|| name(one))) {
+    for one in unique_by(named, |one| id(one).ok_or_else(|| name(one))) {
         let found = match (id(&one), &one.name) {
             (None, Some(name)) => find(client, name, until).await,
             _ => client.topic_by_id(one.topic_id.into(), Action::Describe),
@@ -131,7 +131,7 @@ async fn find(
         .settings_for(name.as_str());
     let site = client.site().clone();
     let partitions = site.current_config().partitions_default;
-    let counted = count_in(client, partitions).map_err(|error| {
+    let reservation = reserve_partitions(client, partitions).map_err(|error| {
         // The partitions being created may belong to this very topic, so make the client retry.
         if partitions as usize <= partitions_left(client) {
             return ErrorCode::LEADER_NOT_AVAILABLE;
@@ -142,8 +142,9 @@ async fn find(
     })?;
     let name = name.to_string();
     let create = async move { site.ensure_topic_with(&name, &settings).await };
-    let made = within(left, keep_counted(counted, create)).await;
-    made.ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?
+    let created = within(left, with_reservation(reservation, create)).await;
+    created
+        .ok_or(ErrorCode::LEADER_NOT_AVAILABLE)?
         .map_err(|error| {
             client.log_refusal("its topic cannot be created", &error);
             match ApiError::from(error).code {

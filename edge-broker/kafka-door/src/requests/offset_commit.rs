@@ -68,9 +68,9 @@ impl Commit {
 fn serve(client: &mut Client, version: i16, id: i32, mut body: Bytes) -> Result<Answer, Closed> {
     let request = OffsetCommitRequest::decode(&mut body, version)?;
     let mut commit = Commit::default();
-    for asked in &request.topics {
-        let topic = client.topic(&asked.name, Action::Read);
-        for one in &asked.partitions {
+    for entry in &request.topics {
+        let topic = client.topic(&entry.name, Action::Read);
+        for one in &entry.partitions {
             let at = (one.committed_offset, one.committed_leader_epoch);
             let tp = partition(&topic, one.partition_index);
             commit.add(tp, at, one.committed_metadata.as_ref());
@@ -95,13 +95,13 @@ fn response(
     request: OffsetCommitRequest,
     mut codes: impl Iterator<Item = i16>,
 ) -> OffsetCommitResponse {
-    let topics = request.topics.into_iter().map(|asked| {
-        let partitions = asked.partitions.iter().zip(&mut codes).map(|(one, code)| {
+    let topics = request.topics.into_iter().map(|entry| {
+        let partitions = entry.partitions.iter().zip(&mut codes).map(|(one, code)| {
             let partition = OffsetCommitResponsePartition::default().with_error_code(code);
             partition.with_partition_index(one.partition_index)
         });
         let topic = OffsetCommitResponseTopic::default().with_partitions(partitions.collect());
-        topic.with_name(asked.name)
+        topic.with_name(entry.name)
     });
     OffsetCommitResponse::default().with_topics(topics.collect())
 }

@@ -11,11 +11,11 @@ use crate::client::rights::{Action, partition};
 
 pub async fn answer(client: &Client, _: i16, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let mut lookups = Vec::new();
-    for asked in &request.topics {
-        let topic = client.topic(&asked.name, Action::Read);
-        let indexes = asked.partitions.iter().map(|one| one.partition_index);
+    for entry in &request.topics {
+        let topic = client.topic(&entry.name, Action::Read);
+        let indexes = entry.partitions.iter().map(|one| one.partition_index);
         lookups
-            .extend(indexes.map(|at| partition(&topic, at).map(|tp| (tp, asked.name.to_string()))));
+            .extend(indexes.map(|at| partition(&topic, at).map(|tp| (tp, entry.name.to_string()))));
     }
     let call = GroupCall::Forget(lookups.iter().flatten().cloned().collect());
     let mut results = match client
@@ -27,13 +27,13 @@ pub async fn answer(client: &Client, _: i16, request: OffsetDeleteRequest) -> Of
     };
     let code_of = |lookup: Result<_, ErrorCode>| lookup.err().or_else(|| results.next());
     let mut codes = lookups.into_iter().filter_map(code_of);
-    let topics = request.topics.into_iter().map(|asked| {
-        let partitions = asked.partitions.iter().zip(&mut codes).map(|(one, code)| {
+    let topics = request.topics.into_iter().map(|entry| {
+        let partitions = entry.partitions.iter().zip(&mut codes).map(|(one, code)| {
             let partition = OffsetDeleteResponsePartition::default().with_error_code(code.0);
             partition.with_partition_index(one.partition_index)
         });
         let topic = OffsetDeleteResponseTopic::default().with_partitions(partitions.collect());
-        topic.with_name(asked.name)
+        topic.with_name(entry.name)
     });
     OffsetDeleteResponse::default().with_topics(topics.collect())
 }

@@ -15,7 +15,7 @@ use kafka_wire::protocol::offset_fetch_response::{
 };
 use kafka_wire::protocol::{ErrorCode, OffsetFetchRequest, OffsetFetchResponse};
 
-use super::{Client, code, each_once, text};
+use super::{Client, code, text, unique_by};
 use crate::client::rights::{Action, partition};
 
 pub async fn answer(
@@ -26,8 +26,8 @@ pub async fn answer(
     let mut response = OffsetFetchResponse::default();
     reserve(client, &request).await;
     if version >= 8 {
-        for asked in each_once(request.groups, |group| group.group_id.to_string()) {
-            let mut group = of_group(client, asked, request.require_stable).await;
+        for entry in unique_by(request.groups, |group| group.group_id.to_string()) {
+            let mut group = group_offsets(client, entry, request.require_stable).await;
             group.topics.retain(|_| group.error_code == 0);
             response.groups.push(group);
         }
@@ -36,18 +36,18 @@ pub async fn answer(
     let topics = request.topics.map(|topics| {
         let topics = topics.into_iter();
         topics
-            .map(|one| asked_for(one.name, one.partition_indexes))
+            .map(|one| topic_request(one.name, one.partition_indexes))
             .collect()
     });
-    let asked = OffsetFetchRequestGroup::default().with_group_id(request.group_id);
-    let group = of_group(client, asked.with_topics(topics), request.require_stable).await;
+    let entry = OffsetFetchRequestGroup::default().with_group_id(request.group_id);
+    let group = group_offsets(client, entry.with_topics(topics), request.require_stable).await;
     // Version 1 has no top-level error code, so errors are reported per partition.
     let topics = group
         .topics
         .into_iter()
         .filter(|_| version == 1 || group.error_code == 0);
     response.error_code = group.error_code;
-    response.with_topics(topics.map(older).collect())
+    response.with_topics(topics.map(legacy_topic).collect())
 }
 
 /// Waits for the memory that the offsets of these groups take in the answer.
@@ -57,12 +57,12 @@ async fn reserve(client: &mut Client, request: &OffsetFetchRequest) {
         .iter()
         .map(|group| &group.group_id)
         .chain([&request.group_id]);
-    let ids = each_once(ids.map(|id| id.to_string()).collect(), String::clone);
+    let ids = unique_by(ids.map(|id| id.to_string()).collect(), String::clone);
     let offsets = |group: &GroupState| group.offsets.values().map(Committed::bytes).sum();
     client.reserve_for_groups(ids, offsets).await;
 }
 
-fn asked_for(
+fn topic_request(
     name: kafka_wire::protocol::KafkaString,
     indexes: Vec<i32>,
 ) -> OffsetFetchRequestTopics {
@@ -70,19 +70,19 @@ fn asked_for(
     topic.with_partition_indexes(indexes)
 }
 
-async fn of_group(
+async fn group_offsets(
     client: &Client,
-    asked: OffsetFetchRequestGroup,
-    wants_stable: bool,
+    request: OffsetFetchRequestGroup,
+    require_stable: bool,
 ) -> OffsetFetchResponseGroup {
     let mut fetched = client
-        .call_group::<Fetched>(&asked.group_id, GroupCall::Fetch)
+        .call_group::<Fetched>(&request.group_id, GroupCall::Fetch)
         .await;
-    for fetched in fetched.iter_mut().filter(|_| !wants_stable) {
+    for fetched in fetched.iter_mut().filter(|_| !require_stable) {
         fetched.unstable.clear();
     }
-    let topics = match asked.topics {
-        Some(topics) => each_once(topics, |topic| topic.name.to_string()),
+    let topics = match request.topics {
+        Some(topics) => unique_by(topics, |topic| topic.name.to_string()),
         None => fetched
             .iter()
             .flat_map(|all| all_topics(client, all))
@@ -90,34 +90,36 @@ async fn of_group(
     };
     let topics = topics
         .into_iter()
-        .map(|topic| of_topic(client, topic, &fetched));
+        .map(|topic| topic_offsets(client, topic, &fetched));
     OffsetFetchResponseGroup {
         error_code: code(&fetched),
         topics: topics.collect(),
-        group_id: asked.group_id,
+        group_id: request.group_id,
         ..Default::default()
     }
 }
 
 /// All partitions that the group has offsets of.
 fn all_topics(client: &Client, fetched: &Fetched) -> Vec<OffsetFetchRequestTopics> {
-    let of_topic = |topic: &std::sync::Arc<Topic>| {
-        let known = fetched
+    let topic_offsets = |topic: &std::sync::Arc<Topic>| {
+        let committed = fetched
             .offsets
             .range(topic.partition(0)..=topic.partition(u32::MAX));
-        let indexes: Vec<i32> = known.map(|(tp, _)| tp.partition.cast_signed()).collect();
-        (!indexes.is_empty()).then(|| asked_for(text(&topic.name), indexes))
+        let indexes: Vec<i32> = committed
+            .map(|(tp, _)| tp.partition.cast_signed())
+            .collect();
+        (!indexes.is_empty()).then(|| topic_request(text(&topic.name), indexes))
     };
-    client.topics().iter().filter_map(of_topic).collect()
+    client.topics().iter().filter_map(topic_offsets).collect()
 }
 
-fn of_topic(
+fn topic_offsets(
     client: &Client,
-    asked: OffsetFetchRequestTopics,
+    request: OffsetFetchRequestTopics,
     fetched: &Result<Fetched, ErrorCode>,
 ) -> OffsetFetchResponseTopics {
-    let topic = client.topic(&asked.name, Action::Describe);
-    let partitions = each_once(asked.partition_indexes, |index| *index).into_iter();
+    let topic = client.topic(&request.name, Action::Describe);
+    let partitions = unique_by(request.partition_indexes, |index| *index).into_iter();
     let partitions = partitions.map(|index| {
         let found = match (fetched, partition(&topic, index)) {
             (Err(code), _) => Err(*code),
@@ -128,21 +130,21 @@ fn of_topic(
             (Ok(_), Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)) => Ok(None),
             (Ok(_), Err(code)) => Err(code),
         };
-        let known = found.ok().flatten();
+        let committed = found.ok().flatten();
         OffsetFetchResponsePartitions {
             partition_index: index,
-            committed_offset: known.map_or(-1, |known| known.offset),
-            committed_leader_epoch: known.map_or(-1, |known| known.leader_epoch),
-            metadata: Some(text(known.map_or("", |known| &known.metadata))),
+            committed_offset: committed.map_or(-1, |committed| committed.offset),
+            committed_leader_epoch: committed.map_or(-1, |committed| committed.leader_epoch),
+            metadata: Some(text(committed.map_or("", |committed| &committed.metadata))),
             error_code: code(&found),
             ..Default::default()
         }
     });
     let topic = OffsetFetchResponseTopics::default().with_partitions(partitions.collect());
-    topic.with_name(asked.name)
+    topic.with_name(request.name)
 }
 
-fn older(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
+fn legacy_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
     let partitions = topic.partitions.into_iter();
     let partitions = partitions.map(|one| OffsetFetchResponsePartition {
         partition_index: one.partition_index,
@@ -152,6 +154,6 @@ fn older(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
         error_code: one.error_code,
         ..Default::default()
     });
-    let older = OffsetFetchResponseTopic::default().with_name(topic.name);
-    older.with_partitions(partitions.collect())
+    let legacy_topic = OffsetFetchResponseTopic::default().with_name(topic.name);
+    legacy_topic.with_partitions(partitions.collect())
 }

@@ -18,9 +18,9 @@ pub async fn answer(
     // Catch up first, because an end offset before the consumer's position would look like
     // truncation.
     let is_caught_up = client.door.is_caught_up().await;
-    let topics = request.topics.into_iter().map(|asked| {
-        let topic = client.topic(&asked.topic, Action::Describe);
-        let partitions = asked.partitions.iter().map(|one| {
+    let topics = request.topics.into_iter().map(|entry| {
+        let topic = client.topic(&entry.topic, Action::Describe);
+        let partitions = entry.partitions.iter().map(|one| {
             let marks = partition(&topic, one.partition).and_then(|tp| {
                 let marks = client.site().marks(tp).filter(|_| is_caught_up);
                 marks.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
@@ -34,7 +34,7 @@ pub async fn answer(
             }
         });
         let result = OffsetForLeaderTopicResult::default().with_partitions(partitions.collect());
-        result.with_topic(asked.topic)
+        result.with_topic(entry.topic)
     });
     OffsetForLeaderEpochResponse::default().with_topics(topics.collect())
 }

@@ -94,9 +94,10 @@ async fn serve(
     let count: usize = count.map(|topic| 1 + topic.partition_data.len()).sum();
     client.request.set(bytes + count * PART_BYTES);
     let until = deadline(&request);
-    let has_turn = client.wait(Flow::Publish).is_zero();
-    let is_taken = request.acks == NO_ACKS || has_turn && await_leader(client, until).await;
-    let parts = match is_taken {
+    let is_within_quota = client.wait(Flow::Publish).is_zero();
+    let is_accepted =
+        request.acks == NO_ACKS || is_within_quota && await_leader(client, until).await;
+    let parts = match is_accepted {
         true => send_all(client, version, &mut request).await,
         false => time_out_all(&request),
     };
@@ -151,7 +152,7 @@ fn answer_later(
         false => client.throttle_time_ms(Flow::Publish),
     };
     client.later(async move {
-        let mut response = settle_all(&site, parts, until).await;
+        let mut response = await_commits(&site, parts, until).await;
         response.throttle_time_ms = throttle_time_ms;
         match acks {
             NO_ACKS => no_answer(&response),
@@ -247,8 +248,8 @@ async fn send(
     let messages = checked.as_ref().map_or(0, |it| it.0.record_count().into());
     client.charge(Flow::Publish, Cost { messages, bytes });
     let (batch, log_append_time_ms) = checked?;
-    let wants_two = request.acks == ALL_ACKS && topic.config.min_insync_replicas() > 1;
-    let mut goal = (wants_two && site.members().list.len() > 1).then(|| site.goal());
+    let needs_replica = request.acks == ALL_ACKS && topic.config.min_insync_replicas() > 1;
+    let mut goal = (needs_replica && site.members().list.len() > 1).then(|| site.goal());
     goal.iter_mut()
         .for_each(|goal| goal.add(0, tp, AckLevel::Site));
     let level = match request.acks {
@@ -308,17 +309,18 @@ fn checked(
     batch: RecordBatch,
 ) -> Result<(RecordBatch, i64), ApiError> {
     let (config, now_ms) = (&topic.config, wall_ms());
-    let (stamps, (before_ms, after_ms)) = (config.has_log_append_time(), config.timestamp_ms_max());
+    let (uses_append_time, (before_ms, after_ms)) =
+        (config.has_log_append_time(), config.timestamp_ms_max());
     let rules = BatchRules {
         decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,
         needs_keys: config.cleanup_policy.compacts(),
-        timestamps_ms: match stamps {
+        timestamps_ms: match uses_append_time {
             true => i64::MIN..=i64::MAX,
             false => now_ms.saturating_sub(before_ms)..=now_ms.saturating_add(after_ms),
         },
     };
     let max_timestamp_ms = validate(client, topic, &batch, &rules)?;
-    Ok(match stamps {
+    Ok(match uses_append_time {
         true => (batch.with_log_append_time(now_ms), now_ms),
         false => (batch.with_max_timestamp(max_timestamp_ms), -1),
     })
@@ -372,12 +374,12 @@ fn validate(
     })
 }
 
-async fn settle_all(site: &Site, parts: Parts, until: Instant) -> ProduceResponse {
+async fn await_commits(site: &Site, parts: Parts, until: Instant) -> ProduceResponse {
     let mut response = ProduceResponse::default();
     for (mut topic, partitions) in parts {
         for (index, sent) in partitions {
             let left = until.saturating_duration_since(Instant::now());
-            let settled = tick::within(left, settle(site, sent)).await;
+            let settled = tick::within(left, await_commit(site, sent)).await;
             let settled = settled.unwrap_or_else(|| Err(ErrorCode::REQUEST_TIMED_OUT.into()));
             let settled = settled.unwrap_or_else(refusal).with_index(index);
             topic.partition_responses.push(settled);
@@ -387,7 +389,7 @@ async fn settle_all(site: &Site, parts: Parts, until: Instant) -> ProduceRespons
     response
 }
 
-async fn settle(
+async fn await_commit(
     site: &Site,
     sent: Result<Sent, ApiError>,
 ) -> Result<PartitionProduceResponse, ApiError> {
@@ -430,7 +432,10 @@ fn no_answer(response: &ProduceResponse) -> Result<BytesMut, Closed> {
         None => Ok(BytesMut::new()),
         Some(one) => {
             let what = "records that it sent with acks=0 are not stored";
-            Err(Closed::For(what, ErrorCode(one.error_code).to_string()))
+            Err(Closed::ByGateway(
+                what,
+                ErrorCode(one.error_code).to_string(),
+            ))
         }
     }
 }

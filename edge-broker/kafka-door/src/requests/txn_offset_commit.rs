@@ -17,9 +17,9 @@ pub async fn answer(
     request: TxnOffsetCommitRequest,
 ) -> TxnOffsetCommitResponse {
     let mut commit = Commit::default();
-    for asked in &request.topics {
-        let topic = client.topic(&asked.name, Action::Read);
-        for one in &asked.partitions {
+    for entry in &request.topics {
+        let topic = client.topic(&entry.name, Action::Read);
+        for one in &entry.partitions {
             let at = (one.committed_offset, one.committed_leader_epoch);
             let tp = partition(&topic, one.partition_index);
             commit.add(tp, at, one.committed_metadata.as_ref());
@@ -27,13 +27,13 @@ pub async fn answer(
     }
     let outcome = stage(client, &request, &mut commit).await;
     let mut codes = commit.codes(outcome);
-    let topics = request.topics.into_iter().map(|asked| {
-        let partitions = asked.partitions.iter().zip(&mut codes).map(|(one, code)| {
+    let topics = request.topics.into_iter().map(|entry| {
+        let partitions = entry.partitions.iter().zip(&mut codes).map(|(one, code)| {
             let partition = TxnOffsetCommitResponsePartition::default().with_error_code(code);
             partition.with_partition_index(one.partition_index)
         });
         let topic = TxnOffsetCommitResponseTopic::default().with_partitions(partitions.collect());
-        topic.with_name(asked.name)
+        topic.with_name(entry.name)
     });
     TxnOffsetCommitResponse::default().with_topics(topics.collect())
 }

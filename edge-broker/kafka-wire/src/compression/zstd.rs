@@ -28,7 +28,7 @@ const ONE_TABLE: [CParameter; 2] = [
 pub(super) struct Context {
     compressor: Compressor<'static>,
     /// Whether the last sample compressed to more than half of its size.
-    hardly_shrinks: bool,
+    compresses_poorly: bool,
 }
 
 impl Context {
@@ -39,7 +39,7 @@ impl Context {
             to.clear();
         }
         if from.len() >= SAMPLE_BYTES_MIN {
-            self.hardly_shrinks = to.len() > from.len() / 2;
+            self.compresses_poorly = to.len() > from.len() / 2;
         }
     }
 
@@ -49,7 +49,7 @@ impl Context {
         let context = self.compressor.context_mut();
         let _ = context.reset(ResetDirective::SessionAndParameters);
         let _ = context.set_parameter(CParameter::CompressionLevel(LEVEL));
-        if self.hardly_shrinks && bytes >= LARGE_BYTES {
+        if self.compresses_poorly && bytes >= LARGE_BYTES {
             for parameter in ONE_TABLE {
                 let _ = context.set_parameter(parameter);
             }

@@ -9,7 +9,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::primitives::{Reader, Writer, damaged};
+use super::primitives::{Reader, Writer, malformed};
 use super::{ApiKey, KafkaString, KafkaUuid, Message, ProtocolError};
 use crate::RecordBatch;
 
@@ -199,20 +199,20 @@ impl FetchResponse {
         let mut gaps = Vec::new();
         let mut records_bytes = 0;
         self.write(&mut to, version, &mut |to, _| {
-            let own = batches.get(gaps.len()).into_iter().flatten();
-            let bytes = own.map(|batch| batch.bytes().len()).sum();
+            let partition = batches.get(gaps.len()).into_iter().flatten();
+            let bytes = partition.map(|batch| batch.bytes().len()).sum();
             gaps.push(to.gap(bytes)?);
             records_bytes += bytes;
             Ok(())
         })?;
-        let size = i32::try_from(fields.len() - 4 + records_bytes).map_err(damaged)?;
+        let size = i32::try_from(fields.len() - 4 + records_bytes).map_err(malformed)?;
         fields[..4].copy_from_slice(&size.to_be_bytes());
         let fields = fields.freeze();
         let mut pieces = Vec::new();
         let mut from = 0;
-        for (gap, own) in gaps.into_iter().zip(batches) {
+        for (gap, partition) in gaps.into_iter().zip(batches) {
             pieces.push(fields.slice(from..gap));
-            pieces.extend(own.into_iter().map(RecordBatch::into_bytes));
+            pieces.extend(partition.into_iter().map(RecordBatch::into_bytes));
             from = gap;
         }
         pieces.push(fields.slice(from..));

@@ -42,7 +42,7 @@ pub(super) fn walk(
     let mut fields = parse(&mut layout.split_ascii_whitespace(), version);
     fields.push(Field::Tags);
     let flexible = request_header_version(key as i16, version) >= 2;
-    pass(&fields, &mut Reader::new(body, flexible))
+    skip_fields(&fields, &mut Reader::new(body, flexible))
 }
 
 enum Field {
@@ -78,12 +78,12 @@ fn parse(words: &mut SplitAsciiWhitespace<'_>, version: i16) -> Vec<Field> {
 }
 
 /// Skips `fields` in the input, counting their elements towards the reader's limit.
-fn pass(fields: &[Field], from: &mut Reader<'_>) -> Result<(), ProtocolError> {
+fn skip_fields(fields: &[Field], from: &mut Reader<'_>) -> Result<(), ProtocolError> {
     fields.iter().try_for_each(|field| match field {
         Field::Fixed(bytes) => from.skip(*bytes),
         Field::String => from.nullable_string().map(drop),
         Field::Bytes => from.nullable_bytes().map(drop),
-        Field::Array(element) => from.array(|from| pass(element, from)).map(drop),
+        Field::Array(element) => from.array(|from| skip_fields(element, from)).map(drop),
         // A tagged field may hold elements, at most one in each byte.
         Field::Tags => from.tags(|_, inside| inside.count(TAG_ELEMENTS + inside.bytes_left())),
     })

@@ -90,13 +90,13 @@ macro_rules! message {
 }
 
 fn check_request<R: Request>(body: &Bytes, version: i16) -> Result<(), ProtocolError> {
-    let small = check_size(body, layout::UNCOUNTED_BYTES_MAX);
+    let size_check = check_size(body, layout::UNCOUNTED_BYTES_MAX);
     let (first, last) = R::VERSIONS;
-    if small.is_ok() || !(first..=last).contains(&version) {
+    if size_check.is_ok() || !(first..=last).contains(&version) {
         return Ok(()); // the reader refuses an unknown version at once
     }
     let Some(layout) = layout::of(R::KEY) else {
-        return small;
+        return size_check;
     };
     check_size(body, REQUEST_BYTES_MAX)?;
     layout::walk(R::KEY, layout, version, &mut body.clone())
@@ -130,12 +130,14 @@ macro_rules! request {
 /// The APIs whose request and response are both generated.
 macro_rules! apis {
     ($($(#[$attribute:meta])* $key:ident $min:literal..=$max:literal:
-        $asking:ident :: $asked:ident as $request:ident,
-        $answering:ident :: $answered:ident as $response:ident;
+        $request_module:ident :: $request_data:ident as $request:ident,
+        $response_module:ident :: $response_data:ident as $response:ident;
     )*) => {
         $(
-            message!($(#[$attribute])* $asking::$asked as $request, check_request::<$request>);
-            message!($(#[$attribute])* $answering::$answered as $response, check_response);
+            message!($(#[$attribute])* $request_module::$request_data as $request,
+                check_request::<$request>);
+            message!($(#[$attribute])* $response_module::$response_data as $response,
+                check_response);
             request!($request = $key $min..=$max => $response);
         )*
 

@@ -34,15 +34,15 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn i16(&mut self) -> Result<i16> {
-        fixed::read_i16(self.bytes).map_err(damaged)
+        fixed::read_i16(self.bytes).map_err(malformed)
     }
 
     pub(super) fn i32(&mut self) -> Result<i32> {
-        fixed::read_i32(self.bytes).map_err(damaged)
+        fixed::read_i32(self.bytes).map_err(malformed)
     }
 
     pub(super) fn i64(&mut self) -> Result<i64> {
-        fixed::read_i64(self.bytes).map_err(damaged)
+        fixed::read_i64(self.bytes).map_err(malformed)
     }
 
     pub(super) fn uuid(&mut self) -> Result<KafkaUuid> {
@@ -55,7 +55,7 @@ impl<'a> Reader<'a> {
         } else {
             string::read_string
         };
-        read(self.bytes).map_err(damaged).and_then(short)
+        read(self.bytes).map_err(malformed).and_then(check_length)
     }
 
     pub(super) fn nullable_string(&mut self) -> Result<Option<KafkaString>> {
@@ -64,8 +64,8 @@ impl<'a> Reader<'a> {
         } else {
             string::read_nullable_string
         };
-        let string = read(self.bytes).map_err(damaged)?;
-        string.map(short).transpose()
+        let string = read(self.bytes).map_err(malformed)?;
+        string.map(check_length).transpose()
     }
 
     /// Reads a nullable byte field without copying it.
@@ -75,7 +75,7 @@ impl<'a> Reader<'a> {
         } else {
             bytes_io::read_nullable_bytes
         };
-        read(self.bytes).map_err(damaged)
+        read(self.bytes).map_err(malformed)
     }
 
     /// An array; null counts as empty.
@@ -96,7 +96,7 @@ impl<'a> Reader<'a> {
         } else {
             fixed::read_array_length(self.bytes)
         };
-        let Ok(count) = usize::try_from(count.map_err(damaged)?) else {
+        let Ok(count) = usize::try_from(count.map_err(malformed)?) else {
             return Ok(None);
         };
         let mut elements = Vec::new();
@@ -110,7 +110,7 @@ impl<'a> Reader<'a> {
     /// Counts elements towards the limit of the message.
     pub(super) fn count(&mut self, elements: usize) -> Result<()> {
         self.elements_left = self.elements_left.checked_sub(elements).ok_or_else(|| {
-            damaged(format_args!(
+            malformed(format_args!(
                 "more array elements than allowed: {ELEMENTS_MAX}"
             ))
         })?;
@@ -123,7 +123,7 @@ impl<'a> Reader<'a> {
 
     pub(super) fn skip(&mut self, bytes: usize) -> Result<()> {
         if bytes > self.bytes.len() {
-            return Err(damaged("field is cut short"));
+            return Err(malformed("field is cut short"));
         }
         self.bytes.advance(bytes);
         Ok(())
@@ -142,11 +142,11 @@ impl<'a> Reader<'a> {
         if !self.flexible {
             return Ok(());
         }
-        for _ in 0..read_unsigned_varint(self.bytes).map_err(damaged)? {
-            let tag = read_unsigned_varint(self.bytes).map_err(damaged)?;
-            let length = read_unsigned_varint(self.bytes).map_err(damaged)? as usize;
+        for _ in 0..read_unsigned_varint(self.bytes).map_err(malformed)? {
+            let tag = read_unsigned_varint(self.bytes).map_err(malformed)?;
+            let length = read_unsigned_varint(self.bytes).map_err(malformed)? as usize;
             if length > self.bytes.len() {
-                return Err(damaged("tagged field is cut short"));
+                return Err(malformed("tagged field is cut short"));
             }
             let mut bytes = self.bytes.split_to(length);
             let mut inside = Reader::new(&mut bytes, true);
@@ -211,7 +211,7 @@ impl<'a> Writer<'a> {
         } else {
             string::write_string
         };
-        write(self.bytes, value).map_err(damaged)
+        write(self.bytes, value).map_err(malformed)
     }
 
     pub(super) fn nullable_string(&mut self, value: Option<&KafkaString>) -> Result<()> {
@@ -220,7 +220,7 @@ impl<'a> Writer<'a> {
         } else {
             string::write_nullable_string
         };
-        write(self.bytes, value).map_err(damaged)
+        write(self.bytes, value).map_err(malformed)
     }
 
     /// Writes a nullable byte field and returns the written copy, so that the caller can patch it.
@@ -262,7 +262,7 @@ impl<'a> Writer<'a> {
 
     /// Length of an array or of bytes. `None` means null.
     fn length(&mut self, length: Option<usize>) -> Result<()> {
-        let length = length.map_or(Ok(-1), i32::try_from).map_err(damaged)?;
+        let length = length.map_or(Ok(-1), i32::try_from).map_err(malformed)?;
         if self.flexible {
             fixed::write_compact_array_length(self.bytes, length);
         } else {
@@ -296,15 +296,15 @@ impl<'a> Writer<'a> {
 
 /// Checks the length of a string. Kafka limits compact strings to what the older, 16-bit length can
 /// express.
-fn short(string: KafkaString) -> Result<KafkaString> {
+fn check_length(string: KafkaString) -> Result<KafkaString> {
     match string.len() {
         ..=STRING_BYTES_MAX => Ok(string),
-        bytes => Err(damaged(format_args!("string is too long: {bytes}"))),
+        bytes => Err(malformed(format_args!("string is too long: {bytes}"))),
     }
 }
 
 const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
-pub(super) fn damaged(error: impl std::fmt::Display) -> ProtocolError {
+pub(super) fn malformed(error: impl std::fmt::Display) -> ProtocolError {
     ProtocolError::Malformed(error.to_string())
 }

@@ -97,18 +97,18 @@ pub(super) fn grow_part(
     parts: &mut Vec<Part>,
     slice: u64,
     batch: &BatchLocation,
-    of_slice: &mut LiveBytes,
+    slice_bytes: &mut LiveBytes,
     start: i64,
 ) {
     match parts.last_mut() {
         Some(part) if part.slice == slice => {
-            of_slice.take(part, start);
+            slice_bytes.take(part, start);
             // The base offset can be lower if the batch overwrites earlier ones in this slice.
             part.first_offset = part.first_offset.min(batch.base_offset);
             part.next_offset = batch.next_offset();
             part.bytes += u64::from(batch.len);
             part.max_timestamp_ms = part.max_timestamp_ms.max(batch.max_timestamp_ms);
-            of_slice.add(part, start);
+            slice_bytes.add(part, start);
         }
         _ => {
             let part = Part {
@@ -118,7 +118,7 @@ pub(super) fn grow_part(
                 bytes: u64::from(batch.len),
                 max_timestamp_ms: batch.max_timestamp_ms,
             };
-            of_slice.add(&part, start);
+            slice_bytes.add(&part, start);
             parts.push(part);
         }
     }
@@ -228,8 +228,8 @@ impl Catalog {
 
     /// Returns the partitions whose last record deleted by retention was in one of `frames`.
     pub fn taken(&self, frames: Range<u64>) -> Vec<TopicPartition> {
-        let passed = self.taken.iter().filter(|(_, last)| frames.contains(last));
-        passed.map(|(partition, _)| *partition).collect()
+        let matching = self.taken.iter().filter(|(_, last)| frames.contains(last));
+        matching.map(|(partition, _)| *partition).collect()
     }
 
     /// The parts of a partition in some of the slices, with the slices' numbers.

@@ -59,12 +59,12 @@ impl Ages {
     pub fn is_removable(
         &self,
         partition: TopicPartition,
-        to: &CompactTo,
+        limits: &CompactTo,
         view: &RecordView,
     ) -> bool {
         match self.offsets.get(&partition) {
             Some(offsets) => view.offset < offsets.records_below,
-            None => view.timestamp_ms <= to.young_after_ms,
+            None => view.timestamp_ms <= limits.young_after_ms,
         }
     }
 
@@ -72,12 +72,12 @@ impl Ages {
     pub fn is_tombstone_expired(
         &self,
         partition: TopicPartition,
-        to: &CompactTo,
+        limits: &CompactTo,
         view: &RecordView,
     ) -> bool {
         match self.offsets.get(&partition) {
             Some(offsets) => view.offset < offsets.tombstones_below,
-            None => view.timestamp_ms < to.delete_before_ms,
+            None => view.timestamp_ms < limits.delete_before_ms,
         }
     }
 }

@@ -34,7 +34,7 @@ pub struct Filter {
 }
 
 /// What remains of a batch after filtering.
-pub enum Left {
+pub enum Remainder {
     Whole,
     Part(RecordBatch),
     Nothing,
@@ -62,14 +62,14 @@ impl Filter {
     }
 
     /// The fraction of all keys, from 0 to 1, whose dead records the filter knows.
-    pub fn known_part(&self) -> f64 {
+    pub fn known_fraction(&self) -> f64 {
         self.covered + 1.0 / self.map.share().of() as f64
     }
 
     /// Returns the filter for the next round, or `None` if no share is left. `dead` and
     /// `tombstones_stay` carry over, unless this round ended with a rewrite.
     pub fn next_round(mut self, to: Arc<BTreeMap<TopicPartition, CompactTo>>) -> Option<Filter> {
-        self.covered = self.known_part();
+        self.covered = self.known_fraction();
         if self.is_rewriting_due() {
             self.dead.clear();
             (self.covered, self.tombstones_stay) = (0.0, false);
@@ -86,30 +86,41 @@ impl Filter {
 
     /// Removes the dead records from a batch. A batch that cannot be read stays whole. Batches must
     /// be passed in offset order.
-    pub fn reduce(&self, partition: TopicPartition, batch: &[u8], emptied: &mut Emptied) -> Left {
-        let Some(to) = self.to.get(&partition) else {
-            return Left::Whole;
+    pub fn reduce(
+        &self,
+        partition: TopicPartition,
+        batch: &[u8],
+        emptied: &mut Emptied,
+    ) -> Remainder {
+        let Some(limits) = self.to.get(&partition) else {
+            return Remainder::Whole;
         };
         let Ok(batch) = RecordBatch::parse_stored(Bytes::copy_from_slice(batch)) else {
-            return Left::Whole;
+            return Remainder::Whole;
         };
-        if batch.base_offset() >= to.below {
-            return Left::Whole;
+        if batch.base_offset() >= limits.below {
+            return Remainder::Whole;
         }
-        if let Some(goes) = self.goes_whole(partition, to, &batch, emptied) {
-            return if goes { Left::Nothing } else { Left::Whole };
+        if let Some(is_removed) = self.is_removed_whole(partition, limits, &batch, emptied) {
+            return if is_removed {
+                Remainder::Nothing
+            } else {
+                Remainder::Whole
+            };
         }
         let keep = |view: &RecordView<'_>| {
             let newest = view.key.and_then(|key| self.map.get(partition, key));
-            !self.is_dead(partition, to, view, newest)
+            !self.is_dead(partition, limits, view, newest)
         };
-        let left = match batch.retain(DECOMPRESSED_BYTES_MAX, keep) {
-            Ok(None) => return Left::Nothing,
-            Ok(Some(left)) if left.record_count() < batch.record_count() => Left::Part(left),
-            Ok(Some(_)) | Err(_) => Left::Whole,
+        let remainder = match batch.retain(DECOMPRESSED_BYTES_MAX, keep) {
+            Ok(None) => return Remainder::Nothing,
+            Ok(Some(remainder)) if remainder.record_count() < batch.record_count() => {
+                Remainder::Part(remainder)
+            }
+            Ok(Some(_)) | Err(_) => Remainder::Whole,
         };
         emptied.note_kept(partition, &batch.header());
-        left
+        remainder
     }
 
     /// Adds the keys of a batch to the offset map. This includes records that may not be compacted
@@ -117,14 +128,14 @@ impl Filter {
     pub fn note(
         &mut self,
         partition: TopicPartition,
-        to: &CompactTo,
+        limits: &CompactTo,
         batch: &RecordBatch,
     ) -> Result<(), BatchError> {
         if batch.header().is_control() {
             self.markers.note(partition, batch);
             return Ok(());
         }
-        if to.is_aborted(&batch.header()) {
+        if limits.is_aborted(&batch.header()) {
             return Ok(());
         }
         for view in batch.decompress(DECOMPRESSED_BYTES_MAX)?.views() {
@@ -140,19 +151,19 @@ impl Filter {
     pub fn count_dead(
         &mut self,
         partition: TopicPartition,
-        to: &CompactTo,
+        limits: &CompactTo,
         batch: &RecordBatch,
         emptied: &mut Emptied,
     ) -> Result<u64, BatchError> {
-        if let Some(goes) = self.goes_whole(partition, to, batch, emptied) {
-            return Ok(u64::from(goes) * u64::from(batch.record_count()));
+        if let Some(is_removed) = self.is_removed_whole(partition, limits, batch, emptied) {
+            return Ok(u64::from(is_removed) * u64::from(batch.record_count()));
         }
         let mut dead = 0;
         for view in batch.decompress(DECOMPRESSED_BYTES_MAX)?.views() {
             let view = view?;
             let newest =
                 (view.key).and_then(|key| self.map.get_noting_older(partition, key, view.offset));
-            let is_dead = self.is_dead(partition, to, &view, newest);
+            let is_dead = self.is_dead(partition, limits, &view, newest);
             dead += u64::from(is_dead);
             if is_dead && !self.is_last() {
                 self.dead.insert(partition, view.offset);
@@ -166,29 +177,30 @@ impl Filter {
 
     /// Whether a marker or an aborted batch is removed as a whole. Returns `None` for other
     /// batches, which are filtered by key.
-    fn goes_whole(
+    fn is_removed_whole(
         &self,
         partition: TopicPartition,
-        to: &CompactTo,
+        limits: &CompactTo,
         batch: &RecordBatch,
         emptied: &mut Emptied,
     ) -> Option<bool> {
         let header = batch.header();
         if !header.is_control() {
-            return to.is_aborted(&header).then_some(true);
+            return limits.is_aborted(&header).then_some(true);
         }
         let is_empty = emptied.note_marker(partition, &header);
-        Some(is_empty && !self.tombstones_stay && self.markers.is_spare(partition, batch))
+        Some(is_empty && !self.tombstones_stay && self.markers.is_redundant(partition, batch))
     }
 
     fn is_dead(
         &self,
         partition: TopicPartition,
-        to: &CompactTo,
+        limits: &CompactTo,
         view: &RecordView<'_>,
         newest: Option<Newest>,
     ) -> bool {
-        let is_removable = view.offset < to.below && self.ages.is_removable(partition, to, view);
+        let is_removable =
+            view.offset < limits.below && self.ages.is_removable(partition, limits, view);
         if view.key.is_none() || !is_removable {
             return false;
         }
@@ -197,7 +209,7 @@ impl Filter {
             return !stays && self.dead.contains(partition, view.offset);
         };
         let expired = view.value.is_none()
-            && self.ages.is_tombstone_expired(partition, to, view)
+            && self.ages.is_tombstone_expired(partition, limits, view)
             && !newest.has_older()
             && !self.tombstones_stay;
         newest.offset() > view.offset || newest.offset() == view.offset && expired

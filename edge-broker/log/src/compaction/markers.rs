@@ -21,7 +21,7 @@ use crate::TopicPartition;
 
 /// How many producers, and how many aborts, a round tracks. Beyond that, further markers are not
 /// removed.
-const KNOWN_MAX: usize = 16_384;
+const TRACKED_MAX: usize = 16_384;
 
 /// The markers that a round has seen.
 #[derive(Clone, Debug, Default)]
@@ -44,33 +44,33 @@ struct Producer {
 impl Markers {
     /// Records a marker. The markers of a partition must be passed in offset order.
     pub fn note(&mut self, partition: TopicPartition, marker: &RecordBatch) {
-        let commits = marker.marker_commits() == Some(true);
+        let is_commit = marker.marker_commits() == Some(true);
         let key = (partition, marker.header().producer_id);
-        let has_space = self.producers.len() < KNOWN_MAX;
+        let has_space = self.producers.len() < TRACKED_MAX;
         let newest = Producer {
             last_commit: marker.base_offset(),
             is_closed: false,
         };
         match self.producers.get_mut(&key) {
-            Some(known) if known.is_closed => {}
-            Some(known) if commits => *known = newest,
-            Some(known) if self.before_abort.len() < KNOWN_MAX => {
-                self.before_abort.insert((partition, known.last_commit));
+            Some(producer) if producer.is_closed => {}
+            Some(producer) if is_commit => *producer = newest,
+            Some(producer) if self.before_abort.len() < TRACKED_MAX => {
+                self.before_abort.insert((partition, producer.last_commit));
             }
-            Some(known) => known.is_closed = true,
-            None if commits && has_space => drop(self.producers.insert(key, newest)),
+            Some(producer) => producer.is_closed = true,
+            None if is_commit && has_space => drop(self.producers.insert(key, newest)),
             None => {}
         }
     }
 
     /// Whether `marker` and the next marker of the same producer are both commit markers.
-    pub fn is_spare(&self, partition: TopicPartition, marker: &RecordBatch) -> bool {
+    pub fn is_redundant(&self, partition: TopicPartition, marker: &RecordBatch) -> bool {
         let (offset, key) = (
             marker.base_offset(),
             (partition, marker.header().producer_id),
         );
-        let known = self.producers.get(&key);
-        known.is_some_and(|known| offset < known.last_commit)
+        let producer = self.producers.get(&key);
+        producer.is_some_and(|producer| offset < producer.last_commit)
             && !self.before_abort.contains(&(partition, offset))
             && marker.marker_commits() == Some(true)
     }
@@ -93,7 +93,7 @@ impl Emptied {
     pub fn note_marker(&mut self, partition: TopicPartition, marker: &BatchHeader) -> bool {
         let key = (partition, marker.producer_id);
         let is_empty = self.0.contains(&key);
-        if self.0.len() < KNOWN_MAX {
+        if self.0.len() < TRACKED_MAX {
             self.0.insert(key);
         }
         is_empty

@@ -72,22 +72,22 @@ impl Pass {
         // This does not clone, because the filter is not shared before the rewrite phase.
         let filter = Arc::make_mut(&mut self.filter);
         let phase = self.phase;
-        let to = Arc::clone(&filter.to);
+        let limits = Arc::clone(&filter.to);
         let (mut dead_bytes, emptied) = (0, &mut Emptied::default());
-        let mut visit = |partition, to: &CompactTo, batch: &RecordBatch, index| {
+        let mut visit = |partition, limits: &CompactTo, batch: &RecordBatch, index| {
             let dead = match phase {
                 Phase::Map => {
                     filter.ages.note(partition, batch, index);
-                    filter.note(partition, to, batch).map(|()| 0)
+                    filter.note(partition, limits, batch).map(|()| 0)
                 }
-                _ => filter.count_dead(partition, to, batch, emptied),
+                _ => filter.count_dead(partition, limits, batch, emptied),
             };
             dead_bytes += share_of(batch, dead.as_ref().map_or(0, |dead| *dead));
             // A batch that cannot be read stays. It may hold records that a tombstone still hides.
             filter.tombstones_stay |= dead.is_err();
             dead.map(drop)
         };
-        let read = each_batch(shared, number, phase, &to, &self.starts, &mut visit);
+        let read = each_batch(shared, number, phase, &limits, &self.starts, &mut visit);
         if let Err(error) = &read {
             shared.note_failed_read(number, error);
         }
@@ -109,7 +109,7 @@ fn each_batch<D: Disk>(
     shared: &Shared<D>,
     number: u64,
     phase: Phase,
-    to: &BTreeMap<TopicPartition, CompactTo>,
+    limits: &BTreeMap<TopicPartition, CompactTo>,
     starts: &BTreeMap<TopicPartition, i64>,
     visit: &mut Visitor<'_>,
 ) -> Result<(), DiskError> {
@@ -121,21 +121,21 @@ fn each_batch<D: Disk>(
     let index = shared.index(number)?;
     let slice = shared.slice(number)?;
     for partition in index.partitions.keys() {
-        let (Some(to), Some(start)) = (to.get(partition), starts.get(partition)) else {
+        let (Some(limits), Some(start)) = (limits.get(partition), starts.get(partition)) else {
             continue;
         };
         let batches = index.batches_from(*partition, *start, void_from);
         let end = match phase {
             // Records at or after `below` stay, but they can still supersede earlier ones.
-            Phase::Map => to.stable_end,
-            Phase::Measure | Phase::Rewrite => to.below,
+            Phase::Map => limits.stable_end,
+            Phase::Measure | Phase::Rewrite => limits.below,
         };
         for location in batches.iter().take_while(|b| b.base_offset < end) {
             let frame = &index.frames[location.frame as usize];
             let (from, len) = (location.start as usize, location.len as usize);
             let bytes = value::read_range(&slice, frame.sequence, from, len)?;
             let batch = RecordBatch::parse_stored(Bytes::from(bytes));
-            let visited = batch.and_then(|batch| visit(*partition, to, &batch, frame.index));
+            let visited = batch.and_then(|batch| visit(*partition, limits, &batch, frame.index));
             if let Err(error) = visited {
                 log::debug!(
                     "batch stays uncompacted, offset {}: {error}",

@@ -19,15 +19,15 @@ pub fn rescue<D: Disk>(
     source: &Source,
     number: u64,
 ) -> Result<Outcome<D>, DiskError> {
-    let known = match &source.live {
+    let stored_index = match &source.live {
         Some(live) => Some(SliceIndex::clone(live)),
         None => slice_index::load(&shared.disk, source.number)?,
     };
     let plan = Plan::of(source.number, &source.summary, number);
-    let copied = copy_readable(shared, source, known.as_ref(), &plan)?;
+    let copied = copy_readable(shared, source, stored_index.as_ref(), &plan)?;
     let found = copied.as_ref().map(|(_, index)| index);
-    let lost = match &known {
-        Some(known) => lost_frames(source.number, known, |frame| {
+    let lost = match &stored_index {
+        Some(stored_index) => lost_frames(source.number, stored_index, |frame| {
             let copied = found.map_or(&[][..], |found| &found.frames);
             let is_copied = copied.binary_search_by_key(&frame.sequence, |copy| copy.sequence);
             is_copied.is_err()
@@ -51,7 +51,7 @@ pub fn rescue<D: Disk>(
 fn copy_readable<D: Disk>(
     shared: &Shared<D>,
     source: &Source,
-    known: Option<&SliceIndex>,
+    stored_index: Option<&SliceIndex>,
     plan: &Plan,
 ) -> Result<Option<(Summary, SliceIndex)>, DiskError> {
     let scanned = match scan::scan(&shared.disk, source.number, shared.secret) {
@@ -61,14 +61,14 @@ fn copy_readable<D: Disk>(
         scanned => scanned?,
     };
     let mut is_readable = scanned.has_values();
-    if known.is_none()
+    if stored_index.is_none()
         && scanned.seen == Seen::Part
         && !(is_readable && shared.gives_up_reading(source.number))
     {
         // Values that were not found may only be unreadable, and nobody knows which they are.
         return Err(DiskError::Io("some of it cannot be read".into()));
     }
-    let mut failed = None;
+    let mut first_error = None;
     let read = |sequence: u64| {
         let raw = scanned.read(&shared.disk, source.number, sequence);
         let found = raw.or_else(|_| {
@@ -78,7 +78,7 @@ fn copy_readable<D: Disk>(
         match found {
             Err(DiskError::Damaged(_)) => None,
             Err(error @ DiskError::Io(_)) if shared.gives_up_reading(source.number) => {
-                failed.get_or_insert(error);
+                first_error.get_or_insert(error);
                 None
             }
             found => {
@@ -91,11 +91,13 @@ fn copy_readable<D: Disk>(
         &shared.disk,
         shared.secret,
         plan,
-        &mut wanted(source, known, &scanned).into_iter().filter_map(read),
+        &mut wanted(source, stored_index, &scanned)
+            .into_iter()
+            .filter_map(read),
     )?;
-    match failed {
+    match first_error {
         Some(error) if !is_readable => {
-            shared.start_over_reading(source.number);
+            shared.reset_failed_copies(source.number);
             Err(error)
         }
         _ => Ok(copied),
@@ -103,12 +105,12 @@ fn copy_readable<D: Disk>(
 }
 
 /// Returns the write sequences of the frames that belong to the log and should be copied.
-fn wanted(source: &Source, known: Option<&SliceIndex>, scanned: &Scanned) -> Vec<u64> {
-    match known {
-        Some(known) => known.frames.iter().map(|frame| frame.sequence).collect(),
+fn wanted(source: &Source, index: Option<&SliceIndex>, scanned: &Scanned) -> Vec<u64> {
+    match index {
+        Some(index) => index.frames.iter().map(|frame| frame.sequence).collect(),
         None => {
-            let counting = scanned.counting_to(source.summary.last_sequence);
-            counting.iter().map(|frame| frame.sequence).collect()
+            let accepted = scanned.accepted_up_to(source.summary.last_sequence);
+            accepted.iter().map(|frame| frame.sequence).collect()
         }
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Outcome, Source};
-use crate::compaction::filter::{Filter, Left};
+use crate::compaction::filter::{Filter, Remainder};
 use crate::compaction::markers::Emptied;
 use crate::copy::{self, Plan};
 use crate::opened::Opened;
@@ -129,12 +129,12 @@ fn reduce(
             taken.borrow_mut().insert(partition, index);
             return;
         }
-        let left =
+        let remainder =
             filter.map(|(it, emptied)| it.reduce(partition, batch, &mut emptied.borrow_mut()));
-        match left.unwrap_or(Left::Whole) {
-            Left::Whole => return builder.push_batch(partition, batch),
-            Left::Part(left) => builder.push_batch(partition, left.bytes()),
-            Left::Nothing => {}
+        match remainder.unwrap_or(Remainder::Whole) {
+            Remainder::Whole => return builder.push_batch(partition, batch),
+            Remainder::Part(remainder) => builder.push_batch(partition, remainder.bytes()),
+            Remainder::Nothing => {}
         }
         compacted.borrow_mut().insert(partition, index);
     })?;

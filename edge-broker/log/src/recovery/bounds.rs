@@ -19,8 +19,8 @@ impl<D: Disk> Recovering<D> {
         let void_from = tail_from.unwrap_or(u64::MAX);
         let mut first = tail_from;
         let mut last = None;
-        let whole = |entry: &&SliceEntry| !entry.summary.reduced;
-        for entry in catalog.slices().rev().filter(whole) {
+        let is_unreduced = |entry: &&SliceEntry| !entry.summary.reduced;
+        for entry in catalog.slices().rev().filter(is_unreduced) {
             let (from, to) = (entry.summary.first_index, entry.last_index());
             if to < from {
                 continue;
@@ -32,7 +32,7 @@ impl<D: Disk> Recovering<D> {
             let to = to.min(void_from - 1);
             match first {
                 None => first = Some(from),
-                Some(begun) if to + 1 >= begun || to > checkpoint => first = Some(from.min(begun)),
+                Some(start) if to + 1 >= start || to > checkpoint => first = Some(from.min(start)),
                 Some(_) => break,
             }
         }

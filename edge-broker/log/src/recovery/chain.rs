@@ -73,7 +73,7 @@ pub fn judge(sections: &[Section], durable: u64) -> Verdict {
         gaps: Vec::new(),
     };
     follow_back(sections, durable, &mut verdict);
-    follow_on(sections, durable, &mut verdict);
+    follow_forward(sections, durable, &mut verdict);
     verdict
 }
 
@@ -101,22 +101,22 @@ fn without_copied(sections: &[Section]) -> Vec<Section> {
 }
 
 /// The state of the backward walk along the chain.
-struct Back {
+struct BackwardWalk {
     /// The write sequence that the walk expects next.
-    need: u64,
+    expected: u64,
     index_after: Option<u64>,
     void_from: Option<u64>,
     gaps: Vec<Gap>,
 }
 
-impl Back {
+impl BackwardWalk {
     /// Arrives at a write or at the boundary of a slice. Records a gap if `sequence` is below the
     /// expected one.
     fn reach(&mut self, sequence: u64, section: usize, index_before: u64) {
-        if sequence < self.need {
+        if sequence < self.expected {
             self.gaps.push(Gap {
                 after: sequence,
-                to: self.need,
+                to: self.expected,
                 section,
                 index_before,
                 index_after: self.index_after,
@@ -129,28 +129,28 @@ impl Back {
     fn pass(&mut self, index: u64, previous: u64) {
         self.index_after = Some(index);
         self.void_from = Some(self.void_from.map_or(index, |lowest| lowest.min(index)));
-        self.need = previous;
+        self.expected = previous;
     }
 
     /// Goes through the writes of an open slice; returns those of the chain, oldest first.
     fn walk(&mut self, writes: &[Write], section: usize) -> Vec<u64> {
-        let mut counts = Vec::new();
+        let mut accepted = Vec::new();
         for write in writes.iter().rev() {
             // Writes that the chain skips were abandoned by a later writer.
-            if write.sequence <= self.need {
+            if write.sequence <= self.expected {
                 self.reach(write.sequence, section, write.index);
                 self.pass(write.index, write.previous);
-                counts.push(write.sequence);
+                accepted.push(write.sequence);
             }
         }
-        counts.reverse();
-        counts
+        accepted.reverse();
+        accepted
     }
 }
 
 fn follow_back(sections: &[Section], durable: u64, verdict: &mut Verdict) {
-    let mut back = Back {
-        need: durable,
+    let mut back = BackwardWalk {
+        expected: durable,
         index_after: None,
         void_from: None,
         gaps: Vec::new(),
@@ -166,19 +166,20 @@ fn follow_back(sections: &[Section], durable: u64, verdict: &mut Verdict) {
                 back.pass(*indexes.start(), *continues);
             }
             Section::Open { continues, writes } => {
-                let counts = back.walk(writes, at);
+                let accepted = back.walk(writes, at);
                 // A slice in which no write counts was itself abandoned, so its header is ignored.
-                let begun = continues.filter(|_| !counts.is_empty());
-                verdict.counts[at] = counts;
-                if let Some(continues) = begun.filter(|continues| *continues < back.need) {
+                let predecessor = continues.filter(|_| !accepted.is_empty());
+                verdict.counts[at] = accepted;
+                if let Some(continues) = predecessor.filter(|continues| *continues < back.expected)
+                {
                     let before = index_before(sections, at);
                     back.reach(continues, at, before);
-                    back.need = continues;
+                    back.expected = continues;
                 }
             }
         }
     }
-    if back.need > 0 {
+    if back.expected > 0 {
         back.reach(0, 0, 0);
     }
     back.gaps.reverse();
@@ -195,7 +196,7 @@ fn index_before(sections: &[Section], at: usize) -> u64 {
 }
 
 /// Follows the chain forwards from the durable mark. Where it forks, the later branch wins.
-fn follow_on(sections: &[Section], durable: u64, verdict: &mut Verdict) {
+fn follow_forward(sections: &[Section], durable: u64, verdict: &mut Verdict) {
     // (section, sequence, index) of what is accepted after the mark.
     let mut accepted: Vec<(usize, u64, u64)> = Vec::new();
     for (at, section) in sections.iter().enumerate() {
@@ -203,10 +204,10 @@ fn follow_on(sections: &[Section], durable: u64, verdict: &mut Verdict) {
             continue;
         };
         for write in writes.iter().filter(|write| write.sequence > durable) {
-            let known = accepted
+            let predecessor = accepted
                 .iter()
                 .rposition(|(_, sequence, _)| *sequence == write.previous);
-            match known {
+            match predecessor {
                 Some(position) => accepted.truncate(position + 1),
                 None if write.previous == durable => accepted.clear(),
                 None => continue,

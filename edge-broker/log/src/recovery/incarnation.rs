@@ -28,16 +28,16 @@ impl<D: Disk> Recovering<D> {
     }
 
     /// Whether a new incarnation begins.
-    pub(super) fn is_renewed(&self) -> bool {
+    pub(super) fn is_new_incarnation(&self) -> bool {
         self.begun && (self.known.is_none() || !self.lost.is_empty())
     }
 
     /// The identity to go on with, and the store id before it if this is a new incarnation.
     pub(super) fn incarnation(&self, catalog: &Catalog, last_crc: u32) -> (Identity, Option<u64>) {
-        let known = self.known.unwrap_or_default();
-        let renewed = self.is_renewed();
-        let mut hard_state = self.hard_state(known.hard_state, catalog);
-        let mut store_id = known.store_id;
+        let stored = self.known.unwrap_or_default();
+        let renewed = self.is_new_incarnation();
+        let mut hard_state = self.hard_state(stored.hard_state, catalog);
+        let mut store_id = stored.store_id;
         if renewed {
             hard_state.term += 1;
             hard_state.vote = 0;
@@ -48,36 +48,36 @@ impl<D: Disk> Recovering<D> {
         let identity = Identity {
             store_id,
             secret: self.secret,
-            boot_count: known.boot_count + 1,
+            boot_count: stored.boot_count + 1,
             hard_state,
-            mark: self.mark(&known.mark, catalog, last_crc),
+            mark: self.mark(&stored.mark, catalog, last_crc),
             clean: false,
-            had_checkpoint: known.had_checkpoint || self.checkpoint.is_some(),
+            had_checkpoint: stored.had_checkpoint || self.checkpoint.is_some(),
         };
-        (identity, renewed.then_some(known.store_id))
+        (identity, renewed.then_some(stored.store_id))
     }
 
     /// Returns the stored hard state, with the term raised to the highest one in the log or
     /// checkpoint, and the commit index capped at the end of the log.
-    fn hard_state(&self, known: HardState, catalog: &Catalog) -> HardState {
+    fn hard_state(&self, stored: HardState, catalog: &Catalog) -> HardState {
         let in_slices = catalog.terms().into_iter().map(|(_, term)| term);
         let in_tail = self.tail.iter().map(|frame| frame.envelope.term);
         let in_checkpoint = self.checkpoint.iter().map(|checkpoint| checkpoint.term);
         let terms = in_slices.chain(in_tail).chain(in_checkpoint);
         HardState {
-            term: terms.fold(known.term, u64::max),
-            commit: known.commit.min(self.last_index(catalog)),
-            ..known
+            term: terms.fold(stored.term, u64::max),
+            commit: stored.commit.min(self.last_index(catalog)),
+            ..stored
         }
     }
 
     /// Returns the durable mark: the last accepted write that is durable. The tail comes after it.
-    fn mark(&self, known: &Mark, catalog: &Catalog, last_crc: u32) -> Mark {
+    fn mark(&self, stored: &Mark, catalog: &Catalog, last_crc: u32) -> Mark {
         let index = catalog.last_index;
         Mark {
-            sequence: self.top,
-            crc: match known.sequence == self.top {
-                true => known.crc,
+            sequence: self.last_durable,
+            crc: match stored.sequence == self.last_durable {
+                true => stored.crc,
                 false => last_crc,
             },
             index,

@@ -84,7 +84,7 @@ pub fn take<D: Disk>(disk: &D, secret: Secret) -> Result<Inventory, DiskError> {
     inventory
         .pieces
         .sort_by_key(|piece| (piece.order(), piece.number));
-    drop_doubled(disk, &mut inventory);
+    drop_duplicates(disk, &mut inventory);
     Ok(inventory)
 }
 
@@ -173,33 +173,34 @@ fn drop_replaced<D: Disk>(disk: &D, inventory: &mut Inventory) {
 /// Removes duplicate copies. A copy that fails at its very end is made again under another number,
 /// and the first one can reappear after a power cut if its removal was not durable. Of two copies
 /// that begin with the same write, the longer one is kept, or the later one if they are equal.
-fn drop_doubled<D: Disk>(disk: &D, inventory: &mut Inventory) {
-    let copies = |piece: &Piece| match &piece.content {
+fn drop_duplicates<D: Disk>(disk: &D, inventory: &mut Inventory) {
+    let sequences = |piece: &Piece| match &piece.content {
         Content::Sealed(summary) => Some((summary.first_sequence, summary.last_sequence)),
         Content::Scanned { .. } => None,
     };
-    let mut doubled = Vec::new();
+    let mut duplicates = Vec::new();
     let mut kept: Option<&Piece> = None;
     for piece in inventory
         .pieces
         .iter()
-        .filter(|piece| copies(piece).is_some())
+        .filter(|piece| sequences(piece).is_some())
     {
-        let twin = kept.filter(|kept| copies(kept).map(|c| c.0) == copies(piece).map(|c| c.0));
+        let twin =
+            kept.filter(|kept| sequences(kept).map(|c| c.0) == sequences(piece).map(|c| c.0));
         match twin {
-            Some(twin) if copies(twin) > copies(piece) => doubled.push(piece.number),
+            Some(twin) if sequences(twin) > sequences(piece) => duplicates.push(piece.number),
             _ => {
-                doubled.extend(twin.map(|twin| twin.number));
+                duplicates.extend(twin.map(|twin| twin.number));
                 kept = Some(piece);
             }
         }
     }
-    for number in &doubled {
+    for number in &duplicates {
         inventory.unwanted.remove(disk, *number);
     }
     inventory
         .pieces
-        .retain(|piece| !doubled.contains(&piece.number));
+        .retain(|piece| !duplicates.contains(&piece.number));
 }
 
 /// Reads the summary of a slice, or scans the slice if it has none.

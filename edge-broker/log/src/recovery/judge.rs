@@ -20,33 +20,33 @@ pub struct Judged {
 }
 
 /// The last write that is known to have been durable.
-pub fn durable(known: Option<Identity>, pieces: &[Piece]) -> u64 {
-    let proven = pieces.iter().map(Piece::proves).max().unwrap_or(0);
-    proven.max(known.map_or(0, |identity| identity.mark.sequence))
+pub fn durable(stored: Option<Identity>, pieces: &[Piece]) -> u64 {
+    let proven = pieces.iter().map(Piece::proven_sequence).max().unwrap_or(0);
+    proven.max(stored.map_or(0, |identity| identity.mark.sequence))
 }
 
 /// Raises the identity's commit index to that in the journals, which are synced more often than the
 /// identity file.
-pub fn with_commit_index(mut known: Identity, pieces: &[Piece]) -> Identity {
-    let notes = pieces
+pub fn with_commit_index(mut identity: Identity, pieces: &[Piece]) -> Identity {
+    let commits = pieces
         .iter()
         .filter_map(Piece::journal)
         .map(|it| it.committed);
-    let indexes = notes
-        .filter(|it| it.store_id == known.store_id)
+    let indexes = commits
+        .filter(|it| it.store_id == identity.store_id)
         .map(|it| it.index);
-    known.hard_state.commit = indexes.fold(known.hard_state.commit, u64::max);
-    known
+    identity.hard_state.commit = indexes.fold(identity.hard_state.commit, u64::max);
+    identity
 }
 
 /// Decides which frames belong to the log, and marks the slices that lost frames as damaged.
 pub fn judge(
-    known: Option<Identity>,
+    stored: Option<Identity>,
     checkpoint_index: u64,
     durable: u64,
     pieces: &mut [Piece],
 ) -> Judged {
-    let mark = known
+    let mark = stored
         .map(|identity| identity.mark)
         .filter(|mark| mark.sequence > 0);
     let sections: Vec<Section> = pieces.iter().map(Piece::section).collect();
@@ -55,14 +55,14 @@ pub fn judge(
         highest: durable,
         lost: Vec::new(),
     };
-    for (piece, counts) in pieces.iter_mut().zip(&verdict.counts) {
+    for (piece, accepted) in pieces.iter_mut().zip(&verdict.counts) {
         judged.highest = judged.highest.max(piece.last_sequence());
-        piece.accept(counts);
+        piece.accept(accepted);
         judged
             .lost
             .extend(mark.and_then(|mark| piece.misses_mark(&mark)));
     }
-    if known.is_none() {
+    if stored.is_none() {
         judged.lost.extend(pieces.iter().filter_map(unknown_loss));
     }
     for gap in &verdict.gaps {
@@ -76,7 +76,7 @@ pub fn judge(
             .lost
             .push(lost_range(gap, mark.filter(|mark| mark.sequence == gap.to)));
     }
-    let unread = unread_end(known, pieces);
+    let unread = unread_end(stored, pieces);
     // This vague loss adds nothing if another loss is already reported.
     judged
         .lost
@@ -86,8 +86,8 @@ pub fn judge(
 
 /// Adds record offsets to the lost ranges, where they can be inferred from what remains of the
 /// damaged slices.
-pub fn name_lost_records<D: Disk>(disk: &D, pieces: &[Piece], lost: &mut [LostRange]) {
-    let mut named = Vec::new();
+pub fn infer_lost_offsets<D: Disk>(disk: &D, pieces: &[Piece], lost: &mut [LostRange]) {
+    let mut reported = Vec::new();
     for piece in pieces.iter().filter(|it| it.damaged && !it.is_reduced()) {
         let mut around = SliceIndex::default();
         for frame in piece.frames(disk).map_while(Result::ok) {
@@ -99,10 +99,10 @@ pub fn name_lost_records<D: Disk>(disk: &D, pieces: &[Piece], lost: &mut [LostRa
             );
         }
         for range in lost.iter_mut().filter(|it| it.partitions.is_empty()) {
-            loss::name_records(range, &around);
+            loss::infer_offsets(range, &around);
             // Two losses can lie between the same two batches.
-            range.partitions.retain(|span| !named.contains(span));
-            named.extend_from_slice(&range.partitions);
+            range.partitions.retain(|span| !reported.contains(span));
+            reported.extend_from_slice(&range.partitions);
         }
     }
 }
@@ -110,18 +110,18 @@ pub fn name_lost_records<D: Disk>(disk: &D, pieces: &[Piece], lost: &mut [LostRa
 /// Reports a possible loss if the end of the log is partly unreadable or its journal is missing.
 /// Writes after the durable mark are known only by reading them. The unreadable part may hold
 /// acknowledged writes, so it cannot be treated as a torn tail.
-fn unread_end(known: Option<Identity>, pieces: &mut [Piece]) -> Option<LostRange> {
-    if known.is_some_and(|identity| identity.clean) {
+fn unread_end(stored: Option<Identity>, pieces: &mut [Piece]) -> Option<LostRange> {
+    if stored.is_some_and(|identity| identity.clean) {
         // After a clean shutdown, the durable mark is the last write.
         return None;
     }
     let newest = pieces.iter().rposition(|piece| !piece.is_empty());
-    let may_end = |at: usize, piece: &Piece| Some(at) == newest || piece.is_empty();
+    let may_be_last = |at: usize, piece: &Piece| Some(at) == newest || piece.is_empty();
     let mut unread = Vec::new();
     for (at, piece) in pieces.iter_mut().enumerate() {
         let lacks_journal = piece.journal().is_some_and(|journal| journal.is_missing);
         let is_unread = piece.is_read_in_part() && piece.poisoned_at.is_none();
-        if (is_unread || lacks_journal) && may_end(at, piece) {
+        if (is_unread || lacks_journal) && may_be_last(at, piece) {
             piece.damaged = true;
             unread.push((piece.number, if is_unread { "part" } else { "the journal" }));
         }
@@ -162,10 +162,10 @@ fn lost_range(gap: &Gap, mark: Option<Mark>) -> LostRange {
         .index_after
         .map(|index| index - 1)
         .or(mark.map(|mark| mark.index));
-    let known = last.filter(|last| *last >= first);
+    let valid_last = last.filter(|last| *last >= first);
     LostRange {
-        first_index: known.map_or(0, |_| first),
-        last_index: known.unwrap_or(0),
+        first_index: valid_last.map_or(0, |_| first),
+        last_index: valid_last.unwrap_or(0),
         partitions: Vec::new(),
         cause: format!("writes {} to {} are gone", gap.after + 1, gap.to),
     }
@@ -190,7 +190,7 @@ pub fn take_tail<D: Disk>(
         {
             let durable_count = accepted.partition_point(|sequence| *sequence <= durable);
             for sequence in accepted.drain(durable_count..) {
-                let read = scanned.read_patiently(disk, piece.number, sequence);
+                let read = scanned.read_with_retries(disk, piece.number, sequence);
                 match DiskError::unless_denied(read)? {
                     Ok(found) if lost.is_none() => tail.push(found),
                     Ok(_) => {}

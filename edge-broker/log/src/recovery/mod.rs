@@ -26,7 +26,7 @@ mod sealed;
 mod unknown;
 
 use inventory::{Inventory, Unwanted};
-use judge::{durable, judge, name_lost_records, take_tail, with_commit_index};
+use judge::{durable, infer_lost_offsets, judge, take_tail, with_commit_index};
 use piece::Piece;
 
 use crate::catalog::{self, Catalog, Imported};
@@ -48,11 +48,11 @@ fn open<D: Disk>(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery), O
     identity.renew();
     let loaded = checkpoint::load(&disk)?;
     let (checkpoint, covered_index) = (loaded.newest, loaded.covered_index);
-    let known = match found {
+    let stored = match found {
         FoundIdentity::Slot(identity) => Some(identity),
         FoundIdentity::Missing | FoundIdentity::Damaged => None,
     };
-    let secret = Secret::of(&disk, known.map(|identity| identity.secret))?;
+    let secret = Secret::of(&disk, stored.map(|identity| identity.secret))?;
     let Inventory {
         mut pieces,
         mut unwanted,
@@ -61,17 +61,17 @@ fn open<D: Disk>(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery), O
     } = inventory::take(&disk, secret)?;
     let checkpoint_index = checkpoint.as_ref().map_or(0, |checkpoint| checkpoint.index);
     let imports = imports::take_out(&disk, checkpoint_index, &mut pieces, &mut unwanted);
-    let known = known.map(|known| with_commit_index(known, &pieces));
-    let durable = durable(known, &pieces);
-    let mut judged = judge(known, checkpoint_index, durable, &mut pieces);
-    name_lost_records(&disk, &pieces, &mut judged.lost);
+    let stored = stored.map(|stored| with_commit_index(stored, &pieces));
+    let durable = durable(stored, &pieces);
+    let mut judged = judge(stored, checkpoint_index, durable, &mut pieces);
+    infer_lost_offsets(&disk, &pieces, &mut judged.lost);
     let mut quarantined = Vec::new();
-    let is_begun = |piece: &Piece| piece.damaged || !piece.is_empty();
-    let begun = pieces.iter().any(is_begun) || checkpoint.is_some() || loaded.damaged > 0;
-    let trimmed = may_be_trimmed(known, &pieces);
+    let was_written = |piece: &Piece| piece.damaged || !piece.is_empty();
+    let begun = pieces.iter().any(was_written) || checkpoint.is_some() || loaded.damaged > 0;
+    let trimmed = may_be_trimmed(stored, &pieces);
     let unreadable = checkpoint.is_none() && (loaded.damaged > 0 || trimmed);
     if unreadable && !unknown::begins_at_first(&pieces) {
-        let (moved, lost) = unknown::put_aside(&disk, &mut pieces, &mut unwanted);
+        let (moved, lost) = unknown::quarantine_log(&disk, &mut pieces, &mut unwanted);
         quarantined = moved;
         judged.lost = vec![lost];
     }
@@ -85,12 +85,12 @@ fn open<D: Disk>(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery), O
         config,
         identity,
         secret,
-        known,
+        known: stored,
         checkpoint,
         covered_index,
         lost: judged.lost,
         quarantined,
-        top: pieces
+        last_durable: pieces
             .iter()
             .rev()
             .find_map(Piece::last_accepted)
@@ -109,8 +109,8 @@ fn open<D: Disk>(disk: D, config: StoreConfig) -> Result<(Store<D>, Recovery), O
 /// Whether retention may have removed the beginning of the log. It does so only after a checkpoint,
 /// so a missing checkpoint must then have been lost. If there never was a checkpoint, a missing
 /// beginning is ordinary damage.
-fn may_be_trimmed(known: Option<Identity>, pieces: &[Piece]) -> bool {
-    let had_checkpoint = known.is_none_or(|identity| identity.had_checkpoint);
+fn may_be_trimmed(stored: Option<Identity>, pieces: &[Piece]) -> bool {
+    let had_checkpoint = stored.is_none_or(|identity| identity.had_checkpoint);
     had_checkpoint && pieces.first().is_some_and(Piece::is_trimmed)
 }
 
@@ -129,8 +129,8 @@ struct Recovering<D: Disk> {
     lost: Vec<LostRange>,
     quarantined: Vec<String>,
     /// The last accepted write that is durable.
-    top: u64,
-    /// The frames written after `top`, which are not known to be durable.
+    last_durable: u64,
+    /// The frames written after `last_durable`, which are not known to be durable.
     tail: Vec<Found>,
     /// The highest write sequence of which any trace was found.
     highest: u64,

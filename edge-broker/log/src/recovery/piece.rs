@@ -46,7 +46,7 @@ pub enum Content {
 impl Salvage {
     /// Reads one of the surviving frames.
     pub fn read<D: Disk>(&self, disk: &D, number: u64, frame: &Meta) -> Result<Found, DiskError> {
-        self.scanned.read_patiently(disk, number, frame.sequence)
+        self.scanned.read_with_retries(disk, number, frame.sequence)
     }
 }
 
@@ -87,7 +87,7 @@ impl Piece {
     }
 
     /// The highest write that this slice proves to have been durable.
-    pub fn proves(&self) -> u64 {
+    pub fn proven_sequence(&self) -> u64 {
         match &self.content {
             Content::Sealed(summary) => summary.last_sequence,
             Content::Scanned { scanned, .. } => {
@@ -173,8 +173,8 @@ impl Piece {
             Content::Scanned {
                 scanned, accepted, ..
             } => {
-                let counting = scanned.among(accepted);
-                let indexes = counting.map(|frame| frame.envelope.index);
+                let frames = scanned.among(accepted);
+                let indexes = frames.map(|frame| frame.envelope.index);
                 indexes.min().unwrap_or(u64::MAX)
             }
         }
@@ -198,7 +198,7 @@ impl Piece {
         if self
             .salvage
             .as_ref()
-            .is_some_and(|left| left.kept.is_empty())
+            .is_some_and(|salvage| salvage.kept.is_empty())
         {
             return None;
         }
@@ -237,7 +237,7 @@ impl Piece {
     }
 
     /// Records which writes are accepted. In a copy, all writes are accepted.
-    pub fn accept(&mut self, counts: &[u64]) {
+    pub fn accept(&mut self, sequences: &[u64]) {
         let closed = matches!(self.section(), Section::Closed { .. });
         if let Content::Scanned {
             scanned,
@@ -247,7 +247,7 @@ impl Piece {
         {
             *accepted = match closed {
                 true => scanned.frames.iter().map(|frame| frame.sequence).collect(),
-                false => counts.to_vec(),
+                false => sequences.to_vec(),
             };
             *covers = accepted.last().copied().unwrap_or(0);
         }
@@ -299,7 +299,8 @@ impl Piece {
             } => Some((scanned, accepted)),
         };
         found.into_iter().flat_map(move |(scanned, accepted)| {
-            let read = move |sequence: &u64| scanned.read_patiently(disk, self.number, *sequence);
+            let read =
+                move |sequence: &u64| scanned.read_with_retries(disk, self.number, *sequence);
             accepted.iter().map(read)
         })
     }

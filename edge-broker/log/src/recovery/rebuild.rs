@@ -41,14 +41,14 @@ impl<D: Disk> Recovering<D> {
             // After an unfinished import, new entries go to a new slice. That is how the next start
             // can see that the import was abandoned.
             let is_last = self.tail.is_empty() && self.imported.slices.is_empty();
-            let may_resume = Some(at) == newest && is_last && !self.is_renewed();
-            self.take(&mut built, piece, may_resume)?;
+            let may_resume = Some(at) == newest && is_last && !self.is_new_incarnation();
+            self.add_piece(&mut built, piece, may_resume)?;
         }
         Ok(built)
     }
 
     /// Adds one slice to the log. `may_resume` allows writing to continue in it.
-    fn take(
+    fn add_piece(
         &mut self,
         built: &mut Built<D>,
         piece: Piece,
@@ -66,7 +66,7 @@ impl<D: Disk> Recovering<D> {
         match piece.content {
             Content::Sealed(summary) => match &piece.salvage {
                 None => built.add_sealed(piece.number, *summary, file_bytes),
-                Some(left) => return self.copy_sealed(built, piece.number, &summary, left),
+                Some(salvage) => return self.copy_sealed(built, piece.number, &summary, salvage),
             },
             // The slice may hold the tail, so it cannot be removed until the tail is copied.
             Content::Scanned { ref accepted, .. } if accepted.is_empty() => {
@@ -153,7 +153,7 @@ impl<D: Disk> Recovering<D> {
                     slice,
                     begun: true,
                     listed: true,
-                    continues: self.top,
+                    continues: self.last_durable,
                 });
             }
             Err(error) => {
@@ -183,10 +183,10 @@ impl<D: Disk> Recovering<D> {
         };
         let (mut read, mut lost) = (Vec::new(), Vec::new());
         for frame in scanned.among(accepted) {
-            let found = scanned.read_patiently(&self.disk, piece.number, frame.sequence);
+            let found = scanned.read_with_retries(&self.disk, piece.number, frame.sequence);
             match DiskError::unless_denied(found)? {
                 Ok(found) => read.push(found),
-                Err(error) => lost.push(gone(frame, &error)),
+                Err(error) => lost.push(lost_frame(frame, &error)),
             }
         }
         if self.copy(built, piece, file_bytes, &mut read.into_iter().map(Ok))? {
@@ -259,7 +259,7 @@ impl<D: Disk> Recovering<D> {
             return Ok(());
         };
         let mut frames = scanned.among(accepted).map(|frame| {
-            let read = scanned.read_patiently(&self.disk, piece.number, frame.sequence);
+            let read = scanned.read_with_retries(&self.disk, piece.number, frame.sequence);
             Ok(DiskError::unless_denied(read)?.unwrap_or_else(|error| {
                 log::error!(
                     "some messages in slices/{} cannot be read now, all others are served; check \
@@ -284,7 +284,7 @@ impl<D: Disk> Recovering<D> {
 }
 
 /// Describes the loss of a frame that the scan found, but that can no longer be read.
-pub fn gone(frame: &Meta, error: &DiskError) -> LostRange {
+pub fn lost_frame(frame: &Meta, error: &DiskError) -> LostRange {
     LostRange {
         first_index: frame.envelope.index,
         last_index: frame.envelope.index,
@@ -366,7 +366,7 @@ fn open_slice<D: Disk>(disk: &D, number: u64) -> Result<D::Slice, DiskError> {
             crate::space::give_up_ballast_file(disk)?;
             disk.open_slice(number)
         }
-        done => done,
+        result => result,
     }
 }
 

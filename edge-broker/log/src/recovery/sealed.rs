@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::Recovering;
 use super::piece::{Content, Piece, Salvage};
-use super::rebuild::{Built, gone};
+use super::rebuild::{Built, lost_frame};
 use crate::copy::{self, Plan};
 use crate::loss::lost_frames;
 use crate::opened::Closed;
@@ -34,7 +34,7 @@ pub fn check<D: Disk>(
     for piece in pieces.iter_mut().rev() {
         if let Content::Sealed(summary) = &piece.content {
             let end = summary.void_from.min(void_from);
-            let slice = Needed {
+            let slice = ReplayRange {
                 number: piece.number,
                 summary,
                 first: summary.first_index.max(checkpoint_index + 1),
@@ -53,7 +53,7 @@ pub fn check<D: Disk>(
 }
 
 /// A sealed slice, and the range `first..end` of its indexes that must be replayed.
-struct Needed<'a> {
+struct ReplayRange<'a> {
     number: u64,
     summary: &'a Summary,
     first: u64,
@@ -62,7 +62,7 @@ struct Needed<'a> {
     void_from: u64,
 }
 
-impl Needed<'_> {
+impl ReplayRange<'_> {
     /// Returns the slice's readable frames and its losses, or `None` if it is intact.
     fn verify<D: Disk>(
         &self,
@@ -75,15 +75,15 @@ impl Needed<'_> {
         }
         let index = slice_index::load(disk, self.number)?.map(Arc::new);
         if let Some(index) = &index
-            && self.reads(disk, secret, index)?
+            && self.is_readable(disk, secret, index)?
         {
             return Ok(None);
         }
         log::error!("slices/{} is damaged, reading what is left", self.number);
         let scanned = scan::scan_at_start(disk, self.number, secret)?;
         let kept = match &index {
-            Some(index) => named(index, &scanned),
-            None => scanned.counting_to(self.summary.last_sequence),
+            Some(index) => indexed_frames(index, &scanned),
+            None => scanned.accepted_up_to(self.summary.last_sequence),
         };
         let lost = match &index {
             Some(index) => lost_frames(self.number, index, |frame| {
@@ -93,12 +93,12 @@ impl Needed<'_> {
             None => self.lost_indexes(&kept),
         };
         // Without an index, a search for a frame would fail at the unreadable part.
-        let is_whole = lost.is_none() && (index.is_some() || scanned.seen == Seen::All);
-        Ok((!is_whole).then_some((Salvage { scanned, kept }, lost)))
+        let is_intact = lost.is_none() && (index.is_some() || scanned.seen == Seen::All);
+        Ok((!is_intact).then_some((Salvage { scanned, kept }, lost)))
     }
 
     /// Whether every frame that must be replayed can be read.
-    fn reads<D: Disk>(
+    fn is_readable<D: Disk>(
         &self,
         disk: &D,
         secret: Secret,
@@ -137,7 +137,7 @@ impl Needed<'_> {
 }
 
 /// Returns the scanned frames that are listed in `index`.
-fn named(index: &SliceIndex, scanned: &Scanned) -> Vec<Meta> {
+fn indexed_frames(index: &SliceIndex, scanned: &Scanned) -> Vec<Meta> {
     let sequences: Vec<u64> = index.frames.iter().map(|frame| frame.sequence).collect();
     scanned.among(&sequences).copied().collect()
 }
@@ -155,7 +155,7 @@ impl<D: Disk> Recovering<D> {
         let mut lost = Vec::new();
         let read = |frame: &Meta| {
             let read = DiskError::unless_denied(salvage.read(&self.disk, number, frame));
-            let read = read.map(|read| read.map_err(|error| lost.push(gone(frame, &error))));
+            let read = read.map(|read| read.map_err(|error| lost.push(lost_frame(frame, &error))));
             read.map(Result::ok).transpose()
         };
         let mut frames = salvage.kept.iter().filter_map(read);

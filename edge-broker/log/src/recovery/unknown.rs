@@ -28,7 +28,7 @@ pub fn begins_at_first(pieces: &[Piece]) -> bool {
 }
 
 /// Quarantines all slices, and then the checkpoints. Returns their new paths and the loss.
-pub fn put_aside<D: Disk>(
+pub fn quarantine_log<D: Disk>(
     disk: &D,
     pieces: &mut Vec<Piece>,
     unwanted: &mut Unwanted,
@@ -74,8 +74,8 @@ impl<D: Disk> Recovering<D> {
         let newest = catalog.slices().next_back();
         let writer = |entry: &SliceEntry| entry.summary.store_id;
         let was_reported = after_hole.map(writer) != newest.map(writer);
-        let named = self.lost.iter().any(|lost| lost.first_index <= hole.start);
-        if hole.is_empty() || was_reported || named {
+        let is_listed = self.lost.iter().any(|lost| lost.first_index <= hole.start);
+        if hole.is_empty() || was_reported || is_listed {
             return;
         }
         self.lost.push(LostRange {

@@ -61,21 +61,21 @@ fn remedy(error: &Error) -> Option<&'static str> {
 
 /// Builds the error for a permission failure, with the file's owner and a command that helps.
 fn permission_error(text: &str, path: &Path) -> DiskError {
-    let own = rustix::process::geteuid().as_raw();
+    let our_uid = rustix::process::geteuid().as_raw();
     // The owner of a file in an inaccessible folder cannot be read, so fall back to the folder's
     // owner.
     let owner = |path: &Path| Some(fs::symlink_metadata(path).ok()?.uid());
-    let owner = path.ancestors().find_map(owner).unwrap_or(own);
+    let owner = path.ancestors().find_map(owner).unwrap_or(our_uid);
     let is_data_folder = |folder: &&Path| folder.join("slices").exists();
     // An inaccessible data folder cannot be recognised by its contents, so fall back to the nearest
     // visible ancestor.
-    let is_seen = |path: &&Path| fs::symlink_metadata(path).is_ok();
+    let is_visible = |path: &&Path| fs::symlink_metadata(path).is_ok();
     let folder = path.ancestors().find(is_data_folder);
-    let folder = folder.or_else(|| path.ancestors().find(is_seen));
+    let folder = folder.or_else(|| path.ancestors().find(is_visible));
     let folder = folder.unwrap_or(path);
     let folder = folder.display();
-    let (owner_name, own_name) = (user_name(owner), user_name(own));
-    let remedy = match owner == own {
+    let (owner_name, own_name) = (user_name(owner), user_name(our_uid));
+    let remedy = match owner == our_uid {
         true => format!("look at its mode and attributes: ls -l, lsattr {folder}"),
         false => format!("give the folder back: sudo chown -R {own_name} {folder}"),
     };

@@ -52,9 +52,9 @@ pub fn remove_leftovers(dir: &Path) {
 /// Whether the creation of a slice was interrupted before its data file existed. A slice that lost
 /// that file later is recognised by still having its secret.
 fn is_unfinished(slice: &Path) -> bool {
-    let comes_first =
+    let precedes_db =
         |name: &String| name == "conf" || name == "blobs" || name.starts_with("snap.");
-    !slice.join("db").exists() && names(slice).is_ok_and(|names| names.iter().all(comes_first))
+    !slice.join("db").exists() && names(slice).is_ok_and(|names| names.iter().all(precedes_db))
 }
 
 /// Lists the names in a folder. A single unreadable entry fails the call, because an omitted entry
@@ -117,8 +117,8 @@ fn write_new(path: &Path, parts: &[&[u8]]) -> std::io::Result<()> {
 /// Creates a file with all its blocks allocated. After an error, the file does not exist.
 pub fn allocate(path: &Path, bytes: u64) -> Result<(), DiskError> {
     let file = File::create(path).map_err(io_error("create", path))?;
-    let taken = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes);
-    let synced = taken.map_err(Into::into).and_then(|()| file.sync_all());
+    let allocated = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes);
+    let synced = allocated.map_err(Into::into).and_then(|()| file.sync_all());
     if synced.is_err() {
         let _ = fs::remove_file(path);
     }

@@ -18,7 +18,7 @@ pub struct InPlace(Mutex<Vec<(String, Arc<File>)>>);
 impl InPlace {
     /// Closes a file, or those in a folder, because it is replaced or removed.
     pub fn forget(&self, name: &str) {
-        lock(&self.0).retain(|(held, _)| !Path::new(held).starts_with(name));
+        lock(&self.0).retain(|(path, _)| !Path::new(path).starts_with(name));
     }
 
     /// Writes or syncs a file.
@@ -34,7 +34,7 @@ impl InPlace {
 
     fn open(&self, dir: &Path, name: &str) -> Result<Arc<File>, DiskError> {
         let mut open = lock(&self.0);
-        if let Some((_, file)) = open.iter().find(|(held, _)| held == name) {
+        if let Some((_, file)) = open.iter().find(|(open_name, _)| open_name == name) {
             return Ok(Arc::clone(file));
         }
         let path = dir.join(name);

@@ -131,20 +131,20 @@ impl SledDisk {
     }
 
     /// Moves a file or folder to quarantine; returns its name there.
-    fn move_aside(&self, from: &Path, what: &str) -> Result<String, DiskError> {
+    fn move_to_quarantine(&self, from: &Path, what: &str) -> Result<String, DiskError> {
         self.check_writable()?;
         self.make_quarantine()?;
         let mut name = quarantine_name(what, 0);
-        let mut already = name.clone();
+        let mut last_existing = name.clone();
         for copy in 1.. {
             if !self.dir.join(&name).exists() {
                 break;
             }
-            already = std::mem::replace(&mut name, quarantine_name(what, copy));
+            last_existing = std::mem::replace(&mut name, quarantine_name(what, copy));
         }
         match fs::rename(from, self.dir.join(&name)) {
             // An earlier attempt has already moved it.
-            Err(error) if error.kind() == ErrorKind::NotFound => name = already,
+            Err(error) if error.kind() == ErrorKind::NotFound => name = last_existing,
             renamed => renamed.map_err(io_error("quarantine", from))?,
         }
         files::sync_folder(&self.dir.join(QUARANTINE))?;
@@ -300,11 +300,11 @@ impl Disk for SledDisk {
 
     fn quarantine_slice(&self, number: u64) -> Result<String, DiskError> {
         self.in_place.forget(&format!("slices/{number}"));
-        self.move_aside(&self.slice_dir(number), &number.to_string())
+        self.move_to_quarantine(&self.slice_dir(number), &number.to_string())
     }
 
     fn quarantine_file(&self, name: &str) -> Result<String, DiskError> {
-        self.move_aside(&self.dir.join(name), &name.replace('/', "-"))
+        self.move_to_quarantine(&self.dir.join(name), &name.replace('/', "-"))
     }
 
     fn read_file(&self, name: &str, bytes_max: usize) -> Result<Option<Vec<u8>>, DiskError> {
@@ -340,8 +340,8 @@ impl Disk for SledDisk {
         }
         let names = retry::attempt_io(self, || files::names(&path))?;
         let names = names.into_iter().filter(|name| name != barrier::NAME);
-        let whole = names.filter(|name| !name.ends_with(files::TEMPORARY));
-        Ok(whole.map(|name| format!("{folder}/{name}")).collect())
+        let finished = names.filter(|name| !name.ends_with(files::TEMPORARY));
+        Ok(finished.map(|name| format!("{folder}/{name}")).collect())
     }
 
     fn write_at(&self, name: &str, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
@@ -395,13 +395,13 @@ impl Disk for SledDisk {
     }
 
     fn bytes_used_knowing(&self, slice_bytes: &HashMap<u64, u64>) -> u64 {
-        let of_slice = |entry: fs::DirEntry| {
+        let slice_size = |entry: fs::DirEntry| {
             let number = entry.file_name().to_str().and_then(|it| it.parse().ok());
             let known = number.and_then(|number| slice_bytes.get(&number).copied());
             known.unwrap_or_else(|| files::entry_bytes(&entry))
         };
         let slices = fs::read_dir(self.dir.join("slices")).into_iter().flatten();
-        let slices = slices.flatten().map(of_slice);
+        let slices = slices.flatten().map(slice_size);
         let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
         let files = entries.filter_map(|entry| entry.metadata().ok().filter(|meta| meta.is_file()));
         let folders = OWN_FOLDERS.map(|name| files::folder_bytes(&self.dir.join(name)));

@@ -41,7 +41,7 @@ impl SledFile {
         let path = slice.join("db");
         match File::open(&path) {
             Ok(file) => Ok(SledFile { file, path }),
-            Err(error) if error.kind() == ErrorKind::NotFound && has_others(slice) => {
+            Err(error) if error.kind() == ErrorKind::NotFound && has_other_files(slice) => {
                 Err(DiskError::Damaged(format!("{} is gone", path.display())))
             }
             Err(error) => Err(io_error("open", &path)(error)),
@@ -50,7 +50,7 @@ impl SledFile {
 }
 
 /// Whether the folder has the slice's secret or sled's `conf` file.
-fn has_others(slice: &Path) -> bool {
+fn has_other_files(slice: &Path) -> bool {
     [secret::FILE, "conf"]
         .iter()
         .any(|name| slice.join(name).exists())
@@ -130,7 +130,7 @@ fn read_window(file: &File, window: &mut [u8], location: u64) -> std::io::Result
     while len < window.len() {
         match file.read_at(&mut window[len..], location + len as u64) {
             Ok(0) => break,
-            Ok(some) => len += some,
+            Ok(count) => len += count,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => return Err(error),
         }
@@ -169,12 +169,12 @@ fn read_around_errors(
     })
 }
 
-fn find(bytes: &[u8], what: &[u8; 4]) -> Option<usize> {
-    let first = what[0];
+fn find(bytes: &[u8], needle: &[u8; 4]) -> Option<usize> {
+    let first = needle[0];
     let mut at = 0;
     while let Some(next) = bytes.get(at..)?.iter().position(|byte| *byte == first) {
         at += next;
-        if bytes[at..].starts_with(what) {
+        if bytes[at..].starts_with(needle) {
             return Some(at);
         }
         at += 1;

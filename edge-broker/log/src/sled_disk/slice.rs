@@ -71,11 +71,11 @@ impl SledSlice {
     /// Rebuilds `leaves` from the keys that an earlier process inserted.
     fn note_leaves(&self) -> Result<(), DiskError> {
         let mut leaves = self.leaves();
-        let ours = self.with_engine("list", |db| {
+        let all_valid = self.with_engine("list", |db| {
             let mut keys = db.iter().keys();
-            keys.try_fold(true, |ours, key| Ok(ours && leaves.note(&key?)))
+            keys.try_fold(true, |all_valid, key| Ok(all_valid && leaves.note(&key?)))
         })?;
-        match ours {
+        match all_valid {
             true => Ok(()),
             false => Err(DiskError::Damaged(format!(
                 "{} holds a key of another form",
@@ -178,11 +178,11 @@ pub fn seal(path: &Path) -> Result<(), DiskError> {
 impl SledSlice {
     /// Stores a frame's values, with `per_entry` of them in each sled entry. An entry has the key
     /// of its first value.
-    fn insert(&self, sequence: u64, values: &[u8], together: usize) -> Result<(), DiskError> {
+    fn insert(&self, sequence: u64, values: &[u8], per_entry: usize) -> Result<(), DiskError> {
         self.with_engine("write", |db| {
             let mut leaves = self.leaves();
-            for (at, entry) in values.chunks(together * VALUE_BYTES_MAX).enumerate() {
-                let location = leaves.location(sequence, (at * together) as u32);
+            for (at, entry) in values.chunks(per_entry * VALUE_BYTES_MAX).enumerate() {
+                let location = leaves.location(sequence, (at * per_entry) as u32);
                 for fence in location.to_fence.flat_map(leaves::fence_keys) {
                     db.insert(fence, &[])?;
                 }

@@ -30,9 +30,9 @@ pub fn store<D: Disk>(
     index: &SliceIndex,
     locations: &Locations,
 ) -> Result<(), DiskError> {
-    let damaged = |cause: postcard::Error| DiskError::Io(format!("index of {number}: {cause}"));
-    let summary = postcard::to_allocvec(summary).map_err(damaged)?;
-    let body = postcard::to_allocvec(&index.packed(locations)).map_err(damaged)?;
+    let to_io_error = |cause: postcard::Error| DiskError::Io(format!("index of {number}: {cause}"));
+    let summary = postcard::to_allocvec(summary).map_err(to_io_error)?;
+    let body = postcard::to_allocvec(&index.packed(locations)).map_err(to_io_error)?;
     let mut to = Vec::with_capacity(HEAD_BYTES + summary.len() + body.len());
     to.put_slice(&MAGIC);
     to.put_u32_le(summary.len() as u32);
@@ -85,7 +85,7 @@ fn summary(bytes: &[u8]) -> Option<Summary> {
     let head = head(bytes)?;
     let summary = part(bytes, HEAD_BYTES, head.summary_bytes, head.summary_crc)?;
     let summary: Summary = postcard::from_bytes(summary).ok()?;
-    summary.is_possible().then_some(summary)
+    summary.is_plausible().then_some(summary)
 }
 
 /// Reads the index of a slice; `None` when there is none or it is damaged.
@@ -160,10 +160,10 @@ impl SliceIndex {
     fn unpacked(packed: &Packed) -> Option<SliceIndex> {
         let mut index = SliceIndex::default();
         let mut last = (0_u64, 0_u64, 0_u64);
-        for (sequence, at, term, data_bytes) in &packed.frames {
+        for (sequence, position, term, data_bytes) in &packed.frames {
             last = (
                 last.0.checked_add(*sequence)?,
-                last.1.checked_add(*at)?,
+                last.1.checked_add(*position)?,
                 last.2.wrapping_add(*term),
             );
             index.frames.push(FrameLocation {
@@ -174,20 +174,20 @@ impl SliceIndex {
             });
         }
         for (partition, batches) in &packed.partitions {
-            let (mut offset, mut time, mut at) = (0_i64, 0_i64, 0_u32);
+            let (mut offset, mut time, mut position) = (0_i64, 0_i64, 0_u32);
             let mut locations = Vec::with_capacity(batches.len());
             for (base, max_time, last_delta, frame, start, len) in batches {
-                at = at.checked_add(*frame)?;
+                position = position.checked_add(*frame)?;
                 time = time.wrapping_add(*max_time);
                 let location = BatchLocation {
                     base_offset: offset.wrapping_add(*base as i64),
                     max_timestamp_ms: time,
                     last_delta: *last_delta,
-                    frame: at,
+                    frame: position,
                     start: *start,
                     len: *len,
                 };
-                if at as usize >= index.frames.len() {
+                if position as usize >= index.frames.len() {
                     return None;
                 }
                 offset = location.next_offset();

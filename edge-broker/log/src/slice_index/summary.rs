@@ -38,7 +38,7 @@ pub struct Summary {
 
 impl Summary {
     /// Whether the summary's numbers are possible for a slice.
-    pub fn is_possible(&self) -> bool {
+    pub fn is_plausible(&self) -> bool {
         self.continues <= NUMBER_MAX
             && self.first_sequence <= self.last_sequence
             && self.last_sequence <= NUMBER_MAX
@@ -61,10 +61,10 @@ pub fn note_frame(summary: &mut Summary, frame: &FrameLocation) {
         first => first.min(frame.index),
     };
     summary.last_index = frame.index;
-    let void = summary
+    let kept_runs = summary
         .terms
         .partition_point(|(first, _)| *first < frame.index);
-    summary.terms.truncate(void);
+    summary.terms.truncate(kept_runs);
     if summary
         .terms
         .last()

@@ -141,24 +141,24 @@ impl<D: Disk> Store<D> {
         if let Some(cause) = refusal.filter(|_| self.is_limit_enforced) {
             return Err(PersistError::Full { cause });
         }
-        let first = match self.write_run(run, false) {
+        let first_error = match self.write_run(run, false) {
             Ok(()) => return Ok(()),
             Err(error) => error,
         };
-        self.give_up_active(&first);
-        self.free_ballast_if_full(&first);
-        if first == DiskError::ReadOnly {
-            return Err(self.refused(&first));
+        self.give_up_active(&first_error);
+        self.free_ballast_if_full(&first_error);
+        if first_error == DiskError::ReadOnly {
+            return Err(self.refused(&first_error));
         }
         log::error!(
             "a write to the log failed and is tried again in a new file; if this repeats, check \
-             the disk: {first}"
+             the disk: {first_error}"
         );
         match self.write_run(run, true) {
             Ok(()) => Ok(()),
-            Err(second) => {
-                self.give_up_active(&second);
-                Err(self.refused(&second))
+            Err(second_error) => {
+                self.give_up_active(&second_error);
+                Err(self.refused(&second_error))
             }
         }
     }
@@ -247,7 +247,7 @@ impl<D: Disk> Store<D> {
         self.identity.is_journaled = is_journaled;
         self.commits_until_journal = match is_small {
             true => self.commits_until_journal.saturating_sub(1),
-            false => self.journal_price().min(self.commits_until_journal + 1),
+            false => self.journal_threshold().min(self.commits_until_journal + 1),
         };
         match is_journaled {
             true => self.write_to_journal(run, bytes),
@@ -287,7 +287,9 @@ impl<D: Disk> Store<D> {
         // Packing is enabled only if the version barrier keeps older programs out of the folder.
         let mut packer = Packer::new(self.shared.secret, self.shared.disk.has_barrier());
         slice.put_journaled(&mut packer)?;
-        let staged = self.encode_run(run, &mut |at, values| packer.add(engine, at, values))?;
+        let staged = self.encode_run(run, &mut |sequence, values| {
+            packer.add(engine, sequence, values)
+        })?;
         let packs = packer.finish(engine)?;
         self.stats.time_sync(&self.shared.disk, || engine.sync())?;
         slice.note_synced(packs);
@@ -360,11 +362,11 @@ impl<D: Disk> Store<D> {
             catalog.push(active.number, frame.location, entry.kind, &entry.data);
             self.stats.entry_bytes_written += entry.data.len() as u64;
         }
-        let given_up = std::mem::take(&mut catalog.imported);
+        let abandoned = std::mem::take(&mut catalog.imported);
         drop(catalog);
         // Raft is now replicating the entries that the import was meant to supply.
-        let given_up = given_up.slices.into_iter();
-        given_up.for_each(|number| self.upkeep.remove_later(number));
+        let abandoned = abandoned.slices.into_iter();
+        abandoned.for_each(|number| self.upkeep.remove_later(number));
         self.durable = staged.last().map_or(self.durable, Staged::mark);
     }
 }

@@ -21,10 +21,10 @@ const SLICES_MAX: usize = 8;
 impl Names {
     /// Starts with the slices that start-up did not sync, or with `all` slices if it could sync
     /// nothing (`None`).
-    pub fn new(left: Option<Vec<u64>>, all: Vec<u64>) -> Names {
-        let synced = left.as_ref().is_some_and(Vec::is_empty);
+    pub fn new(unsynced: Option<Vec<u64>>, all: Vec<u64>) -> Names {
+        let synced = unsynced.as_ref().is_some_and(Vec::is_empty);
         Names {
-            slices: left.unwrap_or(all),
+            slices: unsynced.unwrap_or(all),
             synced,
         }
     }

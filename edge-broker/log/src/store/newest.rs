@@ -43,7 +43,7 @@ impl<D: Disk> Store<D> {
     /// Ends the newest slice, so that it can be sealed.
     pub(crate) fn end_slice(&mut self) {
         self.drain_journal();
-        self.commits_until_journal = self.journal_price();
+        self.commits_until_journal = self.journal_threshold();
         if let Some(active) = self.active.take() {
             // Close the engine now. An open slice keeps all its data in memory, and under full load
             // several slices may be waiting to be sealed.
@@ -53,7 +53,7 @@ impl<D: Disk> Store<D> {
 
     /// How many small commits justify a journal. Without one, this many commits wear the device
     /// about half as much as creating the journal does.
-    pub(super) fn journal_price(&self) -> usize {
+    pub(super) fn journal_threshold(&self) -> usize {
         journal::blocks(&self.shared.disk, &self.config) / 8
     }
 

@@ -39,9 +39,9 @@ impl<D: Disk> Store<D> {
     /// The last index known to be durable. Entries that the tail overwrites are excluded: they are
     /// on disk, but readers get the tail's version.
     pub(crate) fn proven_index(&self) -> u64 {
-        let written_over = self.tail.iter().map(|frame| frame.envelope.index).min();
+        let overwritten_from = self.tail.iter().map(|frame| frame.envelope.index).min();
         let last_index = self.shared.catalog().last_index;
-        written_over.map_or(last_index, |first| last_index.min(first - 1))
+        overwritten_from.map_or(last_index, |first| last_index.min(first - 1))
     }
 
     /// Queues obsolete slices that could not be removed or quarantined yet.

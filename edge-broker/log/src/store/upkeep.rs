@@ -23,7 +23,7 @@ mod worker;
 use std::collections::BTreeMap;
 
 use compaction::Compacting;
-use gone::Gone;
+use gone::Disposal;
 use held::Held;
 pub use sweep::Sweep;
 use sweep::Sweeping;
@@ -40,7 +40,7 @@ pub struct Upkeep<D: Disk> {
     worker: Option<Worker<D>>,
     running: Option<Kind>,
     /// The slices that are waiting to be removed or quarantined.
-    gone: Vec<Gone>,
+    gone: Vec<Disposal>,
     checkpoint: Option<Checkpoint>,
     /// Plain files to write, by name.
     pub(crate) files: BTreeMap<&'static str, Vec<u8>>,
@@ -114,13 +114,13 @@ impl<D: Disk> Store<D> {
         if !self.tail.is_empty() && !self.read_only && self.upkeep.may(Kind::SaveTail, now_ms) {
             let saved = self.save_tail();
             let what = "the end of the log is not copied yet";
-            self.tried(Kind::SaveTail, what, &saved, now_ms);
+            self.note_attempt(Kind::SaveTail, what, &saved, now_ms);
         }
         let mut more = false;
         if self.upkeep.running.is_none()
             && let Some(job) = self.choose(now_ms)
         {
-            more = self.hand_over(job);
+            more = self.start_job(job);
         }
         Maintained {
             more,
@@ -138,7 +138,7 @@ impl<D: Disk> Store<D> {
         } else if self.identity.sync_is_due(now_ms) && self.upkeep.may(Kind::SyncIdentity, now_ms) {
             let synced = self.sync_identity();
             let what = "the identity file is not synced";
-            self.tried(Kind::SyncIdentity, what, &synced, now_ms);
+            self.note_attempt(Kind::SyncIdentity, what, &synced, now_ms);
         }
         if now_ms.saturating_sub(self.upkeep.checked_at_ms) >= POLL_MS {
             self.upkeep.checked_at_ms = now_ms;
@@ -160,13 +160,19 @@ impl<D: Disk> Store<D> {
         if self.upkeep.may(Kind::WriteBarrier, now_ms) {
             let written = disk.write_barrier();
             let what = "the data folder is not marked for its new format yet";
-            self.tried(Kind::WriteBarrier, what, &written, now_ms);
+            self.note_attempt(Kind::WriteBarrier, what, &written, now_ms);
         }
     }
 
     /// Records the result of work that ran inline rather than as a job.
-    fn tried(&mut self, kind: Kind, what: &str, done: &Result<(), DiskError>, now_ms: u64) {
-        match done {
+    fn note_attempt(
+        &mut self,
+        kind: Kind,
+        what: &str,
+        result: &Result<(), DiskError>,
+        now_ms: u64,
+    ) {
+        match result {
             Ok(()) => drop(self.upkeep.pauses.remove(&kind)),
             Err(error) => {
                 self.free_ballast_if_full(error);
@@ -215,11 +221,11 @@ impl<D: Disk> Store<D> {
         let journal_bytes = journal.map_or(0, |it| it.file_bytes as u64);
         let catalog = self.shared.catalog();
         let sealed = catalog.slices().filter(|slice| slice.sealed());
-        let known = sealed
+        let sealed_sizes = sealed
             .map(|slice| (slice.number, slice.file_bytes))
             .collect();
         drop(catalog);
-        let used = self.shared.disk.bytes_used_knowing(&known);
+        let used = self.shared.disk.bytes_used_knowing(&sealed_sizes);
         let used = used.saturating_sub(journal_bytes);
         self.space
             .set_used(used.saturating_sub(self.space.ballast_file_bytes()));

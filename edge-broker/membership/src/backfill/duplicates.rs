@@ -16,7 +16,7 @@ use edge_site::{Site, TopicPartition};
 use host::failure::Failure;
 use host::table::counted;
 
-use super::{Begins, partitions, rest};
+use super::{StartOffsets, partitions, rest};
 use crate::Membership;
 
 /// How long the alarm stays raised after the duplicates are counted.
@@ -55,7 +55,7 @@ impl Membership {
     pub(super) async fn count_duplicates(
         &self,
         old: &Site,
-        begins: &Begins,
+        begins: &StartOffsets,
     ) -> Result<(), Failure> {
         // Fetch the status first, because that refreshes the list of cursors.
         old.status().await;

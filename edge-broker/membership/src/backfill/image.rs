@@ -19,7 +19,7 @@ use door::background;
 use edge_site::{OnDamage, RecordView, Site, TopicPartition};
 use serde::{Deserialize, Serialize};
 
-use super::{Begins, READ_BYTES, partitions};
+use super::{READ_BYTES, StartOffsets, partitions};
 use crate::protocol::{decode, encode};
 use crate::swap;
 
@@ -63,12 +63,12 @@ impl CopyNote {
 }
 
 /// For each partition of the old log, the offset after the records that the site has, too.
-pub async fn common_ends(old: &Site, site: &Site) -> Begins {
+pub async fn common_ends(old: &Site, site: &Site) -> StartOffsets {
     // A log that has just been copied is applied only once a leader says how far it is committed.
     while !site.status().await.members.iter().any(|one| one.is_self) {
         smol::Timer::after(POLL_INTERVAL).await;
     }
-    let mut ends = Begins::new();
+    let mut ends = StartOffsets::new();
     for topic in old.topics().iter() {
         for tp in partitions(topic) {
             ends.insert(tp, common_end(old, site, tp).await);

@@ -14,7 +14,7 @@ use super::{Backfill, READ_BYTES, hash};
 #[derive(Default)]
 pub struct Keys {
     /// The keys that the site has.
-    known: HashSet<u64>,
+    in_site: HashSet<u64>,
     /// For each partition of the site's topic, the first offset that has not been read.
     next: Vec<i64>,
     /// The offset of each key's newest record, in the old partition that is being copied.
@@ -25,7 +25,7 @@ impl Keys {
     /// Creates a set that treats `names` as keys that the site has, so they are never copied.
     pub fn without(names: &[String]) -> Keys {
         Keys {
-            known: names.iter().map(|name| hash(name.as_bytes())).collect(),
+            in_site: names.iter().map(|name| hash(name.as_bytes())).collect(),
             ..Keys::default()
         }
     }
@@ -33,13 +33,14 @@ impl Keys {
     /// Whether to copy this record: it must be the newest of a key that the site lacks. Tombstones
     /// are skipped, because the site has nothing to delete.
     pub fn wants(&self, offset: i64, record: &RecordView<'_>) -> bool {
-        let comes = |key| !self.known.contains(&key) && self.newest.get(&key) == Some(&offset);
-        record.value.is_some() && record.key.map(hash).is_some_and(comes)
+        let is_wanted =
+            |key| !self.in_site.contains(&key) && self.newest.get(&key) == Some(&offset);
+        record.value.is_some() && record.key.map(hash).is_some_and(is_wanted)
     }
 
     /// Scans the rest of an old partition for the newest record of each key, before any of it is
     /// submitted.
-    pub(super) async fn look_ahead(
+    pub(super) async fn scan_newest(
         &mut self,
         backfill: &Backfill,
         from: TopicPartition,
@@ -66,7 +67,7 @@ impl Keys {
                 let reader = site.partition_reader(tp, OnDamage::Fail);
                 let piece = reader.read(*next..marks.stable_end, READ_BYTES).await;
                 let piece = piece.map_err(Failure::io)?;
-                piece.each_record(&mut |record| self.known.extend(record.key.map(hash)));
+                piece.each_record(&mut |record| self.in_site.extend(record.key.map(hash)));
                 *next = piece.offsets.end;
             }
         }

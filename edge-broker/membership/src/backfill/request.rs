@@ -55,14 +55,14 @@ impl<'b> Request<'b> {
 
     /// Adds a record, using its old offset as the deduplication number. Commands from central are
     /// skipped.
-    pub fn add(&mut self, offset: i64, record: &RecordView<'_>, is_of_client: bool) {
+    pub fn add(&mut self, offset: i64, record: &RecordView<'_>, from_client: bool) {
         let to = self.to.partition(self.partition_for(record));
         let mut headers = match self.to.is_internal() {
             true => record.headers().collect(),
-            false if is_of_client => untrusted(record),
+            false if from_client => untrusted(record),
             false => without_subscribers(record),
         };
-        if !is_of_client && headers.contains(&(CLIENT_ID, Some(COMMANDS_SENDER))) {
+        if !from_client && headers.contains(&(CLIENT_ID, Some(COMMANDS_SENDER))) {
             return;
         }
         let readers = self.rules.iter().filter(|(_, mark)| offset < *mark);

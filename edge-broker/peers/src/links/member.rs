@@ -28,7 +28,7 @@ use smol::future::{or, pending};
 use smol::{Executor, Timer};
 
 use super::refusal::{DUPLICATE, Refusal};
-use super::{Event, LINK, Own, Peer};
+use super::{Event, LINK, Peer, Shared};
 use crate::port;
 use crate::queue::Queue;
 use crate::wire::{self, Messages};
@@ -51,10 +51,10 @@ pub(super) struct Member {
 /// Two calls within this time of each other are treated as simultaneous.
 const CROSSING: Duration = Duration::from_secs(2);
 /// A link that lasted this long resets the back-off.
-const STEADY: Duration = Duration::from_secs(10);
+const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// The close reason for a peer whose call is not used.
 const CROSSED: &str = "another link is used";
-const GREETING_LIMIT: Duration = Duration::from_secs(5);
+const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Data that arrives on a link so soon after a second call may have been sent before that call.
 const IN_FLIGHT: Duration = Duration::from_millis(500);
 /// If a link stays silent for this long after a second call, its peer process is assumed to be
@@ -116,24 +116,27 @@ impl Member {
 
     /// Establishes the link, and re-establishes it whenever it ends. Dropping the future closes the
     /// link.
-    pub async fn keep_link(&self, own: &Own, calls: &Receiver<Connection>) -> Infallible {
+    pub async fn keep_link(&self, own: &Shared, calls: &Receiver<Connection>) -> Infallible {
         let (mut next, mut failures) = (None, 0);
         loop {
             let connection = match next.take() {
                 Some(connection) => connection,
                 None => {
                     let dialled = or(self.dial(own, &mut failures), self.dial_hints(own));
-                    or(dialled, called(calls)).await
+                    or(dialled, next_call(calls)).await
                 }
             };
-            let begun = Instant::now();
+            let connected_at = Instant::now();
             let link = async {
                 self.carry(own, &connection).await;
                 None
             };
-            next = or(link, async { Some(self.replaced(own, calls, begun).await) }).await;
+            next = or(link, async {
+                Some(self.replaced(own, calls, connected_at).await)
+            })
+            .await;
             connection.close(0u32.into(), CROSSED.as_bytes());
-            failures = match begun.elapsed() < STEADY {
+            failures = match connected_at.elapsed() < STABLE_AFTER {
                 true => failures + 1,
                 false => 0,
             };
@@ -141,7 +144,7 @@ impl Member {
     }
 
     /// Dials the peer's known addresses, with back-off, until it answers.
-    async fn dial(&self, own: &Own, failures: &mut u32) -> Connection {
+    async fn dial(&self, own: &Shared, failures: &mut u32) -> Connection {
         loop {
             Timer::after(pause(*failures)).await;
             let addresses = self.addresses().clone();
@@ -158,7 +161,7 @@ impl Member {
     }
 
     /// Dials each address at which the peer announces itself, until it answers.
-    async fn dial_hints(&self, own: &Own) -> Connection {
+    async fn dial_hints(&self, own: &Shared) -> Connection {
         while let Ok(address) = self.hints.1.recv().await {
             let address = address.to_string();
             match own.port.dial(&address, LINK, Some(self.key)).await {
@@ -177,9 +180,9 @@ impl Member {
             return true;
         };
         let received = || link.stats().frame_rx.stream;
-        let (begun, mut before) = (Instant::now(), received());
-        while begun.elapsed() < LINK_SILENCE && link.close_reason().is_none() {
-            let is_early = begun.elapsed() < IN_FLIGHT;
+        let (started, mut before) = (Instant::now(), received());
+        while started.elapsed() < LINK_SILENCE && link.close_reason().is_none() {
+            let is_early = started.elapsed() < IN_FLIGHT;
             Timer::after(LINK_POLL).await;
             if call.close_reason().is_some() {
                 return false;
@@ -198,13 +201,13 @@ impl Member {
     /// Waits for an incoming call that replaces the current connection.
     async fn replaced(
         &self,
-        own: &Own,
+        own: &Shared,
         calls: &Receiver<Connection>,
-        begun: Instant,
+        connected_at: Instant,
     ) -> Connection {
         loop {
-            let connection = called(calls).await;
-            if own.store_id > self.store_id || begun.elapsed() > CROSSING {
+            let connection = next_call(calls).await;
+            if own.store_id > self.store_id || connected_at.elapsed() > CROSSING {
                 return connection;
             }
             connection.close(0u32.into(), CROSSED.as_bytes());
@@ -212,12 +215,12 @@ impl Member {
     }
 
     /// Greets, and carries messages until the connection ends.
-    async fn carry(&self, own: &Own, connection: &Connection) {
-        port::widen(connection);
+    async fn carry(&self, own: &Shared, connection: &Connection) {
+        port::raise_receive_window(connection);
         let has_greeted = self.send_greeting(own, connection).await.is_some();
         // On an incoming call, the peer's greeting has already been checked.
-        let is_caller = connection.side() == Side::Server;
-        if !has_greeted || !(is_caller || self.is_accepted(own, connection).await) {
+        let is_incoming = connection.side() == Side::Server;
+        if !has_greeted || !(is_incoming || self.is_accepted(own, connection).await) {
             return;
         }
         let _up = Up::new(own, self, connection);
@@ -227,7 +230,7 @@ impl Member {
     }
 
     /// Sends this gateway's greeting on the first stream.
-    async fn send_greeting(&self, own: &Own, connection: &Connection) -> Option<()> {
+    async fn send_greeting(&self, own: &Shared, connection: &Connection) -> Option<()> {
         let mut stream = connection.open_uni().await.ok()?;
         let greeting = greeting(own.site_id, own.store_id);
         stream.write_all(&greeting).await.ok()?;
@@ -235,15 +238,15 @@ impl Member {
     }
 
     /// Waits for the peer to accept or refuse an outgoing call.
-    async fn is_accepted(&self, own: &Own, connection: &Connection) -> bool {
+    async fn is_accepted(&self, own: &Shared, connection: &Connection) -> bool {
         let _open = OpenCall::new(&self.open_calls);
-        self.is_greeted(own, connection).await
+        self.verify_greeting(own, connection).await
     }
 
     /// Reads the other side's greeting, and returns whether it identifies this peer. If not, the
     /// connection is closed.
-    pub async fn is_greeted(&self, own: &Own, connection: &Connection) -> bool {
-        let why = match read_greeting(connection, GREETING_LIMIT).await {
+    pub async fn verify_greeting(&self, own: &Shared, connection: &Connection) -> bool {
+        let why = match read_greeting(connection, GREETING_TIMEOUT).await {
             Some(received) if received == greeting(own.site_id, self.store_id) => return true,
             Some(received) if received.starts_with(&own.site_id.to_be_bytes()) => {
                 "it has another store than the site knows: take it into the site anew"
@@ -251,9 +254,9 @@ impl Member {
             Some(_) => "it belongs to another site: take it into this one",
             None => "it does not say who it is",
         };
-        let refused = connection.close_reason().map(AskError::from);
+        let close_reason = connection.close_reason().map(AskError::from);
         connection.close(0u32.into(), why.as_bytes());
-        match refused {
+        match close_reason {
             None => log::warn!("no link to {self}: {why}"),
             Some(AskError::Refused(reason)) if reason != CROSSED => {
                 log::warn!("no link to {self}, it refuses: {reason}");
@@ -269,7 +272,7 @@ impl Member {
     }
 
     /// Writes and reads on all lanes. Once the future is dropped, no more messages are delivered.
-    async fn run(&self, own: &Own, connection: &Connection) -> ConnectionError {
+    async fn run(&self, own: &Shared, connection: &Connection) -> ConnectionError {
         let tasks = Executor::new();
         for lane in Lane::ALL {
             let write = wire::write(connection, lane, self.queue(lane));
@@ -287,7 +290,7 @@ impl Member {
     }
 
     /// Delivers the messages of one stream to `hear`.
-    async fn read(&self, own: &Own, connection: &Connection, stream: RecvStream) {
+    async fn read(&self, own: &Shared, connection: &Connection, stream: RecvStream) {
         let mut messages = Messages::new(stream);
         let read = async {
             let lane = messages.lane().await?;
@@ -341,7 +344,7 @@ async fn stalled(connection: &Connection) -> ConnectionError {
 }
 
 /// Waits for the next incoming call. Never returns once the channel is closed.
-async fn called(calls: &Receiver<Connection>) -> Connection {
+async fn next_call(calls: &Receiver<Connection>) -> Connection {
     match calls.recv().await {
         Ok(connection) => connection,
         Err(_) => pending().await,
@@ -377,12 +380,12 @@ impl Drop for OpenCall<'_> {
 /// A guard that emits `Event::Up` when created and `Event::Down` when dropped, even if the task is
 /// cancelled.
 struct Up<'m> {
-    own: &'m Own,
+    own: &'m Shared,
     member: &'m Member,
 }
 
 impl<'m> Up<'m> {
-    fn new(own: &'m Own, member: &'m Member, connection: &Connection) -> Up<'m> {
+    fn new(own: &'m Shared, member: &'m Member, connection: &Connection) -> Up<'m> {
         *member.link() = Some(connection.clone());
         member.queues.iter().for_each(|queue| queue.reset(true));
         let peer = member.store_id;

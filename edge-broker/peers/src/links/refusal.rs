@@ -31,11 +31,11 @@ impl Refusal {
     /// Parses a close reason. `Removed` requires the peer's member list to be newer than this
     /// gateway's, because a peer with an older list may just not know yet that this gateway has
     /// joined.
-    pub(super) fn read(reason: &str, own: Revision) -> Option<Refusal> {
+    pub(super) fn read(reason: &str, own_revision: Revision) -> Option<Refusal> {
         if reason == DUPLICATE {
             return Some(Refusal::Duplicate);
         }
         let revision = reason.strip_prefix(NO_MEMBER)?.strip_prefix(AS_OF)?;
-        (revision.parse::<Revision>().ok()? > own).then_some(Refusal::Removed)
+        (revision.parse::<Revision>().ok()? > own_revision).then_some(Refusal::Removed)
     }
 }

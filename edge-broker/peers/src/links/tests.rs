@@ -222,7 +222,7 @@ impl Stranger {
             addresses: nowhere,
         }]);
         let member = Stranger::calls(gateway, identity).await;
-        crate::port::widen(&member.connection);
+        crate::port::raise_receive_window(&member.connection);
         member.greets(SITE, 9).await;
         assert_eq!(gateway.hears().await, Event::Up { peer: 9 });
         member

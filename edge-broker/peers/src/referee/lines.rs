@@ -114,8 +114,8 @@ fn encode(site_id: u128, line: Line) -> Vec<u8> {
 fn decode(site_id: u128, bytes: &[u8]) -> Option<Line> {
     let (content, sum) = bytes.split_last_chunk::<SHA256_OUTPUT_LEN>()?;
     let (level, site, line) = postcard::from_bytes::<(u8, u128, Line)>(content).ok()?;
-    let whole = digest(&SHA256, content).as_ref() == sum;
-    (whole && level == LEVEL && site == site_id).then_some(line)
+    let is_intact = digest(&SHA256, content).as_ref() == sum;
+    (is_intact && level == LEVEL && site == site_id).then_some(line)
 }
 
 #[cfg(test)]
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn no_damage_turns_into_another_line() {
+    fn a_damaged_file_never_yields_a_different_line() {
         let line = Line {
             generation: 7,
             alone: Some(1),
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_file_does_not_begin_anew() {
+    fn a_lost_file_does_not_reset_the_generation() {
         let folder = tempfile::tempdir().unwrap();
         let mut lines = Lines::open(folder.path()).unwrap();
         lines.ask(SITE, alone(1, 0)).unwrap();
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_referee_goes_on_for_the_sites_that_it_has() {
+    fn a_full_referee_still_serves_known_sites() {
         let folder = tempfile::tempdir().unwrap();
         let mut lines = Lines::open(folder.path()).unwrap();
         lines.ask(SITE, alone(1, 0)).unwrap();

@@ -13,7 +13,7 @@ impl RuleConfig {
         let shape = self.shape(&mut fields)?;
         let reduction = self.reduction(&mut fields)?;
         let select = self.selection(&mut fields)?;
-        if shape.each.is_none() && fields.any_is_of_item() {
+        if shape.each.is_none() && fields.uses_item() {
             let remedy = "name its list, as in each = \"payload.values\"";
             return wrong(
                 "each",
@@ -42,7 +42,7 @@ impl RuleConfig {
 
     fn shape(&self, fields: &mut Fields) -> Result<Shape, Problem> {
         let each = expression("each", &self.each, fields)?;
-        if fields.any_is_of_item() || matches!(each, Some(Expr::Literal(_) | Expr::Column(_))) {
+        if fields.uses_item() || matches!(each, Some(Expr::Literal(_) | Expr::Column(_))) {
             let needed = "needs a list in payload, as in \"payload.values\"";
             return wrong("each", format!("{needed}: {}", self.each));
         }
@@ -68,11 +68,11 @@ impl RuleConfig {
     }
 
     fn selection(&self, fields: &mut Fields) -> Result<Option<Select>, Problem> {
-        let is_of_window = self.window_s > 0;
+        let has_window = self.window_s > 0;
         let mut select = match (self.select.trim_end(), self.payload.trim_end()) {
             ("", "") => return Ok(None),
-            ("", text) => expr::bare(text, is_of_window).map_err(|it| problem_of("payload", it))?,
-            (text, _) => expr::select(text, is_of_window).map_err(|it| problem_of("select", it))?,
+            ("", text) => expr::bare(text, has_window).map_err(|it| problem_of("payload", it))?,
+            (text, _) => expr::select(text, has_window).map_err(|it| problem_of("select", it))?,
         };
         select
             .fields

@@ -38,7 +38,7 @@ impl RuleConfig {
     /// still valid for this one.
     pub(crate) fn continues(&self, earlier: RuleConfig) -> bool {
         let same_timer = |old: u64, new: u64| if old > 0 && new > 0 { new } else { old };
-        let alike = RuleConfig {
+        let adjusted = RuleConfig {
             silence_s: same_timer(earlier.silence_s, self.silence_s),
             hold_s: same_timer(earlier.hold_s, self.hold_s),
             expiry_s: self.expiry_s,
@@ -47,7 +47,7 @@ impl RuleConfig {
             start: self.start,
             ..earlier
         };
-        !self.publishes() || alike == *self
+        !self.publishes() || adjusted == *self
     }
 
     /// Checks that the settings are compatible with each other.
@@ -59,15 +59,15 @@ impl RuleConfig {
                 None => Ok(()),
             };
         }
-        let watches = self.silence_s > 0;
+        let has_silence = self.silence_s > 0;
         let clash = |key, other: &str| wrong(key, format!("does not go with {other}: remove one"));
         match (is_set(&self.payload), is_set(&self.select)) {
             _ if is_set(&self.to) => clash("to", "publish"),
             _ if is_set(&self.mqtt_topic) => clash("mqtt_topic", "publish"),
             (true, true) => clash("select", "payload"),
-            _ if watches && self.hold_s > 0 => clash("hold_s", "silence_s"),
-            _ if watches && self.window_s > 0 => clash("window_s", "silence_s"),
-            (false, false) if watches => {
+            _ if has_silence && self.hold_s > 0 => clash("hold_s", "silence_s"),
+            _ if has_silence && self.window_s > 0 => clash("window_s", "silence_s"),
+            (false, false) if has_silence => {
                 wrong("silence_s", "needs an output, as in payload = \"silent\"")
             }
             _ if self.hold_s > 0 && self.deadband.is_empty() => wrong(
@@ -98,7 +98,7 @@ impl RuleConfig {
             let needed = "must begin with a fixed level or with topic";
             return wrong("publish", format!("{needed}, {EXAMPLE}: {}", self.publish));
         }
-        if self.silence_s > 0 && !topic.is_known(&Row::default()) {
+        if self.silence_s > 0 && !topic.is_evaluable(&Row::default()) {
             let remedy = "write key = \"payload.id\" and publish = \"'silent/' || key\"";
             return wrong(
                 "publish",

@@ -159,7 +159,7 @@ impl Deadband {
 
     pub fn compare(&self, key: KeyHash, now_ms: i64) -> Comparison {
         match self.last.get(&key).filter(|last| self.is_near(last)) {
-            Some(last) if self.is_old(last, now_ms) => Comparison::Heartbeat,
+            Some(last) if self.is_heartbeat_due(last, now_ms) => Comparison::Heartbeat,
             Some(_) => Comparison::Same,
             None => Comparison::Different,
         }
@@ -236,12 +236,12 @@ impl Deadband {
     /// Forgets all keys, so that the next message of each is written.
     pub fn forget_all(&mut self, steps: &mut Steps) {
         for (key, _) in self.last.drain().chain(self.passed.drain()) {
-            steps.push(forgetting(key));
+            steps.push(removal_step(key));
         }
     }
 
     /// Whether a heartbeat is due. A clock that was set back also counts as elapsed time.
-    fn is_old(&self, last: &Written, now_ms: i64) -> bool {
+    fn is_heartbeat_due(&self, last: &Written, now_ms: i64) -> bool {
         self.heartbeat_ms > 0 && last.timestamp_ms.abs_diff(now_ms) >= self.heartbeat_ms
     }
 
@@ -263,8 +263,8 @@ impl Deadband {
         if self.last.len() >= self.keys_max && self.heartbeat_ms > 0 && is_due {
             self.swept_ms = Some(now_ms);
             let mut last = std::mem::take(&mut self.last);
-            for (key, _) in last.extract_if(|_, written| self.is_old(written, now_ms)) {
-                steps.push(forgetting(key));
+            for (key, _) in last.extract_if(|_, written| self.is_heartbeat_due(written, now_ms)) {
+                steps.push(removal_step(key));
             }
             self.last = last;
         }
@@ -272,7 +272,7 @@ impl Deadband {
     }
 }
 
-fn forgetting(key: KeyHash) -> Step {
+fn removal_step(key: KeyHash) -> Step {
     let mut step = Step::default();
     step.remember(key, None);
     step

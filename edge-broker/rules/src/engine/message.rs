@@ -60,7 +60,7 @@ impl Message<'_> {
             self.take(&message);
         } else if !self.shape.excludes_unread(&message) {
             match self.shape.list(&message) {
-                Some(list) => self.take_list(&message, list),
+                Some(list) => self.process_list(&message, list),
                 None => self.pass_unread(&message),
             }
         }
@@ -70,7 +70,7 @@ impl Message<'_> {
         counts.mistyped = (counts.faults.mistyped != 0).into();
     }
 
-    fn take_list(&mut self, message: &Row<'_>, list: &[Json]) {
+    fn process_list(&mut self, message: &Row<'_>, list: &[Json]) {
         let rows = list.iter().map(|item| Row {
             item: Some(item),
             ..*message

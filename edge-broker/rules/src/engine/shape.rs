@@ -36,7 +36,7 @@ impl Shape {
     }
 
     pub fn list<'a>(&'a self, message: &Row<'a>) -> Option<&'a Vec<Json>> {
-        known(self.each.as_ref(), message)?.typed(message, |value| match value {
+        if_evaluable(self.each.as_ref(), message)?.typed(message, |value| match value {
             Value::Json(json) => json.as_array(),
             _ => None,
         })
@@ -57,18 +57,18 @@ impl Shape {
     }
 
     pub fn key<'a>(&'a self, row: &Row<'a>) -> Option<Cow<'a, str>> {
-        known(self.key.as_ref(), row)?.typed(row, name)
+        if_evaluable(self.key.as_ref(), row)?.typed(row, name)
     }
 
     pub fn mqtt_topic<'a>(&'a self, row: &Row<'a>) -> Option<Cow<'a, str>> {
-        known(self.mqtt_topic.as_ref(), row)?.typed(row, |value| {
+        if_evaluable(self.mqtt_topic.as_ref(), row)?.typed(row, |value| {
             name(value).filter(|it| routes::is_output_topic(it.as_bytes()))
         })
     }
 }
 
-fn known<'e>(expr: Option<&'e Expr>, row: &Row<'_>) -> Option<&'e Expr> {
-    expr.filter(|it| it.is_known(row))
+fn if_evaluable<'e>(expr: Option<&'e Expr>, row: &Row<'_>) -> Option<&'e Expr> {
+    expr.filter(|it| it.is_evaluable(row))
 }
 
 fn name(value: Value<'_>) -> Option<Cow<'_, str>> {

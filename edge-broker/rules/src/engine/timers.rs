@@ -56,7 +56,7 @@ impl Timers {
         }
     }
 
-    pub fn any_runs(&self) -> bool {
+    pub fn any_running(&self) -> bool {
         !self.all.is_empty()
     }
 

@@ -72,7 +72,7 @@ struct Window {
     /// The monotonic time at which the window got its first record.
     opened_ms: u64,
     /// The monotonic time at which the window got its latest record.
-    fed_ms: u64,
+    last_input_ms: u64,
     groups: BTreeMap<Vec<u8>, Group>,
     /// The input consumed since the last save, and the records that pass unchanged.
     held: Step,
@@ -180,7 +180,7 @@ impl Windows {
             opened_ms: now.mono_ms,
             ..Window::default()
         });
-        window.fed_ms = now.mono_ms;
+        window.last_input_ms = now.mono_ms;
         window.extent.last = record.offset;
         window.extent.last_ms = record.timestamp_ms;
         window.extent.is_partial |= record.header(headers::PARTIAL).is_some();
@@ -245,7 +245,7 @@ impl Windows {
         let is_overdue = |window: &Window| {
             let start_ms = window.extent.start_ms;
             let is_past = now.wall_ms >= start_ms.saturating_add_unsigned(length_ms);
-            let is_over = is_past && now.mono_ms >= window.fed_ms + GRACE_MS
+            let is_over = is_past && now.mono_ms >= window.last_input_ms + GRACE_MS
                 || now.mono_ms >= window.opened_ms + length_ms;
             is_over && self.awaited_ms >= start_ms.saturating_add(self.length_ms)
         };

@@ -37,9 +37,9 @@ impl Fields {
     pub fn add(&mut self, expr: &mut Expr) {
         match expr {
             Expr::Field(path, bit) => {
-                let known = self.paths.iter().position(|it| it == path);
-                *bit = 1 << known.unwrap_or(self.paths.len()).min(63);
-                if known.is_none() {
+                let position = self.paths.iter().position(|it| it == path);
+                *bit = 1 << position.unwrap_or(self.paths.len()).min(63);
+                if position.is_none() {
                     self.paths.push(path.clone());
                 }
             }
@@ -53,8 +53,8 @@ impl Fields {
         self.paths.is_empty()
     }
 
-    pub fn any_is_of_item(&self) -> bool {
-        self.paths.iter().any(|it| it.is_of_item)
+    pub fn uses_item(&self) -> bool {
+        self.paths.iter().any(|it| it.starts_at_item)
     }
 
     /// Returns the comma-separated names of the fields in a bit set.

@@ -9,7 +9,7 @@ use super::Row;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Path {
     /// The path begins at `item`, which is an element of a list, and not at `payload`.
-    pub is_of_item: bool,
+    pub starts_at_item: bool,
     pub parts: Vec<Part>,
 }
 
@@ -23,8 +23,8 @@ pub enum Part {
 impl Path {
     /// Parses a path without the SQL parser. A name needs quotes only if it contains `.` or `[`.
     pub fn parse(text: &str) -> Option<Path> {
-        let is_of_item = text.starts_with("item");
-        let mut rest = text.strip_prefix(root_name(is_of_item))?;
+        let starts_at_item = text.starts_with("item");
+        let mut rest = text.strip_prefix(root_name(starts_at_item))?;
         let mut parts = Vec::new();
         while !rest.is_empty() {
             let (part, after) = if let Some(quoted) = rest.strip_prefix(".\"") {
@@ -43,12 +43,15 @@ impl Path {
             parts.push(part);
             rest = after;
         }
-        Some(Path { is_of_item, parts })
+        Some(Path {
+            starts_at_item,
+            parts,
+        })
     }
 
     /// Returns the payload or list element at which the path starts, if the row has it.
     pub fn root<'a>(&self, row: &Row<'a>) -> Option<&'a Json> {
-        if self.is_of_item {
+        if self.starts_at_item {
             row.item
         } else {
             row.payload
@@ -69,7 +72,7 @@ impl Path {
             name.chars().all(|it| it.is_alphanumeric() || it == '_')
                 && name.starts_with(|it: char| !it.is_numeric())
         };
-        let mut text = root_name(self.is_of_item).to_owned();
+        let mut text = root_name(self.starts_at_item).to_owned();
         for part in &self.parts {
             text += &match part {
                 Part::Name(name) if is_bare(name) => format!(".{name}"),
@@ -81,14 +84,14 @@ impl Path {
     }
 }
 
-fn root_name(is_of_item: bool) -> &'static str {
-    if is_of_item { "item" } else { "payload" }
+fn root_name(starts_at_item: bool) -> &'static str {
+    if starts_at_item { "item" } else { "payload" }
 }
 
 /// This text is an input to the hashes of stored rule state, so it must not change.
 impl fmt::Display for Path {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.is_of_item { "item" } else { "" })?;
+        f.write_str(if self.starts_at_item { "item" } else { "" })?;
         self.parts.iter().try_for_each(|part| match part {
             Part::Name(name) => write!(f, ".\"{name}\""),
             Part::Index(index) => write!(f, "[{index}]"),

@@ -79,14 +79,14 @@ pub fn condition(text: &str) -> Result<Expr, Mistake> {
 }
 
 /// Parses the `select` setting.
-pub fn select(text: &str, is_of_window: bool) -> Result<Select, Mistake> {
-    let mut parser = Parser::new(text, is_of_window)?;
+pub fn select(text: &str, in_window: bool) -> Result<Select, Mistake> {
+    let mut parser = Parser::new(text, in_window)?;
     let mut fields = Vec::new();
     while fields.is_empty() || parser.tokens.take(",") {
         let start = parser.tokens.position();
         let (name, expr) = parser.field()?;
-        if fields.iter().any(|(known, _)| *known == name) {
-            return parser.wrong(
+        if fields.iter().any(|(existing, _)| *existing == name) {
+            return parser.error_at(
                 start,
                 &format!("two fields are named {name}: rename one with AS"),
             );
@@ -103,8 +103,8 @@ pub fn select(text: &str, is_of_window: bool) -> Result<Select, Mistake> {
 }
 
 /// Parses the `payload` setting, whose value is output without a JSON object around it.
-pub fn bare(text: &str, is_of_window: bool) -> Result<Select, Mistake> {
-    let mut parser = Parser::new(text, is_of_window)?;
+pub fn bare(text: &str, in_window: bool) -> Result<Select, Mistake> {
+    let mut parser = Parser::new(text, in_window)?;
     let expr = parser.expr(Precedence::Lowest)?;
     parser.tokens.require_end()?;
     Ok(Select {
@@ -117,35 +117,35 @@ pub fn bare(text: &str, is_of_window: bool) -> Result<Select, Mistake> {
 struct Parser {
     tokens: Tokens,
     /// Whether the parser is in the output of a window rule, and outside any aggregate.
-    is_of_window: bool,
+    in_window: bool,
     aggregates: Vec<(Aggregate, Expr)>,
     depth: usize,
 }
 
 impl Parser {
-    fn new(text: &str, is_of_window: bool) -> Result<Parser, Mistake> {
+    fn new(text: &str, in_window: bool) -> Result<Parser, Mistake> {
         Ok(Parser {
             tokens: Tokens::new(text)?,
-            is_of_window,
+            in_window,
             aggregates: Vec::new(),
             depth: 0,
         })
     }
 
-    fn wrong<T>(&self, start: usize, what: &str) -> Result<T, Mistake> {
+    fn error_at<T>(&self, start: usize, what: &str) -> Result<T, Mistake> {
         Err(self.tokens.mistake(start, what))
     }
 
     fn unsupported<T>(&self, start: usize) -> Result<T, Mistake> {
         let sql = self.tokens.text_since(start);
-        self.wrong(start, &format!("rules do not support this: {sql}"))
+        self.error_at(start, &format!("rules do not support this: {sql}"))
     }
 
     /// Parses one field of `select`, and returns its name and expression.
     fn field(&mut self) -> Result<(String, Expr), Mistake> {
         let start = self.tokens.position();
         if self.tokens.take_any(&["*", "payload . *"]) {
-            return self.wrong(
+            return self.error_at(
                 start,
                 "name the fields, or leave select out for the whole message",
             );
@@ -175,7 +175,7 @@ impl Parser {
         };
         let Some(name) = name else {
             let sql = self.tokens.text_since(start);
-            return self.wrong(start, &format!("give it a name, as in {sql} AS value"));
+            return self.error_at(start, &format!("give it a name, as in {sql} AS value"));
         };
         Ok((name, expr))
     }
@@ -221,7 +221,7 @@ impl Parser {
             {
                 let left = self.tokens.text(start, before);
                 let not = if sign == "<>" { "NOT " } else { "" };
-                return self.wrong(
+                return self.error_at(
                     start,
                     &format!("this is never true: write {left} IS {not}NULL"),
                 );
@@ -330,7 +330,7 @@ impl Parser {
             parts.push(self.expr(Precedence::Lowest)?);
         }
         if parts.is_empty() {
-            return self.wrong(start, "write CASE WHEN a = b THEN … END");
+            return self.error_at(start, "write CASE WHEN a = b THEN … END");
         }
         parts.push(match self.tokens.take("ELSE") {
             true => self.expr(Precedence::Lowest)?,
@@ -363,7 +363,7 @@ impl Parser {
     fn column(&mut self, start: usize, first: &str) -> Result<Expr, Mistake> {
         let parts = self.parts()?;
         let sql = self.tokens.text_since(start);
-        let expr = match (&*first.to_lowercase(), &parts[..], self.is_of_window) {
+        let expr = match (&*first.to_lowercase(), &parts[..], self.in_window) {
             ("topic", [], _) => Expr::Column(Column::Topic),
             ("key", [], _) => Expr::Column(Column::Key),
             ("client", [], false) => Expr::Column(Column::Client),
@@ -372,20 +372,26 @@ impl Parser {
             ("window_start", [], true) => Expr::Column(Column::WindowStart),
             ("window_end", [], true) => Expr::Column(Column::WindowEnd),
             (root @ ("payload" | "item"), _, false) => {
-                let is_of_item = root == "item";
-                Expr::Field(Path { is_of_item, parts }, 0)
+                let starts_at_item = root == "item";
+                Expr::Field(
+                    Path {
+                        starts_at_item,
+                        parts,
+                    },
+                    0,
+                )
             }
             ("payload" | "item" | "client" | "timestamp", _, true) => {
                 let remedy = format!("write avg({sql}) or the like");
-                return self.wrong(start, &format!("a window has many messages: {remedy}"));
+                return self.error_at(start, &format!("a window has many messages: {remedy}"));
             }
             ("window_start" | "window_end", [], false) => {
                 let why = format!("only the select of a rule with window_s has {sql}");
-                return self.wrong(start, &why);
+                return self.error_at(start, &why);
             }
             _ => {
                 let remedy = format!("write payload.{sql} for a field, or '{first}' for a text");
-                return self.wrong(start, &format!("{sql} is unknown: {remedy}"));
+                return self.error_at(start, &format!("{sql} is unknown: {remedy}"));
             }
         };
         Ok(expr)
@@ -397,8 +403,8 @@ impl Parser {
         let aggregate = aggregate_named(name);
         // An unknown function may be a misspelt aggregate. Parse its arguments like those of an
         // aggregate, so that the error is about the function's name.
-        let was_of_window = self.is_of_window;
-        self.is_of_window &= is_known && aggregate.is_none();
+        let was_in_window = self.in_window;
+        self.in_window &= is_known && aggregate.is_none();
         let mut arguments = if name == "count" && self.tokens.take("* )") {
             vec![Expr::Literal(Value::Bool(true))]
         } else if self.tokens.take(")") {
@@ -406,7 +412,7 @@ impl Parser {
         } else {
             self.list(Vec::new())?
         };
-        self.is_of_window = was_of_window;
+        self.in_window = was_in_window;
         if let (Some(kind), 1) = (aggregate, arguments.len()) {
             return self.aggregate(start, kind, arguments.remove(0));
         }
@@ -419,7 +425,7 @@ impl Parser {
             ("length", [_]) => Function::Length,
             ("split_part", [_, _, _]) => Function::SplitPart,
             ("topic_level", [Expr::Literal(Value::Number(0.0))]) => {
-                return self.wrong(start, "there is no level 0: write 1 for the first level");
+                return self.error_at(start, "there is no level 0: write 1 for the first level");
             }
             ("topic_level", [_]) => {
                 let slash = Expr::Literal(Value::Text(Cow::Borrowed("/")));
@@ -429,21 +435,21 @@ impl Parser {
             ("bit", [_, _]) => Function::Bit,
             _ => {
                 let what = format!("there is no {name} with {} arguments", arguments.len());
-                return self.wrong(start, &format!("{what}; the functions are {FUNCTIONS}"));
+                return self.error_at(start, &format!("{what}; the functions are {FUNCTIONS}"));
             }
         };
         Ok(Expr::Call(function, arguments))
     }
 
-    fn aggregate(&mut self, start: usize, kind: Aggregate, of: Expr) -> Result<Expr, Mistake> {
-        if !self.is_of_window {
+    fn aggregate(&mut self, start: usize, kind: Aggregate, input: Expr) -> Result<Expr, Mistake> {
+        if !self.in_window {
             let sql = self.tokens.text_since(start);
             let context = "in the select of a rule with window_s, and not in another aggregate";
-            return self.wrong(start, &format!("{sql} can only stand {context}"));
+            return self.error_at(start, &format!("{sql} can only stand {context}"));
         }
         let argument = match kind {
-            Aggregate::Count | Aggregate::First | Aggregate::Last => of,
-            _ => Expr::Call(AS_NUMBER, vec![of]),
+            Aggregate::Count | Aggregate::First | Aggregate::Last => input,
+            _ => Expr::Call(AS_NUMBER, vec![input]),
         };
         self.aggregates.push((kind, argument));
         Ok(Expr::Aggregate(self.aggregates.len() - 1))

@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use serde_json::Value as Json;
 
 /// Every whole number below this is exact as a float.
-const WHOLE_MAX: f64 = 9_007_199_254_740_992.0;
+const EXACT_INT_MAX: f64 = 9_007_199_254_740_992.0;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value<'a> {
@@ -43,7 +43,7 @@ impl<'a> Value<'a> {
 
     /// Whether the value is a number in the range in which `f64` represents every integer exactly.
     pub fn is_exact(&self) -> bool {
-        self.number().is_some_and(|it| it.abs() < WHOLE_MAX)
+        self.number().is_some_and(|it| it.abs() < EXACT_INT_MAX)
     }
 
     pub fn text(&self) -> Option<&str> {
@@ -107,7 +107,7 @@ impl<'a> Value<'a> {
         let _ = match self {
             Value::Null => serde_json::to_writer(out, &()),
             Value::Bool(truth) => serde_json::to_writer(out, truth),
-            Value::Number(number) if number.fract() == 0.0 && number.abs() < WHOLE_MAX => {
+            Value::Number(number) if number.fract() == 0.0 && number.abs() < EXACT_INT_MAX => {
                 serde_json::to_writer(out, &(*number as i64))
             }
             Value::Number(number) => serde_json::to_writer(out, number),

@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const CLOCK_STEP_MS_MIN: u64 = 2000;
 /// How long a clock jump takes to reach the log. The site checks the clock once a second, and then
 /// commits the change.
-const STEP_NOTED: Duration = Duration::from_secs(3);
+const STEP_COMMIT_DELAY: Duration = Duration::from_secs(3);
 
 /// The clock and the corrections as they were when a run began.
 pub struct Dates {
@@ -52,10 +52,10 @@ impl Dates {
     /// Whether a new correction has been applied to a partition's timestamps since the run began.
     pub fn are_corrected(&self, site: &Site, tp: TopicPartition) -> bool {
         let corrections = site.mends(tp);
-        let mut known = corrections
+        let mut shifts_ms = corrections
             .iter()
             .filter_map(|correction| correction.add_ms);
-        known.any(|add_ms| !self.corrections_ms.contains(&add_ms))
+        shifts_ms.any(|add_ms| !self.corrections_ms.contains(&add_ms))
     }
 
     /// Whether the wall clock has jumped since the run began. If so, first waits for the log to
@@ -64,7 +64,7 @@ impl Dates {
         let expected_ms = self.began_ms + self.began.elapsed().as_millis() as i64;
         let has_jumped = wall_ms().abs_diff(expected_ms) >= CLOCK_STEP_MS_MIN;
         if has_jumped {
-            Timer::after(STEP_NOTED).await;
+            Timer::after(STEP_COMMIT_DELAY).await;
             await_corrections(site, topic).await;
         }
         has_jumped
@@ -85,13 +85,13 @@ pub async fn await_clock(shared: &Shared, site: &Site, topic: &Topic, bytes_max:
 }
 
 async fn await_corrections(site: &Site, topic: &Topic) {
-    let lacks = |at| {
+    let awaits_correction = |at| {
         site.mends(topic.partition(at))
             .iter()
             .any(|it| it.add_ms.is_none())
     };
     for _ in 0..POLLS_MAX {
-        if !(0..topic.partitions).any(lacks) {
+        if !(0..topic.partitions).any(awaits_correction) {
             return;
         }
         Timer::after(POLL_INTERVAL).await;

@@ -38,7 +38,7 @@ type Failure = Box<dyn Error + Send + Sync>;
 pub struct Copies {
     /// The end offset and size in bytes of the topic, once it has been read. The lock blocks new
     /// copies during a rewrite, which would otherwise append older values after them.
-    known: Mutex<Option<(i64, u64)>>,
+    end_and_size: Mutex<Option<(i64, u64)>>,
 }
 
 impl Copies {
@@ -58,17 +58,20 @@ impl Copies {
         let topic = site.ensure_topic_with(RETAINED_OUTPUTS, &settings).await?;
         let bytes = largest_bytes(copies.iter());
         let tp = fit_topic(site, topic, bytes).await?.partition(0);
-        let mut known = self.known.lock().await;
+        let mut end_and_size = self.end_and_size.lock().await;
         // A higher end offset than expected means that another gateway was the leader in the
         // meantime.
         let end = site.marks(tp).unwrap_or_default().committed_end;
-        *known = known.filter(|it| it.0 >= end).map(|(end, bytes)| {
-            let added: u64 = copies.iter().map(|it| counted(it.parts().bytes())).sum();
+        *end_and_size = end_and_size.filter(|it| it.0 >= end).map(|(end, bytes)| {
+            let added: u64 = copies
+                .iter()
+                .map(|it| counted_bytes(it.parts().bytes()))
+                .sum();
             (end + copies.len() as i64, bytes + added)
         });
         let mut request = request(tp, copies);
         let bytes_max = bytes_max(site);
-        let is_within_limit = known.is_some_and(|(_, bytes)| bytes <= bytes_max);
+        let is_within_limit = end_and_size.is_some_and(|(_, bytes)| bytes <= bytes_max);
         request.relaxed = is_within_limit;
         let ticket = site.append(request).await?;
         if is_within_limit {
@@ -77,7 +80,7 @@ impl Copies {
         } else {
             ticket.await?;
             let bytes = rewrite::limit(site, tp, bytes_max).await?;
-            *known = site.marks(tp).map(|it| (it.committed_end, bytes));
+            *end_and_size = site.marks(tp).map(|it| (it.committed_end, bytes));
         }
         Ok(())
     }
@@ -109,7 +112,7 @@ fn bytes_max(site: &Site) -> u64 {
 }
 
 /// The size that a copy of `bytes` counts for against the limit.
-fn counted(bytes: usize) -> u64 {
+fn counted_bytes(bytes: usize) -> u64 {
     bytes.max(COPY_BYTES_MIN) as u64
 }
 

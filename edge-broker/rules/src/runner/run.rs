@@ -45,9 +45,9 @@ pub struct Run<'a> {
     unread: BTreeSet<u32>,
     started: Instant,
     /// When the last step was stored.
-    stepped: Instant,
+    last_step_at: Instant,
     /// A rule that publishes reads no further input before this time.
-    resumes: Instant,
+    resume_at: Instant,
     /// The last time at which no window had unsaved input, and `Site::committed_bytes` at that
     /// time.
     saved: (Instant, u64),
@@ -64,7 +64,7 @@ impl<'a> Run<'a> {
         let mut watch = cursor.watch();
         let checkpoint = plans.plans.get(&PartitionPlan::OF_CURSOR);
         if let Some(checkpoint) = checkpoint.and_then(|it| RulePlace::decode(&it.bytes)) {
-            Run::finish_earlier(shared, site, &checkpoint, &mut watch).await?;
+            Run::finish_old_config(shared, site, &checkpoint, &mut watch).await?;
         }
         let from = await_input(shared, site, &mut watch).await;
         let (mut run, mut engine) = Run::open(shared, site, &shared.config, from).await?;
@@ -108,8 +108,8 @@ impl<'a> Run<'a> {
             writer,
             dates,
             started: Instant::now(),
-            stepped: Instant::now(),
-            resumes: Instant::now(),
+            last_step_at: Instant::now(),
+            resume_at: Instant::now(),
             saved: (Instant::now(), site.committed_bytes()),
         };
         Ok((run, engine))
@@ -117,7 +117,7 @@ impl<'a> Run<'a> {
 
     /// Writes the output that only the previous configuration can produce: the rest of an input
     /// topic that the rule no longer reads, and saved windows with different aggregates.
-    async fn finish_earlier(
+    async fn finish_old_config(
         shared: &'a Shared,
         site: &'a Site,
         checkpoint: &RulePlace,
@@ -179,9 +179,9 @@ impl<'a> Run<'a> {
         let awaited_ms = self.shared.awaited_ms();
         let began = self.now();
         self.note_changes(watch)?;
-        let mut written_to_ms = awaited_ms;
+        let mut watermark_ms = awaited_ms;
         if !self.unread.is_empty() {
-            written_to_ms = awaited_ms.min(wall_ms() - INGEST_DELAY_MS);
+            watermark_ms = awaited_ms.min(wall_ms() - INGEST_DELAY_MS);
         }
         for partition in std::mem::take(&mut self.unread) {
             engine = self.read(engine, partition).await?;
@@ -192,21 +192,21 @@ impl<'a> Run<'a> {
         }
         if let Some(windows) = engine.windows() {
             windows.awaited_ms = awaited_ms;
-            self.tend_windows(&mut engine).await?;
+            self.maintain_windows(&mut engine).await?;
         }
-        let is_flush = self.unread.is_empty() || self.stepped.elapsed() >= STEP_INTERVAL_MAX;
+        let is_flush = self.unread.is_empty() || self.last_step_at.elapsed() >= STEP_INTERVAL_MAX;
         self.store_steps(&mut engine, is_flush).await?;
         if self.unread.is_empty() {
             *lock(&self.shared.failure) = None;
             let open = engine.windows().into_iter().flat_map(|it| it.starts());
-            *lock(&self.shared.written_to_ms) = open.fold(written_to_ms, |ms, it| ms.min(it.1));
+            *lock(&self.shared.watermark_ms) = open.fold(watermark_ms, |ms, it| ms.min(it.1));
         }
         Ok(engine)
     }
 
     /// Closes the windows that have ended. Saves the open ones before their input can be deleted to
     /// free space or by retention.
-    async fn tend_windows(&mut self, engine: &mut Engine) -> Result<(), Interruption> {
+    async fn maintain_windows(&mut self, engine: &mut Engine) -> Result<(), Interruption> {
         let now = self.now();
         let is_corrected = |(at, _)| self.dates.are_corrected(self.site, self.from.partition(at));
         let is_corrected = engine
@@ -234,13 +234,14 @@ impl<'a> Run<'a> {
     fn note_changes(&mut self, watch: &mut CursorWatch) -> Result<(), Interruption> {
         let changes = watch.take();
         let table = self.site.topics();
-        let mut known = self.writer.to.iter().chain([&self.from]);
-        if changes.topics.is_some() && known.any(|it| table.get(&it.name) != Some(it)) {
+        let mut used_topics = self.writer.to.iter().chain([&self.from]);
+        if changes.topics.is_some() && used_topics.any(|it| table.get(&it.name) != Some(it)) {
             return Err(Interruption::Outdated);
         }
-        let own = changes.partitions.iter().map(|(tp, _)| tp);
-        let own = own.filter(|tp| tp.topic == self.from.id && tp.partition < self.from.partitions);
-        self.unread.extend(own.map(|tp| tp.partition));
+        let changed = changes.partitions.iter().map(|(tp, _)| tp);
+        let changed =
+            changed.filter(|tp| tp.topic == self.from.id && tp.partition < self.from.partitions);
+        self.unread.extend(changed.map(|tp| tp.partition));
         Ok(())
     }
 
@@ -259,8 +260,8 @@ impl<'a> Run<'a> {
         if self.is_at_end(partition) {
             return Ok(engine);
         }
-        let (tp, next) = (self.from.partition(partition), partition as usize);
-        let input = Input::read(self.site, (self.shared.routes)(), tp, self.next[next]).await?;
+        let (tp, index) = (self.from.partition(partition), partition as usize);
+        let input = Input::read(self.site, (self.shared.routes)(), tp, self.next[index]).await?;
         if engine.windows().is_some()
             && (self.dates.are_corrected(self.site, tp)
                 || self.dates.have_jumped(self.site, &self.from).await)
@@ -269,7 +270,7 @@ impl<'a> Run<'a> {
         }
         self.set_clock(&mut engine);
         let (mut engine, fed) = input.feed(self.now(), engine).await;
-        self.next[next] = fed.next;
+        self.next[index] = fed.next;
         if !self.is_at_end(partition) {
             self.unread.insert(partition);
         }
@@ -283,12 +284,12 @@ impl<'a> Run<'a> {
             return smol::future::yield_now().await;
         }
         if self.writer.to.is_none() {
-            Timer::at(self.resumes).await;
+            Timer::at(self.resume_at).await;
         } else if !self.is_urgent() {
-            Timer::at(self.stepped + LINGER).await;
+            Timer::at(self.last_step_at + LINGER).await;
         }
-        let is_awaited = *lock(&self.shared.written_to_ms) < i64::MAX;
-        let tick = match engine.needs_ticks() || is_awaited {
+        let has_watermark = *lock(&self.shared.watermark_ms) < i64::MAX;
+        let tick = match engine.needs_ticks() || has_watermark {
             true => Timer::after(TICK),
             false => Timer::never(),
         };
@@ -310,14 +311,14 @@ impl<'a> Run<'a> {
         while let Some(step) = next {
             next = engine.poll_step(is_flush);
             if let Some(first_ms) = step.records.iter().map(|(_, it)| it.timestamp_ms).min() {
-                let mut written_to_ms = lock(&self.shared.written_to_ms);
-                *written_to_ms = first_ms.min(*written_to_ms);
+                let mut watermark_ms = lock(&self.shared.watermark_ms);
+                *watermark_ms = first_ms.min(*watermark_ms);
             }
             if step.counts.read > 0 {
                 // Throttle a feedback loop through a device to one round per `LINGER`. Input that
                 // arrives more slowly is not delayed.
                 let now = Instant::now();
-                self.resumes = (self.resumes + LINGER).clamp(now, now + LINGER);
+                self.resume_at = (self.resume_at + LINGER).clamp(now, now + LINGER);
             }
             // A rule that keeps up lets its output share the commits of its input, so it causes no
             // extra commits on the SD card.
@@ -325,7 +326,7 @@ impl<'a> Run<'a> {
             self.writer
                 .store(step, keeps_up && !self.is_urgent())
                 .await?;
-            self.stepped = Instant::now();
+            self.last_step_at = Instant::now();
         }
         Ok(())
     }
@@ -337,21 +338,21 @@ async fn await_input(shared: &Shared, site: &Site, watch: &mut CursorWatch) -> A
         if let Some(topic) = site.topics().get(&shared.config.from) {
             return topic.clone();
         }
-        *lock(&shared.written_to_ms) = i64::MAX;
+        *lock(&shared.watermark_ms) = i64::MAX;
         watch.changed().await;
     }
 }
 
 /// Whether windows saved under the `earlier` configuration can be continued under the `new` one.
 fn keeps_windows(earlier: &RuleConfig, new: &RuleConfig) -> bool {
-    let alike = RuleConfig {
+    let adjusted = RuleConfig {
         to: new.to.clone(),
         filter: new.filter.clone(),
         keys_max: new.keys_max,
         start: new.start,
         ..earlier.clone()
     };
-    earlier.window_s == 0 || alike == *new
+    earlier.window_s == 0 || adjusted == *new
 }
 
 /// How much the log may grow before open windows are saved. This is well within the space that a

@@ -46,7 +46,7 @@ pub async fn load(
     site: &Site,
     tp: TopicPartition,
     rule: &str,
-    take: &mut (dyn FnMut(KeyHash, &RecordView<'_>) + Send),
+    visit: &mut (dyn FnMut(KeyHash, &RecordView<'_>) + Send),
 ) -> Result<(), ReadError> {
     let marks = site.marks(tp).ok_or(ReadError::UnknownTopic)?;
     let (mut from, prefix) = (marks.start, format!("{rule}/"));
@@ -58,7 +58,7 @@ pub async fn load(
         piece.each_record(&mut |record| {
             let hash = record.key.and_then(|it| it.strip_prefix(prefix.as_bytes()));
             if let Some(key) = hash.and_then(|it| it.try_into().ok()) {
-                take(key, &record);
+                visit(key, &record);
             }
         });
         from = piece.offsets.end;

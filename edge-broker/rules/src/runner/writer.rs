@@ -90,12 +90,12 @@ impl<'a> Writer<'a> {
             if engine.windows().is_some() {
                 name = format!("{name}/{:x}", self.checkpoint.id);
             }
-            let mut take = |key, it: &RecordView<'_>| engine.handle_stored(key, it.value);
-            stored::load(self.site, tp, &name, &mut take).await?;
+            let mut visit = |key, it: &RecordView<'_>| engine.handle_stored(key, it.value);
+            stored::load(self.site, tp, &name, &mut visit).await?;
             if let Some(timers) = engine.timers() {
-                let mut take =
+                let mut visit =
                     |key, it: &RecordView<'_>| timers.restore(key, it.value, it.timestamp_ms);
-                stored::load(self.site, tp, &stored::timers_of(&name), &mut take).await?;
+                stored::load(self.site, tp, &stored::timers_of(&name), &mut visit).await?;
             }
             self.states = Some((tp, name));
         }

@@ -35,39 +35,37 @@ async fn steps(config: &ArchiveConfig, name: &str, partitions: u64) -> Check {
         return check;
     }
     let store = Store::new(config, &label, &meter);
-    let coordinates = if config.is_folder { "folder" } else { "bucket" };
+    let step_name = if config.is_folder { "folder" } else { "bucket" };
     if let Err(fault) = store.probe().await {
-        check.push(step_of(Outcome::Failed, coordinates, fault.problem));
+        check.push(step_of(Outcome::Failed, step_name, fault.problem));
         return check;
     }
     let listed = store.folders("").await;
     check.push(match config.is_folder {
-        true => Step::ok(
-            coordinates,
-            format!("it is the archive {:016x}", store.id()),
-        ),
+        true => Step::ok(step_name, format!("it is the archive {:016x}", store.id())),
         false if listed.is_ok() => Step::ok("login", "the keys are accepted"),
         false => Step::warning(
             "login",
             "only the first object shows if the keys are accepted",
         ),
     });
-    let needs_reads = [Outcome::Warning, Outcome::Failed][usize::from(config.archive.serve_reads)];
+    let if_unreadable =
+        [Outcome::Warning, Outcome::Failed][usize::from(config.archive.serve_reads)];
     check.push(match listed {
         Ok(_) => Step::ok(
             "read",
             "it can be listed; the first object shows if it takes writes",
         ),
-        Err(fault) => step_of(needs_reads, "read", fault.problem)
+        Err(fault) => step_of(if_unreadable, "read", fault.problem)
             .fix("without that, export, verify and serve_reads do not work"),
     });
-    let each = MONTH_S / config.archive.interval_s;
-    let (all, partitions) = (
-        show_count(each * partitions),
+    let per_partition = MONTH_S / config.archive.interval_s;
+    let (total, partitions) = (
+        show_count(per_partition * partitions),
         counted(partitions, "partition"),
     );
     let noun = if config.is_folder { "files" } else { "PUTs" };
-    let detail = format!("at least {all} {noun} a month, with messages in {partitions}");
+    let detail = format!("at least {total} {noun} a month, with messages in {partitions}");
     check.push(Step::ok("objects", detail));
     check.guarantee = Some("exactly-once".into());
     check

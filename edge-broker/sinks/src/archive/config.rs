@@ -83,24 +83,24 @@ impl ArchiveConfig {
 
     /// Returns each invalid setting, with an explanation worded to follow the setting's name.
     pub fn wrong_keys(&self) -> Vec<WrongKey> {
-        let own = &self.archive;
+        let archive = &self.archive;
         let mut wrong = Vec::new();
         let mut add = |key: &str, why: &str| wrong.push((key.to_owned(), why.to_owned()));
         if self.is_folder {
-            if !own.folder.starts_with('/') {
+            if !archive.folder.starts_with('/') {
                 add("folder", "needs a whole path, as in \"/mnt/usb/edge\"");
             }
-            if (1..own.object_bytes_max as u64).contains(&own.folder_bytes_max) {
+            if (1..archive.object_bytes_max as u64).contains(&archive.folder_bytes_max) {
                 let why = "is less than object_bytes_max: raise it, or set 0 for no limit";
                 add("folder_bytes_max", why);
             }
             return wrong;
         }
-        if own.aws_credentials_file.is_empty() {
+        if archive.aws_credentials_file.is_empty() {
             let why = "is missing: name the file with the access keys; the environment is not read";
             add(CREDENTIALS_FILE, why);
         }
-        if !is_region(&own.aws_region) {
+        if !is_region(&archive.aws_region) {
             add(
                 "aws_region",
                 "is not a region: write it as in \"eu-west-1\"",
@@ -115,11 +115,12 @@ impl ArchiveConfig {
 
     /// Reads the configured files and returns those that cannot be used. This blocks on I/O.
     pub fn check_files(&self, label: &Label) -> Vec<FileProblem> {
-        let own = &self.archive;
-        let path = &own.aws_credentials_file;
+        let archive = &self.archive;
+        let path = &archive.aws_credentials_file;
         let mut problems = self.link.check_files(label);
         problems.extend(check_secret_file(label, CREDENTIALS_FILE, path));
-        let keys = door::read_secret(path).map(|text| aws::Keys::parse(&text, &own.aws_profile));
+        let keys =
+            door::read_secret(path).map(|text| aws::Keys::parse(&text, &archive.aws_profile));
         if let Ok(Err(why)) = keys {
             problems.push(FileProblem {
                 alarm_code: alarm_codes::AlarmCode::CentralAuth.as_str(),
@@ -139,8 +140,8 @@ impl ArchiveConfig {
     }
 
     pub(super) fn location(&self) -> Result<Location, String> {
-        let own = &self.archive;
-        let url = Url::of_http(&own.s3, EXAMPLE)?;
+        let archive = &self.archive;
+        let url = Url::of_http(&archive.s3, EXAMPLE)?;
         if url.path.contains('?') || !url.user.is_empty() {
             return Err(format!("has a user or a query: write it as in {EXAMPLE:?}"));
         }
@@ -152,7 +153,7 @@ impl ArchiveConfig {
         let host = url.server.host.to_ascii_lowercase();
         let labels: Vec<&str> = host.split('.').collect();
         let service = (labels.iter()).rposition(|it| *it == "s3" || it.starts_with("s3-"));
-        let is_in_host = match &*own.bucket_in_host {
+        let is_in_host = match &*archive.bucket_in_host {
             "auto" => service.is_some_and(|at| at > 0),
             choice => choice == "yes",
         };
@@ -160,12 +161,12 @@ impl ArchiveConfig {
             let other = "or set bucket_in_host = \"yes\"";
             return Err(format!("names no bucket: add /BUCKET, {other}"));
         }
-        let in_host = service.and_then(|at| region_in(&labels[at..]));
+        let host_region = service.and_then(|at| region_in(&labels[at..]));
         Ok(Location {
             bucket: (!is_in_host).then(|| segments.remove(0)),
             prefix: segments.iter().map(|it| format!("{it}/")).collect(),
-            region: match &*own.aws_region {
-                "" => in_host.unwrap_or("us-east-1").to_owned(),
+            region: match &*archive.aws_region {
+                "" => host_region.unwrap_or("us-east-1").to_owned(),
                 given => given.to_owned(),
             },
             url,

@@ -63,14 +63,14 @@ impl Export {
         let site = site(&store, &topics, selection.site).await?;
         let first_day = selection.since_ms.map(Day::of).unwrap_or_default();
         let mut objects = Vec::new();
-        for (number, topic) in topics.iter().enumerate() {
-            let mut own = Vec::new();
+        for (topic_index, topic) in topics.iter().enumerate() {
+            let mut topic_objects = Vec::new();
             let days = store.days(topic, &site).await.map_err(failure)?;
             for day in days.into_iter().filter(|day| *day >= first_day) {
                 let listed = store.objects((topic, &site, day), None).await;
-                own.extend(listed.map_err(failure)?);
+                topic_objects.extend(listed.map_err(failure)?);
             }
-            objects.extend(in_order(own).map(|listed| (number, listed)));
+            objects.extend(in_order(topic_objects).map(|listed| (topic_index, listed)));
         }
         let overlaps = objects
             .windows(2)
@@ -100,11 +100,11 @@ impl Export {
         &mut self,
         show: &mut dyn FnMut(Line),
     ) -> Result<Option<Result<(), String>>, Failure> {
-        let Some((number, listed)) = self.objects.pop() else {
+        let Some((topic_index, listed)) = self.objects.pop() else {
             return Ok(None);
         };
         self.bytes_done += listed.bytes;
-        let topic = &self.topics[number];
+        let topic = &self.topics[topic_index];
         let name: Name = listed.name(topic, &self.site);
         let body = self.store.get(&name).await.map_err(failure)?;
         let read = body.ok_or("it was deleted while the export ran".to_owned());
@@ -112,8 +112,8 @@ impl Export {
             // Validate the whole object before showing any of it.
             object::read(&name.file, &body, &mut drop)?;
             // On FAT, topics whose names differ only in case share a folder.
-            let mut show_own = |line: Line| (line.topic == *topic).then(|| show(line));
-            object::read(&name.file, &body, &mut |line| _ = show_own(line))
+            let mut show_if_topic = |line: Line| (line.topic == *topic).then(|| show(line));
+            object::read(&name.file, &body, &mut |line| _ = show_if_topic(line))
         });
         Ok(Some(read.map_err(|why| format!("{}: {why}", name.path()))))
     }
@@ -159,7 +159,7 @@ async fn site(store: &Store, topics: &[String], wanted: Option<&str>) -> Result<
         (None, []) => Err(Failure::refused("the archive has no objects")),
         (None, [only]) => Ok(only.clone()),
         (None, _) => Err(Failure::usage("the archive has several sites")
-            .fix(format!("choose one with --site: {}", some_of(&all)))),
+            .fix(format!("choose one with --site: {}", short_list(&all)))),
     }
 }
 
@@ -169,12 +169,12 @@ fn unknown(what: &str, name: &str, all: &[String]) -> Failure {
         None if all.is_empty() => {
             "it is empty; to write what waits: edge-broker uplink flush NAME".into()
         }
-        None => format!("it has {}", some_of(all)),
+        None => format!("it has {}", short_list(all)),
     };
     Failure::refused(format!("the archive has no such {what}: {name}")).fix(fix)
 }
 
-fn some_of(all: &[String]) -> String {
+fn short_list(all: &[String]) -> String {
     let more = if all.len() > 20 { ", …" } else { "" };
     format!("{}{more}", all[..all.len().min(20)].join(", "))
 }

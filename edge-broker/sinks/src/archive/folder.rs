@@ -97,7 +97,7 @@ fn read_marker(root: &Path) -> io::Result<u64> {
 }
 
 /// Converts a `NotFound` error into `None`.
-fn if_there<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+fn if_found<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         other => other.map(Some),
@@ -106,13 +106,13 @@ fn if_there<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
 
 fn list(folder: &Path, prefix: &str) -> io::Result<Listing> {
     let mut listing = Listing::default();
-    for entry in if_there(fs::read_dir(folder))?.into_iter().flatten() {
+    for entry in if_found(fs::read_dir(folder))?.into_iter().flatten() {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if !name.starts_with(prefix) {
             continue;
         }
-        match (FileName::parse(&name), if_there(entry.path().metadata())?) {
+        match (FileName::parse(&name), if_found(entry.path().metadata())?) {
             (Some(file), Some(found)) if found.len() > 0 => listing.files.push((file, found.len())),
             (None, Some(found)) if found.is_dir() => listing.folders.push(name),
             _ => {}
@@ -128,7 +128,7 @@ impl Disk {
     fn stat(&mut self, name: &Name) -> io::Result<Presence> {
         let path = self.root.join(name.path());
         self.tidy(&path);
-        if if_there(path.metadata())?.is_none_or(|found| found.len() == 0) {
+        if if_found(path.metadata())?.is_none_or(|found| found.len() == 0) {
             return Ok(Presence::Absent);
         }
         // Whoever wrote the object may have crashed after the rename but before syncing.
@@ -138,12 +138,12 @@ impl Disk {
 
     fn put(&mut self, name: &Name, body: &[u8]) -> io::Result<()> {
         (self.limit).ensure_space(&self.root, &name.site, body.len() as u64)?;
-        let (path, like) = (self.root.join(name.path()), self.root.metadata()?);
+        let (path, root_meta) = (self.root.join(name.path()), self.root.metadata()?);
         // Other users read the archive, so files and folders get the group and mode of its root.
         // Errors are ignored, because FAT supports neither.
         let share = |file: &File, mask: u32| {
-            let _ = fchown(file, None, Some(like.gid()));
-            let _ = file.set_permissions(Permissions::from_mode(like.mode() & mask));
+            let _ = fchown(file, None, Some(root_meta.gid()));
+            let _ = file.set_permissions(Permissions::from_mode(root_meta.mode() & mask));
         };
         for folder in self.folders_of(&path).into_iter().rev() {
             match fs::create_dir(folder) {
@@ -185,7 +185,7 @@ impl Disk {
     /// Removes an object's temporary files, and stale temporary files of other objects in its
     /// folder.
     fn tidy(&mut self, path: &Path) {
-        let (Some(folder), Some(own)) = (path.parent(), path.file_name()) else {
+        let (Some(folder), Some(file_name)) = (path.parent(), path.file_name()) else {
             return;
         };
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
@@ -197,7 +197,8 @@ impl Disk {
                 continue;
             };
             let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
-            if own == object || FileName::parse(object).is_some() && age() > Some(TEMPORARY_AGE_MAX)
+            if file_name == object
+                || FileName::parse(object).is_some() && age() > Some(TEMPORARY_AGE_MAX)
             {
                 let _ = fs::remove_file(entry.path());
             }
@@ -209,7 +210,7 @@ impl Disk {
     }
 
     fn get(&self, name: &Name) -> io::Result<Option<Vec<u8>>> {
-        let Some(file) = if_there(File::open(self.root.join(name.path())))? else {
+        let Some(file) = if_found(File::open(self.root.join(name.path())))? else {
             return Ok(None);
         };
         let mut body = Vec::new();
@@ -241,7 +242,7 @@ impl Folder {
     ) -> BoxFuture<'_, Result<T, Fault>> {
         let (sender, outcome) = smol::channel::bounded(1);
         let id = self.id.clone();
-        let marked = move |disk: &mut Disk| {
+        let checked_work = move |disk: &mut Disk| {
             let before = read_marker(&disk.root).map_err(|error| (error, true))?;
             let done = work(disk).map_err(|error| (error, false))?;
             match read_marker(&disk.root).map_err(|error| (error, true))? == before {
@@ -252,8 +253,8 @@ impl Folder {
         };
         let label = self.label.clone();
         let job = Box::new(move |disk: &mut Disk| {
-            let done = marked(disk)
-                .map_err(|(error, is_of_marker)| fault(&disk.root, &label, &error, is_of_marker));
+            let done = checked_work(disk)
+                .map_err(|(error, in_marker)| fault(&disk.root, &label, &error, in_marker));
             let _ = sender.try_send(done);
         });
         Box::pin(async move {
@@ -262,8 +263,11 @@ impl Folder {
                 let ended = |_| io::Error::other("the thread has ended");
                 outcome.recv().await.map_err(ended)
             };
-            let late = || ErrorKind::TimedOut.into();
-            let done = door::within(TIMEOUT, done).await.ok_or_else(late).flatten();
+            let timed_out = || ErrorKind::TimedOut.into();
+            let done = door::within(TIMEOUT, done)
+                .await
+                .ok_or_else(timed_out)
+                .flatten();
             done.map_err(|error| fault(&self.root, &self.label, &error, false))?
         })
     }
@@ -286,17 +290,17 @@ fn mount_point(folder: &Path) -> &Path {
 
 /// Converts an I/O error into a fault with a remedy. `in_marker` means that reading the marker file
 /// failed.
-fn fault(folder: &Path, label: &Label, error: &io::Error, is_of_marker: bool) -> Fault {
+fn fault(folder: &Path, label: &Label, error: &io::Error, in_marker: bool) -> Fault {
     let (root, name) = (folder.display(), label.name());
     // Without the minus sign, the service would not start while the disk is absent. With a path
     // below the mount point, the service would keep the disk mounted after `umount`.
-    let allow = || {
+    let systemd_hint = || {
         let path = mount_point(folder).display();
         format!("under systemd, add ReadWritePaths=-{path} to the service and restart it")
     };
     let mut cause = plain_message(error);
     let remedy = match error.kind() {
-        ErrorKind::NotFound if is_of_marker => {
+        ErrorKind::NotFound if in_marker => {
             cause = format!("it has no file {MARKER}, so its disk may not be mounted");
             format!("mount the disk; for a new archive: edge-broker uplink init {name}")
         }
@@ -307,10 +311,10 @@ fn fault(folder: &Path, label: &Label, error: &io::Error, is_of_marker: bool) ->
                 label.key("folder_bytes_max")
             )
         }
-        ErrorKind::ReadOnlyFilesystem => format!("mount it for writing; {}", allow()),
+        ErrorKind::ReadOnlyFilesystem => format!("mount it for writing; {}", systemd_hint()),
         ErrorKind::PermissionDenied => format!(
             "let the gateway's user write there, on FAT with mount -o gid=GROUP,umask=002; {}",
-            allow()
+            systemd_hint()
         ),
         ErrorKind::TimedOut => {
             cause = format!("it has not answered for {} s", TIMEOUT.as_secs());
@@ -319,7 +323,7 @@ fn fault(folder: &Path, label: &Label, error: &io::Error, is_of_marker: bool) ->
         _ => "check the disk, and how it is mounted".into(),
     };
     let kind = match error.kind() {
-        _ if is_of_marker => FaultKind::Early,
+        _ if in_marker => FaultKind::Early,
         ErrorKind::PermissionDenied | ErrorKind::NotADirectory => FaultKind::Refused,
         _ => FaultKind::Other,
     };

@@ -42,7 +42,9 @@ impl Index {
     /// Returns the index's topic, which is created if there is none.
     pub async fn topic(&self) -> Result<Arc<Topic>, String> {
         let topic = door::within(APPEND_TIMEOUT, self.site.ensure_topic(TOPIC)).await;
-        topic.ok_or_else(late)?.map_err(|error| error.to_string())
+        topic
+            .ok_or_else(timed_out)?
+            .map_err(|error| error.to_string())
     }
 
     /// Locks the rows and updates them with all entries committed on this gateway.
@@ -74,19 +76,21 @@ impl Index {
     pub fn write(&self, entries: Vec<Entry>) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let tp = self.topic().await?.partition(0);
-            for some in entries.chunks(ENTRIES_PER_APPEND) {
+            for chunk in entries.chunks(ENTRIES_PER_APPEND) {
                 let record = |entry: &Entry| Record {
                     timestamp_ms: door::wall_ms(),
                     key: Some(entry.key.clone().into()),
                     value: entry.value.clone().map(Into::into),
                     headers: Vec::new(),
                 };
-                let records = some.iter().map(|entry| (tp, record(entry))).collect();
+                let records = chunk.iter().map(|entry| (tp, record(entry))).collect();
                 let mut request = AppendRequest::records(records, AckLevel::Disk);
                 request.in_log = true;
                 let appended = async { self.site.append(request).await?.await };
                 let appended = door::within(APPEND_TIMEOUT, appended).await;
-                appended.ok_or_else(late)?.map_err(|it| it.to_string())?;
+                appended
+                    .ok_or_else(timed_out)?
+                    .map_err(|it| it.to_string())?;
             }
             Ok(())
         })
@@ -95,7 +99,7 @@ impl Index {
     /// Adds objects to their rows, and periodically removes obsolete rows.
     pub async fn add(&self, uplink: &str, store: u64, names: &[Name]) -> Result<(), String> {
         let mut rows = self.rows().await?;
-        let mut entries = rows.entries_with(uplink, store, names);
+        let mut entries = rows.entries_to_add(uplink, store, names);
         let (obsolete, expired) = rows.tidy(&self.site.topics());
         drop(rows);
         entries.extend(obsolete);
@@ -110,9 +114,9 @@ impl Index {
 
     /// Whether the uplink's archive serves reads to consumers.
     async fn is_served(&self, uplink: &str) -> bool {
-        let (uplink, whole) = (uplink.to_owned(), edge_site::PartitionPlan::OF_CURSOR);
-        let asked = (self.site).ask(move |state| state.cursor_plan(&uplink, whole).is_some());
-        asked.await.unwrap_or(false)
+        let (uplink, plan_key) = (uplink.to_owned(), edge_site::PartitionPlan::OF_CURSOR);
+        let has_plan = (self.site).ask(move |state| state.cursor_plan(&uplink, plan_key).is_some());
+        has_plan.await.unwrap_or(false)
     }
 
     /// Records offsets that are no longer served as lost, for each consumer group that has yet to
@@ -124,12 +128,12 @@ impl Index {
     }
 
     /// Asks the leader to write all of an uplink's pending records.
-    pub async fn ask_for_flush(&self, uplink: &str) -> Result<(), String> {
+    pub async fn request_flush(&self, uplink: &str) -> Result<(), String> {
         self.write(vec![Entry::flush(uplink)]).await
     }
 }
 
 /// The error message for a write that timed out.
-fn late() -> String {
+fn timed_out() -> String {
     "the log takes no writes, or the site has no leader".into()
 }

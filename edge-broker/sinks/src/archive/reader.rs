@@ -47,7 +47,7 @@ pub struct Reader {
 }
 
 /// An offset that is not in the cache.
-struct Wanted {
+struct CacheMiss {
     topic: Arc<Topic>,
     tp: TopicPartition,
     offset: i64,
@@ -133,9 +133,9 @@ impl Reader {
         drop(index);
         let before = later.map_or(log_start, |later| later.min(log_start));
         let mut cache = lock(&self.cache);
-        let (fetched, is_wanted) = cache.read(tp, offset, take, self.sink.now());
-        if is_wanted {
-            let wanted = Wanted {
+        let (fetched, must_download) = cache.read(tp, offset, take, self.sink.now());
+        if must_download {
+            let miss = CacheMiss {
                 topic,
                 tp,
                 offset,
@@ -143,15 +143,15 @@ impl Reader {
                 days,
                 before,
             };
-            *lock(&self.task) = Some(background::spawn(self.clone().download(wanted)));
+            *lock(&self.task) = Some(background::spawn(self.clone().download(miss)));
         }
         fetched
     }
 
-    async fn download(self: Arc<Self>, wanted: Wanted) {
+    async fn download(self: Arc<Self>, miss: CacheMiss) {
         let found = async {
-            let found = self.find_around_jump(&wanted).await;
-            lock(&self.cache).handle_download(wanted.tp, found, self.sink.now());
+            let found = self.find_around_jump(&miss).await;
+            lock(&self.cache).handle_download(miss.tp, found, self.sink.now());
         };
         self.sink.guard.run("archive's reader", found).await;
         self.sink.record_link();
@@ -163,11 +163,11 @@ impl Reader {
 
     /// Like `find`, but handles the jump in offsets after a restore. A row or object may span that
     /// jump, while the lost gateway archived other objects within it.
-    async fn find_around_jump(&self, wanted: &Wanted) -> Result<Object, Failed> {
-        let mut object = self.find(wanted).await?;
-        match object.cut_at_jumps(wanted.offset) {
-            Some(before) if wanted.days.is_none() => {
-                self.find_unindexed(wanted, &Day::ALL, before).await
+    async fn find_around_jump(&self, miss: &CacheMiss) -> Result<Object, Failed> {
+        let mut object = self.find(miss).await?;
+        match object.cut_at_jumps(miss.offset) {
+            Some(before) if miss.days.is_none() => {
+                self.find_unindexed(miss, &Day::ALL, before).await
             }
             _ => Ok(object),
         }
@@ -175,14 +175,14 @@ impl Reader {
 
     /// Downloads the object that contains the offset. If there is none, returns an empty object
     /// that covers the gap.
-    async fn find(&self, wanted: &Wanted) -> Result<Object, Failed> {
-        if let Some(days) = &wanted.days {
-            return self.find_unindexed(wanted, days, wanted.before).await;
+    async fn find(&self, miss: &CacheMiss) -> Result<Object, Failed> {
+        if let Some(days) = &miss.days {
+            return self.find_unindexed(miss, days, miss.before).await;
         }
-        let (offset, name) = (wanted.offset, &*wanted.topic.name);
-        let (mut next, mut failure, mut thinned) = (wanted.before, None, Vec::new());
-        for row in &wanted.rows {
-            let objects = self.objects(wanted, row).await?;
+        let (offset, name) = (miss.offset, &*miss.topic.name);
+        let (mut next, mut failure, mut incomplete) = (miss.before, None, Vec::new());
+        for row in &miss.rows {
+            let objects = self.objects(miss, row).await?;
             let later = objects.partition_point(|it| it.file.from <= offset);
             next = next.min(objects.get(later).map_or(row.next, |it| it.file.from));
             if let Some(listed) = objects[..later].iter().rfind(|it| offset < it.file.next) {
@@ -196,14 +196,14 @@ impl Reader {
                 let remedy = "copy its objects here, or give them up: edge-broker verify --adopt";
                 failure = Some((problem(message, remedy), false));
             } else if objects.len() < row.objects as usize {
-                thinned.push((row, objects));
+                incomplete.push((row, objects));
             }
         }
         if let Some(failed) = failure {
             return Err(failed);
         }
-        for (row, objects) in thinned {
-            self.note_gone(wanted, row, &objects, next).await;
+        for (row, objects) in incomplete {
+            self.note_gone(miss, row, &objects, next).await;
         }
         Ok(Object::new(offset..next, Vec::new()))
     }
@@ -212,24 +212,24 @@ impl Reader {
     /// full when the object was written, or after a restore.
     async fn find_unindexed(
         &self,
-        wanted: &Wanted,
+        miss: &CacheMiss,
         days: &RangeInclusive<Day>,
         mut next: i64,
     ) -> Result<Object, Failed> {
-        let (topic, site) = (&*wanted.topic.name, &*self.sink.site().name());
+        let (topic, site) = (&*miss.topic.name, &*self.sink.site().name());
         let failed = |fault: Fault| (fault.problem, false);
-        let is_other = |it: &Listed| wanted.rows.iter().all(|row| row.run != it.file.run);
+        let is_unindexed = |it: &Listed| miss.rows.iter().all(|row| row.run != it.file.run);
         let all_days = self.store.days(topic, site).await.map_err(failed)?;
         for day in all_days.into_iter().filter(|day| days.contains(day)) {
-            let objects = self.store.objects((topic, site, day), Some(wanted.tp));
+            let objects = self.store.objects((topic, site, day), Some(miss.tp));
             let mut objects = objects.await.map_err(failed)?.into_iter();
-            match objects.find(|it| wanted.offset < it.file.next && is_other(it)) {
-                Some(it) if it.file.from > wanted.offset => next = next.min(it.file.from),
+            match objects.find(|it| miss.offset < it.file.next && is_unindexed(it)) {
+                Some(it) if it.file.from > miss.offset => next = next.min(it.file.from),
                 Some(it) => return self.load(it.name(topic, site)).await,
                 None => {}
             }
         }
-        Ok(Object::new(wanted.offset..next, Vec::new()))
+        Ok(Object::new(miss.offset..next, Vec::new()))
     }
 
     async fn load(&self, name: Name) -> Result<Object, Failed> {
@@ -245,31 +245,33 @@ impl Reader {
         Ok(Object::new(file.from..file.next, batches.map_err(damaged)?))
     }
 
-    async fn objects(&self, wanted: &Wanted, row: &Row) -> Result<Arc<[Listed]>, Failed> {
-        if let Some(known) = lock(&self.cache).listing(wanted.tp, row) {
-            return Ok(known);
+    async fn objects(&self, miss: &CacheMiss, row: &Row) -> Result<Arc<[Listed]>, Failed> {
+        if let Some(cached) = lock(&self.cache).listing(miss.tp, row) {
+            return Ok(cached);
         }
-        let folder = (&*wanted.topic.name, &*row.site, row.day);
-        let listed = self.store.objects(folder, Some(wanted.tp)).await;
+        let folder = (&*miss.topic.name, &*row.site, row.day);
+        let listed = self.store.objects(folder, Some(miss.tp)).await;
         let listed = listed.map_err(|fault| (fault.problem, false))?.into_iter();
         let objects: Arc<[Listed]> = listed.filter(|it| it.file.run == row.run).collect();
-        lock(&self.cache).keep_listing(wanted.tp, row, objects.clone());
+        lock(&self.cache).keep_listing(miss.tp, row, objects.clone());
         Ok(objects)
     }
 
     /// Records that some of a row's objects are gone and only `left` remain. Counts the loss once,
     /// and advances the archive's start if the gap is at the start.
-    async fn note_gone(&self, wanted: &Wanted, row: &Row, left: &[Listed], next: i64) {
-        let Wanted { tp, offset, .. } = *wanted;
-        let (uplink, topic) = (self.uplink(), &wanted.topic.name);
+    async fn note_gone(&self, miss: &CacheMiss, row: &Row, left: &[Listed], next: i64) {
+        let CacheMiss { tp, offset, .. } = *miss;
+        let (uplink, topic) = (self.uplink(), &miss.topic.name);
         let Ok(Some(start)) = self.start(tp).await else {
             return;
         };
-        let froms = [row.from]
+        let gap_starts = [row.from]
             .into_iter()
             .chain(left.iter().map(|it| it.file.next));
-        let nexts = left.iter().map(|it| it.file.from).chain([row.next]);
-        let gaps = froms.zip(nexts).map(|(from, next)| from.max(start)..next);
+        let gap_ends = left.iter().map(|it| it.file.from).chain([row.next]);
+        let gaps = gap_starts
+            .zip(gap_ends)
+            .map(|(from, next)| from.max(start)..next);
         let gaps = Vec::from_iter(gaps.filter(|gap| !gap.is_empty()));
         let mut entries = vec![Entry::with_objects(uplink, tp, row, left.len() as u32)];
         if gaps

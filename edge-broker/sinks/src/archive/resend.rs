@@ -47,11 +47,11 @@ impl ArchiveResender {
         let end = range.map_or(i64::MAX, |range| range.end);
         let count = chunk.records.partition_point(|it| it.offset < end);
         let count = count.min(self.records_max);
-        let (source, own) = (sink.source.clone(), chunk.clone());
+        let (source, owned) = (sink.source.clone(), chunk.clone());
         let bytes_max = self.archive.config.archive.object_bytes_max;
         let built = background::unblock(move || {
             let mut builder = Builder::new(Some(bytes_max));
-            let taken = source.encode_again(&own, &own.records[..count], &mut builder);
+            let taken = source.encode_resend(&owned, &owned.records[..count], &mut builder);
             (taken.len(), builder.finish())
         });
         let (count, (latest_ms, body)) = built.await;

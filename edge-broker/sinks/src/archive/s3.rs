@@ -32,7 +32,7 @@ const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 const PAGE_BYTES_MAX: usize = 4 << 20;
 const CHECKSUM: &str = "x-amz-checksum-sha256";
 /// The error codes that concern a request's body, and so cannot be caused by a header.
-const OF_BODY: &[&str] = &[
+const BODY_ERRORS: &[&str] = &[
     "BadDigest",
     "EntityTooLarge",
     "IncompleteBody",
@@ -110,7 +110,7 @@ impl Bucket {
         Box::pin(async move {
             let keys = self.keys().await?;
             let mut session = self.session.lock().await;
-            let (mut has_checksum, mut is_timed) = (session.takes_checksum, false);
+            let (mut has_checksum, mut skew_corrected) = (session.takes_checksum, false);
             loop {
                 let now_s = wall_ms() / 1000;
                 let request = self.sign(&call, &keys, now_s + session.skew_s, has_checksum);
@@ -124,13 +124,14 @@ impl Bucket {
                 // Servers use several error codes for clock skew, so detect it from the `Date`
                 // header.
                 let skew_s = response.date_s().map(|date_s| date_s - wall_ms() / 1000);
-                let skew_s = skew_s.filter(|it| (it - session.skew_s).abs() > 60 && !is_timed);
+                let skew_s =
+                    skew_s.filter(|it| (it - session.skew_s).abs() > 60 && !skew_corrected);
                 // Servers that do not know the checksum header refuse it with many different codes.
-                let may_be_unknown =
-                    matches!(response.status(), 400 | 501) && !has_code(&response, OF_BODY);
+                let may_reject_checksum =
+                    matches!(response.status(), 400 | 501) && !has_code(&response, BODY_ERRORS);
                 if let Some(skew_s) = skew_s.filter(|_| matches!(response.status(), 400 | 403)) {
-                    (session.skew_s, is_timed) = (skew_s, true);
-                } else if has_checksum && call.body.is_some() && may_be_unknown {
+                    (session.skew_s, skew_corrected) = (skew_s, true);
+                } else if has_checksum && call.body.is_some() && may_reject_checksum {
                     has_checksum = false;
                 } else {
                     return Ok(response);
@@ -178,8 +179,8 @@ impl Bucket {
             "{method}\n{path}\n{query}\n{lines}\n{names}\n{digest}"
         ));
         let login = format!("Credential={id}/{scope}, SignedHeaders={names}, Signature={proof}");
-        let mark = if query.is_empty() { "" } else { "?" };
-        let mut request = Request::new(method, format!("{path}{mark}{query}"))
+        let separator = if query.is_empty() { "" } else { "?" };
+        let mut request = Request::new(method, format!("{path}{separator}{query}"))
             .header("authorization", format!("{ALGORITHM} {login}"));
         signed.extend(call.is_ranged.then(|| ("range", "bytes=0-1".into())));
         signed.extend((call.body.is_some()).then(|| ("content-type", "application/gzip".into())));
@@ -203,18 +204,18 @@ impl Bucket {
             200 | 206 if response.body.starts_with(GZIP_MAGIC) => Ok(Presence::Present),
             // A lifecycle rule has moved the object to a cold storage class.
             403 if has_code(&response, &["InvalidObjectState"]) => Ok(Presence::Present),
-            403 if lacks_right(&response) => Ok(Presence::Unknown),
+            403 if lacks_permission(&response) => Ok(Presence::Unknown),
             404 if has_code(&response, &["NoSuchKey"]) => Ok(Presence::Absent),
             // The key holds something other than an archive object, and will be overwritten.
-            200 | 206 | 416 if key != PROBED_KEY && is_of_s3(&response) => Ok(Presence::Absent),
+            200 | 206 | 416 if key != PROBED_KEY && is_from_s3(&response) => Ok(Presence::Absent),
             // The probe found the marker file of a folder archive that was copied into the bucket.
-            206 if is_of_s3(&response) => Ok(Presence::Present),
+            206 if is_from_s3(&response) => Ok(Presence::Present),
             _ => Err(self.refusal(&response, "s3:GetObject")),
         }
     }
 
     /// Converts an error response into a fault. `permission` is the one that the request needs.
-    fn refusal(&self, response: &Response, right: &str) -> Fault {
+    fn refusal(&self, response: &Response, permission: &str) -> Fault {
         let text = response.text();
         let field = |name| xml::text_of(&text, name).filter(|it| !it.is_empty());
         let code = field("Code").unwrap_or_default();
@@ -241,9 +242,9 @@ impl Bucket {
             (_, "", _) | (..300, ..) => {
                 format!("this is not an S3 response: check the scheme and the port in {address}")
             }
-            _ if lacks_right(response) => {
+            _ if lacks_permission(response) => {
                 (alarm, kind) = (AlarmCode::CentralAuth, FaultKind::Refused);
-                format!("grant the key {right} for this bucket and prefix")
+                format!("grant the key {permission} for this bucket and prefix")
             }
             (401 | 403, ..) | (_, "ExpiredToken" | "InvalidToken", _) => {
                 alarm = AlarmCode::CentralAuth;
@@ -280,13 +281,13 @@ fn has_code(response: &Response, codes: &[&str]) -> bool {
 
 /// Whether the response reports a missing permission. The Garage server also uses `AccessDenied`
 /// for a wrong secret or an unknown access key.
-fn lacks_right(response: &Response) -> bool {
+fn lacks_permission(response: &Response) -> bool {
     let text = response.text();
-    let is_of_login = text.contains("Invalid signature") || text.contains("No such key");
-    has_code(response, &["AccessDenied"]) && !is_of_login
+    let is_login_error = text.contains("Invalid signature") || text.contains("No such key");
+    has_code(response, &["AccessDenied"]) && !is_login_error
 }
 
-fn is_of_s3(response: &Response) -> bool {
+fn is_from_s3(response: &Response) -> bool {
     response.header("x-amz-request-id").is_some()
 }
 
@@ -294,8 +295,8 @@ impl Target for Bucket {
     fn id(&self) -> u64 {
         let Location { bucket, prefix, .. } = &self.location;
         let bucket = bucket.as_deref().unwrap_or_default();
-        let coordinates = format!("{}/{bucket}/{prefix}", self.location.url.server.host);
-        let digest = sha256(coordinates.as_bytes()).into_iter().take(8);
+        let address = format!("{}/{bucket}/{prefix}", self.location.url.server.host);
+        let digest = sha256(address.as_bytes()).into_iter().take(8);
         digest.fold(0, |id, byte| id << 8 | u64::from(byte))
     }
 
@@ -366,7 +367,7 @@ impl Target for Bucket {
                 match page.filter(|_| response.is_success()) {
                     Some(xml::Page::Last) => return Ok(listing),
                     Some(_) if listing.len() > LISTED_MAX => break,
-                    Some(xml::Page::Before(next)) => {
+                    Some(xml::Page::More(next)) => {
                         token = format!("continuation-token={}&", percent_encode(next.as_bytes()));
                     }
                     None => return Err(self.refusal(&response, "s3:ListBucket")),

@@ -135,11 +135,13 @@ async fn watch_flushes(Archive { sink, index, .. }: &Archive) {
         }
     };
     let mut watch = sink.site().watch_partitions(vec![topic.partition(0)]);
-    let mut heard = None;
+    let mut last_count = None;
     loop {
         let flushes = index.rows().await.map(|it| it.flushes(sink.label.name()));
         if let Ok(flushes) = flushes
-            && heard.replace(flushes).is_some_and(|heard| heard < flushes)
+            && last_count
+                .replace(flushes)
+                .is_some_and(|last_count| last_count < flushes)
         {
             sink.flush();
         }

@@ -102,7 +102,7 @@ fn problem(message: impl std::fmt::Display) -> Problem {
     Problem::new(AlarmCode::CentralDegraded, message.to_string(), remedy)
 }
 
-fn of_fault(fault: Fault) -> Problem {
+fn into_problem(fault: Fault) -> Problem {
     fault.problem
 }
 
@@ -123,7 +123,7 @@ impl Verifier {
 
     /// Checks that the archive is reachable.
     pub async fn probe(&self) -> Result<(), Problem> {
-        self.store.probe().await.map_err(of_fault)
+        self.store.probe().await.map_err(into_problem)
     }
 
     /// Adds the verifier's traffic to the uplink's usage, and returns the bytes sent and received.
@@ -165,7 +165,7 @@ impl Verifier {
             let name = |(listed, site): &(Listed, Arc<str>)| listed.name(&topic.name, site);
             let names: Vec<Name> = objects.iter().map(name).collect();
             let rows = self.index.rows().await.map_err(problem)?;
-            let entries = rows.entries_of((uplink, tp), self.store.id(), &names);
+            let entries = rows.entries_to_replace((uplink, tp), self.store.id(), &names);
             let end = rows.of(uplink, tp).iter().map(|row| row.next).max();
             let end = names.iter().map(|it| it.file.from).chain(end).min();
             let given_up = rows.start(uplink, tp).zip(end);
@@ -199,9 +199,9 @@ impl Verifier {
         since_ms: Option<i64>,
     ) -> Result<Vec<(Listed, Arc<str>)>, Problem> {
         let rows = self.index.rows().await.map_err(problem)?;
-        let own = rows.of(self.cursor.name(), tp).iter();
-        let own = own.filter(|row| since_ms.is_none() || row.next > offsets.start);
-        let mut folders = Vec::from_iter(own.map(|row| (row.site.clone(), row.day)));
+        let relevant = rows.of(self.cursor.name(), tp).iter();
+        let relevant = relevant.filter(|row| since_ms.is_none() || row.next > offsets.start);
+        let mut folders = Vec::from_iter(relevant.map(|row| (row.site.clone(), row.day)));
         drop(rows);
         let site: Arc<str> = self.site.name().into();
         let first_day = since_ms.map(Day::of).unwrap_or_default();
@@ -209,7 +209,7 @@ impl Verifier {
             .store
             .days(&topic.name, &site)
             .await
-            .map_err(of_fault)?;
+            .map_err(into_problem)?;
         let days = days.into_iter().filter(|day| *day >= first_day);
         folders.extend(days.map(|day| (site.clone(), day)));
         sort(&mut folders);
@@ -220,7 +220,8 @@ impl Verifier {
                 .store
                 .objects((&topic.name, &site, day), Some(tp))
                 .await;
-            objects.extend((listed.map_err(of_fault)?.into_iter()).map(|it| (it, site.clone())));
+            objects
+                .extend((listed.map_err(into_problem)?.into_iter()).map(|it| (it, site.clone())));
         }
         sort(&mut objects);
         Ok(objects)
@@ -278,7 +279,7 @@ impl Verifier {
     /// Returns the offset and digest of each record in an object. A damaged object yields none, so
     /// its records count as missing.
     async fn digests(&self, name: &Name) -> Result<Vec<Reverse<(i64, u32)>>, Problem> {
-        let body = self.store.get(name).await.map_err(of_fault)?;
+        let body = self.store.get(name).await.map_err(into_problem)?;
         let file = name.file;
         let read = background::unblock(move || {
             let (mut records, mut bytes) = (Vec::new(), Vec::new());

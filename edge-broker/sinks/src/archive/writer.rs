@@ -39,7 +39,7 @@ const INDEX_RETRY_MS: Ms = 10_000;
 const NO_PLAN: &str = "the disk takes no writes";
 const TOO_LARGE: &str = "an object was too large to get through, and was written in smaller ones";
 const REDATED: &str = "the dates of an object were corrected after its answer was lost";
-const FEWER: &str = "the log has lost records of an object, and the key may not look for it";
+const RECORDS_LOST: &str = "the log has lost records of an object, and the key may not look for it";
 
 /// An object that is about to be written. The format is stored on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,7 +84,7 @@ pub(crate) struct Built {
 }
 
 /// A plan whose object is not yet known to be stored.
-struct Open {
+struct OpenPlan {
     plan: Plan,
     /// The result of the most recent read of the planned records.
     part: Part,
@@ -102,12 +102,12 @@ struct Open {
 enum Step {
     #[default]
     Idle,
-    Stat(Open),
-    Rebuild(Open, Presence),
-    Plan(Open, Bytes),
+    Stat(OpenPlan),
+    Rebuild(OpenPlan, Presence),
+    Plan(OpenPlan, Bytes),
     /// The object is being rebuilt without an existence check.
-    Repeat(Open),
-    Put(Open, usize),
+    Repeat(OpenPlan),
+    Put(OpenPlan, usize),
     Index(Part),
 }
 
@@ -119,7 +119,7 @@ pub(crate) struct Writer {
     step: Step,
     /// A stack of the actions that follow from the last result.
     next: Vec<Action>,
-    open: BTreeMap<TopicPartition, Open>,
+    open: BTreeMap<TopicPartition, OpenPlan>,
     /// The partitions whose plan is completed or abandoned, but not yet removed from the log.
     closed: HashSet<TopicPartition>,
     /// The objects whose index rows are not in the log yet. Their plans are not removed, so that a
@@ -169,7 +169,7 @@ impl Writer {
         for plan in plans {
             let mut part = Part::of(plan.span());
             (part.next, part.records) = (part.span.to, plan.records);
-            let inherited = Open {
+            let inherited = OpenPlan {
                 plan,
                 part,
                 may_arrive: true,
@@ -316,7 +316,7 @@ impl Writer {
             },
         };
         let records = part.records;
-        let open = Open {
+        let open = OpenPlan {
             plan: Plan { name, records },
             part,
             may_arrive: false,
@@ -330,7 +330,7 @@ impl Writer {
     fn write_again(
         &mut self,
         schedule: &mut Schedule,
-        mut open: Open,
+        mut open: OpenPlan,
         presence: Presence,
         Built {
             part,
@@ -346,7 +346,7 @@ impl Writer {
             && open.may_arrive
         {
             // Reusing the name could overwrite an object that has more records.
-            self.give_up(&open, FEWER);
+            self.give_up(&open, RECORDS_LOST);
         } else if Day::of(latest_ms) > open.plan.name.day {
             // A query by date would not find the records under the planned name.
             self.give_up(&open, REDATED);
@@ -359,7 +359,7 @@ impl Writer {
     }
 
     /// Abandons a plan, so that its records are planned again under other names.
-    fn give_up(&mut self, open: &Open, cause: &'static str) {
+    fn give_up(&mut self, open: &OpenPlan, cause: &'static str) {
         self.closed.insert(open.plan.tp());
         if open.may_arrive {
             self.run = self.random.u64(..);
@@ -367,7 +367,7 @@ impl Writer {
         }
     }
 
-    fn put(&mut self, open: Open, body: Bytes) {
+    fn put(&mut self, open: OpenPlan, body: Bytes) {
         let bytes = body.len();
         self.next = vec![Action::Put(open.plan.name.clone(), body)];
         self.step = Step::Put(open, bytes);
@@ -426,7 +426,7 @@ impl Writer {
             return;
         };
         let span = open.plan.span();
-        let is_passed = (schedule.span(span.tp, now)).is_some_and(|it| it.from >= span.to);
+        let is_below_mark = (schedule.span(span.tp, now)).is_some_and(|it| it.from >= span.to);
         let cuts_max = match open.may_arrive {
             true => DOUBTFUL_CUTS_MAX,
             false => CUTS_MAX,
@@ -443,12 +443,12 @@ impl Writer {
             Ok(Presence::Present) => {
                 schedule.handle_answered(now);
                 let mut open = open;
-                if is_passed {
+                if is_below_mark {
                     open.part.records = 0;
                 }
                 self.index(open);
             }
-            Ok(_) if is_passed => drop(self.closed.insert(span.tp)),
+            Ok(_) if is_below_mark => drop(self.closed.insert(span.tp)),
             Ok(_) if open.cuts >= cuts_max && open.part.records > 1 => {
                 schedule.shrink(open.part.bytes);
                 self.give_up(&open, TOO_LARGE);
@@ -461,7 +461,7 @@ impl Writer {
         schedule.handle_probed(now);
     }
 
-    fn index(&mut self, open: Open) {
+    fn index(&mut self, open: OpenPlan) {
         self.unindexed.push(open.plan.name);
         self.next = vec![Action::Index(self.unindexed.clone())];
         self.step = Step::Index(open.part);

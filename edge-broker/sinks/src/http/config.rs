@@ -104,17 +104,21 @@ impl HttpConfig {
 
     /// Returns each invalid setting, with an explanation worded to follow the setting's name.
     pub fn wrong_keys(&self) -> Vec<WrongKey> {
-        let (own, defaults) = (&self.http, HttpSettings::default());
+        let (http, defaults) = (&self.http, HttpSettings::default());
         let mut wrong = Vec::new();
         let mut add = |key: &str, why: &str| wrong.push((key.to_owned(), why.to_owned()));
-        let is_influx = own.format == Format::Influx;
+        let is_influx = http.format == Format::Influx;
         for (key, is_set, mistake) in [
             (
                 "measurement",
-                own.measurement != defaults.measurement,
-                influx::check_measurement(&own.measurement).err(),
+                http.measurement != defaults.measurement,
+                influx::check_measurement(&http.measurement).err(),
             ),
-            ("tags", !own.tags.is_empty(), influx::tags(&own.tags).err()),
+            (
+                "tags",
+                !http.tags.is_empty(),
+                influx::tags(&http.tags).err(),
+            ),
         ] {
             match mistake {
                 _ if is_set && !is_influx => add(key, "has no effect: set format = \"influx\""),

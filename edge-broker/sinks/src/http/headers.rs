@@ -7,7 +7,7 @@ use uplink::http::is_valid_header;
 pub(super) const HEADERS_FILE: &str = "headers_file";
 
 /// These headers describe the request itself, so the uplink sets them.
-const OWN: [&str; 6] = [
+const RESERVED: [&str; 6] = [
     "connection",
     "content-encoding",
     "content-length",
@@ -63,9 +63,9 @@ fn parse(text: &str) -> Result<Headers, String> {
         if !is_valid_header(&name, value) || !value.is_ascii() {
             let example = "Authorization: Token abc";
             return Err(format!("line {number} is not a header such as {example:?}"));
-        } else if OWN.contains(&&*name) {
+        } else if RESERVED.contains(&&*name) {
             return Err(format!("line {number} has {name}, which the uplink sets"));
-        } else if headers.iter().any(|(known, _)| *known == name) {
+        } else if headers.iter().any(|(earlier, _)| *earlier == name) {
             return Err(format!("line {number} repeats the name of an earlier line"));
         }
         headers.push((name, value.to_owned()));
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_read_as_people_save_it_and_no_error_shows_a_secret() {
+    fn parsing_is_lenient_and_errors_show_no_secret() {
         for text in [
             "Authorization: Token a:b\nX-Org: 7",
             "# InfluxDB\r\n\r\n authorization :\tToken a:b \r\nx-org:7\r\n",

@@ -69,7 +69,7 @@ pub(super) fn tags(texts: &[String]) -> Result<Vec<(String, usize)>, String> {
             return Err(format!(
                 "needs names and levels from 1 on, as in {example}: {text}"
             ));
-        } else if RESERVED.contains(&name) || tags.iter().any(|(known, _)| known == name) {
+        } else if RESERVED.contains(&name) || tags.iter().any(|(tag, _)| tag == name) {
             return Err(format!(
                 "has {name}, which is in use already: choose another name"
             ));
@@ -238,7 +238,7 @@ impl<'o> Fields<'o> {
     }
 
     /// Writes the name of the next field. Returns false if a limit forces the field to be omitted.
-    fn begin(&mut self, ending: &str) -> bool {
+    fn begin(&mut self, suffix: &str) -> bool {
         if self.count == FIELDS_MAX || self.name.len() > NAME_BYTES_MAX {
             self.has_left_out = true;
             return false;
@@ -251,13 +251,13 @@ impl<'o> Fields<'o> {
             &self.name
         };
         write_name(self.out, name, b", =");
-        self.out.extend(ending.as_bytes());
+        self.out.extend(suffix.as_bytes());
         // InfluxDB refuses some field names, and a field hides a tag with the same name from
         // queries.
         let is_taken = RESERVED.contains(&name)
             || matches!(name, "_field" | "_measurement")
             || self.tags.iter().any(|(tag, _)| tag == name);
-        if is_taken && ending.is_empty() {
+        if is_taken && suffix.is_empty() {
             self.out.push(b'_');
         }
         self.out.push(b'=');

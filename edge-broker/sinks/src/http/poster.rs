@@ -29,7 +29,7 @@ use crate::schedule::{BRIEF_MS, Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, 
 /// refused too, the topic is parked.
 pub(super) const REFUSALS_MAX: u32 = 100;
 /// How many of the newest offsets the scan tries. The very last one alone may have nothing to send.
-const NEWEST: u32 = 10;
+const NEWEST_TRIES: u32 = 10;
 /// The approximate size of a request and its response, excluding the body.
 const HEADERS_BYTES: usize = 1000;
 /// The search for a bad message starts once a partition has been failing for this long, with at
@@ -56,7 +56,7 @@ pub(super) enum Action {
     /// Sends a request, and meanwhile reads the records to send next if it is accepted.
     Post(Body, Option<ReadRequest>),
     /// Writes the record at an offset to `_dead_letter`.
-    Letter(TopicPartition, i64, String),
+    DeadLetter(TopicPartition, i64, String),
     Wait(Option<Ms>),
 }
 
@@ -86,7 +86,7 @@ pub(super) enum Answer {
     /// The server rejected the content of the request.
     Refused {
         server_message: String,
-        is_for_size: bool,
+        is_too_large: bool,
     },
     /// An error that a single bad message may have caused.
     Error(Fault),
@@ -110,7 +110,7 @@ struct Stall {
     /// The stall is over once the partition has been forwarded up to this offset.
     below: i64,
     /// Whether the search for a bad message has started.
-    is_searched: bool,
+    is_searching: bool,
     /// The offset of the record that failed on its own during the search.
     suspect: Option<i64>,
     /// The number of errors for the suspect since a witness was accepted.
@@ -145,12 +145,12 @@ pub(super) struct Poster {
     /// The batch that is to be sent, or is in flight.
     batch: Option<Batch>,
     /// The record that is to become a dead letter.
-    guilty: Option<Part>,
+    culprit: Option<Part>,
     /// Suspects with no later record to serve as a witness. They wait until any other request is
     /// accepted.
     unconfirmed: BTreeMap<TopicPartition, Suspects>,
     /// The number of dead letters for each topic since one of its records was last accepted.
-    letters: HashMap<TopicId, u32>,
+    dead_letters: HashMap<TopicId, u32>,
 }
 
 impl Batch {
@@ -179,8 +179,8 @@ impl Poster {
     }
 
     pub fn poll(&mut self, schedule: &mut Schedule, now: Ms) -> Action {
-        if let (Some(part), Mode::Confirm(suspects, _)) = (&self.guilty, &self.mode) {
-            return Action::Letter(part.span.tp, part.first, suspects.server_message.clone());
+        if let (Some(part), Mode::Confirm(suspects, _)) = (&self.culprit, &self.mode) {
+            return Action::DeadLetter(part.span.tp, part.first, suspects.server_message.clone());
         }
         if let Some(batch) = &self.batch {
             let reads_ahead =
@@ -237,8 +237,8 @@ impl Poster {
         spans.retain(|span| span.from < span.to);
         // A partition that keeps failing gets its own requests, so that it does not block the
         // others.
-        let lasts = |it: &Stall| it.is_searched || now - it.since > BRIEF_MS;
-        let is_stalled = |span: &Span| self.stalls.get(&span.tp).is_some_and(lasts);
+        let is_lasting = |it: &Stall| it.is_searching || now - it.since > BRIEF_MS;
+        let is_stalled = |span: &Span| self.stalls.get(&span.tp).is_some_and(is_lasting);
         if let Some(at) = spans.iter().position(is_stalled) {
             spans.truncate(at.max(1));
         }
@@ -258,7 +258,7 @@ impl Poster {
     /// Returns the span whose first record must be sent on its own. If there is none, returns to
     /// normal mode.
     fn next_alone(&mut self, schedule: &mut Schedule, now: Ms) -> Option<Span> {
-        let (span, ended) = match std::mem::take(&mut self.mode) {
+        let (span, current) = match std::mem::take(&mut self.mode) {
             Mode::Normal => return None,
             Mode::Scan(suspects, count) => {
                 let span = schedule.span(suspects.tp, now)?;
@@ -274,7 +274,7 @@ impl Poster {
                 )
             }
         };
-        match ended {
+        match current {
             mode if span.from < span.to => {
                 self.mode = mode;
                 return Some(span);
@@ -348,10 +348,10 @@ impl Poster {
             Answer::Failed(fault) => self.fail(schedule, &batch, &fault, now),
             Answer::Refused {
                 server_message,
-                is_for_size,
+                is_too_large,
             } => {
                 schedule.handle_answered(now);
-                if is_for_size && batch.records() > 1 {
+                if is_too_large && batch.records() > 1 {
                     schedule.shrink(batch.bytes());
                 }
                 self.handle_refusal(schedule, &batch, server_message, now);
@@ -382,14 +382,15 @@ impl Poster {
                 (self.records, self.proven_until) = (self.records_max, 0);
                 self.stalls.remove(&tp);
                 self.stalls.keys().for_each(|tp| schedule.release(*tp));
-            } else if self.stalls.get(&tp).is_some_and(|it| !it.is_searched) {
+            } else if self.stalls.get(&tp).is_some_and(|it| !it.is_searching) {
                 self.stalls.remove(&tp);
             }
             self.deliver(schedule, part);
         }
         // A topic that has been parked needs one of its own records as the witness.
-        let letters = |tp: &TopicPartition| self.letters.get(&tp.topic).copied().unwrap_or(0);
-        let next = (self.unconfirmed.keys()).find(|tp| letters(tp) < REFUSALS_MAX);
+        let dead_letters =
+            |tp: &TopicPartition| self.dead_letters.get(&tp.topic).copied().unwrap_or(0);
+        let next = (self.unconfirmed.keys()).find(|tp| dead_letters(tp) < REFUSALS_MAX);
         if let Some(suspects) = next.copied().and_then(|tp| self.unconfirmed.remove(&tp)) {
             self.mode = Mode::Confirm(suspects, None);
         }
@@ -397,7 +398,7 @@ impl Poster {
 
     fn deliver(&mut self, schedule: &mut Schedule, part: Part) {
         if part.records > 0 {
-            self.letters.remove(&part.span.tp.topic);
+            self.dead_letters.remove(&part.span.tp.topic);
             self.unconfirmed.remove(&part.span.tp);
         }
         schedule.deliver(part);
@@ -429,10 +430,10 @@ impl Poster {
     /// scan this only ends the scan, since the oldest record must be skipped first.
     fn skip(&mut self, batch: &Batch, server_message: String) {
         let is_at_mark = !matches!(std::mem::take(&mut self.mode), Mode::Scan(..));
-        self.guilty = batch.single().filter(|_| is_at_mark);
-        if let Some(part) = self.guilty {
+        self.culprit = batch.single().filter(|_| is_at_mark);
+        if let Some(part) = self.culprit {
             let (tp, below) = (part.span.tp, part.next);
-            self.letters.remove(&tp.topic);
+            self.dead_letters.remove(&tp.topic);
             self.mode = Mode::Confirm(
                 Suspects {
                     tp,
@@ -457,7 +458,7 @@ impl Poster {
             (Mode::Scan(_, count), Some(stall)) => {
                 stall.scan = Some((part.next, *count + 1)).filter(|it| it.1 < REFUSALS_MAX);
                 self.mode = Mode::Normal;
-                self.repeat_later(schedule, batch, fault, now);
+                self.retry_later(schedule, batch, fault, now);
             }
             (Mode::Confirm(suspects, witness), Some(stall)) => {
                 stall.scan = witness.map(|it| (it.span.from, 1));
@@ -486,7 +487,7 @@ impl Poster {
 
     /// Handles an error for records that were sent in normal mode.
     fn handle_stall(&mut self, schedule: &mut Schedule, batch: &Batch, fault: Fault, now: Ms) {
-        let mut is_searched = false;
+        let mut is_searching = false;
         for part in batch.parts.iter().filter(|part| part.records > 0) {
             let (tp, server_message) = (part.span.tp, fault.problem.message.clone());
             let stall = self.stalls.entry(tp).or_insert(Stall {
@@ -495,12 +496,12 @@ impl Poster {
             });
             (stall.errors, stall.below) = (stall.errors + 1, stall.below.max(part.next));
             let is_due = now - stall.since >= LASTING_MS || now < self.proven_until;
-            stall.is_searched |= is_due && stall.errors >= ERRORS_MIN;
-            is_searched |= schedule.handle_refused(*part) || stall.is_searched;
-            if stall.is_searched && batch.records() == 1 {
-                let (later, is_known) = (part.next..part.span.to, stall.suspect.is_some());
+            stall.is_searching |= is_due && stall.errors >= ERRORS_MIN;
+            is_searching |= schedule.handle_refused(*part) || stall.is_searching;
+            if stall.is_searching && batch.records() == 1 {
+                let (later, had_suspect) = (part.next..part.span.to, stall.suspect.is_some());
                 stall.suspect = Some(part.first);
-                if is_known && !later.is_empty() {
+                if had_suspect && !later.is_empty() {
                     let scan = stall.scan.take().filter(|it| later.contains(&it.0));
                     let (below, count) = scan.unwrap_or((part.next, 1));
                     self.mode = Mode::Scan(
@@ -516,12 +517,12 @@ impl Poster {
             }
         }
         match batch.records() {
-            records @ 2.. if is_searched => self.records = records / 2,
-            _ => self.repeat_later(schedule, batch, fault, now),
+            records @ 2.. if is_searching => self.records = records / 2,
+            _ => self.retry_later(schedule, batch, fault, now),
         }
     }
 
-    fn repeat_later(&mut self, schedule: &mut Schedule, batch: &Batch, fault: Fault, now: Ms) {
+    fn retry_later(&mut self, schedule: &mut Schedule, batch: &Batch, fault: Fault, now: Ms) {
         schedule.handle_fault(&fault, Some(batch.bytes()), now);
         let bytes = std::mem::take(&mut self.wasted_bytes) * self.stalls.len();
         if let [Part { span, .. }] = batch.parts[..] {
@@ -552,9 +553,9 @@ impl Poster {
                 },
                 1,
             ),
-            Mode::Scan(_, count) if count + 1 < REFUSALS_MAX + NEWEST => {
+            Mode::Scan(_, count) if count + 1 < REFUSALS_MAX + NEWEST_TRIES => {
                 let below = match count + 1 {
-                    REFUSALS_MAX => below.max(part.span.to - i64::from(NEWEST)),
+                    REFUSALS_MAX => below.max(part.span.to - i64::from(NEWEST_TRIES)),
                     _ => below,
                 };
                 Mode::Scan(
@@ -571,7 +572,7 @@ impl Poster {
                 Mode::Normal
             }
             Mode::Confirm(suspects, witness) => {
-                self.guilty = Some(part);
+                self.culprit = Some(part);
                 Mode::Confirm(
                     Suspects {
                         server_message,
@@ -583,8 +584,13 @@ impl Poster {
         };
     }
 
-    pub fn handle_letter(&mut self, schedule: &mut Schedule, written: Result<(), String>, now: Ms) {
-        let (Some(part), Mode::Confirm(suspects, witness)) = (self.guilty.take(), &self.mode)
+    pub fn handle_dead_letter(
+        &mut self,
+        schedule: &mut Schedule,
+        written: Result<(), String>,
+        now: Ms,
+    ) {
+        let (Some(part), Mode::Confirm(suspects, witness)) = (self.culprit.take(), &self.mode)
         else {
             return;
         };
@@ -597,9 +603,9 @@ impl Poster {
             return;
         }
         schedule.give_up(part);
-        let letters = self.letters.entry(tp.topic).or_default();
-        *letters += 1;
-        if *letters >= REFUSALS_MAX && witness.is_none() {
+        let dead_letters = self.dead_letters.entry(tp.topic).or_default();
+        *dead_letters += 1;
+        if *dead_letters >= REFUSALS_MAX && witness.is_none() {
             self.park(schedule, tp.topic, &suspects.server_message.clone(), now);
             self.mode = Mode::Normal;
         }

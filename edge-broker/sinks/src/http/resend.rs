@@ -38,9 +38,9 @@ impl HttpResender {
         let bytes_max = sink.schedule().batch_bytes();
         let mut builder = self.http.builder(bytes_max, self.records);
         builder.begin(chunk.topic.partition(chunk.partition));
-        let (source, own) = (sink.source.clone(), chunk.clone());
+        let (source, owned) = (sink.source.clone(), chunk.clone());
         let built = background::unblock(move || {
-            let pushed = source.encode_again(&own, &own.records, &mut builder);
+            let pushed = source.encode_resend(&owned, &owned.records, &mut builder);
             (pushed, builder.finish())
         });
         let (pushed, body) = built.await;

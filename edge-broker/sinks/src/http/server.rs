@@ -93,10 +93,10 @@ impl Server {
         let answer = if self.has_accepted(&response) || expired.is_some() {
             Answer::Accepted
         } else if is_too_old || is_about_content(status, &server_message) {
-            let is_for_size = status == 413;
+            let is_too_large = status == 413;
             Answer::Refused {
                 server_message,
-                is_for_size,
+                is_too_large,
             }
         } else if matches!(status, 403 | 409 | 500) && !is_busy(&response, &server_message) {
             // A firewall may return 403 for a particular payload, and an application 409 for a
@@ -122,21 +122,22 @@ impl Server {
     ) -> BoxFuture<'_, Result<(Response, String), Fault>> {
         Box::pin(async move {
             let mut session = self.session.lock().await;
-            let known = session.headers.take();
-            let (read_at, headers) = match known.filter(|it| it.0.elapsed() < HEADERS_AGE_MAX) {
-                Some(known) => known,
+            let cached = session.headers.take();
+            let (read_at, headers) = match cached.filter(|it| it.0.elapsed() < HEADERS_AGE_MAX) {
+                Some(cached) => cached,
                 None => (Instant::now(), self.read_headers().await?),
             };
             let mut request = Request::new(method, &self.url.path);
-            let own = (body.headers.into_iter()).map(|(name, value)| (name.to_owned(), value));
-            request.headers = own.chain(headers.iter().cloned()).collect();
+            let body_headers =
+                (body.headers.into_iter()).map(|(name, value)| (name.to_owned(), value));
+            request.headers = body_headers.chain(headers.iter().cloned()).collect();
             request.body = body.bytes;
             request.needs_response_body = false;
             let sent_ms = door::date::steady_ms();
             let response = session.client.send(&request).await;
             let response = response.map_err(|it| Fault::unanswered(&it, &self.label))?;
-            let is_of_influx = self.is_influx && matches!(response.status(), 204 | 400 | 422);
-            if let Some(date_s) = response.date_s().filter(|_| is_of_influx) {
+            let is_from_influx = self.is_influx && matches!(response.status(), 204 | 400 | 422);
+            if let Some(date_s) = response.date_s().filter(|_| is_from_influx) {
                 // The date is rounded down to a second.
                 self.clock.handle_time(date_s * 1000, sent_ms - 1000);
             }
@@ -178,8 +179,8 @@ impl Server {
         let values = parameters
             .filter(|(name, _)| !is_public(name))
             .map(|it| it.1);
-        let words = headers::secrets(headers).filter_map(|it| it.split(' ').next_back());
-        for secret in [query].into_iter().chain(values).chain(words).chain(path) {
+        let tokens = headers::secrets(headers).filter_map(|it| it.split(' ').next_back());
+        for secret in [query].into_iter().chain(values).chain(tokens).chain(path) {
             for form in [secret, &percent_decode(secret.as_bytes())] {
                 if form.len() >= SECRET_BYTES_MIN {
                     reason = reason.replace(form, "[left out]");

@@ -67,12 +67,15 @@ impl<T> Appender<T> {
 
     /// Starts a new range of proposal numbers for this boot, because proposals of earlier boots may
     /// still be in flight.
-    pub fn begin_numbers(&mut self, replica: &Replica) {
+    pub fn start_numbering(&mut self, replica: &Replica) {
         // `intake` holds the next proposal number that the log expects from each gateway.
-        let seen = replica.state.intake.get(&replica.store_id);
-        let seen = seen.map_or(0, |next| next.saturating_sub(1));
-        self.uncommitted =
-            Uncommitted::new(replica.boot_count << BOOT_SHIFT, seen, replica.config.spool);
+        let last_logged = replica.state.intake.get(&replica.store_id);
+        let last_logged = last_logged.map_or(0, |next| next.saturating_sub(1));
+        self.uncommitted = Uncommitted::new(
+            replica.boot_count << BOOT_SHIFT,
+            last_logged,
+            replica.config.spool,
+        );
     }
 
     pub fn uncommitted(&self) -> &Uncommitted<T> {

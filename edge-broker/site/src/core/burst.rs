@@ -47,13 +47,13 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_ends_once_although_lone_messages_go_on() {
+    fn a_burst_ends_once_despite_occasional_messages() {
         let growth = |second| 5000 + u64::from((20..40).contains(&second)) * 1_000_000;
         assert_eq!(ends(growth), [(90, 20_300_000)]);
     }
 
     #[test]
-    fn a_steady_load_has_no_end_of_a_burst() {
+    fn a_steady_load_never_ends_a_burst() {
         for growth in [0, 5000, 1_000_000] {
             assert_eq!(ends(|_| growth), []);
         }

@@ -219,13 +219,13 @@ impl Keys {
             let waits = waiting
                 .get(&sample.tp)
                 .is_some_and(|(from, _)| sample.offset >= *from);
-            let is_over = sample.deleted_ms.is_some_and(|ms| ms < to.delete_before_ms);
-            let stays = sample.offset >= marks.start && !is_over;
+            let is_expired = sample.deleted_ms.is_some_and(|ms| ms < to.delete_before_ms);
+            let is_live = sample.offset >= marks.start && !is_expired;
             match waits {
-                true => newest_waiting_bytes += u64::from(stays) * sample.bytes,
-                false => settled_bytes += u64::from(stays) * sample.bytes,
+                true => newest_waiting_bytes += u64::from(is_live) * sample.bytes,
+                false => settled_bytes += u64::from(is_live) * sample.bytes,
             }
-            stays
+            is_live
         });
         // The store's usage figures may be a second older than the sample.
         let waiting_bytes = waiting.values().map(|(_, bytes)| bytes).sum();

@@ -18,7 +18,7 @@ use crate::model::{CLOCK_SET_MS, State, TopicConfig};
 /// open transaction on. The last record of a partition always stays, so that there is always
 /// something to read below the end offset.
 pub fn plan(state: &State, now_ms: i64, forwarding: bool) -> BTreeMap<TopicPartition, CompactTo> {
-    let mut to = BTreeMap::new();
+    let mut by_partition = BTreeMap::new();
     for (&id, topic) in &state.topics {
         if !topic.config.cleanup_policy.compacts() {
             continue;
@@ -30,10 +30,10 @@ pub fn plan(state: &State, now_ms: i64, forwarding: bool) -> BTreeMap<TopicParti
             };
             let held_from = state.delivery(tp, forwarding).held_from;
             let below = held_from.unwrap_or(marks.end).min(marks.end - 1);
-            to.insert(tp, limits(state, tp, &topic.config, below, now_ms));
+            by_partition.insert(tp, limits(state, tp, &topic.config, below, now_ms));
         }
     }
-    to
+    by_partition
 }
 
 fn limits(

@@ -50,7 +50,7 @@ pub struct Consensus {
     /// The Raft node, or `None` until the core has started.
     raw: Option<RawNode<Window>>,
     /// The membership changes that are in the log but not applied yet, in index order.
-    ahead: Vec<(u64, Control)>,
+    unapplied: Vec<(u64, Control)>,
     /// The reads of log entries that Raft has requested. The first one is in progress.
     fetching: VecDeque<(Fetch, GetEntriesContext)>,
     elections: Elections,
@@ -188,12 +188,12 @@ impl Consensus {
         //
         // They also wait while it demotes the other voter. If it lost that entry, it would need the
         // vote of a gateway that has the entry and therefore cannot vote for it.
-        let drops = self.is_alone(replica) && !self.ahead.is_empty();
-        match disk.term_waits() || drops {
+        let is_demoting = self.is_alone(replica) && !self.unapplied.is_empty();
+        match disk.is_term_unsynced() || is_demoting {
             true => disk.hold_messages(messages),
             false => self.send(messages, out),
         }
-        self.send(disk.take_signs_of_life(), out);
+        self.send(disk.take_unblocked_messages(), out);
     }
 
     /// Notifies Raft that the committed entries of the last `Ready` have been applied.
@@ -204,7 +204,7 @@ impl Consensus {
             raw.advance_apply_to(applied);
             raw.mut_store().evict(settled, has_peers);
         }
-        self.pin();
+        self.pin_timeout();
     }
 
     pub fn handle_durable<T>(&mut self, persisted: Persisted, out: &mut Outbox<T>) {
@@ -223,7 +223,7 @@ impl Consensus {
         replica: &Replica,
         out: &mut Outbox<T>,
     ) {
-        self.ahead
+        self.unapplied
             .retain(|(index, _)| *index > replica.state.applied_index);
         if applied.members_changed {
             self.follow_line(line, replica);

@@ -209,12 +209,12 @@ impl Coordinator {
     ) {
         self.decided.apply(self.now_ms, decision.clone());
         self.is_counted = false;
-        let owned = self.owner_of(&decision);
+        let ownership = self.owner_decision(&decision);
         let decision = Some((self.now_ms, decision));
         self.out.decided.push(Decided { decision, markers });
-        match owned {
-            Some(owned) if self.quota.writes_owners => self.decide(owned),
-            Some(owned) => self.decided.apply(self.now_ms, owned),
+        match ownership {
+            Some(ownership) if self.quota.writes_owners => self.decide(ownership),
+            Some(ownership) => self.decided.apply(self.now_ms, ownership),
             None => {}
         }
     }

@@ -74,13 +74,13 @@ pub struct Copied {
 pub(crate) const PIECE_BYTES: usize = 512 << 10;
 
 /// Whether a gateway is certain to have the whole log. A learner may not.
-fn has_all(state: &State, store_id: u64) -> bool {
+fn has_whole_log(state: &State, store_id: u64) -> bool {
     state.voters.is_empty() || state.voters.contains(&store_id)
 }
 
 /// Returns a checkpoint of the current state, if this gateway has the whole log.
 pub fn checkpoint(state: &State, store_id: u64) -> Option<Checkpoint> {
-    has_all(state, store_id).then(|| Checkpoint {
+    has_whole_log(state, store_id).then(|| Checkpoint {
         index: state.applied_index,
         term: state.applied_term,
         data: state.encode(),
@@ -90,7 +90,7 @@ pub fn checkpoint(state: &State, store_id: u64) -> Option<Checkpoint> {
 /// Returns each partition's start offset, below which nothing needs copying. Returns `None` unless
 /// this gateway has the log up to index `to`.
 pub fn starts(state: &State, store_id: u64, to: u64) -> Option<BTreeMap<TopicPartition, i64>> {
-    (has_all(state, store_id) && state.applied_index >= to).then(|| state.starts())
+    (has_whole_log(state, store_id) && state.applied_index >= to).then(|| state.starts())
 }
 
 /// A piece of a checkpoint.

@@ -95,7 +95,9 @@ impl<K: Ord + Clone> FetchSession<K> {
                 .entry(new.key.clone())
                 .or_insert(self.wanted.len());
             match self.wanted.get_mut(at) {
-                Some(known) => (known.offset, known.bytes_max) = (new.offset, new.bytes_max),
+                Some(existing) => {
+                    (existing.offset, existing.bytes_max) = (new.offset, new.bytes_max)
+                }
                 None => self.wanted.push(new),
             }
         }

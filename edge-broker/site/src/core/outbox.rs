@@ -63,13 +63,13 @@ impl<T> Outbox<T> {
     /// gateway.
     pub fn push_committed(
         &mut self,
-        own: u64,
+        own_id: u64,
         entry: &eraftpb::Entry,
         applied: Applied,
         last_append: u64,
     ) {
         if !applied.batches.is_empty() {
-            if applied.gateway == own {
+            if applied.gateway == own_id {
                 self.own_proposals.push((entry.index, applied.parcel));
             }
             self.queue.push_back(Output::Committed(CommittedFrame {

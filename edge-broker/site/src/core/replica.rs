@@ -193,7 +193,7 @@ impl Replica {
     /// running time at [`Replica::moment`] by as long as this gateway's newest frame took to
     /// commit.
     pub fn ran_ms_as_leader(&self, now: Now) -> u64 {
-        let own = self.empty_proposal(0, now.mono_ms).cut_at();
+        let own = self.empty_proposal(0, now.mono_ms).built_at();
         let ages = &self.state.ages;
         ages.ran_ms(own).max(ages.ran_ms(self.moment(now)))
     }

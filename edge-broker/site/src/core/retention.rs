@@ -102,22 +102,22 @@ pub(crate) fn plan_for_slices(situation: &Situation<'_>, slice_bytes: u64) -> Pl
     planner.expire(slice_bytes);
     planner.plan.kept_bytes = planner.pinned_bytes();
     let usage = situation.usage;
-    let lacks = |left_bytes| situation.wanted_bytes.saturating_sub(left_bytes);
-    let lacking = lacks(usage.append_bytes_left);
+    let shortfall = |left_bytes| situation.wanted_bytes.saturating_sub(left_bytes);
+    let lacking = shortfall(usage.append_bytes_left);
     if lacking > 0 || usage.filesystem_full {
         planner.plan.urgent = true;
         planner.freed_bytes = planner.dead_bytes();
         planner.take(lacking, Reach::Delivered);
         // The shortfall against the store's own size limit. Only this justifies dropping
         // undelivered records.
-        let own = match usage.filesystem_full {
+        let own_lacking = match usage.filesystem_full {
             true => 0,
-            false => lacks(usage.own_bytes_left + planner.compacted_soon_bytes()),
+            false => shortfall(usage.own_bytes_left + planner.compacted_soon_bytes()),
         };
         let mut reach = Reach::Delivered;
-        if own > 0 {
-            planner.take(own, Reach::Overdue);
-            planner.take(own, Reach::Oldest);
+        if own_lacking > 0 {
+            planner.take(own_lacking, Reach::Overdue);
+            planner.take(own_lacking, Reach::Oldest);
             reach = Reach::Oldest;
         }
         planner.plan.refuse = planner.freed_bytes + planner.droppable_soon_bytes(reach) < lacking;
@@ -224,7 +224,9 @@ impl<'a> Planner<'a> {
     fn dead_bytes(&self) -> u64 {
         let droppable: Vec<_> = self.parts().filter(|part| part.slice.droppable).collect();
         let slices = droppable.chunk_by(|a, b| a.slice.number == b.slice.number);
-        slices.map(|parts| self.freed_of(parts, |_| false)).sum()
+        slices
+            .map(|parts| self.freed_in_slice(parts, |_| false))
+            .sum()
     }
 
     fn pinned_bytes(&self) -> u64 {
@@ -232,7 +234,7 @@ impl<'a> Planner<'a> {
         // they are closed.
         let parts: Vec<_> = self.parts_of(|_| true).collect();
         let slices = parts.chunk_by(|a, b| a.slice.number == b.slice.number);
-        let may_go = |part: &Part<'_>| {
+        let is_deletable = |part: &Part<'_>| {
             let tp = part.span.partition;
             self.lookup(tp).is_some_and(|(topic, _)| {
                 let is_held = self.delivery(tp).held_from.is_some();
@@ -242,7 +244,7 @@ impl<'a> Planner<'a> {
         let freed = slices.map(|parts| {
             let slice = parts[0].slice;
             let batches = slice.packed_bytes(slice.batch_bytes());
-            let freed = u128::from(self.freed_of(parts, may_go));
+            let freed = u128::from(self.freed_in_slice(parts, is_deletable));
             // Files can be larger than the batches in them.
             (u128::from(slice.bytes) * freed / u128::from(batches.max(1))) as u64
         });
@@ -279,12 +281,12 @@ impl<'a> Planner<'a> {
         let refuses = |topic: &TopicState| {
             !is_internal(&topic.name) && topic.config.when_full(when_full) == WhenFull::Refuse
         };
-        let misses = |(&tp, &(start, loss)): (&TopicPartition, &(i64, Option<LossCause>))| {
+        let drops_held = |(&tp, &(start, loss)): (&TopicPartition, &(i64, Option<LossCause>))| {
             let held_from = self.delivery(tp).held_from;
             loss.is_some() && held_from.is_some_and(|mark| start > mark)
         };
         let is_refused = self.plan.refuse && state.topics.values().any(refuses);
-        is_refused || self.plan.moves.iter().any(misses)
+        is_refused || self.plan.moves.iter().any(drops_held)
     }
 
     /// Whether `part` lies below the planned start offset or its topic has been deleted.
@@ -297,9 +299,13 @@ impl<'a> Planner<'a> {
 
     /// The bytes that the store would free in one slice under the plan so far, if the parts
     /// selected by `also_deleted` were deleted too.
-    fn freed_of(&self, parts: &[Part<'_>], goes: impl Fn(&Part<'_>) -> bool) -> u64 {
-        let lives = |part: &&Part<'_>| !self.is_dead(part) && !goes(part);
-        let live = parts.iter().filter(lives).map(|part| part.span.bytes).sum();
+    fn freed_in_slice(&self, parts: &[Part<'_>], also_deleted: impl Fn(&Part<'_>) -> bool) -> u64 {
+        let is_live = |part: &&Part<'_>| !self.is_dead(part) && !also_deleted(part);
+        let live = parts
+            .iter()
+            .filter(is_live)
+            .map(|part| part.span.bytes)
+            .sum();
         let slice = parts.first().map(|part| part.slice);
         slice.map_or(0, |slice| slice.packed_bytes(slice.freed_bytes(live)))
     }
@@ -367,8 +373,10 @@ impl<'a> Planner<'a> {
             |part: &Part<'_>| newest.is_some_and(|it| part.slice.last_index <= it.last_index);
         let parts: Vec<_> = self.parts_of(|it| !it.droppable).filter(is_old).collect();
         let slices = parts.chunk_by(|a, b| a.slice.number == b.slice.number);
-        let goes = |part: &Part<'_>| self.loss_of(part, reach).is_some();
-        slices.map(|parts| self.freed_of(parts, goes)).sum()
+        let is_deletable = |part: &Part<'_>| self.loss_of(part, reach).is_some();
+        slices
+            .map(|parts| self.freed_in_slice(parts, is_deletable))
+            .sum()
     }
 
     /// Returns `None` if `part` has to stay. Otherwise the inner value is the cause under which its
@@ -386,8 +394,8 @@ impl<'a> Planner<'a> {
             return drops.then_some(Some(LossCause::StorageFull));
         }
         let least = self.delivery(part.span.partition).least;
-        let passes = least.is_some_and(|mark| mark < self.start_without(part));
-        Some(passes.then_some(LossCause::StorageFull))
+        let drops_unsent = least.is_some_and(|mark| mark < self.start_without(part));
+        Some(drops_unsent.then_some(LossCause::StorageFull))
     }
 
     /// Plans deletions slice by slice until `lacking` bytes are freed, or as many as possible if it
@@ -399,14 +407,14 @@ impl<'a> Planner<'a> {
                 return;
             }
             let loss = |part: &Part<'_>| self.loss_of(part, reach);
-            let before = self.freed_of(parts, |_| false);
-            let after = self.freed_of(parts, |part| loss(part).is_some());
+            let before = self.freed_in_slice(parts, |_| false);
+            let after = self.freed_in_slice(parts, |part| loss(part).is_some());
             if after <= before {
                 continue;
             }
-            let going = parts.iter().filter(|part| !self.is_dead(part));
-            let going: Vec<_> = going.filter_map(|p| Some((p, loss(p)?))).collect();
-            for (part, loss) in going {
+            let deleted = parts.iter().filter(|part| !self.is_dead(part));
+            let deleted: Vec<_> = deleted.filter_map(|p| Some((p, loss(p)?))).collect();
+            for (part, loss) in deleted {
                 self.move_to(part.span.partition, self.start_without(part), loss);
             }
             self.freed_bytes += after - before;
@@ -438,9 +446,9 @@ fn last_index_of_full(usage: &Usage, slice_bytes: u64) -> u64 {
 /// The cause under which a partition's expired records count as lost, or `None` if nothing needs
 /// them. Dead letters count as lost unless an operator has seen them.
 fn loss_by_expiry(state: &State, tp: TopicPartition, forwarding: bool) -> Option<LossCause> {
-    let is_letters = state.topics.get(&tp.topic)?.name == LETTERS;
-    let is_missed = is_letters || state.has_uplink(tp, forwarding);
-    is_missed.then_some(LossCause::Retention)
+    let is_dead_letters = state.topics.get(&tp.topic)?.name == LETTERS;
+    let is_needed = is_dead_letters || state.has_uplink(tp, forwarding);
+    is_needed.then_some(LossCause::Retention)
 }
 
 /// The start offset that `retention.bytes` calls for, or 0 if nothing expires by size.

@@ -20,19 +20,19 @@
 //! remaining balance.
 
 /// The capacity of the bucket, in milliseconds of budget.
-const SAVED_MS_MAX: f64 = 2.0 * 3_600_000.0;
+const CAPACITY_MS: f64 = 2.0 * 3_600_000.0;
 
 /// The largest debt, in milliseconds of budget. Debt arises because a commit that has waited for
 /// the maximum time proceeds without tokens. Debt beyond a whole day's budget is forgiven.
-const OWED_MS_MAX: f64 = 24.0 * 3_600_000.0;
+const DEBT_MS_MAX: f64 = 24.0 * 3_600_000.0;
 
 /// The step by which the stored balance follows the actual one, as a fraction of a full bucket.
 /// Small commits write up to half a gigabyte between two checkpoints. If the balance were stored
 /// only with checkpoints, each `kill -9` would refund that much.
-const NOTE_STEP: f64 = 1.0 / 64.0;
+const STORE_STEP: f64 = 1.0 / 64.0;
 
 /// The initial estimate of a commit's overhead. ext4 writes about this much per sync.
-const OVERHEAD_BYTES_FIRST: f64 = 8192.0;
+const INITIAL_OVERHEAD_BYTES: f64 = 8192.0;
 
 /// A token bucket for the bytes written to the device.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ pub struct WearBudget {
     tokens: f64,
     filled_at_ms: u64,
     /// The stored balance, which a restart would restore.
-    noted: f64,
+    stored: f64,
     /// The estimated fixed cost of a commit.
     overhead_bytes: f64,
     /// The estimated bytes written to the device per byte committed.
@@ -73,10 +73,10 @@ impl WearBudget {
         let bytes_per_ms = gb_per_day.max(0.0) * 1e9 / 86_400_000.0;
         WearBudget {
             bytes_per_ms,
-            tokens: bytes_per_ms * SAVED_MS_MAX / 2.0,
+            tokens: bytes_per_ms * CAPACITY_MS / 2.0,
             filled_at_ms: mono_ms,
-            noted: f64::INFINITY,
-            overhead_bytes: OVERHEAD_BYTES_FIRST,
+            stored: f64::INFINITY,
+            overhead_bytes: INITIAL_OVERHEAD_BYTES,
             factor: 1.0,
             uncounted: None,
         }
@@ -84,7 +84,7 @@ impl WearBudget {
 
     /// Restores the balance that an earlier process stored. Downtime earns no tokens.
     pub fn restore(&mut self, left_bytes: i64) {
-        let owed_max = self.bytes_per_ms * OWED_MS_MAX;
+        let owed_max = self.bytes_per_ms * DEBT_MS_MAX;
         self.tokens = (left_bytes as f64).clamp(-owed_max, self.tokens_max());
     }
 
@@ -120,12 +120,12 @@ impl WearBudget {
     /// 1,026 MB.
     pub fn note(&mut self, mono_ms: u64) -> Option<i64> {
         let left = self.left_bytes(mono_ms)? as f64;
-        let step = self.tokens_max() * NOTE_STEP;
-        if (self.noted..=self.noted + 2.0 * step).contains(&left) {
+        let step = self.tokens_max() * STORE_STEP;
+        if (self.stored..=self.stored + 2.0 * step).contains(&left) {
             return None;
         }
-        self.noted = left - step;
-        Some(self.noted as i64)
+        self.stored = left - step;
+        Some(self.stored as i64)
     }
 
     /// The estimated cost of writing `bytes` in one commit.
@@ -174,26 +174,29 @@ impl WearBudget {
             return;
         }
         let device_bytes = device_bytes as f64;
-        let since = self
+        let uncounted = self
             .uncounted
             .replace(Uncounted::default())
             .unwrap_or_default();
-        if since.commits > 0.0 {
-            self.learn(since.bytes / since.commits, device_bytes / since.commits);
+        if uncounted.commits > 0.0 {
+            self.learn(
+                uncounted.bytes / uncounted.commits,
+                device_bytes / uncounted.commits,
+            );
         }
-        self.take(mono_ms, device_bytes - since.paid);
+        self.take(mono_ms, device_bytes - uncounted.paid);
     }
 
     fn take(&mut self, mono_ms: u64, tokens: f64) {
         if self.is_limited() {
             self.fill(mono_ms);
-            let owed_max = self.bytes_per_ms * OWED_MS_MAX;
+            let owed_max = self.bytes_per_ms * DEBT_MS_MAX;
             self.tokens = (self.tokens - tokens).max(-owed_max);
         }
     }
 
     fn tokens_max(&self) -> f64 {
-        self.bytes_per_ms * SAVED_MS_MAX
+        self.bytes_per_ms * CAPACITY_MS
     }
 
     fn tokens_at(&self, mono_ms: u64) -> f64 {
@@ -210,11 +213,11 @@ impl WearBudget {
     fn learn(&mut self, bytes: f64, device_bytes: f64) {
         const WEIGHT: f64 = 0.1;
         if bytes < 2.0 * self.overhead_bytes {
-            let seen = (device_bytes - self.factor * bytes).clamp(512.0, 262_144.0);
-            self.overhead_bytes += WEIGHT * (seen - self.overhead_bytes);
+            let sample = (device_bytes - self.factor * bytes).clamp(512.0, 262_144.0);
+            self.overhead_bytes += WEIGHT * (sample - self.overhead_bytes);
         } else {
-            let seen = ((device_bytes - self.overhead_bytes) / bytes).clamp(0.5, 10.0);
-            self.factor += WEIGHT * (seen - self.factor);
+            let sample = ((device_bytes - self.overhead_bytes) / bytes).clamp(0.5, 10.0);
+            self.factor += WEIGHT * (sample - self.factor);
         }
     }
 }

@@ -122,10 +122,10 @@ impl Ages {
     pub fn note(&mut self, index: u64, at: Moment, idle_ms: u64) {
         let ran_ms = self.ran_ms(at).max(self.ran_ms.saturating_add(idle_ms));
         // Sample the previous frame, so that the last frame before a pause gets an exact age.
-        let above = |sample: &Sample| {
+        let is_sample_due = |sample: &Sample| {
             self.ran_ms > sample.ran_ms && ran_ms >= sample.ran_ms.saturating_add(SPACING_MS)
         };
-        if self.index > 0 && self.samples.last().is_none_or(above) {
+        if self.index > 0 && self.samples.last().is_none_or(is_sample_due) {
             let last = self.samples.last().map_or(0, |sample| sample.index);
             self.samples.push(Sample {
                 index: self.index,

@@ -150,11 +150,11 @@ impl AppendRequest {
 
     /// Removes the records and batches at the positions in `removed`, which must be sorted, and the
     /// changes that belong to them.
-    pub(crate) fn take_out(&mut self, out: &[usize]) {
-        if out.is_empty() {
+    pub(crate) fn take_out(&mut self, removed: &[usize]) {
+        if removed.is_empty() {
             return;
         }
-        let stays = |number: usize| out.binary_search(&number).is_err();
+        let stays = |number: usize| removed.binary_search(&number).is_err();
         let mut next = 0;
         let mut next_stays = || {
             next += 1;
@@ -168,7 +168,7 @@ impl AppendRequest {
             .iter_mut()
             .filter_map(|change| change.item.as_mut())
         {
-            *item -= out.partition_point(|out| *out < *item);
+            *item -= removed.partition_point(|removed| *removed < *item);
         }
     }
 }

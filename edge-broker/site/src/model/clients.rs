@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 
 use self::epochs::Epochs;
 pub use self::epochs::{Epoch, SessionStart};
-pub(crate) use self::moves::News;
+pub(crate) use self::moves::MoveNotice;
 pub use self::moves::SessionMove;
 use crate::model::committed_frame::LogPosition;
 use crate::model::heap::{block_bytes, tree_bytes};
@@ -427,9 +427,9 @@ impl Clients {
         let subscriptions = session
             .into_iter()
             .flat_map(|s| s.subscriptions.values_mut());
-        let wanting = subscriptions.filter_map(|one| one.wants_retained.as_mut());
-        for asked in wanting.filter(|asked| asked.frame == 0) {
-            *asked = RetainedBy { frame, offset };
+        let pending = subscriptions.filter_map(|one| one.wants_retained.as_mut());
+        for bound in pending.filter(|bound| bound.frame == 0) {
+            *bound = RetainedBy { frame, offset };
         }
     }
 
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscription_made_again_keeps_its_beginning() {
+    fn resubscribing_keeps_the_start_frame() {
         let mut clients = Clients::default();
         let subscribed = || ClientChange::Subscribed("a/#".into(), Subscribed::default());
         clients.change("a", vec![ClientChange::Kept(60), subscribed()], 5);
@@ -493,7 +493,7 @@ mod tests {
 
     /// Otherwise the pending changes would fill the memory while the disk accepts no writes.
     #[test]
-    fn a_client_that_comes_and_goes_is_noted_once() {
+    fn repeated_reconnects_merge_into_one_pending_change() {
         let mut changes = vec![ClientChange::Received(7)];
         for _ in 0..1000 {
             ClientChange::Kept(60).add_to(&mut changes);

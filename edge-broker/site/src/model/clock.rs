@@ -58,7 +58,7 @@ const SLACK_MS: i64 = 60_000;
 /// A boot's clock was ahead if the boot appears to overlap the next one by more than this. A
 /// smaller overlap is blamed on the next boot, because a machine without a battery-backed clock may
 /// start from a time that was saved up to an hour earlier.
-const SAVED_MS: i64 = 3_600_000;
+const SAVED_TIME_AGE_MS_MAX: i64 = 3_600_000;
 
 /// A stretch index that stands for all stretches of a boot.
 const ALL_STRETCHES: u32 = u32::MAX;
@@ -186,7 +186,11 @@ impl Boot {
     /// restores a backup can have been up for months.
     fn foreign_ms(&self) -> i64 {
         let first_ms = self.stretches.first().map_or(0, |it| it.from_ms as i64);
-        if first_ms > SAVED_MS { first_ms } else { 0 }
+        if first_ms > SAVED_TIME_AGE_MS_MAX {
+            first_ms
+        } else {
+            0
+        }
     }
 
     /// The stretch at a time since boot.
@@ -201,9 +205,9 @@ impl Boot {
     /// This is false just after a clock step, because a record may have been stamped before the
     /// step.
     fn is_settled(&self, stretch: usize) -> bool {
-        let about = &self.stretches[stretch];
+        let current = &self.stretches[stretch];
         let before = stretch.checked_sub(1).map(|at| &self.stretches[at]);
-        about.trust == ClockTrust::Right && before.is_none_or(|before| about.continues(before))
+        current.trust == ClockTrust::Right && before.is_none_or(|before| current.continues(before))
     }
 
     /// Starts a new stretch. After a step to the right time, a settled stretch follows `SLACK_MS`
@@ -221,42 +225,47 @@ impl Boot {
     }
 
     /// Whether the gateway later found out that the clock of this stretch was wrong.
-    fn is_refuted(&self, about: &Stretch) -> bool {
-        let mut later = self.stretches.iter().filter(|s| s.from_ms > about.from_ms);
-        about.trust != ClockTrust::Unset
-            && later.any(|s| s.trust == ClockTrust::Unset && s.has_offset(about.offset_ms))
+    fn is_refuted(&self, stretch: &Stretch) -> bool {
+        let mut later = self
+            .stretches
+            .iter()
+            .filter(|s| s.from_ms > stretch.from_ms);
+        stretch.trust != ClockTrust::Unset
+            && later.any(|s| s.trust == ClockTrust::Unset && s.has_offset(stretch.offset_ms))
     }
 
     /// The true wall-clock time at which the boot began, as used to correct this stretch.
     fn true_boot_time_ms(&self, stretch: usize) -> Option<i64> {
-        let about = self.stretches.get(stretch)?;
+        let target = self.stretches.get(stretch)?;
         let right = |s: &&Stretch| s.trust == ClockTrust::Right && !self.is_refuted(s);
-        let (before, from_it) = self.stretches.split_at(stretch);
-        let known = from_it.iter().find(right);
-        let known = known.or_else(|| before.iter().rfind(right));
-        let possible = about.trust != ClockTrust::Unset;
-        let known = known.or(possible.then_some(about));
+        let (before, rest) = self.stretches.split_at(stretch);
+        let reference = rest.iter().find(right);
+        let reference = reference.or_else(|| before.iter().rfind(right));
+        let is_plausible = target.trust != ClockTrust::Unset;
+        let reference = reference.or(is_plausible.then_some(target));
         // If the clock has been set back since, it was ahead. Less trusted dates are ignored.
-        let believed = self.stretches.iter().filter(|s| !self.is_refuted(s));
-        let newest = |known: &Stretch| believed.clone().rfind(|s| s.trust >= known.trust);
-        let known = known.map(|it| it.offset_ms.min(newest(it).unwrap_or(it).offset_ms));
-        match (known, self.bound_ms) {
-            (Some(known), Some(bound)) if known - bound <= SAVED_MS => Some(known),
-            (known, bound) => bound.or(known),
+        let unrefuted = self.stretches.iter().filter(|s| !self.is_refuted(s));
+        let newest = |reference: &Stretch| unrefuted.clone().rfind(|s| s.trust >= reference.trust);
+        let reference = reference.map(|it| it.offset_ms.min(newest(it).unwrap_or(it).offset_ms));
+        match (reference, self.bound_ms) {
+            (Some(reference), Some(bound)) if reference - bound <= SAVED_TIME_AGE_MS_MAX => {
+                Some(reference)
+            }
+            (reference, bound) => bound.or(reference),
         }
     }
 
     /// The correction for stamps of a stretch.
     fn correction(&self, span: &Span, stretch: usize) -> Option<Mend> {
-        let about = self.stretches.get(stretch)?;
-        let stamp = |ms: u64| about.offset_ms.saturating_add_unsigned(ms);
+        let target = self.stretches.get(stretch)?;
+        let stamp = |ms: u64| target.offset_ms.saturating_add_unsigned(ms);
         let add_ms = self
             .true_boot_time_ms(stretch)
-            .map(|truth| truth - about.offset_ms);
+            .map(|true_ms| true_ms - target.offset_ms);
         Some(Mend {
             from: span.from,
             to: span.to,
-            stamped_from_ms: stamp(about.from_ms) - SLACK_MS,
+            stamped_from_ms: stamp(target.from_ms) - SLACK_MS,
             stamped_to_ms: self
                 .end_of(stretch)
                 .map_or(i64::MAX, |ms| stamp(ms).saturating_add(SLACK_MS)),
@@ -342,8 +351,8 @@ impl Clocks {
             return;
         }
         for (tp, from, to) in waiting {
-            let noted = self.spans.get(&tp).and_then(|spans| spans.last());
-            let from = noted.map_or(from, |noted| noted.to.max(from));
+            let last = self.spans.get(&tp).and_then(|spans| spans.last());
+            let from = last.map_or(from, |last| last.to.max(from));
             if from < to {
                 self.add_span(tp, from, to, (boot_id, stretch));
             }
@@ -377,18 +386,18 @@ impl Clocks {
 
     /// Records that a frame was proposed `boot_ms` into this boot.
     pub fn seen(&mut self, boot: u64, boot_ms: u64) {
-        if let Some(known) = self.boots.iter_mut().rfind(|known| known.id == boot) {
-            known.last_ms = known.last_ms.max(boot_ms);
+        if let Some(entry) = self.boots.iter_mut().rfind(|entry| entry.id == boot) {
+            entry.last_ms = entry.last_ms.max(boot_ms);
         }
     }
 
     /// Records the offsets of a committed batch. Returns true if [`Self::mends`] changed.
     pub fn stamp(&mut self, tp: TopicPartition, span: (i64, i64), boot: u64, boot_ms: u64) -> bool {
-        let Some(known) = self.boot(boot) else {
+        let Some(entry) = self.boot(boot) else {
             return false;
         };
-        let at = known.stretch_at(boot_ms);
-        let is_settled = known.is_settled(at);
+        let at = entry.stretch_at(boot_ms);
+        let is_settled = entry.is_settled(at);
         let (from, to) = span;
         let last = self.spans.get_mut(&tp).and_then(|spans| spans.last_mut());
         let last = last.filter(|last| last.boot == boot);
@@ -452,18 +461,18 @@ impl Clocks {
 
     /// Corrections for all records that were stamped wrongly.
     pub fn mends(&self) -> Mends {
-        let of = |spans: &Vec<Span>| {
+        let corrections_for = |spans: &Vec<Span>| {
             let mut list: Vec<Mend> = Vec::new();
             for (n, span) in spans.iter().enumerate() {
                 let Some(boot) = self.boot(span.boot) else {
                     continue;
                 };
-                let is_of_all = span.stretch == ALL_STRETCHES;
+                let covers_all = span.stretch == ALL_STRETCHES;
                 let newest = boot.stretches.len().saturating_sub(1);
                 let (mut span, stretch) = (span.clone(), newest.min(span.stretch as usize));
-                let is_settled = boot.is_settled(stretch) && !is_of_all;
-                let goes_on = boot.stretch_at(boot.last_ms) == stretch && self.is_newest(boot);
-                if n + 1 == spans.len() && goes_on && !is_settled {
+                let is_settled = boot.is_settled(stretch) && !covers_all;
+                let is_current = boot.stretch_at(boot.last_ms) == stretch && self.is_newest(boot);
+                if n + 1 == spans.len() && is_current && !is_settled {
                     // The span is still growing. An open end avoids rebuilding the list at every
                     // commit.
                     span.to = i64::MAX;
@@ -480,7 +489,7 @@ impl Clocks {
         Mends(
             self.spans
                 .iter()
-                .map(|(tp, spans)| (*tp, of(spans)))
+                .map(|(tp, spans)| (*tp, corrections_for(spans)))
                 .collect_tree(),
         )
     }

@@ -18,7 +18,7 @@ const STEPS_MAX: usize = 8;
 pub(crate) struct ClockSteps {
     /// The clocks at the last check.
     last: Option<Now>,
-    is_believed: bool,
+    is_trusted: bool,
     steps: Vec<ClockStep>,
 }
 
@@ -41,7 +41,7 @@ impl ClockSteps {
             return;
         };
         let mut by_ms = booted_ms(now) - booted_ms(last);
-        if by_ms >= CLOCK_STEP_MS_MIN && self.is_believed {
+        if by_ms >= CLOCK_STEP_MS_MIN && self.is_trusted {
             self.steps.drain(..self.steps.len() / STEPS_MAX);
             let earlier_ms: i64 = self.steps.iter().map(|step| step.by_ms).sum();
             self.steps.push(ClockStep {
@@ -63,7 +63,7 @@ impl ClockSteps {
 
     /// Records how far the date of the last check can be trusted.
     pub fn handle_trust(&mut self, trust: ClockTrust) {
-        self.is_believed = trust == ClockTrust::Right;
+        self.is_trusted = trust == ClockTrust::Right;
     }
 
     /// Adjusts a timestamp by the clock steps that happened after it was taken.
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stamp_since_the_boot_moves_with_each_step_that_stays() {
+    fn timestamps_of_this_boot_follow_each_unreversed_step() {
         let moved_days =
             |days: &[i64], ms: i64| (seen(days, ClockTrust::Right).corrected_ms(ms) - ms) / DAY_MS;
         let stamp_ms = BOOTED_MS + 60_000;
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_was_not_believed_is_set_and_does_not_jump() {
+    fn setting_an_untrusted_clock_is_not_a_step() {
         let stamp_ms = BOOTED_MS + 60_000;
         let steps = seen(&[0, 10], ClockTrust::Unsynced);
         assert_eq!(steps.corrected_ms(stamp_ms), stamp_ms);

@@ -71,18 +71,18 @@ impl Commit {
         let mut back = LOOK_BACK_OFFSETS;
         loop {
             let mut next = self.marker_offset.saturating_sub(back).max(0);
-            let (mut offsets, mut is_whole) = (None::<Range<i64>>, next == 0);
+            let (mut offsets, mut found_start) = (None::<Range<i64>>, next == 0);
             while next < self.marker_offset {
                 let batches = read(next)?;
                 next = batches.last().map_or(i64::MAX, RecordBatch::next_offset);
-                for batch in batches.iter().filter(|batch| self.precedes(batch)) {
+                for batch in batches.iter().filter(|batch| self.is_preceded_by(batch)) {
                     let header = batch.header();
-                    is_whole |= header.is_control() || header.base_sequence == 0;
-                    let first = offsets.map_or(header.base_offset, |known| known.start);
+                    found_start |= header.is_control() || header.base_sequence == 0;
+                    let first = offsets.map_or(header.base_offset, |so_far| so_far.start);
                     offsets = (!header.is_control()).then_some(first..batch.next_offset());
                 }
             }
-            if is_whole {
+            if found_start {
                 return Ok(TransactionSpan {
                     offsets: offsets.unwrap_or_default(),
                     first_frame: None,
@@ -93,7 +93,7 @@ impl Commit {
     }
 
     /// Whether `batch` is a transactional batch that the same producer wrote before this marker.
-    fn precedes(&self, batch: &RecordBatch) -> bool {
+    fn is_preceded_by(&self, batch: &RecordBatch) -> bool {
         let header = batch.header();
         header.is_transactional()
             && header.producer_id == self.producer_id
@@ -106,11 +106,11 @@ impl Commit {
     }
 
     /// Whether `batch` contains unread records of this transaction.
-    fn has(&self, batch: &RecordBatch) -> bool {
+    fn has_unread_in(&self, batch: &RecordBatch) -> bool {
         let unread = self.unread();
         batch.base_offset() < unread.end
             && batch.next_offset() > unread.start
-            && self.precedes(batch)
+            && self.is_preceded_by(batch)
             && !batch.header().is_control()
     }
 }
@@ -189,7 +189,7 @@ impl Commits {
             .filter(|it| it.tp == from.partition)
             .collect();
         let batches = batches.into_iter();
-        let wanted = batches.filter(|batch| here.iter().any(|one| one.has(batch)));
+        let wanted = batches.filter(|batch| here.iter().any(|one| one.has_unread_in(batch)));
         let wanted = wanted.map(|batch| (from.partition, batch)).collect();
         self.skip_to(LogPosition { offset, ..from });
         with_batches(&self.frame, wanted)

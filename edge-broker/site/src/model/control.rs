@@ -327,7 +327,7 @@ impl Control {
 
     /// Converts an entry that counts a loss into a form that a site at `level` can read, using the
     /// closest cause that all gateways know. Other entries are returned unchanged.
-    pub(crate) fn counted_at(self, level: Level) -> Control {
+    pub(crate) fn downgraded_to(self, level: Level) -> Control {
         match self {
             Control::Shed {
                 cause,
@@ -363,14 +363,14 @@ impl Control {
                     ..
                 },
                 Control::Numbered {
-                    device: of,
-                    boot: since,
+                    device: other_key,
+                    boot: other_boot,
                     from,
-                    to: end,
+                    to: other_to,
                     partitions: more,
                 },
-            ) if (&*device, *boot, *to) == (of, *since, *from) => {
-                *to = *end;
+            ) if (&*device, *boot, *to) == (other_key, *other_boot, *from) => {
+                *to = *other_to;
                 partitions.extend(more);
                 partitions.sort_unstable();
                 partitions.dedup();
@@ -379,16 +379,16 @@ impl Control {
                 Control::Looked { to, waiting },
                 Control::Looked {
                     to: further,
-                    waiting: then,
+                    waiting: new_waiting,
                 },
-            ) => (*to, *waiting) = (*further, then.clone()),
+            ) => (*to, *waiting) = (*further, new_waiting.clone()),
             (
                 Control::Client { client, changes },
                 Control::Client {
-                    client: of,
+                    client: other_key,
                     changes: more,
                 },
-            ) if client == of && !changes.iter().chain(more).any(ClientChange::moves) => {
+            ) if client == other_key && !changes.iter().chain(more).any(ClientChange::moves) => {
                 more.iter().for_each(|change| change.add_to(changes));
             }
             (
@@ -404,17 +404,17 @@ impl Control {
             (
                 Control::Reached { id, reached },
                 Control::Reached {
-                    id: of,
+                    id: other_key,
                     reached: further,
                 },
-            ) if id == of => *reached = *further,
+            ) if id == other_key => *reached = *further,
             (
                 Control::Cursor { name, change },
                 Control::Cursor {
-                    name: of,
+                    name: other_key,
                     change: later,
                 },
-            ) => return name == of && change.join(later),
+            ) => return name == other_key && change.join(later),
             (entry, other) => return entry.join_counts(other),
         }
         true
@@ -430,8 +430,8 @@ impl Control {
                     count,
                 },
                 Control::Shed {
-                    cause: of,
-                    topic: from,
+                    cause: other_cause,
+                    topic: other_topic,
                     count: more,
                 },
             )
@@ -442,11 +442,11 @@ impl Control {
                     count,
                 },
                 Control::Dropped {
-                    cause: of,
-                    topic: from,
+                    cause: other_cause,
+                    topic: other_topic,
                     count: more,
                 },
-            ) if (&*cause, &*topic) == (of, from) => *count += more,
+            ) if (&*cause, &*topic) == (other_cause, other_topic) => *count += more,
             _ => return false,
         }
         true
@@ -454,7 +454,7 @@ impl Control {
 
     /// The `TopicSettings` entry that must follow this one, if this one sets topic settings
     /// explicitly.
-    pub(crate) fn settings_given(&self) -> Option<Control> {
+    pub(crate) fn settings_entry(&self) -> Option<Control> {
         let (Control::TopicCreated { id, config, .. } | Control::TopicAltered { id, config, .. }) =
             self
         else {

@@ -329,8 +329,8 @@ impl CursorChange {
         match (self, later) {
             (Self::Progress(marks), Self::Progress(more)) => join_marks(marks, more),
             (Self::Link(used), Self::Link(more)) => return used.join(more),
-            (Self::Dropped(cause, topic, count), Self::Dropped(of, from, more))
-                if (&*cause, &*topic) == (of, from) =>
+            (Self::Dropped(cause, topic, count), Self::Dropped(other_cause, other_topic, more))
+                if (&*cause, &*topic) == (other_cause, other_topic) =>
             {
                 *count += more;
             }

@@ -236,7 +236,10 @@ impl Recent {
         if count == 0 || cause.is_chosen() {
             return;
         }
-        let before = self.drops.get(&cause).filter(|one| one.degrade_at(ran_ms));
+        let before = self
+            .drops
+            .get(&cause)
+            .filter(|one| one.is_recent_at(ran_ms));
         let drops = RecentDrops {
             count: count + before.map_or(0, |before| before.count),
             first_ms: before.map_or(now_ms, |before| before.first_ms),
@@ -248,7 +251,7 @@ impl Recent {
     /// The drops for which the gateway is degraded at this running time.
     pub(crate) fn drops(&self, ran_ms: u64) -> impl Iterator<Item = (LossCause, RecentDrops)> {
         let all = self.drops.iter().map(|(cause, drops)| (*cause, *drops));
-        all.filter(move |(_, drops)| drops.degrade_at(ran_ms))
+        all.filter(move |(_, drops)| drops.is_recent_at(ran_ms))
     }
 
     pub(crate) fn note_deleted(&mut self, topic: TopicId, name: String) {
@@ -274,7 +277,7 @@ pub(crate) struct RecentDrops {
 }
 
 impl RecentDrops {
-    fn degrade_at(&self, ran_ms: u64) -> bool {
+    fn is_recent_at(&self, ran_ms: u64) -> bool {
         ran_ms < self.last_ran_ms + DEGRADED_MS
     }
 }
@@ -360,12 +363,12 @@ impl Ledger {
         let (Some(first), Some(second)) = (found.next(), found.next()) else {
             return;
         };
-        let gone = self.entries.remove(second);
+        let removed = self.entries.remove(second);
         let kept = &mut self.entries[first];
-        kept.count += gone.count;
-        kept.first_ms = kept.first_ms.min(gone.first_ms);
-        kept.last_ms = kept.last_ms.max(gone.last_ms);
-        if kept.topic != gone.topic {
+        kept.count += removed.count;
+        kept.first_ms = kept.first_ms.min(removed.first_ms);
+        kept.last_ms = kept.last_ms.max(removed.last_ms);
+        if kept.topic != removed.topic {
             kept.topic = None;
             kept.topic_name.clear();
         }

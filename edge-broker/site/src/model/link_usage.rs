@@ -52,14 +52,14 @@ impl LinkMonth {
     /// Adds traffic, starting a new month if necessary. A clock that is set back starts a new month
     /// only if it goes back beyond the previous month.
     pub fn add(&mut self, used: LinkUse) {
-        let set = self.began_ms >= CLOCK_SET_MS;
-        let anew = used.at_ms >= CLOCK_SET_MS && (!set || used.month + 1 < self.month);
-        if used.month > self.month || anew {
+        let was_set = self.began_ms >= CLOCK_SET_MS;
+        let restarts = used.at_ms >= CLOCK_SET_MS && (!was_set || used.month + 1 < self.month);
+        if used.month > self.month || restarts {
             *self = LinkMonth {
                 month: used.month,
                 began_ms: used.at_ms,
-                sent_bytes: if set { 0 } else { self.sent_bytes },
-                received_bytes: if set { 0 } else { self.received_bytes },
+                sent_bytes: if was_set { 0 } else { self.sent_bytes },
+                received_bytes: if was_set { 0 } else { self.received_bytes },
             };
         }
         self.sent_bytes = self.sent_bytes.saturating_add(used.sent_bytes);

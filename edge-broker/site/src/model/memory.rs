@@ -102,12 +102,12 @@ impl MemoryShares {
         queue: usize,
         window: usize,
     ) -> Result<MemoryShares, MemoryShortage> {
-        let given = caches.saturating_add(queue).saturating_add(window);
+        let configured = caches.saturating_add(queue).saturating_add(window);
         let rest = bytes_max
-            .checked_sub(given)
+            .checked_sub(configured)
             .filter(|rest| *rest >= REST_BYTES_MIN)
             .ok_or(MemoryShortage {
-                bytes_min: given.saturating_add(REST_BYTES_MIN),
+                bytes_min: configured.saturating_add(REST_BYTES_MIN),
             })?;
         let recent = (rest / 4).min(RECENT_BYTES_MAX);
         let forwarder = (rest / 4).min(FORWARDER_BYTES_MAX);
@@ -133,7 +133,7 @@ pub struct Gauge {
     bytes: AtomicUsize,
     bytes_max: usize,
     /// The other users of the same share, if this is the gauge of the doors' buffers.
-    beside: Option<Arc<Residents>>,
+    shared_with: Option<Arc<Residents>>,
 }
 
 impl Gauge {
@@ -142,7 +142,7 @@ impl Gauge {
         Gauge {
             bytes: AtomicUsize::new(0),
             bytes_max,
-            beside: None,
+            shared_with: None,
         }
     }
 
@@ -168,13 +168,16 @@ impl Gauge {
 
     /// The current limit. For the doors' buffers, it shrinks as connections and client state grow.
     pub fn bytes_max(&self) -> usize {
-        let beside = self.beside.as_deref().map_or(0, Residents::charged_bytes);
-        self.bytes_max.saturating_sub(beside)
+        let shared_with = self
+            .shared_with
+            .as_deref()
+            .map_or(0, Residents::charged_bytes);
+        self.bytes_max.saturating_sub(shared_with)
     }
 
     /// Like [`Memory::note_refusal`], for callers that have only the gauge of the doors' buffers.
     pub fn note_refusal(&self, what: &'static str) {
-        if let Some(residents) = &self.beside {
+        if let Some(residents) = &self.shared_with {
             residents.note_refusal(what);
         }
     }
@@ -296,7 +299,7 @@ impl Memory {
             refusal: Mutex::default(),
         });
         let doors = Gauge {
-            beside: Some(residents.clone()),
+            shared_with: Some(residents.clone()),
             ..Gauge::new(shares.doors)
         };
         Memory {

@@ -11,7 +11,7 @@ pub(crate) struct NoteQueue {
     entries: Vec<Control>,
     /// The positions of each MQTT client's entries, because thousands of clients come and go
     /// together.
-    of_clients: BTreeMap<String, Vec<usize>>,
+    by_client: BTreeMap<String, Vec<usize>>,
     /// The positions of all other entries.
     others: Vec<usize>,
 }
@@ -20,7 +20,7 @@ impl NoteQueue {
     /// Merges an entry into the newest compatible one, or else appends it.
     pub fn push(&mut self, entry: Control) {
         let positions = match &entry {
-            Control::Client { client, .. } => self.of_clients.entry(client.clone()).or_default(),
+            Control::Client { client, .. } => self.by_client.entry(client.clone()).or_default(),
             _ => &mut self.others,
         };
         let mut newest_first = positions.iter().rev();

@@ -50,7 +50,7 @@ const REQUEST: u8 = 0;
 
 impl Proposal {
     /// Returns when the gateway built this proposal.
-    pub fn cut_at(&self) -> Moment {
+    pub fn built_at(&self) -> Moment {
         Moment {
             store_id: self.store_id,
             boot_id: self.boot_id,

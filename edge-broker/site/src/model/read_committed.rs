@@ -51,11 +51,11 @@ impl Committed {
     /// Whether a batch has committed records.
     pub fn counts(&self, batch: &RecordBatch) -> bool {
         let header = batch.header();
-        let is_of = |one: &Aborted| {
+        let covers_batch = |one: &Aborted| {
             one.producer_id == header.producer_id
                 && (one.first_offset..one.marker_offset).contains(&header.base_offset)
         };
-        let is_aborted = header.is_transactional() && self.aborted.iter().any(is_of);
+        let is_aborted = header.is_transactional() && self.aborted.iter().any(covers_batch);
         header.base_offset < self.end && !header.is_control() && !is_aborted
     }
 }

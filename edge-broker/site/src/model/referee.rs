@@ -57,16 +57,16 @@ impl Line {
     /// Returns the line that results from a request. A changed line must be written and synced
     /// before it is reported.
     pub fn asked(self, request: Question) -> Line {
-        let may = self.alone.is_none_or(|alone| alone == request.who);
+        let is_allowed = self.alone.is_none_or(|alone| alone == request.who);
         if request.generation != self.generation {
             return self;
         }
         match request.wish {
-            Wish::Alone if may => Line {
+            Wish::Alone if is_allowed => Line {
                 generation: self.generation + 1,
                 alone: Some(request.who),
             },
-            Wish::Both if may && self.alone.is_some() => self.both(),
+            Wish::Both if is_allowed && self.alone.is_some() => self.both(),
             Wish::Promoted => self.promoted(request.who),
             Wish::Alone | Wish::Both => self,
         }
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_two_that_ask_at_once_goes_on_alone() {
+    fn only_one_of_two_concurrent_requests_is_granted() {
         let first = ask(Line::default(), 1, 0, Wish::Alone);
         assert_eq!((first.generation, first.alone), (1, Some(1)));
         assert_eq!(ask(first, 2, 0, Wish::Alone), first);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_one_that_is_alone_takes_the_other_back() {
+    fn only_the_lone_gateway_can_restore_the_pair() {
         let alone = ask(Line::default(), 1, 0, Wish::Alone);
         assert_eq!(ask(alone, 2, 1, Wish::Both), alone);
         let both = ask(alone, 1, 1, Wish::Both);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_request_of_an_earlier_life_changes_nothing() {
+    fn a_request_from_before_a_restart_changes_nothing() {
         let alone = ask(Line::default(), 1, 0, Wish::Alone);
         let again = ask(alone, 1, 1, Wish::Alone);
         assert_eq!((again.generation, again.alone), (2, Some(1)));
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_word_of_a_person_counts_more_than_any_generation() {
+    fn a_promotion_outranks_automatic_generations() {
         let alone = ask(Line::default(), 1, 0, Wish::Alone);
         let promoted = ask(alone, 2, 1, Wish::Promoted);
         assert_eq!((promoted.reign(), promoted.alone), (1, Some(2)));

@@ -4,8 +4,8 @@
 //! `clients`.
 //!
 //! ```text
-//! device/press-7   dev/press-7/set   from (frame 812, mqtt[0], 41) on, 6 carried out
-//! device/press-8   dev/press-8/set   from the frame that was scanned last
+//! device/press-7   dev/press-7/set   from (frame 812, mqtt[0], 41) on, last executed: 6
+//! device/press-8   dev/press-8/set   from the first frame that is not scanned
 //! scanned: all frames before 1204
 //! ```
 //! A session stores a position in the log instead of the commands themselves. One shared scan of
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_nothing_waiting_moves_on_with_the_others() {
+    fn sessions_without_pending_commands_follow_the_mark() {
         let mut sessions = Sessions::default();
         for (client, frame) in [("a", 3), ("b", 4), ("c", 9)] {
             sessions.set(0, client.into(), session(frame));
@@ -206,7 +206,7 @@ mod tests {
     }
     /// A gateway does not scan for the devices of other gateways, so its mark must not move them.
     #[test]
-    fn a_gateway_says_nothing_about_devices_of_others() {
+    fn a_mark_does_not_move_the_sessions_of_other_gateways() {
         let mut sessions = Sessions::default();
         sessions.set(1, "a".into(), session(3));
         sessions.looked(2, 50, &[]);

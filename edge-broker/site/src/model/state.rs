@@ -49,7 +49,7 @@ pub use self::stored::UnknownCheckpoint;
 pub use self::topic::TopicState;
 pub use self::transactions::{Aborted, Transactions};
 pub use self::writers::{Writer, Writers, Written};
-pub(crate) use super::clients::News;
+pub(crate) use super::clients::MoveNotice;
 pub use super::clients::{
     ClientChange, ClientSession, Clients, Epoch, RetainedBy, SessionMove, SessionStart, Subscribed,
 };
@@ -158,7 +158,7 @@ pub struct Applied {
     /// Whether a gateway joined, left or changed its role, or the referee's `Line` changed.
     pub members_changed: bool,
     /// Sessions that moved between gateways.
-    pub(crate) moves: Vec<News>,
+    pub(crate) moves: Vec<MoveNotice>,
     /// Whether a cursor was added, removed or reconfigured.
     pub(crate) cursors_changed: bool,
     /// A leader has written the selections of its uplinks.
@@ -208,24 +208,24 @@ impl State {
     /// Applies one entry's data; an error leaves the state as it was.
     pub fn apply(&mut self, index: u64, term: u64, data: &Bytes) -> Result<Applied, ApplyError> {
         assert!(index > self.applied_index, "entries are applied in order");
-        let mut found = None;
+        let mut decoded = None;
         if !data.is_empty() {
             let frame = Frame::decode(data.clone()).map_err(ApplyError::Frame)?;
-            found = Some((frame.header(), decode_items(&frame)?));
+            decoded = Some((frame.header(), decode_items(&frame)?));
         }
         if term != self.applied_term {
             self.ages.end_term();
         }
         (self.applied_index, self.applied_term) = (index, term);
         let mut applied = Applied::default();
-        match found {
+        match decoded {
             Some((header, items)) if header.proposer_term == term => {
                 self.site_time_ms = self.site_time_ms.max(header.site_time_ms);
                 let (at, idle_ms) = proposed_at(&header, &items);
                 self.ages.note(index, at, idle_ms);
                 self.apply_items(&header, items, &mut applied);
             }
-            found => applied.foreign_term = found.is_some(),
+            decoded => applied.foreign_term = decoded.is_some(),
         }
         applied.site_time_ms = self.site_time_ms;
         Ok(applied)
@@ -246,8 +246,8 @@ impl State {
             }
         }
         self.note_retained(&subscribers);
-        let seen = self.intake.entry(header.store_id).or_default();
-        *seen = (header.first_intake + 1).max(*seen);
+        let next_number = self.intake.entry(header.store_id).or_default();
+        *next_number = (header.first_intake + 1).max(*next_number);
         (applied.gateway, applied.parcel) = (header.store_id, header.first_intake);
     }
 
@@ -278,8 +278,8 @@ impl State {
         };
         // Drop a batch that starts below the partition's end. No leader writes such a batch, and
         // the store's index would ignore it too.
-        let about = batch.header();
-        let span = (about.base_offset, batch.next_offset());
+        let batch_header = batch.header();
+        let span = (batch_header.base_offset, batch.next_offset());
         if span.0 < marks.end {
             return applied.dropped.push(tp);
         }
@@ -287,24 +287,27 @@ impl State {
         marks.end = span.1;
         marks.sample(span.0, site_time_ms);
         self.sample_for_cursors(tp, span.0);
-        if about.is_transactional() {
+        if batch_header.is_transactional() {
             self.transactions.note(tp, &batch);
         }
-        if about.producer_id >= 0 && !about.is_control() && self.level >= Level::SECOND {
-            self.note_producer(tp, &about);
+        if batch_header.producer_id >= 0
+            && !batch_header.is_control()
+            && self.level >= Level::SECOND
+        {
+            self.note_producer(tp, &batch_header);
         }
         applied.mends_changed |= self.clocks.stamp(tp, span, header.boot_id, header.boot_ms);
         applied.batches.push((tp, batch));
     }
 
     /// Notes a batch in the table of writers.
-    fn note_producer(&mut self, tp: TopicPartition, about: &BatchHeader) {
-        let writer = Writer::Producer(about.producer_id, tp);
+    fn note_producer(&mut self, tp: TopicPartition, header: &BatchHeader) {
+        let writer = Writer::Producer(header.producer_id, tp);
         if self.level >= Level::SEVENTH {
             self.writers.thin_crowded_topic(&writer);
         }
         let index = self.applied_index;
-        self.writers.writes(writer, index).note_batch(about);
+        self.writers.writes(writer, index).note_batch(header);
     }
 
     /// The store id of the gateway that proposed the frame's entries, or 0 for a single gateway
@@ -331,7 +334,7 @@ impl State {
                 partitions,
                 config,
             } => self.alter_topic(id, partitions, config, applied),
-            Control::TopicSettings { id, given } => self.note_given(id, given),
+            Control::TopicSettings { id, given } => self.store_settings(id, given),
             Control::Decided { at_ms, decision } => self.coordinated.apply(at_ms, decision),
             Control::TopicDeleted { id, loss } => self.delete_topic(id, loss, applied),
             Control::StartsMoved { starts, loss } => self.expire(starts, loss, applied),
@@ -347,9 +350,11 @@ impl State {
             Control::Resend(change) => self.apply_to_resend(change, applied),
             Control::Moved(step) => self.move_cursor(step, applied),
             Control::Shed { .. } | Control::Dropped { .. } => self.apply_to_ledger(&control),
-            Control::Incarnation { store_id, lost } => self.jump(store_id, &lost, applied),
+            Control::Incarnation { store_id, lost } => {
+                self.start_incarnation(store_id, &lost, applied)
+            }
             Control::Link { used } => self.link.add(used),
-            Control::Lost { lost } => self.lose(&lost, applied),
+            Control::Lost { lost } => self.record_lost(&lost, applied),
             Control::Level { level } => self.raise_level(level),
             Control::Numbered {
                 device,
@@ -431,7 +436,12 @@ impl State {
         self.level >= Level::SEVENTH && !self.members.list.is_empty()
     }
 
-    fn change_client(&mut self, by: u64, client: &str, changes: Vec<ClientChange>) -> Vec<News> {
+    fn change_client(
+        &mut self,
+        by: u64,
+        client: &str,
+        changes: Vec<ClientChange>,
+    ) -> Vec<MoveNotice> {
         let index = self.applied_index;
         match self.has_epochs() {
             true => self.clients.change_in_epoch(by, client, changes, index),
@@ -466,12 +476,12 @@ impl State {
             waiting.extend(all.map(|(tp, marks)| (tp, self.first_unsent(tp), marks.end)));
         }
         let (store_id, members) = (header.store_id, &self.members.list);
-        let is_news = (self.clocks).note(store_id, header.boot_id, to, waiting.into_iter());
-        if is_news {
+        let changed = (self.clocks).note(store_id, header.boot_id, to, waiting.into_iter());
+        if changed {
             let is_member = |id| id == store_id || members.contains_key(&id);
             self.clocks.bound_departed(&to, is_member);
         }
-        is_news
+        changed
     }
 }
 

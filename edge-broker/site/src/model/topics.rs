@@ -154,8 +154,8 @@ pub const RETAINED: &str = "_retained";
 /// `..`.
 pub fn check_topic_name(name: &str) -> Result<(), TopicError> {
     let legal = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
-    let length = (1..=TOPIC_NAME_BYTES_MAX).contains(&name.len());
-    if length && name.bytes().all(legal) && name != "." && name != ".." {
+    let has_valid_length = (1..=TOPIC_NAME_BYTES_MAX).contains(&name.len());
+    if has_valid_length && name.bytes().all(legal) && name != "." && name != ".." {
         Ok(())
     } else {
         Err(TopicError::InvalidName(name.to_owned()))
@@ -229,8 +229,8 @@ impl Topic {
 /// The internal topics of later versions begin with `_edge`. Other names with `_`, such as
 /// `_schemas`, belong to Kafka's tools.
 pub fn is_internal(name: &str) -> bool {
-    const OWN: [&str; 6] = [LETTERS, RETAINED, "_wills", "_users", "_groups", "_devices"];
-    name.starts_with('_') && (OWN.contains(&name) || name.starts_with("_edge"))
+    const INTERNAL: [&str; 6] = [LETTERS, RETAINED, "_wills", "_users", "_groups", "_devices"];
+    name.starts_with('_') && (INTERNAL.contains(&name) || name.starts_with("_edge"))
 }
 
 /// All topics at one moment.
@@ -269,8 +269,8 @@ impl TopicTable {
     /// The partitions of the topics that are new or changed compared with `other`.
     pub(crate) fn partitions_not_in(&self, other: &Self) -> impl Iterator<Item = TopicPartition> {
         let is_shared = |it: &Arc<Topic>| other.by_id(it.id).is_some_and(|to| Arc::ptr_eq(it, to));
-        let own = self.iter().filter(move |topic| !is_shared(topic));
-        own.flat_map(|topic| topic.all_partitions())
+        let changed = self.iter().filter(move |topic| !is_shared(topic));
+        changed.flat_map(|topic| topic.all_partitions())
     }
 
     pub(crate) fn insert(&mut self, topic: Arc<Topic>) {

@@ -72,14 +72,14 @@ impl CursorMarks {
                 table.cursors.insert(config.name.clone(), published);
             }
         }
-        if has_others(core) {
+        if has_cursors_besides_central(core) {
             all.for_each(|tp| table.update(core, tp));
         }
         *self.table.write() = table;
     }
 
     pub fn publish<T>(&self, core: &SiteCore<T>, partitions: &[TopicPartition]) {
-        if has_others(core) {
+        if has_cursors_besides_central(core) {
             let mut table = self.table.write();
             partitions.iter().for_each(|&tp| table.update(core, tp));
         }
@@ -107,16 +107,16 @@ impl CursorMarks {
         let mut wakers = Vec::new();
         for unseen in self.watches.lock().iter().filter_map(Weak::upgrade) {
             match (&mut *unseen.partitions.lock(), partitions) {
-                (Some(known), Some(more)) => known.extend(more),
-                (known, _) => *known = None,
+                (Some(pending), Some(more)) => pending.extend(more),
+                (pending, _) => *pending = None,
             }
-            wakers.extend(unseen.changed.ring());
+            wakers.extend(unseen.changed.signal());
         }
         wakers
     }
 }
 
-fn has_others<T>(core: &SiteCore<T>) -> bool {
+fn has_cursors_besides_central<T>(core: &SiteCore<T>) -> bool {
     core.state().cursors().others().next().is_some()
 }
 

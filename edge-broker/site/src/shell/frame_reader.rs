@@ -134,9 +134,9 @@ impl FrameReader {
         let read = smol::unblock(move || reader.frames_left(from, to, bytes_max)).await;
         let left = read.map_err(|error| FrameReadError::Storage(error.to_string()))?;
         self.next_index = left.next_index;
-        let (entries, own) = (left.entries.iter(), self.shared.open.store_id);
+        let (entries, store_id) = (left.entries.iter(), self.shared.open.store_id);
         self.read_ahead
-            .extend(entries.filter_map(|entry| frame_of(entry, own)));
+            .extend(entries.filter_map(|entry| frame_of(entry, store_id)));
         match left.taken {
             partitions if partitions.is_empty() => Ok(()),
             partitions => Err(FrameReadError::Gone { partitions }),
@@ -146,7 +146,7 @@ impl FrameReader {
 
 /// Decodes the frame in a log entry. Returns `None` if it holds no batches or was proposed in
 /// another term.
-fn frame_of(entry: &Entry, own: u64) -> Option<WithProposal> {
+fn frame_of(entry: &Entry, own_store_id: u64) -> Option<WithProposal> {
     let frame = Frame::decode(entry.data.clone()).ok()?;
     let header = frame.header();
     if header.proposer_term != entry.term {
@@ -167,7 +167,7 @@ fn frame_of(entry: &Entry, own: u64) -> Option<WithProposal> {
         batches: batches.collect(),
     };
     // `first_intake` is the number of the frame's proposal.
-    let own_proposal = (header.store_id == own).then_some(header.first_intake);
+    let own_proposal = (header.store_id == own_store_id).then_some(header.first_intake);
     (!frame.batches.is_empty()).then(|| (Arc::new(frame), own_proposal.unwrap_or(0)))
 }
 

@@ -127,8 +127,9 @@ pub(crate) struct Drained {
 
 impl Drained {
     pub fn is_empty(&self) -> bool {
-        let asked = self.ahead.is_empty() && self.appends.is_empty() && self.events.is_empty();
-        asked && self.notes.is_empty() && !self.status_wanted
+        let no_requests =
+            self.ahead.is_empty() && self.appends.is_empty() && self.events.is_empty();
+        no_requests && self.notes.is_empty() && !self.status_wanted
     }
 }
 
@@ -140,9 +141,9 @@ struct State {
     bytes: usize,
     count: usize,
     /// The number of appends accepted so far. The core keeps the same count.
-    taken: u64,
+    accepted: u64,
     /// The callers that wait for space, in order of arrival.
-    line: VecDeque<(u64, Waker)>,
+    blocked: VecDeque<(u64, Waker)>,
     next_id: u64,
     sleeping: bool,
     /// Describes the appends that need not wake the site thread, because it will wake soon anyway.
@@ -205,7 +206,7 @@ impl Inbox {
         if let Some(refused) = state.closed.clone() {
             return Err(TryAppendError::Refused(refused));
         }
-        if !state.line.is_empty() || !self.fits(&state, bytes) {
+        if !state.blocked.is_empty() || !self.fits(&state, bytes) {
             return Err(TryAppendError::Busy(request));
         }
         Ok(self.push(state, request, bytes, linger))
@@ -224,9 +225,9 @@ impl Inbox {
         bytes: usize,
         linger: Linger,
     ) -> Ticket {
-        state.taken += 1;
-        let (spender, ticket) = ticket(state.taken);
-        self.count_in(&mut state, bytes);
+        state.accepted += 1;
+        let (spender, ticket) = ticket(state.accepted);
+        self.charge(&mut state, bytes);
         let append = (spender, request);
         let may_wait = state.deferred.push(append, bytes, linger.urgency);
         if !(may_wait && linger.is_deferred) {
@@ -235,7 +236,7 @@ impl Inbox {
         ticket
     }
 
-    fn count_in(&self, state: &mut State, bytes: usize) {
+    fn charge(&self, state: &mut State, bytes: usize) {
         state.bytes += bytes;
         state.count += 1;
         self.gauge.set(state.bytes);
@@ -309,14 +310,14 @@ impl Inbox {
         state.bytes = state.bytes.saturating_sub(bytes);
         self.gauge.set(state.bytes);
         state.count = state.count.saturating_sub(count);
-        state.line.front().map(|(_, waker)| waker.clone())
+        state.blocked.front().map(|(_, waker)| waker.clone())
     }
 
     /// Closes the inbox, and refuses the callers that are waiting.
     pub fn close(&self, refused: Refused) -> Vec<Waker> {
         let mut state = self.lock_after_appends();
         state.closed.get_or_insert(refused);
-        let waiting = state.line.drain(..).map(|(_, waker)| waker).collect();
+        let waiting = state.blocked.drain(..).map(|(_, waker)| waker).collect();
         self.notify(state);
         waiting
     }
@@ -328,7 +329,7 @@ impl Inbox {
             bytes_max: self.gauge.bytes_max(),
             count: state.count,
             count_max: self.count_max,
-            waiters: state.line.len(),
+            waiters: state.blocked.len(),
         }
     }
 }
@@ -351,19 +352,19 @@ impl Future for Enter<'_> {
             return Poll::Ready(Err(refused));
         }
         let first = match this.id {
-            None => state.line.is_empty(),
-            Some(id) => state.line.front().is_none_or(|&(first, _)| first == id),
+            None => state.blocked.is_empty(),
+            Some(id) => state.blocked.front().is_none_or(|&(first, _)| first == id),
         };
         if !first || !this.inbox.fits(&state, this.bytes) {
-            this.line_up(&mut state, cx.waker());
+            this.register_waker(&mut state, cx.waker());
             return Poll::Pending;
         }
         let Some(request) = this.request.take() else {
             return Poll::Ready(Err(Refused::Unknown));
         };
         let next = this.id.take().and_then(|_| {
-            state.line.pop_front();
-            state.line.front().map(|(_, waker)| waker.clone())
+            state.blocked.pop_front();
+            state.blocked.front().map(|(_, waker)| waker.clone())
         });
         let ticket = this
             .inbox
@@ -376,16 +377,16 @@ impl Future for Enter<'_> {
 }
 
 impl Enter<'_> {
-    fn line_up(&mut self, state: &mut State, waker: &Waker) {
-        let known = self
+    fn register_waker(&mut self, state: &mut State, waker: &Waker) {
+        let queued = self
             .id
-            .and_then(|id| state.line.iter_mut().find(|(other, _)| *other == id));
-        match known {
+            .and_then(|id| state.blocked.iter_mut().find(|(other, _)| *other == id));
+        match queued {
             Some((_, old)) => old.clone_from(waker),
             None => {
                 state.next_id += 1;
                 self.id = Some(state.next_id);
-                state.line.push_back((state.next_id, waker.clone()));
+                state.blocked.push_back((state.next_id, waker.clone()));
             }
         }
     }
@@ -395,9 +396,9 @@ impl Drop for Enter<'_> {
     fn drop(&mut self) {
         let Some(id) = self.id else { return };
         let mut state = self.inbox.lock();
-        state.line.retain(|&(other, _)| other != id);
+        state.blocked.retain(|&(other, _)| other != id);
         // This future may have been woken for space that it will not use, so wake the next caller.
-        let next = state.line.front().map(|(_, waker)| waker.clone());
+        let next = state.blocked.front().map(|(_, waker)| waker.clone());
         drop(state);
         if let Some(next) = next {
             next.wake();

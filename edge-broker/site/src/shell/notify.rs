@@ -14,7 +14,7 @@ use crate::shell::lock::Mutex;
 #[derive(Default)]
 struct Inner {
     /// The number of notifications so far.
-    rings: AtomicU64,
+    generation: AtomicU64,
     waiting: Mutex<Waiting>,
 }
 
@@ -31,8 +31,8 @@ pub(crate) struct Notify(Arc<Inner>);
 impl Notify {
     /// Records a notification, and returns the wakers of the waiting listeners for the caller to
     /// wake. Other listeners see it at their next call.
-    pub fn ring(&self) -> Vec<Waker> {
-        self.0.rings.fetch_add(1, Ordering::Release);
+    pub fn signal(&self) -> Vec<Waker> {
+        self.0.generation.fetch_add(1, Ordering::Release);
         let mut waiting = self.0.waiting.lock();
         if waiting.wakers.is_empty() {
             return Vec::new();
@@ -42,13 +42,13 @@ impl Notify {
 
     /// Records a notification and wakes the waiting listeners.
     pub fn wake_all(&self) {
-        self.ring().into_iter().for_each(Waker::wake);
+        self.signal().into_iter().for_each(Waker::wake);
     }
 
     /// Returns a listener for the notifications from now on.
     pub fn listen(&self) -> Listener {
         Listener {
-            heard: self.0.rings.load(Ordering::Acquire),
+            heard: self.0.generation.load(Ordering::Acquire),
             notify: self.clone(),
             id: None,
         }
@@ -97,9 +97,9 @@ impl Future for Notified<'_> {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let listener = &mut *self.listener;
         let mut waiting = listener.notify.0.waiting.lock();
-        let rings = listener.notify.0.rings.load(Ordering::Acquire);
-        if rings != listener.heard {
-            listener.heard = rings;
+        let generation = listener.notify.0.generation.load(Ordering::Acquire);
+        if generation != listener.heard {
+            listener.heard = generation;
             if let Some(id) = listener.id.take() {
                 waiting.wakers.remove(&id);
             }

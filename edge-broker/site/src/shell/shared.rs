@@ -112,7 +112,7 @@ pub(crate) struct Shared {
     /// The last index that another gateway reported having.
     pub copied_index: AtomicU64,
     /// Notified when `copied_index` or central's progress in a partition changes.
-    pub further: Notify,
+    pub progressed: Notify,
     pub open: OpenReport,
 }
 
@@ -167,7 +167,7 @@ impl Shared {
             life: Mutex::new(Life::default()),
             life_changed: Notify::default(),
             status_changed: Notify::default(),
-            further: Notify::default(),
+            progressed: Notify::default(),
             copied_index: 0.into(),
             turned: Notify::default(),
             open,
@@ -199,18 +199,18 @@ impl Shared {
 
     /// Publishes the current leader, and notifies the watchers if it has changed.
     pub fn publish_lead(&self, lead: Lead) {
-        let mut shown = self.lead.lock();
-        if std::mem::replace(&mut *shown, lead) != lead {
-            drop(shown);
+        let mut published = self.lead.lock();
+        if std::mem::replace(&mut *published, lead) != lead {
+            drop(published);
             self.lead_changed.wake_all();
         }
     }
 
     /// Publishes the end of the spool, and notifies the watchers if it has changed.
     pub fn publish_spool_end(&self, end: SpoolEnd) {
-        let mut shown = self.spool_end.lock();
-        if std::mem::replace(&mut *shown, end) != end {
-            drop(shown);
+        let mut published = self.spool_end.lock();
+        if std::mem::replace(&mut *published, end) != end {
+            drop(published);
             self.spool_changed.wake_all();
         }
     }

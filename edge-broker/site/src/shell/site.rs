@@ -35,7 +35,7 @@ pub use self::partition_reader::{OnDamage, PartitionReader, Piece};
 pub use self::peers::{LeadWatch, MembersWatch, SessionsWatch};
 pub use self::spool_reader::{SpoolWatch, SpooledParcel};
 pub use self::start::NAME_FILE;
-use self::start::{boot_id, check, former_name, replay, report_of, spawn, text_of};
+use self::start::{boot_id, check, former_name, panic_message, replay, report_of, spawn};
 use crate::core::compacted_keys::CompactedFill;
 use crate::core::{CoreConfig, SiteCore, SiteOp};
 use crate::model::memory::Memory;
@@ -110,7 +110,7 @@ impl Site {
             return Err(OpenError::Storage(UNFINISHED.into()));
         }
         let reader: Arc<dyn LogReader> = Arc::new(store.reader());
-        let spool = storage_thread::spool_left(&store, &config)?;
+        let spool = storage_thread::open_existing_spool(&store, &config)?;
         let mut report = report_of(&recovery);
         let core_config = CoreConfig {
             site: config.clone(),
@@ -270,11 +270,11 @@ impl Site {
         &self,
         query: impl FnOnce(&State) -> A + Send + 'static,
     ) -> Result<A, Refused> {
-        let (answer, answered) = smol::channel::bounded(1);
+        let (sender, receiver) = smol::channel::bounded(1);
         // Sending fails if the caller has dropped the future, which is harmless.
-        let query = Box::new(move |state: &State| drop(answer.try_send(query(state))));
+        let query = Box::new(move |state: &State| drop(sender.try_send(query(state))));
         self.shared().inbox.post(Event::Query(query));
-        answered.recv().await.map_err(|_| Refused::Stopping)
+        receiver.recv().await.map_err(|_| Refused::Stopping)
     }
 
     /// The sequence numbers that the log has from one boot of a device.
@@ -506,7 +506,7 @@ impl Site {
         timeout: impl Future<Output = ()>,
     ) -> (SiteStatus, Option<A>) {
         let shared = self.shared();
-        let (answer, answered) = smol::channel::bounded(1);
+        let (answer, receiver) = smol::channel::bounded(1);
         let query = Box::new(move |state: &State| drop(answer.try_send(query(state))));
         let mut published = shared.status_changed.listen();
         if shared.is_over() {
@@ -517,7 +517,7 @@ impl Site {
             waiting.status_wanted = true;
         });
         smol::future::or(published.heard(), timeout).await;
-        let answer = answered.recv().await.ok();
+        let answer = receiver.recv().await.ok();
         (shared.status(), answer)
     }
 
@@ -555,7 +555,7 @@ impl Site {
         let site = self.clone();
         async move {
             if let Err(panic) = AssertUnwindSafe(work).catch_unwind().await {
-                let why = text_of(panic.as_ref());
+                let why = panic_message(panic.as_ref());
                 site.shared().fail(format!("the {name} ended: {why}"));
                 smol::future::pending().await
             }

@@ -70,9 +70,9 @@ pub(crate) struct SiteThread {
     pub shared: Arc<Shared>,
     pub jobs: Arc<Jobs>,
     /// The uptime at the last clock check, and the wall time of the boot as computed then.
-    pub clock_seen: Option<(u64, i64)>,
+    pub last_clock_check: Option<(u64, i64)>,
     /// The requester of an accepted copy of the log, which waits for its import job.
-    pub copy_begins: Option<Sender<ImportJob>>,
+    pub copy_requester: Option<Sender<ImportJob>>,
     /// Uplinks that wait for their committed plans.
     pub plans_wanted: Vec<(PlansSpender, String)>,
     pub persist_us: Durations,
@@ -89,7 +89,7 @@ impl SiteThread {
         let now = read_clocks();
         self.check_clock(now);
         self.core.start(now);
-        self.carry_out();
+        self.apply_outputs();
         self.publish_status(now);
     }
 
@@ -108,7 +108,7 @@ impl SiteThread {
                 drained,
                 deadline.is_some_and(|at| at <= Instant::now()),
             );
-            self.carry_out();
+            self.apply_outputs();
             self.answer_uplinks(now);
             for (name, error) in self.core.take_refused_topics() {
                 log::warn!("topic {name} cannot be created, messages go to {FALLBACK}: {error}");
@@ -180,13 +180,13 @@ impl SiteThread {
         const CLOCK_STEP_MS: u64 = 500;
         const EVERY_MS: u64 = 1000;
         let offset_ms = now.wall_ms.saturating_sub_unsigned(now.mono_ms);
-        let fresh = |&(at, known): &(u64, i64)| {
-            now.mono_ms < at + EVERY_MS && offset_ms.abs_diff(known) < CLOCK_STEP_MS
+        let fresh = |&(at, last_offset_ms): &(u64, i64)| {
+            now.mono_ms < at + EVERY_MS && offset_ms.abs_diff(last_offset_ms) < CLOCK_STEP_MS
         };
-        if self.clock_seen.as_ref().is_some_and(fresh) {
+        if self.last_clock_check.as_ref().is_some_and(fresh) {
             return;
         }
-        self.clock_seen = Some((now.mono_ms, offset_ms));
+        self.last_clock_check = Some((now.mono_ms, offset_ms));
         let trust = (self.shared.config.clock_trust)(now.wall_ms);
         if DATE_SOURCE
             .get()
@@ -221,7 +221,7 @@ impl SiteThread {
             Event::Maintained(maintained) => self.core.handle_maintained(now, &maintained),
             Event::Referee(answer) => self.core.handle_referee(now, answer),
             Event::Promote => self.core.promote_by_hand(now),
-            Event::Heard(from, message) => self.hear(now, from, message),
+            Event::Heard(from, message) => self.handle_message_from(now, from, message),
             Event::Fetched(entries) => self.core.handle_fetched(now, entries),
             Event::Spooled(outcome) => self.core.handle_spooled(now, outcome),
             Event::SpoolRead(after, proposals) => {
@@ -233,8 +233,8 @@ impl SiteThread {
             Event::Expired(found) => self.core.handle_expired(now, &found),
             Event::Missing(span) => self.core.handle_missing(now, span),
             Event::CopyServed => self.core.handle_copy_served(now),
-            Event::CopyWanted(begins) => {
-                self.copy_begins = self.core.handle_copy_wanted(now).then_some(begins);
+            Event::CopyWanted(requester) => {
+                self.copy_requester = self.core.handle_copy_wanted(now).then_some(requester);
             }
             Event::CopyOver => self.core.handle_copy_over(),
             Event::Config(config) => self.core.handle_config(now, Arc::unwrap_or_clone(config)),
@@ -255,14 +255,14 @@ impl SiteThread {
         }
     }
 
-    fn hear(&mut self, now: Now, from: u64, message: PeerMessage) {
+    fn handle_message_from(&mut self, now: Now, from: u64, message: PeerMessage) {
         let is_hello = matches!(message, PeerMessage::Hello(_));
         self.core.handle_message(now, from, message);
         if is_hello {
             self.shared.note_heard(from);
             let index = self.core.copied_index();
             if self.shared.copied_index.swap(index, Ordering::Release) != index {
-                self.shared.further.wake_all();
+                self.shared.progressed.wake_all();
             }
         }
     }
@@ -307,12 +307,12 @@ impl SiteThread {
             self.read_keys(wanted);
         }
         if let Some(expired) = self.core.poll_expired(now) {
-            self.look_up(expired);
+            self.look_up_expired(expired);
         }
     }
 
     /// Finds the offsets after expired records on a blocking thread; they come back as an event.
-    fn look_up(&self, mut expired: Vec<Expired>) {
+    fn look_up_expired(&self, mut expired: Vec<Expired>) {
         let shared = self.shared.clone();
         let read = move || {
             for one in &mut expired {
@@ -350,11 +350,11 @@ impl SiteThread {
     }
 
     /// Applies the core's outputs. Waiters are woken last, so that they see the committed state.
-    fn carry_out(&mut self) {
-        let mut spent = Vec::new();
+    fn apply_outputs(&mut self) {
+        let mut completions = Vec::new();
         let mut released = (0, 0);
         let mut committed = false;
-        let mut changed = false;
+        let mut topics_changed = false;
         let mut readable = Vec::new();
         self.publish_corrections();
         while let Some(output) = self.core.poll_output() {
@@ -384,9 +384,8 @@ impl SiteThread {
                 Output::Topics(table) => {
                     self.publish_topics(table);
                     readable.extend(self.shared.watchers.partitions());
-                    // Commit watchers also track topic settings, and the next record may be a long
-                    // time away.
-                    changed = true;
+                    // Commit watchers also track topic settings, and the next record may come late.
+                    topics_changed = true;
                 }
                 Output::Send(to, message) => self.send_to_peer(to, message),
                 Output::Members => self.publish_members(),
@@ -402,19 +401,20 @@ impl SiteThread {
                 Output::AskReferee(request) => self.ask_referee(request),
                 Output::Sessions(moves) => self.shared.publish_moves(moves),
                 Output::Spent { .. } | Output::TopicDone { .. } | Output::Replied { .. } => {
-                    spent.push(output);
+                    completions.push(output);
                 }
             }
         }
         self.publish_state(committed);
-        if spent.is_empty() && readable.is_empty() && !(committed || changed) && released.1 == 0 {
+        let changed = committed || topics_changed;
+        if completions.is_empty() && readable.is_empty() && !changed && released.1 == 0 {
             return;
         }
-        let mut wakers = Vec::with_capacity(spent.len() + 1);
-        wakers.extend(spent.into_iter().filter_map(spend));
-        wakers.extend(self.shared.watchers.ring(&readable));
-        if committed || changed {
-            wakers.extend(self.shared.committed.ring());
+        let mut wakers = Vec::with_capacity(completions.len() + 1);
+        wakers.extend(completions.into_iter().filter_map(spend));
+        wakers.extend(self.shared.watchers.signal(&readable));
+        if changed {
+            wakers.extend(self.shared.committed.signal());
         }
         if released.1 > 0 {
             wakers.extend(self.shared.inbox.release(released.0, released.1));
@@ -424,8 +424,8 @@ impl SiteThread {
 
     /// Asks the storage thread to begin an import, if a copy waits for one.
     fn start_import(&mut self, committed_index: u64, reach_index: u64) {
-        if let Some(begins) = self.copy_begins.take() {
-            let job = Job::Import(committed_index, reach_index, begins);
+        if let Some(requester) = self.copy_requester.take() {
+            let job = Job::Import(committed_index, reach_index, requester);
             self.jobs.post(job);
         }
     }
@@ -494,22 +494,23 @@ impl SiteThread {
         self.publish_aborted(partitions.iter().copied());
         self.shared.cursor_marks.publish(&self.core, partitions);
         let mut marks = self.shared.marks.write();
-        let (mut is_further, mut readable, mut moved) = (false, Vec::new(), Vec::new());
+        let (mut forwarded_moved, mut readable, mut moved) = (false, Vec::new(), Vec::new());
         let ends = |marks: Option<Marks>| marks.map(|one| (one.stable_end, one.committed_end));
         let range = |marks: Option<Marks>| (marks.map(|one| one.start), ends(marks));
         for &tp in partitions {
-            let now = self.core.marks(tp);
-            let before = match now {
-                Some(now) => marks.insert(tp, now),
+            let current = self.core.marks(tp);
+            let before = match current {
+                Some(current) => marks.insert(tp, current),
                 None => marks.remove(&tp),
             };
-            is_further |= before.map(|marks| marks.forwarded) != now.map(|marks| marks.forwarded);
-            readable.extend((ends(before) != ends(now)).then_some(tp));
-            moved.extend((range(before) != range(now)).then_some(tp));
+            forwarded_moved |=
+                before.map(|marks| marks.forwarded) != current.map(|marks| marks.forwarded);
+            readable.extend((ends(before) != ends(current)).then_some(tp));
+            moved.extend((range(before) != range(current)).then_some(tp));
         }
         drop(marks);
-        if is_further {
-            self.shared.further.wake_all();
+        if forwarded_moved {
+            self.shared.progressed.wake_all();
         }
         if !moved.is_empty() {
             self.notify_uplinks(Some(&moved));
@@ -518,16 +519,16 @@ impl SiteThread {
     }
 
     fn publish_aborted(&self, partitions: impl Iterator<Item = TopicPartition>) {
-        let (state, mut shown) = (self.core.state(), self.shared.aborted.write());
+        let (state, mut published) = (self.core.state(), self.shared.aborted.write());
         for tp in partitions {
-            let now = state.transactions.aborted(tp);
+            let current = state.transactions.aborted(tp);
             // The list only grows at its end and shrinks at its beginning.
-            let ends = |all: &[Aborted]| (all.len(), all.last().copied());
-            match shown.get(&tp) {
-                None if now.is_empty() => {}
-                _ if now.is_empty() => drop(shown.remove(&tp)),
-                Some(before) if ends(before) == ends(now) => {}
-                _ => drop(shown.insert(tp, now.to_vec())),
+            let fingerprint = |all: &[Aborted]| (all.len(), all.last().copied());
+            match published.get(&tp) {
+                None if current.is_empty() => {}
+                _ if current.is_empty() => drop(published.remove(&tp)),
+                Some(before) if fingerprint(before) == fingerprint(current) => {}
+                _ => drop(published.insert(tp, current.to_vec())),
             }
         }
     }
@@ -542,8 +543,8 @@ impl SiteThread {
         match &*self.shared.ask_referee.read() {
             Some(ask) => ask(request),
             None => {
-                let nobody = Err("this gateway knows none".to_owned());
-                self.shared.inbox.post(Event::Referee(nobody));
+                let no_referee = Err("this gateway knows none".to_owned());
+                self.shared.inbox.post(Event::Referee(no_referee));
             }
         }
     }
@@ -570,7 +571,7 @@ impl SiteThread {
         let cursor_marks = &self.shared.cursor_marks;
         cursor_marks.publish_all(&self.core, table.partitions());
         *self.shared.topics.write() = table;
-        self.shared.further.wake_all();
+        self.shared.progressed.wake_all();
         self.notify_uplinks(None);
     }
 
@@ -640,7 +641,7 @@ impl SiteThread {
     fn member_status(&self, now: Now) -> Vec<MemberStatus> {
         let core = &self.core;
         let (state, (_, own_index, _)) = (core.state(), core.indexes());
-        let of_member = |(&id, member): (&u64, &Member)| {
+        let status_of = |(&id, member): (&u64, &Member)| {
             let heard = core.heard(id).map(|heard| (heard, heard.at_ms));
             let is_self = id == core.store_id();
             let index = match is_self {
@@ -666,7 +667,7 @@ impl SiteThread {
                 may_go_on: core.may_go_on(id),
             }
         };
-        state.members.list.iter().map(of_member).collect()
+        state.members.list.iter().map(status_of).collect()
     }
 
     /// Counts a topic's records that wait for central, or its unseen dead letters. Also returns the
@@ -694,7 +695,7 @@ impl SiteThread {
             *stored.entry(span.partition).or_insert(0) += span.bytes;
         }
         let table = self.core.topics().clone();
-        let of_topic = |topic: &Arc<crate::model::topics::Topic>| {
+        let status_of = |topic: &Arc<crate::model::topics::Topic>| {
             let state = self.core.state().topics.get(&topic.id);
             let partitions =
                 (0..topic.partitions).filter_map(|p| self.core.marks(topic.partition(p)));
@@ -717,7 +718,7 @@ impl SiteThread {
                 waiting_since_ms: since.map(|since_ms| self.core.wall_ms_of(now, since_ms)),
             }
         };
-        table.iter().map(of_topic).collect()
+        table.iter().map(status_of).collect()
     }
 }
 

@@ -33,7 +33,7 @@ pub struct Spool<D: Disk> {
     next: u64,
     /// The number of proposals that the disk lost and that have not been reported yet.
     lost: u64,
-    /// The last proposal that `read_on` returned, and the index after it.
+    /// The last proposal that `read_sequential` returned, and the index after it.
     read_to: Option<(u64, u64)>,
     /// When the spool became empty, if its newest slice still holds old proposals.
     empty_since_ms: Option<u64>,
@@ -120,7 +120,7 @@ impl<D: Disk> Spool<D> {
 
     /// Reads roughly the given number of bytes of proposals. Continuing where the last call ended
     /// needs no search.
-    pub(crate) fn read_on(
+    pub(crate) fn read_sequential(
         &mut self,
         after: u64,
         bytes_max: usize,
@@ -247,11 +247,11 @@ fn count_lost<D: Disk>(store: &Store<D>, from: u64, ranges: &[LostRange]) -> u64
         entries.iter().all(|entry| entry.data.is_empty())
     };
     let indexes = |range: &LostRange| range.first_index.max(from)..=range.last_index;
-    let named = ranges.iter().flat_map(indexes).filter(is_lost).count() as u64;
+    let identified = ranges.iter().flat_map(indexes).filter(is_lost).count() as u64;
     // The store cannot identify entries that were lost after its durable mark, as when a journal is
     // missing. Count at least one.
-    let has_unnamed = ranges.iter().any(|range| range.last_index == 0);
-    named.max(u64::from(has_unnamed))
+    let has_unidentified = ranges.iter().any(|range| range.last_index == 0);
+    identified.max(u64::from(has_unidentified))
 }
 
 #[cfg(test)]

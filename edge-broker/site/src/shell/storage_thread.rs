@@ -37,7 +37,7 @@ pub(crate) fn wear_left(disk: &impl Disk) -> Option<i64> {
 const SPOOL: &str = "spool";
 
 /// Opens the spool that an earlier process left, if there is one.
-pub(crate) fn spool_left<D: Disk>(
+pub(crate) fn open_existing_spool<D: Disk>(
     store: &Store<D>,
     config: &SiteConfig,
 ) -> Result<Option<Spool<D>>, OpenError> {
@@ -65,14 +65,14 @@ pub(crate) fn run<D: Disk>(
     let mut reported_at = Instant::now();
     let mut more = true;
     // Whether a job has run since the last maintenance.
-    let mut is_owed = false;
+    let mut needs_maintenance = false;
     shared.inbox.post(Event::Report(Box::new(store.usage())));
     loop {
         let left = |ms, since: Instant| Duration::from_millis(ms).saturating_sub(since.elapsed());
         let is_at_work = store.is_at_work() || spool.as_ref().is_some_and(Spool::is_at_work);
         let wait = if more {
             Duration::ZERO
-        } else if is_owed || is_at_work {
+        } else if needs_maintenance || is_at_work {
             left(MAINTAIN_MS, maintained_at)
         } else {
             left(REPORT_MS, reported_at)
@@ -80,14 +80,14 @@ pub(crate) fn run<D: Disk>(
         let idle = match jobs.take(wait) {
             Some(Job::Stop) => break,
             Some(job) => {
-                work(&mut store, &mut spool, job, shared);
+                execute(&mut store, &mut spool, job, shared);
                 false
             }
             None => true,
         };
         let overdue = maintained_at.elapsed() >= Duration::from_millis(BUSY_MS);
-        is_owed = !idle && !overdue;
-        if !is_owed {
+        needs_maintenance = !idle && !overdue;
+        if !needs_maintenance {
             let spool_more = maintain_spool(spool.as_mut(), shared);
             more = maintain(&mut store, shared) || spool_more;
             maintained_at = Instant::now();
@@ -159,7 +159,7 @@ fn maintain_spool<D: Disk>(spool: Option<&mut Spool<D>>, shared: &Shared) -> boo
     more
 }
 
-fn work<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, shared: &Shared) {
+fn execute<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, shared: &Shared) {
     match job {
         Job::Persist {
             job,
@@ -202,7 +202,9 @@ fn work<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, s
             shared.inbox.post(Event::SpoolRead(after, proposals));
         }
         Job::ReadSpoolFor(after, bytes_max, reader) => {
-            let read = spool.as_mut().map(|spool| spool.read_on(after, bytes_max));
+            let read = spool
+                .as_mut()
+                .map(|spool| spool.read_sequential(after, bytes_max));
             let _ = reader.try_send(read.unwrap_or(Ok(Vec::new())));
         }
         Job::ForgetSpool(number) => {
@@ -214,16 +216,16 @@ fn work<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job, s
         Job::KeepWhole(bytes) => store.keep_whole(bytes),
         Job::SiteLimit(bytes_max) => store.set_site_bytes_max(bytes_max),
         Job::Limit(bytes_max) => store.set_bytes_max(bytes_max),
-        Job::Import(committed_index, reach_index, begins) => {
+        Job::Import(committed_index, reach_index, requester) => {
             let import = store.import(committed_index);
             let (id, next_index) = (shared.open.store_id, import.next_index());
             let window_bytes = shared.config.store.raft_window_bytes;
             let copier = Copier::new(id, reach_index, next_index, window_bytes);
             // Sending fails if the copy was cancelled, which is harmless.
-            let _ = begins.try_send((copier, Box::new(import)));
+            let _ = requester.try_send((copier, Box::new(import)));
         }
-        Job::EndImport(checkpoint, saves) => {
-            let _ = saves.try_send(store.end_import(&checkpoint));
+        Job::EndImport(checkpoint, reply) => {
+            let _ = reply.try_send(store.end_import(&checkpoint));
         }
         Job::Report => shared.inbox.post(Event::Report(Box::new(store.usage()))),
         Job::Stop => {}

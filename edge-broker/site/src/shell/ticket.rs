@@ -21,26 +21,26 @@ enum State<R> {
 /// The half of a ticket that waits for the outcome.
 pub(crate) struct Promise<R> {
     slot: Arc<Mutex<State<R>>>,
-    lost: fn() -> R,
+    fallback: fn() -> R,
 }
 
 /// The half of a ticket that the site holds until the outcome is known. If it is dropped earlier,
-/// for example because a thread ended, it completes the ticket with the result of `lost`, so that
-/// the waiter does not hang.
+/// for example because a thread ended, it completes the ticket with the result of `fallback`, so
+/// that the waiter does not hang.
 pub(crate) struct Spender<R> {
     slot: Option<Arc<Mutex<State<R>>>>,
-    lost: fn() -> R,
+    fallback: fn() -> R,
 }
 
-/// Creates both halves. `lost` gives the outcome if the `Spender` is dropped.
-pub(crate) fn promise<R>(lost: fn() -> R) -> (Spender<R>, Promise<R>) {
+/// Creates both halves. `fallback` gives the outcome if the `Spender` is dropped.
+pub(crate) fn promise<R>(fallback: fn() -> R) -> (Spender<R>, Promise<R>) {
     let slot = Arc::new(Mutex::new(State::Waiting(None)));
     (
         Spender {
             slot: Some(slot.clone()),
-            lost,
+            fallback,
         },
-        Promise { slot, lost },
+        Promise { slot, fallback },
     )
 }
 
@@ -62,7 +62,7 @@ impl<R> Spender<R> {
 impl<R> Drop for Spender<R> {
     fn drop(&mut self) {
         let Some(slot) = self.slot.take() else { return };
-        if let Some(waker) = spend(&slot, (self.lost)()) {
+        if let Some(waker) = spend(&slot, (self.fallback)()) {
             waker.wake();
         }
     }
@@ -90,7 +90,7 @@ impl<R> Future for Promise<R> {
                 *state = State::Waiting(Some(cx.waker().clone()));
                 Poll::Pending
             }
-            State::Taken => Poll::Ready((self.lost)()),
+            State::Taken => Poll::Ready((self.fallback)()),
         }
     }
 }

@@ -47,13 +47,13 @@ impl Watchers {
     }
 
     /// Marks these partitions as changed. The caller wakes their readers after releasing its locks.
-    pub fn ring(&self, partitions: &[TopicPartition]) -> Vec<Waker> {
+    pub fn signal(&self, partitions: &[TopicPartition]) -> Vec<Waker> {
         let table = self.lock();
         let notifiers = partitions
             .iter()
             .filter_map(|tp| table.by_partition.get(tp));
         let notifiers = notifiers.flat_map(HashMap::values);
-        notifiers.flat_map(Notify::ring).collect()
+        notifiers.flat_map(Notify::signal).collect()
     }
 
     /// The partitions that are being watched.
@@ -102,9 +102,9 @@ mod tests {
         });
         let watchers = Watchers::default();
         let mut watch = watchers.watch(vec![own]);
-        watchers.ring(&[other]);
+        watchers.signal(&[other]);
         assert_eq!(block_on(poll_once(watch.changed())), None);
-        watchers.ring(&[other, own]);
+        watchers.signal(&[other, own]);
         assert_eq!(block_on(poll_once(watch.changed())), Some(()));
         drop(watch);
         assert_eq!(watchers.partitions(), []);

@@ -21,7 +21,7 @@ impl Interrupt {
     pub fn removes(path: Option<&Path>) -> Interrupt {
         let shared = Arc::new(Mutex::new(path.map(Path::to_owned)));
         if let Some(signals) = path.and_then(|_| Signals::catch().ok()) {
-            signals.stop_in_order();
+            signals.enable_graceful_stop();
             let shared = shared.clone();
             std::thread::spawn(move || watch(signals, &shared));
         }

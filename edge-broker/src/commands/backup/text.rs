@@ -91,8 +91,8 @@ fn lacks(summary: &Summary) -> Vec<String> {
         format!("what the disk could not read in {regions}: at least {messages}")
     });
     let file = |Named { key, value }: &Named| format!("the file {value} ({key})");
-    let set = |Named { key, value }: &Named| format!("{key} = {value} (a flag or a variable)");
-    let named = lacks.iter().map(file).chain(overrides.iter().map(set));
+    let setting = |Named { key, value }: &Named| format!("{key} = {value} (a flag or a variable)");
+    let named = lacks.iter().map(file).chain(overrides.iter().map(setting));
     let mut lines = Vec::from_iter(damage);
     lines.extend(spooled(summary).filter(|_| summary.about.state_only));
     if summary.about.is_merging {
@@ -155,7 +155,7 @@ pub fn restored(restored: &Restored, config: Option<&Config>, config_source: &So
     ];
     let mut waited = waiting(&restored.backup);
     if !waited.is_empty() {
-        waited.insert(0, fate_of_waiting(restored).to_owned());
+        waited.insert(0, backlog_heading(restored).to_owned());
     }
     let steps = steps(restored, config, config_source).concat();
     let head = summary(&restored.backup.summary) + &block("restored", lines);
@@ -181,7 +181,7 @@ fn unfinished_rules(restored: &Restored) -> Vec<String> {
     ]
 }
 
-fn fate_of_waiting(restored: &Restored) -> &'static str {
+fn backlog_heading(restored: &Restored) -> &'static str {
     match (restored.as_new, restored.backup.summary.about.state_only) {
         (true, _) => "these are left to the gateway of the backup, and are not sent from here:",
         (false, true) => "these are not in the backup, so the ledger counts them as lost:",
@@ -201,7 +201,7 @@ fn steps(restored: &Restored, config: Option<&Config>, config_source: &Source) -
         steps.push(command(what, &line));
         flags += &format!(" --config {file}");
     }
-    if config.is_some_and(|it| !is_same(&it.storage.dir, &restored.data)) {
+    if config.is_some_and(|it| !is_same_path(&it.storage.dir, &restored.data)) {
         let what = format!("Set storage.dir to {data}, or start with --data {data}.");
         steps.push(step(&what));
     }
@@ -259,16 +259,16 @@ fn command(what: &str, line: &str) -> String {
 
 /// The flag that names central, if the old gateway had it from a flag or a variable.
 fn central_flag(about: &About) -> String {
-    let given = about
+    let setting = about
         .overrides
         .iter()
         .find(|it| it.key == "central.bootstrap");
-    let servers = given.and_then(|it| serde_json::from_str::<Vec<String>>(&it.value).ok());
+    let servers = setting.and_then(|it| serde_json::from_str::<Vec<String>>(&it.value).ok());
     let word = servers.map(|servers| shell_word(Path::new(&servers.join(","))));
     word.map_or(String::new(), |word| format!(" --central {word}"))
 }
 
-fn is_same(one: &Path, other: &Path) -> bool {
+fn is_same_path(one: &Path, other: &Path) -> bool {
     one.canonicalize().ok() == other.canonicalize().ok()
 }
 

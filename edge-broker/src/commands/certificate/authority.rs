@@ -14,7 +14,7 @@ use rcgen::{
     Issuer, KeyPair, KeyUsagePurpose, date_time_ymd,
 };
 
-use super::Made;
+use super::Issued;
 use super::folder::Folder;
 use super::keys::{self, Kind};
 use crate::commands::tell;
@@ -26,8 +26,8 @@ const CERTIFICATE_DAYS: u64 = 5 * 365;
 const NAME: &str = "edge-broker authority";
 
 /// The remedy of last resort, because every client then needs the new authority's certificate.
-const NEW_AUTHORITY_FIX: &str = "or use another folder for a new authority, which each client then needs: \
-                    --out DIR";
+const NEW_AUTHORITY_FIX: &str = "or use another folder for a new authority, which each client then \
+                    needs: --out DIR";
 
 /// Signs certificates.
 ///
@@ -61,7 +61,7 @@ impl Authority {
         let (name, params) = (authority_name(&key), authority_params(&key)?);
         match certificate {
             None => {
-                let certificate = params.self_signed(&key).map_err(unsigned)?;
+                let certificate = params.self_signed(&key).map_err(signing_failure)?;
                 folder.write_certificate("ca.crt", &certificate.pem())?;
             }
             Some(certificate) if door::common_name(&certificate) == Some(name) => {}
@@ -77,7 +77,7 @@ impl Authority {
     }
 
     /// Signs the certificate of this gateway.
-    pub fn certify_server(&self, folder: &Folder, names: Vec<String>) -> Result<Made, Failure> {
+    pub fn certify_server(&self, folder: &Folder, names: Vec<String>) -> Result<Issued, Failure> {
         let mut params = CertificateParams::new(names.clone()).map_err(|_| {
             let text = format!("a name cannot stand in a certificate: {}", names.join(" "));
             Failure::usage(text).fix("names have letters, digits, '-' and '.'")
@@ -87,7 +87,7 @@ impl Authority {
     }
 
     /// Signs the certificate of a client.
-    pub fn certify_client(&self, folder: &Folder, name: &str) -> Result<Made, Failure> {
+    pub fn certify_client(&self, folder: &Folder, name: &str) -> Result<Issued, Failure> {
         let mut params = CertificateParams::default();
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         self.certify(folder, name, params, vec![name.to_owned()])
@@ -99,18 +99,20 @@ impl Authority {
         file: &str,
         mut params: CertificateParams,
         names: Vec<String>,
-    ) -> Result<Made, Failure> {
+    ) -> Result<Issued, Failure> {
         let [cert_file, key_file] = [format!("{file}.crt"), format!("{file}.key")];
         let key = keys::read_or_make(folder, &key_file, self.kind)?;
         let common_name = names.first().cloned().unwrap_or_default();
-        params.distinguished_name = named(common_name.chars().take(64).collect());
+        params.distinguished_name = subject(common_name.chars().take(64).collect());
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
-        let until_ms = date_and_number(&mut params, CERTIFICATE_DAYS)?;
-        let certificate = params.signed_by(&key, &self.issuer).map_err(unsigned)?;
-        keep_foreign(folder, &cert_file)?;
+        let until_ms = set_validity_and_serial(&mut params, CERTIFICATE_DAYS)?;
+        let certificate = params
+            .signed_by(&key, &self.issuer)
+            .map_err(signing_failure)?;
+        back_up_foreign(folder, &cert_file)?;
         folder.write_certificate(&cert_file, &certificate.pem())?;
-        Ok(Made {
+        Ok(Issued {
             ca_file: folder.path("ca.crt"),
             cert_file: folder.path(&cert_file),
             key_file: folder.path(&key_file),
@@ -123,7 +125,7 @@ impl Authority {
 }
 
 /// Saves a certificate of another authority before it is replaced, since it cannot be made again.
-fn keep_foreign(folder: &Folder, file: &str) -> Result<(), Failure> {
+fn back_up_foreign(folder: &Folder, file: &str) -> Result<(), Failure> {
     if let Ok(Some(old)) = folder.certificate(file)
         && !old.windows(NAME.len()).any(|it| it == NAME.as_bytes())
         && let Some(text) = folder.read(file)?
@@ -145,22 +147,22 @@ fn keep_foreign(folder: &Folder, file: &str) -> Result<(), Failure> {
 /// keys confuse clients that trust both.
 fn authority_name(key: &KeyPair) -> String {
     // The first bytes are the same in all keys of a kind.
-    let common = if keys::is_rsa(key) { 10 } else { 1 };
-    let digits = key.public_key_raw().iter().skip(common).take(4);
+    let prefix_len = if keys::is_rsa(key) { 10 } else { 1 };
+    let digits = key.public_key_raw().iter().skip(prefix_len).take(4);
     let digits: String = digits.map(|byte| format!("{byte:02x}")).collect();
     format!("{NAME} {digits}")
 }
 
 fn authority_params(key: &KeyPair) -> Result<CertificateParams, Failure> {
     let mut params = CertificateParams::default();
-    params.distinguished_name = named(authority_name(key));
+    params.distinguished_name = subject(authority_name(key));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    date_and_number(&mut params, AUTHORITY_DAYS)?;
+    set_validity_and_serial(&mut params, AUTHORITY_DAYS)?;
     Ok(params)
 }
 
-fn named(name: String) -> DistinguishedName {
+fn subject(name: String) -> DistinguishedName {
     let mut names = DistinguishedName::new();
     names.push(DnType::CommonName, name);
     names
@@ -170,7 +172,7 @@ fn named(name: String) -> DistinguishedName {
 ///
 /// rcgen would derive the number from the key, which a renewal keeps. Firefox refuses a second
 /// certificate with the same issuer and number.
-fn date_and_number(params: &mut CertificateParams, days: u64) -> Result<i64, Failure> {
+fn set_validity_and_serial(params: &mut CertificateParams, days: u64) -> Result<i64, Failure> {
     let number: [u8; 16] = door::random().map_err(Failure::io)?;
     params.serial_number = Some(number.to_vec().into());
     let begin = date_time_ymd(1970, 1, 1);
@@ -179,7 +181,7 @@ fn date_and_number(params: &mut CertificateParams, days: u64) -> Result<i64, Fai
     Ok(until_ms)
 }
 
-fn unsigned(_: rcgen::Error) -> Failure {
+fn signing_failure(_: rcgen::Error) -> Failure {
     Failure::new(
         Exit::SOFTWARE,
         "the key of the authority cannot sign the certificate",

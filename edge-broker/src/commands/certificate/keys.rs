@@ -37,7 +37,7 @@ pub(super) fn is_rsa(key: &KeyPair) -> bool {
 pub(super) fn read(
     folder: &Folder,
     file: &str,
-    otherwise: &str,
+    last_fix: &str,
 ) -> Result<Option<KeyPair>, Failure> {
     let unusable = |_| {
         let text = format!(
@@ -45,7 +45,7 @@ pub(super) fn read(
             folder.path(file).display()
         );
         let fix = "it needs PKCS #8 without a passphrase: openssl pkey -in FILE -out NEW";
-        Failure::io(text).fix(fix).fix(otherwise)
+        Failure::io(text).fix(fix).fix(last_fix)
     };
     let key = folder.read(file)?.map(|pem| KeyPair::from_pem(&pem));
     key.transpose().map_err(unusable)
@@ -54,9 +54,9 @@ pub(super) fn read(
 /// Loads a key, or generates one. An existing key is reused because peers may have pinned it. For
 /// the same reason, a key that is replaced by an RSA key is saved next to the new one.
 pub(super) fn read_or_make(folder: &Folder, file: &str, kind: Kind) -> Result<KeyPair, Failure> {
-    let before = match read(folder, file, "or move it away for a new one")? {
+    let old_key = match read(folder, file, "or move it away for a new one")? {
         Some(key) if kind == Kind::Any || is_rsa(&key) => return Ok(key),
-        before => before,
+        old_key => old_key,
     };
     let key = match kind {
         Kind::Any => KeyPair::generate().map_err(|_| {
@@ -67,8 +67,8 @@ pub(super) fn read_or_make(folder: &Folder, file: &str, kind: Kind) -> Result<Ke
         })?,
         Kind::Rsa => generate_rsa(folder, file)?,
     };
-    if let Some(before) = before {
-        folder.write_key(&format!("{file}.before"), &before.serialize_pem())?;
+    if let Some(old_key) = old_key {
+        folder.write_key(&format!("{file}.before"), &old_key.serialize_pem())?;
     }
     folder.write_key(file, &key.serialize_pem())?;
     Ok(key)
@@ -81,8 +81,8 @@ fn generate_rsa(folder: &Folder, file: &str) -> Result<KeyPair, Failure> {
         .stdin(Stdio::null())
         .output()
     {
-        Ok(made) => match KeyPair::from_pem(&String::from_utf8_lossy(&made.stdout)) {
-            Ok(key) if made.status.success() && is_rsa(&key) => return Ok(key),
+        Ok(finished) => match KeyPair::from_pem(&String::from_utf8_lossy(&finished.stdout)) {
+            Ok(key) if finished.status.success() && is_rsa(&key) => return Ok(key),
             _ => "it gave none",
         },
         Err(error) if error.kind() == ErrorKind::NotFound => "it is not installed",

@@ -3,9 +3,9 @@
 
 use admin::api::{Setting, SettingSource, path};
 
-use super::{Made, as_toml, comment};
+use super::{Issued, as_toml, comment};
 use crate::cli::Common;
-use crate::commands::file_of;
+use crate::commands::config_file_of;
 use crate::config::{Config, is_same_file};
 
 /// The settings of the gateway that a certificate is for.
@@ -21,7 +21,7 @@ pub struct Listeners {
 impl Listeners {
     pub fn find(common: &Common) -> Listeners {
         let (gateway, report) = common.running().unzip();
-        let config = common.config.clone().or_else(|| file_of(&report?));
+        let config = common.config.clone().or_else(|| config_file_of(&report?));
         let config = Common {
             config,
             ..common.clone()
@@ -39,13 +39,13 @@ impl Listeners {
     }
 
     /// Whether any listener presents the certificate.
-    pub fn present(&self, made: &Made) -> bool {
-        self.running.iter().any(|it| names(it, made))
+    pub fn any_presents(&self, made: &Issued) -> bool {
+        self.running.iter().any(|it| points_to(it, made))
     }
 }
 
 /// Whether the setting is a `cert_file` that points to this certificate.
-fn names(setting: &Setting, made: &Made) -> bool {
+fn points_to(setting: &Setting, made: &Issued) -> bool {
     let path = setting
         .value
         .as_str()
@@ -55,13 +55,13 @@ fn names(setting: &Setting, made: &Made) -> bool {
 
 /// The configuration lines for a new TLS listener, and its port. Returns `None` if an MQTT listener
 /// already uses the certificate.
-pub fn to_add(listeners: &Listeners, made: &Made) -> Option<(String, u16)> {
+pub fn to_add(listeners: &Listeners, made: &Issued) -> Option<(String, u16)> {
     let Listeners { file, running, .. } = listeners;
-    let of_mqtt = || {
+    let mqtt_settings = || {
         file.iter()
             .filter(|it| it.key.starts_with("mqtt.listener["))
     };
-    if of_mqtt().any(|it| names(it, made)) {
+    if mqtt_settings().any(|it| points_to(it, made)) {
         return None;
     }
     let is_taken = |port: &u16| {
@@ -74,12 +74,12 @@ pub fn to_add(listeners: &Listeners, made: &Made) -> Option<(String, u16)> {
             .any(|it| it.ends_with(&format!(":{port}")))
     };
     let port = (8883..u16::MAX).find(|port| !is_taken(port))?;
-    let first = || {
+    let first_listener = || {
         running
             .iter()
             .filter_map(|it| Some((it.key.strip_prefix("mqtt.listener[0].")?, it)))
     };
-    let has_flag = first()
+    let has_flag = first_listener()
         .any(|(key, it)| key == "address" && matches!(it.source, SettingSource::Flag { .. }));
     let mut text = comment(match has_flag {
         true => {
@@ -89,9 +89,9 @@ pub fn to_add(listeners: &Listeners, made: &Made) -> Option<(String, u16)> {
         false => "Add this to the end of the configuration file, and run edge-broker reload:",
     });
     // The first section in a file replaces the built-in listener.
-    if !of_mqtt().any(|it| matches!(it.source, SettingSource::File { .. })) {
+    if !mqtt_settings().any(|it| matches!(it.source, SettingSource::File { .. })) {
         text += "\n[[mqtt.listener]]  # the listener that you have now\n";
-        for (key, it) in first() {
+        for (key, it) in first_listener() {
             if key == "address" || it.source != SettingSource::Default && it.value != "" {
                 text += &format!("{key} = {}\n", it.value);
             }

@@ -20,9 +20,9 @@ use crate::examination::{self, absolute};
 const CHECK: &str = "gateway";
 
 /// The deadline for reading the configuration, counted from the start of the command.
-const READ: Duration = Duration::from_secs(3);
+const CONFIG_DEADLINE: Duration = Duration::from_secs(3);
 /// The deadline for the gateway's answer, counted from the start of the command.
-pub const ANSWERED: Duration = Duration::from_secs(6);
+pub const STATUS_DEADLINE: Duration = Duration::from_secs(6);
 
 /// The gateway as it is seen from outside.
 pub struct Target {
@@ -41,18 +41,18 @@ pub struct Target {
 }
 
 impl Target {
-    /// Finds the gateway and its state, returning within [`ANSWERED`] of `begun`.
+    /// Finds the gateway and its state, returning within [`STATUS_DEADLINE`] of `begun`.
     pub fn find(common: &Common, begun: Instant) -> Target {
-        let (own, is_default) = (
+        let (task_flags, is_default) = (
             common.clone(),
             common.data.is_none() && common.config.is_none(),
         );
-        let (data, config, file) = Task::start(move || read(&own))
-            .wait(begun + READ)
+        let (data, config, file) = Task::start(move || read(&task_flags))
+            .wait(begun + CONFIG_DEADLINE)
             .unwrap_or_else(|| {
                 let file = common.config.clone().map_or(Source::BuiltIn, Source::File);
                 let data = common.data.clone().unwrap_or_else(data_dir_by_default);
-                (data, None, examination::hangs(&file))
+                (data, None, examination::timeout_line(&file))
             });
         let (data, config_flag) = (absolute(&data), common.config.as_deref().map(absolute));
         let (folder, flag) = (data.clone(), config_flag.clone());
@@ -62,7 +62,7 @@ impl Target {
         };
         let found =
             Task::start(move || state(&folder, is_default, &|words| command(&folder, words)));
-        let found = found.wait(begun + ANSWERED);
+        let found = found.wait(begun + STATUS_DEADLINE);
         let (state, line) = found.unwrap_or_else(|| silent("it hangs", &data));
         Target {
             data,
@@ -93,17 +93,17 @@ impl Target {
 fn read(common: &Common) -> (PathBuf, Option<Config>, Line) {
     let source = Source::find(common.config.as_deref());
     let read = Config::read(&common.flags());
-    let line = examination::judge_file(&source, &read, None);
+    let line = examination::check_file(&source, &read, None);
     match read {
         Ok(config) => (config.storage.dir.clone(), Some(config), line),
         Err(_) => {
-            let named = || {
+            let configured = || {
                 data_dir_in(
                     &source.read_leniently().unwrap_or_default(),
                     &common.flags(),
                 )
             };
-            (common.data.clone().unwrap_or_else(named), None, line)
+            (common.data.clone().unwrap_or_else(configured), None, line)
         }
     }
 }
@@ -120,7 +120,7 @@ fn state(data: &Path, is_default: bool, command: &dyn Fn(&str) -> String) -> (St
             (State::Silent, Line::warn(CHECK, report.verdict.text, fix))
         }
         Ok(report) => {
-            let line = examination::runs(&report);
+            let line = examination::running_line(&report);
             (State::Running(Box::new(report)), line)
         }
         Err(_) if is_of_another_user(data, is_default) => {
@@ -147,11 +147,11 @@ fn silent(why: &str, data: &Path) -> (State, Line) {
 /// Whether the folder is inaccessible because another user owns it, or is missing while another
 /// user's gateway is running.
 fn is_of_another_user(data: &Path, is_default: bool) -> bool {
-    let own = rustix::process::geteuid().as_raw();
-    let is_foreign = |path: &Path| fs::metadata(path).is_ok_and(|found| found.uid() != own);
+    let own_uid = rustix::process::geteuid().as_raw();
+    let is_foreign = |path: &Path| fs::metadata(path).is_ok_and(|found| found.uid() != own_uid);
     match fs::read_dir(data).map_err(|error| error.kind()) {
         Err(ErrorKind::PermissionDenied) => is_foreign(data) || !data.exists(),
-        Err(_) if own != 0 && is_default => runs_as_another_user(),
+        Err(_) if own_uid != 0 && is_default => runs_as_another_user(),
         _ => false,
     }
 }

@@ -15,8 +15,8 @@ use routes::TOPIC_HEADER;
 use sinks::line::printable;
 
 use super::json;
-use super::rows::{MESSAGE_BYTES_MAX, Mistake, Row, add_mqtt_topic, whole};
-use super::time::{DATED_MS, Times};
+use super::rows::{MESSAGE_BYTES_MAX, Mistake, Row, add_mqtt_topic, parse_integer};
+use super::time::{DATED_MS, TimeParser};
 use crate::cli::export::TimeUnit;
 
 /// The header row. The value is not the last column, so that a file truncated in the middle of a
@@ -34,9 +34,9 @@ pub fn row(message: &Message) -> String {
         ms => ms.to_string(),
     };
     let mut headers = message.headers.iter();
-    let named = headers.find(|(name, _)| name.show().as_bytes() == TOPIC_HEADER);
-    let viewed = message.mqtt_topic.clone().map(Blob::Text);
-    let topic = viewed.as_ref().or_else(|| named?.1.as_ref());
+    let topic_header = headers.find(|(name, _)| name.show().as_bytes() == TOPIC_HEADER);
+    let explicit_topic = message.mqtt_topic.clone().map(Blob::Text);
+    let topic = explicit_topic.as_ref().or_else(|| topic_header?.1.as_ref());
     let mqtt_topic = match topic.map(|topic| encoded(Some(topic))) {
         Some((topic, "text")) => topic,
         _ => Cow::Borrowed(""),
@@ -46,7 +46,7 @@ pub fn row(message: &Message) -> String {
     let headers = serde_json::to_string(&message.headers).unwrap_or_default();
     let cells = [
         &*time,
-        &guarded(&message.topic),
+        &escape_formula(&message.topic),
         &message.partition.to_string(),
         &message.offset.to_string(),
         &mqtt_topic,
@@ -66,22 +66,24 @@ pub fn row(message: &Message) -> String {
 fn encoded(blob: Option<&Blob>) -> (Cow<'_, str>, &'static str) {
     match blob {
         None => ("".into(), "null"),
-        Some(Blob::Text(text)) if printable(text.as_bytes()).is_some() => (guarded(text), "text"),
+        Some(Blob::Text(text)) if printable(text.as_bytes()).is_some() => {
+            (escape_formula(text), "text")
+        }
         Some(Blob::Text(text)) => (format!("0x{}", hex(text.as_bytes())).into(), "hex"),
         Some(Blob::Hex { hex }) => (format!("0x{hex}").into(), "hex"),
     }
 }
 
 /// Prefixes text that looks like a formula with an apostrophe.
-fn guarded(text: &str) -> Cow<'_, str> {
+fn escape_formula(text: &str) -> Cow<'_, str> {
     match is_formula(text) {
         true => format!("'{text}").into(),
         false => text.into(),
     }
 }
 
-/// Removes the apostrophe that `guarded` added, if any.
-fn unguarded(cell: &str) -> &str {
+/// Removes the apostrophe that `escape_formula` added, if any.
+fn unescape_formula(cell: &str) -> &str {
     let text = cell.strip_prefix('\'');
     text.filter(|text| is_formula(text)).unwrap_or(cell)
 }
@@ -120,13 +122,13 @@ impl Columns {
         };
         let padded = cells.iter().map(|cell| cell.starts_with(' ')).collect();
         let mut columns = Columns(cells.iter().map(name).collect(), padded);
-        for (alias, own) in [("timestamp", "time"), ("payload", "value")] {
-            if !columns.0.iter().any(|it| it == own) {
+        for (alias, canonical) in [("timestamp", "time"), ("payload", "value")] {
+            if !columns.0.iter().any(|it| it == canonical) {
                 columns
                     .0
                     .iter_mut()
                     .filter(|it| *it == alias)
-                    .for_each(|it| own.clone_into(it));
+                    .for_each(|it| canonical.clone_into(it));
             }
         }
         let has = |name: &str| columns.0.iter().any(|it| it == name);
@@ -169,39 +171,39 @@ impl Columns {
             let unpadded = cells[at].strip_prefix(' ').filter(|_| self.1[at]);
             Some(unpadded.unwrap_or(&cells[at]))
         };
-        let word = |name: &str| cell(name).map(str::trim).filter(|text| !text.is_empty());
+        let trimmed = |name: &str| cell(name).map(str::trim).filter(|text| !text.is_empty());
         let bytes = |name: &str| {
             let column = format!("{name}_encoding");
-            decoded(name, cell(name).unwrap_or_default(), word(&column))
+            decoded(name, cell(name).unwrap_or_default(), trimmed(&column))
         };
-        let is_of_log = word("offset").is_some();
-        let times = Times { unit, is_of_log };
+        let has_offset = trimmed("offset").is_some();
+        let times = TimeParser { unit, has_offset };
         let mut record = Record {
-            timestamp_ms: match word("timestamp_ms") {
+            timestamp_ms: match trimmed("timestamp_ms") {
                 Some(ms) => times.of_number("timestamp_ms", ms)?,
-                None => times.of_date("time", word("time").unwrap_or_default())?,
+                None => times.of_date("time", trimmed("time").unwrap_or_default())?,
             },
             key: bytes("key")?.map(Into::into),
             value: bytes("value")?.map(Into::into),
-            headers: word("headers").map_or(Ok(Vec::new()), json::headers_of_cell)?,
+            headers: trimmed("headers").map_or(Ok(Vec::new()), json::headers_of_cell)?,
         };
         if let Some(topic) = cell("mqtt_topic").filter(|topic| !topic.is_empty()) {
-            let topic = unguarded(topic);
+            let topic = unescape_formula(topic);
             // The export may have derived the MQTT topic from the key, using a route. In that case
             // the row lists all of its headers, and none must be added.
-            let is_of_key =
-                word("headers").is_some() && record.key.as_deref() == Some(topic.as_bytes());
-            if !is_of_key || record.headers.iter().any(|it| it.key == TOPIC_HEADER) {
+            let is_from_key =
+                trimmed("headers").is_some() && record.key.as_deref() == Some(topic.as_bytes());
+            if !is_from_key || record.headers.iter().any(|it| it.key == TOPIC_HEADER) {
                 add_mqtt_topic(&mut record, "mqtt_topic", topic)?;
             }
         }
         let number = |text: &str| {
             let wrong = || Mistake::of("partition", "it takes a number from 0 on", text);
-            whole(text).ok_or_else(wrong)
+            parse_integer(text).ok_or_else(wrong)
         };
         Ok(Row {
-            topic: word("topic").map(|topic| unguarded(topic).to_owned()),
-            partition: word("partition").map(number).transpose()?,
+            topic: trimmed("topic").map(|topic| unescape_formula(topic).to_owned()),
+            partition: trimmed("partition").map(number).transpose()?,
             record,
         })
     }
@@ -253,7 +255,7 @@ impl Columns {
 fn decoded(name: &str, cell: &str, encoding: Option<&str>) -> Result<Option<Vec<u8>>, Mistake> {
     match encoding.map(str::to_lowercase).as_deref() {
         None if cell.is_empty() && name == "key" => Ok(None),
-        None | Some("text") => Ok(Some(unguarded(cell).into())),
+        None | Some("text") => Ok(Some(unescape_formula(cell).into())),
         Some("null") if cell.trim().is_empty() => Ok(None),
         Some("null") => {
             let text = format!("{name}_encoding is null, so it has to be empty");

@@ -91,10 +91,10 @@ struct Import<'a> {
 
 impl Import<'_> {
     fn run(&self) -> Result<Summary, Failure> {
-        let untouched = |failure: Failure| failure.fix("no message was stored");
-        let (needs, mut summary) = self.check().map_err(untouched)?;
+        let nothing_stored = |failure: Failure| failure.fix("no message was stored");
+        let (needs, mut summary) = self.check().map_err(nothing_stored)?;
         let prepared = self.gateway.ask(path::PREPARE_IMPORT, &needs);
-        let prepared: Prepared = prepared.map_err(untouched)?;
+        let prepared: Prepared = prepared.map_err(nothing_stored)?;
         summary.skipped = match prepared.stored.checked_rem(summary.messages) {
             Some(0) if prepared.stored > 0 && !self.args.again => summary.messages,
             rest => rest.unwrap_or(0),
@@ -137,25 +137,25 @@ impl Import<'_> {
             digest: SipHasher13::new(),
             bytes: Vec::new(),
             count: 0,
-            unnamed: 0,
+            lost_topics: 0,
         })
     }
 
     /// Validates the whole file and collects its requirements for the gateway's topics.
     fn check(&self) -> Result<(Prepare, Summary), Failure> {
-        let (mut file, mut summary) = (Prepare::default(), Summary::default());
+        let (mut request, mut summary) = (Prepare::default(), Summary::default());
         let mut messages = self.messages()?;
         while let Some(found) = messages.next()? {
             let (line, ms) = (found.line, found.record.timestamp_ms);
             summary.first_ms = Some(summary.first_ms.unwrap_or(ms).min(ms));
             summary.last_ms = summary.last_ms.max(Some(ms));
-            let needs = file.topics.entry(found.topic).or_default();
+            let needs = request.topics.entry(found.topic).or_default();
             needs.largest = needs.largest.max((found.record.bytes(), line));
             if self.args.keep_partitions {
                 needs.partition = needs.partition.max((found.partition, line));
             }
             needs.keyless = needs.keyless.or(found.record.key.is_none().then_some(line));
-            if file.topics.len() > TOPICS_MAX {
+            if request.topics.len() > TOPICS_MAX {
                 return Err(Mistake::new("topic", "a file names at most 10,000 topics").at(line));
             }
             if messages.count.is_multiple_of(PROGRESS_STEP) {
@@ -164,17 +164,17 @@ impl Import<'_> {
             }
         }
         self.warn_of_ignored(&messages);
-        (file.digest, file.dry_run) = (messages.digest.finish(), self.args.dry_run);
+        (request.digest, request.dry_run) = (messages.digest.finish(), self.args.dry_run);
         (summary.messages, summary.dry_run) = (messages.count, self.args.dry_run);
-        summary.topics = file.topics.keys().cloned().collect();
-        Ok((file, summary))
+        summary.topics = request.topics.keys().cloned().collect();
+        Ok((request, summary))
     }
 
     /// Warns about the parts of the file that the import ignores.
     fn warn_of_ignored(&self, messages: &Messages<'_>) {
         let rows = &messages.rows;
-        if messages.unnamed > 0 {
-            let count = counted(messages.unnamed, "message");
+        if messages.lost_topics > 0 {
+            let count = counted(messages.lost_topics, "message");
             self.progress.println(&format!(
                 "warning: --topic replaces the topic of {count} with a key of their own"
             ));
@@ -227,7 +227,7 @@ impl Import<'_> {
 }
 
 /// A message with its line number in the file and its destination in the log.
-struct Found {
+struct Routed {
     line: u64,
     topic: String,
     partition: u32,
@@ -246,11 +246,11 @@ struct Messages<'a> {
     count: u64,
     /// The number of messages that lost their original topic, which may name a sensor, because
     /// `--topic` replaced it and they already have a key.
-    unnamed: u64,
+    lost_topics: u64,
 }
 
 impl Messages<'_> {
-    fn next(&mut self) -> Result<Option<Found>, Failure> {
+    fn next(&mut self) -> Result<Option<Routed>, Failure> {
         let Some((line, row)) = self.rows.next()? else {
             return Ok(None);
         };
@@ -276,7 +276,7 @@ impl Messages<'_> {
             Some(_) if self.args.topic.is_none() || row.topic == self.args.topic => {}
             Some(name) if name.contains('/') => row.take_mqtt_topic()?,
             Some(name) if name.is_empty() || row.partition.is_some() => {}
-            Some(_) if row.record.key.is_some() => self.unnamed += 1,
+            Some(_) if row.record.key.is_some() => self.lost_topics += 1,
             Some(name) => row.record.key = Some(name.clone().into()),
             None => {}
         }
@@ -284,7 +284,7 @@ impl Messages<'_> {
     }
 
     /// Determines the destination topic and partition of a row, and checks its size.
-    fn route_row(&mut self, line: u64, mut row: Row) -> Result<Found, Mistake> {
+    fn route_row(&mut self, line: u64, mut row: Row) -> Result<Routed, Mistake> {
         self.keep_name(&mut row)?;
         if !self.has_routes && row.topic.as_ref().is_some_and(|name| name.contains('/')) {
             row.take_mqtt_topic()?;
@@ -305,7 +305,7 @@ impl Messages<'_> {
         if row.record.bytes() > MESSAGE_BYTES_MAX {
             return Err(Mistake::too_large("value"));
         }
-        Ok(Found {
+        Ok(Routed {
             line,
             topic,
             partition: row.partition.unwrap_or(0),

@@ -13,7 +13,7 @@ use flate2::bufread::MultiGzDecoder;
 use host::failure::Failure;
 
 /// The magic bytes of unsupported compressed formats, each with a hint on how to unpack it.
-const PACKED: [(&[u8], &str); 2] = [
+const UNSUPPORTED_FORMATS: [(&[u8], &str); 2] = [
     (
         b"\x28\xb5\x2f\xfd",
         "zstdcat FILE | edge-broker import messages -",
@@ -25,7 +25,7 @@ const PACKED: [(&[u8], &str); 2] = [
 ];
 
 /// Converts two bytes into a UTF-16 code unit.
-type Unit = fn([u8; 2]) -> u16;
+type Utf16Decoder = fn([u8; 2]) -> u16;
 
 /// Opens a file, or standard input for `-`. If a temporary copy is needed, it is created in
 /// `$TMPDIR`, or in the data folder if that is not set.
@@ -52,24 +52,27 @@ pub fn open(path: &Path, data: &Path) -> Result<File, Failure> {
         .fill_buf()
         .map_err(unreadable)?
         .starts_with(b"\x1f\x8b");
-    let cut = |error| unreadable(error).fix("its gzip is cut or damaged; copy the file again");
+    let bad_gzip = |error| unreadable(error).fix("its gzip is cut or damaged; copy the file again");
     if is_gzip {
         let mut reader = BufReader::new(MultiGzDecoder::new(reader));
-        let unit = unit_of(reader.fill_buf().map_err(cut)?, path)?;
-        return copied(reader, unit, data, &cut);
+        let unit = detect_utf16(reader.fill_buf().map_err(bad_gzip)?, path)?;
+        return temporary_copy(reader, unit, data, &bad_gzip);
     }
-    match unit_of(reader.buffer(), path)? {
+    match detect_utf16(reader.buffer(), path)? {
         None if is_regular => Ok(reader.into_inner()),
-        unit => copied(reader, unit, data, &|it| {
+        unit => temporary_copy(reader, unit, data, &|it| {
             unreadable(it).fix("save it as UTF-8")
         }),
     }
 }
 
 /// Detects UTF-16 from the first bytes of a file and returns the decoder for its byte order. Fails
-/// for the formats in `PACKED`.
-fn unit_of(first: &[u8], path: &Path) -> Result<Option<Unit>, Failure> {
-    if let Some((_, fix)) = PACKED.iter().find(|(magic, _)| first.starts_with(magic)) {
+/// for the formats in `UNSUPPORTED_FORMATS`.
+fn detect_utf16(first: &[u8], path: &Path) -> Result<Option<Utf16Decoder>, Failure> {
+    if let Some((_, fix)) = UNSUPPORTED_FORMATS
+        .iter()
+        .find(|(magic, _)| first.starts_with(magic))
+    {
         let text = format!("this file is packed, and no text: {}", path.display());
         return Err(Failure::refused(text).fix(*fix));
     }
@@ -82,15 +85,17 @@ fn unit_of(first: &[u8], path: &Path) -> Result<Option<Unit>, Failure> {
 
 /// Copies the input to a temporary file as UTF-8. `undecodable` builds the failure for input that
 /// cannot be decoded.
-fn copied(
+fn temporary_copy(
     from: impl BufRead,
-    unit: Option<Unit>,
+    unit: Option<Utf16Decoder>,
     data: &Path,
-    wrong: &dyn Fn(io::Error) -> Failure,
+    undecodable: &dyn Fn(io::Error) -> Failure,
 ) -> Result<File, Failure> {
     let folder = std::env::var_os("TMPDIR").map_or_else(|| data.to_owned(), PathBuf::from);
     copy(from, unit, &folder).map_err(|error| match error.kind() {
-        ErrorKind::InvalidData | ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => wrong(error),
+        ErrorKind::InvalidData | ErrorKind::InvalidInput | ErrorKind::UnexpectedEof => {
+            undecodable(error)
+        }
         _ => {
             let text = format!("cannot copy the input to {}: {error}", folder.display());
             Failure::io(text).fix(
@@ -101,7 +106,7 @@ fn copied(
     })
 }
 
-fn copy(mut from: impl BufRead, unit: Option<Unit>, folder: &Path) -> io::Result<File> {
+fn copy(mut from: impl BufRead, unit: Option<Utf16Decoder>, folder: &Path) -> io::Result<File> {
     let path = folder.join(format!("edge-broker-import-{}", std::process::id()));
     let mut options = File::options();
     let file = (options.read(true).write(true).create_new(true).mode(0o600)).open(&path)?;
@@ -116,21 +121,21 @@ fn copy(mut from: impl BufRead, unit: Option<Unit>, folder: &Path) -> io::Result
     Ok(file)
 }
 
-fn copy_utf16(mut from: impl BufRead, unit: Unit, to: &mut impl Write) -> io::Result<()> {
-    let wrong = || io::Error::new(ErrorKind::InvalidData, "it is cut or wrong UTF-16");
-    let mut ended = Ok(());
+fn copy_utf16(mut from: impl BufRead, unit: Utf16Decoder, to: &mut impl Write) -> io::Result<()> {
+    let invalid = || io::Error::new(ErrorKind::InvalidData, "it is cut or wrong UTF-16");
+    let mut read_result = Ok(());
     let units = std::iter::from_fn(|| {
         let mut pair = [0; 2];
-        ended = match from.fill_buf() {
+        read_result = match from.fill_buf() {
             Ok([]) => return None,
-            Ok(_) => from.read_exact(&mut pair).map_err(|_| wrong()),
+            Ok(_) => from.read_exact(&mut pair).map_err(|_| invalid()),
             Err(error) => Err(error),
         };
-        ended.is_ok().then(|| unit(pair))
+        read_result.is_ok().then(|| unit(pair))
     });
     for letter in char::decode_utf16(units) {
-        let letter = letter.map_err(|_| wrong())?;
+        let letter = letter.map_err(|_| invalid())?;
         to.write_all(letter.encode_utf8(&mut [0; 4]).as_bytes())?;
     }
-    ended
+    read_result
 }

@@ -9,13 +9,15 @@ use admin::record::Blob;
 use edge_site::{Header, Record};
 use serde_json::error::Category;
 
-use super::rows::{MESSAGE_BYTES_MAX, Mistake, Row, UNKNOWN_MAX, check_headers, utf8, whole};
+use super::rows::{
+    MESSAGE_BYTES_MAX, Mistake, Row, UNKNOWN_MAX, check_headers, parse_integer, utf8,
+};
 use super::span::Span;
-use super::time::Times;
+use super::time::TimeParser;
 use crate::cli::export::TimeUnit;
 
-const BYTES: &str = r#"it takes a string, null, or pairs of digits as in {"hex":"00ff"}"#;
-const PAIRS: &str = r#"it takes a list of pairs, such as [["unit","bar"]]"#;
+const EXPECTED_BYTES: &str = r#"it takes a string, null, or pairs of digits as in {"hex":"00ff"}"#;
+const EXPECTED_PAIRS: &str = r#"it takes a list of pairs, such as [["unit","bar"]]"#;
 
 /// The maximum number of fields in a line.
 const FIELDS_MAX: usize = 16_384;
@@ -32,17 +34,17 @@ const PROPERTIES: [(&str, &str); 5] = [
 /// Parses a line. Returns its message and the names of up to `UNKNOWN_MAX` unrecognised fields.
 pub fn read(line: &[u8], unit: Option<TimeUnit>) -> Result<(Row, Vec<String>), Mistake> {
     let mut fields = Fields::of(line)?;
-    let is_of_log = fields.take("offset").is_some();
-    let times = Times { unit, is_of_log };
+    let has_offset = fields.take("offset").is_some();
+    let times = TimeParser { unit, has_offset };
     // kcat and mosquitto_sub call the value `payload`.
-    let is_of_tool = fields.has("payload") && !fields.has("value");
-    let row = if is_of_tool && fields.has("tst") {
-        of_mosquitto_sub(&mut fields)?
-    } else if is_of_tool && is_of_log {
-        of_kcat(&mut fields, times)?
+    let is_foreign = fields.has("payload") && !fields.has("value");
+    let row = if is_foreign && fields.has("tst") {
+        parse_mosquitto_sub(&mut fields)?
+    } else if is_foreign && has_offset {
+        parse_kcat(&mut fields, times)?
     } else {
         utf8(line)?;
-        of_export(&mut fields, times)?
+        parse_export(&mut fields, times)?
     };
     let unknown = fields.0.into_iter().take(UNKNOWN_MAX);
     Ok((row, unknown.map(|(name, _)| name.into_owned()).collect()))
@@ -81,7 +83,7 @@ impl<'t> Fields<'t> {
         self.take(name).unwrap_or(Span::NULL)
     }
 
-    fn needed(&mut self, name: &str) -> Result<Span<'t>, Mistake> {
+    fn required(&mut self, name: &str) -> Result<Span<'t>, Mistake> {
         let missing = || Mistake::new(name, "it is missing; every message needs this field");
         self.take(name).ok_or_else(missing)
     }
@@ -110,31 +112,31 @@ impl<'t> Fields<'t> {
         };
         let number = |value: Span<'_>| {
             let text = "it takes a number from 0 on";
-            whole(&value.text()).ok_or_else(|| wrong("partition", text, value))
+            parse_integer(&value.text()).ok_or_else(|| wrong("partition", text, value))
         };
-        let mut given = |name| self.take(name).filter(|value| *value != Span::NULL);
+        let mut non_null = |name| self.take(name).filter(|value| *value != Span::NULL);
         Ok(Row {
-            topic: given("topic").map(name).transpose()?,
-            partition: given("partition").map(number).transpose()?,
+            topic: non_null("topic").map(name).transpose()?,
+            partition: non_null("partition").map(number).transpose()?,
             record,
         })
     }
 }
 
-fn of_export(fields: &mut Fields<'_>, times: Times) -> Result<Row, Mistake> {
+fn parse_export(fields: &mut Fields<'_>, times: TimeParser) -> Result<Row, Mistake> {
     // An export includes this field if it derived the MQTT topic from a route. The field is not
     // part of the stored record.
-    if times.is_of_log {
+    if times.has_offset {
         fields.ignore(&["mqtt_topic"]);
     }
     let timestamp_ms = match fields.has("time") && !fields.has("timestamp_ms") {
-        true => times.of_date("time", &fields.needed("time")?.text())?,
-        false => times.of_number("timestamp_ms", &fields.needed("timestamp_ms")?.text())?,
+        true => times.of_date("time", &fields.required("time")?.text())?,
+        false => times.of_number("timestamp_ms", &fields.required("timestamp_ms")?.text())?,
     };
     let record = Record {
         timestamp_ms,
-        key: encoded("key", fields.or_null("key"), fields.is_hex("key")?)?.map(Into::into),
-        value: encoded("value", fields.needed("value")?, fields.is_hex("value")?)?.map(Into::into),
+        key: decode("key", fields.or_null("key"), fields.is_hex("key")?)?.map(Into::into),
+        value: decode("value", fields.required("value")?, fields.is_hex("value")?)?.map(Into::into),
         headers: headers(fields.or_null("headers"), fields.is_hex("headers")?)?,
     };
     fields.row(record)
@@ -142,20 +144,20 @@ fn of_export(fields: &mut Fields<'_>, times: Times) -> Result<Row, Mistake> {
 
 /// Decodes a key, value or header. `is_hex` means that the line's encoding field declares the
 /// string to be bare hex digits.
-fn encoded(field: &str, value: Span<'_>, is_hex: bool) -> Result<Option<Vec<u8>>, Mistake> {
+fn decode(field: &str, value: Span<'_>, is_hex: bool) -> Result<Option<Vec<u8>>, Mistake> {
     match is_hex && value != Span::NULL {
-        true => of_digits(field, value, value).map(Some),
+        true => decode_hex(field, value, value).map(Some),
         false => text_or_hex(field, value),
     }
 }
 
 /// Parses a line of `kcat -J`, which lists headers as alternating names and values.
-fn of_kcat(fields: &mut Fields<'_>, times: Times) -> Result<Row, Mistake> {
+fn parse_kcat(fields: &mut Fields<'_>, times: TimeParser) -> Result<Row, Mistake> {
     fields.ignore(&["tstype", "broker"]);
     let mut headers = Headers::default();
     headers.add_pairs("headers", fields.or_null("headers"))?;
     let record = Record {
-        timestamp_ms: times.of_number("ts", &fields.needed("ts")?.text())?,
+        timestamp_ms: times.of_number("ts", &fields.required("ts")?.text())?,
         key: bytes("key", fields.or_null("key"))?.map(Into::into),
         value: bytes("payload", fields.or_null("payload"))?.map(Into::into),
         headers: headers.list,
@@ -163,14 +165,14 @@ fn of_kcat(fields: &mut Fields<'_>, times: Times) -> Result<Row, Mistake> {
     fields.row(record)
 }
 
-fn of_mosquitto_sub(fields: &mut Fields<'_>) -> Result<Row, Mistake> {
+fn parse_mosquitto_sub(fields: &mut Fields<'_>) -> Result<Row, Mistake> {
     fields.ignore(&["retain", "mid"]);
     // Version 1 prints seconds. Version 2.0.11 prints the local time, and a Z before its zone.
-    let time = fields.needed("tst")?.text();
+    let time = fields.required("tst")?.text();
     let time = time.replace("Z+", "+").replace("Z-", "-");
-    let times = Times {
+    let times = TimeParser {
         unit: Some(TimeUnit::S),
-        is_of_log: false,
+        has_offset: false,
     };
     let record = Record {
         timestamp_ms: times.of_date("tst", &time)?,
@@ -193,7 +195,7 @@ fn mqtt_payload(fields: &mut Fields<'_>) -> Result<Vec<u8>, Mistake> {
     }
     let payload = bytes("payload", value)?.unwrap_or_default();
     match fields.take("payloadlen").map(Span::text) {
-        Some(sent) if whole(&sent) != Some(payload.len()) => {
+        Some(sent) if parse_integer(&sent) != Some(payload.len()) => {
             let format = r#"{"tst":%U,"topic":"%t","payload":{"hex":"%x"}}"#;
             let text = format!(
                 "it has {} bytes, but payloadlen is {sent}; record every byte with -F '{format}'",
@@ -220,7 +222,7 @@ fn mqtt_headers(fields: &mut Fields<'_>) -> Result<Vec<Header>, Mistake> {
             };
             headers.add(header.into(), value)?;
         } else if name == "user-properties" {
-            let own = headers.list.len();
+            let user_start = headers.list.len();
             match value.is_list() {
                 true => value
                     .items()
@@ -228,10 +230,10 @@ fn mqtt_headers(fields: &mut Fields<'_>) -> Result<Vec<Header>, Mistake> {
                 false => headers.add_pairs(FIELD, value)?,
             }
             // A publisher must not choose the headers that describe its message.
-            let of_user = headers.list.split_off(own).into_iter();
+            let user_headers = headers.list.split_off(user_start).into_iter();
             headers
                 .list
-                .extend(of_user.filter(|it| !it.key.starts_with(b"mqtt.")));
+                .extend(user_headers.filter(|it| !it.key.starts_with(b"mqtt.")));
         }
     }
     Ok(headers.list)
@@ -296,20 +298,21 @@ pub fn headers_of_cell(cell: &str) -> Result<Vec<Header>, Mistake> {
     if cell.matches(['[', '{']).count() > 2 * MESSAGE_BYTES_MAX {
         return Err(Mistake::too_large("headers"));
     }
-    let list = Span::parse(cell.as_bytes()).map_err(|_| Mistake::of("headers", PAIRS, cell))?;
+    let list =
+        Span::parse(cell.as_bytes()).map_err(|_| Mistake::of("headers", EXPECTED_PAIRS, cell))?;
     headers(list, false)
 }
 
 fn headers(list: Span<'_>, is_hex: bool) -> Result<Vec<Header>, Mistake> {
     if !list.is_list() && list != Span::NULL {
-        return Err(wrong("headers", PAIRS, list));
+        return Err(wrong("headers", EXPECTED_PAIRS, list));
     }
     let mut headers = Headers::default();
     for pair in list.items() {
         let found = only_pair(pair).filter(|(name, _)| pair.is_list() && *name != Span::NULL);
-        let (name, value) = found.ok_or_else(|| wrong("headers", PAIRS, pair))?;
-        let name = encoded("headers", name, is_hex)?.unwrap_or_default();
-        headers.add(name, encoded("headers", value, is_hex)?)?;
+        let (name, value) = found.ok_or_else(|| wrong("headers", EXPECTED_PAIRS, pair))?;
+        let name = decode("headers", name, is_hex)?.unwrap_or_default();
+        headers.add(name, decode("headers", value, is_hex)?)?;
     }
     Ok(headers.list)
 }
@@ -325,7 +328,7 @@ fn only_pair(value: Span<'_>) -> Option<(Span<'_>, Span<'_>)> {
 fn text_or_hex(field: &str, value: Span<'_>) -> Result<Option<Vec<u8>>, Mistake> {
     match bytes(field, value)? {
         Some(text) if value.is_string() && str::from_utf8(&text).is_err() => {
-            Err(wrong(field, BYTES, value))
+            Err(wrong(field, EXPECTED_BYTES, value))
         }
         found => Ok(found),
     }
@@ -335,7 +338,7 @@ fn text_or_hex(field: &str, value: Span<'_>) -> Result<Option<Vec<u8>>, Mistake>
 /// bytes would depend on the program that wrote the JSON.
 fn bytes(field: &str, value: Span<'_>) -> Result<Option<Vec<u8>>, Mistake> {
     match hex_digits(value) {
-        Some(digits) => of_digits(field, digits, value).map(Some),
+        Some(digits) => decode_hex(field, digits, value).map(Some),
         None if value == Span::NULL => Ok(None),
         None => content(field, value, value, MESSAGE_BYTES_MAX).map(Some),
     }
@@ -351,16 +354,16 @@ fn content(
     match string.string(bytes_max) {
         Some(bytes) => Ok(bytes.into_owned()),
         None if string.is_string() => Err(Mistake::too_large(field)),
-        None => Err(wrong(field, BYTES, value)),
+        None => Err(wrong(field, EXPECTED_BYTES, value)),
     }
 }
 
-fn of_digits(field: &str, digits: Span<'_>, value: Span<'_>) -> Result<Vec<u8>, Mistake> {
+fn decode_hex(field: &str, digits: Span<'_>, value: Span<'_>) -> Result<Vec<u8>, Mistake> {
     let hex = String::from_utf8(content(field, digits, value, 2 * MESSAGE_BYTES_MAX)?).ok();
     let bytes = hex.and_then(|hex| Blob::Hex { hex }.bytes());
     let text = match digits == value {
         true => "its encoding is hex, so it takes pairs of digits",
-        false => BYTES,
+        false => EXPECTED_BYTES,
     };
     bytes.ok_or_else(|| wrong(field, text, value))
 }

@@ -122,7 +122,7 @@ impl Mistake {
 }
 
 /// Parses an integer. Also accepts `3.0`, which pandas writes if the column has missing values.
-pub fn whole<T: std::str::FromStr>(text: &str) -> Option<T> {
+pub fn parse_integer<T: std::str::FromStr>(text: &str) -> Option<T> {
     let (number, fraction) = text.split_once('.').unwrap_or((text, ""));
     let is_whole = fraction.bytes().all(|digit| digit == b'0');
     number.parse().ok().filter(|_| is_whole)
@@ -285,12 +285,12 @@ impl<R: BufRead> Lines<R> {
         if line.len() > ROW_BYTES_MAX {
             return Err(Mistake::new("end", "a line has at most 64 MiB").at(self.number));
         }
-        let is_there = !line.is_empty();
+        let has_line = !line.is_empty();
         if !matches!(line.last(), Some(b'\n' | b'\r')) {
             append(&mut line, b"\n");
         }
         self.text = line;
-        Ok(is_there)
+        Ok(has_line)
     }
 
     fn read_line(&mut self, line: &mut Vec<u8>) -> io::Result<()> {

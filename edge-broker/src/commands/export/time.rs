@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use host::times::parse_date;
 
-use super::rows::{Mistake, whole};
+use super::rows::{Mistake, parse_integer};
 use crate::cli::export::TimeUnit;
 
 /// The Unix timestamps of the years 0 to 9999. CSV shows these as dates, and all others as
@@ -17,22 +17,22 @@ const LIKELY_MS: Range<i64> = 946_684_800_000..4_102_444_800_000;
 
 /// The context needed to parse the timestamp of one row.
 #[derive(Clone, Copy)]
-pub struct Times {
+pub struct TimeParser {
     /// The value of `--time-unit`.
     pub unit: Option<TimeUnit>,
     /// The row has an offset, so it comes from a log, where a timestamp can be any number.
-    pub is_of_log: bool,
+    pub has_offset: bool,
 }
 
-impl Times {
+impl TimeParser {
     /// Parses a numeric field, which is in milliseconds unless `--time-unit` is given.
     pub fn of_number(self, field: &str, text: &str) -> Result<i64, Mistake> {
         let found = match self.unit {
             Some(unit) => scaled(text, unit),
-            None => whole(text).filter(|ms| self.is_of_log || DATED_MS.contains(ms)),
+            None => parse_integer(text).filter(|ms| self.has_offset || DATED_MS.contains(ms)),
         };
-        let needed = "it takes whole milliseconds since 1970, up to the year 9999";
-        found.ok_or_else(|| wrong(field, needed, text))
+        let expected = "it takes whole milliseconds since 1970, up to the year 9999";
+        found.ok_or_else(|| wrong(field, expected, text))
     }
 
     /// Parses a date field. A number could be a spreadsheet's day count, so it is accepted only
@@ -40,11 +40,11 @@ impl Times {
     pub fn of_date(self, field: &str, text: &str) -> Result<i64, Mistake> {
         let number = || match self.unit {
             Some(unit) => scaled(text, unit),
-            None => whole(text).filter(|ms| self.is_of_log && !DATED_MS.contains(ms)),
+            None => parse_integer(text).filter(|ms| self.has_offset && !DATED_MS.contains(ms)),
         };
-        let needed = "it takes a time with the year first, such as 2026-11-21T09:12:03.120Z";
+        let expected = "it takes a time with the year first, such as 2026-11-21T09:12:03.120Z";
         let found = parse_date(text).or_else(number);
-        found.ok_or_else(|| wrong(field, needed, text))
+        found.ok_or_else(|| wrong(field, expected, text))
     }
 }
 
@@ -64,7 +64,7 @@ fn scaled(text: &str, unit: TimeUnit) -> Option<i64> {
     DATED_MS.contains(&ms).then_some(ms)
 }
 
-fn wrong(field: &str, needed: &str, text: &str) -> Mistake {
+fn wrong(field: &str, expected: &str, text: &str) -> Mistake {
     let units = [
         (TimeUnit::S, "seconds", "s"),
         (TimeUnit::Ms, "milliseconds", "ms"),
@@ -77,6 +77,6 @@ fn wrong(field: &str, needed: &str, text: &str) -> Mistake {
             let remedy = format!("if these are {name} since 1970, use --time-unit {flag}");
             Mistake::of(field, &remedy, text)
         }
-        None => Mistake::of(field, needed, text),
+        None => Mistake::of(field, expected, text),
     }
 }

@@ -13,18 +13,18 @@ use crate::config::Config;
 use crate::serve::offline;
 
 /// The default user name for devices.
-pub const DEVICES: &str = "sensor";
+pub const DEVICE_USER: &str = "sensor";
 /// The user name for the dashboard.
 pub const ADMIN: &str = "admin";
 
 /// A hint on how to add users and a certificate to a gateway that is already set up.
-pub const BY_HAND: &str = "to extend it, see edge-broker user add and edge-broker certificate";
+pub const EXTEND_HINT: &str = "to extend it, see edge-broker user add and edge-broker certificate";
 
 /// Fails if the site has several gateways, because they share their site name, users and uplinks.
 pub fn check_single(gateways: usize) -> Result<(), Failure> {
     match gateways {
         0 | 1 => Ok(()),
-        _ => Err(Failure::refused("this gateway is already part of a site").fix(BY_HAND)),
+        _ => Err(Failure::refused("this gateway is already part of a site").fix(EXTEND_HINT)),
     }
 }
 
@@ -50,27 +50,27 @@ pub fn add(
     admin.rules.subscribe = vec!["$admin/#".to_owned(), "#".to_owned()];
     if let Some(gateway) = gateway {
         return Ok([
-            at_gateway(gateway, name, device)?,
-            at_gateway(gateway, ADMIN, admin)?,
+            add_via_gateway(gateway, name, device)?,
+            add_via_gateway(gateway, ADMIN, admin)?,
         ]);
     }
-    offline::with_first_log(config, async |site: &Site| {
+    offline::with_log_or_create(config, async |site: &Site| {
         check_single(site.members().list.len())?;
         let table = Table::new(site.clone(), USERS);
         Ok([
-            in_log(&table, name, device).await?,
-            in_log(&table, ADMIN, admin).await?,
+            add_to_log(&table, name, device).await?,
+            add_to_log(&table, ADMIN, admin).await?,
         ])
     })
 }
 
 /// Adds a user through a running gateway, and returns the password if the user is new.
-fn at_gateway(gateway: &Gateway, name: &str, user: User) -> Result<Option<String>, Failure> {
-    let known: Vec<UserInfo> = gateway.ask(path::USERS, &())?;
-    if known.iter().any(|it| it.name == name) {
+fn add_via_gateway(gateway: &Gateway, name: &str, user: User) -> Result<Option<String>, Failure> {
+    let users: Vec<UserInfo> = gateway.ask(path::USERS, &())?;
+    if users.iter().any(|it| it.name == name) {
         return Ok(None);
     }
-    let wanted = AddUser {
+    let request = AddUser {
         name: name.to_owned(),
         change: Change {
             groups: Some(user.groups),
@@ -79,19 +79,19 @@ fn at_gateway(gateway: &Gateway, name: &str, user: User) -> Result<Option<String
         },
         password: Password::Draw,
     };
-    let added: UserInfo = gateway.ask(path::ADD_USER, &wanted)?;
+    let added: UserInfo = gateway.ask(path::ADD_USER, &request)?;
     Ok(added.password)
 }
 
 /// Adds a user directly to the log of a stopped gateway, and returns the password if the user is
 /// new.
-async fn in_log(
+async fn add_to_log(
     table: &Table<User>,
     name: &str,
     mut user: User,
 ) -> Result<Option<String>, Failure> {
-    let known = table.get(name).await.map_err(Failure::io)?;
-    if known.is_some_and(|it| !it.is_tombstone()) {
+    let existing = table.get(name).await.map_err(Failure::io)?;
+    if existing.is_some_and(|it| !it.is_tombstone()) {
         return Ok(None);
     }
     let random = || door::random().map_err(Failure::io);

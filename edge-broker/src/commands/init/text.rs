@@ -12,7 +12,7 @@ use crate::import::shell_word;
 
 /// The note shown if a user already exists. An interrupted run may have stored a user without
 /// showing its password.
-const KEPT: &str = "\
+const EXISTING_NOTE: &str = "\
 Existing users keep their passwords and rights. To replace a lost password,
 start the gateway and run: edge-broker user password NAME
 ";
@@ -80,7 +80,7 @@ impl Summary<'_> {
             self.dashboard_user,
             shell_word(&self.config_file),
         );
-        let [of_user, of_admin] = [&self.password, &self.dashboard_password]
+        let [user_password, admin_password] = [&self.password, &self.dashboard_password]
             .map(|it| it.as_deref().unwrap_or("unchanged"));
         let password = self.password.as_deref().unwrap_or("PASSWORD");
         let (scheme, copy, flags) = match &self.ca_file {
@@ -106,14 +106,18 @@ impl Summary<'_> {
             true => "Save these passwords now. They are not shown again.\n",
             false => "",
         };
-        let kept = if is_new.contains(&false) { KEPT } else { "" };
+        let kept = if is_new.contains(&false) {
+            EXISTING_NOTE
+        } else {
+            ""
+        };
         format!(
             "Wrote {file}.
 {save}{kept}
 MQTT       {scheme}://{host}:{port}
-           user {user}, password {of_user}
+           user {user}, password {user_password}
 Dashboard  https://{host}:9883/#messages
-           user {admin}, password {of_admin}
+           user {admin}, password {admin_password}
            Your browser will warn you, because the certificate is self-signed.
 
 {verb}:

@@ -31,24 +31,24 @@ pub struct Installed {
 
 /// Installs a unit that runs `program`. If the running binary is elsewhere, it is copied there
 /// first.
-pub fn install(own: &Path, program: &Path, unit: &str) -> Result<Installed, Failure> {
-    check_machine(own, program)?;
+pub fn install(current_exe: &Path, program: &Path, unit: &str) -> Result<Installed, Failure> {
+    check_machine(current_exe, program)?;
     let earlier_data = earlier_data();
     if let Some(folder) = earlier_data.iter().find(|it| is_in_use(it)) {
         let text = format!("a gateway is still running on {}", folder.display());
         return Err(Failure::new(Exit::LOCKED, text).fix("stop it, and run this command again"));
     }
-    let cannot =
+    let write_failure =
         |path: &Path, error| Failure::io(format!("cannot write {}: {error}", path.display()));
-    if own != program {
-        let copied = fs::read(own).and_then(|bytes| write(program, &bytes, 0o755));
-        copied.map_err(|error| cannot(program, error))?;
+    if current_exe != program {
+        let copied = fs::read(current_exe).and_then(|bytes| write(program, &bytes, 0o755));
+        copied.map_err(|error| write_failure(program, error))?;
     }
     let mut kept = Vec::new();
     for (file, text) in [(SYSTEM_FILE, FIRST_CONFIG), (UNIT_FILE, unit)] {
         let path = Path::new(file);
         if path.symlink_metadata().is_err() {
-            write(path, text.as_bytes(), 0o644).map_err(|error| cannot(path, error))?;
+            write(path, text.as_bytes(), 0o644).map_err(|error| write_failure(path, error))?;
         } else if fs::read(path).ok().as_deref() != Some(text.as_bytes()) {
             kept.push(file);
         }
@@ -67,7 +67,7 @@ pub fn install(own: &Path, program: &Path, unit: &str) -> Result<Installed, Fail
     })
 }
 
-fn check_machine(own: &Path, program: &Path) -> Result<(), Failure> {
+fn check_machine(current_exe: &Path, program: &Path) -> Result<(), Failure> {
     if !Path::new("/run/systemd/system").is_dir() {
         let fix = "have your init system or container run: edge-broker serve --last-good";
         return Err(Failure::new(Exit::UNAVAILABLE, "this machine does not run systemd").fix(fix));
@@ -79,7 +79,7 @@ fn check_machine(own: &Path, program: &Path) -> Result<(), Failure> {
         );
     }
     if !rustix::process::geteuid().is_root() {
-        let fix = format!("sudo {} service --install", shell_word(own));
+        let fix = format!("sudo {} service --install", shell_word(current_exe));
         return Err(Failure::refused("only root can install a service").fix(fix));
     }
     let start = format!("\nExecStart={} ", program.display());
@@ -95,8 +95,8 @@ fn check_machine(own: &Path, program: &Path) -> Result<(), Failure> {
 }
 
 fn earlier_data() -> Vec<PathBuf> {
-    let of_root = Some(PathBuf::from(SYSTEM_DATA)).filter(|it| !it.is_symlink());
-    let folders = of_root
+    let root_data = Some(PathBuf::from(SYSTEM_DATA)).filter(|it| !it.is_symlink());
+    let folders = root_data
         .into_iter()
         .chain(home_of_caller().map(|it| it.join(HOME_DATA)));
     folders.filter(|it| it.join("identity").exists()).collect()
@@ -126,14 +126,14 @@ pub fn write(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     })
 }
 
-fn systemctl(words: &str) -> Result<(), Failure> {
-    let cause = match Command::new("systemctl").args(words.split(' ')).output() {
+fn systemctl(args: &str) -> Result<(), Failure> {
+    let cause = match Command::new("systemctl").args(args.split(' ')).output() {
         Ok(output) if output.status.success() => return Ok(()),
         Ok(output) => String::from_utf8_lossy(&output.stderr).into_owned(),
         Err(error) => error.to_string(),
     };
     let text = format!(
-        "systemctl {words} failed: {}",
+        "systemctl {args} failed: {}",
         cause.lines().next().unwrap_or_default()
     );
     Err(Failure::new(Exit::UNAVAILABLE, text)

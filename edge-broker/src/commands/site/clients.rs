@@ -15,8 +15,12 @@ use crate::import::shell_word;
 
 /// Warns about the logins that the join would change. Returns false if the user then declines to
 /// join.
-pub fn confirm_join(gateway: &Gateway, order: &JoinSite, args: &JoinArgs) -> Result<bool, Failure> {
-    let warnings: Vec<JoinWarning> = match gateway.ask(path::PREVIEW_JOIN, order) {
+pub fn confirm_join(
+    gateway: &Gateway,
+    request: &JoinSite,
+    args: &JoinArgs,
+) -> Result<bool, Failure> {
+    let warnings: Vec<JoinWarning> = match gateway.ask(path::PREVIEW_JOIN, request) {
         // An older gateway does not know this endpoint, and names the path in its error.
         Err(failure) if failure.message.ends_with(path::PREVIEW_JOIN) => vec![JoinWarning {
             text: "the running gateway is older than this command, and cannot check logins".into(),
@@ -27,8 +31,8 @@ pub fn confirm_join(gateway: &Gateway, order: &JoinSite, args: &JoinArgs) -> Res
     for JoinWarning { text, fix } in &warnings {
         tell(&format!("warning: {}\n  {}\n", escape(text), escape(fix)));
     }
-    let asks = !warnings.is_empty() && has_terminal() && !args.yes && !args.common.json;
-    Ok(!asks || confirm("join anyway?")?)
+    let should_prompt = !warnings.is_empty() && has_terminal() && !args.yes && !args.common.json;
+    Ok(!should_prompt || confirm("join anyway?")?)
 }
 
 /// Explains how to share one CA between the gateways, if this gateway has its own CA and serves

@@ -16,19 +16,19 @@ pub fn findings(done: &Verification) -> String {
             true => String::new(),
             false => format!("{}: ", uplink.name),
         };
-        let own = of_uplink(uplink, done.since_ms).into_iter();
-        lines.extend(own.map(|line| format!("{prefix}{line}")));
+        let section = uplink_lines(uplink, done.since_ms).into_iter();
+        lines.extend(section.map(|line| format!("{prefix}{line}")));
     }
     let escaped = lines.iter().map(|line| escape(line).into_owned() + "\n");
     escaped.collect()
 }
 
-fn of_uplink(uplink: &VerifiedUplink, since_ms: i64) -> Vec<String> {
+fn uplink_lines(uplink: &VerifiedUplink, since_ms: i64) -> Vec<String> {
     if let Some(problem) = &uplink.problem {
         return not_compared("", problem).into();
     }
     let (partitions, counts) = (&uplink.verified.partitions, &uplink.verified.counts);
-    let mut lines: Vec<String> = partitions.iter().flat_map(of_partition).collect();
+    let mut lines: Vec<String> = partitions.iter().flat_map(partition_lines).collect();
     if partitions.is_empty() {
         lines.push(format!(
             "the log has no message for it since {}",
@@ -63,7 +63,7 @@ fn not_compared(prefix: &str, problem: &Problem) -> [String; 2] {
     ]
 }
 
-fn of_partition(report: &PartitionReport) -> Vec<String> {
+fn partition_lines(report: &PartitionReport) -> Vec<String> {
     let prefix = format!("{}/{}: ", report.topic, report.partition);
     if let Some(problem) = &report.problem {
         return not_compared(&prefix, problem).into();
@@ -107,10 +107,10 @@ fn offsets(runs: &Runs, records: u64) -> String {
         true => first.to_string(),
         false => format!("{first}-{last}"),
     };
-    let named: i64 = runs.ranges().iter().map(|it| it.1 - it.0 + 1).sum();
+    let covered: i64 = runs.ranges().iter().map(|it| it.1 - it.0 + 1).sum();
     let ranges: Vec<_> = runs.ranges().iter().map(range).collect();
-    let noun = if named == 1 { "offset" } else { "offsets" };
-    let more = if records > named as u64 {
+    let noun = if covered == 1 { "offset" } else { "offsets" };
+    let more = if records > covered as u64 {
         " and more"
     } else {
         ""

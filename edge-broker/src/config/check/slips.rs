@@ -27,7 +27,7 @@ pub fn remedy(line: &str) -> Option<String> {
             "the line has the invisible character U+{number:04X}: retype it"
         ));
     }
-    let is_remark = |word: &str| word.starts_with(';') || word.starts_with("//");
+    let is_comment = |word: &str| word.starts_with(';') || word.starts_with("//");
     let value = code.split_once('=').map_or("", |it| it.1.trim());
     if ["bytes", "ms"]
         .iter()
@@ -41,7 +41,7 @@ pub fn remedy(line: &str) -> Option<String> {
         () if code.contains(['“', '”', '„', '‘', '’']) => {
             "write straight quotation marks: \""
         }
-        () if code.split(' ').any(is_remark) => "a comment begins with #",
+        () if code.split(' ').any(is_comment) => "a comment begins with #",
         () if code.contains('\\') => "write a text with backslashes in single quotes: '…'",
         () if code.contains(' ') && !code.contains(['=', '[', ']', '"']) => {
             "write KEY = VALUE; for a mosquitto.conf there is: edge-broker import mosquitto FILE"
@@ -60,7 +60,7 @@ mod tests {
     const CLEAN: &str = "# Süd\n[mqtt]\nconnections_max = 5\nacl_file = \"/a\"\n";
 
     #[test]
-    fn a_file_from_another_editor_says_the_same() {
+    fn a_file_from_another_editor_parses_the_same() {
         for text in [
             format!("\u{feff}{CLEAN}"),
             CLEAN.replace('\n', "\r\n"),
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_is_named_with_its_line() {
+    fn a_common_mistake_is_reported_with_its_line() {
         for (clean, slip, line, words) in [
             ("\n", "\r", 1, "line feeds"),
             ("# Süd", "```toml", 1, "Markdown"),

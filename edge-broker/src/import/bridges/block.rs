@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 
 use super::topics::Topic;
-use crate::import::advice::{OF_BRIDGES, is_among};
+use crate::import::advice::{BRIDGE_OPTIONS, is_among};
 use crate::import::source::Line;
 
 /// The profile of Azure IoT Hub, which speaks only MQTT 3.1.1.
@@ -56,7 +56,7 @@ impl<'l> Block<'l> {
                     lines: Vec::new(),
                     topics: Vec::new(),
                 });
-            } else if !blocks.is_empty() && is_among(&OF_BRIDGES, &line.key) {
+            } else if !blocks.is_empty() && is_among(&BRIDGE_OPTIONS, &line.key) {
                 match blocks.iter_mut().rfind(|it| it.head.file == line.file) {
                     Some(block) => block.push(line),
                     None => strays.push(line),

@@ -3,13 +3,13 @@
 
 use super::block::{Block, has_login, option};
 use super::topics::Topic;
-use crate::import::advice::{SAFE, is_among, names};
+use crate::import::advice::{CIPHERS, glob_matches, is_among};
 use crate::import::ciphers;
 use crate::import::draft::Draft;
 use crate::import::source::Line;
 
 /// Options that are translated to keys and need no remark.
-const TAKEN: &[&str] = &[
+const TRANSLATED: &[&str] = &[
     "address",
     "bridge_cafile",
     "bridge_max_packet_size",
@@ -50,8 +50,8 @@ pub fn blockers<'l>(block: &Block<'l>) -> Vec<(&'l Line, String)> {
         (block.line_with_flag("bridge_require_ocsp", true), OCSP),
         (placeholder, PLACEHOLDER),
     ];
-    let told = |(line, remedy): (Option<&'l Line>, &str)| Some((line?, remedy.to_owned()));
-    found.into_iter().filter_map(told).collect()
+    let to_blocker = |(line, remedy): (Option<&'l Line>, &str)| Some((line?, remedy.to_owned()));
+    found.into_iter().filter_map(to_blocker).collect()
 }
 
 /// Reports each line of the block that is unsupported or unnecessary.
@@ -61,7 +61,9 @@ pub fn add(draft: &mut Draft, block: &Block) {
             draft.report_unsupported(line, &remedy);
             continue;
         }
-        let needless = NEEDLESS.iter().find(|(name, _)| names(name, &line.key));
+        let needless = NEEDLESS
+            .iter()
+            .find(|(name, _)| glob_matches(name, &line.key));
         match (needless, remedy(block, line)) {
             (Some((_, why)), _) => draft.report_needless(line, why),
             (None, Some(remedy)) => draft.report_unsupported(line, remedy),
@@ -79,7 +81,7 @@ fn remedy(block: &Block, line: &Line) -> Option<&'static str> {
     Some(match option(line) {
         _ if line.value.is_empty() => NO_VALUE,
         "topic" => return topic_remedy(Topic::parse(line).as_ref()),
-        name if is_among(FLAGS, name) && line.flag().is_none() => NO_FLAG,
+        name if is_among(FLAGS, name) && line.flag().is_none() => NOT_A_BOOL,
         "bridge_insecure" if line.flag() == Some(true) && block.has_tls() => INSECURE,
         "bridge_certfile" | "bridge_keyfile" | "bridge_alpn" if !block.has_tls() => NO_TLS,
         "bridge_capath" if block.line("bridge_cafile").is_some() => ONLY_CA_FILE,
@@ -90,7 +92,7 @@ fn remedy(block: &Block, line: &Line) -> Option<&'static str> {
         "local_username" | "local_password" => LOCAL_LOGIN,
         "bridge_certfile" | "bridge_keyfile" | "bridge_alpn" | "bridge_capath" => return None,
         "bridge_tls_version" | "start_type" | "bridge_psk" | "bridge_identity" => return None,
-        name if is_among(TAKEN, name) || is_among(FLAGS, name) => return None,
+        name if is_among(TRANSLATED, name) || is_among(FLAGS, name) => return None,
         _ => "This option is not known here.",
     })
 }
@@ -136,10 +138,11 @@ pub const VERSION: &str = "The uplink speaks MQTT 5, or else 3.1.1. It does not 
 pub const NO_USER: &str = "Without remote_username, Mosquitto did not send this password either.";
 
 /// Remedy for a value that should be a number.
-pub const NO_NUMBER: &str = "This is no number, so the default holds. Correct it and import again.";
+pub const NOT_A_NUMBER: &str =
+    "This is no number, so the default holds. Correct it and import again.";
 
 const NO_VALUE: &str = "This option needs a value, and is left out. Correct it and import again.";
-const NO_FLAG: &str =
+const NOT_A_BOOL: &str =
     "This is neither true nor false, so the default holds. Correct it and import again.";
 const NO_ADDRESS: &str = "It has no address of the form HOST:PORT. Add one and import again.";
 const LOGIN: &str = "\
@@ -186,7 +189,7 @@ const NEEDLESS: &[(&str, &str)] = &[
         "bridge_attempt_unsubscribe",
         "An uplink drops its old subscriptions when its in lines change.",
     ),
-    ("bridge_ciphers*", SAFE),
+    ("bridge_ciphers*", CIPHERS),
     ("bridge_max_topic_alias", NOTHING),
     ("bridge_receive_maximum", NOTHING),
     ("bridge_reload_type", NOTHING),

@@ -32,13 +32,13 @@ impl<'l> Topic<'l> {
         let qos = words.next().unwrap_or("0").parse::<u64>();
         let topic = Topic {
             line,
-            pattern: unless_empty(pattern),
+            pattern: unquote_empty(pattern),
             goes_out: matches!(&*direction, "out" | "both"),
             comes_in: matches!(&*direction, "in" | "both"),
             lacks_qos: qos.is_err(),
             qos: u8::try_from(qos.unwrap_or(0)).ok()?,
-            local_prefix: words.next().map_or("", unless_empty),
-            remote_prefix: words.next().map_or("", unless_empty),
+            local_prefix: words.next().map_or("", unquote_empty),
+            remote_prefix: words.next().map_or("", unquote_empty),
         };
         let filters = [topic.local_filter(), topic.remote_filter()];
         let is_valid = |filter: &String| !filter.is_empty() && door::check_filter(filter).is_ok();
@@ -98,6 +98,6 @@ fn split_pattern(value: &str) -> Option<(&str, &str)> {
 }
 
 /// Maps `""`, Mosquitto's notation for an empty pattern or prefix, to an empty string.
-fn unless_empty(word: &str) -> &str {
+fn unquote_empty(word: &str) -> &str {
     if word == "\"\"" { "" } else { word }
 }

@@ -63,7 +63,7 @@ fn each_uplink_gets_its_own_mark_back_on_a_read_only_disk() {
         site.stop().await;
 
         let (site, _) = Site::open_on(disk.restarted(), config).unwrap();
-        note.recall(&site).await;
+        note.restore(&site).await;
         until("they are back", || marks(&site) == [Some(2), Some(4)]).await;
         site.stop().await;
     });
@@ -72,7 +72,7 @@ fn each_uplink_gets_its_own_mark_back_on_a_read_only_disk() {
 /// A start of the gateway as far as forwarding goes.
 async fn start(disk: &MemDisk, note: &Note, central: &Central) -> (Site, CloudSync) {
     let (site, _) = Site::open_on(disk.clone(), SiteConfig::default()).unwrap();
-    note.recall(&site).await;
+    note.restore(&site).await;
     let sync = cloud_sync::start(central.config(), site.clone());
     until("its topics", || !sync.status().topics.is_empty()).await;
     (site, sync)

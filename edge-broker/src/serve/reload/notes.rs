@@ -26,12 +26,12 @@ pub(super) fn of(
     if new.changes_since(old).is_empty() {
         return notes;
     }
-    notes.extend(new.uplinks.iter().filter_map(|it| of_uplink(it, old)));
-    let is_gone = |it: &&UplinkConfig| named(new, it.name()).is_none();
+    notes.extend(new.uplinks.iter().filter_map(|it| uplink_note(it, old)));
+    let is_gone = |it: &&UplinkConfig| find_uplink(new, it.name()).is_none();
     let removed = old.uplinks.iter().filter(is_gone);
-    notes.extend(removed.map(|it| of_removed_uplink(it, gateway.has_peers())));
+    notes.extend(removed.map(|it| removed_uplink_note(it, gateway.has_peers())));
     notes.extend_from_slice(&prepared.topics.notes);
-    notes.extend(of_missing_ports(old, new));
+    notes.extend(missing_port_notes(old, new));
     let closed = prepared.kafka.left_out.iter();
     notes.extend(closed.map(|it| format!("a Kafka listener is closed, as {}", it.message)));
     let bytes_max = prepared.store.store.bytes_max;
@@ -52,7 +52,7 @@ pub(super) fn of(
     notes
 }
 
-fn of_missing_ports(old: &Config, new: &Config) -> impl Iterator<Item = String> {
+fn missing_port_notes(old: &Config, new: &Config) -> impl Iterator<Item = String> {
     let lines = new.device.serial.iter();
     let lines = lines.filter(|it| !it.path.is_empty() && !old.device.serial.contains(it));
     let missing = lines.filter(|it| !Path::new(&it.path).exists());
@@ -62,14 +62,14 @@ fn of_missing_ports(old: &Config, new: &Config) -> impl Iterator<Item = String> 
 const OTHER_GATEWAYS: &str = "the other gateways of the site have files of their own, so reload \
                               them, too; uplinks and [topics] count as the leader has them";
 
-fn named<'c>(config: &'c Config, name: &str) -> Option<&'c UplinkConfig> {
+fn find_uplink<'c>(config: &'c Config, name: &str) -> Option<&'c UplinkConfig> {
     config.uplinks.iter().find(|it| it.name() == name)
 }
 
 /// Describes where an uplink starts sending, if it is new or its server has changed.
-fn of_uplink(uplink: &UplinkConfig, old: &Config) -> Option<String> {
+fn uplink_note(uplink: &UplinkConfig, old: &Config) -> Option<String> {
     let (name, servers) = (uplink.name(), uplink.addresses().join(", "));
-    let first = match named(old, name) {
+    let first = match find_uplink(old, name) {
         Some(before) if before.addresses() == uplink.addresses() => return None,
         Some(before) => format!(
             "the first message that {} lacks",
@@ -84,7 +84,7 @@ fn of_uplink(uplink: &UplinkConfig, old: &Config) -> Option<String> {
     Some(format!("{name} at {servers} starts at {first}"))
 }
 
-fn of_removed_uplink(uplink: &UplinkConfig, has_peers: bool) -> String {
+fn removed_uplink_note(uplink: &UplinkConfig, has_peers: bool) -> String {
     match uplink.name() {
         CENTRAL if has_peers => "messages wait for central until no gateway has it".to_owned(),
         CENTRAL => "messages are no longer kept for central".to_owned(),

@@ -47,11 +47,11 @@ pub struct StatusPart {
     pub args: ServeArgs,
     state: Live<State>,
     /// The cached result of `is_current`, with the versions that it was computed for.
-    compared: Mutex<Option<(Seen, bool)>>,
+    compared: Mutex<Option<(CacheKey, bool)>>,
 }
 
 /// The version of the state and the modification stamp of the file.
-type Seen = (u64, Option<Stamp>);
+type CacheKey = (u64, Option<Stamp>);
 
 impl State {
     /// Reads the file again. A file that has been deleted or emptied is an error, rather than a
@@ -89,12 +89,12 @@ impl State {
 
     /// Raises `config.rejected`, with the first mistake and its line.
     pub fn reject(&mut self, rejection: &Rejection) {
-        let runs = match self.running.texts.rejected {
+        let consequence = match self.running.texts.rejected {
             Some(_) => "last-good.toml is used instead",
             None => "the previous settings still apply",
         };
         let [message, explained] = [rejection.outline(), rejection.summary()]
-            .map(|reason| format!("the configuration was rejected, and {runs}: {reason}"));
+            .map(|reason| format!("the configuration was rejected, and {consequence}: {reason}"));
         if explained != message {
             log::warn!("{explained}");
         }

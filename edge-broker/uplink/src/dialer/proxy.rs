@@ -142,10 +142,10 @@ async fn http_connect(
             return Err(io::Error::other("the response is not HTTP").into());
         }
     }
-    judge_response(&String::from_utf8_lossy(&head))
+    check_response(&String::from_utf8_lossy(&head))
 }
 
-fn judge_response(head: &str) -> Result<(), Refusal> {
+fn check_response(head: &str) -> Result<(), Refusal> {
     let first = head.lines().next().unwrap_or_default();
     let status = first.split_once(' ').map_or("", |(_, status)| status);
     let offer = |line: &str| {
@@ -181,7 +181,7 @@ async fn socks_log_in(stream: &mut dyn Stream, login: Option<(&str, &str)>) -> R
         ([SOCKS_VERSION, _], Some(_)) => return Err(refused("it takes no passwords")),
         _ => return Err(io::Error::other("the response is not SOCKS5").into()),
     };
-    let fields = counted(user).zip(counted(password));
+    let fields = length_prefixed(user).zip(length_prefixed(password));
     let (user, password) = fields.ok_or_else(|| refused("SOCKS5 takes 255 bytes at most"))?;
     stream
         .write_all(&[vec![1], user, password].concat())
@@ -197,7 +197,7 @@ async fn socks_connect(stream: &mut dyn Stream, target: &Server) -> Result<(), R
     let (kind, address) = match target.host.parse() {
         Ok(IpAddr::V4(address)) => (1, Some(address.octets().to_vec())),
         Ok(IpAddr::V6(address)) => (4, Some(address.octets().to_vec())),
-        Err(_) => (3, counted(&target.host)),
+        Err(_) => (3, length_prefixed(&target.host)),
     };
     let address = address.ok_or_else(|| denied("the name has more than 255 bytes"))?;
     let (head, port) = ([SOCKS_VERSION, 1, 0, kind], target.port.to_be_bytes());
@@ -219,7 +219,7 @@ async fn socks_connect(stream: &mut dyn Stream, target: &Server) -> Result<(), R
 }
 
 /// Prefixes `text` with its length as one byte. Returns `None` if it is too long.
-fn counted(text: &str) -> Option<Vec<u8>> {
+fn length_prefixed(text: &str) -> Option<Vec<u8>> {
     Some([&[u8::try_from(text.len()).ok()?], text.as_bytes()].concat())
 }
 

@@ -47,32 +47,32 @@ type Faults = Vec<(&'static str, String)>;
 
 /// The verifier for server certificates, and the CA certificates used to complete the client's own
 /// chain.
-type Servers = (Arc<dyn ServerCertVerifier>, Vec<CertificateDer<'static>>);
+type ServerTrust = (Arc<dyn ServerCertVerifier>, Vec<CertificateDer<'static>>);
 
 impl TlsOptions {
     /// Returns a key of `[tls]` that conflicts with the others, and a message that is phrased to
     /// follow its name.
     pub fn contradiction(&self) -> Option<(&'static str, &'static str)> {
-        let (is_pinned, has_own) = (!self.pinned_cert_file.is_empty(), !self.ca_file.is_empty());
-        if is_pinned && (has_own || self.legacy_certificates) {
+        let (is_pinned, has_ca) = (!self.pinned_cert_file.is_empty(), !self.ca_file.is_empty());
+        if is_pinned && (has_ca || self.legacy_certificates) {
             let why = "takes the place of ca_file and legacy_certificates: leave those out";
             return Some(("pinned_cert_file", why));
         }
         let why = "needs ca_file, since no public authority issues such certificates";
-        (self.legacy_certificates && !has_own).then_some(("legacy_certificates", why))
+        (self.legacy_certificates && !has_ca).then_some(("legacy_certificates", why))
     }
 
     /// Loads the configured files as a connection would, and returns their problems.
     pub(crate) fn faults(&self, label: &Label) -> Faults {
-        let names_one = !self.ca_file.is_empty() || !self.pinned_cert_file.is_empty();
-        let servers = names_one
-            .then(|| self.servers(label, CA_FILE).err())
+        let has_trust_file = !self.ca_file.is_empty() || !self.pinned_cert_file.is_empty();
+        let verifier = has_trust_file
+            .then(|| self.verifier(label, CA_FILE).err())
             .flatten();
         let own = self.identity(label).err().unwrap_or_default();
-        servers.into_iter().chain(own).collect()
+        verifier.into_iter().chain(own).collect()
     }
 
-    fn servers(&self, label: &Label, ca_key: &str) -> Result<Servers, (&'static str, String)> {
+    fn verifier(&self, label: &Label, ca_key: &str) -> Result<ServerTrust, (&'static str, String)> {
         if !self.pinned_cert_file.is_empty() {
             let pinned = pki::pinned(&self.pinned_cert_file, &label.key("tls.pinned_cert_file"));
             return Ok((pinned.map_err(|why| ("pinned_cert_file", why))?, Vec::new()));
@@ -88,8 +88,8 @@ impl TlsOptions {
             path => Trust::read(path, &key, self.legacy_certificates),
         };
         let trust = trust.map_err(|why| ("ca_file", why))?;
-        let known = trust.certificates().to_vec();
-        Ok((trust.for_servers(), known))
+        let ca_certs = trust.certificates().to_vec();
+        Ok((trust.for_servers(), ca_certs))
     }
 
     fn identity(&self, label: &Label) -> Result<Option<Identity>, Faults> {
@@ -196,11 +196,11 @@ fn client_config(
     config: &TlsOptions,
     cached: &Cached,
 ) -> Result<Arc<ClientConfig>, String> {
-    let (own, key) = (&config.cert_file, &config.key_file);
-    let stamps = pki::stamps(&[own, key, &config.ca_file, &config.pinned_cert_file]);
+    let (cert, key) = (&config.cert_file, &config.key_file);
+    let stamps = pki::stamps(&[cert, key, &config.ca_file, &config.pinned_cert_file]);
     let mut cached = door::lock(cached);
-    if let Some((of, client)) = &*cached
-        && *of == stamps
+    if let Some((cached_stamps, client)) = &*cached
+        && *cached_stamps == stamps
     {
         return Ok(client.clone());
     }
@@ -223,17 +223,17 @@ fn protocols(label: &Label, names: &[String]) -> Result<Vec<Vec<u8>>, String> {
 }
 
 fn build(label: &Label, ca_key: &str, config: &TlsOptions) -> Result<ClientConfig, String> {
-    let (servers, known) = config.servers(label, ca_key).map_err(|(_, why)| why)?;
+    let (verifier, ca_certs) = config.verifier(label, ca_key).map_err(|(_, why)| why)?;
     let first = |faults: Faults| faults.into_iter().next().unwrap_or_default().1;
     let identity = config.identity(label).map_err(first)?;
     let builder = ClientConfig::builder_with_provider(door::ciphers::provider())
         .with_protocol_versions(config.version_min.and_later())
         .map_err(|error| describe(&error))?
         .dangerous()
-        .with_custom_certificate_verifier(servers);
+        .with_custom_certificate_verifier(verifier);
     let Some(mut identity) = identity else {
         return Ok(builder.with_no_client_auth());
     };
-    identity.complete(&known);
+    identity.complete(&ca_certs);
     Ok(builder.with_client_cert_resolver(identity.into_resolver()))
 }

@@ -34,7 +34,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    pub(crate) fn is_of_proxy(self) -> bool {
+    pub(crate) fn is_proxy_error(self) -> bool {
         matches!(
             self,
             Self::ProxyUnreachable | Self::ProxyLogin | Self::ProxyDenies
@@ -50,7 +50,7 @@ impl Cause {
 
     /// Returns the remedy, using the uplink's key names.
     pub(super) fn hint(self, label: &Label) -> String {
-        let own = label.key("");
+        let prefix = label.key("");
         match self {
             Self::MulticastDns => {
                 "a name in .local needs multicast DNS, which a container lacks: install \
@@ -59,11 +59,13 @@ impl Cause {
                     .into()
             }
             Self::ProxyUnreachable => {
-                format!("check the address and the scheme of {own}proxy, and that the proxy runs")
+                format!(
+                    "check the address and the scheme of {prefix}proxy, and that the proxy runs"
+                )
             }
             Self::ProxyLogin => format!(
-                "check the user in {own}proxy, as in http://USER@HOST:PORT, and \
-                 {own}proxy_password_file"
+                "check the user in {prefix}proxy, as in http://USER@HOST:PORT, and \
+                 {prefix}proxy_password_file"
             ),
             Self::ProxyDenies => {
                 "allow this host and port at the proxy (Squid: SSL_ports; tinyproxy: \
@@ -71,36 +73,36 @@ impl Cause {
                     .into()
             }
             Self::TokenServer => format!(
-                "check {own}sasl.token_url, client_id, secret_file and scope against the token \
+                "check {prefix}sasl.token_url, client_id, secret_file and scope against the token \
                  server"
             ),
             Self::TokenCommand => format!(
-                "run {own}sasl.token_command as the gateway's user: it must print a token and \
+                "run {prefix}sasl.token_command as the gateway's user: it must print a token and \
                  end"
             ),
             Self::TokenFile => REPAIR_FILE.into(),
             Self::TokenRefused => format!(
-                "check the token's issuer, audience and scope, and {own}sasl.extensions, against \
-                 the cluster, whose log says more; for Amazon MSK, check the keys and their IAM \
-                 policy"
+                "check the token's issuer, audience and scope, and {prefix}sasl.extensions, \
+                 against the cluster, whose log says more; for Amazon MSK, check the keys and \
+                 their IAM policy"
             ),
             Self::Tls(Fault::Version1 | Fault::NoName) => format!(
-                "set {own}tls.legacy_certificates = true, with its authority in \
-                 {own}tls.ca_file; or name a copy of it as {own}tls.pinned_cert_file in the place \
-                 of ca_file"
+                "set {prefix}tls.legacy_certificates = true, with its authority in \
+                 {prefix}tls.ca_file; or name a copy of it as {prefix}tls.pinned_cert_file in the \
+                 place of ca_file"
             ),
             Self::Tls(Fault::RefusesOurs | Fault::MissesOurs) => format!(
-                "set {own}tls.cert_file and {own}tls.key_file to a client certificate that the \
-                 broker trusts"
+                "set {prefix}tls.cert_file and {prefix}tls.key_file to a client certificate that \
+                 the broker trusts"
             ),
             Self::Tls(Fault::OwnAuthority) => {
-                format!("name a copy of that certificate as {own}tls.ca_file")
+                format!("name a copy of that certificate as {prefix}tls.ca_file")
             }
             Self::Tls(Fault::NotPinned) => format!(
-                "if the broker has a new key, add its certificate to {own}tls.pinned_cert_file"
+                "if the broker has a new key, add its certificate to {prefix}tls.pinned_cert_file"
             ),
             Self::Tls(Fault::NoVersion) => format!(
-                "the broker needs TLS 1.2 or 1.3, and no older one than {own}tls.version_min"
+                "the broker needs TLS 1.2 or 1.3, and no older one than {prefix}tls.version_min"
             ),
         }
     }

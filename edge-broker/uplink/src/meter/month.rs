@@ -8,7 +8,7 @@ use time::UtcDateTime;
 const DAY_MS: i64 = 86_400_000;
 /// The minimum period over which traffic is averaged, so that a backlog sent after an outage does
 /// not inflate the projection.
-const SEEN_MS_MIN: i64 = 3 * DAY_MS;
+const PERIOD_MS_MIN: i64 = 3 * DAY_MS;
 
 /// A calendar month and the time left in it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,8 +45,8 @@ pub(super) fn projected_bytes(month: &LinkMonth, wall_ms: i64) -> u64 {
     if calendar.month != month.month || wall_ms - month.began_ms < DAY_MS {
         return 0;
     }
-    let seen_ms = (wall_ms - month.began_ms).max(SEEN_MS_MIN) as f64;
-    let rest = month.bytes() as f64 / seen_ms * calendar.left_ms as f64;
+    let period_ms = (wall_ms - month.began_ms).max(PERIOD_MS_MIN) as f64;
+    let rest = month.bytes() as f64 / period_ms * calendar.left_ms as f64;
     month.bytes().saturating_add(rest as u64)
 }
 
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backlog_of_the_first_minute_is_not_taken_for_a_habit() {
+    fn an_initial_backlog_does_not_inflate_the_projection() {
         let month = month(NOVEMBER_21, 300);
         assert_eq!(projected_bytes(&month, NOVEMBER_21 + 60_000), 0);
         assert_eq!(

@@ -40,6 +40,9 @@ fn a_silence_that_was_announced_does_not_count() {
     let mut idle_timer = IdleTimer::new(0, Instant::now());
     traffic.expect_silence(4 * LIMIT);
     let end = traffic.silent_until();
-    assert_eq!(idle_timer.quiet_on(&traffic, end - LIMIT), Duration::ZERO);
-    assert_eq!(idle_timer.quiet_on(&traffic, end + LIMIT), LIMIT);
+    assert_eq!(
+        idle_timer.idle_time_on(&traffic, end - LIMIT),
+        Duration::ZERO
+    );
+    assert_eq!(idle_timer.idle_time_on(&traffic, end + LIMIT), LIMIT);
 }

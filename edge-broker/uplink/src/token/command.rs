@@ -25,8 +25,8 @@ impl Drop for Group {
 }
 
 /// The standard output of a program that succeeds. No shell is involved.
-pub(super) async fn output(words: &[String], timeout: Duration) -> Result<String, String> {
-    let (program, arguments) = words.split_first().ok_or("it is empty")?;
+pub(super) async fn output(argv: &[String], timeout: Duration) -> Result<String, String> {
+    let (program, arguments) = argv.split_first().ok_or("it is empty")?;
     let mut command = std::process::Command::new(program);
     command.args(arguments).process_group(0);
     let mut command = Command::from(command);
@@ -43,8 +43,8 @@ pub(super) async fn output(words: &[String], timeout: Duration) -> Result<String
     let mut group = Group(Pid::from_raw(child.id() as i32));
     let texts = smol::future::zip(text(child.stdout.take()), text(child.stderr.take()));
     let ended = door::within(timeout, async { (texts.await, child.status().await) }).await;
-    let late = || format!("it has not ended within {} s", timeout.as_secs());
-    let ((output, errors), status) = ended.ok_or_else(late)?;
+    let timed_out = || format!("it has not ended within {} s", timeout.as_secs());
+    let ((output, errors), status) = ended.ok_or_else(timed_out)?;
     group.0 = None;
     match status.map_err(failed)? {
         _ if output.len() > BYTES_MAX => Err(format!("it prints more than {BYTES_MAX} bytes")),

@@ -7,7 +7,7 @@ use crate::aws::{ALGORITHM, Keys, Signature, sha256};
 use crate::url::percent_encode;
 
 const SERVICE: &str = "kafka-cluster";
-const LIFE_S: u32 = 900;
+const LIFETIME_S: u32 = 900;
 
 /// Signs with the access keys in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,7 +49,7 @@ fn query(keys: &Keys, Signature { time, scope, .. }: &Signature) -> String {
         ("X-Amz-Algorithm", ALGORITHM.into()),
         ("X-Amz-Credential", format!("{}/{scope}", keys.id)),
         ("X-Amz-Date", time.into()),
-        ("X-Amz-Expires", LIFE_S.to_string()),
+        ("X-Amz-Expires", LIFETIME_S.to_string()),
         ("X-Amz-Security-Token", keys.session_token.clone()),
         ("X-Amz-SignedHeaders", "host".into()),
     ];

@@ -71,8 +71,10 @@ impl ClientCredentials {
         for is_in_body in [false, true] {
             let request = self.request(secret, is_in_body);
             let response = door::within(TIMEOUT, client.send(&request)).await;
-            let late = || format!("no answer within {} s", TIMEOUT.as_secs());
-            let response = response.ok_or_else(late)?.map_err(|it| it.error.reason)?;
+            let timed_out = || format!("no answer within {} s", TIMEOUT.as_secs());
+            let response = response
+                .ok_or_else(timed_out)?
+                .map_err(|it| it.error.reason)?;
             if !response.is_whole {
                 return Err(format!("the answer exceeds the limit of {BYTES_MAX} bytes"));
             }

@@ -10,20 +10,20 @@ use serde_json::Value;
 pub(super) const BYTES_MAX: usize = 64 << 10;
 
 /// The lifetime assumed for a token that does not state one.
-const LIFE_UNKNOWN: Duration = Duration::from_secs(60);
-const LIFE_MAX_S: f64 = 86_400.0;
+const LIFETIME_DEFAULT: Duration = Duration::from_secs(60);
+const LIFETIME_MAX_S: f64 = 86_400.0;
 
 pub(super) struct Token {
     pub text: String,
     /// The token's remaining lifetime.
-    pub life: Duration,
+    pub lifetime: Duration,
 }
 
 impl Token {
     /// Creates a token that is used for only one connection.
-    pub fn once(text: String) -> Token {
-        let life = Duration::ZERO;
-        Token { text, life }
+    pub fn single_use(text: String) -> Token {
+        let lifetime = Duration::ZERO;
+        Token { text, lifetime }
     }
 
     /// The token's `exp` claim, in Unix seconds.
@@ -46,18 +46,18 @@ impl Token {
         if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err("expected is one token without spaces, or JSON with access_token".into());
         }
-        let seconds = number(&json["expires_in"]).or_else(|| claimed_life_s(token, now_ms));
-        let life = seconds.map(|it| Duration::from_secs_f64(it.clamp(0.0, LIFE_MAX_S)));
+        let seconds = number(&json["expires_in"]).or_else(|| claimed_lifetime_s(token, now_ms));
+        let lifetime = seconds.map(|it| Duration::from_secs_f64(it.clamp(0.0, LIFETIME_MAX_S)));
         Ok(Token {
             text: token.to_owned(),
-            life: life.unwrap_or(LIFE_UNKNOWN),
+            lifetime: lifetime.unwrap_or(LIFETIME_DEFAULT),
         })
     }
 }
 
 /// Returns the remaining lifetime of a JSON Web Token. It is capped at `exp - iat`, in case the
 /// local clock is behind.
-fn claimed_life_s(token: &str, now_ms: i64) -> Option<f64> {
+fn claimed_lifetime_s(token: &str, now_ms: i64) -> Option<f64> {
     let claims = claims(token)?;
     let now_s = (now_ms as f64 / 1000.0).max(number(&claims["iat"]).unwrap_or(0.0));
     Some(number(&claims["exp"])? - now_s)
@@ -80,7 +80,7 @@ mod tests {
 
     fn parse(text: &str, now_s: i64) -> (String, u64) {
         let token = Token::parse(text, now_s * 1000).unwrap();
-        (token.text, token.life.as_secs())
+        (token.text, token.lifetime.as_secs())
     }
 
     #[test]
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_token_is_not_quoted() {
+    fn an_invalid_token_is_not_quoted_in_the_error() {
         for text in [
             "",
             "hunter two",

@@ -14,7 +14,7 @@ use door::passwords::Stored;
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
 /// The maximum number of warnings reported for one file.
-const DOUBTS_MAX: usize = 10;
+const WARNINGS_MAX: usize = 10;
 
 /// The users of a password file.
 pub(super) type Passwords = BTreeMap<String, Stored>;
@@ -82,13 +82,13 @@ pub(super) struct File<T> {
     /// The last usable contents, or `None` if there have never been any.
     pub(super) contents: Option<Arc<T>>,
     /// Whether the file has contents, and no line is missing from them.
-    pub(super) is_whole: bool,
+    pub(super) is_complete: bool,
     /// Warnings about the contents. Each begins with the setting, the path and the line number.
     pub(super) doubts: Vec<String>,
     /// The file's stamp when it was read. `Some(None)` means that the file did not exist.
     read: Option<Option<Stamp>>,
     /// The file's stamp at the last check.
-    seen: Option<Option<Stamp>>,
+    last_stamp: Option<Option<Stamp>>,
     problem: Option<String>,
 }
 
@@ -98,23 +98,23 @@ impl<T: Contents> File<T> {
             key: format!("{section}.{}", T::KEY),
             path: path.to_owned(),
             contents: None,
-            is_whole: false,
+            is_complete: false,
             doubts: Vec::new(),
             read: None,
-            seen: None,
+            last_stamp: None,
             problem: None,
         }
     }
 
     /// Makes the next check reread the file, even if it is unchanged.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn invalidate(&mut self) {
         self.read = None;
     }
 
     /// Takes over the contents of `before` if this file has none.
     pub(super) fn inherit(&mut self, before: Option<&File<T>>) {
         if let Some(before) = before.filter(|_| self.contents.is_none()) {
-            (self.contents, self.is_whole) = (before.contents.clone(), before.is_whole);
+            (self.contents, self.is_complete) = (before.contents.clone(), before.is_complete);
         }
     }
 
@@ -126,12 +126,12 @@ impl<T: Contents> File<T> {
     /// Reads the file if it changed, and returns whether it did. Reading is put off while somebody
     /// writes the file, because half a file would disconnect the clients in the other half.
     pub(super) fn read_if_changed(&mut self) -> bool {
-        let now = Stamp::of(&self.path);
-        let is_quiet = self.seen.replace(now) == Some(now);
-        if self.read == Some(now) || self.read.is_some() && !is_quiet {
+        let stamp = Stamp::of(&self.path);
+        let is_stable = self.last_stamp.replace(stamp) == Some(stamp);
+        if self.read == Some(stamp) || self.read.is_some() && !is_stable {
             return false;
         }
-        self.read = Some(now);
+        self.read = Some(stamp);
         let problem = match read(&self.path) {
             Ok(text) => self.take(&text),
             Err(error) => Some(format!(": {}", door::why_unreadable(&error))),
@@ -150,9 +150,13 @@ impl<T: Contents> File<T> {
         if let Some(contents) = contents {
             self.warn_of_mode();
             log::info!("{} {}", self.name(), contents.summary());
-            (self.contents, self.is_whole) = (Some(Arc::new(contents)), mistakes.is_empty());
-            let told = |one: &Mistake| format!("{}:{}: {}", self.name(), one.line, one.what);
-            self.doubts = T::doubts(text).iter().take(DOUBTS_MAX).map(told).collect();
+            (self.contents, self.is_complete) = (Some(Arc::new(contents)), mistakes.is_empty());
+            let located = |one: &Mistake| format!("{}:{}: {}", self.name(), one.line, one.what);
+            self.doubts = T::doubts(text)
+                .iter()
+                .take(WARNINGS_MAX)
+                .map(located)
+                .collect();
             self.doubts.iter().for_each(|doubt| log::warn!("{doubt}"));
         }
         let (first, rest) = mistakes.split_first()?;

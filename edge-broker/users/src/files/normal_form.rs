@@ -15,12 +15,12 @@ impl Files {
         let passwords = self.passwords.iter().flat_map(|file| &file.contents);
         let names = passwords.flat_map(|users| users.keys().cloned());
         let access = self.access.iter().flat_map(|file| &file.contents);
-        let rules = access.map(|file| of_access(file));
+        let rules = access.map(|file| acl_normal_form(file));
         [names.collect(), rules.collect()].map(|all: BTreeSet<String>| format!("{all:?}"))
     }
 }
 
-fn of_access(file: &AccessFile) -> String {
+fn acl_normal_form(file: &AccessFile) -> String {
     let common = [("anonymous", &file.anonymous), ("pattern", &file.patterns)];
     let common = common.map(|(kind, rules)| (kind, "", rules));
     let users = file.users.iter().map(|(name, it)| ("user", &**name, it));

@@ -76,7 +76,7 @@ fn a_file_counts_once_it_is_written() {
     stand.look();
     assert_eq!(stand.anna(), (false, false));
     stand.write("passwords", ANNA);
-    stand.files.forget();
+    stand.files.invalidate();
     stand.look();
     assert_eq!(stand.anna(), (true, true));
     assert_eq!(stand.files.problems(), []);

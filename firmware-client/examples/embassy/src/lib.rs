@@ -41,7 +41,7 @@ pub async fn device(stack: Stack<'_>, random: [u8; 8]) {
     };
 
     let (mut incoming, mut outgoing) = ([0; 512], [0; 512]);
-    let [mut dice, ..] = random;
+    let [mut jitter, ..] = random;
     loop {
         let mut socket = TcpSocket::new(stack, &mut incoming, &mut outgoing);
         socket.set_timeout(Some(SOCKET_TIMEOUT));
@@ -50,8 +50,8 @@ pub async fn device(stack: Stack<'_>, random: [u8; 8]) {
             while sensor.turn(&mut socket).await {}
         }
         // 1 to 9 s, so that not all devices come back at once after a power cut.
-        dice = dice.wrapping_mul(5).wrapping_add(1);
-        let pause = Timer::after_millis(1000 + u64::from(dice) * 32);
+        jitter = jitter.wrapping_mul(5).wrapping_add(1);
+        let pause = Timer::after_millis(1000 + u64::from(jitter) * 32);
         sensor.measure_during(pause).await;
     }
 }

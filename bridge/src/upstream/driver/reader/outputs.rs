@@ -13,13 +13,13 @@ use super::{MESSAGES_BYTES_MAX, READ_BYTES_MAX, Shared, to_send};
 use crate::upstream::session::{Outgoing, RetainedPage};
 
 /// The prefix of a `rest_after` value that continues in the outputs. No MQTT topic contains it.
-pub(super) const MARK: &[u8] = b"\0";
+pub(super) const PAGE_PREFIX: &[u8] = b"\0";
 
 /// A page under construction. It holds the messages whose topics sort first, up to
 /// `MESSAGES_BYTES_MAX`.
 #[derive(Default)]
 struct Page {
-    found: BTreeMap<Bytes, Outgoing>,
+    by_topic: BTreeMap<Bytes, Outgoing>,
     bytes: usize,
     /// The page's last topic, once later ones were left out.
     last: Option<Bytes>,
@@ -29,13 +29,16 @@ impl Page {
     fn replace(&mut self, topic: Bytes, message: Option<Outgoing>) {
         self.bytes += message.as_ref().map_or(0, Outgoing::bytes);
         let older = match message {
-            Some(message) => self.found.insert(topic, message),
-            None => self.found.remove(&topic),
+            Some(message) => self.by_topic.insert(topic, message),
+            None => self.by_topic.remove(&topic),
         };
         self.bytes -= older.map_or(0, |older| older.bytes());
-        while self.bytes > MESSAGES_BYTES_MAX && self.found.len() > 1 {
-            self.bytes -= self.found.pop_last().map_or(0, |(_, last)| last.bytes());
-            self.last = self.found.last_key_value().map(|(topic, _)| topic.clone());
+        while self.bytes > MESSAGES_BYTES_MAX && self.by_topic.len() > 1 {
+            self.bytes -= self.by_topic.pop_last().map_or(0, |(_, last)| last.bytes());
+            self.last = self
+                .by_topic
+                .last_key_value()
+                .map(|(topic, _)| topic.clone());
         }
     }
 }
@@ -51,7 +54,7 @@ pub(super) async fn read(shared: &Shared, after: &[u8]) -> Result<RetainedPage, 
         return Ok(RetainedPage::default());
     };
     let cursors = site.cursors_of(CursorKind::Rule);
-    let is_of_known_rule = |view: &View<'_>| {
+    let rule_exists = |view: &View<'_>| {
         let mut names = cursors.iter().filter_map(|it| it.name.split_once(':'));
         names.any(|(_, rule)| view.rule() == Some(rule.as_bytes()))
     };
@@ -60,12 +63,12 @@ pub(super) async fn read(shared: &Shared, after: &[u8]) -> Result<RetainedPage, 
     let mut offsets = marks.start..marks.stable_end;
     let mut page = Page::default();
     while !offsets.is_empty() {
-        let piece = reader.read(offsets.clone(), READ_BYTES_MAX).await?;
-        piece.each_record(&mut |record| {
+        let chunk = reader.read(offsets.clone(), READ_BYTES_MAX).await?;
+        chunk.each_record(&mut |record| {
             let view = View::of_own(record);
             let topic = view.topic().unwrap_or_default();
             let is_in_page = topic > after && page.last.as_deref().is_none_or(|it| topic <= it);
-            if is_in_page && is_of_known_rule(&view) && is_taken(shared, &view) {
+            if is_in_page && rule_exists(&view) && is_forwarded(shared, &view) {
                 let topic = Bytes::copy_from_slice(topic);
                 let current = Some(view).filter(|view| is_current(shared, view));
                 page.replace(
@@ -74,21 +77,21 @@ pub(super) async fn read(shared: &Shared, after: &[u8]) -> Result<RetainedPage, 
                 );
             }
         });
-        if piece.gap.is_some() {
+        if chunk.gap.is_some() {
             // The rules have rewritten the topic, so the values from the gap are at its end now.
             offsets.end = site.marks(tp).unwrap_or_default().stable_end;
         }
-        offsets.start = piece.offsets.end.max(offsets.start + 1);
+        offsets.start = chunk.offsets.end.max(offsets.start + 1);
         smol::future::yield_now().await;
     }
     Ok(RetainedPage {
-        messages: page.found.into_values().collect(),
-        rest_after: page.last.map(|last| [MARK, &last].concat().into()),
+        messages: page.by_topic.into_values().collect(),
+        rest_after: page.last.map(|last| [PAGE_PREFIX, &last].concat().into()),
     })
 }
 
 /// Whether the uplink forwards the topic of the log that the output was written to.
-fn is_taken(shared: &Shared, view: &View<'_>) -> bool {
+fn is_forwarded(shared: &Shared, view: &View<'_>) -> bool {
     let key = view.record.key.and_then(|key| str::from_utf8(key).ok());
     let topics = shared.hub.site.topics();
     let topic = key.and_then(|key| topics.get(key.split_once('/')?.0));

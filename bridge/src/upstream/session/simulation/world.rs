@@ -91,7 +91,7 @@ fn session(config: &UpstreamConfig, checkpoint: &[u8], seed: u64, now: Ms) -> Se
     let topic = |(partition, name): (usize, &str)| LocalTopic {
         id: tp(partition).topic,
         name: name.into(),
-        is_high: partition == 2,
+        is_high_priority: partition == 2,
     };
     session.handle_topics([(0, "mqtt"), (2, "alarms")].map(topic).into());
     session
@@ -389,7 +389,7 @@ impl World {
         let was_open = is_open;
         while let Some((_, bytes)) = up.pop_front_if(|(at, _)| *at <= now) {
             if !self.is_buffered {
-                self.session.handle_moved(now);
+                self.session.handle_tcp_progress(now);
             }
             is_open = is_open && self.broker.handle(&bytes, &mut out);
         }
@@ -428,7 +428,7 @@ impl World {
                 let payload = |at: i64| text(&self.log[index(of)][at as usize].payload);
                 let letters = letters.into_iter().map(|(at, why)| (payload(at), why));
                 self.letters.extend(letters);
-                self.session.handle_letters(of, Ok(()), self.now);
+                self.session.handle_dead_letters(of, Ok(()), self.now);
             }
             Output::Store(messages) => {
                 messages.into_iter().for_each(|it| self.store(it));
@@ -487,7 +487,7 @@ impl World {
             .find(|it| it.publish.topic == publish.topic);
         let value = known.map(|it| Value {
             payload_hash: hash(&it.publish.payload),
-            goes_out: it.client_id.is_empty(),
+            is_forwarded: it.client_id.is_empty(),
         });
         Retention {
             topic: publish.topic.clone(),

@@ -22,14 +22,14 @@ pub(super) fn add_to(app: &App, user: &User, mut info: UserInfo) -> UserInfo {
     let rules = groups.map(|one| &one.rules).chain([&user.rules]);
     let publish = rules.clone().flat_map(|rules| &rules.publish);
     let subscribe = rules.flat_map(|rules| &rules.subscribe);
-    for filter in named(publish.clone(), name) {
+    for filter in candidate_filters(publish.clone(), name) {
         let topic = filter.replace(['+', '#'], "test");
         if let Some(id) = client_id(app, name, Action::Write, Resource::Topic(topic.as_bytes())) {
             (info.topic, info.client_id) = (Some(topic), id.map(str::to_owned));
             return info;
         }
     }
-    for filter in named(subscribe.clone(), name) {
+    for filter in candidate_filters(subscribe.clone(), name) {
         if let Some(id) = client_id(app, name, Action::Read, Resource::Filter(filter.as_bytes())) {
             (info.filter, info.client_id) = (Some(filter), id.map(str::to_owned));
             return info;
@@ -43,7 +43,7 @@ pub(super) fn add_to(app: &App, user: &User, mut info: UserInfo) -> UserInfo {
 
 /// The candidate filters: `#`, then the MQTT filters in `rules` with `name` substituted for `%u`
 /// and `%c`.
-fn named<'r>(rules: impl Iterator<Item = &'r String>, name: &str) -> Vec<String> {
+fn candidate_filters<'r>(rules: impl Iterator<Item = &'r String>, name: &str) -> Vec<String> {
     let filters = rules.filter(|filter| !filter.starts_with(KAFKA));
     let filters = filters.map(|filter| filter.replace("%u", name).replace("%c", name));
     std::iter::once("#".to_owned()).chain(filters).collect()
@@ -56,14 +56,14 @@ fn client_id<'n>(
     app: &App,
     name: &'n str,
     action: Action,
-    what: Resource,
+    resource: Resource,
 ) -> Option<Option<&'n str>> {
     [None, Some(name)].into_iter().find(|id| {
         let rights = app
             .users
             .accounts
             .rights_of(name, id.unwrap_or(ANY_CLIENT_ID));
-        rights.allows(action, what)
+        rights.allows(action, resource)
     })
 }
 

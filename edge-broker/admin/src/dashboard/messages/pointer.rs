@@ -83,7 +83,7 @@ mod tests {
     use super::Pointer;
 
     #[test]
-    fn it_finds_what_the_whole_document_has() {
+    fn agrees_with_a_lookup_in_the_parsed_document() {
         let nested = r#"{"a":[1,{"b/~":-2.5},null],"":7,"0":"8","\u0063":1,"c":3}"#;
         for text in ["21.5", "[4]", "[4] x", "[4,", "[]", "true", nested] {
             let whole = serde_json::from_str(text).unwrap_or(serde_json::Value::Null);

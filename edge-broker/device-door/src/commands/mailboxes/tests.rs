@@ -179,5 +179,5 @@ fn a_mailbox_that_opens_between_the_pieces_of_a_frame_reads_that_frame_by_itself
         boxes.of("a").unwrap().first(),
         Some(LogPosition::start_of(5))
     );
-    assert_eq!((boxes.scanned_to, boxes.begun_to()), (5, 6));
+    assert_eq!((boxes.scanned_to, boxes.first_unscanned()), (5, 6));
 }

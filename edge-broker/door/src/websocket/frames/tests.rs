@@ -34,9 +34,9 @@ fn payload_is_whole_however_it_is_split() {
         masked(LAST | BINARY, b"first"),
         masked(BINARY, b""),
         masked(LAST | PING, b"are you there"),
-        masked(CONTINUED, &long[..300]),
+        masked(CONTINUATION, &long[..300]),
         masked(LAST | PONG, b"unasked"),
-        masked(LAST | CONTINUED, &long[300..]),
+        masked(LAST | CONTINUATION, &long[300..]),
         masked(LAST | BINARY, b"last"),
     ];
     let expected = [b"first", &long[..], b"last"].concat();
@@ -64,10 +64,10 @@ fn nothing_is_read_behind_a_good_bye() {
 #[test]
 fn frames_that_no_client_may_send_end_the_connection() {
     let wrong = [
-        (masked(LAST | TEXT, b"x"), NOT_ACCEPTED),
+        (masked(LAST | TEXT, b"x"), UNSUPPORTED_DATA),
         (masked(LAST | 0x40 | BINARY, b"x"), PROTOCOL_ERROR),
         (masked(LAST | 3, b"x"), PROTOCOL_ERROR),
-        (masked(LAST | CONTINUED, b"x"), PROTOCOL_ERROR),
+        (masked(LAST | CONTINUATION, b"x"), PROTOCOL_ERROR),
         (masked(PING, b"x"), PROTOCOL_ERROR),
         (masked(LAST | PING, &[0; 126]), PROTOCOL_ERROR),
         (frame(BINARY, b"x"), PROTOCOL_ERROR),

@@ -13,7 +13,7 @@ const FIELDS: [(&str, &str); 6] = [
 ];
 
 /// A request in which one field is another, or new, or missing ("").
-fn ask(field: &str, value: &str) -> Result<Welcome, Rejection> {
+fn ask(field: &str, value: &str) -> Result<Accepted, Rejection> {
     let others = FIELDS.iter().filter(|(name, _)| *name != field);
     let fields = others.copied().chain([(field, value)]);
     let fields = fields.filter(|(_, value)| !value.is_empty());

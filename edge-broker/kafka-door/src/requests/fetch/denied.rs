@@ -12,16 +12,18 @@ use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView};
 use routes::Routes;
 
 use crate::client::Client;
-use crate::read::{Found, placeholder};
+use crate::read::{PartitionRead, placeholder};
 
 /// Takes the denied records out of an answer.
-pub(super) async fn leave_out(client: &Client, access: &Access, found: &mut [Found]) {
+pub(super) async fn filter_out(client: &Client, access: &Access, found: &mut [PartitionRead]) {
     if access.allows(Action::Read, Resource::Records(b"#")) {
         return;
     }
     let routes = client.door.config.get().routes.clone();
     let topics = client.door.site.topics();
-    for (Found { data, batches }, wanted) in found.iter_mut().zip(&client.consumer.session.wanted) {
+    for (PartitionRead { data, batches }, wanted) in
+        found.iter_mut().zip(&client.consumer.session.wanted)
+    {
         let by_id = || Some(&*topics.by_id(wanted.key.id)?.name);
         let topic = wanted
             .key
@@ -29,11 +31,11 @@ pub(super) async fn leave_out(client: &Client, access: &Access, found: &mut [Fou
             .as_deref()
             .or_else(by_id)
             .unwrap_or_default();
-        let left = readable(access, &routes, topic, std::mem::take(batches)).await;
-        if left.is_err() {
+        let allowed = readable(access, &routes, topic, std::mem::take(batches)).await;
+        if allowed.is_err() {
             data.error_code = ErrorCode::CORRUPT_MESSAGE.0;
         }
-        *batches = left.unwrap_or_default();
+        *batches = allowed.unwrap_or_default();
     }
 }
 
@@ -44,21 +46,21 @@ async fn readable(
     batches: Vec<RecordBatch>,
 ) -> Result<Vec<RecordBatch>, BatchError> {
     let reads = |resource: Resource<'_>| access.allows(Action::Read, resource);
-    let mut left = Vec::with_capacity(batches.len());
+    let mut allowed = Vec::with_capacity(batches.len());
     let mut skipped = None;
     for batch in batches {
         let viewer = routes.viewer(topic, batch.is_of_client());
         let may_read = |record: &RecordView<'_>| viewer.view(*record).may_be_read(true, &reads);
         let kept = batch.retain(DECOMPRESSED_BYTES_MAX, may_read)?;
         skipped = kept.is_none().then_some(batch);
-        left.extend(kept);
+        allowed.extend(kept);
         smol::future::yield_now().await;
     }
     // If the last batch was removed entirely, a placeholder moves the consumer past it.
     if let Some(last) = skipped {
         let epoch = last.header().partition_leader_epoch;
-        let passed = placeholder(last.last_offset(), epoch, last.max_timestamp_ms());
-        left.push(passed);
+        let marker = placeholder(last.last_offset(), epoch, last.max_timestamp_ms());
+        allowed.push(marker);
     }
-    Ok(left)
+    Ok(allowed)
 }

@@ -60,8 +60,8 @@ pub(in crate::requests) async fn serve_streamed(
     let batch_bytes_max = limits.max().unwrap_or(0) as usize;
     let bytes = batch_bytes_max + STEP_BYTES + PARTS_MAX * PART_BYTES;
     client.request = client.door.requests.take(Need::Usual, bytes).await;
-    let is_overdue = !client.wait(Flow::Publish).is_zero();
-    let timed_out = is_overdue.then(|| ErrorCode::REQUEST_TIMED_OUT.into());
+    let is_throttled = !client.wait(Flow::Publish).is_zero();
+    let timed_out = is_throttled.then(|| ErrorCode::REQUEST_TIMED_OUT.into());
     let mut stream = Stream {
         body,
         version,
@@ -178,7 +178,7 @@ impl Stream<'_> {
         self.parts = self.parts.saturating_add(count);
         if self.parts > PARTS_MAX {
             let what = "its large request names too many partitions; send less at once";
-            return Err(Closed::For(what, format!("more than {PARTS_MAX}")));
+            return Err(Closed::ByGateway(what, format!("more than {PARTS_MAX}")));
         }
         Ok(count)
     }

@@ -51,9 +51,9 @@ impl ClosedSlice for MemClosed {
                 let mut contents = self.0.disk.live()?;
                 let fails = DiskError::unless_denied(contents.may_read())?.is_err();
                 let slice = contents.slice(self.0.number)?;
-                let reads = slice.reads((sequence, part)) && !fails;
+                let is_readable = slice.reads((sequence, part)) && !fails;
                 let value = slice.values.get(&(sequence, part));
-                value.map(|value| match reads {
+                value.map(|value| match is_readable {
                     true => value.bytes.clone(),
                     false => vec![0; value.bytes.len()],
                 })

@@ -84,9 +84,9 @@ impl SliceData {
     pub fn reads(&mut self, key: (u64, u32)) -> bool {
         let left = self.spoiled.get_mut(&key);
         let is_spoiled = left.is_some_and(|left| {
-            let none = *left == 0;
+            let exhausted = *left == 0;
             *left = left.saturating_sub(1);
-            none
+            exhausted
         });
         !self.unreadable && !is_spoiled
     }
@@ -252,7 +252,7 @@ impl Contents {
 
     /// Removes a slice, or moves it to the path `aside`, without making that durable. Returns
     /// whether the slice existed.
-    pub fn take_away(&mut self, number: u64, aside: Option<&str>) -> Result<bool, DiskError> {
+    pub fn unlink_slice(&mut self, number: u64, aside: Option<&str>) -> Result<bool, DiskError> {
         self.step()?;
         let Some(slice) = self.slices.get_mut(&number) else {
             return Ok(false);

@@ -93,7 +93,7 @@ impl Disk for MemDisk {
 
     fn remove_slice(&self, number: u64) -> Result<(), DiskError> {
         let mut contents = self.live()?;
-        if !contents.take_away(number, None)? {
+        if !contents.unlink_slice(number, None)? {
             return Ok(());
         }
         match contents.sync_slice_names()? {
@@ -107,7 +107,7 @@ impl Disk for MemDisk {
     fn quarantine_slice(&self, number: u64) -> Result<String, DiskError> {
         let mut contents = self.live()?;
         let name = format!("quarantine/{number}");
-        if !contents.take_away(number, Some(&name))? {
+        if !contents.unlink_slice(number, Some(&name))? {
             return Ok(name);
         }
         if let SyncOutcome::Fails = contents.sync_outcome()? {
@@ -124,13 +124,13 @@ impl Disk for MemDisk {
     fn quarantine_file(&self, name: &str) -> Result<String, DiskError> {
         let mut contents = self.live()?;
         contents.step()?;
-        let aside = format!("quarantine/{}", name.replace('/', "-"));
+        let new_name = format!("quarantine/{}", name.replace('/', "-"));
         if let Some(file) = contents.files.remove(name) {
-            contents.files.insert(aside.clone(), file);
+            contents.files.insert(new_name.clone(), file);
         }
         match contents.sync_outcome()? {
             SyncOutcome::Fails => Err(sync_failed("the quarantine")),
-            SyncOutcome::Works | SyncOutcome::Lies => Ok(aside),
+            SyncOutcome::Works | SyncOutcome::Lies => Ok(new_name),
         }
     }
 

@@ -60,9 +60,9 @@ fn cut_value(rng: &mut fastrand::Rng, slice: &mut SliceData, key: (u64, u32)) {
         }
         3..6 => {}
         torn => {
-            let whole = value.bytes.clone();
+            let original = value.bytes.clone();
             tear(rng, &mut value.bytes, torn == 7);
-            value.torn |= value.bytes != whole;
+            value.torn |= value.bytes != original;
         }
     }
 }

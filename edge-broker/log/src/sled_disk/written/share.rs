@@ -69,16 +69,16 @@ impl Share {
     /// Adds this process's share of the writes since the last reading.
     pub fn add(&mut self, now: Reading) {
         let last = std::mem::replace(&mut self.last, now);
-        let device = rise(last.device_bytes, now.device_bytes);
-        let Some(dirtied) = rise(last.dirtied_bytes, now.dirtied_bytes) else {
+        let device = increase(last.device_bytes, now.device_bytes);
+        let Some(dirtied) = increase(last.dirtied_bytes, now.dirtied_bytes) else {
             self.bytes += device.unwrap_or(0.0) as u64;
             return;
         };
         let mut commits = 0.0;
         if dirtied > 0.0 {
             let pause_ms = now.at_ms - std::mem::replace(&mut self.dirtied_at_ms, now.at_ms);
-            let asked = now.metadata_syncs.wrapping_sub(last.metadata_syncs);
-            commits = f64::from(asked) + (pause_ms as f64 / METADATA_INTERVAL_MS).min(1.0);
+            let syncs = now.metadata_syncs.wrapping_sub(last.metadata_syncs);
+            commits = f64::from(syncs) + (pause_ms as f64 / METADATA_INTERVAL_MS).min(1.0);
         }
         let estimate = dirtied + commits * METADATA_BYTES;
         let ours_max = dirtied * DATA_FACTOR_MAX + commits * METADATA_BYTES_MAX + self.late_bytes;
@@ -104,7 +104,7 @@ impl Share {
 
 /// Returns the increase of a counter. The increase is unknown if the counter has wrapped, as a
 /// device's does after 2 TiB on a 32-bit kernel.
-fn rise(before: Option<u64>, now: Option<u64>) -> Option<f64> {
+fn increase(before: Option<u64>, now: Option<u64>) -> Option<f64> {
     Some(now?.checked_sub(before?)? as f64)
 }
 
@@ -169,13 +169,13 @@ mod tests {
     }
 
     #[test]
-    fn a_counter_that_wraps_or_lags_is_no_other_program() {
+    fn a_wrapped_or_lagging_counter_is_not_mistaken_for_another_writer() {
         assert_counted(APPENDS, |_, ours| Some(ours % 10_000_000));
         assert_counted(IN_PLACE, |second, _| Some(second / 2 * 2 * IN_PLACE.2));
     }
 
     #[test]
-    fn the_device_counts_alone_if_the_kernel_does_not_count_for_processes() {
+    fn the_device_counter_is_used_without_a_process_counter() {
         let reading = |bytes| Reading {
             device_bytes: Some(bytes),
             ..Reading::default()

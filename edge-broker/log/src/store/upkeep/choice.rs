@@ -14,7 +14,7 @@ const PREPARE_AT_PERCENT: u64 = 25;
 impl<D: Disk> Store<D> {
     /// The most urgent job of those that may be tried now.
     pub(super) fn choose(&mut self, now_ms: u64) -> Option<Job> {
-        self.follow_holds(now_ms);
+        self.refresh_holds(now_ms);
         if let Some(checkpoint) = self.upkeep.checkpoint.take() {
             return Some(Job::Checkpoint(checkpoint));
         }
@@ -46,8 +46,8 @@ impl<D: Disk> Store<D> {
         }
         // An uncopied tail lies in slices whose indexes do not list it. Sealing or copying those
         // slices now would lose it.
-        let settled = self.tail.is_empty();
-        if settled && let Some(job) = self.close_slice(now_ms) {
+        let is_tail_saved = self.tail.is_empty();
+        if is_tail_saved && let Some(job) = self.close_slice(now_ms) {
             return Some(job);
         }
         // A slice that has left the catalog takes space that no report explains. If such slices
@@ -62,32 +62,32 @@ impl<D: Disk> Store<D> {
         {
             return Some(job);
         }
-        let may_drop = settled && self.names.are_synced();
+        let may_drop = is_tail_saved && self.names.are_synced();
         if may_drop && self.upkeep.stale {
             self.upkeep.stale = false;
             self.drop_dead();
         }
         let job = self.next_disposal(now_ms);
         job.or_else(|| {
-            let may = may_drop && self.upkeep.may(Kind::Rewrite, now_ms);
-            may.then(|| self.rewriting(now_ms)).flatten()
+            let may_rewrite = may_drop && self.upkeep.may(Kind::Rewrite, now_ms);
+            may_rewrite.then(|| self.next_rewrite(now_ms)).flatten()
         })
     }
 
     /// Retention and compaction take turns, and a sweep comes last.
-    fn rewriting(&mut self, now_ms: u64) -> Option<Job> {
+    fn next_rewrite(&mut self, now_ms: u64) -> Option<Job> {
         self.upkeep.compaction_first = !self.upkeep.compaction_first;
         if self.upkeep.compaction_first
             && let Some(job) = self.next_compaction(now_ms)
         {
             return Some(job);
         }
-        if let Some(job) = self.mostly_dead() {
+        if let Some(job) = self.rewrite_mostly_dead() {
             self.upkeep.compacting.disturb();
             return Some(job);
         }
         let job = self.next_compaction(now_ms);
-        job.or_else(|| self.next_of_sweep())
+        job.or_else(|| self.next_sweep_job())
     }
 
     /// Copies a slice that is not to be trusted, or seals one that was filled.
@@ -98,8 +98,8 @@ impl<D: Disk> Store<D> {
                 number: self.take_number(),
             });
         }
-        let may = self.upkeep.may(Kind::Seal, now_ms);
-        may.then(|| self.unsealed()).flatten()
+        let may_seal = self.upkeep.may(Kind::Seal, now_ms);
+        may_seal.then(|| self.next_seal()).flatten()
     }
 
     /// Whether to create the next slice now. A store that has just filled one slice may fill
@@ -110,7 +110,7 @@ impl<D: Disk> Store<D> {
         };
         let used_percent = active.stored_bytes * 100 / self.config.slice_bytes;
         let catalog = self.shared.catalog();
-        used_percent >= PREPARE_AT_PERCENT || catalog.slices().any(|e| self.to_seal(e))
+        used_percent >= PREPARE_AT_PERCENT || catalog.slices().any(|e| self.needs_sealing(e))
     }
 
     /// The newest slice gets a journal once its commits have turned out to be small.
@@ -119,9 +119,10 @@ impl<D: Disk> Store<D> {
         let active = self.active.as_ref().filter(|it| it.journal.is_none())?;
         let blocks = journal::blocks(disk, &self.config);
         let bytes = (blocks * disk.block_bytes()) as u64;
-        let pays = self.commits_until_journal == 0 && active.stored_bytes < self.config.slice_bytes;
+        let is_useful =
+            self.commits_until_journal == 0 && active.stored_bytes < self.config.slice_bytes;
         let fits = || self.space.refuses(2 * bytes).is_none() && !self.space.filesystem_full();
-        (disk.has_barrier() && pays && fits()).then_some(Job::CreateJournal {
+        (disk.has_barrier() && is_useful && fits()).then_some(Job::CreateJournal {
             number: active.number,
             blocks,
         })
@@ -131,10 +132,10 @@ impl<D: Disk> Store<D> {
     /// skipped, so that they do not delay others.
     fn untrusted(&mut self, now_ms: u64) -> Option<Source> {
         let catalog = self.shared.catalog();
-        let may = |entry: &&SliceEntry| entry.copy_pause.is_over(now_ms);
+        let is_due = |entry: &&SliceEntry| entry.copy_pause.is_over(now_ms);
         let number = catalog
             .slices()
-            .filter(may)
+            .filter(is_due)
             .find(|entry| !entry.trusted() && !self.has_original_on_disk(entry))?
             .number;
         let source = source(&catalog, number);
@@ -144,7 +145,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// Whether a slice is filled but not yet sealed.
-    fn to_seal(&self, entry: &SliceEntry) -> bool {
+    fn needs_sealing(&self, entry: &SliceEntry) -> bool {
         let active = self.active.as_ref().map(|active| active.number);
         !entry.sealed() && Some(entry.number) != active
     }
@@ -152,15 +153,17 @@ impl<D: Disk> Store<D> {
     /// Whether slices are being closed or removed, or are waiting for that.
     pub(crate) fn is_closing(&self, catalog: &Catalog) -> bool {
         let upkeep = &self.upkeep;
-        let works = upkeep.running.is_some() || upkeep.stale || !upkeep.gone.is_empty();
-        let covers = self.uncovered.is_some();
-        works || covers || catalog.slices().any(|entry| self.to_seal(entry))
+        let is_busy = upkeep.running.is_some() || upkeep.stale || !upkeep.gone.is_empty();
+        let awaits_second_copy = self.uncovered.is_some();
+        is_busy || awaits_second_copy || catalog.slices().any(|entry| self.needs_sealing(entry))
     }
 
     /// Returns a job that seals the oldest trusted slice that is filled but not sealed.
-    fn unsealed(&self) -> Option<Job> {
+    fn next_seal(&self) -> Option<Job> {
         let catalog = self.shared.catalog();
-        let entry = catalog.slices().find(|e| self.to_seal(e) && e.trusted())?;
+        let entry = catalog
+            .slices()
+            .find(|e| self.needs_sealing(e) && e.trusted())?;
         let index = entry.live.clone()?;
         let summary = Box::new(entry.summary.clone());
         Some(Job::Seal {

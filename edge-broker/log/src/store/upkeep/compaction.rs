@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::neighbours::{is_small, worth_joining};
+use super::neighbours::{find_merge_group, is_small};
 use super::sources;
 use crate::catalog::{Catalog, SliceEntry};
 use crate::compaction::CompactTo;
@@ -23,12 +23,12 @@ use crate::{Disk, Store, TopicId, TopicPartition};
 const DIRTY_PERCENT: u64 = 50;
 
 /// The dirty ratio, in percent, that applies when the store is nearly full.
-const DIRTY_PERCENT_PRESSED: u64 = 10;
+const DIRTY_PERCENT_LOW_SPACE: u64 = 10;
 
 /// The store is nearly full when it has space for fewer than this many slices, or for less than a
 /// quarter of its limit if that is smaller. At half of that, the site starts to free space by other
 /// means.
-const PRESSED_SLICES: u64 = 4;
+const LOW_SPACE_SLICES: u64 = 4;
 
 /// One rewriting reads no more slices than this, so that sealing need not wait for long.
 const GROUP_SLICES_MAX: usize = 4;
@@ -231,10 +231,10 @@ impl<D: Disk> Store<D> {
     }
 
     fn dirty_percent(&self) -> u64 {
-        let slices = PRESSED_SLICES * self.config.slice_bytes;
+        let slices = LOW_SPACE_SLICES * self.config.slice_bytes;
         let pressed_bytes = slices.min(self.smallest_config().bytes_max / 4);
         match self.site_bytes_left() < pressed_bytes {
-            true => DIRTY_PERCENT_PRESSED,
+            true => DIRTY_PERCENT_LOW_SPACE,
             false => DIRTY_PERCENT,
         }
     }
@@ -244,8 +244,8 @@ impl<D: Disk> Store<D> {
         let compacting = &self.upkeep.compacting;
         let catalog = self.shared.catalog();
         let settled = self.settled_numbers(&catalog);
-        let among: BTreeSet<u64> = settled.iter().copied().collect();
-        let mut holding = BTreeSet::new();
+        let settled_set: BTreeSet<u64> = settled.iter().copied().collect();
+        let mut with_records = BTreeSet::new();
         let mut extent = Extent {
             slices: settled,
             all_bytes: 0,
@@ -261,10 +261,10 @@ impl<D: Disk> Store<D> {
                 .as_ref()
                 .and_then(|l| l.get(partition));
             let scanned_to = scanned_to.map_or(start, |scanned_to| *scanned_to.max(&start));
-            for (number, part) in catalog.parts_in(*partition, &among) {
+            for (number, part) in catalog.parts_in(*partition, &settled_set) {
                 let bytes = part.bytes_between(start, to.below);
                 if bytes > 0 {
-                    holding.insert(number);
+                    with_records.insert(number);
                     extent.all_bytes += bytes;
                     extent.dirty_bytes += part.bytes_between(scanned_to, to.below);
                     let reached = part.next_offset().min(to.below);
@@ -272,7 +272,7 @@ impl<D: Disk> Store<D> {
                 }
             }
         }
-        extent.slices.retain(|number| holding.contains(number));
+        extent.slices.retain(|number| with_records.contains(number));
         Some(extent)
     }
 
@@ -305,33 +305,39 @@ impl<D: Disk> Store<D> {
     /// space, or is small.
     fn next_group(&mut self, pass: &mut Pass) -> Option<Job> {
         pass.filter.is_rewriting_due().then_some(())?;
-        let percent = ((self.dirty_percent() as f64 * pass.filter.known_part()) as u64).max(1);
+        let percent = ((self.dirty_percent() as f64 * pass.filter.known_fraction()) as u64).max(1);
         let (bytes_max, frees_all) = (self.config.slice_bytes, self.upkeep.compacting.frees_all());
         let catalog = self.shared.catalog();
         let settled = self.settled_numbers(&catalog);
         let dead = |entry: &SliceEntry| pass.dead_bytes.get(&entry.number).copied().unwrap_or(0);
-        let left = |entry: &SliceEntry| entry.bytes.live.saturating_sub(dead(entry));
-        let frees = |entry: &SliceEntry| {
-            let freed = entry.bytes.all - left(entry);
+        let kept_bytes = |entry: &SliceEntry| entry.bytes.live.saturating_sub(dead(entry));
+        let frees_enough = |entry: &SliceEntry| {
+            let freed = entry.bytes.all - kept_bytes(entry);
             dead(entry) > 0 && (frees_all || freed * 100 >= entry.bytes.all * percent)
         };
-        let joined = |entry: &SliceEntry| {
-            let is_small = is_small(left(entry), bytes_max);
+        let merge_size = |entry: &SliceEntry| {
+            let is_small = is_small(kept_bytes(entry), bytes_max);
             let number = &entry.number;
             let is_next = pass.slices.contains(number) && !pass.done.contains(number);
-            let joins = is_next && settled.contains(number) && (frees(entry) || is_small);
-            joins.then(|| left(entry))
+            let joins = is_next && settled.contains(number) && (frees_enough(entry) || is_small);
+            joins.then(|| kept_bytes(entry))
         };
-        let is_worth_it = |group: &[&SliceEntry]| group.iter().any(|entry| frees(entry));
-        let group = worth_joining(&catalog, bytes_max, GROUP_SLICES_MAX, joined, is_worth_it);
+        let is_worth_it = |group: &[&SliceEntry]| group.iter().any(|entry| frees_enough(entry));
+        let group = find_merge_group(
+            &catalog,
+            bytes_max,
+            GROUP_SLICES_MAX,
+            merge_size,
+            is_worth_it,
+        );
         if frees_all {
-            let bytes: u64 = group.iter().map(|entry| left(entry)).sum();
+            let bytes: u64 = group.iter().map(|entry| kept_bytes(entry)).sum();
             self.upkeep.compacting.sweep_bytes_left -= bytes.cast_signed();
         }
         let sources = sources(&catalog, &group);
         drop(catalog);
         pass.done.extend(sources.iter().map(|source| source.number));
-        self.rewriting_of(sources, Some(Arc::clone(&pass.filter)))
+        self.rewrite_job(sources, Some(Arc::clone(&pass.filter)))
     }
 }
 

@@ -11,7 +11,7 @@ use crate::{Disk, Store};
 
 /// A slice that has left the catalogue, but is still on the disk.
 #[derive(Debug)]
-pub struct Gone {
+pub struct Disposal {
     pub number: u64,
     /// The older slices whose entries this one overwrote. That is recorded in their summaries
     /// before this one is removed.
@@ -20,9 +20,9 @@ pub struct Gone {
     pub pause: Pause,
 }
 
-impl Gone {
-    fn new(number: u64, quarantine: bool) -> Gone {
-        Gone {
+impl Disposal {
+    fn new(number: u64, quarantine: bool) -> Disposal {
+        Disposal {
             number,
             voids: Vec::new(),
             quarantine,
@@ -34,12 +34,12 @@ impl Gone {
 impl<D: Disk> Upkeep<D> {
     /// Queues the removal of a slice that is not in the catalogue.
     pub fn remove_later(&mut self, number: u64) {
-        self.gone.push(Gone::new(number, false));
+        self.gone.push(Disposal::new(number, false));
     }
 
     /// Queues a slice that is not in the catalogue to be quarantined.
     pub fn quarantine_later(&mut self, number: u64) {
-        self.gone.push(Gone::new(number, true));
+        self.gone.push(Disposal::new(number, true));
     }
 
     /// Whether every slice that left the log has also left the folder, so that none can come back.
@@ -48,7 +48,7 @@ impl<D: Disk> Upkeep<D> {
     }
 
     /// Whether a slice has left the catalogue, but is still on the disk.
-    pub(super) fn is_gone(&self, number: u64) -> bool {
+    pub(super) fn awaits_disposal(&self, number: u64) -> bool {
         self.gone.iter().any(|gone| gone.number == number)
     }
 }
@@ -57,11 +57,14 @@ impl<D: Disk> Store<D> {
     /// Returns the next job that removes or quarantines a queued slice. A slice waits for older
     /// queued slices whose entries it overwrote, or a restart could bring those entries back.
     pub(super) fn next_disposal(&self, now_ms: u64) -> Option<Job> {
-        let may = |gone: &&Gone| {
-            let is_last = !gone.voids.iter().any(|older| self.upkeep.is_gone(*older));
-            gone.pause.is_over(now_ms) && is_last
+        let is_ready = |gone: &&Disposal| {
+            let is_unblocked = !gone
+                .voids
+                .iter()
+                .any(|older| self.upkeep.awaits_disposal(*older));
+            gone.pause.is_over(now_ms) && is_unblocked
         };
-        let gone = self.upkeep.gone.iter().find(may)?;
+        let gone = self.upkeep.gone.iter().find(is_ready)?;
         let number = gone.number;
         if gone.quarantine {
             return Some(Job::Quarantine { number });
@@ -81,7 +84,9 @@ impl<D: Disk> Store<D> {
     /// restart would take the original back into the log.
     pub(super) fn has_original_on_disk(&self, entry: &SliceEntry) -> bool {
         let originals = &entry.summary.replaces;
-        originals.iter().any(|number| self.upkeep.is_gone(*number))
+        originals
+            .iter()
+            .any(|number| self.upkeep.awaits_disposal(*number))
     }
 
     /// Records that a slice has left the folder, which may allow retention to remove others.
@@ -93,7 +98,7 @@ impl<D: Disk> Store<D> {
 
 /// Removes a slice from the catalogue. The result lists the older slices whose entries it
 /// overwrote.
-pub fn take_out(catalog: &mut Catalog, number: u64, quarantine: bool) -> Option<Gone> {
+pub fn take_out(catalog: &mut Catalog, number: u64, quarantine: bool) -> Option<Disposal> {
     let entry = catalog.remove(number)?;
     let is_voided = |older: &&SliceEntry| {
         older.sealed()
@@ -102,8 +107,8 @@ pub fn take_out(catalog: &mut Catalog, number: u64, quarantine: bool) -> Option<
     };
     let voided = catalog.slices().filter(is_voided);
     let voids = voided.map(|older| older.number).collect();
-    Some(Gone {
+    Some(Disposal {
         voids,
-        ..Gone::new(number, quarantine)
+        ..Disposal::new(number, quarantine)
     })
 }

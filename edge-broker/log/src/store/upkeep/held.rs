@@ -16,7 +16,7 @@ use crate::hold::{Frames, has_any};
 use crate::{Disk, Store, TopicPartition};
 
 /// How long the site has to free space among the slices that were read.
-const SHORT_MS_MAX: u64 = 3000;
+const LOW_SPACE_GRACE_MS: u64 = 3000;
 
 /// A copy of the snapshots' holds, taken before each job is chosen, so that the choice sees a
 /// consistent state.
@@ -49,11 +49,11 @@ impl Held {
 
 impl<D: Disk> Store<D> {
     /// Refreshes the copy of the snapshots' holds. They are ignored if space is too short.
-    pub(super) fn follow_holds(&mut self, now_ms: u64) {
+    pub(super) fn refresh_holds(&mut self, now_ms: u64) {
         let (left, wanted) = (self.append_bytes_left(), self.config.wanted_bytes());
         let since_ms = self.upkeep.held.short_since_ms.unwrap_or(now_ms);
         let short_since_ms = (left < wanted).then_some(since_ms);
-        let has_time = short_since_ms.is_none_or(|since| now_ms < since + SHORT_MS_MAX);
+        let has_time = short_since_ms.is_none_or(|since| now_ms < since + LOW_SPACE_GRACE_MS);
         let is_freeing_space = left < wanted && has_time;
         let mut frames = self.shared.holds.enforce(!is_freeing_space);
         if left < wanted / 2 || self.space.filesystem_full() {

@@ -15,27 +15,27 @@ pub fn is_small(left_bytes: u64, slice_bytes: u64) -> bool {
 /// Returns the first group of at most `slices_max` adjacent slices that is worth rewriting into
 /// one, or an empty list. `kept_bytes` returns how many bytes a slice would keep, or `None` if it
 /// must stay as it is.
-pub fn worth_joining(
+pub fn find_merge_group(
     catalog: &Catalog,
     slice_bytes: u64,
     slices_max: usize,
-    left: impl Fn(&SliceEntry) -> Option<u64>,
+    kept_bytes: impl Fn(&SliceEntry) -> Option<u64>,
     is_worth_it: impl Fn(&[&SliceEntry]) -> bool,
 ) -> Vec<&SliceEntry> {
     let (mut group, mut bytes) = (Vec::new(), 0);
     for entry in catalog.slices().map(Some).chain([None]) {
-        let left = entry.and_then(&left);
-        let fits = |left| bytes + left <= slice_bytes && group.len() < slices_max;
-        if !left.is_some_and(fits) {
+        let kept_bytes = entry.and_then(&kept_bytes);
+        let fits = |kept_bytes| bytes + kept_bytes <= slice_bytes && group.len() < slices_max;
+        if !kept_bytes.is_some_and(fits) {
             if !group.is_empty() && is_worth_it(&group) {
                 return group;
             }
             group.clear();
             bytes = 0;
         }
-        if let Some((entry, left)) = entry.zip(left) {
+        if let Some((entry, kept_bytes)) = entry.zip(kept_bytes) {
             group.push(entry);
-            bytes += left;
+            bytes += kept_bytes;
         }
     }
     group

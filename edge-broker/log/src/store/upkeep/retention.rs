@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::gone::take_out;
 use super::held::partitions_in;
-use super::neighbours::worth_joining;
+use super::neighbours::find_merge_group;
 use super::sources;
 use crate::catalog::{Catalog, SliceEntry};
 use crate::compaction::filter::Filter;
@@ -32,7 +32,7 @@ impl<D: Disk> Store<D> {
             return;
         }
         let mut catalog = self.shared.catalog_mut();
-        let free = self.free_numbers(&catalog);
+        let free = self.removable_numbers(&catalog);
         let is_dead = |entry: &&SliceEntry| free.contains(&entry.number) && entry.bytes.live == 0;
         let dead: Vec<u64> = catalog
             .slices()
@@ -52,7 +52,7 @@ impl<D: Disk> Store<D> {
     }
 
     /// Slices that may be removed or rewritten.
-    pub(crate) fn free_numbers(&self, catalog: &Catalog) -> BTreeSet<u64> {
+    pub(crate) fn removable_numbers(&self, catalog: &Catalog) -> BTreeSet<u64> {
         let mut free = self.unneeded_numbers(catalog);
         for entry in catalog.slices().filter(|it| self.upkeep.held.has(it)) {
             free.remove(&entry.number);
@@ -76,8 +76,8 @@ impl<D: Disk> Store<D> {
         let mut after_sealed = true;
         let mut unsealed_to = 0;
         for entry in catalog.slices() {
-            let voids_sealed = entry.summary.voids_from > unsealed_to;
-            if after_sealed && voids_sealed && !self.has_original_on_disk(entry) {
+            let voids_only_sealed = entry.summary.voids_from > unsealed_to;
+            if after_sealed && voids_only_sealed && !self.has_original_on_disk(entry) {
                 spare.insert(entry.number);
             }
             after_sealed = entry.sealed();
@@ -90,24 +90,24 @@ impl<D: Disk> Store<D> {
 
     /// Rewrites slices that are mostly dead, once the store is full enough for that, and less dead
     /// ones when space runs short.
-    pub(super) fn mostly_dead(&mut self) -> Option<Job> {
-        let full = self.space.bytes_used() * 100 / self.smallest_config().bytes_max.max(1);
-        if full < REWRITE_AT_PERCENT && !self.space.filesystem_full() {
+    pub(super) fn rewrite_mostly_dead(&mut self) -> Option<Job> {
+        let used_percent = self.space.bytes_used() * 100 / self.smallest_config().bytes_max.max(1);
+        if used_percent < REWRITE_AT_PERCENT && !self.space.filesystem_full() {
             return None;
         }
         let catalog = self.shared.catalog();
-        let free = self.free_numbers(&catalog);
+        let free = self.removable_numbers(&catalog);
         let mut group = self.dead_neighbours(&catalog, &free);
         if group.is_empty() {
             group.extend(self.worth_rewriting(&catalog, &free));
         }
         let sources = sources(&catalog, &group);
         drop(catalog);
-        self.rewriting_of(sources, None)
+        self.rewrite_job(sources, None)
     }
 
     /// The job that rewrites neighbours into one slice.
-    pub(crate) fn rewriting_of(
+    pub(crate) fn rewrite_job(
         &mut self,
         sources: Vec<Source>,
         filter: Option<Arc<Filter>>,
@@ -137,7 +137,7 @@ impl<D: Disk> Store<D> {
         };
         let is_worth_it = |group: &[&SliceEntry]| group.len() > 1 || !group[0].summary.reduced;
         let slice_bytes = self.config.slice_bytes;
-        worth_joining(catalog, slice_bytes, usize::MAX, live_bytes, is_worth_it)
+        find_merge_group(catalog, slice_bytes, usize::MAX, live_bytes, is_worth_it)
     }
 
     /// When space is short, returns the first slice that has enough dead data to be worth rewriting
@@ -150,13 +150,13 @@ impl<D: Disk> Store<D> {
         if self.site_bytes_left() >= self.smallest_config().wanted_bytes() {
             return None;
         }
-        let may = |entry: &&SliceEntry| {
+        let is_candidate = |entry: &&SliceEntry| {
             let (live, all) = (entry.bytes.live, entry.bytes.all);
             let fits = self.space.refuses(FILE_BYTES_PER_BYTE * live).is_none();
             let is_free = free.contains(&entry.number) && entry.trusted();
             is_free && fits && all > 0 && is_worth_rewriting(live, all)
         };
-        catalog.slices().find(may)
+        catalog.slices().find(is_candidate)
     }
 
     /// The slices that retention may not touch:

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::neighbours::{is_small, worth_joining};
+use super::neighbours::{find_merge_group, is_small};
 use super::sources;
 use crate::catalog::{Catalog, SliceEntry};
 use crate::compaction::ages::AgedFrames;
@@ -110,7 +110,7 @@ impl<D: Disk> Store<D> {
 
     /// Returns the sweep's next rewrite job. The sweep waits while compaction runs, so as not to
     /// disturb it.
-    pub(super) fn next_of_sweep(&mut self) -> Option<Job> {
+    pub(super) fn next_sweep_job(&mut self) -> Option<Job> {
         if self.upkeep.compacting.is_at_work() {
             return None;
         }
@@ -128,21 +128,21 @@ impl<D: Disk> Store<D> {
         let sources = sources(&catalog, &group);
         drop(catalog);
         self.upkeep.sweeping.run = Some(run);
-        self.rewriting_of(sources, None)
+        self.rewrite_job(sources, None)
     }
 
     /// Returns the first group of adjacent slices that has dead records, or that consists of many
     /// small slices.
     fn group_to_sweep<'a>(&self, catalog: &'a Catalog, run: &Run) -> Vec<&'a SliceEntry> {
         let slice_bytes = self.config.slice_bytes;
-        let is_refused = self.space.refuses(FILE_BYTES_PER_BYTE * slice_bytes);
-        if is_refused.is_some() || self.space.filesystem_full() {
+        let refusal = self.space.refuses(FILE_BYTES_PER_BYTE * slice_bytes);
+        if refusal.is_some() || self.space.filesystem_full() {
             return Vec::new();
         }
-        let free = self.free_numbers(catalog);
-        let removes = run.bytes_left > 0 && run.starts != self.upkeep.sweeping.swept;
-        let is_due = |entry: &SliceEntry| removes && run.due.contains(&entry.number);
-        let left = |entry: &SliceEntry| {
+        let free = self.removable_numbers(catalog);
+        let may_remove = run.bytes_left > 0 && run.starts != self.upkeep.sweeping.swept;
+        let is_due = |entry: &SliceEntry| may_remove && run.due.contains(&entry.number);
+        let kept_bytes = |entry: &SliceEntry| {
             let live = entry.bytes.live.min(slice_bytes);
             let joins = is_due(entry) || is_small(live, slice_bytes);
             (joins && free.contains(&entry.number) && entry.trusted()).then_some(live)
@@ -150,6 +150,6 @@ impl<D: Disk> Store<D> {
         let is_worth_it = |group: &[&SliceEntry]| {
             group.len() == GROUP_SLICES || group.iter().any(|entry| is_due(entry))
         };
-        worth_joining(catalog, slice_bytes, GROUP_SLICES, left, is_worth_it)
+        find_merge_group(catalog, slice_bytes, GROUP_SLICES, kept_bytes, is_worth_it)
     }
 }

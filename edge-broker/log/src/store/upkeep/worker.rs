@@ -51,7 +51,7 @@ impl<D: Disk> Drop for Worker<D> {
 impl<D: Disk> Store<D> {
     /// Sends a job to the upkeep thread, or runs it inline if there is none. Returns `true` if it
     /// ran inline and succeeded.
-    pub(super) fn hand_over(&mut self, job: Job) -> bool {
+    pub(super) fn start_job(&mut self, job: Job) -> bool {
         self.upkeep.running = Some(job.kind());
         if self.upkeep.background && self.upkeep.worker.is_none() {
             self.upkeep.worker = Worker::start(Arc::clone(&self.shared)).ok();

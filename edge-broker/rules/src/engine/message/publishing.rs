@@ -35,24 +35,25 @@ impl Message<'_> {
                 }
             }
             _ => {
-                let is_read = message.payload.is_some() || !outlet.settings.reads_payload;
-                self.publish_row(outlet, message, is_read && self.shape.each.is_none());
+                let is_parsed = message.payload.is_some() || !outlet.settings.reads_payload;
+                self.publish_row(outlet, message, is_parsed && self.shape.each.is_none());
             }
         }
     }
 
-    fn publish_row(&mut self, outlet: &Outlet, input: &Row<'_>, is_read: bool) {
+    fn publish_row(&mut self, outlet: &Outlet, input: &Row<'_>, is_parsed: bool) {
         let silence = Row {
             is_silent: true,
             ..input.without_faults()
         };
         let shape = self.shape;
-        let restarts = outlet.settings.delay == Delay::Silence && !shape.excludes_unread(&silence);
-        let is_selected = match is_read {
+        let restarts_timer =
+            outlet.settings.delay == Delay::Silence && !shape.excludes_unread(&silence);
+        let is_selected = match is_parsed {
             true => !shape.excludes(input),
             false => !shape.excludes_unread(input),
         };
-        if !restarts && !is_selected {
+        if !restarts_timer && !is_selected {
             return;
         }
         let key = shape.key(input);
@@ -60,17 +61,22 @@ impl Message<'_> {
             self.step.counts.skipped = 1;
             return;
         }
-        if restarts && self.watch(&keyed(&silence, key.as_deref())).is_none() {
+        if restarts_timer
+            && self
+                .restart_silence(&keyed(&silence, key.as_deref()))
+                .is_none()
+        {
             self.step.counts.skipped = 1;
         }
-        if is_selected && (!is_read || self.act(outlet, &keyed(input, key.as_deref())).is_none()) {
+        if is_selected && (!is_parsed || self.act(outlet, &keyed(input, key.as_deref())).is_none())
+        {
             self.step.counts.skipped = 1;
         }
     }
 
     /// Restarts the key's `silence_s` timer and updates its pending output. The timer restarts even
     /// if no output can be computed.
-    fn watch(&mut self, row: &Row<'_>) -> Option<()> {
+    fn restart_silence(&mut self, row: &Row<'_>) -> Option<()> {
         let row = Row {
             payload: None,
             item: None,
@@ -106,9 +112,9 @@ impl Message<'_> {
             }
         }
         let windows_ms = self.view.rule().map_or(0, |_| outlet.clock.windows_ms);
-        let made_ms = row.timestamp_ms.saturating_add(windows_ms);
+        let created_ms = row.timestamp_ms.saturating_add(windows_ms);
         match (
-            outlet.age_ms(self.partition, self.view.record.offset, made_ms),
+            outlet.age_ms(self.partition, self.view.record.offset, created_ms),
             comparison,
         ) {
             (None, _) => self.step.counts.expired = 1,

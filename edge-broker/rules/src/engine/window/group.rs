@@ -70,13 +70,13 @@ impl Addition {
     /// large to store.
     pub fn of(select: &Select, key: &[u8], row: &Row<'_>) -> Option<Addition> {
         let all = select.aggregates.iter();
-        let keeping = all.clone().filter(|(kind, _)| keeps(*kind)).count();
+        let stored_count = all.clone().filter(|(kind, _)| stores_value(*kind)).count();
         let totals: Vec<_> = all
             .map(|(kind, it)| Total::of(*kind, &it.value(row)))
             .collect();
         let fits = totals
             .iter()
-            .all(|it| it.kept.len() * keeping <= VALUE_BYTES_MAX);
+            .all(|it| it.kept.len() * stored_count <= VALUE_BYTES_MAX);
         (fits && key.len() <= KEY_BYTES_MAX).then_some(Addition(totals))
     }
 }
@@ -173,7 +173,7 @@ impl Group {
     }
 }
 
-fn keeps(kind: Aggregate) -> bool {
+fn stores_value(kind: Aggregate) -> bool {
     matches!(kind, Aggregate::First | Aggregate::Last)
 }
 
@@ -181,13 +181,13 @@ impl Total {
     /// `count`, `first` and `last` take every value but NULL. The others take numbers only.
     fn of(kind: Aggregate, value: &Value<'_>) -> Total {
         let mut total = Total::default();
-        if kind == Aggregate::Count || keeps(kind) {
+        if kind == Aggregate::Count || stores_value(kind) {
             total.count = u64::from(!value.is_null());
         } else if let Some(number) = value.number() {
             total.count = 1;
             total.number = number;
         }
-        if keeps(kind) {
+        if stores_value(kind) {
             value.write(&mut total.kept);
         }
         total

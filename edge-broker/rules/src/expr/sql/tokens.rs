@@ -7,7 +7,7 @@ use crate::expr::Mistake;
 
 const TEXT_BYTES_MAX: usize = 4096;
 
-const ODD_NAME: &str =
+const QUOTING_HINT: &str =
     "; a name with a dash or a leading digit needs double quotes, as in payload.\"DS18B20-1\"";
 
 pub struct Tokens {
@@ -21,13 +21,13 @@ pub struct Tokens {
 impl Tokens {
     pub fn new(text: &str) -> Result<Tokens, Mistake> {
         if text.len() > TEXT_BYTES_MAX {
-            let has = text.len();
+            let len = text.len();
             return Err(Mistake(format!(
-                "may have {TEXT_BYTES_MAX} bytes, and has {has}"
+                "may have {TEXT_BYTES_MAX} bytes, and has {len}"
             )));
         }
         let all = Tokenizer::new(&GenericDialect, text).tokenize_with_location();
-        let all = all.map_err(|error| at(error.location, &error.message))?;
+        let all = all.map_err(|error| mistake_at(error.location, &error.message))?;
         let mut tokens = Tokens { all, next: 0 };
         tokens.seek(0);
         Ok(tokens)
@@ -59,14 +59,14 @@ impl Tokens {
     /// next.
     pub fn take(&mut self, words: &str) -> bool {
         let start = self.next;
-        let are_there = words.split(' ').all(|word| {
-            let is_it = |it: &Token| it.to_string().eq_ignore_ascii_case(word).then_some(());
-            self.take_if(is_it).is_some()
+        let all_match = words.split(' ').all(|word| {
+            let is_word = |it: &Token| it.to_string().eq_ignore_ascii_case(word).then_some(());
+            self.take_if(is_word).is_some()
         });
-        if !are_there {
+        if !all_match {
             self.next = start;
         }
-        are_there
+        all_match
     }
 
     pub fn take_any(&mut self, choices: &[&str]) -> bool {
@@ -114,17 +114,17 @@ impl Tokens {
             Token::Number(digits, _) => digits.starts_with('.') || digits.ends_with('.'),
             _ => false,
         });
-        let hint = if is_odd_name { ODD_NAME } else { "" };
+        let hint = if is_odd_name { QUOTING_HINT } else { "" };
         self.mistake(self.next, &format!("expected {what}, found {found}{hint}"))
     }
 
     pub fn mistake(&self, position: usize, what: &str) -> Mistake {
         let end = self.all.last().map_or(Location::empty(), |it| it.span.end);
-        at(self.all.get(position).map_or(end, |it| it.span.start), what)
+        mistake_at(self.all.get(position).map_or(end, |it| it.span.start), what)
     }
 }
 
-fn at(location: Location, what: &str) -> Mistake {
+fn mistake_at(location: Location, what: &str) -> Mistake {
     let line = Some(location.line).filter(|line| *line > 1);
     let line = line.map_or(String::new(), |line| format!("its line {line}, "));
     Mistake(format!(

@@ -11,7 +11,7 @@ use edge_site::{Header, OnDamage, Record, RecordView, Site, TopicPartition};
 use kafka_wire::Bytes;
 use siphasher::sip128::SipHasher13;
 
-use super::{Failure, counted, request};
+use super::{Failure, counted_bytes, request};
 
 /// The size limit of one read, and of one write of several copies.
 const PIECE_BYTES_MAX: usize = 256 << 10;
@@ -71,7 +71,7 @@ async fn survey(
     while !offsets.is_empty() {
         let piece = reader.read(offsets.clone(), PIECE_BYTES_MAX).await?;
         piece.each_record(&mut |record| {
-            let bytes = counted(record.parts().bytes());
+            let bytes = counted_bytes(record.parts().bytes());
             all_bytes += bytes;
             let key = SipHasher13::new().hash(record.key.unwrap_or_default());
             if let Some(older) = last.insert(key.as_bytes(), record.offset) {

@@ -14,11 +14,11 @@ use std::{fs, io};
 
 use uplink::url::percent_encode;
 
-use super::{if_there, list};
+use super::{if_found, list};
 use crate::archive::name::{Day, FileName};
 use crate::sort::sort;
 
-const FREED_PART: u64 = 10;
+const FREED_DIVISOR: u64 = 10;
 
 pub(super) struct Limit {
     /// The limit, or 0 for no limit.
@@ -38,15 +38,15 @@ impl Limit {
         if self.bytes_max == 0 {
             return Ok(());
         }
-        let known = self.bytes.take().filter(|it| it + wanted <= self.bytes_max);
-        let bytes = known.map_or_else(|| self.measure_and_free(root, site, wanted), Ok)?;
+        let cached = self.bytes.take().filter(|it| it + wanted <= self.bytes_max);
+        let bytes = cached.map_or_else(|| self.measure_and_free(root, site, wanted), Ok)?;
         self.bytes = Some(bytes);
         Ok(())
     }
 
     /// Counts an object or a folder that has been written.
     pub fn add(&mut self, path: &Path) {
-        self.bytes = self.bytes.map(|bytes| bytes + space(path));
+        self.bytes = self.bytes.map(|bytes| bytes + disk_usage(path));
     }
 
     fn measure_and_free(&self, root: &Path, site: &str, wanted: u64) -> io::Result<u64> {
@@ -55,20 +55,20 @@ impl Limit {
         // For each partition, the lowest offset of each day. Both days and offsets are ascending.
         let mut firsts = HashMap::<_, Vec<(Day, i64)>>::new();
         for (day, folder) in &days {
-            bytes += space(folder);
+            bytes += disk_usage(folder);
             for (file, _) in list(folder, "")?.files {
-                bytes += space(&folder.join(file.text()));
-                let own = firsts.entry(file.tp).or_default();
-                own.truncate(own.partition_point(|it| it.1 < file.from));
-                if own.last().is_none_or(|it| it.0 < *day) {
-                    own.push((*day, file.from));
+                bytes += disk_usage(&folder.join(file.text()));
+                let day_starts = firsts.entry(file.tp).or_default();
+                day_starts.truncate(day_starts.partition_point(|it| it.1 < file.from));
+                if day_starts.last().is_none_or(|it| it.0 < *day) {
+                    day_starts.push((*day, file.from));
                 }
             }
         }
         if bytes + wanted <= self.bytes_max {
             return Ok(bytes);
         }
-        let goal = (self.bytes_max - self.bytes_max / FREED_PART).saturating_sub(wanted);
+        let goal = (self.bytes_max - self.bytes_max / FREED_DIVISOR).saturating_sub(wanted);
         let (before, mut waiting) = (bytes, Vec::new());
         for folders in days.chunk_by(|one, other| one.0 == other.0) {
             if bytes <= goal {
@@ -78,8 +78,9 @@ impl Limit {
                 waiting.extend(list(folder, "")?.files.iter().map(|it| (it.0, &**folder)));
             }
             let is_due = |(file, _): &mut (FileName, &Path)| {
-                let mut own = firsts.get(&file.tp).into_iter().flatten();
-                own.find(|it| it.0 > folders[0].0)
+                let mut day_starts = firsts.get(&file.tp).into_iter().flatten();
+                day_starts
+                    .find(|it| it.0 > folders[0].0)
                     .is_none_or(|later| file.from < later.1)
             };
             let due = waiting.extract_if(.., is_due).collect();
@@ -113,7 +114,7 @@ fn folders_by_day(root: &Path, site: &str) -> io::Result<Vec<(Day, PathBuf)>> {
 }
 
 /// The bytes that a file or a folder takes on the disk. On exFAT that can be 128 KiB for one line.
-fn space(path: &Path) -> u64 {
+fn disk_usage(path: &Path) -> u64 {
     path.metadata()
         .map_or(0, |it| it.len().max(it.blocks() * 512))
 }
@@ -134,11 +135,11 @@ fn delete_oldest(mut objects: Vec<(FileName, &Path)>, wanted: u64) -> io::Result
     let mut freed = 0;
     for (_, (file, folder)) in ranked {
         if freed < wanted {
-            let (path, of_folder) = (folder.join(file.text()), space(folder));
-            freed += space(&path);
-            if_there(fs::remove_file(path))?;
+            let (path, folder_bytes) = (folder.join(file.text()), disk_usage(folder));
+            freed += disk_usage(&path);
+            if_found(fs::remove_file(path))?;
             // Removing the folder succeeds only if it is now empty.
-            freed += fs::remove_dir(folder).map_or(0, |()| of_folder);
+            freed += fs::remove_dir(folder).map_or(0, |()| folder_bytes);
         }
     }
     Ok(freed)

@@ -127,18 +127,18 @@ impl Entry {
     }
 
     /// Creates a tombstone for `key`.
-    fn without(key: &Key<'_>) -> Entry {
+    fn tombstone(key: &Key<'_>) -> Entry {
         Entry::new(key, None::<&i64>)
     }
 
     /// Creates an entry that sets a row's object count, or removes the row if the count is 0.
     pub fn with_objects(uplink: &str, tp: TopicPartition, row: &Row, objects: u32) -> Entry {
-        let left = Row {
+        let updated = Row {
             objects,
             ..row.clone()
         };
         let key = Key::Objects(uplink, tp, row.day, row.run);
-        Entry::new(&key, Some(&left).filter(|_| objects > 0))
+        Entry::new(&key, Some(&updated).filter(|_| objects > 0))
     }
 
     pub fn gone(uplink: &str, tp: TopicPartition, below: i64) -> Entry {
@@ -281,23 +281,23 @@ impl Rows {
     }
 
     /// The entries that add objects to their rows.
-    pub fn entries_with(&self, uplink: &str, store: u64, names: &[Name]) -> Vec<Entry> {
-        let known = |name: &Name| {
+    pub fn entries_to_add(&self, uplink: &str, store: u64, names: &[Name]) -> Vec<Entry> {
+        let existing = |name: &Name| {
             let mut rows = self.of(uplink, name.file.tp).iter();
             rows.rfind(|it| (it.day, it.run) == (name.day, name.file.run))
         };
-        rows_of(uplink, store, names, &|name| known(name).cloned())
+        rows_of(uplink, store, names, &|name| existing(name).cloned())
     }
 
     /// Returns the entries that replace a partition's rows with rows for exactly these objects.
-    pub fn entries_of(
+    pub fn entries_to_replace(
         &self,
         (uplink, tp): (&str, TopicPartition),
         store: u64,
         names: &[Name],
     ) -> Vec<Entry> {
         let old = self.of(uplink, tp).iter();
-        let old = old.map(|row| Entry::without(&Key::Objects(uplink, tp, row.day, row.run)));
+        let old = old.map(|row| Entry::tombstone(&Key::Objects(uplink, tp, row.day, row.run)));
         let mut entries = rows_of(uplink, store, names, &|_| None);
         let old: Vec<_> = old.collect();
         let new = HashSet::<_>::from_iter(entries.iter().map(|it| it.key.clone()));
@@ -307,7 +307,7 @@ impl Rows {
         let end = self.of(uplink, tp).iter().map(|row| row.next).max();
         entries.extend(match names {
             [] => end.map(|end| Entry::gone(uplink, tp, end)),
-            _ => Some(Entry::without(&Key::Gone(uplink, tp))),
+            _ => Some(Entry::tombstone(&Key::Gone(uplink, tp))),
         });
         entries
     }
@@ -335,7 +335,7 @@ impl Rows {
                 let mut floor = old.map(|row| row.next).max().unwrap_or(0);
                 if !exists(tp) {
                     floor = i64::MAX;
-                    entries.push(Entry::without(&Key::Gone(uplink, tp)));
+                    entries.push(Entry::tombstone(&Key::Gone(uplink, tp)));
                 } else if let Some(start) = self.start(uplink, tp).filter(|it| *it < floor) {
                     entries.push(Entry::gone(uplink, tp, floor));
                     expired.push((uplink.clone(), tp, start..floor));
@@ -343,11 +343,11 @@ impl Rows {
                 let floor = floor.max(*gone_below).max(self.deleted(tp));
                 let passed = rows.iter().filter(|row| row.next <= floor);
                 let keys = passed.map(|row| Key::Objects(uplink, tp, row.day, row.run));
-                entries.extend(keys.map(|key| Entry::without(&key)));
+                entries.extend(keys.map(|key| Entry::tombstone(&key)));
             }
         }
         let deleted = self.deleted_below.keys().filter(|tp| !exists(**tp));
-        entries.extend(deleted.map(|tp| Entry::without(&Key::Deleted(*tp))));
+        entries.extend(deleted.map(|tp| Entry::tombstone(&Key::Deleted(*tp))));
         (entries, expired)
     }
 
@@ -368,12 +368,12 @@ fn rows_of(
     uplink: &str,
     store: u64,
     names: &[Name],
-    known: &dyn Fn(&Name) -> Option<Row>,
+    existing: &dyn Fn(&Name) -> Option<Row>,
 ) -> Vec<Entry> {
     let mut rows = HashMap::new();
     for name in names {
         let row = rows.entry((name.file.tp, name.day, name.file.run));
-        let row = row.or_insert_with(|| known(name).unwrap_or_default());
+        let row = row.or_insert_with(|| existing(name).unwrap_or_default());
         row.add(name, store);
     }
     let entries = rows

@@ -125,8 +125,11 @@ impl Cache {
         take: &mut dyn FnMut(RecordBatch) -> bool,
         now: Ms,
     ) -> (Fetched, bool) {
-        let mut own = self.objects.iter_mut().filter(|(of, _)| *of == tp);
-        if let Some((_, object)) = own.rfind(|(_, it)| it.offsets.contains(&offset)) {
+        let mut candidates = self
+            .objects
+            .iter_mut()
+            .filter(|(partition, _)| *partition == tp);
+        if let Some((_, object)) = candidates.rfind(|(_, it)| it.offsets.contains(&offset)) {
             let first = (object.batches).partition_point(|it| it.next_offset() <= offset);
             let rest = &object.batches[first..];
             object.is_finished = rest.iter().all(|batch| take(batch.clone()));
@@ -145,9 +148,9 @@ impl Cache {
         }
         let being_read = self.objects.iter().filter(|(_, it)| it.has_reader(now));
         let has_capacity = being_read.map(|(_, it)| it.bytes).sum::<usize>() < BYTES_MAX / 2;
-        let begins = has_capacity && !self.is_downloading;
-        self.is_downloading |= begins;
-        (Fetched::Pending, begins)
+        let must_download = has_capacity && !self.is_downloading;
+        self.is_downloading |= must_download;
+        (Fetched::Pending, must_download)
     }
 
     /// Stores the result of a download. The flag in an error is true if the object is damaged.
@@ -158,7 +161,7 @@ impl Cache {
         now: Ms,
     ) {
         self.is_downloading = false;
-        let before = self.failures.remove(&tp);
+        let last_failure = self.failures.remove(&tp);
         match found {
             Ok(mut object) => {
                 object.used_at = now;
@@ -166,7 +169,7 @@ impl Cache {
                 self.evict(now);
             }
             Err((problem, is_damaged)) => {
-                let count = before.map_or(0, |it| it.count) + 1;
+                let count = last_failure.map_or(0, |it| it.count) + 1;
                 let ms_max = [RETRY_MS_MAX, DAMAGED_MS_MAX][usize::from(is_damaged)];
                 let failure = Failure {
                     problem,
@@ -185,9 +188,9 @@ impl Cache {
     fn evict(&mut self, now: Ms) {
         let mut bytes = self.bytes();
         self.objects.retain(|(_, object)| {
-            let goes = bytes > BYTES_MAX && !object.has_reader(now);
-            bytes -= if goes { object.bytes } else { 0 };
-            !goes
+            let is_evicted = bytes > BYTES_MAX && !object.has_reader(now);
+            bytes -= if is_evicted { object.bytes } else { 0 };
+            !is_evicted
         });
     }
 
@@ -270,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_told_once_and_tried_again_after_a_pause() {
+    fn a_failure_is_reported_once_and_retried_after_a_pause() {
         let (tp, mut cache) = (topic(1, 1).partition(0), Cache::default());
         let problem = fault(FaultKind::Early, false).problem;
         cache.handle_download(tp, Err((problem, false)), 0);

@@ -11,7 +11,7 @@ use crate::archive::target::Listing;
 pub(super) enum Page {
     Last,
     /// Another page follows, with this continuation token.
-    Before(String),
+    More(String),
 }
 
 /// Returns the contents of all elements called `name`.
@@ -63,7 +63,7 @@ pub(super) fn read_page(xml: &str, folder: &str, listing: &mut Listing) -> Optio
     }
     match &*text_of(xml, "IsTruncated")? {
         "false" => Some(Page::Last),
-        _ => text_of(xml, "NextContinuationToken").map(Page::Before),
+        _ => text_of(xml, "NextContinuationToken").map(Page::More),
     }
 }
 
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_whole_page_counts() {
+    fn an_incomplete_page_is_rejected() {
         let page = "<ListBucketResult xmlns=\"x\"><Prefix>a&amp;b/</Prefix>\
                     <IsTruncated>true</IsTruncated>\
                     <NextContinuationToken>x&#43;&#x3D;</NextContinuationToken>\
@@ -81,7 +81,7 @@ mod tests {
                     </ListBucketResult>\n";
         let mut listing = Listing::default();
         let end = read_page(page, "a&b/", &mut listing);
-        assert_eq!(end, Some(Page::Before("x+=".into())));
+        assert_eq!(end, Some(Page::More("x+=".into())));
         assert_eq!((listing.len(), &*listing.folders[0]), (1, "mqtt"));
         for other in [
             &page[..page.len() - 5],

@@ -133,7 +133,7 @@ impl World {
             true if self.has_errors => Answer::Error(fault(FaultKind::Refused, false)),
             true => Answer::Refused {
                 server_message: "400".into(),
-                is_for_size: false,
+                is_too_large: false,
             },
             false => Answer::Accepted,
         }
@@ -161,9 +161,10 @@ impl World {
                     (self.poster).handle_answer(&mut self.schedule, answer, ahead, now);
                     self.now += 5;
                 }
-                Action::Letter(tp, offset, _) => {
+                Action::DeadLetter(tp, offset, _) => {
                     self.letters.push((tp.topic.as_u128() as usize, offset));
-                    self.poster.handle_letter(&mut self.schedule, Ok(()), now);
+                    self.poster
+                        .handle_dead_letter(&mut self.schedule, Ok(()), now);
                 }
                 Action::Wait(until) => return until,
             }

@@ -98,7 +98,7 @@ impl<T> Appender<T> {
         for (item, (tp, bytes)) in request.sizes().enumerate() {
             // Consecutive records usually have the same topic, so reuse the last lookup.
             let topic = match last {
-                Some((known, topic)) if known == tp.topic => topic,
+                Some((last_id, topic)) if last_id == tp.topic => topic,
                 _ if deleting.contains(&tp.topic) => None,
                 _ => self.topic_for_records(tp.topic, replica),
             };
@@ -122,9 +122,9 @@ impl<T> Appender<T> {
 
 /// Refuses the request as a whole if every one of its records is refused.
 fn verdict_of(request: &AppendRequest, refused: Vec<RefusedRecord>) -> Verdict {
-    let all = request.items.len() + request.batches.len();
+    let total = request.items.len() + request.batches.len();
     match refused.first() {
-        Some(first) if refused.len() == all => Err(first.why.clone()),
+        Some(first) if refused.len() == total => Err(first.why.clone()),
         _ => Ok(refused),
     }
 }

@@ -54,48 +54,50 @@ impl<T> Appender<T> {
         replica: &Replica,
         consensus: &Consensus,
     ) -> bool {
-        let (clock, shown) = (&mut self.clock, stretch(now, trust));
+        let (clock, current) = (&mut self.clock, stretch(now, trust));
         clock.trust = Some(trust);
         let mut known = clock.unconfirmed_ms.iter().chain(&clock.confirmed_ms);
-        let is_new = trust == ClockTrust::Right && !known.any(|ms| shown.has_offset(*ms));
+        let is_new = trust == ClockTrust::Right && !known.any(|ms| current.has_offset(*ms));
         if is_new && clock.unconfirmed_ms.len() < UNCONFIRMED_MAX {
-            clock.unconfirmed_ms.push(shown.offset_ms);
+            clock.unconfirmed_ms.push(current.offset_ms);
         }
-        let is_news = consensus.is_started() && self.news_of_clock(now, replica).is_some();
-        if is_news {
+        let needs_frame = consensus.is_started() && self.unlogged_clock(now, replica).is_some();
+        if needs_frame {
             self.notes.since_ms.get_or_insert(now.mono_ms);
         }
-        is_news
+        needs_frame
     }
 
     /// Returns the clock entries for the next frame, where they precede the records stamped by this
     /// clock.
     pub(super) fn take_clock_note(&mut self, now: Now, replica: &Replica) -> Vec<Control> {
-        let Some(news) = self.news_of_clock(now, replica) else {
+        let Some(current) = self.unlogged_clock(now, replica) else {
             return Vec::new();
         };
-        self.clock.proposed = Some(news);
+        self.clock.proposed = Some(current);
         let note = |offset_ms, trust| Control::Clock {
-            boot_ms: news.from_ms,
+            boot_ms: current.from_ms,
             offset_ms,
             trust,
         };
         let refuted = self.clock.refuted_ms.drain(..);
         let refuted = refuted.map(|offset_ms| note(offset_ms, ClockTrust::Unset));
-        refuted.chain([note(news.offset_ms, news.trust)]).collect()
+        refuted
+            .chain([note(current.offset_ms, current.trust)])
+            .collect()
     }
 
     /// Returns the current clock state if it still has to be written to the log.
-    fn news_of_clock(&self, now: Now, replica: &Replica) -> Option<Stretch> {
-        let news = stretch(now, self.clock.trust?);
+    fn unlogged_clock(&self, now: Now, replica: &Replica) -> Option<Stretch> {
+        let current = stretch(now, self.clock.trust?);
         if !self.clock.refuted_ms.is_empty() {
-            return Some(news);
+            return Some(current);
         }
-        let is_in_flight = |proposed: &Stretch| news.continues(proposed);
+        let is_in_flight = |proposed: &Stretch| current.continues(proposed);
         if self.clock.proposed.as_ref().is_some_and(is_in_flight) {
             return None;
         }
-        let wanted = replica.state.clocks.wants(replica.config.boot_id, &news);
-        wanted.then_some(news)
+        let wanted = replica.state.clocks.wants(replica.config.boot_id, &current);
+        wanted.then_some(current)
     }
 }

@@ -37,11 +37,11 @@ impl<T> Appender<T> {
             return last_append;
         }
         // Keep spooling while the spool has a backlog, because new requests would queue behind it.
-        self.spool.stands_still &= self.uncommitted.has_next_in_spool();
+        self.spool.log_stalled &= self.uncommitted.has_next_in_spool();
         self.spool.unwritable = None;
         // `applied.parcel` is the number of the proposal in this frame.
         let frame = (&applied.left_out[..], &applied.batches[..]);
-        while let Some(own) = self.uncommitted.settled(applied.parcel) {
+        while let Some(own) = self.uncommitted.pop_committed(applied.parcel) {
             last_append = own.last_append.max(last_append);
             match own.proposal.number == applied.parcel {
                 true => self.complete(now, own, frame, replica, consensus, out),
@@ -63,7 +63,7 @@ impl<T> Appender<T> {
     ) -> u64 {
         let mut last_append = 0;
         let applied = replica.state.applied_index;
-        while let Some((own, left_out)) = self.uncommitted.settled_without_frame(applied) {
+        while let Some((own, left_out)) = self.uncommitted.pop_frameless(applied) {
             last_append = own.last_append.max(last_append);
             self.complete(now, own, (&left_out, &[]), replica, consensus, out);
         }
@@ -90,15 +90,15 @@ impl<T> Appender<T> {
         let requests = own.proposal.requests.iter().zip(senders);
         for (number, (request, sender)) in (0..).zip(requests) {
             let parts = left_out.partition_point(|part| part.request <= number);
-            let left = left_out.split_off(..parts).unwrap_or_default();
-            let outcome = outcome(request, left, sender.refused, &mut offsets);
+            let omitted = left_out.split_off(..parts).unwrap_or_default();
+            let outcome = outcome(request, omitted, sender.refused, &mut offsets);
             match sender.ticket {
                 Some(ticket) => {
                     self.linger.note_answer(now.mono_ms);
                     let outcome = outcome.map(|appended| Appended { level, ..appended });
                     out.push(Output::Spent { ticket, outcome });
                 }
-                None => self.count_left_out(now, request, left, replica),
+                None => self.count_left_out(now, request, omitted, replica),
             }
         }
     }
@@ -108,7 +108,7 @@ impl<T> Appender<T> {
         &mut self,
         now: Now,
         request: &AppendRequest,
-        left: &[LeftOut],
+        left_out: &[LeftOut],
         replica: &Replica,
     ) {
         // A record from a fenced connection is not a loss, because its client has moved on. Nor is
@@ -117,13 +117,13 @@ impl<T> Appender<T> {
             Why::OutOfOrder { .. } | Why::NoTransaction => request.level == AckLevel::Memory,
             why => why != Why::Fenced,
         };
-        for part in left.iter().filter(is_loss) {
+        for part in left_out.iter().filter(is_loss) {
             let Some(refused) = part.why.refusal() else {
                 continue;
             };
             let mut lost = Counts::default();
             lost.add_part(request, part.item.map(|item| item as usize));
-            self.count_taken(now, request, cause_of_loss(&refused), lost, replica);
+            self.count_dropped(now, request, cause_of_loss(&refused), lost, replica);
         }
     }
 
@@ -170,7 +170,7 @@ impl Offsets {
     }
 
     /// Returns a partition's next offset, and advances it by `records`.
-    fn give(&mut self, tp: TopicPartition, records: i64) -> i64 {
+    fn assign(&mut self, tp: TopicPartition, records: i64) -> i64 {
         let offset = match self.last {
             Some((last, offset)) if last == tp => offset,
             _ => {
@@ -188,35 +188,35 @@ impl Offsets {
 /// They are no longer in the request, but the sender's numbering still includes them.
 fn outcome(
     request: &AppendRequest,
-    left: &[LeftOut],
+    left_out: &[LeftOut],
     mut refused: Vec<RefusedRecord>,
     offsets: &mut Offsets,
 ) -> Result<Appended, Refused> {
-    if let Some(all) = left.first().filter(|part| part.item.is_none()) {
+    if let Some(all) = left_out.first().filter(|part| part.item.is_none()) {
         return Err(all.why.refusal().unwrap_or(Refused::Unknown));
     }
     let items = request.items.iter().map(|item| (item.partition, 1));
     let batches = request.batches.iter();
     let batches = batches.map(|(tp, batch)| (*tp, batch.next_offset() - batch.base_offset()));
-    let (mut found, mut gone) = (Vec::with_capacity(request.items.len()), Vec::new());
-    let mut left = left.iter().peekable();
+    let (mut assigned, mut rejected) = (Vec::with_capacity(request.items.len()), Vec::new());
+    let mut left_out = left_out.iter().peekable();
     for (number, (partition, records)) in items.chain(batches).enumerate() {
-        let part = left.next_if(|part| part.item == Some(number as u32));
-        found.push(match part.map(|part| part.why) {
-            None => offsets.give(partition, records),
+        let part = left_out.next_if(|part| part.item == Some(number as u32));
+        assigned.push(match part.map(|part| part.why) {
+            None => offsets.assign(partition, records),
             Some(Why::Repeated(offset)) => offset,
             Some(why) => {
                 let item = sender_index(&refused, number);
                 let why = why.refusal().unwrap_or(Refused::Unknown);
-                gone.push(RefusedRecord::of(item, partition, why));
+                rejected.push(RefusedRecord::of(item, partition, why));
                 -1
             }
         });
     }
     let positions = refused.iter().map(|one| one.item);
-    positions.for_each(|position| found.insert(position.min(found.len()), -1));
-    refused.extend(gone);
-    appended(found, refused)
+    positions.for_each(|position| assigned.insert(position.min(assigned.len()), -1));
+    refused.extend(rejected);
+    appended(assigned, refused)
 }
 
 /// Builds the result of a request, which is an error if every record was refused.

@@ -170,10 +170,16 @@ pub struct Backlog {
 impl Backlog {
     /// Returns when to write a frame for a pending plan. The wear budget can delay it by up to
     /// `commit_interval_ms_max`, as for a request.
-    fn plan_at_ms(&self, now: Now, bytes: usize, of: &Replica, disk: &mut Disk) -> Option<u64> {
+    fn plan_at_ms(
+        &self,
+        now: Now,
+        bytes: usize,
+        replica: &Replica,
+        disk: &mut Disk,
+    ) -> Option<u64> {
         let due_ms = self.plan_due_ms?;
         let ready_ms = disk.wear_mut().ready_at_ms(now.mono_ms, bytes);
-        Some(ready_ms.clamp(due_ms, due_ms + of.config.site.commit_interval_ms_max))
+        Some(ready_ms.clamp(due_ms, due_ms + replica.config.site.commit_interval_ms_max))
     }
 }
 
@@ -261,10 +267,10 @@ impl<T> Appender<T> {
             let is_early = bytes >= EARLY_BYTES_MIN && self.builds_early(replica, disk);
             return is_early.then(|| self.strict_at_ms(now, bytes, backlog, replica, disk))?;
         }
-        let records = has_space && !self.pending.queue.is_empty();
-        let waits = records || self.notes.since_ms.or(backlog.decided_since_ms).is_some();
-        let again = backlog.leads && self.uncommitted.has_next();
-        if backlog.has_controls || again || (replica.stopping && waits) {
+        let has_records = has_space && !self.pending.queue.is_empty();
+        let has_work = has_records || self.notes.since_ms.or(backlog.decided_since_ms).is_some();
+        let has_unsent = backlog.leads && self.uncommitted.has_next();
+        if backlog.has_controls || has_unsent || (replica.stopping && has_work) {
             return Some(now.mono_ms);
         }
         let relaxed_ms = replica.config.site.commit_interval_ms_relaxed;
@@ -305,9 +311,9 @@ impl<T> Appender<T> {
     /// Whether the leader has nothing to write until the spool has been read, or a topic for its
     /// next proposal has been created.
     fn waits_for_spool(&self, backlog: &Backlog) -> bool {
-        let reads = self.spool.reads && matches!(self.uncommitted.next(), Next::Spooled(_));
+        let awaits_read = self.spool.reads && matches!(self.uncommitted.next(), Next::Spooled(_));
         let others = backlog.submitted_since_ms.or(backlog.decided_since_ms);
-        let binds = !backlog.has_controls && self.is_next_unbound();
-        backlog.leads && (reads || binds) && others.is_none()
+        let awaits_topic = !backlog.has_controls && self.is_next_unbound();
+        backlog.leads && (awaits_read || awaits_topic) && others.is_none()
     }
 }

@@ -56,7 +56,7 @@ impl<T> Appender<T> {
         let queue = std::mem::take(&mut self.notes).queue;
         let entries = queue.into_entries().into_iter();
         let level = replica.state.level;
-        entries.map(|entry| entry.counted_at(level)).collect()
+        entries.map(|entry| entry.downgraded_to(level)).collect()
     }
 
     /// Tracks a drop locally if the format level is below 7, where the log cannot record that the

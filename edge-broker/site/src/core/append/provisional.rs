@@ -31,7 +31,7 @@ pub(super) struct Provisional {
     /// Whether a proposal in memory may have records for a provisional topic.
     pub(super) may_be_unbound: bool,
     /// The real topics requested from the leader, each with the time at which to retry.
-    asked: BTreeMap<String, u64>,
+    requested: BTreeMap<String, u64>,
     refused: BTreeSet<String>,
     /// Refusals that the shell has not logged yet.
     unlogged: Vec<(String, TopicError)>,
@@ -58,8 +58,8 @@ impl Provisional {
 
 impl<T> Appender<T> {
     pub fn provisional_named(&self, name: &str) -> Option<&Arc<Topic>> {
-        let mut known = self.provisional.topics.values().map(|(topic, _)| topic);
-        known.find(|topic| *topic.name == *name)
+        let mut topics = self.provisional.topics.values().map(|(topic, _)| topic);
+        topics.find(|topic| *topic.name == *name)
     }
 
     pub fn provisional_count(&self) -> usize {
@@ -73,7 +73,7 @@ impl<T> Appender<T> {
     /// Handles the outcome of a request to create a real topic, which was made at `since_ms`.
     pub fn handle_ensured(&mut self, name: String, since_ms: u64, error: Option<TopicError>) {
         self.provisional
-            .asked
+            .requested
             .insert(name.clone(), since_ms + RETRY_MS);
         match error {
             None | Some(TopicError::Refused(_) | TopicError::Exists(_)) => {}
@@ -114,10 +114,10 @@ impl<T> Appender<T> {
         }
         let mut missing = self.bind_proposals(replica);
         self.provisional.may_be_unbound = !missing.is_empty();
-        let asked = &mut self.provisional.asked;
-        asked.retain(|_, again_ms| now.mono_ms < *again_ms);
-        missing.retain(|name, _| !asked.contains_key(name));
-        asked.extend(missing.keys().map(|name| (name.clone(), u64::MAX)));
+        let requested = &mut self.provisional.requested;
+        requested.retain(|_, retry_at_ms| now.mono_ms < *retry_at_ms);
+        missing.retain(|name, _| !requested.contains_key(name));
+        requested.extend(missing.keys().map(|name| (name.clone(), u64::MAX)));
         missing
     }
 

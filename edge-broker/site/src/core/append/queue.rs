@@ -42,23 +42,23 @@ impl<T> Default for AppendQueue<T> {
 }
 
 impl<T> AppendQueue<T> {
-    pub(super) fn push(&mut self, waiting: QueuedAppend<T>) {
-        let since = if waiting.request.relaxed {
+    pub(super) fn push(&mut self, append: QueuedAppend<T>) {
+        let since = if append.request.relaxed {
             &mut self.relaxed_since_ms
         } else {
             &mut self.strict_since_ms
         };
-        since.get_or_insert(waiting.since_ms);
-        self.bytes += waiting.bytes;
-        self.counts[waiting.urgency as usize] += 1;
-        self.queue.push_back(waiting);
+        since.get_or_insert(append.since_ms);
+        self.bytes += append.bytes;
+        self.counts[append.urgency as usize] += 1;
+        self.queue.push_back(append);
     }
 
     pub(super) fn pop(&mut self) -> Option<QueuedAppend<T>> {
-        let waiting = self.queue.pop_front()?;
-        self.bytes -= waiting.bytes;
-        self.counts[waiting.urgency as usize] -= 1;
-        Some(waiting)
+        let append = self.queue.pop_front()?;
+        self.bytes -= append.bytes;
+        self.counts[append.urgency as usize] -= 1;
+        Some(append)
     }
 
     /// Lowers the urgency of the append with this number, if it is the newest in the queue.

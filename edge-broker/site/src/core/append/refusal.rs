@@ -49,7 +49,7 @@ fn is_fire_and_forget(request: &AppendRequest) -> bool {
 }
 
 /// The ledger cause for records that are refused on admission.
-fn cause_at_the_door(refused: &Refused) -> LossCause {
+fn cause_on_admission(refused: &Refused) -> LossCause {
     match refused {
         Refused::TooLarge { .. } => LossCause::TooLarge,
         Refused::UnknownTopic => LossCause::TopicDeleted,
@@ -77,7 +77,7 @@ impl<T> Appender<T> {
         if is_fire_and_forget(request) {
             let mut all = Counts::default();
             all.add_part(request, None);
-            self.count_lost(now, cause_at_the_door(&refused), all.0);
+            self.count_lost(now, cause_on_admission(&refused), all.0);
         }
         let outcome = Err(refused);
         out.push(Output::Spent { ticket, outcome });
@@ -93,7 +93,7 @@ impl<T> Appender<T> {
     ) {
         if is_fire_and_forget(request) {
             for one in refused {
-                let cause = cause_at_the_door(&one.why);
+                let cause = cause_on_admission(&one.why);
                 self.count_lost(now, cause, [(one.partition.topic, 1)]);
             }
         }
@@ -101,7 +101,7 @@ impl<T> Appender<T> {
 
     /// Counts the lost records of a request that had already been accepted, at level `memory` or
     /// QoS 0.
-    pub(super) fn count_taken(
+    pub(super) fn count_dropped(
         &mut self,
         now: Now,
         request: &AppendRequest,
@@ -164,7 +164,13 @@ impl<T> Appender<T> {
                 None => {
                     let mut lost = Counts::default();
                     lost.add_part(&waiting.request, None);
-                    self.count_taken(now, &waiting.request, cause_of_loss(refused), lost, replica);
+                    self.count_dropped(
+                        now,
+                        &waiting.request,
+                        cause_of_loss(refused),
+                        lost,
+                        replica,
+                    );
                 }
             }
             let (bytes, count) = (waiting.bytes, 1);

@@ -26,7 +26,7 @@ const FORGET_MS: u64 = 1000;
 /// The core's view of the spool. At most one write and one read are in flight at a time.
 #[derive(Default)]
 pub(super) struct SpoolState {
-    writes: bool,
+    is_writing: bool,
     pub(super) reads: bool,
     /// When a failed read may be retried. Until then, `reads` stays set.
     pub(super) read_at_ms: Option<u64>,
@@ -36,7 +36,7 @@ pub(super) struct SpoolState {
     unreadable: Option<String>,
     /// Whether the log appears to be stalled, so that requests are spooled without the usual
     /// one-second wait.
-    pub(super) stands_still: bool,
+    pub(super) log_stalled: bool,
     retry_at_ms: u64,
     forget_at_ms: u64,
     /// The number of the last proposal that was removed from the spool.
@@ -56,7 +56,7 @@ impl<T> Appender<T> {
         out: &mut Outbox<T>,
     ) {
         let at = self.spool_at_ms(replica, disk, consensus);
-        if self.spool.writes || at.is_none_or(|at| now.mono_ms < at) {
+        if self.spool.is_writing || at.is_none_or(|at| now.mono_ms < at) {
             return self.forget_spool(now, out);
         }
         while !self.pending.queue.is_empty() && !disk.no_space() {
@@ -68,7 +68,7 @@ impl<T> Appender<T> {
             .map(OwnProposal::encode_for_spool);
         let proposals: Vec<Bytes> = proposals.collect();
         if !proposals.is_empty() {
-            self.spool.writes = true;
+            self.spool.is_writing = true;
             out.push(Output::Spool(proposals));
         }
     }
@@ -77,7 +77,11 @@ impl<T> Appender<T> {
     fn spool_at_ms(&self, replica: &Replica, disk: &Disk, consensus: &Consensus) -> Option<u64> {
         // A sole voter needs the spool only while older spooled proposals must be committed first.
         let is_needed = !consensus.is_alone(replica) || self.uncommitted.has_next_in_spool();
-        if !is_needed || replica.halted.is_some() || !consensus.is_started() || self.spool.writes {
+        if !is_needed
+            || replica.halted.is_some()
+            || !consensus.is_started()
+            || self.spool.is_writing
+        {
             return None;
         }
         // A proposal with only notes need not be spooled, unless the gateway is about to stop.
@@ -96,7 +100,7 @@ impl<T> Appender<T> {
 
     /// Whether messages are waiting in the spool because the log is stalled.
     pub fn spools(&self) -> bool {
-        self.spool.stands_still && !self.uncommitted.is_empty()
+        self.spool.log_stalled && !self.uncommitted.is_empty()
     }
 
     /// Returns the numbers of the last proposal and the last append in the spool.
@@ -110,7 +114,8 @@ impl<T> Appender<T> {
     /// How long a request waits for the log before it is spooled.
     fn timeout_ms(&self, replica: &Replica, disk: &Disk, consensus: &Consensus) -> u64 {
         let site = &replica.config.site;
-        match self.spool.stands_still || consensus.cut_off_ms() >= site.spool_after_ms.max(AWAY_MS)
+        match self.spool.log_stalled
+            || consensus.leaderless_ms() >= site.spool_after_ms.max(AWAY_MS)
         {
             _ if replica.stopping => 0,
             // The spool is on the same SD card as the log, so the wear budget applies to it too.
@@ -127,19 +132,19 @@ impl<T> Appender<T> {
         outcome: Result<u64, PersistError>,
         out: &mut Outbox<T>,
     ) {
-        self.spool.writes = false;
+        self.spool.is_writing = false;
         match outcome {
             Ok(number) => {
                 self.spool.unwritable = None;
                 // The proposal may have been committed while the spool was being written.
-                self.spool.stands_still = !self.uncommitted.is_seen(number);
+                self.spool.log_stalled = !self.uncommitted.is_seen(number);
                 let written = self.uncommitted.unspooled();
                 let written = written.take_while(|own| own.proposal.number <= number);
                 let appends = written.map(|own| own.last_append);
                 self.spool.last_append = appends.fold(self.spool.last_append, u64::max);
                 for own in self
                     .uncommitted
-                    .note_spooled(number, |own| answer(own, out))
+                    .note_spooled(number, |own| acknowledge(own, out))
                 {
                     self.release(&own, out);
                 }
@@ -160,7 +165,7 @@ impl<T> Appender<T> {
         consensus: &Consensus,
         out: &mut Outbox<T>,
     ) {
-        if consensus.leader().is_none() || consensus.cut_off_ms() >= AWAY_MS {
+        if consensus.leader().is_none() || consensus.leaderless_ms() >= AWAY_MS {
             for own in self.uncommitted.all_mut() {
                 own.withdraw(&is_gone);
             }
@@ -258,11 +263,11 @@ fn from_spool<T>(now: Now, data: Bytes) -> Result<OwnProposal<T>, ApplyError> {
 }
 
 /// Acknowledges the requests for which this gateway's disk alone is durable enough.
-fn answer<T>(own: &mut OwnProposal<T>, out: &mut Outbox<T>) {
+fn acknowledge<T>(own: &mut OwnProposal<T>, out: &mut Outbox<T>) {
     let requests = own.proposal.requests.iter();
     for (request, sender) in requests.zip(&mut own.senders) {
-        let accepts = request.level <= AckLevel::Disk && !request.in_log;
-        if let Some(ticket) = sender.ticket.take_if(|_| accepts) {
+        let disk_suffices = request.level <= AckLevel::Disk && !request.in_log;
+        if let Some(ticket) = sender.ticket.take_if(|_| disk_suffices) {
             let appended = Appended {
                 level: AckLevel::Disk,
                 offsets: Vec::new(),

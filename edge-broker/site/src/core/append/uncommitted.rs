@@ -163,11 +163,11 @@ impl<T> Uncommitted<T> {
 
     pub fn note_sent(&mut self, number: u64) {
         self.sent = number;
-        self.read_after(number);
+        self.skip_spool_to(number);
     }
 
     /// Records that no proposal up to `number` needs to be read from the spool.
-    fn read_after(&mut self, number: u64) {
+    fn skip_spool_to(&mut self, number: u64) {
         let left = self
             .spool_only
             .map(|(first, last)| (first.max(number + 1), last));
@@ -188,7 +188,7 @@ impl<T> Uncommitted<T> {
     }
 
     /// Switches to another leader, or to none.
-    pub fn turn_to(&mut self, leader: Option<(u64, u64)>) {
+    pub fn set_leader(&mut self, leader: Option<(u64, u64)>) {
         if self.to != leader {
             (self.to, self.sent, self.taken) = (leader, self.seen, self.seen);
             self.proposals
@@ -211,20 +211,17 @@ impl<T> Uncommitted<T> {
 
     /// Records that the log has all proposals up to `number`, and removes and returns the oldest of
     /// them.
-    pub(super) fn settled(&mut self, number: u64) -> Option<OwnProposal<T>> {
+    pub(super) fn pop_committed(&mut self, number: u64) -> Option<OwnProposal<T>> {
         self.seen = number.max(self.seen);
         (self.sent, self.taken) = (self.sent.max(self.seen), self.taken.max(self.seen));
-        self.read_after(number);
+        self.skip_spool_to(number);
         let first = self.proposals.first_entry()?;
         (*first.key() <= number).then(|| first.remove())
     }
 
     /// Removes and returns the oldest proposal if it needs no frame and the log has been applied up
     /// to its index.
-    pub(super) fn settled_without_frame(
-        &mut self,
-        applied: u64,
-    ) -> Option<(OwnProposal<T>, Vec<LeftOut>)> {
+    pub(super) fn pop_frameless(&mut self, applied: u64) -> Option<(OwnProposal<T>, Vec<LeftOut>)> {
         let first = self.proposals.first_entry()?;
         let (index, _) = first.get().no_frame.as_ref()?;
         if *index > applied
@@ -270,17 +267,17 @@ impl<T> Uncommitted<T> {
         let is_done = |own: &OwnProposal<T>| own.senders.iter().all(is_answered);
         let unsent = from.max(self.sent + 1)..=self.spooled;
         let done = |number: &u64, own: &mut OwnProposal<T>| unsent.contains(number) && is_done(own);
-        let gone: Vec<_> = self
+        let evicted: Vec<_> = self
             .proposals
             .extract_if(.., done)
             .map(|(_, own)| own)
             .collect();
-        for own in &gone {
+        for own in &evicted {
             let number = own.proposal.number;
             let (first, last) = self.spool_only.unwrap_or((number, number));
             self.spool_only = Some((first.min(number), last.max(number)));
         }
-        gone
+        evicted
     }
 
     /// Adds the proposals after number `after` that were read from the spool. An empty list means
@@ -289,8 +286,8 @@ impl<T> Uncommitted<T> {
         let Some((first, last)) = self.spool_only.filter(|(first, _)| after < *first) else {
             return;
         };
-        let read = proposals.last().map_or(last, |own| own.proposal.number);
-        self.spool_only = (read < last).then_some((first.max(read + 1), last));
+        let last_read = proposals.last().map_or(last, |own| own.proposal.number);
+        self.spool_only = (last_read < last).then_some((first.max(last_read + 1), last));
         for own in proposals {
             if own.proposal.number > self.seen {
                 self.proposals.entry(own.proposal.number).or_insert(own);

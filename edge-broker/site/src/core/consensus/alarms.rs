@@ -38,11 +38,11 @@ impl Consensus {
             }
             None => out.clear(AlarmCode::SiteSingleCopy),
         }
-        let spools = local.spools || self.cut_off_ms() >= AWAY_MS;
+        let spools = local.spools || self.leaderless_ms() >= AWAY_MS;
         let fix = "bring the other gateways or their links back; then the spool enters the log";
         let spool = spools.then(|| (SPOOLING.to_owned(), fix));
         out.set_alarm(now, AlarmCode::SiteSpooling, spool);
-        let trouble = self.referee_trouble(now, local, replica);
+        let trouble = self.referee_alarm(now, local, replica);
         out.set_alarm(now, AlarmCode::SiteReferee, trouble);
     }
 

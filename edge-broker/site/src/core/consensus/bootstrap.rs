@@ -25,7 +25,7 @@ impl Consensus {
     ) -> Result<(), ApplyError> {
         for entry in tail {
             let changes = changes_in(entry.term, &entry.data).into_iter();
-            self.ahead
+            self.unapplied
                 .extend(changes.map(|change| (entry.index, change)));
         }
         let window = self.window(recovery, tail, replica);
@@ -38,7 +38,7 @@ impl Consensus {
             disk.queue_sync(raw.store().hard_state());
         }
         self.raw = Some(raw);
-        self.pin();
+        self.pin_timeout();
         if self.is_alone(replica)
             && let Some(raw) = &mut self.raw
         {

@@ -17,7 +17,7 @@ use crate::model::Now;
 
 /// How long a gateway must make no progress, while lacking entries that the leader no longer has,
 /// before it requests a copy.
-const CUT_OFF_MS: u64 = 5000;
+const STALLED_MS: u64 = 5000;
 
 /// How long extra log is retained after a copying gateway's last request, so that it can restart
 /// and find the leader.
@@ -32,18 +32,18 @@ pub(super) struct CatchUp {
     /// The applied index at which replication has stalled, and since when.
     stuck: Option<(u64, u64)>,
     is_behind: bool,
-    standstill: Standstill,
+    freeze: Freeze,
     /// When another gateway last copied from this one.
     served_at_ms: Option<u64>,
     /// Whether the store is retaining extra log for a copy.
-    keeps: bool,
+    retains_log: bool,
     /// The last wall-clock time at which Raft could replicate to every gateway.
-    pub(super) all_there_ms: i64,
+    pub(super) all_in_sync_ms: i64,
 }
 
 /// Whether Raft's log is frozen because a copy is about to replace it.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Standstill {
+enum Freeze {
     #[default]
     No,
     /// The log is frozen, and the import begins once the pending writes have finished.
@@ -52,20 +52,21 @@ enum Standstill {
 }
 
 impl CatchUp {
-    pub(super) fn stands_still(&self) -> bool {
-        self.standstill != Standstill::No
+    pub(super) fn is_frozen(&self) -> bool {
+        self.freeze != Freeze::No
     }
 }
 
 impl Consensus {
     /// Freezes the log in preparation for a copy. Returns false if this gateway needs no copy.
     pub fn prepare_copy(&mut self, leads: bool, replica: &Replica) -> bool {
-        let is_served = self.remote_leader().is_some();
-        let needs = !leads && !self.is_alone(replica) && (is_served || self.catch_up.is_behind);
-        if needs {
-            self.catch_up.standstill = Standstill::Soon;
+        let has_leader = self.remote_leader().is_some();
+        let needs_copy =
+            !leads && !self.is_alone(replica) && (has_leader || self.catch_up.is_behind);
+        if needs_copy {
+            self.catch_up.freeze = Freeze::Soon;
         }
-        needs
+        needs_copy
     }
 
     /// Records that another gateway is copying the log from this one.
@@ -75,18 +76,18 @@ impl Consensus {
 
     /// Unfreezes the log after a copy was abandoned.
     pub fn handle_copy_over(&mut self) {
-        self.catch_up.standstill = Standstill::No;
+        self.catch_up.freeze = Freeze::No;
     }
 
     /// Begins the import of a copy once all writes have finished, because a later write of entries
     /// would abort it.
     pub fn begin_import<T>(&mut self, replica: &Replica, disk: &Disk, out: &mut Outbox<T>) {
-        let writes = disk.is_writing() || disk.has_queued_entries();
+        let has_writes = disk.is_writing() || disk.has_queued_entries();
         let Some(raw) = &self.raw else { return };
-        if self.catch_up.standstill != Standstill::Soon || writes {
+        if self.catch_up.freeze != Freeze::Soon || has_writes {
             return;
         }
-        self.catch_up.standstill = Standstill::Yes;
+        self.catch_up.freeze = Freeze::Yes;
         let committed_index = replica.state.applied_index;
         let last_index = raw.raft.raft_log.last_index();
         // Other gateways may rely on entries that are not yet known here to be committed, so the
@@ -118,7 +119,7 @@ impl Consensus {
             Some((at, since)) if at == applied => since,
             _ => self.catch_up.stuck.insert((applied, now.mono_ms)).1,
         };
-        if now.mono_ms >= since + CUT_OFF_MS && !self.catch_up.is_behind {
+        if now.mono_ms >= since + STALLED_MS && !self.catch_up.is_behind {
             self.catch_up.is_behind = true;
             let text = format!(
                 "this gateway was offline for too long: it has the log up to {applied}, and the \
@@ -140,9 +141,9 @@ impl Consensus {
     /// copy.
     pub fn keep_for_copies<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         let is_served = self.present(now).any(|(_, hello)| hello.serves_copy);
-        let keeps = self.serves_copy(now) || is_served;
-        if std::mem::replace(&mut self.catch_up.keeps, keeps) != keeps {
-            let bytes = match keeps {
+        let retains_log = self.serves_copy(now) || is_served;
+        if std::mem::replace(&mut self.catch_up.retains_log, retains_log) != retains_log {
+            let bytes = match retains_log {
                 true => replica.config.site.copy_keep_bytes_max,
                 false => 0,
             };
@@ -157,21 +158,21 @@ impl Consensus {
         // This uses the wall clock, because the site's time can be ahead of the clock that stamped
         // the tombstones.
         let first = self.first_index();
-        let gets_all = |id: &u64| {
+        let can_replicate = |id: &u64| {
             let heard = self.heard(*id);
             let heard = heard.filter(|heard| now.mono_ms < heard.at_ms + AWAY_MS);
             heard.is_some_and(|heard| heard.hello.applied_index + 1 >= first)
         };
         let mut members = replica.state.members.list.keys();
-        if members.all(|id| *id == self.id || gets_all(id)) {
-            self.catch_up.all_there_ms = now.wall_ms;
+        if members.all(|id| *id == self.id || can_replicate(id)) {
+            self.catch_up.all_in_sync_ms = now.wall_ms;
         }
-        now.wall_ms.min(self.catch_up.all_there_ms)
+        now.wall_ms.min(self.catch_up.all_in_sync_ms)
     }
 
     /// The index of the last frame that every member has applied and synced, according to their
     /// latest hellos.
-    pub fn index_at_all(&self, replica: &Replica) -> u64 {
+    pub fn min_member_index(&self, replica: &Replica) -> u64 {
         let others = replica.state.members.list.keys();
         let others = others.filter(|id| **id != self.id).map(|id| {
             let hello = self.heard(*id).map(|heard| &heard.hello);

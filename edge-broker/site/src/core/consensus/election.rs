@@ -39,7 +39,7 @@ const DOUBLINGS_MAX: u32 = 5;
 pub(super) struct Elections {
     pub(super) ticked_at_ms: u64,
     /// The time since start-up, excluding pauses in which the process was not running.
-    pub(super) lived_ms: u64,
+    pub(super) uptime_ms: u64,
     /// A fixed election timeout in ticks, set by tests.
     pub(super) pinned: Option<usize>,
     /// The number of consecutive failed campaigns.
@@ -57,7 +57,7 @@ impl Elections {
 
     /// Whether this tick is passed to Raft. Ticks are skipped to lengthen the timeout after failed
     /// campaigns.
-    fn counts(&self) -> bool {
+    fn should_tick(&self) -> bool {
         // The first two failures do not count, because they may just be split votes.
         let doublings = self.failed_campaigns.saturating_sub(2).min(DOUBLINGS_MAX);
         (self.ticked_at_ms / TICK_MS).is_multiple_of(1 << doublings)
@@ -101,20 +101,20 @@ impl Consensus {
         }
         while now.mono_ms >= self.elections.tick_at_ms() {
             self.elections.ticked_at_ms += TICK_MS;
-            self.elections.lived_ms += TICK_MS;
+            self.elections.uptime_ms += TICK_MS;
             self.tick_once(now, replica, disk);
         }
     }
 
     fn tick_once(&mut self, now: Now, replica: &Replica, disk: &Disk) {
-        self.pin();
+        self.pin_timeout();
         let (stalls, fails) = (disk.stalls(now), disk.fails(now));
-        let leaves = replica.stopping && !self.is_alone(replica);
+        let is_leaving = replica.stopping && !self.is_alone(replica);
         let Some(raw) = &mut self.raw else { return };
         if raw.raft.state == StateRole::Leader {
             raw.tick();
-            let tenure = now.mono_ms >= self.elections.leads_since_ms + TENURE_MS;
-            if fails || stalls && tenure {
+            let tenure_is_over = now.mono_ms >= self.elections.leads_since_ms + TENURE_MS;
+            if fails || stalls && tenure_is_over {
                 // Hand over only to a faster disk: one that has synced an entry that this disk has
                 // not.
                 self.hand_over(disk.durable_index() + 1);
@@ -122,13 +122,13 @@ impl Consensus {
             return;
         }
         self.elections.leads_since_ms = now.mono_ms;
-        let waits = stalls || fails || leaves || self.catch_up.stands_still();
-        let may_campaign = !waits || !is_about_to_campaign(raw);
-        if may_campaign && self.elections.counts() {
+        let is_unfit = stalls || fails || is_leaving || self.catch_up.is_frozen();
+        let may_campaign = !is_unfit || !is_about_to_campaign(raw);
+        if may_campaign && self.elections.should_tick() {
             raw.tick();
         }
         self.elections.note(raw);
-        self.pin();
+        self.pin_timeout();
     }
 
     /// Transfers the leadership to another voter that has synced the log up to `index`.
@@ -138,7 +138,7 @@ impl Consensus {
 
     /// Like `hand_over`, but only to a voter that `is_fit` accepts.
     pub(super) fn hand_over_to(&mut self, index: u64, is_fit: impl Fn(u64) -> bool) {
-        let own = self.id;
+        let own_id = self.id;
         let Some(raw) = &mut self.raw else { return };
         if raw.raft.lead_transferee.is_some() {
             return;
@@ -147,7 +147,7 @@ impl Consensus {
         let voters = progress.conf().voters();
         let others = progress
             .iter()
-            .filter(|(id, _)| **id != own && voters.contains(**id) && is_fit(**id))
+            .filter(|(id, _)| **id != own_id && voters.contains(**id) && is_fit(**id))
             .filter(|(_, other)| other.matched >= index);
         if let Some((&best, _)) = others.max_by_key(|(_, other)| other.matched) {
             raw.transfer_leader(best);
@@ -155,7 +155,7 @@ impl Consensus {
     }
 
     /// Applies the pinned election timeout again, because Raft redraws it when its state changes.
-    pub(super) fn pin(&mut self) {
+    pub(super) fn pin_timeout(&mut self) {
         if let (Some(raw), Some(ticks)) = (&mut self.raw, self.elections.pinned) {
             raw.raft.set_randomized_election_timeout(ticks);
         }

@@ -23,8 +23,8 @@ const HELLO_MS: u64 = 250;
 /// How long a hello waits to share a packet with Raft's next heartbeat or heartbeat response.
 const PIGGYBACK_MS: u64 = 330;
 
-/// The minimum interval between the messages of `help_out`.
-const HELP_MS: u64 = 1000;
+/// The minimum interval between the messages of `send_recovery_hints`.
+const HINT_INTERVAL_MS: u64 = 1000;
 
 /// A gateway that has sent no hello for this long is considered away.
 pub const AWAY_MS: u64 = 1000;
@@ -37,7 +37,7 @@ pub struct Heard {
     /// The hello that was received.
     pub hello: Hello,
     /// When the hello arrived, counting only time in which this process was running.
-    pub(super) lived_ms: u64,
+    pub(super) uptime_ms: u64,
 }
 
 #[derive(Default)]
@@ -47,14 +47,14 @@ pub(super) struct Heartbeats {
     pub(super) reached: BTreeMap<u64, Reached>,
     /// When the progress of all gateways was last due to be written to the log.
     pub(super) written_ms: u64,
-    /// When `help_out` last sent a message.
-    helped_ms: u64,
+    /// When `send_recovery_hints` last sent a message.
+    hinted_at_ms: u64,
     /// The member list as reported by another gateway, with the index of its last change.
     gateways: (u64, BTreeMap<u64, Member>),
     /// When the next hello is due.
     due_ms: u64,
     /// When a working leader was last seen, counting only time in which this process was running.
-    led_at_ms: u64,
+    leader_seen_ms: u64,
     /// Whether a Raft heartbeat or its response is about to be sent, so that a hello can share its
     /// packet.
     pub(super) can_piggyback: bool,
@@ -70,12 +70,12 @@ impl Consensus {
         disk: &Disk,
         out: &mut Outbox<T>,
     ) -> Vec<Control> {
-        let rides = std::mem::take(&mut self.heartbeats.can_piggyback);
-        if now.mono_ms < self.heartbeats.due_ms && !rides || self.raw.is_none() {
+        let piggybacks = std::mem::take(&mut self.heartbeats.can_piggyback);
+        if now.mono_ms < self.heartbeats.due_ms && !piggybacks || self.raw.is_none() {
             return Vec::new();
         }
-        self.heartbeats.due_ms = now.mono_ms + if rides { PIGGYBACK_MS } else { HELLO_MS };
-        let notes = self.write_reached(now, local, replica, disk);
+        self.heartbeats.due_ms = now.mono_ms + if piggybacks { PIGGYBACK_MS } else { HELLO_MS };
+        let notes = self.progress_entries(now, local, replica, disk);
         let mut hello = self.hello(now, local, replica, disk);
         // Include gateways that joined while this one was away, and so are not in its log yet.
         let heard = self.present(now);
@@ -83,7 +83,7 @@ impl Consensus {
         let others = voters.into_iter().chain(learners);
         let others: BTreeSet<u64> = others.chain(heard.map(|(id, _)| id)).collect_tree();
         for id in others.into_iter().filter(|id| *id != self.id) {
-            hello.known = self.known_of(id, replica);
+            hello.known = self.known_progress(id, replica);
             out.send_to(id, PeerMessage::Hello(hello.clone()));
         }
         notes
@@ -112,23 +112,28 @@ impl Consensus {
     /// Stores a received hello. Returns whether this gateway must halt, because an operator has
     /// promoted another one.
     pub fn handle_hello(&mut self, now: Now, from: u64, hello: Hello, replica: &Replica) -> bool {
-        let is_overruled =
-            hello.reign > replica.state.members.line.reign() && self.is_alone(replica);
+        let is_deposed = hello.reign > replica.state.members.line.reign() && self.is_alone(replica);
         let heard = Heard {
             at_ms: now.mono_ms,
             hello,
-            lived_ms: self.elections.lived_ms,
+            uptime_ms: self.elections.uptime_ms,
         };
         self.heartbeats.heard.insert(from, heard);
-        is_overruled && replica.halted.is_none()
+        is_deposed && replica.halted.is_none()
     }
 
     /// Sends a member information that it cannot get through the log. If its member list is
     /// outdated, it gets the current one, because it would reject an unknown leader. If its disk is
     /// full, it gets the partitions' start offsets, so that it can free space.
-    pub fn help_out<T>(&mut self, now: Now, to: u64, replica: &Replica, out: &mut Outbox<T>) {
+    pub fn send_recovery_hints<T>(
+        &mut self,
+        now: Now,
+        to: u64,
+        replica: &Replica,
+        out: &mut Outbox<T>,
+    ) {
         let (members, heard) = (&replica.state.members, self.heartbeats.heard.get(&to));
-        let is_due = now.mono_ms >= self.heartbeats.helped_ms + HELP_MS;
+        let is_due = now.mono_ms >= self.heartbeats.hinted_at_ms + HINT_INTERVAL_MS;
         let heard = heard.filter(|_| is_due && members.list.contains_key(&to));
         let Some(Heard { hello, .. }) = heard else {
             return;
@@ -142,7 +147,7 @@ impl Consensus {
             .is_full
             .then(|| PeerMessage::Starts(replica.state.starts()));
         for message in gateways.into_iter().chain(starts) {
-            self.heartbeats.helped_ms = now.mono_ms;
+            self.heartbeats.hinted_at_ms = now.mono_ms;
             out.send_to(to, message);
         }
     }
@@ -151,7 +156,7 @@ impl Consensus {
     /// below them are deleted.
     pub fn handle_starts<T>(
         &self,
-        others: &BTreeMap<TopicPartition, i64>,
+        peer_starts: &BTreeMap<TopicPartition, i64>,
         replica: &Replica,
         disk: &Disk,
         out: &mut Outbox<T>,
@@ -159,7 +164,7 @@ impl Consensus {
         if disk.no_space() {
             let mut starts = replica.state.starts();
             for (tp, start) in &mut starts {
-                *start = others.get(tp).copied().unwrap_or(0).max(*start);
+                *start = peer_starts.get(tp).copied().unwrap_or(0).max(*start);
             }
             out.push(Output::Starts(starts));
         }
@@ -197,8 +202,9 @@ impl Consensus {
         let members = &replica.state.members;
         let heard = members.list.keys().filter_map(|id| self.heard(*id));
         // After a manual promotion, another gateway may have different entries at the same indexes.
-        let same = heard.filter(|heard| heard.hello.reign == members.line.reign());
-        same.map(|heard| heard.hello.applied_index)
+        let same_reign = heard.filter(|heard| heard.hello.reign == members.line.reign());
+        same_reign
+            .map(|heard| heard.hello.applied_index)
             .max()
             .unwrap_or(0)
     }
@@ -206,8 +212,8 @@ impl Consensus {
     /// The time since a gateway's last hello. Time in which this process was not running does not
     /// count, because it could not have received any.
     pub fn silent_ms(&self, id: u64) -> u64 {
-        let heard_ms = self.heard(id).map_or(0, |heard| heard.lived_ms);
-        self.elections.lived_ms - heard_ms
+        let heard_ms = self.heard(id).map_or(0, |heard| heard.uptime_ms);
+        self.elections.uptime_ms - heard_ms
     }
 
     /// The highest format level that all other gateways support. Returns `None` if one of them is
@@ -245,14 +251,14 @@ impl Consensus {
     }
 
     /// Whether a gateway's version understands the `Stopping` and `NoReferee` messages.
-    pub(super) fn reads_notices(&self, id: u64) -> bool {
+    pub(super) fn supports_notices(&self, id: u64) -> bool {
         let heard = self.heard(id);
         heard.is_some_and(|heard| heard.hello.level >= Level::SEVENTH)
     }
 
     /// How long this gateway has been without a leader that is able to commit.
-    pub fn cut_off_ms(&self) -> u64 {
-        self.elections.lived_ms - self.heartbeats.led_at_ms
+    pub fn leaderless_ms(&self) -> u64 {
+        self.elections.uptime_ms - self.heartbeats.leader_seen_ms
     }
 
     /// Updates the time at which a leader able to commit was last seen. A follower uses the
@@ -267,13 +273,13 @@ impl Consensus {
             Some((leader, _)) if leader != self.id => silent_ms(leader),
             Some(_) => {
                 let (voters, _) = self.newest_members(replica);
-                let mut all: Vec<u64> = voters.into_iter().map(silent_ms).collect();
-                all.sort_unstable();
-                all.get(all.len() / 2).copied().unwrap_or(0)
+                let mut silences: Vec<u64> = voters.into_iter().map(silent_ms).collect();
+                silences.sort_unstable();
+                silences.get(silences.len() / 2).copied().unwrap_or(0)
             }
             None => return,
         };
-        let at_ms = self.elections.lived_ms - silent_ms;
-        self.heartbeats.led_at_ms = at_ms.max(self.heartbeats.led_at_ms);
+        let at_ms = self.elections.uptime_ms - silent_ms;
+        self.heartbeats.leader_seen_ms = at_ms.max(self.heartbeats.leader_seen_ms);
     }
 }

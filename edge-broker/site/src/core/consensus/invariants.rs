@@ -30,7 +30,7 @@ impl Consensus {
             !leads || (self.is_elected() && state.applied_term == self.term()),
             "a leader takes appends only once it has applied an entry of its own term"
         );
-        let mut changes = self.ahead.iter().map(|(index, _)| *index);
+        let mut changes = self.unapplied.iter().map(|(index, _)| *index);
         debug_assert!(
             changes.clone().is_sorted(),
             "changes of members count in the order of the log"

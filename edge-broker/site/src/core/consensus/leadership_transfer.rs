@@ -71,7 +71,7 @@ struct Notice {
     /// Whether the sender is a follower by now, and is ready to give up its vote.
     leaves: bool,
     /// When the notice arrived, counting only time in which this process was running.
-    lived_ms: u64,
+    uptime_ms: u64,
 }
 
 impl Consensus {
@@ -130,7 +130,7 @@ impl Consensus {
         let notice = Notice {
             boot_count,
             leaves,
-            lived_ms: self.elections.lived_ms,
+            uptime_ms: self.elections.uptime_ms,
         };
         self.transfer.notices.insert(from, notice);
         self.transfer
@@ -162,8 +162,8 @@ impl Consensus {
     }
 
     /// Whether this stopping gateway ignores further entries and proposals from `other`. Under load
-    /// it would otherwise never become idle. `is_persisted` means that its own proposals are all in the
-    /// log or the spool.
+    /// it would otherwise never become idle. `is_persisted` means that its own proposals are all in
+    /// the log or the spool.
     pub fn has_left(&self, other: u64, is_persisted: bool) -> bool {
         self.transfer.is_over && is_persisted && !self.is_stopping(other)
     }
@@ -172,16 +172,17 @@ impl Consensus {
     fn notice_of(&self, id: u64) -> Option<&Notice> {
         let notice = self.transfer.notices.get(&id)?;
         let reached = self.heard(id).and_then(|heard| heard.hello.reached);
-        let has_started = reached.is_some_and(|reached| reached.boot_count > notice.boot_count);
-        (!has_started && self.elections.lived_ms < notice.lived_ms + NOTICE_MS).then_some(notice)
+        let has_restarted = reached.is_some_and(|reached| reached.boot_count > notice.boot_count);
+        (!has_restarted && self.elections.uptime_ms < notice.uptime_ms + NOTICE_MS)
+            .then_some(notice)
     }
 
     fn send_notice<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         if !self.is_stopping(self.id) {
             return;
         }
-        let is_led = self.remote_leader().is_some();
-        let leaves = replica.stopping && is_led && self.is_past_grace(now);
+        let is_follower = self.remote_leader().is_some();
+        let leaves = replica.stopping && is_follower && self.is_past_grace(now);
         let was_just_sent = |(at_ms, last_sent): (u64, bool)| {
             last_sent == leaves && now.mono_ms < at_ms + REPEAT_MS
         };
@@ -191,7 +192,7 @@ impl Consensus {
         self.transfer.last_sent = Some((now.mono_ms, leaves));
         let boot_count = replica.boot_count;
         for id in replica.state.members.list.keys().copied() {
-            if self.reads_notices(id) {
+            if self.supports_notices(id) {
                 let notice = PeerMessage::Stopping { boot_count, leaves };
                 out.send_to(id, notice);
             }
@@ -210,7 +211,7 @@ impl Consensus {
     fn is_line_changing(&self, replica: &Replica) -> bool {
         let (voters, _) = self.newest_members(replica);
         let is_pair = voters.len() == 2 && voters.iter().any(|id| self.is_present(*id));
-        is_pair && !self.ahead.is_empty()
+        is_pair && !self.unapplied.is_empty()
     }
 
     /// Whether stopping now would make the others pause, or would leave proposals in the spool that
@@ -240,7 +241,7 @@ impl Consensus {
         }
         // An older version does not understand notices. It continues after a second of silence, if
         // the line allows that.
-        self.reads_notices(leader)
+        self.supports_notices(leader)
             || !replica.config.site.referee && !self.may_go_on(leader, replica)
     }
 
@@ -252,12 +253,12 @@ impl Consensus {
         };
         let is_fit = |id: &u64| {
             let progress = raft.prs().get(*id);
-            let has_all =
+            let is_caught_up =
                 progress.is_some_and(|other| other.matched >= replica.state.applied_index);
             let hello = self.heard(*id).map(|heard| &heard.hello);
             // A gateway on a read-only filesystem reports no `reached`.
-            let writes = hello.is_some_and(|h| !h.is_full && !h.is_stuck && h.reached.is_some());
-            has_all && writes && self.is_present(*id) && !self.is_stopping(*id)
+            let can_write = hello.is_some_and(|h| !h.is_full && !h.is_stuck && h.reached.is_some());
+            is_caught_up && can_write && self.is_present(*id) && !self.is_stopping(*id)
         };
         let (voters, _) = self.newest_members(replica);
         voters.into_iter().filter(is_fit).collect()

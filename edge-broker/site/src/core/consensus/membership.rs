@@ -41,24 +41,24 @@ impl Consensus {
     }
 
     /// Whether a change of members is in the log and not applied yet.
-    pub fn has_changes_ahead(&self) -> bool {
-        !self.ahead.is_empty()
+    pub fn has_unapplied_changes(&self) -> bool {
+        !self.unapplied.is_empty()
     }
 
     /// Updates Raft's configuration if new entries contain a membership change or overwrite one.
     pub(super) fn follow_log(&mut self, entries: &[eraftpb::Entry], replica: &Replica) {
         let Some(first) = entries.first() else { return };
-        let before = self.ahead.len();
-        self.ahead.retain(|(index, _)| *index < first.index);
-        let mut changed = self.ahead.len() < before;
+        let before = self.unapplied.len();
+        self.unapplied.retain(|(index, _)| *index < first.index);
+        let mut changed = self.unapplied.len() < before;
         // A gateway that has never had peers has no membership changes, so skip the decoding.
         let entries = entries.iter().filter(|_| !replica.state.voters.is_empty());
         for entry in entries {
             let changes = changes_in(entry.term, &entry.data);
             let changes = changes.into_iter().map(|change| (entry.index, change));
-            let known = self.ahead.len();
-            self.ahead.extend(changes);
-            changed |= self.ahead.len() > known;
+            let len_before = self.unapplied.len();
+            self.unapplied.extend(changes);
+            changed |= self.unapplied.len() > len_before;
         }
         if changed {
             self.sync_raft_config(replica);
@@ -77,8 +77,8 @@ impl Consensus {
             .iter()
             .filter(|id| !tracker.conf().learners().contains(id));
         let new_learners = new_learners.map(|id| change(*id, Some(Role::Learner)));
-        let known = tracker.iter().map(|(id, _)| *id);
-        let gone = known.filter(|id| !is_in(&voters, *id) && !is_in(&learners, *id));
+        let tracked = tracker.iter().map(|(id, _)| *id);
+        let gone = tracked.filter(|id| !is_in(&voters, *id) && !is_in(&learners, *id));
         let gone = gone.map(|id| change(id, None));
         let changes: Vec<_> = new_voters.chain(new_learners).chain(gone).collect();
         for change in changes {
@@ -95,7 +95,7 @@ impl Consensus {
             false => replica.state.voters.clone(),
         };
         let mut learners: Vec<u64> = replica.state.learners().collect();
-        for (_, control) in &self.ahead {
+        for (_, control) in &self.unapplied {
             let Control::Member { id, member } = control else {
                 continue;
             };
@@ -118,11 +118,11 @@ impl Consensus {
             let progress = raw.raft.prs().get(*id);
             let is_near = progress.is_some_and(|other| other.matched + BEHIND_MAX >= last);
             let heard = self.heard(*id);
-            let is_well = heard.is_some_and(|heard| {
+            let is_healthy = heard.is_some_and(|heard| {
                 let hello = &heard.hello;
                 now.mono_ms < heard.at_ms + AWAY_MS && !hello.is_stuck
             });
-            is_near && is_well && !self.leaves(now, *id)
+            is_near && is_healthy && !self.leaves(now, *id)
         };
         replica.state.learners().find(is_ready)
     }
@@ -130,7 +130,7 @@ impl Consensus {
     /// Returns the entry that promotes a caught-up learner to voter, if that is allowed now.
     pub fn promote(&self, now: Now, local: LocalState, replica: &Replica) -> Option<Control> {
         let id = self.ready_learner(now, replica)?;
-        if !local.may_change || !self.may_take_in(replica) {
+        if !local.may_change || !self.may_add_voter(replica) {
             return None;
         }
         let member = Some((Role::Voter, replica.state.members.list.get(&id)?.clone()));
@@ -165,13 +165,13 @@ pub(super) fn changes_in(term: u64, data: &Bytes) -> Vec<Control> {
 /// Whether the state makes this store the only voter. `previous_id` is the id that the store had
 /// before it lost data, or 0 if that id was lost too.
 fn votes_alone(state: &State, id: u64, previous_id: Option<u64>) -> bool {
-    let was_it = |voter| match previous_id {
+    let is_former_id = |voter| match previous_id {
         Some(0) => state.members.list.len() == 1,
         previous_id => previous_id == Some(voter),
     };
     match state.voters[..] {
         [] => true,
-        [voter] => voter == id || was_it(voter),
+        [voter] => voter == id || is_former_id(voter),
         _ => false,
     }
 }

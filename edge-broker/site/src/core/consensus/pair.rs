@@ -50,19 +50,19 @@ pub(super) struct Pair {
     /// The line from the referee's last response, or `None` if it may have changed since.
     pub(super) line: Option<Line>,
     /// The highest generation that this process has seen.
-    pub(super) seen: u64,
+    pub(super) generation_max: u64,
     /// Whether the line names this gateway, and no delayed request of an earlier process can change
     /// that.
     pub(super) mine: bool,
     /// The request in flight (the inner `None` is a plain read), and when it was sent.
-    pub(super) asked: Option<(Option<RefereeRequest>, u64)>,
-    pub(super) asked_at_ms: Option<u64>,
+    pub(super) in_flight: Option<(Option<RefereeRequest>, u64)>,
+    pub(super) sent_at_ms: Option<u64>,
     pub(super) fails_since_ms: Option<u64>,
     /// The error of the last failed request.
-    pub(super) trouble: String,
+    pub(super) last_error: String,
     pub(super) no_referee: NoReferee,
     /// Whether an operator has promoted this gateway, declaring that the others are off.
-    pub(super) by_hand: bool,
+    pub(super) is_promoted: bool,
     /// The gateway that is being removed from a site of two, and when that request expires.
     pub(super) leaves: Option<(u64, u64)>,
 }
@@ -75,7 +75,7 @@ pub enum Step {
     /// Ask the referee to change the line.
     Ask(Intent),
     /// Continue alone, demoting the other gateway to a learner.
-    GoOn,
+    ContinueAlone,
     /// Record this line in the log.
     Write(Line),
 }
@@ -83,8 +83,8 @@ pub enum Step {
 impl Consensus {
     /// Sets whether a manual promotion of this gateway is pending. It is cleared once the log has
     /// it.
-    pub fn set_by_hand(&mut self, by_hand: bool) {
-        self.pair.by_hand = by_hand;
+    pub fn set_promoted(&mut self, is_promoted: bool) {
+        self.pair.is_promoted = is_promoted;
     }
 
     /// Handles a change of the line in the log from `before`. A referee response with an older
@@ -93,19 +93,19 @@ impl Consensus {
         let line = replica.state.members.line;
         if line.generation < before.generation {
             // A new referee has restarted the generations.
-            self.pair.seen = line.generation;
+            self.pair.generation_max = line.generation;
         }
-        let known = self.pair.line;
-        self.pair.line = known.filter(|known| known.generation >= line.generation);
+        let cached = self.pair.line;
+        self.pair.line = cached.filter(|cached| cached.generation >= line.generation);
     }
 
     /// Decides the next action for the site's line.
     pub fn next_step(&self, now: Now, local: LocalState, replica: &Replica) -> Step {
-        let (own, referee) = (self.id, replica.config.site.referee);
+        let (own_id, referee) = (self.id, replica.config.site.referee);
         let (voters, _) = self.newest_members(replica);
-        let others: Vec<u64> = voters.iter().copied().filter(|id| *id != own).collect();
-        if self.pair.by_hand {
-            return Step::GoOn;
+        let others: Vec<u64> = voters.iter().copied().filter(|id| *id != own_id).collect();
+        if self.pair.is_promoted {
+            return Step::ContinueAlone;
         }
         if others.len() == voters.len() || local.is_stuck {
             return Step::Wait;
@@ -114,10 +114,10 @@ impl Consensus {
             return Step::Ask(Intent::Promoted);
         }
         match others[..] {
-            [other] => self.step_of_pair(now, other, local, replica),
-            [] if referee => self.step_of_one(now, local, replica),
-            [] => self.write_if_new(false, local, replica),
-            _ if referee && self.is_named(replica) && self.ahead.is_empty() => {
+            [other] => self.pair_step(now, other, local, replica),
+            [] if referee => self.sole_voter_step(now, local, replica),
+            [] => self.no_referee_step(false, local, replica),
+            _ if referee && self.is_named(replica) && self.unapplied.is_empty() => {
                 Step::Ask(Intent::Both)
             }
             _ if referee => Step::Poll,
@@ -127,15 +127,15 @@ impl Consensus {
 
     /// The step for a sole voter. Before another gateway becomes a voter, the line must name this
     /// one.
-    fn step_of_one(&self, now: Now, local: LocalState, replica: &Replica) -> Step {
-        if self.ready_learner(now, replica).is_none() || self.may_take_in(replica) {
+    fn sole_voter_step(&self, now: Now, local: LocalState, replica: &Replica) -> Step {
+        if self.ready_learner(now, replica).is_none() || self.may_add_voter(replica) {
             return Step::Poll;
         }
         match self.pair.line {
             // A new referee has restarted the generations, and cannot have named any other gateway.
-            Some(known) if self.line(replica).is_none() && self.pair.mine => {
+            Some(reported) if self.line(replica).is_none() && self.pair.mine => {
                 match local.may_change {
-                    true => Step::Write(known),
+                    true => Step::Write(reported),
                     false => Step::Wait,
                 }
             }
@@ -143,28 +143,28 @@ impl Consensus {
         }
     }
 
-    fn step_of_pair(&self, now: Now, other: u64, local: LocalState, replica: &Replica) -> Step {
+    fn pair_step(&self, now: Now, other: u64, local: LocalState, replica: &Replica) -> Step {
         let referee = replica.config.site.referee;
         if self.leaves(now, other) || self.is_gone(other, local) {
-            return self.step_without(now, other, local, replica);
+            return self.peer_gone_step(now, other, local, replica);
         }
         let third_waits = local.leads && self.ready_learner(now, replica).is_some();
         if !referee {
-            return self.write_if_new(third_waits, local, replica);
+            return self.no_referee_step(third_waits, local, replica);
         }
-        let Some(known) = self.pair.line else {
+        let Some(reported) = self.pair.line else {
             return Step::Poll;
         };
         let members = &replica.state.members;
-        let is_written = !members.held && members.line.both() == known.both();
+        let is_written = !members.held && members.line.both() == reported.both();
         match (self.line(replica), third_waits) {
-            (Some(_), true) if is_written && known.alone.is_none() => Step::Ask(Intent::Alone),
+            (Some(_), true) if is_written && reported.alone.is_none() => Step::Ask(Intent::Alone),
             (Some(_), true) if !is_written && self.pair.mine => Step::Wait,
             // This also adopts the line of a new referee, because both gateways are present to
             // record it.
-            (line, _) if !is_written && (line.is_some() || known.alone.is_none()) => {
+            (line, _) if !is_written && (line.is_some() || reported.alone.is_none()) => {
                 match local.may_change {
-                    true => Step::Write(known),
+                    true => Step::Write(reported),
                     false => Step::Poll,
                 }
             }
@@ -176,20 +176,20 @@ impl Consensus {
     }
 
     /// The step when the other gateway of a pair is unreachable or is leaving.
-    fn step_without(&self, now: Now, other: u64, local: LocalState, replica: &Replica) -> Step {
+    fn peer_gone_step(&self, now: Now, other: u64, local: LocalState, replica: &Replica) -> Step {
         match self.holds_line(replica) {
-            true => Step::GoOn,
+            true => Step::ContinueAlone,
             false if self.may_ask(local, replica) => Step::Ask(Intent::Alone),
             false if replica.config.site.referee => Step::Poll,
             // The leaving gateway has just transferred the leadership, and still holds the line.
-            false if self.leaves(now, other) => self.write_if_new(false, local, replica),
+            false if self.leaves(now, other) => self.no_referee_step(false, local, replica),
             false => Step::Wait,
         }
     }
 
     /// The step without a referee. The leader then holds the line, except while a third gateway is
     /// waiting to become a voter.
-    fn write_if_new(&self, third_waits: bool, local: LocalState, replica: &Replica) -> Step {
+    fn no_referee_step(&self, third_waits: bool, local: LocalState, replica: &Replica) -> Step {
         let members = &replica.state.members;
         let alone = (!third_waits).then_some(self.id);
         let is_written = members.held && members.line.alone == alone;
@@ -201,16 +201,23 @@ impl Consensus {
     }
 
     /// Returns the entry that records a line in the log.
-    pub fn write_line(&mut self, line: Line, replica: &Replica) -> Control {
+    pub fn line_entry(&mut self, line: Line, replica: &Replica) -> Control {
         let held = !replica.config.site.referee;
-        self.pair.seen = line.generation;
+        self.pair.generation_max = line.generation;
         Control::Line { line, held }
     }
 
     /// Returns the referee's line, unless its generation is older than one that the site has seen.
     pub(super) fn line(&self, replica: &Replica) -> Option<Line> {
-        let seen = replica.state.members.line.generation.max(self.pair.seen);
-        self.pair.line.filter(|line| line.generation >= seen)
+        let generation_max = replica
+            .state
+            .members
+            .line
+            .generation
+            .max(self.pair.generation_max);
+        self.pair
+            .line
+            .filter(|line| line.generation >= generation_max)
     }
 
     fn is_named(&self, replica: &Replica) -> bool {
@@ -221,12 +228,12 @@ impl Consensus {
     /// Whether this gateway may continue without the other one.
     pub(super) fn holds_line(&self, replica: &Replica) -> bool {
         let members = &replica.state.members;
-        let changes = |(_, control): &(u64, Control)| matches!(control, Control::Line { .. });
+        let changes_line = |(_, control): &(u64, Control)| matches!(control, Control::Line { .. });
         match replica.config.site.referee {
             true => self.pair.mine && !members.held,
             false => {
                 let holds = members.held && members.line.alone == Some(self.id);
-                holds && !self.ahead.iter().any(changes)
+                holds && !self.unapplied.iter().any(changes_line)
             }
         }
     }
@@ -250,7 +257,7 @@ impl Consensus {
     /// referee names it.
     fn may_ask(&self, local: LocalState, replica: &Replica) -> bool {
         let in_log = self
-            .ahead
+            .unapplied
             .iter()
             .rev()
             .find_map(|(_, control)| match control {
@@ -259,25 +266,25 @@ impl Consensus {
             });
         let members = &replica.state.members;
         let (written, held) = in_log.unwrap_or((members.line, members.held));
-        let has_all = local.leads && self.ahead.is_empty();
-        let may = |line: Line| match line.alone {
-            None => written.both() == line || has_all,
+        let has_commits = local.leads && self.unapplied.is_empty();
+        let permits = |line: Line| match line.alone {
+            None => written.both() == line || has_commits,
             // If the line names the other gateway, keep polling, because it may release the line.
             Some(_) => true,
         };
-        let believed = self.pair.line.is_none() || self.line(replica).is_some();
-        replica.config.site.referee && !held && believed && self.pair.line.is_none_or(may)
+        let is_current = self.pair.line.is_none() || self.line(replica).is_some();
+        replica.config.site.referee && !held && is_current && self.pair.line.is_none_or(permits)
     }
 
     /// Whether another gateway may become a voter now.
-    pub(super) fn may_take_in(&self, replica: &Replica) -> bool {
+    pub(super) fn may_add_voter(&self, replica: &Replica) -> bool {
         let (voters, _) = self.newest_members(replica);
         let members = &replica.state.members;
-        let of_others = |line: Line| line.alone.is_some_and(|alone| alone != self.id);
+        let names_peer = |line: Line| line.alone.is_some_and(|alone| alone != self.id);
         match (voters.len(), replica.config.site.referee) {
             (1, true) => {
                 let line = self.line(replica);
-                line.is_some_and(|line| line.generation > 0 && !of_others(line))
+                line.is_some_and(|line| line.generation > 0 && !names_peer(line))
             }
             (1, false) => self.holds_line(replica),
             // One of the two may miss the change. The referee's line must then differ from the one
@@ -296,7 +303,7 @@ impl Consensus {
     fn has_all_changes(&self, other: u64, replica: &Replica) -> bool {
         let index = replica.state.members.changed_index;
         let heard = self.heard(other);
-        self.ahead.is_empty() && heard.is_some_and(|heard| heard.hello.applied_index >= index)
+        self.unapplied.is_empty() && heard.is_some_and(|heard| heard.hello.applied_index >= index)
     }
 
     pub(super) fn is_gone(&self, other: u64, local: LocalState) -> bool {
@@ -309,7 +316,7 @@ impl Consensus {
     }
 
     /// Marks a gateway as leaving a site of two, so that it loses its vote before it is removed.
-    pub fn let_go(&mut self, id: u64) {
+    pub fn mark_leaving(&mut self, id: u64) {
         self.pair.leaves = Some((id, self.elections.ticked_at_ms + LEAVES_MS));
     }
 
@@ -324,9 +331,9 @@ impl Consensus {
     /// are demoted in Raft immediately, and in the log with the next frame. Returns those voters,
     /// or `None` if it is too early.
     pub fn campaign_alone(&mut self, replica: &Replica) -> Option<Vec<u64>> {
-        let own = self.id;
+        let own_id = self.id;
         let (voters, _) = self.newest_members(replica);
-        let others: Vec<u64> = voters.into_iter().filter(|id| *id != own).collect();
+        let others: Vec<u64> = voters.into_iter().filter(|id| *id != own_id).collect();
         let raw = self.raw.as_mut()?;
         if raw.raft.state != StateRole::Leader {
             // Raft asserts that a new leader has its whole log on the disk.
@@ -334,18 +341,18 @@ impl Consensus {
                 return None;
             }
             let dropped = others.iter().map(|id| change(*id, Some(Role::Learner)));
-            for change in std::iter::once(change(own, Some(Role::Voter))).chain(dropped) {
+            for change in std::iter::once(change(own_id, Some(Role::Voter))).chain(dropped) {
                 // An error means that the change is already in effect.
                 let _ = raw.raft.apply_conf_change(&change);
             }
             let _ = raw.campaign();
-            self.pin();
+            self.pin_timeout();
         }
         Some(others)
     }
 
     /// Returns the entries that demote the others to learners, and give this gateway the line.
-    pub fn entries_of_one_alone(&self, others: &[u64], replica: &Replica) -> Vec<Control> {
+    pub fn sole_voter_entries(&self, others: &[u64], replica: &Replica) -> Vec<Control> {
         let list = &replica.state.members.list;
         let member = |id: u64, role| Control::Member {
             id,
@@ -353,14 +360,19 @@ impl Consensus {
         };
         let own = std::iter::once(member(self.id, Role::Voter));
         let others = others.iter().map(|id| member(*id, Role::Learner));
-        let seen = replica.state.members.line.generation.max(self.pair.seen);
-        let known = Line {
-            generation: seen,
+        let generation_max = replica
+            .state
+            .members
+            .line
+            .generation
+            .max(self.pair.generation_max);
+        let own_line = Line {
+            generation: generation_max,
             alone: Some(self.id),
         };
-        let line = match self.pair.by_hand {
-            true => known.promoted(self.id),
-            false => known,
+        let line = match self.pair.is_promoted {
+            true => own_line.promoted(self.id),
+            false => own_line,
         };
         let held = !replica.config.site.referee;
         own.chain(others)
@@ -372,13 +384,15 @@ impl Consensus {
     /// line's *reign* counts such promotions.
     fn must_report_promotion(&self, replica: &Replica) -> bool {
         let line = replica.state.members.line;
-        let known = self.pair.line.map(Line::reign);
-        let is_news = known.is_none_or(|reign| reign < line.reign());
-        line.reign() > 0 && line.alone == Some(self.id) && is_news
+        let referee_reign = self.pair.line.map(Line::reign);
+        let is_unreported = referee_reign.is_none_or(|reign| reign < line.reign());
+        line.reign() > 0 && line.alone == Some(self.id) && is_unreported
     }
 
     /// The highest generation that this gateway knows.
     pub(super) fn generation(&self, replica: &Replica) -> u64 {
-        self.pair.seen.max(replica.state.members.line.generation)
+        self.pair
+            .generation_max
+            .max(replica.state.members.line.generation)
     }
 }

@@ -14,7 +14,7 @@ impl Consensus {
     /// Whether a Raft message from gateway `from` should be processed at all.
     pub fn listens_to(&self, from: u64, message: &Message, replica: &Replica) -> bool {
         // Wait for the sender's first hello, which reveals whether this disk was rolled back.
-        self.heard(from).is_some() && !self.overrules(from, message, replica)
+        self.heard(from).is_some() && !self.missed_promotion(from, message, replica)
     }
 
     /// Passes a message to Raft. Returns false if it is dropped instead.
@@ -30,15 +30,15 @@ impl Consensus {
             return false;
         }
         let heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
-        let known = heartbeat.then_some((message.from, message.commit));
+        let leader_commit = heartbeat.then_some((message.from, message.commit));
         if let Some(raw) = &mut self.raw {
             // Raft routinely rejects messages, such as stale responses or those of an unknown peer.
             let _ = raw.step(message);
         }
-        if let Some((leader, index)) = known {
+        if let Some((leader, index)) = leader_commit {
             self.send_index(leader, index, replica, disk, out);
         }
-        self.pin();
+        self.pin_timeout();
         true
     }
 
@@ -88,7 +88,7 @@ impl Consensus {
 
     /// Whether to ignore a message because its sender has missed a manual promotion. Responses are
     /// still accepted, so that the sender's term becomes known.
-    fn overrules(&self, from: u64, message: &Message, replica: &Replica) -> bool {
+    fn missed_promotion(&self, from: u64, message: &Message, replica: &Replica) -> bool {
         let reign = replica.state.members.line.reign();
         let is_answer = matches!(
             message.get_msg_type(),
@@ -111,7 +111,7 @@ impl Consensus {
             MessageType::MsgPropose | MessageType::MsgSnapshot => false,
             MessageType::MsgHeartbeat => message.commit <= log.last_index(),
             MessageType::MsgTimeoutNow => !self.is_stopping(self.id),
-            MessageType::MsgAppend if self.catch_up.stands_still() => false,
+            MessageType::MsgAppend if self.catch_up.is_frozen() => false,
             MessageType::MsgAppend if self.has_left(message.from, is_persisted) => false,
             MessageType::MsgAppend => {
                 let conflicts = |e: &eraftpb::Entry| {
@@ -136,19 +136,19 @@ impl Consensus {
         // Merge consecutive appends, so that their frames also share a sync on the receiving
         // gateway.
         messages.sort_by_key(|message| message.to);
-        messages.dedup_by(|later, earlier| join(earlier, later));
+        messages.dedup_by(|later, earlier| merge_appends(earlier, later));
         let messages = messages.into_iter();
         out.extend(messages.map(|message| Output::Send(message.to, PeerMessage::Raft(message))));
     }
 
     /// Queues the reads of entries that Raft needs for followers, which run one at a time. Raft
     /// repeats its request with each heartbeat and append, so duplicates are skipped.
-    pub fn want_fetches<T>(&mut self, out: &mut Outbox<T>) {
+    pub fn queue_fetches<T>(&mut self, out: &mut Outbox<T>) {
         let Some(raw) = &self.raw else { return };
         for (fetch, context) in raw.store().take_wanted() {
-            let mut known = self.fetching.iter();
-            let is_known = known.any(|(known, _)| known.from_index == fetch.from_index);
-            if is_known || self.fetching.len() == FETCHES_MAX {
+            let mut queued = self.fetching.iter();
+            let is_queued = queued.any(|(queued, _)| queued.from_index == fetch.from_index);
+            if is_queued || self.fetching.len() == FETCHES_MAX {
                 continue;
             }
             if self.fetching.is_empty() {
@@ -161,10 +161,11 @@ impl Consensus {
 
 /// Merges an append message into the one directly before it, if its entries continue that message
 /// and fit. Returns whether it did.
-fn join(earlier: &mut Message, later: &mut Message) -> bool {
-    let way = |message: &Message| (message.get_msg_type(), message.to, message.term);
+fn merge_appends(earlier: &mut Message, later: &mut Message) -> bool {
+    let envelope = |message: &Message| (message.get_msg_type(), message.to, message.term);
     let end = earlier.entries.last().map(|last| (last.index, last.term));
-    let follows = way(earlier) == way(later) && end == Some((later.index, later.log_term));
+    let follows =
+        envelope(earlier) == envelope(later) && end == Some((later.index, later.log_term));
     let entries = earlier.entries.iter().chain(&later.entries);
     if !follows || entries.map(|entry| entry.data.len()).sum::<usize>() > FRAME_BYTES_MAX {
         return false;

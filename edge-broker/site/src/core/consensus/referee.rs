@@ -17,23 +17,23 @@ use crate::model::referee::{Intent, Line, RefereeRequest};
 const PAUSE_MS: u64 = 200;
 
 /// The delay before the next request after an error, or while the line names the other gateway.
-const AGAIN_MS: u64 = 1000;
+const RETRY_MS: u64 = 1000;
 
 /// The delay between reads once the referee has been failing for `SILENT_MS_MAX`, or while it
 /// reports an older generation than the site has seen.
-const CALM_AGAIN_MS: u64 = 20_000;
+const SLOW_RETRY_MS: u64 = 20_000;
 
 /// The line is read this often, so that the status shows the loss of the referee within a minute.
 const POLL_MS: u64 = 30_000;
 
 /// The timeout for a response.
-const ANSWER_MS_MAX: u64 = 30_000;
+const TIMEOUT_MS: u64 = 30_000;
 
 /// How long the referee is retried every second after the first error, before an alarm is raised.
 const SILENT_MS_MAX: u64 = 15_000;
 
-/// How long a [`PeerMessage::NoReferee`] is valid. It is repeated every [`AGAIN_MS`].
-const NO_REFEREE_MS: u64 = 3 * AGAIN_MS;
+/// How long a [`PeerMessage::NoReferee`] is valid. It is repeated every [`RETRY_MS`].
+const NO_REFEREE_MS: u64 = 3 * RETRY_MS;
 
 /// When a [`PeerMessage::NoReferee`] was last sent and received, counting only time in which this
 /// process was running.
@@ -62,43 +62,43 @@ impl Consensus {
         answer: Result<Line, String>,
         replica: &Replica,
     ) -> bool {
-        let Some((request, _)) = self.pair.asked.take() else {
+        let Some((request, _)) = self.pair.in_flight.take() else {
             return false;
         };
         match answer {
             Ok(line) => {
                 self.pair.fails_since_ms = None;
-                let given = request.is_some_and(|request| {
-                    let mine = line.alone == Some(request.who);
-                    mine && request.wish != Intent::Both && line.generation > request.generation
+                let granted = request.is_some_and(|request| {
+                    let names_us = line.alone == Some(request.who);
+                    names_us && request.wish != Intent::Both && line.generation > request.generation
                 });
-                self.pair.mine = given || self.pair.mine && self.pair.line == Some(line);
+                self.pair.mine = granted || self.pair.mine && self.pair.line == Some(line);
                 self.pair.line = Some(line);
                 if let Some(line) = self.line(replica) {
-                    self.pair.seen = line.generation;
+                    self.pair.generation_max = line.generation;
                 }
             }
             Err(why) => {
                 self.pair.fails_since_ms.get_or_insert(now.mono_ms);
-                self.pair.trouble = why;
+                self.pair.last_error = why;
             }
         }
         true
     }
 
     /// Reads the line periodically, so that an unreachable referee is noticed before it is needed.
-    pub fn read_line<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
+    pub fn poll_referee<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         let others = self.heartbeats.heard.values();
-        let news =
+        let peer_is_ahead =
             others.map(|heard| heard.hello.generation).max() > Some(self.generation(replica));
         let pause_ms = match (self.pair.fails_since_ms, self.pair.line) {
-            (Some(since), _) if now.mono_ms < since + SILENT_MS_MAX => AGAIN_MS,
-            (Some(_), _) => CALM_AGAIN_MS,
-            (None, Some(_)) if self.line(replica).is_none() => CALM_AGAIN_MS,
-            (None, Some(_)) if !news => POLL_MS,
-            _ => AGAIN_MS,
+            (Some(since), _) if now.mono_ms < since + SILENT_MS_MAX => RETRY_MS,
+            (Some(_), _) => SLOW_RETRY_MS,
+            (None, Some(_)) if self.line(replica).is_none() => SLOW_RETRY_MS,
+            (None, Some(_)) if !peer_is_ahead => POLL_MS,
+            _ => RETRY_MS,
         };
-        self.ask_after(now, pause_ms, None, out);
+        self.send_if_due(now, pause_ms, None, out);
     }
 
     /// Asks for a change of the line, and reads it first if it is not known.
@@ -111,22 +111,22 @@ impl Consensus {
     ) {
         let who = self.id;
         let named = self.line(replica).and_then(|line| line.alone);
-        let of_other = named.is_some_and(|id| id != who);
-        let is_vain = of_other && intent != Intent::Promoted;
-        let pause_ms = match self.pair.fails_since_ms.is_some() || is_vain {
-            true => AGAIN_MS,
+        let names_peer = named.is_some_and(|id| id != who);
+        let would_be_refused = names_peer && intent != Intent::Promoted;
+        let pause_ms = match self.pair.fails_since_ms.is_some() || would_be_refused {
+            true => RETRY_MS,
             false => PAUSE_MS,
         };
         let request = self
             .pair
             .line
-            .filter(|_| !is_vain)
+            .filter(|_| !would_be_refused)
             .map(|line| RefereeRequest {
                 who,
                 generation: line.generation,
                 wish: intent,
             });
-        if self.ask_after(now, pause_ms, request, out)
+        if self.send_if_due(now, pause_ms, request, out)
             && request.is_some()
             && intent == Intent::Both
         {
@@ -137,7 +137,7 @@ impl Consensus {
 
     /// Sends a request, unless one is in flight or was sent within `pause_ms`. `None` only reads
     /// the line. Returns whether it was sent.
-    fn ask_after<T>(
+    fn send_if_due<T>(
         &mut self,
         now: Now,
         pause_ms: u64,
@@ -145,13 +145,15 @@ impl Consensus {
         out: &mut Outbox<T>,
     ) -> bool {
         let pair = &mut self.pair;
-        let waits = |(_, at): &(Option<RefereeRequest>, u64)| now.mono_ms < at + ANSWER_MS_MAX;
-        let early = |at: u64| now.mono_ms < at + pause_ms;
-        if pair.asked.as_ref().is_some_and(waits) || pair.asked_at_ms.is_some_and(early) {
+        let is_pending = |(_, at): &(Option<RefereeRequest>, u64)| now.mono_ms < at + TIMEOUT_MS;
+        let is_too_recent = |at: u64| now.mono_ms < at + pause_ms;
+        if pair.in_flight.as_ref().is_some_and(is_pending)
+            || pair.sent_at_ms.is_some_and(is_too_recent)
+        {
             return false;
         }
-        pair.asked = Some((request, now.mono_ms));
-        pair.asked_at_ms = Some(now.mono_ms);
+        pair.in_flight = Some((request, now.mono_ms));
+        pair.sent_at_ms = Some(now.mono_ms);
         out.push(Output::AskReferee(request));
         true
     }
@@ -165,8 +167,8 @@ impl Consensus {
                 false => !replica.state.members.held,
             };
         }
-        let is_fresh = |at_ms: u64| self.elections.lived_ms < at_ms + NO_REFEREE_MS;
-        match self.reads_notices(id) {
+        let is_fresh = |at_ms: u64| self.elections.uptime_ms < at_ms + NO_REFEREE_MS;
+        match self.supports_notices(id) {
             true => self.pair.no_referee.heard_ms.is_some_and(is_fresh),
             false => fails,
         }
@@ -175,25 +177,25 @@ impl Consensus {
     /// Notifies the other gateway of a pair that this one has no referee, and so could not continue
     /// alone.
     pub fn report_missing_referee<T>(&mut self, replica: &Replica, out: &mut Outbox<T>) {
-        let lived_ms = self.elections.lived_ms;
-        let is_due = lived_ms >= self.pair.no_referee.sent_ms + AGAIN_MS;
+        let uptime_ms = self.elections.uptime_ms;
+        let is_due = uptime_ms >= self.pair.no_referee.sent_ms + RETRY_MS;
         if !is_due || replica.state.voters.len() != 2 || !self.lacks_referee(self.id, replica) {
             return;
         }
-        self.pair.no_referee.sent_ms = lived_ms;
+        self.pair.no_referee.sent_ms = uptime_ms;
         let mut others = replica.state.voters.iter().filter(|id| **id != self.id);
-        if let Some(&other) = others.find(|id| self.reads_notices(**id)) {
+        if let Some(&other) = others.find(|id| self.supports_notices(**id)) {
             let report = Output::Send(other, PeerMessage::NoReferee);
             out.push(report);
         }
     }
 
     pub fn handle_no_referee(&mut self) {
-        self.pair.no_referee.heard_ms = Some(self.elections.lived_ms);
+        self.pair.no_referee.heard_ms = Some(self.elections.uptime_ms);
     }
 
     /// Returns the alarm text and remedy if the tie between two gateways cannot be broken.
-    pub(super) fn referee_trouble(
+    pub(super) fn referee_alarm(
         &self,
         now: Now,
         local: LocalState,
@@ -202,14 +204,14 @@ impl Consensus {
         let (voters, _) = self.newest_members(replica);
         let other = voters.iter().copied().find(|id| *id != self.id);
         match (voters.len(), other) {
-            (2, Some(other)) => self.trouble_of_pair(now, other, local, replica),
+            (2, Some(other)) => self.pair_alarm(now, other, local, replica),
             // A second gateway gets its vote only with the help of the referee.
             (1, None) => Some((self.referee_silence(now)?, REFEREE_FIX)),
             _ => None,
         }
     }
 
-    fn trouble_of_pair(
+    fn pair_alarm(
         &self,
         now: Now,
         other: u64,
@@ -223,9 +225,9 @@ impl Consensus {
             return (gone && !self.holds_line(replica)).then_some((text, PROMOTE_FIX));
         }
         if self.pair.line.is_some() && self.line(replica).is_none() {
-            let (here, there) = (self.generation(replica), self.pair.line.unwrap_or_default());
-            let there = there.generation;
-            let text = format!("the referee forgot changes: {here} known, {there} there");
+            let (ours, theirs) = (self.generation(replica), self.pair.line.unwrap_or_default());
+            let theirs = theirs.generation;
+            let text = format!("the referee forgot changes: {ours} known, {theirs} there");
             return Some((text, if gone { PROMOTE_FIX } else { FORGOT_FIX }));
         }
         if gone
@@ -244,6 +246,6 @@ impl Consensus {
     fn referee_silence(&self, now: Now) -> Option<String> {
         let since_ms = self.pair.fails_since_ms?;
         let is_long = now.mono_ms >= since_ms + SILENT_MS_MAX;
-        is_long.then(|| format!("no answer from the referee: {}", self.pair.trouble))
+        is_long.then(|| format!("no answer from the referee: {}", self.pair.last_error))
     }
 }

@@ -46,7 +46,7 @@ impl Consensus {
         let damage = self.damage.get_or_insert(Damage {
             since_ms: now.mono_ms,
             uncounted: Vec::new(),
-            needed_ms: self.elections.lived_ms,
+            needed_ms: self.elections.uptime_ms,
             has_asked: false,
         });
         damage.uncounted.retain(|span| !lost.contains(span));
@@ -76,30 +76,33 @@ impl Consensus {
         let is_running = replica.halted.is_none();
         let mut damage = self.damage.take_if(|_| is_running)?;
         if !self.can_be_spared(replica) {
-            damage.needed_ms = self.elections.lived_ms;
+            damage.needed_ms = self.elections.uptime_ms;
         }
-        let asks = self.elections.lived_ms >= damage.needed_ms + SPARED_MS
+        let wants_copy = self.elections.uptime_ms >= damage.needed_ms + SPARED_MS
             && self.is_up_to_date(leads, replica);
-        if std::mem::replace(&mut damage.has_asked, asks) != asks {
+        if std::mem::replace(&mut damage.has_asked, wants_copy) != wants_copy {
             let own_index = replica.state.applied_index.min(disk.durable_index());
-            let lack = asks.then_some(Lack::Records { own_index });
+            let lack = wants_copy.then_some(Lack::Records { own_index });
             out.push(Output::Lacks(lack.unwrap_or_default()));
         }
-        let lost = leads.then(|| self.make_way(now, &mut damage, replica));
+        let lost = leads.then(|| self.hand_over_or_give_up(now, &mut damage, replica));
         self.damage = (!leads || self.has_peers()).then_some(damage);
         lost.flatten()
     }
 
     /// Transfers the leadership to a gateway with an intact disk. If none appears in time, returns
     /// the entry that declares the records lost.
-    fn make_way(&mut self, now: Now, damage: &mut Damage, replica: &Replica) -> Option<Control> {
-        let whole = self
-            .voters_in_sight(replica)
-            .filter(|(_, is_whole)| *is_whole);
-        let whole: Vec<u64> = whole.map(|(id, _)| id).collect();
-        self.hand_over_to(replica.state.applied_index, |id| whole.contains(&id));
+    fn hand_over_or_give_up(
+        &mut self,
+        now: Now,
+        damage: &mut Damage,
+        replica: &Replica,
+    ) -> Option<Control> {
+        let intact = self.live_voters(replica).filter(|(_, is_whole)| *is_whole);
+        let intact: Vec<u64> = intact.map(|(id, _)| id).collect();
+        self.hand_over_to(replica.state.applied_index, |id| intact.contains(&id));
         let gives_up = !self.has_peers() || now.mono_ms >= damage.since_ms + TIMEOUT_MS;
-        let is_lost = gives_up && whole.is_empty() && !damage.uncounted.is_empty();
+        let is_lost = gives_up && intact.is_empty() && !damage.uncounted.is_empty();
         let lost = is_lost.then(|| std::mem::take(&mut damage.uncounted))?;
         Some(Control::Lost { lost })
     }
@@ -107,22 +110,22 @@ impl Consensus {
     /// Whether the site can continue without this follower. Damaged gateways with a lower id leave
     /// first.
     fn can_be_spared(&self, replica: &Replica) -> bool {
-        let (own, (voters, learners)) = (self.id, self.newest_members(replica));
+        let (own_id, (voters, learners)) = (self.id, self.newest_members(replica));
         let Some((leader, _)) = self.remote_leader() else {
             return false;
         };
-        let stays = |&(id, is_whole): &(u64, bool)| is_whole || id == leader || id > own;
+        let stays = |&(id, is_whole): &(u64, bool)| is_whole || id == leader || id > own_id;
         match voters.len() {
-            _ if !voters.contains(&own) => true,
+            _ if !voters.contains(&own_id) => true,
             // Wait for the learner, which identifies the other gateways by their current store ids.
             _ if !learners.is_empty() => false,
             2 => self.may_go_on(leader, replica),
-            count => 2 * self.voters_in_sight(replica).filter(stays).count() > count,
+            count => 2 * self.live_voters(replica).filter(stays).count() > count,
         }
     }
 
     /// Returns the other voters that are running, each with whether its disk is intact.
-    fn voters_in_sight(&self, replica: &Replica) -> impl Iterator<Item = (u64, bool)> {
+    fn live_voters(&self, replica: &Replica) -> impl Iterator<Item = (u64, bool)> {
         self.newest_members(replica).0.into_iter().filter_map(|id| {
             let hello = &self.heard(id)?.hello;
             (self.silent_ms(id) < AWAY_MS && !hello.is_stuck).then_some((id, hello.is_whole))

@@ -32,7 +32,7 @@ impl Consensus {
     }
 
     /// Returns how far another gateway is known to have come, from its own reports or from the log.
-    pub(super) fn known_of(&self, id: u64, replica: &Replica) -> Option<Reached> {
+    pub(super) fn known_progress(&self, id: u64, replica: &Replica) -> Option<Reached> {
         let heard = self.heartbeats.reached.get(&id);
         let written = replica.state.members.reached.get(&id);
         heard.into_iter().chain(written).copied().max()
@@ -41,7 +41,7 @@ impl Consensus {
     /// Records the progress that another gateway reports, unless it is behind what is known.
     pub fn note_reached(&mut self, id: u64, reached: Reached, replica: &Replica) {
         if self
-            .known_of(id, replica)
+            .known_progress(id, replica)
             .is_none_or(|known| !reached.misses(known))
         {
             self.heartbeats.reached.insert(id, reached);
@@ -50,7 +50,7 @@ impl Consensus {
 
     /// On the leader, returns the entries that record each gateway's progress. One is written after
     /// each restart of a gateway, and every `NOTE_MS`.
-    pub(super) fn write_reached(
+    pub(super) fn progress_entries(
         &mut self,
         now: Now,
         local: LocalState,
@@ -67,8 +67,8 @@ impl Consensus {
         let members = &replica.state.members;
         let is_new = |(id, reached): &(u64, Reached)| {
             let is_later = |written: &Reached| {
-                let has_started = written.boot_count != reached.boot_count;
-                has_started || is_due && written.index < reached.index
+                let has_restarted = written.boot_count != reached.boot_count;
+                has_restarted || is_due && written.index < reached.index
             };
             members.list.contains_key(id) && members.reached.get(id).is_none_or(is_later)
         };
@@ -105,8 +105,9 @@ impl Consensus {
     pub fn check_heartbeat(&self, message: &Message) -> Option<ApplyError> {
         let raw = self.raw.as_ref()?;
         let last_index = raw.raft.raft_log.last_index();
-        let counts = message.get_msg_type() == MessageType::MsgHeartbeat;
-        let went_back = counts && message.term >= raw.raft.term && message.commit > last_index;
+        let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
+        let went_back =
+            is_heartbeat && message.term >= raw.raft.term && message.commit > last_index;
         went_back.then_some(ApplyError::WentBack { last_index })
     }
 }

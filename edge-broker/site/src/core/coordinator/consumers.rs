@@ -24,15 +24,15 @@ use crate::model::collect::CollectTree;
 use crate::model::{Consumer, Consumers, ConsumersChange, Coordinated, Decision, GroupChange};
 
 /// The special epochs with which a heartbeat joins the group, or leaves it permanently.
-const JOINS: i32 = 0;
-const LEAVES: i32 = -1;
+const JOIN_EPOCH: i32 = 0;
+const LEAVE_EPOCH: i32 = -1;
 
 /// The memory limit for changes that are not in a frame yet. Beyond it, members must retry. The
 /// limit is needed because a 30-byte heartbeat can reassign all partitions of its group.
 const UNWRITTEN_BYTES_MAX: usize = 2 << 20;
 
 /// The empty stand-in for a group that does not exist yet.
-static NOBODY: Consumers = Consumers {
+static EMPTY_GROUP: Consumers = Consumers {
     epoch: 0,
     members: BTreeMap::new(),
     targets: BTreeMap::new(),
@@ -45,7 +45,7 @@ pub(super) type Deadlines = BTreeMap<(String, String), Deadline>;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Deadline {
     /// The session timeout, which each heartbeat renews.
-    silent_ms: u64,
+    session_end_ms: u64,
     /// The deadline that applies while the member has partitions to give up.
     revoking_ms: Option<u64>,
 }
@@ -54,7 +54,7 @@ impl Deadline {
     fn of(member: &Consumer, now_ms: u64) -> Deadline {
         let revoking_ms = now_ms + u64::from(member.rebalance_ms);
         Deadline {
-            silent_ms: now_ms + u64::from(member.session_ms),
+            session_end_ms: now_ms + u64::from(member.session_ms),
             revoking_ms: (!member.revoking.is_empty()).then_some(revoking_ms),
         }
     }
@@ -85,7 +85,7 @@ impl Coordinator {
     /// Returns a group's consumer-protocol state, which is empty if the group does not exist.
     pub(super) fn consumers(&self, id: &str) -> &Consumers {
         let group = self.decided.groups.get(id);
-        group.map_or(&NOBODY, |group| &group.consumers)
+        group.map_or(&EMPTY_GROUP, |group| &group.consumers)
     }
 
     /// Like `consumers`, but only if the group's current or most recent members use the consumer
@@ -113,13 +113,13 @@ impl Coordinator {
         if self.unwritten_bytes > UNWRITTEN_BYTES_MAX {
             let key = (id.to_owned(), beat.who.member.clone());
             if let Some(deadline) = self.deadlines.get_mut(&key) {
-                deadline.silent_ms = self.now_ms + u64::from(beat.session_ms);
+                deadline.session_end_ms = self.now_ms + u64::from(beat.session_ms);
             }
             return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
         }
         match beat.who.generation {
-            LEAVES | Consumer::AWAY => return self.depart(id, &beat.who),
-            JOINS => self.enter(id, beat)?,
+            LEAVE_EPOCH | Consumer::AWAY => return self.depart(id, &beat.who),
+            JOIN_EPOCH => self.enter(id, beat)?,
             _ => {
                 let (group, name) = (self.consumers(id), beat.who.member.as_str());
                 let before = group.sender(beat)?;
@@ -139,12 +139,12 @@ impl Coordinator {
         let (group, Who { member: name, .. }) = (self.consumers(id), &beat.who);
         let instance = beat.who.instance.clone();
         let holder = instance.as_deref().and_then(|one| group.member_of(one));
-        let own = group.members.contains_key(name).then_some(name);
+        let existing = group.members.contains_key(name).then_some(name);
         let is_away = |holder: &String| group.members[holder].epoch == Consumer::AWAY;
-        if holder.is_some_and(|holder| holder != name && (own.is_some() || !is_away(holder))) {
+        if holder.is_some_and(|holder| holder != name && (existing.is_some() || !is_away(holder))) {
             return Err(ErrorCode::UNRELEASED_INSTANCE_ID);
         }
-        let old = holder.or(own).map(String::as_str);
+        let old = holder.or(existing).map(String::as_str);
         if old.is_none() && group.members.len() >= MEMBERS_MAX {
             return Err(ErrorCode::GROUP_MAX_SIZE_REACHED);
         }
@@ -159,14 +159,15 @@ impl Coordinator {
     /// Moves the member one step towards its target, and returns the partitions that it may read.
     fn step(&mut self, id: &str, beat: &Beat) -> Result<Share, ErrorCode> {
         let (group, name, owned) = (self.consumers(id), &beat.who.member, beat.owned.as_ref());
-        let member = group.stepped(name, owned);
+        let member = group.reconciled(name, owned);
         let member = member.ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
         let (before, assigned) = (&group.members[name], member.assigned());
         // A client that may have missed a response sends all fields again, and needs the full
         // assignment.
-        let asks = beat.rebalance_ms.is_some() && owned.is_some();
-        let is_news = assigned != before.assigned() || beat.who.generation != before.epoch;
-        let assigned = (asks || is_news || beat.who.generation == JOINS).then_some(assigned);
+        let is_full_request = beat.rebalance_ms.is_some() && owned.is_some();
+        let has_changed = assigned != before.assigned() || beat.who.generation != before.epoch;
+        let assigned = (is_full_request || has_changed || beat.who.generation == JOIN_EPOCH)
+            .then_some(assigned);
         let (epoch, mut deadline) = (member.epoch, Deadline::of(&member, self.now_ms));
         let key = (id.to_owned(), name.clone());
         if !member.revoking.is_empty() && member.revoking == before.revoking {
@@ -228,14 +229,14 @@ impl Coordinator {
     /// in time.
     pub(super) fn expire_consumers(&mut self) {
         let now_ms = self.now_ms;
-        let is_out = |_: &_, at: &mut Deadline| {
-            now_ms >= at.silent_ms || at.revoking_ms.is_some_and(|at| now_ms >= at)
+        let is_expired = |_: &_, at: &mut Deadline| {
+            now_ms >= at.session_end_ms || at.revoking_ms.is_some_and(|at| now_ms >= at)
         };
-        let mut out = BTreeMap::<String, BTreeSet<String>>::new();
-        for ((id, name), _) in self.deadlines.extract_if(.., is_out) {
-            out.entry(id).or_default().insert(name);
+        let mut expired = BTreeMap::<String, BTreeSet<String>>::new();
+        for ((id, name), _) in self.deadlines.extract_if(.., is_expired) {
+            expired.entry(id).or_default().insert(name);
         }
-        for (id, gone) in out {
+        for (id, gone) in expired {
             self.change(&id, self.consumers(&id).without(gone));
         }
     }
@@ -250,7 +251,7 @@ impl Coordinator {
     }
 
     fn change(&mut self, id: &str, change: ConsumersChange) {
-        for (name, _) in change.members.iter().filter(|(_, now)| now.is_none()) {
+        for (name, _) in change.members.iter().filter(|(_, member)| member.is_none()) {
             self.deadlines.remove(&(id.to_owned(), name.clone()));
         }
         self.unwritten_bytes += change.bytes();

@@ -109,8 +109,9 @@ impl Group {
     pub(super) fn sync(&mut self, now_ms: u64, call: u64, sync: Sync) -> Result<(), ErrorCode> {
         self.heartbeat(now_ms, &sync.who)?;
         let generation = &mut self.generation;
-        let differs =
-            |claimed: Option<String>, is: &str| claimed.is_some_and(|claimed| claimed != is);
+        let differs = |claimed: Option<String>, actual: &str| {
+            claimed.is_some_and(|claimed| claimed != actual)
+        };
         if differs(sync.protocol_type, &generation.protocol_type)
             || differs(sync.protocol, &generation.protocol)
         {
@@ -191,8 +192,8 @@ impl Group {
     fn rebalance(&mut self, now_ms: u64) {
         if self.phase != GroupPhase::Preparing {
             for (id, call) in std::mem::take(&mut self.waiting) {
-                let again = Err(ErrorCode::REBALANCE_IN_PROGRESS);
-                self.replies.push((call, again));
+                let error = Err(ErrorCode::REBALANCE_IN_PROGRESS);
+                self.replies.push((call, error));
                 self.heard_ms.insert(id, now_ms);
             }
             self.begin(GroupPhase::Preparing, now_ms);
@@ -211,8 +212,8 @@ impl Group {
     /// `REBALANCE_IN_PROGRESS`.
     fn wait(&mut self, id: String, call: u64) {
         let before = self.waiting.insert(id, call);
-        let again = before.map(|call| (call, Err(ErrorCode::REBALANCE_IN_PROGRESS)));
-        self.replies.extend(again);
+        let reply = before.map(|call| (call, Err(ErrorCode::REBALANCE_IN_PROGRESS)));
+        self.replies.extend(reply);
     }
 
     fn remove(&mut self, id: &str, code: ErrorCode) {
@@ -231,7 +232,7 @@ impl Group {
 
     fn check_member(&self, id: &str, instance: Option<&str>) -> Result<(), ErrorCode> {
         match instance.map(|instance| self.member_of(instance)) {
-            Some(Some(known)) if known != id => Err(ErrorCode::FENCED_INSTANCE_ID),
+            Some(Some(holder)) if holder != id => Err(ErrorCode::FENCED_INSTANCE_ID),
             Some(None) => Err(ErrorCode::UNKNOWN_MEMBER_ID),
             _ if !self.generation.members.contains_key(id) => Err(ErrorCode::UNKNOWN_MEMBER_ID),
             _ => Ok(()),

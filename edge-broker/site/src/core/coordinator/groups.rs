@@ -65,7 +65,7 @@ impl Coordinator {
     }
 
     /// Returns the group of which a client claims to be a member.
-    pub(super) fn joined(&mut self, id: &str) -> Result<&mut Group, ErrorCode> {
+    pub(super) fn live_group(&mut self, id: &str) -> Result<&mut Group, ErrorCode> {
         self.live.get_mut(id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)
     }
 
@@ -92,25 +92,25 @@ impl Coordinator {
             .phase_and_generation(id)
             .ok()
             .map(|(_, group)| &group.members);
-        let known = members.and_then(|members| members.get(&join.member_id));
-        let known_bytes = known.map(|member| member.bytes());
-        let more = join.member.bytes().saturating_sub(known_bytes.unwrap_or(0));
-        self.reserve_memory(more, known_bytes.is_none())?;
+        let existing = members.and_then(|members| members.get(&join.member_id));
+        let old_bytes = existing.map(|member| member.bytes());
+        let added_bytes = join.member.bytes().saturating_sub(old_bytes.unwrap_or(0));
+        self.reserve_memory(added_bytes, old_bytes.is_none())?;
         let now_ms = self.now_ms;
         self.group(id)?.join(now_ms, number, join)
     }
 
     fn sync(&mut self, number: u64, id: &str, sync: Sync) -> Result<(), ErrorCode> {
         let now_ms = self.now_ms;
-        self.joined(id)?.renew_session(now_ms, &sync.who)?;
+        self.live_group(id)?.renew_session(now_ms, &sync.who)?;
         let bytes = sync.assignments.iter().map(|(_, share)| share.len());
         self.reserve_memory(bytes.sum(), false)?;
-        self.joined(id)?.sync(now_ms, number, sync)
+        self.live_group(id)?.sync(now_ms, number, sync)
     }
 
     fn heartbeat(&mut self, id: &str, who: &Who) -> Result<(), ErrorCode> {
         let now_ms = self.now_ms;
-        self.joined(id)?.heartbeat(now_ms, who)
+        self.live_group(id)?.heartbeat(now_ms, who)
     }
 
     fn leave(&mut self, id: &str, members: &[Who]) -> Vec<ErrorCode> {
@@ -118,9 +118,14 @@ impl Coordinator {
         if self.has_consumers(id) {
             return self.expel(id, members);
         }
-        let leave = |who| self.joined(id).and_then(|group| group.leave(now_ms, who));
-        let left = members.iter().map(leave);
-        left.map(|left| left.err().unwrap_or_default()).collect()
+        let leave = |who| {
+            self.live_group(id)
+                .and_then(|group| group.leave(now_ms, who))
+        };
+        let results = members.iter().map(leave);
+        results
+            .map(|results| results.err().unwrap_or_default())
+            .collect()
     }
 
     fn describe(&self, id: &str) -> Result<Description, ErrorCode> {

@@ -20,18 +20,18 @@ impl Coordinator {
         if self.has_consumers(id) {
             self.consumers(id).check_commit(who, &offsets)?;
         } else if who.generation >= 0 || self.group(id)?.phase() != GroupPhase::Empty {
-            let group = self.joined(id)?;
+            let group = self.live_group(id)?;
             group.renew_session(now_ms, who)?;
             if group.phase() == GroupPhase::Completing {
                 return Err(ErrorCode::REBALANCE_IN_PROGRESS);
             }
         }
         let superseding = self.superseding(id, &offsets);
-        let known = self.decided.groups.get(id);
+        let stored = self.decided.groups.get(id);
         // Unchanged offsets are occasionally logged as an empty commit, so that the group does not
         // seem idle after a restart.
-        let is_due = known.is_some_and(|group| now_ms >= group.at_ms + REPEAT_MS);
-        offsets.retain(|tp, new| known.and_then(|known| known.offsets.get(tp)) != Some(new));
+        let is_due = stored.is_some_and(|group| now_ms >= group.at_ms + REPEAT_MS);
+        offsets.retain(|tp, new| stored.and_then(|stored| stored.offsets.get(tp)) != Some(new));
         let copies = superseding.iter().flat_map(|(_, offsets)| offsets.values());
         let copied_bytes: usize = copies.map(|it| it.metadata.len()).sum();
         self.reserve_memory(self.growth(id, &offsets) + copied_bytes, false)?;
@@ -61,8 +61,8 @@ impl Coordinator {
 
     /// The net memory that committing these offsets adds.
     pub(super) fn growth(&self, id: &str, offsets: &Offsets) -> usize {
-        let known = self.decided.groups.get(id).map(|group| &group.offsets);
-        let before = |tp| known.and_then(|known| known.get(tp));
+        let stored = self.decided.groups.get(id).map(|group| &group.offsets);
+        let before = |tp| stored.and_then(|stored| stored.get(tp));
         let more = offsets.iter().map(|(tp, new)| {
             let before = before(tp).map_or(0, Committed::bytes);
             new.bytes().saturating_sub(before)
@@ -71,11 +71,13 @@ impl Coordinator {
     }
 
     pub(super) fn fetch(&self, id: &str) -> Fetched {
-        let known = self.decided.groups.get(id);
+        let stored = self.decided.groups.get(id);
         let transactions = self.decided.transactions.values();
         let pending = transactions.filter_map(|transaction| transaction.groups.get(id));
         Fetched {
-            offsets: known.map(|group| group.offsets.clone()).unwrap_or_default(),
+            offsets: stored
+                .map(|group| group.offsets.clone())
+                .unwrap_or_default(),
             unstable: pending.flat_map(Offsets::keys).copied().collect(),
         }
     }

@@ -56,11 +56,11 @@ impl Quota {
     /// Checks that a user may use `bytes` more, given as the size of one copy.
     pub fn check(&self, owner: Owner, bytes: usize, is_new: bool) -> Result<(), ErrorCode> {
         let bytes = COPIES * bytes;
-        let own = self.by_owner.get(&owner).unwrap_or(&0) + bytes;
+        let user_bytes = self.by_owner.get(&owner).unwrap_or(&0) + bytes;
         let free = self.bytes_max.saturating_sub(self.bytes + bytes);
         let fits = match is_new {
-            true => own <= free && bytes <= self.budget_bytes,
-            false => own <= free + free / 2,
+            true => user_bytes <= free && bytes <= self.budget_bytes,
+            false => user_bytes <= free + free / 2,
         };
         match fits || bytes == 0 {
             true => Ok(()),
@@ -107,7 +107,7 @@ impl Coordinator {
 
     /// Returns a decision that assigns an owner to the group or transactional id in `about`, if it
     /// has none yet.
-    pub(super) fn owner_of(&self, about: &Decision) -> Option<Decision> {
+    pub(super) fn owner_decision(&self, about: &Decision) -> Option<Decision> {
         let (decided, caller) = (&self.decided, self.quota.caller);
         let (id, owner, decision): (_, _, fn(String, Owner) -> Decision) = match about {
             Decision::Group(id, _)

@@ -68,21 +68,21 @@ impl Coordinator {
         if !(1..=TIMEOUT_MS_MAX).contains(&timeout_ms) {
             return Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT);
         }
-        let known = self.decided.transactions.get(id);
-        let producer = match known {
+        let txn = self.decided.transactions.get(id);
+        let producer = match txn {
             // The producer missed the reply, or its transaction timed out (KIP-360, KIP-588).
-            Some(known) if was.is_some() && was == known.previous => return Ok(known.producer),
-            Some(known) if was.is_some_and(|was| was != known.producer) => {
+            Some(txn) if was.is_some() && was == txn.previous => return Ok(txn.producer),
+            Some(txn) if was.is_some_and(|was| was != txn.producer) => {
                 return Err(ErrorCode::PRODUCER_FENCED);
             }
             // The highest epoch is reserved for fencing the producer after a timeout.
-            Some(known) if known.producer.epoch < i16::MAX - 1 => raised(known.producer),
+            Some(txn) if txn.producer.epoch < i16::MAX - 1 => next_epoch(txn.producer),
             _ => ProducerEpoch {
                 id: fresh_id,
                 epoch: 0,
             },
         };
-        if known.is_none() {
+        if txn.is_none() {
             self.reserve_memory(ENTRY_BYTES + 2 * id.len(), true)?;
         }
         self.replace(id, producer, was, timeout_ms.unsigned_abs());
@@ -107,13 +107,11 @@ impl Coordinator {
     }
 
     /// Returns the transaction of an id, if this producer currently owns the id.
-    fn own(&self, id: &str, producer: ProducerEpoch) -> Result<&Transaction, ErrorCode> {
+    fn owned_by(&self, id: &str, producer: ProducerEpoch) -> Result<&Transaction, ErrorCode> {
         match self.decided.transactions.get(id) {
-            Some(known) if known.producer == producer => Ok(known),
-            Some(known) if known.previous == Some(producer) => {
-                Err(ErrorCode::INVALID_PRODUCER_EPOCH)
-            }
-            Some(known) if known.producer.id == producer.id => Err(ErrorCode::PRODUCER_FENCED),
+            Some(txn) if txn.producer == producer => Ok(txn),
+            Some(txn) if txn.previous == Some(producer) => Err(ErrorCode::INVALID_PRODUCER_EPOCH),
+            Some(txn) if txn.producer.id == producer.id => Err(ErrorCode::PRODUCER_FENCED),
             _ => Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING),
         }
     }
@@ -125,14 +123,14 @@ impl Coordinator {
         mut partitions: Vec<TopicPartition>,
         group: Option<String>,
     ) -> Result<(), ErrorCode> {
-        let known = self.own(id, producer)?;
-        partitions.retain(|tp| !known.writes_to(*tp));
+        let txn = self.owned_by(id, producer)?;
+        partitions.retain(|tp| !txn.writes_to(*tp));
         let (left, by_topic) = (ABORTED_MAX.saturating_sub(self.aborted.0), &self.aborted.1);
         let is_full = |tp: &TopicPartition| *by_topic.get(&tp.topic).unwrap_or(&0) >= 3 * left;
         if partitions.iter().any(is_full) {
             return Err(ErrorCode::POLICY_VIOLATION);
         }
-        let group = group.filter(|group| !known.groups.contains_key(group));
+        let group = group.filter(|group| !txn.groups.contains_key(group));
         let group_bytes = group.as_ref().map_or(0, |id| ENTRY_BYTES + id.len());
         let bytes = partitions.len() * PARTITION_BYTES + group_bytes;
         self.reserve_memory(bytes, false)?;
@@ -152,11 +150,11 @@ impl Coordinator {
         (group, offsets): (String, Offsets),
         who: &Who,
     ) -> Result<(), ErrorCode> {
-        if !self.own(id, producer)?.groups.contains_key(&group) {
+        if !self.owned_by(id, producer)?.groups.contains_key(&group) {
             return Err(ErrorCode::INVALID_TXN_STATE);
         }
         if who.generation >= 0 || !who.member.is_empty() {
-            self.check_stager(&group, who, &offsets)?;
+            self.check_txn_commit(&group, who, &offsets)?;
         }
         let bytes = offsets.values().map(Committed::bytes).sum();
         // The group's owner is charged for the offsets once the transaction commits.
@@ -172,10 +170,15 @@ impl Coordinator {
 
     /// Checks that a member may commit offsets in a transaction. Producers do not understand
     /// `STALE_MEMBER_EPOCH`, so they get `ILLEGAL_GENERATION` instead.
-    fn check_stager(&mut self, id: &str, who: &Who, offsets: &Offsets) -> Result<(), ErrorCode> {
+    fn check_txn_commit(
+        &mut self,
+        id: &str,
+        who: &Who,
+        offsets: &Offsets,
+    ) -> Result<(), ErrorCode> {
         let now_ms = self.now_ms;
         if !self.has_consumers(id) {
-            return self.joined(id)?.renew_session(now_ms, who);
+            return self.live_group(id)?.renew_session(now_ms, who);
         }
         match self.consumers(id).check_commit(who, offsets) {
             Err(ErrorCode::STALE_MEMBER_EPOCH) => Err(ErrorCode::ILLEGAL_GENERATION),
@@ -184,7 +187,7 @@ impl Coordinator {
     }
 
     fn end(&mut self, id: &str, producer: ProducerEpoch, commits: bool) -> Result<(), ErrorCode> {
-        match (self.own(id, producer)?.phase, commits) {
+        match (self.owned_by(id, producer)?.phase, commits) {
             (TransactionPhase::Ongoing, _) => self.finish(id, commits),
             // This is a retry after a lost reply.
             (TransactionPhase::Committed, true) | (TransactionPhase::Aborted, false) => {}
@@ -195,30 +198,30 @@ impl Coordinator {
 
     /// Ends the transaction of an id, if one is ongoing: a marker goes to each of its partitions.
     fn finish(&mut self, id: &str, commits: bool) {
-        let known = self.decided.transactions.get(id);
-        let Some(known) = known.filter(|known| known.phase == TransactionPhase::Ongoing) else {
+        let txn = self.decided.transactions.get(id);
+        let Some(txn) = txn.filter(|txn| txn.phase == TransactionPhase::Ongoing) else {
             return;
         };
-        let markers = known.partitions.iter();
-        let markers = markers.map(|tp| (*tp, known.producer, commits)).collect();
+        let markers = txn.partitions.iter();
+        let markers = markers.map(|tp| (*tp, txn.producer, commits)).collect();
         let change = TransactionChange::Ended { commits };
         self.decide_with(Decision::Transaction(id.to_owned(), change), markers);
     }
 
     pub(super) fn expire_transactions(&mut self) {
-        let is_over = |(_, known): &(&String, &Transaction)| match known.phase {
-            TransactionPhase::Ongoing => self.now_ms >= known.at_ms + u64::from(known.timeout_ms),
-            _ => self.now_ms >= known.at_ms + IDLE_MS_MAX,
+        let is_expired = |(_, txn): &(&String, &Transaction)| match txn.phase {
+            TransactionPhase::Ongoing => self.now_ms >= txn.at_ms + u64::from(txn.timeout_ms),
+            _ => self.now_ms >= txn.at_ms + IDLE_MS_MAX,
         };
-        let over = self.decided.transactions.iter().filter(is_over);
-        let over: Vec<_> = over.map(|(id, one)| (id.clone(), one.clone())).collect();
-        for (id, known) in over {
-            match known.phase {
+        let expired = self.decided.transactions.iter().filter(is_expired);
+        let expired: Vec<_> = expired.map(|(id, one)| (id.clone(), one.clone())).collect();
+        for (id, txn) in expired {
+            match txn.phase {
                 // Bump the epoch, so that the producer cannot continue as if its earlier records
                 // had not been aborted.
-                TransactionPhase::Ongoing if known.producer.epoch < i16::MAX => {
-                    let producer = raised(known.producer);
-                    self.replace(&id, producer, Some(known.producer), known.timeout_ms);
+                TransactionPhase::Ongoing if txn.producer.epoch < i16::MAX => {
+                    let producer = next_epoch(txn.producer);
+                    self.replace(&id, producer, Some(txn.producer), txn.timeout_ms);
                 }
                 _ => {
                     self.finish(&id, false);
@@ -232,8 +235,8 @@ impl Coordinator {
     /// a disk lost the entry that began them. They would otherwise block readers forever.
     pub(super) fn abort_orphans(&mut self, partitions: &Transactions) {
         let is_orphan = |&(tp, id): &(TopicPartition, i64)| {
-            let known = self.decided.transaction_of(id);
-            !known.is_some_and(|known| known.writes_to(tp))
+            let txn = self.decided.transaction_of(id);
+            !txn.is_some_and(|txn| txn.writes_to(tp))
         };
         let orphans = partitions.open().filter(is_orphan);
         let markers = orphans.map(|(tp, id)| (tp, ProducerEpoch { id, epoch: 0 }, false));
@@ -245,7 +248,7 @@ impl Coordinator {
     }
 }
 
-fn raised(producer: ProducerEpoch) -> ProducerEpoch {
+fn next_epoch(producer: ProducerEpoch) -> ProducerEpoch {
     ProducerEpoch {
         epoch: producer.epoch + 1,
         ..producer

@@ -210,13 +210,13 @@ impl Copier {
     ) -> bool {
         let (first, last) = (self.next_index, checkpoint.index);
         let indexes = frames.iter().map(|(index, ..)| *index);
-        let is_whole = next > first && next <= last + 1;
-        if !is_whole || !indexes.is_sorted_by(|a, b| a < b) {
+        let is_in_range = next > first && next <= last + 1;
+        if !is_in_range || !indexes.is_sorted_by(|a, b| a < b) {
             self.phase = Phase::Frames(checkpoint);
             return false;
         }
-        let known = frames.into_iter().map(entry);
-        let mut entries: Vec<Entry> = known
+        let received = frames.into_iter().map(entry);
+        let mut entries: Vec<Entry> = received
             .filter(|entry| (first..next).contains(&entry.index))
             .collect();
         self.copied.bytes += entries.iter().map(|e| e.data.len() as u64).sum::<u64>();
@@ -264,13 +264,13 @@ impl Copier {
         checkpoint: &Checkpoint,
     ) {
         let empty = |index, term| entry((index, term, Bytes::new()));
-        let begins = entries.first().is_some_and(|entry| entry.index == first);
-        if std::mem::take(&mut self.is_new) && !begins {
+        let has_first = entries.first().is_some_and(|entry| entry.index == first);
+        if std::mem::take(&mut self.is_new) && !has_first {
             let term = entries.first().map_or(checkpoint.term, |entry| entry.term);
             entries.insert(0, empty(first, term));
         }
-        let ends = entries.last().is_some_and(|entry| entry.index + 1 == next);
-        if next > checkpoint.index && !ends {
+        let has_last = entries.last().is_some_and(|entry| entry.index + 1 == next);
+        if next > checkpoint.index && !has_last {
             entries.push(empty(checkpoint.index, checkpoint.term));
         }
     }

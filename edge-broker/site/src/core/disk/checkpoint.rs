@@ -23,7 +23,7 @@ pub(super) struct Checkpoints {
     pub(super) saving_bytes: u64,
     /// Whether a checkpoint may be attempted. After a failure, this is false until the next usage
     /// report.
-    pub(super) cooled: bool,
+    pub(super) may_save: bool,
     /// The index of the last entry that changed a topic or a cursor.
     changed_index: u64,
     /// The index of the newest such entry for which a checkpoint is due.
@@ -38,7 +38,7 @@ impl Checkpoints {
         Checkpoints {
             index,
             bytes: bytes as u64,
-            cooled: true,
+            may_save: true,
             ..Checkpoints::default()
         }
     }
@@ -50,11 +50,11 @@ impl Disk {
         let checkpoints = &self.checkpoints;
         let slice_bytes = replica.config.site.store.slice_bytes;
         let is_long = checkpoints.log_bytes > slice_bytes.max(8 * checkpoints.bytes);
-        let due = (is_long || checkpoints.due_index > checkpoints.index) && checkpoints.cooled;
+        let due = (is_long || checkpoints.due_index > checkpoints.index) && checkpoints.may_save;
         let fresh = replica.state.applied_index > checkpoints.index;
         let durable = replica.state.applied_index <= self.durable_index;
-        let in_vain = replica.halted.is_some() || self.read_only;
-        if checkpoints.saving || !fresh || !durable || !(due || force) || in_vain {
+        let cannot_write = replica.halted.is_some() || self.read_only;
+        if checkpoints.saving || !fresh || !durable || !(due || force) || cannot_write {
             return;
         }
         let data = replica.state.encode();
@@ -70,7 +70,7 @@ impl Disk {
 
     /// Saves the final checkpoint at shutdown, unless a checkpoint has just failed.
     pub fn save_last_checkpoint<T>(&mut self, replica: &Replica, out: &mut Outbox<T>) {
-        if self.checkpoints.cooled {
+        if self.checkpoints.may_save {
             self.save_checkpoint(true, replica, out);
         }
     }
@@ -84,7 +84,7 @@ impl Disk {
 
     /// Schedules a checkpoint for changed topics or cursors, unless one was scheduled for that
     /// reason too recently.
-    pub(super) fn cover_changes(&mut self, now: Now) {
+    pub(super) fn schedule_checkpoint(&mut self, now: Now) {
         let checkpoints = &mut self.checkpoints;
         let pause_ms = 1000 + checkpoints.bytes / BYTES_PER_PAUSE_MS;
         let has_paused = |since_ms| now.mono_ms >= since_ms + pause_ms;
@@ -113,7 +113,7 @@ impl Disk {
             checkpoints.log_bytes -= checkpoints.log_bytes_at_save;
         }
         // After a failure, the next usage report allows a retry a second later.
-        checkpoints.cooled = is_saved;
+        checkpoints.may_save = is_saved;
         true
     }
 }

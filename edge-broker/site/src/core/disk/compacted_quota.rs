@@ -74,7 +74,7 @@ impl Disk {
             ..CompactedQuota::default()
         };
         out.clear(ALARM);
-        self.ask_for_report(out);
+        self.request_report(out);
     }
 
     /// Starts or stops tracking the keys, depending on the size of the compacted topics on disk.
@@ -145,7 +145,7 @@ impl Disk {
         });
         compacted.round = unread.collect();
         if compacted.round.is_empty() {
-            self.judge_compacted(now, queued_bytes, replica, out);
+            self.finish_round(now, queued_bytes, replica, out);
         }
     }
 
@@ -171,11 +171,11 @@ impl Disk {
         }
         keys.add(read);
         if compacted.round.is_empty() {
-            self.judge_compacted(now, queued_bytes, replica, out);
+            self.finish_round(now, queued_bytes, replica, out);
         }
     }
 
-    fn judge_compacted<T>(
+    fn finish_round<T>(
         &mut self,
         now: Now,
         queued_bytes: usize,
@@ -248,8 +248,8 @@ impl Disk {
     /// it retains a message.
     pub fn beyond_share(&self, request: &AppendRequest, replica: &Replica) -> Vec<usize> {
         let keys = self.compacted.keys.as_ref();
-        let known = keys.map(|keys| (keys, self.fill_with_unread(replica)));
-        let Some((keys, fill)) = known.filter(|(_, fill)| *fill != CompactedFill::Room) else {
+        let tracked = keys.map(|keys| (keys, self.fill_with_unread(replica)));
+        let Some((keys, fill)) = tracked.filter(|(_, fill)| *fill != CompactedFill::Room) else {
             return Vec::new();
         };
         let is_limited = |tp: TopicPartition| {

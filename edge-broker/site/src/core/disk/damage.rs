@@ -91,9 +91,10 @@ impl Disk {
     /// Updates the alarm, which stays raised while files are in quarantine, and after a loss until
     /// the next restart.
     pub(super) fn damage_alarm<T>(&mut self, now: Now, out: &mut Outbox<T>) {
-        let aside = self.usage.quarantined;
-        let aside = (aside > 0).then(|| format!("damaged files moved to quarantine: {aside}"));
-        let parts: Vec<String> = self.lost.iter().cloned().chain(aside).collect();
+        let quarantined = self.usage.quarantined;
+        let quarantined =
+            (quarantined > 0).then(|| format!("damaged files moved to quarantine: {quarantined}"));
+        let parts: Vec<String> = self.lost.iter().cloned().chain(quarantined).collect();
         let alarm = (!parts.is_empty()).then(|| (parts.join("; "), QUARANTINED_FIX));
         out.set_alarm(now, AlarmCode::StorageQuarantined, alarm);
     }

@@ -37,7 +37,7 @@ pub(super) struct SpaceWait {
     /// When to request the next usage report.
     pub(super) check_at_ms: Option<u64>,
     /// Whether the wait has been given up, so that appends are refused.
-    over: bool,
+    has_given_up: bool,
 }
 
 impl SpaceWait {
@@ -56,7 +56,7 @@ impl Disk {
 
     /// Whether nothing may be appended, and waiting does not help.
     pub fn is_stuck(&self) -> bool {
-        self.no_space() && self.space_wait.over
+        self.no_space() && self.space_wait.has_given_up
     }
 
     /// Records the space left for appends. When it runs out, a usage report is requested
@@ -67,13 +67,13 @@ impl Disk {
             self.space_wait = SpaceWait::default();
         } else if self.space_wait.since_ms.is_none() {
             self.space_wait.since_ms = Some(now.mono_ms);
-            self.ask_for_report(out);
+            self.request_report(out);
         }
     }
 
     /// Decides after a usage report whether appends keep waiting. They do if the plan frees space,
     /// or if other work may soon.
-    pub fn judge_space<T>(
+    pub fn update_space_wait<T>(
         &mut self,
         now: Now,
         planned: &Plan,
@@ -85,10 +85,10 @@ impl Disk {
         };
         let uncovered = self.cover_slices(replica, out);
         let usage = &self.usage;
-        let hope = planned.makes_room || usage.compacting || usage.closing || uncovered;
+        let may_free = planned.makes_room || usage.compacting || usage.closing || uncovered;
         let space_wait = &mut self.space_wait;
-        space_wait.over = !hope || now.mono_ms >= since_ms + WAIT_MS_MAX;
-        space_wait.check_at_ms = (!space_wait.over).then_some(now.mono_ms + POLL_MS);
+        space_wait.has_given_up = !may_free || now.mono_ms >= since_ms + WAIT_MS_MAX;
+        space_wait.check_at_ms = (!space_wait.has_given_up).then_some(now.mono_ms + POLL_MS);
     }
 
     /// Starts a checkpoint if a sealed slice is not covered by one, because retention may delete
@@ -109,7 +109,7 @@ impl Disk {
     pub(super) fn note_growth<T>(&mut self, bytes: u64, replica: &Replica, out: &mut Outbox<T>) {
         self.bytes_since_report += bytes;
         if self.bytes_since_report > replica.config.site.store.slice_bytes / 2 {
-            self.ask_for_report(out);
+            self.request_report(out);
         }
     }
 
@@ -117,11 +117,11 @@ impl Disk {
     pub fn check_space<T>(&mut self, now: Now, out: &mut Outbox<T>) {
         let due = |at: &mut u64| now.mono_ms >= *at;
         if self.space_wait.check_at_ms.take_if(due).is_some() {
-            self.ask_for_report(out);
+            self.request_report(out);
         }
     }
 
-    pub(super) fn ask_for_report<T>(&mut self, out: &mut Outbox<T>) {
+    pub(super) fn request_report<T>(&mut self, out: &mut Outbox<T>) {
         if !self.report_wanted {
             self.report_wanted = true;
             out.push(Output::WantReport);

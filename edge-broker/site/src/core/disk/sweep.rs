@@ -75,23 +75,24 @@ impl Disk {
         let (sweeps, state) = (&mut self.sweeps, &replica.state);
         let idle_until_ms = state.ages.ran_until_last_ms() + idle_ms;
         let ran_ms = state.ages.ran_ms(replica.moment(now)).max(idle_until_ms);
-        let is_new = |period_ms: u64| ran_ms / period_ms > sweeps.begun_ms / period_ms;
-        let (removes, period_ms) = (is_new(PERIOD_MS), compaction_period_ms(state));
-        if sweeps.closing.is_some() || !removes && !is_new(period_ms) {
+        let is_new_period = |period_ms: u64| ran_ms / period_ms > sweeps.begun_ms / period_ms;
+        let (retention_due, period_ms) = (is_new_period(PERIOD_MS), compaction_period_ms(state));
+        if sweeps.closing.is_some() || !retention_due && !is_new_period(period_ms) {
             return false;
         }
         sweeps.begun_ms = ran_ms;
         sweeps.closing = Some(Closing {
             until_ms: now.mono_ms + CLOSING_MS,
             compaction_bytes: COPIED_BYTES_MAX * period_ms / PERIOD_MS,
-            retention_bytes: if removes { COPIED_BYTES_MAX } else { 0 },
+            retention_bytes: if retention_due { COPIED_BYTES_MAX } else { 0 },
         });
         // While a gateway is away, closed slices would only pile up in raft's window.
         let newest = self.usage.slices.last();
         let closes = newest
             .filter(|it| it.first_index <= index)
             .is_some_and(|newest| {
-                removes && has_dead_records(newest, state) || has_compacted_records(newest, state)
+                retention_due && has_dead_records(newest, state)
+                    || has_compacted_records(newest, state)
             });
         sweeps.steps.extend(closes.then_some(Sweep::CloseSlice));
         closes
@@ -134,7 +135,7 @@ impl Disk {
     /// Notifies the store which records are old enough to be compacted. A tombstone also stays
     /// until all gateways have it, because a gateway that copies the log would otherwise resurrect
     /// the deleted key.
-    fn send_ages(&mut self, now: Now, index_at_all: u64, replica: &Replica) {
+    fn send_ages(&mut self, now: Now, min_member_index: u64, replica: &Replica) {
         let (state, sweeps) = (&replica.state, &mut self.sweeps);
         let older_than = |ms: i64| match ms {
             0 => u64::MAX,
@@ -149,7 +150,7 @@ impl Disk {
             let aged = Sweep::Aged {
                 topic,
                 record_index: older_than(config.min_compaction_lag_ms()),
-                tombstone_index: older_than(config.delete_retention_ms()).min(index_at_all),
+                tombstone_index: older_than(config.delete_retention_ms()).min(min_member_index),
             };
             if before.get(&topic) != Some(&aged) {
                 sweeps.steps.push_back(aged);

@@ -31,8 +31,8 @@ impl Disk {
         self.usage = usage;
         self.report_wanted = false;
         self.bytes_since_report = 0;
-        self.checkpoints.cooled = true;
-        self.cover_changes(now);
+        self.checkpoints.may_save = true;
+        self.schedule_checkpoint(now);
         self.filesystem_full = self.usage.filesystem_full;
         let wanted_bytes = replica.config.site.store.wanted_bytes();
         let planned = self.plan(now, &self.usage, wanted_bytes, replica);
@@ -129,10 +129,10 @@ impl Disk {
         out: &mut Outbox<T>,
     ) {
         let forwarding = replica.config.site.forwarding;
-        let to = compaction::plan(&replica.state, time_ms, forwarding);
-        if self.compaction != to {
-            self.compaction.clone_from(&to);
-            out.push(Output::Compaction(to));
+        let limits = compaction::plan(&replica.state, time_ms, forwarding);
+        if self.compaction != limits {
+            self.compaction.clone_from(&limits);
+            out.push(Output::Compaction(limits));
         }
     }
 

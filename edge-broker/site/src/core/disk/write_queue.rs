@@ -123,11 +123,11 @@ impl Disk {
 
     /// Removes and returns the held messages that promise nothing about this disk, and so need not
     /// wait for the write.
-    pub fn take_signs_of_life(&mut self) -> Vec<Message> {
-        let term_waits = self.term_waits();
+    pub fn take_unblocked_messages(&mut self) -> Vec<Message> {
+        let is_term_unsynced = self.is_term_unsynced();
         let needs_no_disk = |message: &mut Message| match message.get_msg_type() {
             MessageType::MsgRequestPreVote | MessageType::MsgRequestPreVoteResponse => true,
-            MessageType::MsgHeartbeatResponse => !term_waits,
+            MessageType::MsgHeartbeatResponse => !is_term_unsynced,
             _ => false,
         };
         let waiting = &mut self.writes.queued.messages;
@@ -138,9 +138,9 @@ impl Disk {
     /// new commit index is written later.
     pub fn take_without_write(&mut self) -> Option<Persisted> {
         let queued = &mut self.writes.queued;
-        let writes = !queued.entries.is_empty() || queued.must_sync;
-        let is_free = self.writes.active.is_none() && !writes && queued.ready_number != 0;
-        is_free.then(|| Persisted {
+        let needs_write = !queued.entries.is_empty() || queued.must_sync;
+        let can_skip = self.writes.active.is_none() && !needs_write && queued.ready_number != 0;
+        can_skip.then(|| Persisted {
             ready_number: std::mem::take(&mut queued.ready_number),
             messages: std::mem::take(&mut queued.messages),
             took_ms: None,
@@ -148,7 +148,7 @@ impl Disk {
     }
 
     /// Whether a new term or vote is not on the disk yet.
-    pub fn term_waits(&self) -> bool {
+    pub fn is_term_unsynced(&self) -> bool {
         let WriteQueue { active, queued, .. } = &self.writes;
         queued.must_sync
             || active
@@ -299,7 +299,7 @@ impl Disk {
         self.filesystem_full = true;
         let text = format!("the filesystem is full: {cause}");
         out.raise(now, AlarmCode::StorageFull, text, FILESYSTEM_FULL_FIX);
-        self.ask_for_report(out);
+        self.request_report(out);
     }
 
     /// Notes that nothing can be written until a persist works again. A persist is tried every

@@ -19,8 +19,8 @@ impl<T> SiteCore<T> {
                 self.leads() && self.consensus.term() != self.replica.state.applied_term;
             if is_new_term || role.is_some_and(|role| role != StateRole::Leader) {
                 let requesters = self.step_down().into_iter();
-                requesters.for_each(|requester| self.rpc.ask_again(requester));
-                self.appender.uncommitted_mut().turn_to(None);
+                requesters.for_each(|requester| self.rpc.requeue(requester));
+                self.appender.uncommitted_mut().set_leader(None);
             }
             for entry in committed {
                 self.apply(now, &entry);
@@ -112,12 +112,12 @@ impl<T> SiteCore<T> {
         let is_due = !leads && consensus.is_elected() && replica.state.applied_term == term;
         // A new store id or format level is announced first. This function then runs again when
         // that entry is applied.
-        if is_due && !self.proposer.announce_news(now, replica, consensus) {
+        if is_due && !self.proposer.announce_id_and_level(now, replica, consensus) {
             let leader = self.leader.get_or_insert_with(Leader::new);
             leader.begin(&replica.state);
             self.appender
                 .uncommitted_mut()
-                .turn_to(Some((replica.store_id, term)));
+                .set_leader(Some((replica.store_id, term)));
         }
     }
 

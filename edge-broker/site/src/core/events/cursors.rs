@@ -117,8 +117,8 @@ impl<T> SiteCore<T> {
         };
         let is_known = state.cursors().knows(&cursor.name);
         let waiting = partitions.filter(|_| is_known).filter_map(of_partition);
-        waiting.fold((0, None), |(all, oldest), (count, since_ms)| {
-            (all + count, oldest.into_iter().chain(since_ms).min())
+        waiting.fold((0, None), |(total, oldest), (count, since_ms)| {
+            (total + count, oldest.into_iter().chain(since_ms).min())
         })
     }
 

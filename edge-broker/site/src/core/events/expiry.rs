@@ -29,13 +29,13 @@ impl<T> SiteCore<T> {
     }
 
     /// Sweeps the store when that is due, and writes the frames that a quiet log needs.
-    pub(super) fn check_quiet_log(&mut self, now: Now) {
+    pub(super) fn tick_sweep(&mut self, now: Now) {
         if !self.may_sweep() {
             return;
         }
         let (leads, replica, disk) = (self.leads(), &self.replica, &mut self.disk);
         let idle_ms = replica.idle_ms(now);
-        let index = self.consensus.index_at_all(replica);
+        let index = self.consensus.min_member_index(replica);
         disk.continue_sweep(now, index, replica, &mut self.out);
         let closes = disk.begin_sweep(now, idle_ms, index, replica);
         if closes || leads && disk.is_idle_too_long(now, replica) {

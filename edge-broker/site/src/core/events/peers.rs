@@ -16,7 +16,7 @@ impl<T> SiteCore<T> {
         match message {
             PeerMessage::Raft(message) if !consensus.listens_to(from, &message, replica) => {}
             PeerMessage::Raft(message) => return self.handle_raft(now, message),
-            PeerMessage::Hello(hello) => self.hear_hello(now, from, hello),
+            PeerMessage::Hello(hello) => self.receive_hello(now, from, hello),
             PeerMessage::Gateways {
                 changed_index,
                 list,
@@ -37,7 +37,9 @@ impl<T> SiteCore<T> {
             PeerMessage::Taken { term, number } => {
                 rpc.handle_taken(now, from, term, number, consensus, appender);
             }
-            PeerMessage::Call { id, term, call } => self.handle_called(now, (from, id), term, call),
+            PeerMessage::Call { id, term, call } => {
+                self.handle_remote_call(now, (from, id), term, call)
+            }
             PeerMessage::Replied { id, index, outcome } => {
                 rpc.handle_replied(now, id, index, outcome, replica, out);
             }
@@ -70,7 +72,7 @@ impl<T> SiteCore<T> {
         }
     }
 
-    fn hear_hello(&mut self, now: Now, from: u64, hello: Hello) {
+    fn receive_hello(&mut self, now: Now, from: u64, hello: Hello) {
         let (replica, consensus) = (&self.replica, &mut self.consensus);
         let (reached, known) = (hello.reached, hello.known);
         if consensus.handle_hello(now, from, hello, replica) {
@@ -84,7 +86,7 @@ impl<T> SiteCore<T> {
         if let Some(reached) = reached {
             consensus.note_reached(from, reached, replica);
         }
-        consensus.help_out(now, from, replica, &mut self.out);
+        consensus.send_recovery_hints(now, from, replica, &mut self.out);
         self.follow_level(now);
     }
 
@@ -104,14 +106,14 @@ impl<T> SiteCore<T> {
                 leader.push_control(promotion);
             }
         }
-        self.keep_line(now);
+        self.tick_pair(now);
     }
 
     fn local_state(&self, now: Now) -> LocalState {
         let leader = self.leader.as_ref().filter(|leader| leader.is_ready());
         LocalState {
             leads: leader.is_some(),
-            may_change: leader.is_some_and(|leader| !leader.members_change(&self.consensus)),
+            may_change: leader.is_some_and(|leader| !leader.is_changing_members(&self.consensus)),
             is_stuck: self.disk.is_write_stuck(now),
             spools: self.spools(),
         }
@@ -119,16 +121,16 @@ impl<T> SiteCore<T> {
 
     /// Takes the next step for the line, the record of which gateway of a pair may continue alone,
     /// and updates the related alarms.
-    fn keep_line(&mut self, now: Now) {
+    fn tick_pair(&mut self, now: Now) {
         let (mut local, replica) = (self.local_state(now), &self.replica);
         let (consensus, out) = (&mut self.consensus, &mut self.out);
         if replica.halted.is_none() && consensus.has_peers() {
             match consensus.next_step(now, local, replica) {
-                Step::Poll => consensus.read_line(now, replica, out),
+                Step::Poll => consensus.poll_referee(now, replica, out),
                 Step::Ask(intent) => consensus.ask_referee(now, intent, replica, out),
-                Step::GoOn => self.go_on_alone(now),
+                Step::ContinueAlone => self.continue_alone(now),
                 Step::Write(line) if let Some(leader) = &mut self.leader => {
-                    leader.push_control(consensus.write_line(line, replica));
+                    leader.push_control(consensus.line_entry(line, replica));
                 }
                 Step::Wait | Step::Write(_) => {}
             }
@@ -140,14 +142,14 @@ impl<T> SiteCore<T> {
             .member_alarms(now, local, &self.replica, &mut self.out);
     }
 
-    fn go_on_alone(&mut self, now: Now) {
+    fn continue_alone(&mut self, now: Now) {
         let (replica, consensus) = (&self.replica, &mut self.consensus);
         let Some(others) = consensus.campaign_alone(replica) else {
             return;
         };
-        let entries = consensus.entries_of_one_alone(&others, replica);
+        let entries = consensus.sole_voter_entries(&others, replica);
         if consensus.is_elected() && self.proposer.announce(now, &entries, replica, consensus) {
-            consensus.set_by_hand(false);
+            consensus.set_promoted(false);
         }
         self.advance(now);
     }
@@ -156,15 +158,15 @@ impl<T> SiteCore<T> {
     /// Any that are in fact continuing too will halt when they learn of this. Records that only
     /// they have are missing from this log.
     pub fn promote_by_hand(&mut self, now: Now) {
-        self.consensus.set_by_hand(self.consensus.has_peers());
-        self.keep_line(now);
+        self.consensus.set_promoted(self.consensus.has_peers());
+        self.tick_pair(now);
     }
 
     /// Handles the response to [`Output::AskReferee`](crate::core::Output::AskReferee), which is
     /// the referee's record or an error.
     pub fn handle_referee(&mut self, now: Now, answer: Result<Line, String>) {
         if self.consensus.handle_referee(now, answer, &self.replica) {
-            self.keep_line(now);
+            self.tick_pair(now);
         }
     }
 
@@ -181,11 +183,11 @@ impl<T> SiteCore<T> {
     /// Handles a request to replace this log with a copy. Returns false if this gateway needs none.
     /// Otherwise the log is frozen, and [`Output::Import`](crate::core::Output::Import) follows.
     pub fn handle_copy_wanted(&mut self, now: Now) -> bool {
-        let needs = self.consensus.prepare_copy(self.leads(), &self.replica);
-        if needs {
+        let needs_copy = self.consensus.prepare_copy(self.leads(), &self.replica);
+        if needs_copy {
             self.advance(now);
         }
-        needs
+        needs_copy
     }
 
     /// Records that another gateway is copying the log from this one.

@@ -30,7 +30,7 @@ impl<T> SiteCore<T> {
         appender.spool(now, replica, disk, consensus, out);
         disk.start_persist(now, replica, out);
         consensus.begin_import(replica, disk, out);
-        consensus.want_fetches(out);
+        consensus.queue_fetches(out);
         disk.save_checkpoint(false, replica, out);
         out.flush_touched();
     }

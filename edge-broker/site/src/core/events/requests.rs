@@ -116,10 +116,10 @@ impl<T> SiteCore<T> {
             (Ok(Planned::Control(entry)), Some(leader)) => leader.push_awaited(entry, requester),
             (Ok(Planned::Join(id)), Some(leader)) => {
                 if let Some(requester) = leader.join_creation(requester, id, &mut self.proposer) {
-                    rpc.ask_again(requester);
+                    rpc.requeue(requester);
                 }
             }
-            (Ok(_) | Err(TopicError::Refused(Refused::NoLeader)), _) => rpc.ask_again(requester),
+            (Ok(_) | Err(TopicError::Refused(Refused::NoLeader)), _) => rpc.requeue(requester),
             (Err(error), _) => rpc.answer(requester, Err(error), replica, out),
         }
     }
@@ -154,8 +154,8 @@ impl<T> SiteCore<T> {
         name: &str,
         settings: &Settings,
     ) -> Result<Arc<Topic>, TopicError> {
-        let known = self.appender.provisional_named(name);
-        if let Some(topic) = self.replica.table.get(name).or(known) {
+        let provisional = self.appender.provisional_named(name);
+        if let Some(topic) = self.replica.table.get(name).or(provisional) {
             return Ok(topic.clone());
         }
         self.replica.check_auto_create(name)?;
@@ -196,7 +196,7 @@ impl<T> SiteCore<T> {
 
     /// Handles a coordinator call from another gateway. With `None`, that gateway is only checking
     /// whether its earlier call is still pending.
-    pub(super) fn handle_called(
+    pub(super) fn handle_remote_call(
         &mut self,
         now: Now,
         (from, id): (u64, u64),

@@ -18,7 +18,7 @@ use crate::model::{ApplyError, Now, State};
 pub struct Opened {
     recovery: Recovery,
     /// The last index known to be durable on this disk.
-    proven: u64,
+    durable_index: u64,
     /// The last index known to be committed, and therefore applied during replay.
     replay_to: u64,
     next: u64,
@@ -28,9 +28,9 @@ pub struct Opened {
 }
 
 impl Opened {
-    fn new(recovery: Recovery, proven: u64, next: u64) -> Opened {
+    fn new(recovery: Recovery, durable_index: u64, next: u64) -> Opened {
         Opened {
-            proven,
+            durable_index,
             replay_to: 0,
             recovery,
             next,
@@ -48,11 +48,16 @@ impl<T> SiteCore<T> {
         let unknown = decoded.as_ref().err().copied();
         let state = decoded.unwrap_or_default();
         let last = recovery.last_index.max(state.applied_index);
-        let proven = recovery.proven_index.clamp(state.applied_index, last);
+        let durable_index = recovery.proven_index.clamp(state.applied_index, last);
         let next = (state.applied_index + 1).max(recovery.first_index);
         let replica = Replica::new(config, &recovery, state, now);
         let mut core = SiteCore {
-            disk: Disk::new(now, proven, saved.map_or(0, |c| c.data.len()), &replica),
+            disk: Disk::new(
+                now,
+                durable_index,
+                saved.map_or(0, |c| c.data.len()),
+                &replica,
+            ),
             consensus: Consensus::new(replica.store_id),
             appender: Appender::new(replica.boot_count),
             rpc: Rpc::new(now, replica.boot_count),
@@ -61,7 +66,7 @@ impl<T> SiteCore<T> {
             ids: TopicIds::new(replica.config.seed),
             kafka_memory: KafkaMemory::default(),
             reported: ReportedProgress::default(),
-            opened: Some(Opened::new(recovery, proven, next)),
+            opened: Some(Opened::new(recovery, durable_index, next)),
             level_due_ms: None,
             out: Outbox::new(),
             replica,
@@ -69,7 +74,7 @@ impl<T> SiteCore<T> {
         if let Some(unknown) = unknown {
             core.halt(ApplyError::Checkpoint(unknown), now);
         }
-        core.replay_as_member(0);
+        core.update_replay_limit(0);
         core
     }
 
@@ -109,7 +114,7 @@ impl<T> SiteCore<T> {
             let applied = state.apply(entry.index, entry.term, &entry.data)?;
             self.disk.note_applied(entry.index, &applied);
             if applied.members_changed {
-                self.replay_as_member(entry.index);
+                self.update_replay_limit(entry.index);
             }
         }
         Ok(())
@@ -118,13 +123,13 @@ impl<T> SiteCore<T> {
     /// Decides how far to replay under the current membership. For a sole voter, every durable
     /// entry is committed, including one that adds another voter. After that, Raft's stored commit
     /// index applies, which is only written periodically.
-    fn replay_as_member(&mut self, changed_index: u64) {
+    fn update_replay_limit(&mut self, changed_index: u64) {
         let alone = self.is_alone();
         if let Some(opened) = &mut self.opened {
-            let known = opened.recovery.hard_state.commit.min(opened.proven);
+            let committed = opened.recovery.hard_state.commit.min(opened.durable_index);
             opened.replay_to = match alone {
-                true => opened.proven,
-                false => known.max(changed_index),
+                true => opened.durable_index,
+                false => committed.max(changed_index),
             };
         }
     }
@@ -139,7 +144,7 @@ impl<T> SiteCore<T> {
         let Some(Opened { recovery, tail, .. }) = self.opened.take() else {
             return;
         };
-        self.appender.begin_numbers(&self.replica);
+        self.appender.start_numbering(&self.replica);
         self.out.push(Output::Members);
         self.out.push(Output::Topics(self.replica.refresh_table()));
         self.out.note_corrections(true);
@@ -174,7 +179,7 @@ impl<T> SiteCore<T> {
             if recovery.previous_store_id.is_some() {
                 self.proposer.note_lost(std::mem::take(&mut loss.spans));
             }
-            self.lose(now, loss);
+            self.report_loss(now, loss);
         }
     }
 }

@@ -73,12 +73,12 @@ impl<T> SiteCore<T> {
                 // the ledger.
                 self.count_disk_loss(now, 1);
             }
-            self.lose_records(now, missing);
+            self.report_lost_records(now, missing);
             self.disk.end_hole_check();
         }
         let (replica, disk, out) = (&self.replica, &mut self.disk, &mut self.out);
         disk.handle_peer_limit(self.consensus.peer_bytes_max(replica), out);
-        disk.judge_space(now, &planned, replica, out);
+        disk.update_space_wait(now, &planned, replica, out);
         disk.storage_alarms(now, replica, out);
         if let Some(leader) = self.leader.as_mut().filter(|_| leads) {
             let others = self.consensus.peer_space(now);
@@ -88,7 +88,7 @@ impl<T> SiteCore<T> {
         }
         disk.update_compaction_limits(self.consensus.tombstone_time_ms(now, replica), replica, out);
         disk.check_compacted(replica, out);
-        self.check_quiet_log(now);
+        self.tick_sweep(now);
         self.follow_level(now);
         self.refuse_if_unable(now);
         self.consensus.follow_window(&self.replica, &self.disk);
@@ -152,26 +152,26 @@ impl<T> SiteCore<T> {
         // Until the start-up check for holes has run, the records may still be rescued from a
         // damaged slice.
         if self.disk.is_checked() {
-            self.lose_records(now, holes::expected(&self.replica.state, span));
+            self.report_lost_records(now, holes::expected(&self.replica.state, span));
         }
     }
 
     /// Handles the losses that store maintenance has found.
     pub fn handle_maintained(&mut self, now: Now, maintained: &Maintained) {
         for lost in &maintained.lost {
-            self.lose(now, Loss::of_entries(lost, &self.replica.state));
+            self.report_loss(now, Loss::of_entries(lost, &self.replica.state));
         }
         self.advance(now);
     }
 
-    fn lose_records(&mut self, now: Now, spans: Vec<Span>) {
+    fn report_lost_records(&mut self, now: Now, spans: Vec<Span>) {
         if let Some(loss) = Loss::of_records(spans, &self.replica.state) {
-            self.lose(now, loss);
+            self.report_loss(now, loss);
         }
     }
 
     /// Raises the alarm for a loss. Records that no other gateway can have go into the ledger.
-    pub(super) fn lose(&mut self, now: Now, Loss { mut text, spans }: Loss) {
+    pub(super) fn report_loss(&mut self, now: Now, Loss { mut text, spans }: Loss) {
         let (replica, disk) = (&self.replica, &mut self.disk);
         if self.consensus.expect_repair(now, &spans, replica, disk) {
             text += "; they are copied from the other gateways";

@@ -84,17 +84,17 @@ impl BatchAccumulator {
     pub(super) fn take(
         &mut self,
         request: &AppendRequest,
-        left: &Omitted,
+        omitted: &Omitted,
         end_and_batch_limit: impl Fn(TopicPartition) -> (i64, usize),
     ) {
         for (number, (item, parts)) in request.items.written().enumerate() {
-            if !left.has(number) {
+            if !omitted.has(number) {
                 let at = self.find(item.partition, &end_and_batch_limit);
                 self.push(at, item, parts);
             }
         }
         for (number, (tp, batch)) in (request.items.len()..).zip(&request.batches) {
-            if !left.has(number) {
+            if !omitted.has(number) {
                 let at = self.find(*tp, &end_and_batch_limit);
                 self.push_batch(at, batch.clone());
             }
@@ -119,7 +119,7 @@ impl BatchAccumulator {
     }
 
     /// Adds state changes. The entries for a device's consecutive records are merged into one.
-    pub(super) fn change_all(&mut self, entries: Vec<Control>) {
+    pub(super) fn add_changes(&mut self, entries: Vec<Control>) {
         for entry in entries {
             let last = self.changes.last_mut();
             if !last.is_some_and(|last| last.join(&entry)) {

@@ -176,8 +176,8 @@ impl<T> Leader<T> {
         }
         coordination.next += 1;
         let number = coordination.next;
-        let waits = (caller, call.is_passing());
-        coordination.callers.insert(number, waits);
+        let pending = (caller, call.is_passing());
+        coordination.callers.insert(number, pending);
         if let Some((coordinator, now_ms)) = coordination.at(now) {
             coordinator.handle_call(now_ms, number, call);
         }
@@ -281,8 +281,8 @@ impl<T> Leader<T> {
             None => &replica.state.coordinated,
         };
         match decided.transaction_of(batch.producer_id) {
-            Some(known) if known.producer.epoch != batch.producer_epoch => Err(Refused::Fenced),
-            Some(known) if known.writes_to(tp) => Ok(()),
+            Some(txn) if txn.producer.epoch != batch.producer_epoch => Err(Refused::Fenced),
+            Some(txn) if txn.writes_to(tp) => Ok(()),
             _ => Err(Refused::NoTransaction),
         }
     }

@@ -204,22 +204,24 @@ impl<T> Leader<T> {
     /// The entry comes before the first record that this leader appends for its own clients.
     pub fn declare_cursors(&mut self, replica: &Replica) {
         let (state, configs) = (&replica.state, replica.declared_cursors());
-        let may = self.is_ready && !self.is_declaring && state.level >= Level::EIGHTH;
-        if let Some(configs) = configs.filter(|it| may && state.cursors().differ_from(it)) {
+        let may_declare = self.is_ready && !self.is_declaring && state.level >= Level::EIGHTH;
+        if let Some(configs) = configs.filter(|it| may_declare && state.cursors().differ_from(it)) {
             self.is_declaring = true;
             let cursors = configs.into_owned();
             self.push_control(Control::CursorsDeclared { cursors });
         }
         // Selections are written after the cursors, so that the state already knows where a new
         // uplink begins.
-        if may
+        if may_declare
             && !self.is_selecting
             && state.level >= Level::RESEND
-            && let Some(own) = replica.declared_selections()
-            && *own != state.resend().selections
+            && let Some(selections) = replica.declared_selections()
+            && *selections != state.resend().selections
         {
             self.is_selecting = true;
-            self.push_control(Control::Resend(ResendChange::Selected(own.into_owned())));
+            self.push_control(Control::Resend(ResendChange::Selected(
+                selections.into_owned(),
+            )));
         }
     }
 }

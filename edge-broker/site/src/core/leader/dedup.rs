@@ -44,28 +44,28 @@ impl<T> Leader<T> {
         &self,
         request: &AppendRequest,
         rows: &mut WriterRows,
-        left: &mut Omitted,
+        omitted: &mut Omitted,
         replica: &Replica,
     ) -> Result<(), Refused> {
-        let knows_writers = replica.state.level >= Level::SECOND;
+        let has_dedup = replica.state.level >= Level::SECOND;
         for (number, (tp, batch)) in (request.items.len()..).zip(&request.batches) {
-            if knows_writers
+            if has_dedup
                 && let Some(offset) = self.offset_of(*tp, &batch.header(), rows, replica)?
             {
-                left.items.push((number, Why::Repeated(offset)));
+                omitted.items.push((number, Why::Repeated(offset)));
             }
         }
-        let gone = left.items.len();
+        let gone = omitted.items.len();
         for change in &request.changes {
-            let is_gone = |item| left.items[..gone].iter().any(|&(gone, _)| gone == item);
-            if change.item.is_some_and(is_gone) {
+            let is_omitted = |item| omitted.items[..gone].iter().any(|&(gone, _)| gone == item);
+            if change.item.is_some_and(is_omitted) {
                 continue;
             }
             let mut entry = change.entry.clone();
-            let repeats = knows_writers && self.repeats(&mut entry, rows, replica);
+            let repeats = has_dedup && self.repeats(&mut entry, rows, replica);
             match change.item.filter(|_| repeats) {
-                Some(item) => left.items.push((item, Why::Repeated(-1))),
-                None => left.changes.push(entry),
+                Some(item) => omitted.items.push((item, Why::Repeated(-1))),
+                None => omitted.changes.push(entry),
             }
         }
         Ok(())
@@ -121,8 +121,8 @@ impl<T> Leader<T> {
     ) -> &'r mut Written {
         rows.entry(writer).or_insert_with_key(|writer| {
             let proposed = self.proposed.get(writer).map(|(_, written)| written);
-            let known = proposed.or_else(|| replica.state.writers.get(writer));
-            known.cloned().unwrap_or_default()
+            let newest = proposed.or_else(|| replica.state.writers.get(writer));
+            newest.cloned().unwrap_or_default()
         })
     }
 }

@@ -55,7 +55,7 @@ fn is_qos_2_step(change: &ClientChange) -> bool {
 
 impl<T> Leader<T> {
     /// Applies the session changes in the notes of gateway `by`, which come first in their frame.
-    pub(super) fn follow_notes(
+    pub(super) fn apply_notes(
         &self,
         by: u64,
         notes: &[Control],
@@ -65,7 +65,7 @@ impl<T> Leader<T> {
         if replica.state.has_epochs() {
             notes
                 .iter()
-                .for_each(|note| self.follow(by, note, frame, replica));
+                .for_each(|note| self.apply_to_session(by, note, frame, replica));
         }
     }
 
@@ -75,17 +75,17 @@ impl<T> Leader<T> {
         by: u64,
         request: &AppendRequest,
         frame: &mut FrameFences,
-        left: &mut Vec<(usize, Why)>,
+        omitted: &mut Vec<(usize, Why)>,
         replica: &Replica,
     ) -> Result<(), Refused> {
         if request.changes.is_empty() || !replica.state.has_epochs() {
             return Ok(());
         }
-        let mut whole = request.changes.iter().filter(|one| one.item.is_none());
-        if whole.any(|change| self.is_outdated(by, &change.entry, frame, replica)) {
+        let mut request_wide = request.changes.iter().filter(|one| one.item.is_none());
+        if request_wide.any(|change| self.is_outdated(by, &change.entry, frame, replica)) {
             return Err(Refused::Fenced);
         }
-        let mut left_out: BTreeMap<usize, Why> = left.drain(..).collect_tree();
+        let mut left_out: BTreeMap<usize, Why> = omitted.drain(..).collect_tree();
         for change in &request.changes {
             match change.item {
                 Some(item) if left_out.contains_key(&item) => {}
@@ -94,10 +94,10 @@ impl<T> Leader<T> {
                 {
                     left_out.extend(self.with_retained(request, item, why, replica));
                 }
-                _ => self.follow(by, &change.entry, frame, replica),
+                _ => self.apply_to_session(by, &change.entry, frame, replica),
             }
         }
-        left.extend(left_out);
+        omitted.extend(left_out);
         Ok(())
     }
 
@@ -137,8 +137,8 @@ impl<T> Leader<T> {
             }
             _ if !clients.is_held_by(by, client) => Some(Why::Fenced),
             ClientChange::Received(pkid) => {
-                let is_known = clients.get(client)?.unreleased.contains(&pkid);
-                is_known.then_some(Why::Repeated(-1))
+                let is_repeat = clients.get(client)?.unreleased.contains(&pkid);
+                is_repeat.then_some(Why::Repeated(-1))
             }
             _ => None,
         }
@@ -170,7 +170,13 @@ impl<T> Leader<T> {
     }
 
     /// Applies an entry's session changes to the frame's view of that session.
-    fn follow(&self, by: u64, entry: &Control, frame: &mut FrameFences, replica: &Replica) {
+    fn apply_to_session(
+        &self,
+        by: u64,
+        entry: &Control,
+        frame: &mut FrameFences,
+        replica: &Replica,
+    ) {
         if let Control::Client { client, changes } = entry {
             let index = frame.index;
             let clients = self.excerpt(client, frame, replica);

@@ -54,7 +54,7 @@ impl<T> Leader<T> {
         {
             let outcome = self.propose(now, &proposal, replica, consensus, proposer, out);
             if outcome != Proposed::Frame {
-                self.submissions.take_back(now.mono_ms, proposal);
+                self.submissions.put_back(now.mono_ms, proposal);
                 return None;
             }
             proposed = true;
@@ -136,17 +136,19 @@ impl<T> Leader<T> {
         replica: &Replica,
     ) -> Vec<LeftOut> {
         let (by, mut left_out) = (proposal.store_id, Vec::new());
-        self.follow_notes(by, &proposal.notes, &mut draft.fences, replica);
+        self.apply_notes(by, &proposal.notes, &mut draft.fences, replica);
         for (number, request) in (0..).zip(&proposal.requests) {
             match self.leave_out(by, request, draft, replica) {
-                Ok(left) => {
-                    draft.take(request, &left, |tp| self.end_and_batch_limit(tp, replica));
-                    left_out.extend(left.items.iter().map(|&(item, why)| LeftOut {
+                Ok(omitted) => {
+                    draft.take(request, &omitted, |tp| {
+                        self.end_and_batch_limit(tp, replica)
+                    });
+                    left_out.extend(omitted.items.iter().map(|&(item, why)| LeftOut {
                         request: number,
                         item: Some(item as u32),
                         why,
                     }));
-                    draft.change_all(left.changes);
+                    draft.add_changes(omitted.changes);
                 }
                 Err(refused) => left_out.push(LeftOut {
                     request: number,
@@ -168,29 +170,29 @@ impl<T> Leader<T> {
         draft: &mut BatchAccumulator,
         replica: &Replica,
     ) -> Result<Omitted, Refused> {
-        let mut left = Omitted {
+        let mut omitted = Omitted {
             items: self.gone(request, replica),
             changes: Vec::new(),
         };
-        if !left.items.is_empty() && !request.apart {
+        if !omitted.items.is_empty() && !request.apart {
             return Err(Refused::UnknownTopic);
         }
         self.check_steps(request, &draft.changes, replica)?;
-        self.fence(by, request, &mut draft.fences, &mut left.items, replica)?;
-        self.leave_out_repeats(request, &mut draft.writers, &mut left, replica)?;
-        left.items.sort_unstable_by_key(|&(item, _)| item);
-        Ok(left)
+        self.fence(by, request, &mut draft.fences, &mut omitted.items, replica)?;
+        self.leave_out_repeats(request, &mut draft.writers, &mut omitted, replica)?;
+        omitted.items.sort_unstable_by_key(|&(item, _)| item);
+        Ok(omitted)
     }
 
     /// Returns the records of a request whose topics no longer exist.
     fn gone(&self, request: &AppendRequest, replica: &Replica) -> Vec<(usize, Why)> {
-        let mut there = None;
+        let mut last_found = None;
         let mut is_gone = |tp: TopicPartition| {
             // Consecutive records usually share a partition, which is then looked up only once.
-            if there != Some(tp) && !self.topics.deleting.contains(&tp.topic) {
-                there = replica.state.partition(tp).map(|_| tp);
+            if last_found != Some(tp) && !self.topics.deleting.contains(&tp.topic) {
+                last_found = replica.state.partition(tp).map(|_| tp);
             }
-            there != Some(tp)
+            last_found != Some(tp)
         };
         let partitions = request.partitions().copied().enumerate();
         let gone = partitions.filter(|&(_, tp)| is_gone(tp));

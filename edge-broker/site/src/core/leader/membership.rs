@@ -31,7 +31,7 @@ impl<T> Leader<T> {
         })
     }
 
-    pub(super) fn let_join(
+    pub(super) fn plan_join(
         &mut self,
         id: u64,
         member: Member,
@@ -39,22 +39,25 @@ impl<T> Leader<T> {
         consensus: &mut Consensus,
     ) -> Result<Planned, TopicError> {
         let members = &replica.state.members.list;
-        if let Some(known) = members.get(&id).filter(|known| known.key == member.key) {
-            let name = known.name.clone();
-            if known.addresses == member.addresses {
+        if let Some(existing) = members
+            .get(&id)
+            .filter(|existing| existing.key == member.key)
+        {
+            let name = existing.name.clone();
+            if existing.addresses == member.addresses {
                 return Ok(Planned::Done(None));
             }
             let moved = Some((self.role(id, replica), Member { name, ..member }));
             return self.change_member(id, moved, consensus);
         }
-        let mut known = members.iter();
-        let itself = known.find(|(_, known)| known.key == member.key);
-        let itself = itself.map(|(id, _)| *id);
-        self.check_name_and_count(&member.name, itself, replica)?;
+        let mut existing = members.iter();
+        let old_id = existing.find(|(_, existing)| existing.key == member.key);
+        let old_id = old_id.map(|(id, _)| *id);
+        self.check_name_and_count(&member.name, old_id, replica)?;
         let joins = self.change_member(id, Some((Role::Learner, member)), consensus)?;
         // A gateway that rejoins with a new store has its old store id removed in the same frame.
-        if let Some(itself) = itself
-            && let Planned::Control(leaves) = self.remove(itself, replica, consensus)?
+        if let Some(old_id) = old_id
+            && let Planned::Control(leaves) = self.remove(old_id, replica, consensus)?
         {
             self.push_control(leaves);
         }
@@ -66,16 +69,16 @@ impl<T> Leader<T> {
     fn check_name_and_count(
         &self,
         name: &str,
-        itself: Option<u64>,
+        old_id: Option<u64>,
         replica: &Replica,
     ) -> Result<(), TopicError> {
         let (named, count) = (
             self.member_named(name, replica),
             replica.state.members.list.len(),
         );
-        let why = match named.is_some() && named != itself {
+        let why = match named.is_some() && named != old_id {
             true => "a member has this name; give another one (site.name), or join with --replaces",
-            false if count < MEMBERS_MAX || itself.is_some() => return Ok(()),
+            false if count < MEMBERS_MAX || old_id.is_some() => return Ok(()),
             false => "a site has at most five gateways",
         };
         let (name, why) = (name.to_owned(), why.into());
@@ -89,7 +92,7 @@ impl<T> Leader<T> {
         }
     }
 
-    pub(super) fn let_leave(
+    pub(super) fn plan_leave(
         &mut self,
         name: &str,
         replica: &Replica,
@@ -119,7 +122,7 @@ impl<T> Leader<T> {
         let (voters, _) = consensus.newest_members(replica);
         if voters.len() == 2 && voters.contains(&id) {
             // A member of a pair must lose its vote first. The request is retried after that.
-            consensus.let_go(id);
+            consensus.mark_leaving(id);
             return Err(Refused::NoLeader.into());
         }
         self.change_member(id, None, consensus)
@@ -131,7 +134,7 @@ impl<T> Leader<T> {
         member: Option<(Role, Member)>,
         consensus: &Consensus,
     ) -> Result<Planned, TopicError> {
-        if self.members_change(consensus) {
+        if self.is_changing_members(consensus) {
             return Err(Refused::NoLeader.into());
         }
         Ok(Planned::Control(Control::Member { id, member }))
@@ -145,9 +148,10 @@ impl<T> Leader<T> {
     }
 
     /// Whether a membership change is in progress.
-    pub fn members_change(&self, consensus: &Consensus) -> bool {
+    pub fn is_changing_members(&self, consensus: &Consensus) -> bool {
         let mut waiting = self.controls.iter();
-        waiting.any(|pending| changes_members(&pending.control)) || consensus.has_changes_ahead()
+        waiting.any(|pending| changes_members(&pending.control))
+            || consensus.has_unapplied_changes()
     }
 
     /// Drops a stopping gateway's queued claim to the line, which is the right to continue alone in

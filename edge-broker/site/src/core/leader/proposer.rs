@@ -30,7 +30,7 @@ pub struct Proposer<T> {
     site_clock: SiteClock,
     /// Records that this store lost under its previous id.
     lost: Vec<Span>,
-    /// The format level that `announce_news` has already proposed.
+    /// The format level that `announce_id_and_level` has already proposed.
     announced: Option<Level>,
     counters: Counters,
 }
@@ -216,7 +216,7 @@ impl<T> Proposer<T> {
                 }
             } else {
                 let requesters = frame.topics.into_iter().map(|(requester, _)| requester);
-                requesters.for_each(|requester| rpc.ask_again(requester));
+                requesters.for_each(|requester| rpc.requeue(requester));
             }
         }
     }
@@ -234,11 +234,11 @@ impl<T> Proposer<T> {
             .site_clock
             .time_of_frame(now, consensus.term(), replica);
         let data = encode(&time, &proposal, entries.iter(), &[]);
-        let is_taken = consensus.propose_to_raft(data).is_some();
-        if is_taken {
+        let is_accepted = consensus.propose_to_raft(data).is_some();
+        if is_accepted {
             self.site_clock.note_proposed(&time);
         }
-        is_taken
+        is_accepted
     }
 
     /// Stores lost records, which enter the ledger when the store's new id is announced.
@@ -248,7 +248,7 @@ impl<T> Proposer<T> {
 
     /// On a sole voter, proposes a new store id or format level, which must precede any append.
     /// Returns whether such an announcement has yet to be applied.
-    pub fn announce_news(
+    pub fn announce_id_and_level(
         &mut self,
         now: Now,
         replica: &Replica,
@@ -260,24 +260,24 @@ impl<T> Proposer<T> {
             false => replica.state.level,
         };
         let is_behind = replica.state.level < level;
-        let has_news = consensus.is_alone(replica) && (!replica.is_known() || is_behind);
-        if has_news && self.announced.replace(level) != Some(level) {
-            let news = self.news(level, replica);
-            self.announce(now, &news, replica, consensus);
+        let is_needed = consensus.is_alone(replica) && (!replica.is_known() || is_behind);
+        if is_needed && self.announced.replace(level) != Some(level) {
+            let announcement = self.announcement(level, replica);
+            self.announce(now, &announcement, replica, consensus);
         }
-        has_news
+        is_needed
     }
 
     /// Returns the entries that a sole voter writes before it accepts appends.
-    fn news(&mut self, level: Level, replica: &Replica) -> Vec<Control> {
-        let mut news = vec![Control::Level { level }];
+    fn announcement(&mut self, level: Level, replica: &Replica) -> Vec<Control> {
+        let mut announcement = vec![Control::Level { level }];
         if !replica.is_known() {
-            news.push(Control::Incarnation {
+            announcement.push(Control::Incarnation {
                 store_id: replica.store_id,
                 lost: std::mem::take(&mut self.lost),
             });
         }
-        news
+        announcement
     }
 }
 

@@ -19,7 +19,7 @@ pub(super) struct SiteClock {
     /// The time of this gateway's last proposed frame, if all frames of earlier terms had been
     /// applied by then.
     last: Option<FrameTime>,
-    is_date_believed: bool,
+    is_clock_trusted: bool,
 }
 
 /// The time at which a frame is proposed.
@@ -39,17 +39,17 @@ pub(super) struct FrameTime {
 
 impl SiteClock {
     pub fn note_trust(&mut self, trust: ClockTrust) {
-        self.is_date_believed = trust == ClockTrust::Right;
+        self.is_clock_trusted = trust == ClockTrust::Right;
     }
 
     /// Returns the current site time, taking into account this leader's frames that are not applied
     /// yet.
     pub fn site_ms(&self, now: Now, replica: &Replica) -> i64 {
-        let (known_ms, passed_ms) = match self.last_in(replica.state.applied_term) {
+        let (base_ms, passed_ms) = match self.last_in(replica.state.applied_term) {
             Some(last) => (last.site_ms, now.mono_ms.saturating_sub(last.at.boot_ms)),
             None => (replica.state.site_time_ms, replica.idle_ms(now)),
         };
-        known_ms.saturating_add_unsigned(passed_ms).max(now.wall_ms)
+        base_ms.saturating_add_unsigned(passed_ms).max(now.wall_ms)
     }
 
     /// The time of a frame that is proposed now.
@@ -68,14 +68,14 @@ impl SiteClock {
             0
         };
         let ahead_ms = site_ms.saturating_sub(now.wall_ms);
-        let may_go_back = self.is_date_believed && replica.state.level >= Level::AGES;
+        let may_go_back = self.is_clock_trusted && replica.state.level >= Level::AGES;
         let goes_back = may_go_back && ahead_ms > AHEAD_MS_MAX;
         let set_back_ms = if goes_back { ahead_ms } else { 0 };
         FrameTime {
             term,
             site_ms: site_ms - set_back_ms,
             set_back_ms,
-            at: replica.empty_proposal(0, now.mono_ms).cut_at(),
+            at: replica.empty_proposal(0, now.mono_ms).built_at(),
             idle_ms: if resumes { replica.idle_ms(now) } else { 0 },
             is_ready,
             level: replica.state.level,
@@ -107,7 +107,7 @@ impl FrameTime {
     /// Returns the control entries that record this time. They come first in the proposal's frame.
     pub fn entries(&self, proposal: &Proposal) -> impl Iterator<Item = Control> {
         let FrameTime { at, idle_ms, .. } = *self;
-        let submitted = (at != proposal.cut_at()).then_some(Control::HandedIn { at });
+        let submitted = (at != proposal.built_at()).then_some(Control::HandedIn { at });
         let resumed = (idle_ms > 0).then_some(Control::Resumed { idle_ms });
         let by_ms = self.set_back_ms;
         let set_back = (by_ms > 0).then_some(Control::SetBack { by_ms });

@@ -40,7 +40,7 @@ pub(super) struct Submissions {
 impl Submissions {
     /// Buffers a proposal until this leader has applied its first entry. A follower with a faster
     /// disk applies that entry sooner, and would take a second to resubmit a dropped proposal.
-    pub(super) fn keep_early(&mut self, gateway: u64, after: u64, proposal: Bytes) {
+    pub(super) fn buffer_early(&mut self, gateway: u64, after: u64, proposal: Bytes) {
         if self.early_bytes < EARLY_BYTES_MAX {
             self.early_bytes += proposal.len();
             self.early.push((gateway, after, proposal));
@@ -54,9 +54,9 @@ impl Submissions {
 
     /// The number of a gateway's last proposal that was accepted or is in the log. `first_unlogged`
     /// is the number that follows its last proposal in the log.
-    pub(super) fn known(&self, gateway: u64, seen: u64) -> u64 {
-        let taken = self.last.get(&gateway).copied().unwrap_or(0);
-        taken.max(seen.saturating_sub(1))
+    pub(super) fn last_accepted(&self, gateway: u64, first_unlogged: u64) -> u64 {
+        let accepted = self.last.get(&gateway).copied().unwrap_or(0);
+        accepted.max(first_unlogged.saturating_sub(1))
     }
 
     pub(super) fn push(&mut self, now_ms: u64, proposal: Proposal, bytes: usize) {
@@ -76,7 +76,7 @@ impl Submissions {
     }
 
     /// Puts a proposal back at the front, because Raft did not accept its frame.
-    pub(super) fn take_back(&mut self, now_ms: u64, proposal: Proposal) {
+    pub(super) fn put_back(&mut self, now_ms: u64, proposal: Proposal) {
         self.since_ms.get_or_insert(now_ms);
         self.queue.push_front((proposal, 0));
     }
@@ -106,19 +106,19 @@ impl<T> Leader<T> {
             _ => return,
         };
         if !self.is_ready {
-            return self.submissions.keep_early(from, after, data);
+            return self.submissions.buffer_early(from, after, data);
         }
         // `intake` holds the number that follows each gateway's last proposal in the log.
-        let seen = replica.state.intake.get(&from).copied().unwrap_or(0);
-        let known = self.submissions.known(from, seen);
-        if after <= known && number > known {
+        let first_unlogged = replica.state.intake.get(&from).copied().unwrap_or(0);
+        let last_accepted = self.submissions.last_accepted(from, first_unlogged);
+        if after <= last_accepted && number > last_accepted {
             let bytes = data.len();
             match Proposal::decode(data) {
                 Ok(proposal) => self.submissions.push(now.mono_ms, proposal, bytes),
-                Err(error) => return self.cannot_read(now, from, &error, out),
+                Err(error) => return self.raise_unreadable(now, from, &error, out),
             }
         }
-        let number = self.submissions.known(from, seen);
+        let number = self.submissions.last_accepted(from, first_unlogged);
         let term = consensus.term();
         let taken = PeerMessage::Taken { term, number };
         out.send_to(from, taken);
@@ -139,7 +139,7 @@ impl<T> Leader<T> {
 
     /// Raises the alarm for an undecodable proposal, which comes from a member with a newer
     /// version.
-    fn cannot_read(&self, now: Now, from: u64, error: &ApplyError, out: &mut Outbox<T>) {
+    fn raise_unreadable(&self, now: Now, from: u64, error: &ApplyError, out: &mut Outbox<T>) {
         let text = format!(
             "gateway {} sends messages that this gateway cannot read: {error}",
             node_id(from)

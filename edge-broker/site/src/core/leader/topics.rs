@@ -68,9 +68,9 @@ impl PendingTopics {
         check_topic_name(name)?;
         let (site, internal) = (&replica.config.site, is_internal(name));
         let ordinary = replica.table.iter().filter(|topic| !topic.is_internal());
-        let coming = self.creating.keys().filter(|name| !is_internal(name));
+        let pending = self.creating.keys().filter(|name| !is_internal(name));
         let count_max = site.topics_count_max;
-        if !internal && ordinary.count() + coming.count() >= count_max {
+        if !internal && ordinary.count() + pending.count() >= count_max {
             return Err(TopicError::TooMany { count_max });
         }
         let partitions = partitions.unwrap_or(if internal { 1 } else { site.partitions_default });
@@ -98,10 +98,10 @@ impl PendingTopics {
         config: &TopicConfig,
         replica: &Replica,
     ) -> Result<(), TopicError> {
-        let there = replica.table.iter().filter(|topic| topic.config.forward);
-        let coming = self.creating.iter().filter(|(_, (_, forward))| *forward);
-        let names = there.map(|topic| &*topic.name);
-        let mut names = names.chain(coming.map(|(name, _)| name.as_str()));
+        let existing = replica.table.iter().filter(|topic| topic.config.forward);
+        let pending = self.creating.iter().filter(|(_, (_, forward))| *forward);
+        let names = existing.map(|topic| &*topic.name);
+        let mut names = names.chain(pending.map(|(name, _)| name.as_str()));
         let found = names.find(|other| config.forward && names_collide(name, other));
         found.map_or(Ok(()), |other| {
             Err(TopicError::Collides {
@@ -150,8 +150,8 @@ impl<T> Leader<T> {
                 name,
                 member,
             } => Ok(self.found(site_id, name, member, replica)),
-            SiteOp::Join { id, member } => self.let_join(id, member, replica, consensus),
-            SiteOp::Leave { name } => self.let_leave(&name, replica, consensus),
+            SiteOp::Join { id, member } => self.plan_join(id, member, replica, consensus),
+            SiteOp::Leave { name } => self.plan_leave(&name, replica, consensus),
             SiteOp::ForgetCursor { name } => forget_cursor(name, replica),
             SiteOp::Seen { tp, next_offset } => Ok(Planned::Control(Control::Forwarded {
                 progress: vec![(tp, next_offset)],
@@ -162,9 +162,11 @@ impl<T> Leader<T> {
     /// Queues an operation's control entry, followed by the entry with its explicit settings if
     /// there are any.
     pub fn push_awaited(&mut self, control: Control, requester: TopicRequester<T>) {
-        let (given, waiters) = (control.settings_given(), vec![requester]);
+        let (settings, waiters) = (control.settings_entry(), vec![requester]);
         self.controls.push_back(PendingControl { control, waiters });
-        given.into_iter().for_each(|entry| self.push_control(entry));
+        settings
+            .into_iter()
+            .for_each(|entry| self.push_control(entry));
     }
 
     /// Makes a requester wait for a topic creation in progress. Returns the requester if there is
@@ -201,8 +203,8 @@ impl<T> Leader<T> {
         let topic = self
             .topics
             .plan(&name, (partitions, settings), ids, replica, consensus)?;
-        let coming = (topic.id, topic.config.forward);
-        self.topics.creating.insert(name.clone(), coming);
+        let pending = (topic.id, topic.config.forward);
+        self.topics.creating.insert(name.clone(), pending);
         Ok(Planned::Control(Control::TopicCreated {
             id: topic.id,
             name,
@@ -222,9 +224,9 @@ impl<T> Leader<T> {
     ) -> Result<Planned, TopicError> {
         let topic = self.existing(name, replica)?;
         let altered = self.topics.altered.get(&topic.id).cloned();
-        let (least, mut config) = altered.unwrap_or((topic.partitions, topic.config.clone()));
-        let partitions = partitions.unwrap_or(least);
-        check_partitions(partitions, least)?;
+        let (current, mut config) = altered.unwrap_or((topic.partitions, topic.config.clone()));
+        let partitions = partitions.unwrap_or(current);
+        check_partitions(partitions, current)?;
         change(&mut config, &replica.config.site.topic_defaults)?;
         check_level_of(&config, replica, consensus)?;
         if !topic.config.forward {
@@ -245,8 +247,8 @@ impl<T> Leader<T> {
         // From now on, no frame may contain the topic's records, because they would be applied
         // after its deletion.
         self.topics.deleting.push(topic.id);
-        let missed = name == LETTERS || replica.has_uplink(topic.partition(0));
-        let loss = missed.then_some(LossCause::TopicDeleted);
+        let counts_as_loss = name == LETTERS || replica.has_uplink(topic.partition(0));
+        let loss = counts_as_loss.then_some(LossCause::TopicDeleted);
         Ok(Planned::Control(Control::TopicDeleted {
             id: topic.id,
             loss,
@@ -283,11 +285,11 @@ fn check_level_of(
     replica: &Replica,
     consensus: &Consensus,
 ) -> Result<(), TopicError> {
-    let is_known = match consensus.has_peers() {
+    let is_supported = match consensus.has_peers() {
         true => replica.state.level >= Level::SIXTH,
         false => replica.config.site.level >= Level::SIXTH,
     };
-    match config.given_as_text().filter(|_| !is_known) {
+    match config.given_as_text().filter(|_| !is_supported) {
         None => Ok(()),
         Some((name, value)) => Err(TopicError::InvalidSetting {
             name: name.clone(),

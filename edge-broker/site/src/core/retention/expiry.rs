@@ -35,8 +35,8 @@ pub(crate) fn expiring(state: &State) -> impl Iterator<Item = (TopicPartition, u
     let has_records = |marks: &PartitionState| marks.records_between(marks.start, marks.end) > 0;
     state.topics.iter().flat_map(move |(&id, topic)| {
         let all = partitions_of(id, topic.partitions.len()).zip(&topic.partitions);
-        let filled = all.filter(move |(_, marks)| has_records(marks));
-        filled.filter_map(move |(tp, _)| Some((tp, topic.config.expires_after_ms()?)))
+        let non_empty = all.filter(move |(_, marks)| has_records(marks));
+        non_empty.filter_map(move |(tp, _)| Some((tp, topic.config.expires_after_ms()?)))
     })
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn candidates(state: &State, now: Moment, forwarding: bool) -> Vec<Ex
 /// Returns the new start offsets. It checks each candidate again, because settings and progress may
 /// have changed while the offsets were looked up.
 pub(crate) fn plan(state: &State, now: Moment, forwarding: bool, found: &[Expired]) -> Plan {
-    let moved = |one: &Expired| {
+    let new_start = |one: &Expired| {
         let tp = one.partition;
         let retention_ms = state.topics.get(&tp.topic)?.config.expires_after_ms()?;
         let start = one
@@ -69,7 +69,7 @@ pub(crate) fn plan(state: &State, now: Moment, forwarding: bool, found: &[Expire
         (is_old && start > state.partition(tp)?.start).then_some((tp, (start, loss)))
     };
     Plan {
-        moves: found.iter().filter_map(moved).collect_tree(),
+        moves: found.iter().filter_map(new_start).collect_tree(),
         ..Plan::default()
     }
 }

@@ -25,10 +25,10 @@ pub(crate) fn first_expiry(
     let can_expire = |(tp, mark): (TopicPartition, i64)| {
         let topic = state.topics.get(&tp.topic)?;
         let retention_ms = topic.config.expires_after_ms()?;
-        let is_chosen = !topic.config.has_default_retention();
+        let is_explicit = !topic.config.has_default_retention();
         let partition = state.partition(tp)?;
-        let waits = partition.records_between(mark, partition.end) > 0;
-        (is_chosen && waits).then_some((tp, (mark, &topic.name, retention_ms)))
+        let has_backlog = partition.records_between(mark, partition.end) > 0;
+        (is_explicit && has_backlog).then_some((tp, (mark, &topic.name, retention_ms)))
     };
     let waiting: BTreeMap<_, _> = marks.filter_map(can_expire).collect_tree();
     if waiting.is_empty() {

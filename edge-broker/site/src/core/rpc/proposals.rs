@@ -22,7 +22,7 @@ impl<T> Rpc<T> {
             return;
         }
         let (leader, uncommitted) = (consensus.remote_leader(), appender.uncommitted_mut());
-        uncommitted.turn_to(leader);
+        uncommitted.set_leader(leader);
         // A leader accepts no proposals until the first entry of its term is committed.
         let ready = leader.filter(|(_, term)| *term == replica.state.applied_term);
         let Some((to, _)) = ready else { return };

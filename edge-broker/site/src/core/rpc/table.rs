@@ -45,8 +45,11 @@ impl<B, R> RequestTable<B, R> {
         self.last
     }
 
-    pub(super) fn take_if(&mut self, is_it: impl Fn(&Request<B, R>) -> bool) -> Vec<Request<B, R>> {
-        let taken = self.open.extract_if(.., |_, request| is_it(request));
+    pub(super) fn take_if(
+        &mut self,
+        matches: impl Fn(&Request<B, R>) -> bool,
+    ) -> Vec<Request<B, R>> {
+        let taken = self.open.extract_if(.., |_, request| matches(request));
         taken.map(|(_, request)| request).collect()
     }
 
@@ -63,8 +66,9 @@ impl<B, R> RequestTable<B, R> {
     /// `RETRY_MS`.
     pub(super) fn retry(&mut self, now: Now, leader: (u64, u64), mut send: impl FnMut(u64, &B)) {
         for (&id, request) in &mut self.open {
-            let has_it = request.to == Some(leader) && now.mono_ms < request.at_ms + RETRY_MS;
-            if request.response.is_none() && !has_it {
+            let sent_recently =
+                request.to == Some(leader) && now.mono_ms < request.at_ms + RETRY_MS;
+            if request.response.is_none() && !sent_recently {
                 (request.to, request.at_ms) = (Some(leader), now.mono_ms);
                 send(id, &request.body);
             }

@@ -55,7 +55,7 @@ impl<T> TopicRequester<T> {
 impl<T> Rpc<T> {
     /// Queues a local operation for the next leader. A remote one is dropped, because its gateway
     /// retries it.
-    pub fn ask_again(&mut self, requester: TopicRequester<T>) {
+    pub fn requeue(&mut self, requester: TopicRequester<T>) {
         if let Requester::Local(mut request) = requester {
             request.to = None;
             self.topics.add(request);

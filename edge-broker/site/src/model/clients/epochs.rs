@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::moves::News;
+use super::moves::MoveNotice;
 use super::{ClientChange, ClientSession, Clients, SessionMove, StoredClients};
 use crate::model::collect::CollectTree;
 use crate::model::heap::tree_bytes;
@@ -85,8 +85,8 @@ impl Epochs {
 
     /// Stores the epoch of a session that exists.
     fn set(&mut self, client: &str, epoch: Epoch) {
-        if let Some(known) = self.by_id.get_mut(client) {
-            return *known = epoch;
+        if let Some(stored) = self.by_id.get_mut(client) {
+            return *stored = epoch;
         }
         if self.ended.remove(client).is_none() {
             self.id_bytes += id_bytes(client);
@@ -170,22 +170,22 @@ impl Clients {
         client: &str,
         changes: Vec<ClientChange>,
         index: u64,
-    ) -> Vec<News> {
-        let mut news = Vec::new();
+    ) -> Vec<MoveNotice> {
+        let mut notices = Vec::new();
         for change in changes {
             if !self.admits(by, client, &change) {
                 break;
             }
-            news.extend(match change {
+            notices.extend(match change {
                 ClientChange::Claimed {
                     expiry_s, start, ..
                 } => self.claim(by, client, (expiry_s, start), index),
                 ClientChange::Fence { .. } | ClientChange::Unclaimed { .. } => Vec::new(),
                 change if self.is_merged(by, client, &change) => self.merge(client, change, index),
-                change => self.step(by, client, change, index),
+                change => self.apply_change(by, client, change, index),
             });
         }
-        news
+        notices
     }
 
     fn claim(
@@ -194,16 +194,16 @@ impl Clients {
         client: &str,
         (expiry_s, start): (u32, SessionStart),
         index: u64,
-    ) -> Vec<News> {
-        let news = self.step(by, client, ClientChange::Kept(expiry_s), index);
+    ) -> Vec<MoveNotice> {
+        let notices = self.apply_change(by, client, ClientChange::Kept(expiry_s), index);
         if start != SessionStart::Resume {
-            let anew = vec![ClientChange::Ended, ClientChange::Kept(expiry_s)];
-            self.change_by(by, client, anew, index);
+            let restart = vec![ClientChange::Ended, ClientChange::Kept(expiry_s)];
+            self.change_by(by, client, restart, index);
             let since = index;
             let epoch = self.epoch_of(client);
             self.epochs.set(client, Epoch { since, ..epoch });
         }
-        news
+        notices
     }
 
     /// Whether a subscription change is applied although the gateway `by` no longer has the
@@ -212,18 +212,18 @@ impl Clients {
         let Some(session) = self.by_id.get(client) else {
             return false;
         };
-        let is_news = match change {
+        let is_applicable = match change {
             ClientChange::Subscribed(filter, _) => !session.subscriptions.contains_key(filter),
             // A client that is connected elsewhere may have subscribed again.
             ClientChange::Unsubscribed(_) => session.away_since.is_some(),
             _ => false,
         };
-        is_news && session.expiry_s > 0 && !self.is_held_by(by, client)
+        is_applicable && session.expiry_s > 0 && !self.is_held_by(by, client)
     }
 
     /// Applies a late subscription change, and notifies the gateway that has the session to reload
     /// it from its current position.
-    fn merge(&mut self, client: &str, change: ClientChange, index: u64) -> Vec<News> {
+    fn merge(&mut self, client: &str, change: ClientChange, index: u64) -> Vec<MoveNotice> {
         self.change(client, vec![change], index);
         let gateway = self.by_id.get(client).map_or(0, |session| session.gateway);
         let mark = self.mark_of(gateway);
@@ -233,7 +233,7 @@ impl Clients {
         let mut epoch = self.epoch_of(client);
         (epoch.since, epoch.changed) = (index, index);
         self.epochs.set(client, epoch);
-        vec![News {
+        vec![MoveNotice {
             gateway,
             client: client.to_owned(),
             what: SessionMove::Taken,
@@ -241,7 +241,13 @@ impl Clients {
     }
 
     /// Makes a change by the rules of `moves`, and brings the epoch up to date.
-    fn step(&mut self, by: u64, client: &str, change: ClientChange, index: u64) -> Vec<News> {
+    fn apply_change(
+        &mut self,
+        by: u64,
+        client: &str,
+        change: ClientChange,
+        index: u64,
+    ) -> Vec<MoveNotice> {
         let before = self.by_id.get(client).map(|session| session.gateway);
         let mut epoch = self.epoch_of(client);
         match change {
@@ -251,11 +257,11 @@ impl Clients {
             ClientChange::Requested { .. } | ClientChange::Wanted { .. } => epoch.requested_by = by,
             _ => {}
         }
-        let change = self.without_step_back(client, change);
-        let news = self.change_by(by, client, vec![change], index);
+        let change = self.normalise_change(client, change);
+        let notices = self.change_by(by, client, vec![change], index);
         let Some(gateway) = self.by_id.get(client).map(|session| session.gateway) else {
             self.epochs.end(client, by, index);
-            return news;
+            return notices;
         };
         match before {
             Some(before) if before == gateway => {}
@@ -264,17 +270,17 @@ impl Clients {
         }
         epoch.changed = index;
         self.epochs.set(client, epoch);
-        news
+        notices
     }
 
     /// Converts a change to the form that `moves` handles. A handover never moves the position
     /// back, because the session has forgotten which earlier QoS 2 messages its client received.
-    fn without_step_back(&self, client: &str, change: ClientChange) -> ClientChange {
+    fn normalise_change(&self, client: &str, change: ClientChange) -> ClientChange {
         match (change, self.by_id.get(client)) {
             (ClientChange::Requested { ends, .. }, _) => ClientChange::Wanted { ends },
             (ClientChange::HandedOver { to, place }, Some(session)) if to != 0 => {
-                let noted = session.place.unwrap_or(self.mark_of(session.gateway));
-                let place = place.max(noted);
+                let stored = session.place.unwrap_or(self.mark_of(session.gateway));
+                let place = place.max(stored);
                 ClientChange::HandedOver { to, place }
             }
             (change, _) => change,

@@ -35,7 +35,7 @@ pub enum SessionMove {
 
 /// A session's move together with its client, addressed to one gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct News {
+pub(crate) struct MoveNotice {
     /// Store id of the gateway.
     pub(crate) gateway: u64,
     pub(crate) client: String,
@@ -51,29 +51,29 @@ impl Clients {
         client: &str,
         changes: Vec<ClientChange>,
         index: u64,
-    ) -> Vec<News> {
-        let mut news = Vec::new();
+    ) -> Vec<MoveNotice> {
+        let mut notices = Vec::new();
         for change in changes {
-            let has = self.by_id.get(client).map(|session| session.gateway);
-            if matches!(change, ClientChange::Adopted { from } if has != Some(from)) {
+            let holder = self.by_id.get(client).map(|session| session.gateway);
+            if matches!(change, ClientChange::Adopted { from } if holder != Some(from)) {
                 // The client has reconnected in the meantime, so the remaining changes are
                 // obsolete.
                 break;
             }
-            let what = self.follow(by, client, &change, index);
-            news.extend(what.map(|(gateway, what)| News {
+            let what = self.apply_move(by, client, &change, index);
+            notices.extend(what.map(|(gateway, what)| MoveNotice {
                 gateway,
                 client: client.to_owned(),
                 what,
             }));
             if self.may_change(by, client, &change) {
-                let begins = matches!(change, ClientChange::Kept(_));
+                let is_connect = matches!(change, ClientChange::Kept(_));
                 self.change(client, vec![change], index);
-                let session = self.by_id.get_mut(client).filter(|_| begins);
+                let session = self.by_id.get_mut(client).filter(|_| is_connect);
                 session.into_iter().for_each(|one| one.gateway = by);
             }
         }
-        news
+        notices
     }
 
     /// Whether the gateway `by` may make this change, because it has the session or is creating it.
@@ -86,14 +86,14 @@ impl Clients {
     }
 
     /// Moves the session if the change requires it. Returns the gateway to notify and the event.
-    fn follow(
+    fn apply_move(
         &mut self,
         by: u64,
         client: &str,
         change: &ClientChange,
         index: u64,
     ) -> Option<(u64, SessionMove)> {
-        let has = self.by_id.get(client).map(|session| session.gateway);
+        let holder = self.by_id.get(client).map(|session| session.gateway);
         match *change {
             ClientChange::Kept(_) => self.take(by, client, SessionMove::Taken),
             ClientChange::Adopted { .. } => {
@@ -102,12 +102,12 @@ impl Clients {
                 self.take(by, client, SessionMove::Adopted)
             }
             ClientChange::Wanted { ends } => {
-                let has = has.filter(|has| ![0, by].contains(has))?;
-                Some((has, SessionMove::Wanted { by, ends }))
+                let holder = holder.filter(|holder| ![0, by].contains(holder))?;
+                Some((holder, SessionMove::Wanted { by, ends }))
             }
             // This also applies if the session has ended, because the client waits for the
             // handover.
-            ClientChange::HandedOver { to, place } if has.is_none_or(|has| has == by) => {
+            ClientChange::HandedOver { to, place } if holder.is_none_or(|holder| holder == by) => {
                 if let Some(session) = self.by_id.get_mut(client) {
                     (session.gateway, session.place) = (to, Some(place));
                     // The client is connected to the receiving gateway, if there is one.
@@ -122,17 +122,17 @@ impl Clients {
     /// Moves a session to the gateway `by`. A session without its own position continues from the
     /// previous gateway's mark.
     fn take(&mut self, by: u64, client: &str, what: SessionMove) -> Option<(u64, SessionMove)> {
-        let has = self.by_id.get(client)?.gateway;
-        if has == by {
+        let holder = self.by_id.get(client)?.gateway;
+        if holder == by {
             return None;
         }
-        let mark = self.mark_of(has);
+        let mark = self.mark_of(holder);
         let session = self.by_id.get_mut(client)?;
         session.gateway = by;
         if session.expiry_s > 0 {
             session.place.get_or_insert(mark);
         }
-        (has != 0).then_some((has, what))
+        (holder != 0).then_some((holder, what))
     }
 
     /// Transfers the sessions and the mark of a site's only gateway to its new id.
@@ -220,7 +220,7 @@ mod tests {
 
     /// A gateway's mark says nothing about what the clients of other gateways have received.
     #[test]
-    fn each_gateway_speaks_for_its_own_clients() {
+    fn a_mark_applies_only_to_the_sessions_of_its_gateway() {
         let mut clients = clients(A);
         clients.looked(A, 7, Vec::new());
         clients.looked(B, 100, vec![("hmi".into(), Some(99))]);
@@ -248,7 +248,7 @@ mod tests {
     /// An adoption, and the changes that follow it, do not apply if the client has reconnected
     /// since.
     #[test]
-    fn a_client_that_came_back_in_time_is_left_alone() {
+    fn a_reconnect_cancels_a_pending_adoption() {
         let mut clients = clients(A);
         said(&mut clients, B, ClientChange::Kept(60));
         let changes = vec![ClientChange::Adopted { from: A }, ClientChange::Ended];
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_of_a_gateway_that_left_are_nobodys() {
+    fn a_departing_gateway_releases_its_sessions() {
         let mut clients = clients(0);
         clients.looked(0, 7, Vec::new());
         clients.rename_gateway(0, A);

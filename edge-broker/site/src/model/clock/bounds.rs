@@ -38,10 +38,10 @@ pub(super) fn make_room_for_span(spans: &mut Vec<Span>) {
 fn join_spans(spans: &mut Vec<Span>, joins: impl Fn(u64) -> bool) {
     let mut joined = BTreeMap::new();
     for span in spans.extract_if(.., |span| joins(span.boot)) {
-        let whole = joined.entry(span.boot).or_insert_with(|| span.clone());
-        (whole.from, whole.to) = (whole.from.min(span.from), whole.to.max(span.to));
-        if whole.stretch != span.stretch {
-            whole.stretch = ALL_STRETCHES;
+        let merged = joined.entry(span.boot).or_insert_with(|| span.clone());
+        (merged.from, merged.to) = (merged.from.min(span.from), merged.to.max(span.to));
+        if merged.stretch != span.stretch {
+            merged.stretch = ALL_STRETCHES;
         }
     }
     spans.extend(joined.into_values());
@@ -97,7 +97,7 @@ impl Clocks {
             let is_spare = |pair: &[Stretch]| {
                 pair[0].trust != ClockTrust::Unset || pair[0].from_ms == pair[1].from_ms
             };
-            let gone = match older.windows(2).position(is_spare) {
+            let removed = match older.windows(2).position(is_spare) {
                 Some(spare) => spare..spare + 1,
                 None => {
                     let count = older.len();
@@ -105,7 +105,7 @@ impl Clocks {
                     0..count
                 }
             };
-            self.forget_stretches(boot_id, gone);
+            self.forget_stretches(boot_id, removed);
         }
     }
 
@@ -137,17 +137,17 @@ impl Clocks {
     }
 
     /// Removes a range of stretches. Their spans then refer to all remaining stretches of the boot.
-    fn forget_stretches(&mut self, boot_id: u64, gone: std::ops::Range<usize>) {
+    fn forget_stretches(&mut self, boot_id: u64, removed: std::ops::Range<usize>) {
         let spans = self.spans.values_mut().flatten();
         for span in spans.filter(|it| it.boot == boot_id && it.stretch != ALL_STRETCHES) {
-            if gone.contains(&(span.stretch as usize)) {
+            if removed.contains(&(span.stretch as usize)) {
                 span.stretch = ALL_STRETCHES;
-            } else if span.stretch as usize >= gone.end {
-                span.stretch -= gone.len() as u32;
+            } else if span.stretch as usize >= removed.end {
+                span.stretch -= removed.len() as u32;
             }
         }
         if let Some(boot) = self.boots.iter_mut().find(|it| it.id == boot_id) {
-            boot.stretches.drain(gone);
+            boot.stretches.drain(removed);
         }
     }
 
@@ -157,7 +157,7 @@ impl Clocks {
         while self.boots.len() > BOOTS_MAX
             || self.boots.len() > BOOTS_MIN && all_spans(self) > ALL_SPANS_MAX
         {
-            if !(0..self.boots.len()).any(|at| self.give_up(at)) {
+            if !(0..self.boots.len()).any(|at| self.evict_boot(at)) {
                 // No boot can be merged, for example because each belongs to a different gateway.
                 self.forget_boot(0);
             }
@@ -166,7 +166,7 @@ impl Clocks {
 
     /// Removes a boot whose dates were plausible, or else merges it with its gateway's next boot
     /// into a summary. Returns false if the boot has to stay.
-    fn give_up(&mut self, at: usize) -> bool {
+    fn evict_boot(&mut self, at: usize) -> bool {
         let boot = &self.boots[at];
         let was_unset = |boot: &Boot| boot.unset_dates().next().is_some();
         if self.is_newest(boot) {
@@ -177,8 +177,8 @@ impl Clocks {
         }
         let is_next = |it: &Boot| it.store_id == boot.store_id;
         let next = (at + 1..self.boots.len()).find(|next| is_next(&self.boots[*next]));
-        let is_over = |it: &Boot| was_unset(it) && !self.is_newest(it);
-        let Some(next) = next.filter(|next| is_over(&self.boots[*next])) else {
+        let can_merge = |it: &Boot| was_unset(it) && !self.is_newest(it);
+        let Some(next) = next.filter(|next| can_merge(&self.boots[*next])) else {
             return false;
         };
         let dates = boot.unset_dates().chain(self.boots[next].unset_dates());
@@ -195,9 +195,9 @@ impl Clocks {
     }
 
     fn forget_boot(&mut self, at: usize) {
-        let gone = self.boots.remove(at).id;
+        let removed_id = self.boots.remove(at).id;
         self.spans.retain(|_, spans| {
-            spans.retain(|span| span.boot != gone);
+            spans.retain(|span| span.boot != removed_id);
             !spans.is_empty()
         });
     }

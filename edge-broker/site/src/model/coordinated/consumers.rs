@@ -135,8 +135,8 @@ impl Consumers {
     /// Whether a member holds exactly its target in the current epoch, or is temporarily away.
     pub fn is_settled(&self, id: &str) -> bool {
         self.members.get(id).is_some_and(|member| {
-            let has_it = member.epoch == self.epoch && member.held.keys().eq(self.target(id));
-            has_it || member.epoch == Consumer::AWAY
+            let holds_target = member.epoch == self.epoch && member.held.keys().eq(self.target(id));
+            holds_target || member.epoch == Consumer::AWAY
         })
     }
 

@@ -100,12 +100,14 @@ impl Generation {
     pub(crate) fn heap_bytes(&self, copy: Option<&Generation>) -> usize {
         let texts = [&self.protocol_type, &self.protocol, &self.leader].map(|one| text_bytes(one));
         let blobs = self.members.iter().map(|(id, member)| {
-            let twin = copy.and_then(|copy| copy.members.get(id));
-            let mut twins = twin.into_iter().flat_map(GroupMember::blobs);
-            let own = member
-                .blobs()
-                .filter(|blob| twins.next().is_none_or(|one| one.as_ptr() != blob.as_ptr()));
-            own.map(|blob| block_bytes(blob.len())).sum::<usize>()
+            let copied = copy.and_then(|copy| copy.members.get(id));
+            let mut copied_blobs = copied.into_iter().flat_map(GroupMember::blobs);
+            let unshared = member.blobs().filter(|blob| {
+                copied_blobs
+                    .next()
+                    .is_none_or(|one| one.as_ptr() != blob.as_ptr())
+            });
+            unshared.map(|blob| block_bytes(blob.len())).sum::<usize>()
         });
         map_bytes(&self.members, GroupMember::heap_bytes) + blobs.chain(texts).sum::<usize>()
     }

@@ -181,8 +181,8 @@ impl Cursors {
 
     /// Whether another cursor of this kind can be added within the limit.
     pub fn can_add(&self, kind: CursorKind) -> bool {
-        let is_alike = |it: &&CursorState| it.config.kind.is_local() == kind.is_local();
-        self.others().filter(is_alike).count() < kind.count_max()
+        let shares_limit = |it: &&CursorState| it.config.kind.is_local() == kind.is_local();
+        self.others().filter(shares_limit).count() < kind.count_max()
     }
 
     /// Whether `central` is an uplink according to the log.
@@ -193,13 +193,13 @@ impl Cursors {
     /// Whether writing these uplinks to the log would change anything. It never does for a gateway
     /// that has only ever had `[central]`, or no uplink.
     pub fn differ_from(&self, configs: &[CursorConfig]) -> bool {
-        let is_news = |config: &CursorConfig| match self.get(&config.name) {
-            Some(known) => known.config != *config,
+        let differs = |config: &CursorConfig| match self.get(&config.name) {
+            Some(stored) => stored.config != *config,
             None if config.is_central() => *config != CursorConfig::central(),
             None => self.can_add(config.kind),
         };
         let has_central = configs.iter().any(CursorConfig::is_central);
-        configs.iter().any(is_news)
+        configs.iter().any(differs)
             || has_central != self.has_central() && self.others().next().is_some()
     }
 
@@ -368,11 +368,11 @@ impl State {
     }
 
     fn samples_of(&self, name: &str, tp: TopicPartition) -> Option<&[(i64, i64)]> {
-        let own = self
+        let position = self
             .cursors()
             .get(name)
             .and_then(|it| it.positions.get(&tp));
-        Some(own.map_or(&self.partition(tp)?.samples, |own| &own.samples))
+        Some(position.map_or(&self.partition(tp)?.samples, |position| &position.samples))
     }
 
     /// The position of a local cursor in an external log, which is empty if it has none yet.
@@ -484,8 +484,8 @@ impl State {
     /// The first offset whose timestamp an uplink may still have to correct.
     pub(super) fn first_unsent(&self, tp: TopicPartition) -> i64 {
         let least = self.delivery(tp, self.cursors().has_central()).least;
-        let of_central = |it: &PartitionState| it.forwarded.max(it.start);
-        least.or(self.partition(tp).map(of_central)).unwrap_or(0)
+        let central_mark = |it: &PartitionState| it.forwarded.max(it.start);
+        least.or(self.partition(tp).map(central_mark)).unwrap_or(0)
     }
 
     /// Applies an entry about cursors.
@@ -510,15 +510,15 @@ impl State {
     fn declare_cursors(&mut self, configs: Vec<CursorConfig>, applied: &mut Applied) {
         self.ledger.cursors.is_central_dropped = !configs.iter().any(CursorConfig::is_central);
         for config in configs {
-            if let Some(known) = self.ledger.cursors.by_name.get_mut(&config.name) {
-                if known.config.kind != config.kind {
-                    (known.plans, known.plan_bytes) = (BTreeMap::new(), 0);
+            if let Some(stored) = self.ledger.cursors.by_name.get_mut(&config.name) {
+                if stored.config.kind != config.kind {
+                    (stored.plans, stored.plan_bytes) = (BTreeMap::new(), 0);
                 }
                 let has_new_input =
-                    config.kind == CursorKind::Rule && config.topics != known.config.topics;
-                known.config = config;
+                    config.kind == CursorKind::Rule && config.topics != stored.config.topics;
+                stored.config = config;
                 if has_new_input && self.level >= Level::RULE_STARTS {
-                    known.start_in_new_input(&self.topics);
+                    stored.start_in_new_input(&self.topics);
                 }
             } else if config.is_central() || self.cursors().can_add(config.kind) {
                 let (name, cursor) = (config.name.clone(), self.new_cursor(config));
@@ -676,7 +676,7 @@ impl State {
     }
 
     /// Whether `central` forwards a topic with `hold = false`.
-    pub(super) fn is_central_passed(&self, topic: &TopicState) -> bool {
+    pub(super) fn is_central_without_hold(&self, topic: &TopicState) -> bool {
         let cursors = self.cursors();
         cursors.central_holds(topic, cursors.has_central()) == Some(false)
     }

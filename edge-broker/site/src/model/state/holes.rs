@@ -52,28 +52,28 @@ impl Holes {
 
     /// How many of these records have not been recorded as lost before.
     pub fn not_told(&self, lost: &LostOffsets) -> u64 {
-        let of_it = |known: &&LostOffsets| {
+        let same_partition = |known: &&LostOffsets| {
             known.topic_name == lost.topic_name && known.partition == lost.partition
         };
-        let known = self.lost.iter().filter(of_it);
+        let known = self.lost.iter().filter(same_partition);
         let known = known.map(|known| (known.first, known.last + 1)).collect();
-        let untold = uncovered(lost.first, lost.last + 1, known).into_iter();
-        untold.map(|(from, to)| (to - from) as u64).sum()
+        let unrecorded = uncovered(lost.first, lost.last + 1, known).into_iter();
+        unrecorded.map(|(from, to)| (to - from) as u64).sum()
     }
 
     /// Takes note of lost records.
     pub fn add(&mut self, lost: LostOffsets) {
-        let joins = self.lost.last_mut().filter(|known| {
+        let adjacent = self.lost.last_mut().filter(|known| {
             known.topic_name == lost.topic_name
                 && known.partition == lost.partition
                 && known.last + 1 == lost.first
         });
-        match joins {
+        match adjacent {
             Some(known) => known.last = lost.last,
             None => self.lost.push(lost),
         }
-        let beyond = self.lost.len().saturating_sub(LOST_MAX);
-        self.lost.drain(..beyond);
+        let excess = self.lost.len().saturating_sub(LOST_MAX);
+        self.lost.drain(..excess);
     }
 
     /// Forgets the lost records, which were another gateway's.
@@ -95,8 +95,8 @@ impl Holes {
 /// The end of every partition that slices must cover.
 pub fn ends(state: &State) -> BTreeMap<TopicPartition, i64> {
     let mut ends = BTreeMap::new();
-    for (&topic, known) in &state.topics {
-        for (partition, marks) in (0..).zip(&known.partitions) {
+    for (&topic, topic_state) in &state.topics {
+        for (partition, marks) in (0..).zip(&topic_state.partitions) {
             ends.insert(TopicPartition { topic, partition }, marks.end);
         }
     }

@@ -120,7 +120,7 @@ impl State {
     }
 
     /// Registers records that the disk lost. Each counts once, however often it is reported.
-    pub(super) fn lose(&mut self, lost: &[Span], applied: &mut Applied) {
+    pub(super) fn record_lost(&mut self, lost: &[Span], applied: &mut Applied) {
         for &(tp, from, to) in lost {
             let topic_name = self.topic_name(Some(tp.topic));
             let Some(marks) = self.partition_mut(tp) else {
@@ -149,11 +149,16 @@ impl State {
 
     /// Starts a new incarnation under `store_id`, recording the lost records and making all offsets
     /// jump ahead.
-    pub(super) fn jump(&mut self, store_id: u64, lost: &[Span], applied: &mut Applied) {
+    pub(super) fn start_incarnation(
+        &mut self,
+        store_id: u64,
+        lost: &[Span],
+        applied: &mut Applied,
+    ) {
         if self.incarnation == store_id {
             return;
         }
-        self.lose(lost, applied);
+        self.record_lost(lost, applied);
         // The very first incarnation needs no jump, because no offsets were assigned before it.
         if self.incarnation != 0 || self.topics.values().any(|t| !t.partitions.is_empty()) {
             self.jump_offsets(INCARNATION_JUMP, applied);

@@ -33,7 +33,7 @@ impl Abandoned {
             || self.only.as_ref().is_some_and(is_excepted)
     }
 
-    fn first_of(&self, partition: u32) -> i64 {
+    fn first_offset_in(&self, partition: u32) -> i64 {
         let span = self.spans.get(partition as usize);
         span.map_or(0, |span| span.from)
     }
@@ -61,7 +61,7 @@ impl ResendState {
         self.jobs.retain(|it| it.uplink != name);
     }
 
-    fn numbered(&mut self, number: u64) -> Option<&mut Abandoned> {
+    fn by_number(&mut self, number: u64) -> Option<&mut Abandoned> {
         self.abandoned.iter_mut().find(|it| it.number == number)
     }
 
@@ -81,21 +81,21 @@ impl ResendState {
         skipped.except = filters.to_vec();
         for span in &mut skipped.spans {
             span.to = span.from;
-            span.from = start.map_or(0, |it| it.first_of(span.partition));
+            span.from = start.map_or(0, |it| it.first_offset_in(span.partition));
         }
         self.abandoned.push(skipped);
     }
 
     /// Moves the records that earlier filters abandoned back to the backlog if the uplink has not
     /// reached them yet, because the new filters apply to them.
-    fn reclaim_unpassed(&mut self, backlog: &mut Abandoned) {
+    fn reclaim_unreached(&mut self, backlog: &mut Abandoned) {
         for earlier in &mut self.abandoned {
             if earlier.cause != Cause::Filters || !earlier.has_same_uplink_and_topic(backlog) {
                 continue;
             }
             let mut is_cut = false;
             for span in &mut earlier.spans {
-                let mark = backlog.first_of(span.partition);
+                let mark = backlog.first_offset_in(span.partition);
                 is_cut |= span.to > mark;
                 span.to = span.to.min(mark);
             }
@@ -153,12 +153,12 @@ impl State {
                 applied.selections_changed = true;
             }
             ResendChange::Counted(number, count) => {
-                if let Some(one) = resend.numbered(number) {
+                if let Some(one) = resend.by_number(number) {
                     one.count = Some(count);
                 }
             }
             ResendChange::SentMatching(number, filters) => {
-                if let Some(one) = resend.numbered(number) {
+                if let Some(one) = resend.by_number(number) {
                     add_filters(&mut one.except, &filters);
                     one.invalidate();
                     if one.cause == Cause::Trial {
@@ -274,7 +274,7 @@ impl State {
             backlog.except = after.clone().unwrap_or_default();
             // If this change abandons nothing itself, an earlier one has counted the records.
             backlog.is_in_ledger = backlog.is_empty();
-            resend.reclaim_unpassed(&mut backlog);
+            resend.reclaim_unreached(&mut backlog);
             if after.is_some() && takes(uplink, topic) {
                 resend.abandoned.push(backlog);
             }
@@ -290,31 +290,31 @@ impl State {
     }
 
     /// Returns whether the entry stays.
-    fn tidy_one(&mut self, one: &mut Abandoned) -> bool {
-        let Some(topic) = self.topics.get(&one.topic) else {
+    fn tidy_one(&mut self, entry: &mut Abandoned) -> bool {
+        let Some(topic) = self.topics.get(&entry.topic) else {
             return false;
         };
-        if one.count.is_none() && one.only.is_none() && one.except.is_empty() {
-            let spans = one.spans.iter().zip(&topic.partitions);
+        if entry.count.is_none() && entry.only.is_none() && entry.except.is_empty() {
+            let spans = entry.spans.iter().zip(&topic.partitions);
             let counts = spans.map(|(span, it)| it.records_between(span.from, span.to));
-            one.count = Some(counts.sum());
+            entry.count = Some(counts.sum());
         }
         let resend = &mut self.ledger.cursors.resend;
-        let uplink = named(&resend.selections.uplinks, &one.uplink);
-        if one.is_empty() || one.cause.keeps_mark() && takes(uplink, topic) {
+        let uplink = named(&resend.selections.uplinks, &entry.uplink);
+        if entry.is_empty() || entry.cause.keeps_mark() && takes(uplink, topic) {
             return false;
         }
-        if one.number == 0 {
+        if entry.number == 0 {
             resend.last_number += 1;
-            one.number = resend.last_number;
+            entry.number = resend.last_number;
         }
-        let is_due = !one.is_in_ledger && !one.is_on_trial && one.cause != Cause::Trial;
-        if let Some(count) = one.count.filter(|_| is_due) {
-            one.is_in_ledger = true;
+        let is_due = !entry.is_in_ledger && !entry.is_on_trial && entry.cause != Cause::Trial;
+        if let Some(count) = entry.count.filter(|_| is_due) {
+            entry.is_in_ledger = true;
             let cause = LossCause::Unsubscribed;
             (self.ledger).add(
                 cause,
-                Some(one.topic),
+                Some(entry.topic),
                 &topic.name,
                 count,
                 self.site_time_ms,

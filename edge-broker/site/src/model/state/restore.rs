@@ -83,7 +83,7 @@ impl State {
 
     /// Counts records that a backup could not read as lost by the disk.
     pub fn count_missing(&mut self, spans: &[Span]) {
-        self.lose(spans, &mut Applied::default());
+        self.record_lost(spans, &mut Applied::default());
     }
 
     /// Empties the ordinary topics. The ledger counts the records that an uplink or a consumer
@@ -165,11 +165,11 @@ impl State {
         ends.collect()
     }
 
-    fn drop_plans(&mut self, goes: impl Fn(TopicPartition) -> bool) {
+    fn drop_plans(&mut self, is_dropped: impl Fn(TopicPartition) -> bool) {
         let cursors = self.cursors();
         let all = cursors.others().chain(cursors.get(CENTRAL));
         let dropped = all.map(|cursor| {
-            let planned = cursor.plans.keys().filter(|tp| goes(**tp));
+            let planned = cursor.plans.keys().filter(|tp| is_dropped(**tp));
             Control::Planned {
                 cursor: cursor.config.name.clone(),
                 term: self.applied_term,

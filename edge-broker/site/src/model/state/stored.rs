@@ -15,9 +15,9 @@ use crate::model::control::Level;
 pub(super) const VERSION: u8 = 1;
 
 /// The gateways that have the sessions of MQTT clients, and their marks.
-type OfClients = (Vec<u64>, BTreeMap<u64, u64>);
+type ClientGateways = (Vec<u64>, BTreeMap<u64, u64>);
 /// The stored gateways and marks of devices.
-type OfDevices = (BTreeMap<u64, u64>, BTreeMap<String, u64>);
+type DeviceGateways = (BTreeMap<u64, u64>, BTreeMap<String, u64>);
 
 /// A part that is no longer used. Versions up to 0.3 store the last moments of earlier leaders in
 /// it.
@@ -32,7 +32,7 @@ fn take<T: DeserializeOwned>(rest: &mut &[u8]) -> Option<T> {
 
 /// Decodes a part that was added to the stored form later. It follows the other parts, and is
 /// missing if an older program wrote the state.
-fn take_later<T: Default + DeserializeOwned>(rest: &mut &[u8]) -> Option<T> {
+fn take_or_default<T: Default + DeserializeOwned>(rest: &mut &[u8]) -> Option<T> {
     if rest.is_empty() {
         return Some(T::default());
     }
@@ -65,8 +65,9 @@ impl Serialize for Parts<'_> {
             out.serialize_element(&state.members.reached)?;
         }
         if state.level >= Level::SIXTH {
-            let given: Vec<_> = state.topics.values().map(|one| &one.config.given).collect();
-            out.serialize_element(&(given, &state.coordinated, &state.transactions))?;
+            let topic_settings: Vec<_> =
+                state.topics.values().map(|one| &one.config.given).collect();
+            out.serialize_element(&(topic_settings, &state.coordinated, &state.transactions))?;
         }
         if state.level >= Level::SEVENTH {
             out.serialize_element(&(&state.ledger.recent, &state.coordinated.owners))?;
@@ -107,32 +108,33 @@ impl State {
 
     fn decode_parts(mut rest: &[u8]) -> Option<State> {
         let mut state: State = take(&mut rest)?;
-        state.clocks = take_later(&mut rest)?;
-        state.link = take_later(&mut rest)?;
-        state.ages = take_later(&mut rest)?;
-        state.holes = take_later(&mut rest)?;
-        (state.level, state.writers) = take_later(&mut rest)?;
-        state.sessions = take_later(&mut rest)?;
-        state.clients = take_later(&mut rest)?;
-        state.members = take_later(&mut rest)?;
-        take_later::<Unused>(&mut rest)?;
-        let ((gateways, marks), of_devices): (OfClients, OfDevices) = take_later(&mut rest)?;
-        state.members.reached = take_later(&mut rest)?;
-        let given: Vec<BTreeMap<String, String>>;
-        (given, state.coordinated, state.transactions) = take_later(&mut rest)?;
-        state.ledger.recent = take_later(&mut rest)?;
-        state.coordinated.owners = take_later(&mut rest)?;
-        state.clients.set_owners(take_later(&mut rest)?);
-        state.clients.epochs = take_later(&mut rest)?;
-        state.ledger.cursors = take_later(&mut rest)?;
-        state.sessions.jumps = take_later(&mut rest)?;
-        (state.ledger.cursors.late, state.ages.set_back) = take_later(&mut rest)?;
-        state.ledger.cursors.resend = take_later(&mut rest)?;
-        for (topic, given) in state.topics.values_mut().zip(given) {
-            topic.config.given = given;
+        state.clocks = take_or_default(&mut rest)?;
+        state.link = take_or_default(&mut rest)?;
+        state.ages = take_or_default(&mut rest)?;
+        state.holes = take_or_default(&mut rest)?;
+        (state.level, state.writers) = take_or_default(&mut rest)?;
+        state.sessions = take_or_default(&mut rest)?;
+        state.clients = take_or_default(&mut rest)?;
+        state.members = take_or_default(&mut rest)?;
+        take_or_default::<Unused>(&mut rest)?;
+        let ((gateways, marks), devices): (ClientGateways, DeviceGateways) =
+            take_or_default(&mut rest)?;
+        state.members.reached = take_or_default(&mut rest)?;
+        let topic_settings: Vec<BTreeMap<String, String>>;
+        (topic_settings, state.coordinated, state.transactions) = take_or_default(&mut rest)?;
+        state.ledger.recent = take_or_default(&mut rest)?;
+        state.coordinated.owners = take_or_default(&mut rest)?;
+        state.clients.set_owners(take_or_default(&mut rest)?);
+        state.clients.epochs = take_or_default(&mut rest)?;
+        state.ledger.cursors = take_or_default(&mut rest)?;
+        state.sessions.jumps = take_or_default(&mut rest)?;
+        (state.ledger.cursors.late, state.ages.set_back) = take_or_default(&mut rest)?;
+        state.ledger.cursors.resend = take_or_default(&mut rest)?;
+        for (topic, topic_settings) in state.topics.values_mut().zip(topic_settings) {
+            topic.config.given = topic_settings;
         }
         state.clients.set_gateways(gateways, marks);
-        state.sessions.set_gateways(of_devices.0, of_devices.1);
+        state.sessions.set_gateways(devices.0, devices.1);
         state.note_compacted_topics();
         let is_known = (Level::FIRST..=Level::NEWEST).contains(&state.level);
         (rest.is_empty() && is_known).then_some(state)

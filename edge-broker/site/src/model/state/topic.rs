@@ -70,7 +70,7 @@ impl State {
     }
 
     /// Stores the settings that were set explicitly for a topic.
-    pub(super) fn note_given(&mut self, id: TopicId, given: BTreeMap<String, String>) {
+    pub(super) fn store_settings(&mut self, id: TopicId, given: BTreeMap<String, String>) {
         if let Some(topic) = self.topics.get_mut(&id) {
             topic.config.given = given;
         }
@@ -133,14 +133,14 @@ impl State {
         self.count_unread_by_groups(tp, start, is_deletion);
         let missed = self.count_undelivered(tp, start, loss.unwrap_or(LossCause::Retention));
         let missed = missed.max(self.count_unforwarded(tp, start, loss));
-        let is_letters = self.topic_name(Some(tp.topic)) == LETTERS;
+        let is_dead_letters = self.topic_name(Some(tp.topic)) == LETTERS;
         let Some(marks) = self.partition_mut(tp) else {
             return 0;
         };
         let to = start.min(marks.end);
         let unseen = marks.records_between(marks.forwarded, to) as i64;
         marks.move_start(start);
-        if is_letters && unseen > 0 {
+        if is_dead_letters && unseen > 0 {
             // Unseen dead letters still count as unseen after they are deleted.
             marks.forwarded = marks.start - unseen;
         }
@@ -162,9 +162,9 @@ impl State {
             return 0;
         };
         let count = marks.records_between(marks.forwarded.max(marks.start), to.min(marks.end));
-        let (is_passed, now_ms) = (self.is_central_passed(topic), self.site_time_ms);
+        let (is_unheld, now_ms) = (self.is_central_without_hold(topic), self.site_time_ms);
         let ledger = &mut self.ledger;
         ledger.add(cause, Some(tp.topic), &topic.name, count, now_ms);
-        if is_passed { 0 } else { count }
+        if is_unheld { 0 } else { count }
     }
 }

@@ -76,7 +76,7 @@ impl Written {
     /// Returns the original offset of a duplicate batch, or `None` if the batch is new and in
     /// sequence.
     pub fn offset_of(&self, header: &BatchHeader) -> Result<Option<i64>, Refused> {
-        let (first, last) = numbers(header);
+        let (first, last) = sequence_range(header);
         let Some(&(_, newest, _)) = self.batches.last() else {
             return Ok(None);
         };
@@ -101,10 +101,10 @@ impl Written {
             self.epoch = header.producer_epoch;
             self.batches.clear();
         }
-        let (first, last) = numbers(header);
+        let (first, last) = sequence_range(header);
         self.batches.push((first, last, header.base_offset));
-        let beyond = self.batches.len().saturating_sub(BATCHES_MAX);
-        self.batches.drain(..beyond);
+        let excess = self.batches.len().saturating_sub(BATCHES_MAX);
+        self.batches.drain(..excess);
     }
 
     /// A producer's epoch and the sequence number of its last record.
@@ -114,8 +114,8 @@ impl Written {
 
     /// Whether the device's record with this sequence number is stored.
     pub fn has(&self, number: i64) -> bool {
-        let of_it = |&(from, to): &(i64, i64)| (from..to).contains(&number);
-        self.ranges.iter().any(of_it)
+        let covers = |&(from, to): &(i64, i64)| (from..to).contains(&number);
+        self.ranges.iter().any(covers)
     }
 
     /// The sequence number after a device's last stored record.
@@ -126,8 +126,8 @@ impl Written {
     /// Marks a device's sequence numbers `from..to` as written.
     pub fn note_range(&mut self, from: i64, to: i64) {
         add_span(&mut self.ranges, from, to);
-        let beyond = self.ranges.len().saturating_sub(RANGES_MAX);
-        self.ranges.drain(..beyond);
+        let excess = self.ranges.len().saturating_sub(RANGES_MAX);
+        self.ranges.drain(..excess);
     }
 
     /// The partitions that hold all records of a device, or `None` if they are unknown because
@@ -140,15 +140,15 @@ impl Written {
     /// Adds a partition to those that hold a device's records. Returns whether the list changed.
     pub fn note_partition(&mut self, tp: TopicPartition) -> bool {
         let found = self.partitions.binary_search(&tp);
-        let news = found
+        let slot = found
             .err()
             .filter(|_| self.partitions.len() <= PARTITIONS_MAX);
-        news.inspect(|at| self.partitions.insert(*at, tp)).is_some()
+        slot.inspect(|at| self.partitions.insert(*at, tp)).is_some()
     }
 }
 
 /// The first and last sequence number of a producer's batch.
-fn numbers(header: &BatchHeader) -> (i32, i32) {
+fn sequence_range(header: &BatchHeader) -> (i32, i32) {
     let first = header.base_sequence;
     (
         first,
@@ -226,18 +226,18 @@ impl Writers {
         };
         let half = rows.len() / 2;
         let (_, &mut middle, _) = rows.select_nth_unstable(half);
-        let is_there =
+        let is_in_topic =
             |writer: &Writer| matches!(writer, Writer::Producer(_, tp) if tp.topic == topic);
         self.0
-            .retain(|writer, written| !is_there(writer) || written.index > middle);
+            .retain(|writer, written| !is_in_topic(writer) || written.index > middle);
     }
 
     /// Frees a row for a writer if needed. One device cannot make the gateway forget others,
     /// however often it boots.
     fn evict_for(&mut self, writer: &Writer) {
         if let Writer::Device(name, _) = writer {
-            let of_device = |boot| Writer::Device(name.clone(), boot);
-            let boots = self.0.range(of_device(0)..=of_device(u64::MAX));
+            let key_for = |boot| Writer::Device(name.clone(), boot);
+            let boots = self.0.range(key_for(0)..=key_for(u64::MAX));
             let oldest = boots.clone().min_by_key(|(_, written)| written.index);
             if boots.count() >= BOOTS_MAX
                 && let Some(oldest) = oldest.map(|(writer, _)| writer.clone())
@@ -255,16 +255,17 @@ impl Writers {
     fn forget_half(&mut self) {
         let is_device = |writer: &Writer| matches!(writer, Writer::Device(..));
         let devices = self.0.keys().filter(|writer| is_device(writer)).count();
-        let of_devices = 2 * devices > self.0.len();
-        let many = self
+        let evicts_devices = 2 * devices > self.0.len();
+        let candidates = self
             .0
             .iter()
-            .filter(|(writer, _)| is_device(writer) == of_devices);
-        let mut indexes: Vec<u64> = many.map(|(_, written)| written.index).collect();
+            .filter(|(writer, _)| is_device(writer) == evicts_devices);
+        let mut indexes: Vec<u64> = candidates.map(|(_, written)| written.index).collect();
         let half = indexes.len() / 2;
         let (_, &mut middle, _) = indexes.select_nth_unstable(half);
-        self.0
-            .retain(|writer, written| is_device(writer) != of_devices || written.index > middle);
+        self.0.retain(|writer, written| {
+            is_device(writer) != evicts_devices || written.index > middle
+        });
     }
 }
 

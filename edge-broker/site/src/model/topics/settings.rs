@@ -213,8 +213,8 @@ impl TopicConfig {
     /// Sets one setting by its name.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), TopicError> {
         let setting = TopicSetting::named(name, value)?;
-        let read = setting.values.read(value);
-        let set = read.and_then(|text| self.set_field(name, &text).map(|()| text));
+        let normalised = setting.values.read(value);
+        let set = normalised.and_then(|text| self.set_field(name, &text).map(|()| text));
         let text = set.ok_or_else(|| invalid(name, value, setting.allowed()))?;
         let text = self.field(name).unwrap_or(text);
         self.given.insert(name.to_owned(), text);

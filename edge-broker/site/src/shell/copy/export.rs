@@ -23,8 +23,8 @@ impl Site {
         match request {
             CopyRequest::Checkpoint { index, from_byte } => {
                 if index == 0 {
-                    let asked = self.ask(move |state| checkpoint(state, id));
-                    *cached = asked.await.ok()?;
+                    let query = self.ask(move |state| checkpoint(state, id));
+                    *cached = query.await.ok()?;
                 }
                 let found = cached.as_ref();
                 let found = found.filter(|found| index == 0 || found.index == index)?;

@@ -54,7 +54,7 @@ pub async fn copy_into(
     let filled = fill(copier, import, ask, progress, |_| {}).await;
     let save = move || {
         let saved = filled.and_then(|(checkpoint, copied)| {
-            store.end_import(&checkpoint).map_err(not_saved)?;
+            store.end_import(&checkpoint).map_err(save_error)?;
             Ok(copied)
         });
         store.close();
@@ -80,7 +80,7 @@ fn open_empty(dir: &Path, config: StoreConfig) -> Result<Opened, CopyError> {
     Ok((store, copier, Box::new(import)))
 }
 
-fn not_saved(error: PersistError) -> CopyError {
+fn save_error(error: PersistError) -> CopyError {
     CopyError::Disk(match error {
         PersistError::Full { .. } => DiskError::Full,
         PersistError::ReadOnly => DiskError::ReadOnly,
@@ -103,8 +103,8 @@ async fn fill(
                 let answer = ask(request).await.unwrap_or(CopyAnswer::NotNow);
                 if copier.handle_answer(answer)? {
                     pause = PAUSE_MIN;
-                    let (done, all) = copier.progress();
-                    progress(done, all);
+                    let (done, total) = copier.progress();
+                    progress(done, total);
                     continue;
                 }
                 import = back_off(import, &mut pause).await?;
@@ -112,15 +112,15 @@ async fn fill(
             Todo::Free(starts) => {
                 import = set_starts(import, starts, &free).await;
                 if copier.may_pack() {
-                    import = with(import, |import| import.enable_packs()).await?;
+                    import = run_blocking(import, |import| import.enable_packs()).await?;
                 }
             }
             Todo::Store(entries) => {
-                import = with(import, move |import| import.add(entries)).await?;
+                import = run_blocking(import, move |import| import.add(entries)).await?;
             }
-            Todo::Close => import = with(import, |import| import.close()).await?,
+            Todo::Close => import = run_blocking(import, |import| import.close()).await?,
             Todo::Save(checkpoint) => {
-                with(import, |import| import.close()).await?;
+                run_blocking(import, |import| import.close()).await?;
                 return Ok((checkpoint, copier.copied()));
             }
         }
@@ -149,7 +149,7 @@ async fn back_off(
 ) -> Result<Box<dyn LogImport>, CopyError> {
     if *pause == PAUSE_MAX {
         // The wait may be long, so save what has arrived to avoid copying it again.
-        import = with(import, |import| import.close()).await?;
+        import = run_blocking(import, |import| import.close()).await?;
     }
     smol::Timer::after(*pause).await;
     *pause = PAUSE_MAX.min(2 * *pause);
@@ -157,12 +157,12 @@ async fn back_off(
 }
 
 /// Runs `work` on a blocking thread, and hands the import back.
-async fn with(
+async fn run_blocking(
     mut import: Box<dyn LogImport>,
     work: impl FnOnce(&mut dyn LogImport) -> Result<(), DiskError> + Send + 'static,
 ) -> Result<Box<dyn LogImport>, CopyError> {
-    let worked = smol::unblock(move || work(&mut *import).map(|()| import)).await;
-    Ok(worked?)
+    let result = smol::unblock(move || work(&mut *import).map(|()| import)).await;
+    Ok(result?)
 }
 
 impl Site {
@@ -192,19 +192,22 @@ impl Site {
         progress: impl Fn(u64, u64),
     ) -> Result<Copied, CopyError> {
         let shared = self.shared();
-        let (begins, begun) = smol::channel::bounded(1);
-        shared.inbox.post(Event::CopyWanted(begins));
-        let mut standstill = Standstill { shared, ends: true };
-        let begun = begun.recv().await;
-        let (copier, import) = begun.map_err(|_| CopyError::NotBehind)?;
+        let (start_sender, started) = smol::channel::bounded(1);
+        shared.inbox.post(Event::CopyWanted(start_sender));
+        let mut standstill = PauseGuard {
+            shared,
+            resumes: true,
+        };
+        let started = started.recv().await;
+        let (copier, import) = started.map_err(|_| CopyError::NotBehind)?;
         let free = |starts| shared.jobs.post(Job::Starts(starts));
         let (checkpoint, copied) = fill(copier, import, ask, progress, free).await?;
         // From here on, the log must not change until the next start.
-        standstill.ends = false;
-        let (saves, saved) = smol::channel::bounded(1);
-        shared.jobs.post(Job::EndImport(checkpoint, saves));
+        standstill.resumes = false;
+        let (save_sender, saved) = smol::channel::bounded(1);
+        shared.jobs.post(Job::EndImport(checkpoint, save_sender));
         match saved.recv().await {
-            Ok(saved) => saved.map_err(not_saved)?,
+            Ok(saved) => saved.map_err(save_error)?,
             Err(_) => return Err(CopyError::NotBehind),
         }
         Ok(copied)
@@ -212,15 +215,15 @@ impl Site {
 }
 
 /// A guard for the time in which the local Raft log is paused because a copy is replacing it.
-struct Standstill<'a> {
+struct PauseGuard<'a> {
     shared: &'a Shared,
     /// Whether dropping the guard resumes the log.
-    ends: bool,
+    resumes: bool,
 }
 
-impl Drop for Standstill<'_> {
+impl Drop for PauseGuard<'_> {
     fn drop(&mut self) {
-        if self.ends {
+        if self.resumes {
             self.shared.inbox.post(Event::CopyOver);
         }
     }

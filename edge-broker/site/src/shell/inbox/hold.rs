@@ -55,8 +55,8 @@ impl Inbox {
         if let Some(hold) = &mut state.hold {
             hold.until = (Instant::now() + STALL_MAX).min(hold.since + HOLD_MAX);
         }
-        let (spender, ticket) = ticket(state.taken);
-        self.count_in(&mut state, request.bytes());
+        let (spender, ticket) = ticket(state.accepted);
+        self.charge(&mut state, request.bytes());
         state.waiting.ahead.push((spender, request));
         self.notify(state);
         Ok(ticket)

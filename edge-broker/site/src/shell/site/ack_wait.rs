@@ -22,7 +22,7 @@ pub struct Goal {
     /// Each record's position in the request, its partition and its level.
     records: Vec<(usize, TopicPartition, AckLevel)>,
     /// The number of dead letters that had been stored before these records were appended.
-    letters: i64,
+    dead_letters: i64,
 }
 
 impl Goal {
@@ -51,7 +51,7 @@ impl Site {
     pub fn goal(&self) -> Goal {
         Goal {
             records: Vec::new(),
-            letters: self.letters(),
+            dead_letters: self.dead_letters(),
         }
     }
 
@@ -69,19 +69,19 @@ impl Site {
         let (site, index) = (self.clone(), self.committed_index());
         async move {
             let shared = site.shared();
-            let mut further = shared.further.listen();
+            let mut progressed = shared.progressed.listen();
             let wants_site = !goal.offsets(&appended, AckLevel::Site).is_empty();
             if wants_site && appended.level < AckLevel::Site {
                 while shared.copied_index.load(Ordering::Acquire) < index {
-                    further.heard().await;
+                    progressed.heard().await;
                 }
                 appended.level = AckLevel::Site;
             }
             let spans = goal.offsets(&appended, AckLevel::Central);
             while !site.is_forwarded(&spans)? {
-                further.heard().await;
+                progressed.heard().await;
             }
-            if !spans.is_empty() && site.letters() == goal.letters {
+            if !spans.is_empty() && site.dead_letters() == goal.dead_letters {
                 appended.level = AckLevel::Central;
             }
             Ok(appended)
@@ -102,10 +102,11 @@ impl Site {
     }
 
     /// The total number of dead letters that have ever been stored.
-    fn letters(&self) -> i64 {
+    fn dead_letters(&self) -> i64 {
         let topics = self.topics();
-        let letters = topics.get(LETTERS).into_iter();
-        let all = letters.flat_map(|topic| (0..topic.partitions).map(|at| topic.partition(at)));
+        let dead_letters = topics.get(LETTERS).into_iter();
+        let all =
+            dead_letters.flat_map(|topic| (0..topic.partitions).map(|at| topic.partition(at)));
         let marks = all.filter_map(|tp| self.marks(tp));
         marks.map(|marks| marks.committed_end).sum()
     }

@@ -43,7 +43,7 @@ struct Spooled {
 
 impl Spooled {
     /// The change that records this request and all earlier ones as stored.
-    fn mark(&self) -> Change {
+    fn stored_marker(&self) -> Change {
         let entry = Control::Numbered {
             device: self.writer.clone(),
             boot: 0,
@@ -56,10 +56,10 @@ impl Spooled {
 
     /// Prepares the request for submitting on its own. It must reach the disk, whatever level its
     /// sender asked for.
-    fn alone(&self) -> AppendRequest {
+    fn unmerged(&self) -> AppendRequest {
         let mut request = self.request.clone();
         (request.level, request.relaxed) = (AckLevel::Disk, false);
-        request.changes.push(self.mark());
+        request.changes.push(self.stored_marker());
         request
     }
 }
@@ -70,9 +70,9 @@ fn run_length(requests: &[Spooled]) -> usize {
     let mut bytes = 0;
     let fits = |one: &&Spooled| {
         bytes += one.request.bytes();
-        let is_alike = one.request.batches.is_empty() && one.writer == requests[0].writer;
+        let is_mergeable = one.request.batches.is_empty() && one.writer == requests[0].writer;
         let mut changes = one.request.changes.iter();
-        is_alike && changes.all(|change| change.item.is_some()) && bytes <= MERGED_BYTES_MAX
+        is_mergeable && changes.all(|change| change.item.is_some()) && bytes <= MERGED_BYTES_MAX
     };
     requests.iter().take_while(fits).count().max(1)
 }
@@ -92,7 +92,7 @@ fn merged(run: &[Spooled]) -> AppendRequest {
                 entry: change.entry.clone(),
             }));
     }
-    all.changes.extend(run.last().map(Spooled::mark));
+    all.changes.extend(run.last().map(Spooled::stored_marker));
     all
 }
 
@@ -113,64 +113,64 @@ impl Site {
         &self,
         dir: &Path,
         log: &StoreConfig,
-        parted: (u64, u64),
+        fork: (u64, u64),
     ) -> Result<u64, OpenError> {
-        self.take_spool_from(dir, log, Some(parted)).await
+        self.take_spool_from(dir, log, Some(fork)).await
     }
 
     async fn take_spool_from(
         &self,
         dir: &Path,
         log: &StoreConfig,
-        parted: Option<(u64, u64)>,
+        fork: Option<(u64, u64)>,
     ) -> Result<u64, OpenError> {
         let (dir, config) = (dir.to_owned(), Spool::<SledDisk>::config(log));
         let opened = smol::unblock(move || {
             let disk = SledDisk::open(&dir, &config).map_err(edge_log::OpenError::from)?;
             Ok::<_, OpenError>(Spool::open(disk, config)?)
         });
-        let (mut spool, mut after, mut taken) = (opened.await?, 0, 0);
+        let (mut spool, mut after, mut stored) = (opened.await?, 0, 0);
         // First wait until everything that an earlier call left in this gateway's own spool is in
         // the log.
         let nothing = AppendRequest::batches(Vec::new(), AckLevel::Disk);
-        self.take_request(nothing).await?;
+        self.submit_request(nothing).await?;
         loop {
             let read = smol::unblock(move || next_proposals(spool, after));
             let proposals;
             (spool, proposals) = read.await?;
             let Some(last) = proposals.last() else { break };
             after = last.number;
-            let missing = self.missing_requests(proposals, parted).await?;
-            taken += self.take_requests(&missing).await?;
+            let missing = self.missing_requests(proposals, fork).await?;
+            stored += self.submit_requests(&missing).await?;
         }
         if let lost @ 1.. = spool.take_lost() {
             log::error!("the disk lost {lost} or more messages that waited in the spool");
             self.count_dropped(LossCause::DiskLoss, None, lost);
         }
         smol::unblock(move || spool.close()).await;
-        Ok(taken)
+        Ok(stored)
     }
 
     /// The requests of these proposals that the log lacks, in their order.
     async fn missing_requests(
         &self,
         proposals: Vec<Proposal>,
-        parted: Option<(u64, u64)>,
+        fork: Option<(u64, u64)>,
     ) -> Result<Vec<Spooled>, OpenError> {
-        let (mut missing, own) = (Vec::new(), self.store_id());
+        let (mut missing, own_id) = (Vec::new(), self.store_id());
         for mut proposal in proposals {
             let (store_id, number) = (proposal.store_id, proposal.number);
-            let of_copy = parted.is_some_and(|(id, first)| id == store_id && first <= number);
-            if !of_copy && self.has_proposal(&proposal).await? {
+            let is_from_copy = fork.is_some_and(|(id, first)| id == store_id && first <= number);
+            if !is_from_copy && self.has_proposal(&proposal).await? {
                 continue;
             }
             self.bind(&mut proposal)
                 .await
-                .map_err(|why| stopped(&why))?;
+                .map_err(|why| open_error(&why))?;
             // The table of writers has a row for each boot of a store, and knows its last request.
             // The bits of a proposal number from 40 up are the boot count.
-            let writer = match of_copy {
-                true => format!("copy {own} {}", number >> 40),
+            let writer = match is_from_copy {
+                true => format!("copy {own_id} {}", number >> 40),
                 false => format!("spool {store_id} {}", number >> 40),
             };
             let first = ((number & ((1 << 40) - 1)) << REQUEST_BITS) as i64;
@@ -187,8 +187,8 @@ impl Site {
 
     /// Submits requests, merging them to share commits. If a merged request is refused, its parts
     /// are submitted one by one, so that one bad part does not lose the others.
-    async fn take_requests(&self, mut requests: &[Spooled]) -> Result<u64, OpenError> {
-        let mut taken = 0;
+    async fn submit_requests(&self, mut requests: &[Spooled]) -> Result<u64, OpenError> {
+        let mut stored = 0;
         while !requests.is_empty() {
             let (run, rest) = requests.split_at(run_length(requests));
             requests = rest;
@@ -196,15 +196,15 @@ impl Site {
                 let request = merged(run);
                 let count = request.items.len() as u64;
                 if self.store_ahead(request).await.is_ok() {
-                    taken += count;
+                    stored += count;
                     continue;
                 }
             }
             for one in run {
-                taken += self.take_request(one.alone()).await?;
+                stored += self.submit_request(one.unmerged()).await?;
             }
         }
-        Ok(taken)
+        Ok(stored)
     }
 
     async fn store_ahead(&self, request: AppendRequest) -> Result<Appended, Refused> {
@@ -215,22 +215,22 @@ impl Site {
     async fn next_number_of(&self, writer: &str) -> Result<i64, OpenError> {
         let row = Writer::Device(writer.to_owned(), 0);
         let next = self.ask(move |state| state.writers.get(&row).map_or(0, Written::next));
-        next.await.map_err(|refused| stopped(&refused))
+        next.await.map_err(|refused| open_error(&refused))
     }
 
     async fn has_proposal(&self, proposal: &Proposal) -> Result<bool, OpenError> {
         let (gateway, number) = (proposal.store_id, proposal.number);
-        let has = move |next: &u64| *next > number;
-        let asked = self.ask(move |state| state.intake.get(&gateway).is_some_and(has));
-        asked.await.map_err(|refused| stopped(&refused))
+        let is_past = move |next: &u64| *next > number;
+        let query = self.ask(move |state| state.intake.get(&gateway).is_some_and(is_past));
+        query.await.map_err(|refused| open_error(&refused))
     }
 
-    async fn take_request(&self, request: AppendRequest) -> Result<u64, OpenError> {
+    async fn submit_request(&self, request: AppendRequest) -> Result<u64, OpenError> {
         let count = request.partitions().count() as u64;
         loop {
             match self.store_ahead(request.clone()).await {
                 Ok(appended) => return Ok(count - appended.refused.len() as u64),
-                Err(refused @ Refused::Stopping) => return Err(stopped(&refused)),
+                Err(refused @ Refused::Stopping) => return Err(open_error(&refused)),
                 Err(refused) if refused.is_retriable() => {
                     smol::Timer::after(RETRY_DELAY).await;
                 }
@@ -253,7 +253,7 @@ impl Site {
         ends: BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, i64>, Refused> {
         self.ask(move |state| {
-            let begins = |(tp, end): (TopicPartition, i64)| {
+            let divergence = |(tp, end): (TopicPartition, i64)| {
                 let Some(marks) = state.partition(tp) else {
                     // The topic was created in the other log, because a gateway cannot delete a
                     // topic that it does not know.
@@ -263,7 +263,7 @@ impl Site {
                 let gap = gaps.find(|(from, to)| (from + 1..=*to).contains(&end));
                 gap.map(|(from, _)| (tp, *from))
             };
-            ends.into_iter().filter_map(begins).collect_tree()
+            ends.into_iter().filter_map(divergence).collect_tree()
         })
         .await
     }
@@ -282,7 +282,7 @@ fn next_proposals(
     Ok((spool, proposals))
 }
 
-fn stopped(refused: &Refused) -> OpenError {
+fn open_error(refused: &Refused) -> OpenError {
     OpenError::Storage(refused.to_string())
 }
 
@@ -297,7 +297,7 @@ mod tests {
     /// The second folder simulates the first one after a power cut, with one more proposal to
     /// submit.
     #[test]
-    fn an_old_spool_that_is_submitted_again_doubles_nothing() {
+    fn resubmitting_an_old_spool_stores_no_duplicates() {
         let (folder, config) = (tempfile::tempdir().unwrap(), SiteConfig::default());
         let (site, _) = Site::open(&folder.path().join("log"), config.clone()).unwrap();
         let tp = block_on(site.ensure_topic("mqtt")).unwrap().partition(0);

@@ -54,15 +54,15 @@ impl Site {
     /// The cursors of all uplinks, as they were at the last call of [`status`](Site::status): first
     /// those of this gateway's configuration, then those that only the log has.
     pub fn cursors(&self) -> Vec<CursorStatus> {
-        self.cursors_that(|kind| !kind.is_local())
+        self.cursors_where(|kind| !kind.is_local())
     }
 
     /// Returns the status of the cursors of one kind, such as those of rules.
     pub fn cursors_of(&self, kind: CursorKind) -> Vec<CursorStatus> {
-        self.cursors_that(|other| other == kind)
+        self.cursors_where(|other| other == kind)
     }
 
-    fn cursors_that(&self, is_wanted: impl Fn(CursorKind) -> bool) -> Vec<CursorStatus> {
+    fn cursors_where(&self, is_wanted: impl Fn(CursorKind) -> bool) -> Vec<CursorStatus> {
         let life = self.shared().life();
         life.cursors
             .iter()
@@ -76,11 +76,11 @@ impl Site {
     pub async fn forget_cursor(&self, name: &str) -> Result<u64, ForgetError> {
         self.status().await;
         let cursor = self
-            .cursors_that(|_| true)
+            .cursors_where(|_| true)
             .into_iter()
             .find(|it| it.name == name);
         let waiting = cursor.ok_or(ForgetError::Unknown)?.waiting;
-        if self.cursor(name).is_own(|_| true) {
+        if self.cursor(name).is_configured(|_| true) {
             return Err(ForgetError::InUse);
         }
         let name = name.to_owned();
@@ -94,8 +94,8 @@ impl Site {
     /// The first offset of a partition that an uplink still needs or that all uplinks have skipped,
     /// or `None` if the topic is not forwarded. Uplinks with `hold = false` count too.
     pub fn first_undelivered(&self, tp: TopicPartition) -> Option<i64> {
-        let of_all = self.shared().cursor_marks.first_undelivered(tp);
-        of_all.or_else(|| self.marks(tp)?.forwarded)
+        let across_uplinks = self.shared().cursor_marks.first_undelivered(tp);
+        across_uplinks.or_else(|| self.marks(tp)?.forwarded)
     }
 
     /// Estimates the bytes by which the log has grown since this gateway started.
@@ -119,7 +119,7 @@ impl Cursor {
     }
 
     /// Whether this gateway's configuration has the cursor, with settings that pass a test.
-    fn is_own(&self, passes: impl Fn(&CursorConfig) -> bool) -> bool {
+    fn is_configured(&self, passes: impl Fn(&CursorConfig) -> bool) -> bool {
         let own = self.site.shared().own_cursors.read();
         own.iter().any(|it| it.name == *self.name && passes(it))
     }
@@ -130,7 +130,7 @@ impl Cursor {
 
     /// Whether the records of a topic go to this uplink.
     pub fn takes(&self, topic: &Topic) -> bool {
-        self.is_own(|config| config.takes(&topic.name, &topic.config))
+        self.is_configured(|config| config.takes(&topic.name, &topic.config))
     }
 
     /// Whether the log has the cursor. Until it does, the cursor has no marks and its uplink sends
@@ -141,9 +141,9 @@ impl Cursor {
 
     /// Waits until the log has the cursor. This method is cancel-safe.
     pub async fn ready(&self) {
-        let mut further = self.site.shared().further.listen();
+        let mut progressed = self.site.shared().progressed.listen();
         while !self.is_ready() {
-            further.heard().await;
+            progressed.heard().await;
         }
     }
 
@@ -152,7 +152,7 @@ impl Cursor {
     pub fn marks(&self, tp: TopicPartition) -> Option<Marks> {
         let marks = self.site.marks(tp)?;
         let mark = match self.is_central() {
-            true => marks.forwarded.filter(|_| self.is_own(|_| true))?,
+            true => marks.forwarded.filter(|_| self.is_configured(|_| true))?,
             false => self.site.shared().cursor_marks.mark(&self.name, tp)?,
         };
         let forwarded = Some(mark.clamp(marks.start, marks.committed_end));

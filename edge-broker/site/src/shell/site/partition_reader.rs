@@ -106,11 +106,11 @@ impl<'r> PartitionReader<'r> {
             ..
         } = self;
         let marks = site.marks(tp).ok_or(ReadError::UnknownTopic)?;
-        let present;
+        let current;
         let committed = match self.isolation {
             Isolation::Committed => {
-                present = site.committed(tp, offsets.start);
-                Some(&present)
+                current = site.committed(tp, offsets.start);
+                Some(&current)
             }
             Isolation::AsOf(committed) => Some(committed),
             Isolation::Uncommitted => None,
@@ -176,11 +176,11 @@ impl Piece {
     }
 
     /// Calls `visit` for each record within `offsets` that can be decoded.
-    pub fn each_record(&self, show: &mut dyn FnMut(RecordView<'_>)) {
+    pub fn each_record(&self, visit: &mut dyn FnMut(RecordView<'_>)) {
         for batch in &self.batches {
             for (offset, record) in Unpacked::new(batch, self.offsets.start).records() {
                 match record {
-                    Ok(record) if offset < self.offsets.end => show(record),
+                    Ok(record) if offset < self.offsets.end => visit(record),
                     _ => break,
                 }
             }

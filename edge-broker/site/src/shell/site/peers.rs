@@ -80,9 +80,9 @@ impl Site {
     /// Whether this gateway leads, or has heard from the leader within the last second.
     pub fn has_leader(&self) -> bool {
         let lead = self.lead();
-        let lives =
+        let is_alive =
             |leader: u64| lead.is_here || self.silent_for(leader) < Duration::from_millis(AWAY_MS);
-        lead.gateway.is_some_and(lives)
+        lead.gateway.is_some_and(is_alive)
     }
 
     /// Returns a watch for leader changes.

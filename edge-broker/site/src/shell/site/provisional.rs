@@ -47,8 +47,11 @@ impl Site {
     pub(super) async fn bind(&self, proposal: &mut Proposal) -> Result<(), Refused> {
         let mut real = BTreeMap::new();
         for (id, name, settings) in proposal.provisional_topics() {
-            let topic = match self.insist_on_topic(&name, &settings).await? {
-                None => self.insist_on_topic(FALLBACK, &Settings::new()).await?,
+            let topic = match self.ensure_topic_retrying(&name, &settings).await? {
+                None => {
+                    self.ensure_topic_retrying(FALLBACK, &Settings::new())
+                        .await?
+                }
                 found => found,
             };
             real.extend(topic.map(|topic| (id, topic)));
@@ -58,7 +61,7 @@ impl Site {
     }
 
     /// Retries until the topic exists. Returns `None` if the leader rejects the topic.
-    async fn insist_on_topic(
+    async fn ensure_topic_retrying(
         &self,
         name: &str,
         settings: &Settings,

@@ -18,9 +18,9 @@ impl Site {
     /// be updated.
     #[doc(hidden)]
     pub async fn raise_level(&self) {
-        let (answer, answered) = smol::channel::bounded(1);
-        self.shared().inbox.post(Event::LevelNeeded(answer));
-        let is_rising = answered.recv().await == Ok(true);
+        let (sender, receiver) = smol::channel::bounded(1);
+        self.shared().inbox.post(Event::LevelNeeded(sender));
+        let is_rising = receiver.recv().await == Ok(true);
         let (level, begun) = (self.shared().config.level, Instant::now());
         while is_rising
             && begun.elapsed() < LEVEL_TIMEOUT

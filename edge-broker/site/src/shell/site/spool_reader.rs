@@ -108,18 +108,18 @@ impl Site {
     ) -> Result<Vec<Bytes>, ReadError> {
         // The storage thread does the reads, and must be free for writes most of the time.
         let _permit = self.inner.reads.acquire().await;
-        let (shared, (reader, read)) = (self.shared(), bounded(1));
-        let mut life = shared.life_changed.listen();
-        let job = Job::ReadSpoolFor(after, bytes_max, reader);
+        let (shared, (sender, reply)) = (self.shared(), bounded(1));
+        let mut life_changed = shared.life_changed.listen();
+        let job = Job::ReadSpoolFor(after, bytes_max, sender);
         shared.jobs.post(job);
-        let over = async {
+        let stopped = async {
             while !shared.is_over() {
-                life.heard().await;
+                life_changed.heard().await;
             }
             None
         };
-        let read = or(async { read.recv().await.ok() }, over).await;
-        let proposals = read.ok_or(ReadError::Stopping)?;
+        let reply = or(async { reply.recv().await.ok() }, stopped).await;
+        let proposals = reply.ok_or(ReadError::Stopping)?;
         proposals.map_err(|error| ReadError::Storage(error.to_string()))
     }
 }

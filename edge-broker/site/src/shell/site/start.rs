@@ -129,17 +129,17 @@ pub(super) fn spawn<D: Disk>(
     shared: &Arc<Shared>,
 ) -> Result<Vec<JoinHandle<()>>, OpenError> {
     let jobs = shared.jobs.clone();
-    let own = shared.clone();
+    let storage_shared = shared.clone();
     let storage = thread("storage", shared, move || {
-        crate::shell::storage_thread::run(store, spool, &own.jobs, &own);
-        own.stopped();
+        crate::shell::storage_thread::run(store, spool, &storage_shared.jobs, &storage_shared);
+        storage_shared.stopped();
     })?;
     let mut site_loop = SiteThread {
         core,
         shared: shared.clone(),
         jobs: jobs.clone(),
-        clock_seen: None,
-        copy_begins: None,
+        last_clock_check: None,
+        copy_requester: None,
         plans_wanted: Vec::new(),
         persist_us: Durations::default(),
         burst: Default::default(),
@@ -165,7 +165,7 @@ impl Drop for StopStorage {
 }
 
 /// The text of a panic.
-pub(super) fn text_of(panic: &(dyn Any + Send)) -> &str {
+pub(super) fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
     text.unwrap_or("panic")
@@ -180,7 +180,7 @@ fn thread(
     let shared = shared.clone();
     let body = move || {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(run)) {
-            let why = text_of(panic.as_ref());
+            let why = panic_message(panic.as_ref());
             shared.fail(format!("the {name} thread ended: {why}"));
         }
     };

@@ -37,7 +37,7 @@ fn apply(rows: &mut Rows, entries: Vec<Entry>) {
 fn rows_with(names: &[Name]) -> Rows {
     let mut rows = Rows::default();
     for name in names {
-        let entries = rows.entries_with("a", 5, std::slice::from_ref(name));
+        let entries = rows.entries_to_add("a", 5, std::slice::from_ref(name));
         apply(&mut rows, entries);
     }
     rows
@@ -54,7 +54,7 @@ fn located(rows: &Rows, offset: i64) -> Option<(Vec<Range<i64>>, Option<i64>)> {
 fn the_stored_forms_stay() {
     let hex = |bytes: &[u8]| data_encoding::HEXLOWER.encode(bytes);
     let tp = "100000000000000000000000000000000701";
-    let mut entries = Rows::default().entries_with("a", 5, &[name(2, 3..4)]);
+    let mut entries = Rows::default().entries_to_add("a", 5, &[name(2, 3..4)]);
     entries.extend([
         Entry::gone("a", TP, 3),
         Entry::deleted(TP, 3),
@@ -121,7 +121,7 @@ fn beyond_the_limit_the_oldest_rows_go_and_consumers_pass_their_offsets() {
 fn a_row_with_objects_on_two_disks_belongs_to_neither() {
     let mut rows = rows_with(&[name(1, 0..10)]);
     for (store, offsets) in [(6, 10..20), (5, 20..30)] {
-        let entries = rows.entries_with("a", store, &[name(1, offsets)]);
+        let entries = rows.entries_to_add("a", store, &[name(1, offsets)]);
         apply(&mut rows, entries);
         assert_eq!(rows.of("a", TP)[0].store, 0);
     }
@@ -131,7 +131,7 @@ fn a_row_with_objects_on_two_disks_belongs_to_neither() {
 fn no_offset_is_out_of_range_after_an_adoption() {
     for adopted in [vec![], vec![name(2, 20..30)]] {
         let mut rows = rows_with(&[name(1, 0..20)]);
-        let entries = rows.entries_of(("a", TP), 5, &adopted);
+        let entries = rows.entries_to_replace(("a", TP), 5, &adopted);
         apply(&mut rows, entries);
         assert_eq!(rows.locate("a", TP, 5), Located::Before(20));
     }

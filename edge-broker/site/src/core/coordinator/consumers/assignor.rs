@@ -15,7 +15,7 @@ const ROUNDS_MAX: usize = 8;
 pub(super) type Member<'g> = (&'g str, &'g Consumer, &'g Partitions);
 
 /// A topic, with the indices of its subscribers in the member list.
-struct Shared {
+struct SubscribedTopic {
     id: TopicId,
     partitions: u32,
     subscribers: Vec<usize>,
@@ -33,11 +33,11 @@ pub(super) fn assign(members: &[Member<'_>]) -> Vec<Partitions> {
 
 /// Collects the subscribed topics. Partition counts only grow, so the highest count that any member
 /// has seen is used.
-fn topics_of(members: &[Member<'_>]) -> BTreeMap<TopicId, Shared> {
+fn topics_of(members: &[Member<'_>]) -> BTreeMap<TopicId, SubscribedTopic> {
     let mut topics = BTreeMap::new();
     for (at, (_, member, _)) in members.iter().enumerate() {
         for (&id, &partitions) in &member.topics {
-            let topic = topics.entry(id).or_insert(Shared {
+            let topic = topics.entry(id).or_insert(SubscribedTopic {
                 id,
                 partitions,
                 subscribers: Vec::new(),
@@ -51,7 +51,7 @@ fn topics_of(members: &[Member<'_>]) -> BTreeMap<TopicId, Shared> {
 
 /// Assigns partitions by range. Static members are ordered by their instances, which stay the same
 /// when they restart.
-fn range(members: &[Member<'_>], topics: &BTreeMap<TopicId, Shared>) -> Vec<Partitions> {
+fn range(members: &[Member<'_>], topics: &BTreeMap<TopicId, SubscribedTopic>) -> Vec<Partitions> {
     let mut targets = vec![Partitions::new(); members.len()];
     for topic in topics.values() {
         let mut order = topic.subscribers.clone();
@@ -68,7 +68,7 @@ fn range(members: &[Member<'_>], topics: &BTreeMap<TopicId, Shared>) -> Vec<Part
 /// Assigns partitions evenly. Each member keeps its current partitions where possible, and
 /// unassigned ones go to the least loaded members. Partitions then move from the most to the least
 /// loaded.
-fn uniform(members: &[Member<'_>], topics: &BTreeMap<TopicId, Shared>) -> Vec<Partitions> {
+fn uniform(members: &[Member<'_>], topics: &BTreeMap<TopicId, SubscribedTopic>) -> Vec<Partitions> {
     let kept = |(_, member, target): &Member<'_>| {
         let exists = |tp: &TopicPartition| tp.partition < topics[&tp.topic].partitions;
         let stays = |tp: &TopicPartition| member.topics.contains_key(&tp.topic) && exists(tp);
@@ -91,7 +91,7 @@ fn uniform(members: &[Member<'_>], topics: &BTreeMap<TopicId, Shared>) -> Vec<Pa
     targets
 }
 
-impl Shared {
+impl SubscribedTopic {
     fn at(&self, partition: u32) -> TopicPartition {
         let topic = self.id;
         TopicPartition { topic, partition }
@@ -105,7 +105,7 @@ struct Loads<'t> {
 }
 
 impl<'t> Loads<'t> {
-    fn of(topic: &Shared, targets: &'t mut [Partitions]) -> Loads<'t> {
+    fn of(topic: &SubscribedTopic, targets: &'t mut [Partitions]) -> Loads<'t> {
         let order = topic.subscribers.iter().map(|at| (targets[*at].len(), *at));
         let order = order.collect_tree();
         Loads { order, targets }
@@ -121,7 +121,7 @@ impl<'t> Loads<'t> {
 
     /// Moves partitions while one subscriber has at least two more than another. Returns the number
     /// moved.
-    fn balance(&mut self, topic: &Shared) -> usize {
+    fn balance(&mut self, topic: &SubscribedTopic) -> usize {
         let mut moved = 0;
         while let Some((load, at)) = self.order.pop_last()
             && self.order.first().is_some_and(|least| least.0 + 1 < load)

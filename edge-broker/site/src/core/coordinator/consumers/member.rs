@@ -13,9 +13,10 @@ impl Consumers {
     /// missed a response.
     pub(super) fn sender(&self, beat: &Beat) -> Result<&Consumer, ErrorCode> {
         let (member, epoch) = (self.named(&beat.who)?, beat.who.generation);
-        let has_no_more = |owned: &Partitions| owned.is_subset(&member.assigned());
+        let owns_no_extra = |owned: &Partitions| owned.is_subset(&member.assigned());
         let has_missed = epoch == member.previous_epoch && member.epoch != Consumer::AWAY;
-        match epoch == member.epoch || has_missed && beat.owned.as_ref().is_some_and(has_no_more) {
+        match epoch == member.epoch || has_missed && beat.owned.as_ref().is_some_and(owns_no_extra)
+        {
             true => Ok(member),
             false => Err(ErrorCode::FENCED_MEMBER_EPOCH),
         }
@@ -50,9 +51,9 @@ impl Consumers {
     /// Returns the member after its next reconciliation step. It must first revoke the partitions
     /// outside its target. Only then does it get the group's epoch, and the target partitions that
     /// no other member still holds.
-    pub(super) fn stepped(&self, id: &str, owned: Option<&Partitions>) -> Option<Consumer> {
+    pub(super) fn reconciled(&self, id: &str, owned: Option<&Partitions>) -> Option<Consumer> {
         let (mut member, target) = (self.members.get(id)?.clone(), self.target(id));
-        if !member.gives_up(target, owned) {
+        if !member.revoke_outside(target, owned) {
             return Some(member);
         }
         if member.epoch != self.epoch {
@@ -92,7 +93,7 @@ impl Consumer {
 
     /// Revokes the partitions outside `target`, and returns true once none is left. `owned` is what
     /// the client reports owning.
-    fn gives_up(&mut self, target: &Partitions, owned: Option<&Partitions>) -> bool {
+    fn revoke_outside(&mut self, target: &Partitions, owned: Option<&Partitions>) -> bool {
         loop {
             if self.revoking.is_empty() {
                 let held = self.held.keys().copied();

@@ -54,13 +54,17 @@ impl Consumers {
     /// The net memory that a change adds.
     pub(super) fn growth(&self, change: &ConsumersChange) -> usize {
         let members = change.members.iter();
-        let known = members
+        let old_sizes = members
             .clone()
             .filter_map(|(id, _)| Some(self.members.get(id)?.bytes(id)));
-        let gone = members.filter(|(_, now)| now.is_none()).map(|(id, _)| id);
+        let gone = members
+            .filter(|(_, member)| member.is_none())
+            .map(|(id, _)| id);
         let replaced = gone.chain(change.targets.iter().map(|(id, _)| id));
         let targets = replaced.map(|id| target_bytes(self.target(id)));
-        change.bytes().saturating_sub(known.chain(targets).sum())
+        change
+            .bytes()
+            .saturating_sub(old_sizes.chain(targets).sum())
     }
 }
 

@@ -27,11 +27,11 @@ impl Group {
         join: Join,
     ) -> Result<(), ErrorCode> {
         let instance = join.member.instance.as_deref();
-        let before = instance.and_then(|one| self.member_of(one)).cloned();
-        self.check_join(&join, before.as_deref().unwrap_or(&join.member_id))?;
-        let is_invited = before.is_none() && self.invited.remove(&join.member_id).is_some();
-        match (join.member_id.is_empty(), before) {
-            (true, Some(before)) => self.replace(now_ms, call, &before, join),
+        let old_id = instance.and_then(|one| self.member_of(one)).cloned();
+        self.check_join(&join, old_id.as_deref().unwrap_or(&join.member_id))?;
+        let is_invited = old_id.is_none() && self.invited.remove(&join.member_id).is_some();
+        match (join.member_id.is_empty(), old_id) {
+            (true, Some(old_id)) => self.replace(now_ms, call, &old_id, join),
             (true, None) if join.comes_again && instance.is_none() => {
                 self.invite(now_ms, call, join);
             }
@@ -53,14 +53,14 @@ impl Group {
         }
         let members = self.generation.members.iter();
         let others = members.filter(|(id, _)| *id != own_id);
-        let is_spoken = |name: &str| others.clone().all(|(_, one)| one.metadata(name).is_some());
+        let all_support = |name: &str| others.clone().all(|(_, one)| one.metadata(name).is_some());
         let protocols = &join.member.protocols;
         let count = others.clone().count();
-        let is_alike = count == 0 || join.protocol_type == self.generation.protocol_type;
+        let is_same_type = count == 0 || join.protocol_type == self.generation.protocol_type;
         if join.protocol_type.is_empty()
-            || !is_alike
+            || !is_same_type
             || protocols.len() > PROTOCOLS_MAX
-            || !protocols.iter().any(|(name, _)| is_spoken(name))
+            || !protocols.iter().any(|(name, _)| all_support(name))
         {
             return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         }
@@ -98,14 +98,14 @@ impl Group {
     /// example because a topic has gained partitions.
     fn rejoin(&mut self, now_ms: u64, call: u64, join: Join) {
         let id = join.member_id.clone();
-        let known = self.generation.members.get(&id);
-        let is_same = known.is_some_and(|known| known.protocols == join.member.protocols);
-        let stands = match self.phase {
+        let member = self.generation.members.get(&id);
+        let is_same = member.is_some_and(|member| member.protocols == join.member.protocols);
+        let is_repeat = match self.phase {
             GroupPhase::Completing => is_same,
             GroupPhase::Stable => is_same && id != self.generation.leader,
             _ => false,
         };
-        if !stands {
+        if !is_repeat {
             return self.enter(now_ms, call, id, join);
         }
         let joined = self.joined(&id);
@@ -115,25 +115,25 @@ impl Group {
 
     /// Handles a static member that returns after a restart. Its old member id is fenced, and it
     /// keeps its assignment without a rebalance if possible (KIP-345).
-    fn replace(&mut self, now_ms: u64, call: u64, before: &str, mut join: Join) {
+    fn replace(&mut self, now_ms: u64, call: u64, old_id: &str, mut join: Join) {
         let id = join.fresh_id.clone();
-        let share = self.share_of(before, &join);
-        self.remove(before, ErrorCode::FENCED_INSTANCE_ID);
-        let led = self.generation.leader == before;
-        if led {
+        let assignment = self.reusable_assignment(old_id, &join);
+        self.remove(old_id, ErrorCode::FENCED_INSTANCE_ID);
+        let was_leader = self.generation.leader == old_id;
+        if was_leader {
             self.generation.leader.clone_from(&id);
         }
-        let Some(share) = share else {
+        let Some(assignment) = assignment else {
             return self.enter(now_ms, call, id, join);
         };
-        join.member.assignment = share;
+        join.member.assignment = assignment;
         self.generation.members.insert(id.clone(), join.member);
         let mut joined = self.joined(&id);
-        joined.skips = led && join.can_skip;
-        if led && !join.can_skip {
+        joined.skips = was_leader && join.can_skip;
+        if was_leader && !join.can_skip {
             // Hide the leadership from an older client, which would otherwise compute a new
             // assignment.
-            (joined.leader, joined.members) = (before.to_owned(), Vec::new());
+            (joined.leader, joined.members) = (old_id.to_owned(), Vec::new());
         }
         self.heard_ms.insert(id, now_ms);
         self.is_new = true;
@@ -142,16 +142,16 @@ impl Group {
 
     /// Returns the assignment of member `old_id`, if it is still valid for the client that replaces
     /// it.
-    fn share_of(&self, before: &str, join: &Join) -> Option<Bytes> {
+    fn reusable_assignment(&self, old_id: &str, join: &Join) -> Option<Bytes> {
         let generation = &self.generation;
-        let (known, protocol) = (generation.members.get(before)?, &generation.protocol);
+        let (old, protocol) = (generation.members.get(old_id)?, &generation.protocol);
         let same_topics = generation.protocol_type != CONSUMER
-            || topics(known, protocol) == topics(&join.member, protocol);
-        let suits = self.phase == GroupPhase::Stable
+            || topics(old, protocol) == topics(&join.member, protocol);
+        let is_valid = self.phase == GroupPhase::Stable
             && join.protocol_type == generation.protocol_type
             && join.member.metadata(protocol).is_some()
             && same_topics;
-        suits.then(|| known.assignment.clone())
+        is_valid.then(|| old.assignment.clone())
     }
 
     /// Starts the next generation if all members have joined, or if the deadline has passed and
@@ -187,13 +187,13 @@ impl Group {
     fn chosen_protocol(&self) -> String {
         let members = self.generation.members.values();
         let names = |member| GroupMember::protocol_names(member);
-        let is_spoken = |name: &&str| members.clone().all(|one| one.metadata(name).is_some());
+        let all_support = |name: &&str| members.clone().all(|one| one.metadata(name).is_some());
         let first = members.clone().take(1).flat_map(names);
-        let spoken: Vec<&str> = first.filter(is_spoken).collect();
-        let favourite = |member| names(member).find(|name| spoken.contains(name));
+        let common: Vec<&str> = first.filter(all_support).collect();
+        let favourite = |member| names(member).find(|name| common.contains(name));
         let favourites: Vec<&str> = members.clone().filter_map(favourite).collect();
         let votes = |name: &&&str| favourites.iter().filter(|one| one == name).count();
-        let chosen = spoken.iter().rev().max_by_key(votes);
+        let chosen = common.iter().rev().max_by_key(votes);
         chosen.map_or_else(String::new, |name| (*name).to_owned())
     }
 
