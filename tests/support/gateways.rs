@@ -83,12 +83,15 @@ impl Network {
         let mut all = Vec::from(all);
         // The jump of the clocks times the links out, and either gateway can win the election that
         // may follow. A gateway that stops transfers its leadership.
-        if N == 2 && leader_among(&all) == 1 {
-            all.remove(1).stop();
-            all.push(start(2));
-            all.iter().for_each(both_vote);
-            sees_lead(&all[1], "gw1");
-        }
+        wait_until("the first gateway leads", 2 * AGREED, || {
+            let second_leads = N == 2 && leader_among(&all) == 1;
+            if second_leads {
+                all.remove(1).stop();
+                all.push(start(2));
+                all.iter().for_each(both_vote);
+            }
+            !second_leads
+        });
         all.try_into().ok().unwrap()
     }
 
