@@ -216,7 +216,8 @@ pub fn count(gateway: &Gateway) -> usize {
 
 /// Waits until this gateway has all that its site was filled with.
 pub fn has_all_pictures(gateway: &Gateway) {
-    wait_until("all pictures", AGREED, || {
+    // Up to three damaged gateways copy the log, one after the other.
+    wait_until("all pictures", 3 * AGREED, || {
         // Each look reads them all.
         std::thread::sleep(Duration::from_millis(300));
         count(gateway) == PICTURES
