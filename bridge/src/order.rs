@@ -5,8 +5,8 @@
 //! the log. A QoS 1 message that follows it waits in turn for the QoS 0 message:
 //!
 //! ```text
-//! ON  (QoS 1)   append 7 ──▶ log ──▶ subscribers      delivered: up to append 6
-//! OFF (QoS 0)   held ──────────────▶ subscribers      delivered: up to append 7
+//! ON  (QoS 1)   append 7 ──▶ log ──▶ subscribers      submitted at once
+//! OFF (QoS 0)   held ──────────────▶ subscribers      released once append 7 is delivered
 //! ON  (QoS 1)   append 9 ──▶ log ──▶ subscribers      submitted once OFF is delivered
 //! ```
 //!
@@ -25,14 +25,15 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 pub(crate) use self::frames::AppendFrames;
 pub(crate) use self::held::{Held, Next, Waiting};
 
-/// The last append of each topic, and how far appends are delivered.
+/// Tracks the last append of each topic, and the last append delivered to subscribers. An append is
+/// a batch of messages submitted to the site, which numbers it on acceptance.
 ///
 /// The table has a fixed size, so topics whose hashes collide share a slot. A QoS 0 message may
 /// then be held unnecessarily for a few milliseconds.
 pub(crate) struct TopicOrder {
     hasher: RandomState,
     slots: Box<[SlotState]>,
-    /// Messages of all appends up to this number are in the mailboxes.
+    /// All appends up to this number are in the subscribers' mailboxes, or readable from the spool.
     delivered: AtomicU64,
 }
 
@@ -191,6 +192,7 @@ impl OrderGuard {
         self.set_number(AppendNumber::NONE);
     }
 
+    /// Removes this append from the `unnumbered` count of each of its topics.
     fn leave(&self) {
         for topic in self.topics() {
             self.order

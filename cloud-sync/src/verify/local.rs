@@ -1,4 +1,7 @@
 //! Reads the local side of a comparison: the committed records, and the dead letters.
+//!
+//! The *period* is the time span being verified (`--since`). It covers one range of offsets in each
+//! partition.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -63,7 +66,7 @@ async fn read_next(
     Ok(Vec::new())
 }
 
-/// The first record of a period.
+/// A partition's first record in the period.
 #[derive(Debug)]
 pub(super) struct FirstRecord {
     pub offset: i64,
@@ -170,7 +173,7 @@ impl<'a> LocalReader<'a> {
 #[derive(Debug, Default)]
 pub(super) struct DeadLetters(HashMap<TopicPartition, Option<Runs>>);
 
-/// The partition and the first offset of each period, by `topic/partition`.
+/// Each partition and its first offset in the period, keyed by `topic/partition`.
 type Periods = HashMap<String, (TopicPartition, i64)>;
 
 impl DeadLetters {
@@ -216,8 +219,8 @@ impl DeadLetters {
     }
 }
 
-/// The original partition and offset of a dead letter, if it belongs to `uplink` and lies within
-/// one of the `periods`.
+/// The original partition and offset of a dead letter, if it belongs to `uplink` and that offset is
+/// not before the partition's first offset in `periods`.
 fn origin(
     letter: &RecordView<'_>,
     uplink: &str,
@@ -231,7 +234,7 @@ fn origin(
         str::from_utf8(value?).ok()
     };
     let (source, offset) = header(SOURCE_HEADER)?.rsplit_once('/')?;
-    // The name of the site comes first, and may have changed since.
+    // The header is `site/topic/partition/offset`. Ignore the site, which may have been renamed.
     let (slash, _) = source.rmatch_indices('/').nth(1)?;
     let (tp, from) = periods.get(&source[slash + 1..])?;
     let offset = offset.parse().ok().filter(|offset| offset >= from)?;

@@ -1,4 +1,4 @@
-//! Manages the uplink's subscriptions at the broker, which its `in` lines define.
+//! Manages the uplink's subscriptions at the broker, which its `in` config entries define.
 //!
 //! They are renewed on every connection before anything is published, because a session that the
 //! broker reports as present may stem from a connection that broke before its SUBSCRIBE. Filters
@@ -38,16 +38,16 @@ pub(super) struct Subscriptions {
     /// The broker's refusals, by the position of the subscription in `all`.
     pub(super) refused: BTreeMap<usize, Reason>,
     pub(super) retry_at: Option<Ms>,
-    /// The broker would send echoes, so the subscriptions that match them are not made.
+    /// Whether subscriptions that match outgoing topics are skipped. Plain MQTT 3.1.1 lacks No
+    /// Local, so the broker would echo the uplink's own messages back to it.
     pub(super) are_echoes_off: bool,
     /// The broker has no shared subscriptions, and may disconnect a client that asks for one.
     pub(super) are_shared_off: bool,
     /// Whether the subscriptions that match outgoing topics must be renewed after the backlog is
     /// sent.
     pub(super) is_deferred: bool,
-    /// Whether one of those subscriptions is new, and the broker has not confirmed the request for
-    /// its retained messages. The broker's session may then lack it, although its filter is in
-    /// `known`.
+    /// Whether a new subscription that matches outgoing topics may be missing at the broker, even
+    /// though its filter is in `known`. Cleared once no request is deferred or unanswered.
     pub(super) is_unconfirmed: bool,
 }
 
@@ -79,7 +79,8 @@ impl Subscriptions {
         self.are_shared_off && self.all[at].is_shared()
     }
 
-    /// Returns the indices in `all` of the usable subscriptions with this value of `echoes`.
+    /// Returns the indices in `all` of the usable subscriptions that match outgoing topics (if
+    /// `echoes`), or of those that do not.
     fn positions(&self, echoes: bool) -> Vec<usize> {
         let is_wanted =
             |one: &Subscription| one.echoes == echoes && !(echoes && self.are_echoes_off);

@@ -115,9 +115,9 @@ pub async fn set(app: &App, mut request: SetUser) -> Result<UserInfo, Refused> {
     }
     let mut user = stored_user(app, &request.name).await?;
     let was_default = is_in(&user, DEFAULT);
-    let names_groups = request.change.groups.is_some();
+    let sets_groups = request.change.groups.is_some();
     apply(app, request.change, &mut user).await?;
-    if was_default && !names_groups && !is_in(&user, DEFAULT) {
+    if was_default && !sets_groups && !is_in(&user, DEFAULT) {
         keep_default_denials(app, &mut user.rules).await?;
     }
     user.locked = request.locked.unwrap_or(user.locked);
@@ -204,7 +204,8 @@ pub async fn groups(app: &App) -> Result<Vec<GroupInfo>, Refused> {
 
 /// Applies the changes from other gateways now, so that a list shows only what is in force here.
 async fn catch_up(app: &App) {
-    // The caller has read its own table, and can list it even if another one is damaged.
+    // Ignore errors: `refresh` reads both users and groups, and the caller has already read the
+    // table that it lists.
     let _ = app.users.refresh().await;
 }
 
@@ -450,8 +451,9 @@ fn dashboard_levels(app: &App, realm: Realm, name: &str) -> Vec<String> {
 /// characters that are special there.
 fn check_name(what: &str, name: &str) -> Result<(), Refused> {
     let is_allowed = |letter: char| !letter.is_control() && !"+#/:".contains(letter);
-    let is_trimmed = name.trim() == name && !name.starts_with('$');
-    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_allowed) && is_trimmed {
+    let has_valid_ends = name.trim() == name && !name.starts_with('$');
+    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_allowed) && has_valid_ends
+    {
         return Ok(());
     }
     let text = format!(

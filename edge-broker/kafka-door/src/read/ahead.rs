@@ -58,7 +58,7 @@ impl ReadAhead {
             return;
         }
         let next = predict_next(query, found);
-        // Records of an archive are in memory already.
+        // Offsets before the log start are served from the archive's cache, and need no prefetch.
         let is_in_log = |at: &Position| {
             let marks = at.topic_partition.and_then(|tp| door.marks(tp));
             marks.is_ok_and(|marks| marks.start <= at.offset)
@@ -70,8 +70,8 @@ impl ReadAhead {
     }
 }
 
-/// Predicts the query that follows these records. It starts after the last partition that returned
-/// any.
+/// Predicts the next query: advances each offset past the records in `found`, and rotates the
+/// partitions so that the last one that returned records comes last.
 fn predict_next(mut query: Query, found: &[PartitionRead]) -> Query {
     let mut served = 0;
     for (at, (position, found)) in query.positions.iter_mut().zip(found).enumerate() {

@@ -19,8 +19,8 @@ pub async fn answer(
         join(client, version, &request),
     );
     let refusal = JoinGroupResponse::default().with_member_id(text(&join.member_id));
-    let instance = join.member.instance.as_ref().map_or(0, String::len);
-    if instance.max(join.protocol_type.len()) > ID_BYTES_MAX {
+    let instance_id_len = join.member.instance.as_ref().map_or(0, String::len);
+    if instance_id_len.max(join.protocol_type.len()) > ID_BYTES_MAX {
         return refusal.with_error_code(ErrorCode::INVALID_REQUEST.0);
     }
     let protocol_type = text(&join.protocol_type);
@@ -29,7 +29,7 @@ pub async fn answer(
     drop(request);
     client.request.set(0);
     let joined = client.call_group(&group, GroupCall::Join(join)).await;
-    // The client may have lost its right meanwhile.
+    // The client's access to the group may have been revoked during the rebalance.
     match client.check(Resource::Group(group.as_str())).and(joined) {
         Ok(joined) => response(joined, protocol_type),
         Err(code) => refusal.with_error_code(code.0),
@@ -59,7 +59,9 @@ fn join(client: &Client, version: i16, request: &JoinGroupRequest) -> Join {
     Join {
         member_id: request.member_id.to_string(),
         fresh_id: format!("{name}-{}", edge_site::TopicId::new_v4()),
+        // KIP-394: a new member must rejoin with the id that it is assigned.
         comes_again: version >= 4,
+        // KIP-814: a returning static leader can skip the assignment.
         can_skip: version >= 9,
         protocol_type: request.protocol_type.to_string(),
         member,

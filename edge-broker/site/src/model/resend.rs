@@ -110,7 +110,7 @@ pub struct Abandoned {
 pub struct ResendState {
     /// The selections that a leader last logged.
     pub selections: Selections,
-    /// The last selection of each uplink that was not on trial.
+    /// Each uplink's latest permanent selection. A selection on trial does not replace it.
     pub(crate) lasting: Vec<Selection>,
     /// The backlog of each uplink at the time when it got the filters that are on trial.
     pub(crate) trial_starts: Vec<Abandoned>,
@@ -127,14 +127,14 @@ impl ResendState {
     }
 }
 
-/// The progress of a job, which only the job itself reads.
+/// The saved state of a resend job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredJob {
     /// The name of its uplink.
     pub uplink: String,
-    /// The revision starts at 1. A job replaces only the revision before its own.
+    /// Starts at 1. An update is ignored unless its revision is the stored one plus 1.
     pub revision: u64,
-    /// The job's own description.
+    /// The serialised job, which is opaque to the site.
     pub bytes: Bytes,
 }
 
@@ -147,7 +147,8 @@ pub enum ResendChange {
     /// Sets the record count (second field) of the [`Abandoned`] with this number (first field). A
     /// count of 0 removes the entry.
     Counted(u64, u64),
-    /// Those records of this [`Abandoned`] that match the filters have been sent.
+    /// Marks the records that match the filters (second field) as sent, in the [`Abandoned`] with
+    /// this number (first field).
     SentMatching(u64, Vec<String>),
     /// A job begins, advances or ends.
     Job(StoredJob),

@@ -10,7 +10,8 @@
 //! claimed the session after that frame. The proposals of one gateway keep their order, so the
 //! gateway that has the session identifies the epoch, and records need no epoch number.
 //!
-//! The leader runs these rules on a copy that includes its frames in flight (`core::fences`).
+//! The leader runs these rules on a copy that includes its frames in flight
+//! (`core::leader::fences`).
 
 use std::collections::BTreeMap;
 
@@ -31,8 +32,8 @@ const ENDED_MAX: usize = 2048;
 pub enum SessionStart {
     /// The client continues a session. The claim fails if there is none.
     Resume,
-    /// The client would continue a session, but its gateway knows none. The claim fails if one is
-    /// stored.
+    /// The client asked to resume, but its gateway knows of no session. The claim fails if a
+    /// persistent session exists.
     New,
     /// The new session replaces any existing one.
     Clean,
@@ -44,8 +45,8 @@ pub enum SessionStart {
 pub struct Epoch {
     /// The frame of the last claim or adoption.
     pub claimed: u64,
-    /// Since this frame only the gateway that has the session has changed it. A copy that this
-    /// gateway took earlier is out of date.
+    /// The frame in which the session last moved, started afresh or had another gateway's change
+    /// merged in, or 0 if none did. An in-memory copy from before this frame is stale.
     pub since: u64,
     /// The frame of the last change, not counting changes of the session's position.
     pub changed: u64,
@@ -63,7 +64,7 @@ type Ended = (u64, Epoch);
 pub(crate) struct Epochs {
     by_id: BTreeMap<String, Epoch>,
     ended: BTreeMap<String, Ended>,
-    /// The memory of the ids in both maps, as a 64-bit gateway counts it.
+    /// The estimated heap size of the client ids in both maps, assuming a 64-bit allocator.
     id_bytes: u64,
 }
 
@@ -123,13 +124,15 @@ impl Clients {
         self.epochs.get(client).unwrap_or_default()
     }
 
-    /// Whether the session exists and this gateway may change it.
+    /// Whether the session exists and the gateway `by` may change it.
     pub(crate) fn is_held_by(&self, by: u64, client: &str) -> bool {
         let session = self.by_id.get(client);
         session.is_some_and(|session| [0, by].contains(&session.gateway))
     }
 
     /// Whether a record that the gateway `by` proposed with a [`ClientChange::Fence`] is stored.
+    /// It is dropped if the session is held by another gateway, or moved and ended at one. With
+    /// `unless_away`, it is dropped only while the client is connected to another gateway.
     pub(crate) fn passes_fence(&self, by: u64, client: &str, unless_away: bool) -> bool {
         let Some(session) = self.by_id.get(client) else {
             let ended = self.epochs.ended.get(client);
