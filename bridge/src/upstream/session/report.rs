@@ -137,7 +137,7 @@ impl Session {
 
     fn echoes(&self) -> Option<Alarm> {
         let all = self.subscriptions.all.iter();
-        let off = all.filter(|one| one.echoes && self.subscriptions.are_echoes_off);
+        let off = all.filter(|one| one.echoes && self.subscriptions.skips_echoing);
         let lines: Vec<_> = off.map(|one| self.line_of(one)).collect();
         let message = format!(
             "nothing is taken in by {}: the broker speaks neither MQTT 5 nor the protocol of \

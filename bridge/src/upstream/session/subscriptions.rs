@@ -40,7 +40,7 @@ pub(super) struct Subscriptions {
     pub(super) retry_at: Option<Ms>,
     /// Whether subscriptions that match outgoing topics are skipped. Plain MQTT 3.1.1 lacks No
     /// Local, so the broker would echo the uplink's own messages back to it.
-    pub(super) are_echoes_off: bool,
+    pub(super) skips_echoing: bool,
     /// The broker has no shared subscriptions, and may disconnect a client that asks for one.
     pub(super) are_shared_off: bool,
     /// Whether the subscriptions that match outgoing topics must be renewed after the backlog is
@@ -83,7 +83,7 @@ impl Subscriptions {
     /// `echoes`), or of those that do not.
     fn positions(&self, echoes: bool) -> Vec<usize> {
         let is_wanted =
-            |one: &Subscription| one.echoes == echoes && !(echoes && self.are_echoes_off);
+            |one: &Subscription| one.echoes == echoes && !(echoes && self.skips_echoing);
         (0..self.all.len())
             .filter(|at| is_wanted(&self.all[*at]) && !self.is_unsupported(*at))
             .collect()
@@ -128,7 +128,7 @@ impl Subscriptions {
                 self.refused.insert(at, Reason::SHARED_NOT_SUPPORTED);
             }
         }
-        self.are_echoes_off = connection.dialect == Dialect::V311;
+        self.skips_echoing = connection.dialect == Dialect::V311;
         let is_v5 = connection.dialect == Dialect::V5;
         let (plain, echoing) = (self.positions(false), self.positions(true));
         let filter = |at: &usize| self.all[*at].filter.clone();
