@@ -116,6 +116,7 @@ async fn settle_will(
         }
         None => {}
     }
+    // Clear the stored will.
     hub.wills.keep(client_id, None).await;
 }
 
@@ -202,10 +203,13 @@ pub(crate) async fn announce(hub: Arc<Hub>) {
     for client_id in hub.clients.ids() {
         if !hub.sessions.knows(&client_id) {
             let client = String::from_utf8_lossy(&client_id);
+            // Record that the client is connected, with a session expiry interval of 0.
             hub.site.note_client(&client, ClientChange::Kept(0));
         }
     }
     let groups: Vec<_> = lock(&hub.sessions.groups).values().cloned().collect();
+    // Release the shared subscriptions without a connected member, so that another gateway can
+    // serve them.
     for group in groups.iter().filter(|group| group.counts().1 == 0) {
         hub.sessions.release_group(group).await;
     }
@@ -286,6 +290,8 @@ async fn take_over_from(hub: Arc<Hub>, gone: u64) {
         if !hub.wills.is_awaited(&client_id) {
             continue;
         }
+        // Note that the log may have this will from the failed gateway. `keep_will` returns a will
+        // that is due now, and stores a delayed one in its session.
         hub.wills.expect(&client_id);
         if let Some(will) = hub.sessions.keep_will(&client_id, will) {
             send_will(&hub, will, &client_id).await;

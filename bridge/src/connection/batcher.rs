@@ -128,7 +128,8 @@ const NAMES_BYTES: usize = 64;
 const CACHED_TOPICS_MAX: usize = 64;
 /// The maximum length of a cached target's MQTT topic or key.
 const CACHED_TOPIC_BYTES_MAX: usize = 256;
-/// More appends than this in flight make relaxed ones urgent, so that their number stays small.
+/// Once a connection has this many appends in flight, its retained QoS 0 messages no longer wait
+/// for other traffic before they are written. That keeps the number of appends small.
 const RELAXED_IN_FLIGHT_MAX: usize = 32;
 
 impl Batcher {
@@ -323,8 +324,8 @@ impl Batcher {
             relaxed: matches!(pending, PendingAck::Free(_)),
             when_full: TopicWhenFull::Inherit,
             is_session: true,
-            // A subscription change may be spooled, because the log merges it later even if the
-            // session has moved.
+            // In a site, a subscription change may be acknowledged from the spool. It is merged
+            // into the logged session later, even if that has moved to another gateway.
             in_log: !(is_subscription && protocol.session().is_fenced),
         };
         let client = String::from_utf8_lossy(protocol.client_id()).into_owned();
@@ -385,7 +386,8 @@ impl Class {
             (QoS::AtMostOnce, false) => (AckLevel::Memory, true),
             // A retained message is state, so it waits for capacity and is not shed.
             (QoS::AtMostOnce, true) => (AckLevel::Disk, in_flight < RELAXED_IN_FLIGHT_MAX),
-            // The leader may discard a fenced record, so it cannot be acknowledged from memory.
+            // In a site, the leader checks the QoS 2 messages of a persistent session ("fences"
+            // them) and may discard one, so they cannot be acknowledged from memory.
             _ if is_fenced => (target.ack.max(AckLevel::Disk), false),
             (_, retain) => (level_of(target.ack, retain), false),
         };
@@ -415,6 +417,7 @@ impl Batch {
         let request = AppendRequest {
             relaxed: class.relaxed,
             in_log: class.in_log,
+            // The records are independent, so a topic that rejects one does not fail the others.
             apart: true,
             ..AppendRequest::records(Vec::new(), class.level)
         };
@@ -469,7 +472,8 @@ impl Batch {
     fn mark(&mut self, session: &Session, publish: &Publish, item: usize) {
         let (client, pkid) = (String::from_utf8_lossy(&session.client_id), publish.pkid);
         if session.outbox.is_on_hold() && !publish.dup {
-            // The log may have this id from a session that the client was told is gone.
+            // The log may still have this packet id from an earlier session, although the client
+            // was told that it has none. Release the id, or this message would be a duplicate.
             let released = Change::client(Some(item), &client, ClientChange::Released(pkid));
             self.request.changes.push(released);
         }
@@ -478,7 +482,8 @@ impl Batch {
         self.sent.marks.push((pkid, item));
     }
 
-    /// Returns the number of the append, which marks its outcome as awaited.
+    /// Returns the append's number. The first call assigns it, and from then on the protocol waits
+    /// for the outcome of the append.
     fn number(&mut self, protocol: &mut Protocol) -> u64 {
         let append = &mut self.sent.append;
         *append.get_or_insert_with(|| protocol.open_append())

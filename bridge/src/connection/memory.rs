@@ -2,20 +2,24 @@
 //!
 //! | memory | bound for one client | counted |
 //! |---|---|---|
-//! | received bytes not yet handled | one packet and one read, or `AHEAD_BYTES_MAX` | yes |
-//! | publishes that wait for capacity or a topic | `GATHER_BYTES_MAX` and one packet | yes |
+//! | received bytes not yet handled | one packet and one read, or `LOOKAHEAD_BYTES_MAX` | yes |
+//! | publishes that wait for capacity or a topic | `BATCH_BYTES_MAX` and one packet | yes |
 //! | publishes in flight | `IN_FLIGHT_BYTES_MAX` and one append | by the site, as its queue |
 //! | acknowledgements that wait for `site` or `central` | the client's own window | yes |
-//! | bytes that wait to be written | `TRANSMIT_BYTES_HIGH` and one message; acks to `…_MAX` | yes |
+//! | bytes that wait to be written | `TRANSMIT_BYTES_HIGH` and one message (1) | yes |
 //! | its mailbox | twice `QUEUE_BYTES_MAX`; an empty queue takes one message | yes |
 //! | its reads from the log or the spool | `PIECE_BYTES_MAX`, and one read or frame | yes |
-//! | retained messages on their way to it | a page of topics, `MESSAGES_BYTES_MAX` or one | yes |
+//! | retained messages on their way to it | a page of topics, and `MESSAGES_BYTES_MAX` (2) | yes |
 //! | its topic aliases | `TOPIC_ALIAS_MAX` topics | yes |
-//! | targets of its topics | `CACHED_TOPICS_MAX` short ones; a long one while it is used | yes |
+//! | cached routes of its MQTT topics | `CACHED_TOPICS_MAX` entries (3) | yes |
 //! | the connection itself, TLS and WebSocket | `footprint` | as a connection |
 //! | its will | a CONNECT, `CONNECT_BYTES_MAX` | as stored state |
 //! | its subscriptions | `subscription_bytes_max` | as stored state |
-//! | ids at QoS 2 that it did not release | 65,535 | as stored state |
+//! | QoS 2 packet ids that await its PUBREL | 65,535 | as stored state |
+//!
+//! 1. Acknowledgements can grow the buffer further, up to `TRANSMIT_BYTES_MAX`.
+//! 2. The first message of a read is held even if it is larger than that.
+//! 3. An entry with a long MQTT topic or key is not cached, and is held only while it is in use.
 //!
 //! The parts marked "yes" count towards the doors' buffers. As those fill up, first clients wait,
 //! then QoS 0 is shed, then new clients are refused, and finally the client that holds the most is

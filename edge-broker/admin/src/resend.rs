@@ -10,15 +10,15 @@
 //!
 //! Known limitations:
 //!
-//! - With `LogAppendTime`, or with timestamps that go backwards, an earlier value from this site
-//!   can look newer at the server, and is then not replaced. `central.source_headers` prevents
-//!   that.
+//! - In a compacted topic, a job skips a record if the server has a newer value for its key, judged
+//!   by timestamps. With `LogAppendTime`, or with timestamps that go backwards, an older value from
+//!   this site can look newer, and so stays at the server. `central.source_headers` prevents that.
 //! - The gateway resets the connection of an unanswered request, even if the process is killed. But
 //!   a proxy or broker that already has the whole request can still store it after a newer value.
 //!   That takes a delay of more than 15 s, or a restart, a takeover, a reload of the uplink or
 //!   `--cancel`.
-//! - When a job ends, it also clears the alarm for any second loss that occurred while it ran.
-//!   `verify` finds such a loss.
+//! - A job that has resent a whole topic clears the alarm about records that the server has lost,
+//!   even if the server lost more of them while the job ran. `verify` finds such a loss.
 //! - A dead letter whose original has left the log is sent from its copy, unless the copy has no
 //!   value or its topic is compacted.
 //!
@@ -55,7 +55,8 @@ pub(crate) struct Resends {
     /// The replicated state as of the last refresh.
     state: Live<ResendState>,
     running: Mutex<Vec<Running>>,
-    /// Counts abandoned records, and begins the jobs that follow a trial.
+    /// The task that counts abandoned records. After a configuration trial, it also starts the jobs
+    /// that send the records skipped during the trial.
     upkeep: Mutex<Option<Task<()>>>,
 }
 

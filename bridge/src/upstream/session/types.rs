@@ -23,7 +23,7 @@ pub(in crate::upstream) enum Output {
     /// Read the retained messages whose topics sort after `after`, then call `handle_retained`.
     ReadRetained { number: u64, after: Option<Bytes> },
     /// Copy the records at these offsets to the dead letters, each with its reason, then call
-    /// `handle_letters`.
+    /// `handle_dead_letters`.
     Letters(TopicPartition, Vec<(i64, String)>),
     /// Store messages from the broker in order, then call `handle_stored`.
     Store(Vec<Incoming>),

@@ -19,7 +19,7 @@ pub struct Board {
 }
 
 impl Board {
-    /// Switches it on. Its UART calls `line`.
+    /// Starts QEMU with the firmware, and connects the board's UART to the TCP address `line`.
     pub fn start(machine: &str, firmware: &Path, line: SocketAddr, dir: &Path) -> io::Result<Self> {
         let socket = dir.join("board.sock");
         let uart = format!(
@@ -73,7 +73,7 @@ fn count_own_resets(events: UnixStream, count: &AtomicU32) {
 
 impl Drop for Board {
     fn drop(&mut self) {
-        // Gone already is fine.
+        // Errors are ignored, because QEMU may have exited already.
         let _ = self.qemu.kill();
         let _ = self.qemu.wait();
     }
