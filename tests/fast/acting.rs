@@ -370,6 +370,20 @@ fn a_timer_fires_in_a_full_log() {
 }
 
 #[test]
+fn a_full_log_that_refuses_keeps_what_a_publishing_rule_has_read() {
+    let storage = "[storage]\nbytes_max = '8MiB'\nslice_bytes = '1MiB'\nwhen_full = 'refuse'";
+    let gateway = Setup::fresh().config(&format!("{FAN}{storage}")).start();
+    feed(&gateway, &[r#"plant/a/temp {"t":70}"#]);
+    let mut camera = gateway.connect(&Hello::v5("camera"));
+    wait_until("the log is full", 3 * SOON, || {
+        camera.publish("camera", &picture(100_000), 1, false);
+        camera.puback().1 >= 0x80
+    });
+    let offsets = gateway.command("tail mqtt -o 0 -e --format %o");
+    assert!(offsets.starts_with("012"), "{offsets}");
+}
+
+#[test]
 fn check_config_gives_the_line_of_a_mistake_and_an_example() {
     let folder = scratch();
     let file = folder.path().join("rules.toml");

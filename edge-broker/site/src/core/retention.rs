@@ -237,7 +237,8 @@ impl<'a> Planner<'a> {
         let is_deletable = |part: &Part<'_>| {
             let tp = part.span.partition;
             self.lookup(tp).is_some_and(|(topic, _)| {
-                let is_held = self.delivery(tp).held_from.is_some();
+                let held_from = self.delivery(tp).held_from;
+                let is_held = held_from.is_some_and(|mark| mark < self.start_without(part));
                 self.is_delivered(topic, part) || self.drops_oldest(topic) && !is_held
             })
         };

@@ -32,6 +32,13 @@ impl RulePlace {
         postcard::from_bytes(bytes).ok()
     }
 
+    /// Whether a stored form names an input topic but no output topic, as that of a rule that
+    /// publishes does. Only the first three fields are decoded, which needs no allocation.
+    pub(crate) fn lacks_output_topic(bytes: &[u8]) -> bool {
+        let head = postcard::take_from_bytes::<(u64, u64, [TopicId; 2])>(bytes);
+        head.is_ok_and(|((_, _, [from, to]), _)| !from.is_nil() && to.is_nil())
+    }
+
     /// Encodes the stored form.
     pub fn encode(&self) -> Bytes {
         postcard::to_stdvec(self).unwrap_or_default().into()

@@ -97,6 +97,13 @@ impl CursorState {
         !self.config.is_central() && self.config.takes(&topic.name, &topic.config)
     }
 
+    /// Whether the cursor belongs to a rule that publishes to MQTT.
+    fn publishes(&self) -> bool {
+        let checkpoint = self.plans.get(&PartitionPlan::OF_CURSOR);
+        self.config.kind == CursorKind::Rule
+            && checkpoint.is_some_and(|it| RulePlace::lacks_output_topic(&it.bytes))
+    }
+
     /// Whether the cursor is an archive from which Kafka consumers read.
     fn serves_reads(&self) -> bool {
         self.config.kind.is_archive() && self.plans.contains_key(&PartitionPlan::OF_CURSOR)
@@ -402,7 +409,13 @@ impl State {
 
     /// How far the uplinks and rules have processed a partition.
     pub(crate) fn delivery(&self, tp: TopicPartition, has_central: bool) -> Delivery {
-        self.delivery_of(tp, has_central, self.cursors().others())
+        let mut delivery = self.delivery_of(tp, has_central, self.cursors().others());
+        // The output of a rule that publishes does not replace its input. Such a rule can delay the
+        // release of a record, but never causes it.
+        let copying = self.cursors().others().filter(|it| !it.publishes());
+        let copied = self.delivery_of(tp, has_central, copying);
+        delivery.released = delivery.released.min(copied.released);
+        delivery
     }
 
     /// How far the uplinks have delivered a partition, ignoring the rules.
