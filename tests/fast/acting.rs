@@ -398,6 +398,7 @@ fn check_config_gives_the_line_of_a_mistake_and_an_example() {
         ("topic", "to = 'b'", 5, "does not go with publish"),
         ("topic", "payload = 'ON'", 5, "payload = \"'ON'\""),
         ("topic", "hold_s = 9", 5, "as in deadband = {"),
+        ("topic", "hold_s = 9", 5, "threshold there from where"),
         ("topic", "silence_s = 9", 5, "payload = \"silent\""),
         ("topic", "payload = 'silent'", 1, "silence_s = 300"),
         ("'a/' || payload", "silence_s = 9\npayload = '1'", 4, "key"),

@@ -72,7 +72,8 @@ impl RuleConfig {
             }
             _ if self.hold_s > 0 && self.deadband.is_empty() => wrong(
                 "hold_s",
-                "needs a deadband, as in deadband = { \"payload.temp > 80\" = 0 }",
+                "needs a deadband, as in deadband = { \"payload.temp > 80\" = 0 }; move the \
+                 threshold there from where, which would hide that the value has returned",
             ),
             _ => Ok(()),
         }
