@@ -136,3 +136,17 @@ fn a_webhook_that_fails_by_chance_gets_every_message() {
     hurry_until_drained(&gateway, &clock);
     assert_eq!(uplink(&gateway, "hook")["forward"]["forwarded"], 40);
 }
+
+#[test]
+fn a_400_with_retry_after_blames_no_message() {
+    // Without the header, this would be a suspect, a witness and a confirmation.
+    let statuses = Mutex::new([400, 200, 400].into_iter());
+    let address = serve(move |_| match statuses.lock().unwrap().next() {
+        Some(400) => Response(400, "Retry-After: 1\r\n", Vec::new()),
+        _ => Response::of(200),
+    });
+    let section = format!("[[uplink]]\nname = 'hook'\nhttp = 'http://{address}/'\nformat = 'raw'");
+    let gateway = Setup::fresh().config(&section).start();
+    publish(&gateway, "a/b", readings(0..2));
+    wait_forwarded(&gateway, 2);
+}

@@ -92,13 +92,16 @@ impl Server {
         }
         let answer = if self.has_accepted(&response) || expired.is_some() {
             Answer::Accepted
+        } else if status != 413 && is_busy(&response, &server_message) {
+            // Some servers throttle with 400, and only `Retry-After` tells that from a bad message.
+            Answer::Failed(self.fault(&response, &server_message))
         } else if is_too_old || is_about_content(status, &server_message) {
             let is_too_large = status == 413;
             Answer::Refused {
                 server_message,
                 is_too_large,
             }
-        } else if matches!(status, 403 | 409 | 500) && !is_busy(&response, &server_message) {
+        } else if matches!(status, 403 | 409 | 500) {
             // A firewall may return 403 for a particular payload, and an application 409 for a
             // duplicate.
             Answer::Error(self.fault(&response, &server_message))
