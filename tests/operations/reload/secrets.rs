@@ -99,6 +99,7 @@ fn the_port_shows_no_secret_of_a_file_that_runs() {
 fn marked_file(plant: &Plant, central: &Gateway) -> (String, SocketAddr) {
     let echo = serve(|request| {
         let (path, escaped) = (&request.path, request.path.replace('/', "&#x2F;"));
+        let escaped = escaped.replace("==", "%3D%3D");
         let token = request.header("authorization").unwrap_or_default();
         Response(
             404,

@@ -9,7 +9,7 @@ use smol::lock::Mutex;
 use uplink::check::{Check, Outcome, Step};
 use uplink::clock::ServerClock;
 use uplink::http::{Client, Request, Response};
-use uplink::url::{Url, percent_decode};
+use uplink::url::{Url, percent_decode, percent_encode};
 use uplink::{Label, Meter, Problem, Protocol, quote};
 
 use super::body::Body;
@@ -184,7 +184,9 @@ impl Server {
             .map(|it| it.1);
         let tokens = headers::secrets(headers).filter_map(|it| it.split(' ').next_back());
         for secret in [query].into_iter().chain(values).chain(tokens).chain(path) {
-            for form in [secret, &percent_decode(secret.as_bytes())] {
+            // A login page quotes the URL percent-encoded, as the address to return to.
+            let bytes = secret.as_bytes();
+            for form in [secret, &percent_decode(bytes), &percent_encode(bytes)] {
                 if form.len() >= SECRET_BYTES_MIN {
                     reason = reason.replace(form, "[left out]");
                 }
