@@ -398,11 +398,14 @@ impl<S: Transport> Connection<S> {
             && !self.is_paced(now_ms)
         {
             let before = self.received.len();
-            self.took_only_publishes &= self.received.first().copied().is_none_or(is_publish);
+            let first = self.received.first().copied();
+            self.took_only_publishes &= first.is_none_or(is_publish);
             match self.parse_one(now_ms, wall_ms, has_quota) {
                 Ok(true) => {
                     progress = true;
-                    self.charge_packet(now_ms, before - self.received.len());
+                    // A subscriber does not choose how many messages it has to acknowledge.
+                    let messages = u64::from(!first.is_some_and(is_delivery_ack));
+                    self.charge_packet(now_ms, messages, before - self.received.len());
                 }
                 Ok(false) => break,
                 Err(close) => {

@@ -351,3 +351,19 @@ fn messages_above_the_rate_of_a_connection_flow_evenly() {
         );
     }
 }
+
+#[test]
+fn acknowledgements_do_not_count_towards_the_message_rate_of_a_connection() {
+    let gateway = Setup::fresh()
+        .config("[mqtt]\nmessages_per_s_max = 1\n")
+        .start();
+    let mut panel = gateway.subscriber(&Hello::v3("panel"), "t", 1);
+    for number in 0..60 {
+        let mut sensor = gateway.connect(&Hello::v3(&format!("sensor{number}")));
+        sensor.publish_acked("t", b"21.5");
+        panel.expect_message("t", b"21.5", false);
+    }
+    let begun = Instant::now();
+    panel.publish_acked("switch", b"on");
+    assert!(begun.elapsed() < Duration::from_secs(10));
+}

@@ -46,14 +46,14 @@ impl<S> Connection<S> {
 
     /// Charges one packet. If a whole read were charged, each pause would make the next one longer.
     #[inline]
-    pub(super) fn charge_packet(&mut self, now_ms: u64, bytes: usize) {
+    pub(super) fn charge_packet(&mut self, now_ms: u64, messages: u64, bytes: usize) {
         let Some(rate_limits) = &mut self.rate_limits else {
             return;
         };
         let waits = [
             (
                 "mqtt.messages_per_s_max",
-                rate_limits.messages.take(now_ms, 1),
+                rate_limits.messages.take(now_ms, messages),
             ),
             (
                 "mqtt.bytes_per_s_max",
