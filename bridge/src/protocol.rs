@@ -108,6 +108,8 @@ pub(crate) struct Protocol {
     refusals: Refusals,
     budget: Quota,
     transmit: BytesMut,
+    /// The size of the last message that was written to `transmit`.
+    last_message_bytes: u32,
 }
 
 /// The setting that bounds topics and filters.

@@ -17,7 +17,7 @@
 //! | its subscriptions | `subscription_bytes_max` | as stored state |
 //! | QoS 2 packet ids that await its PUBREL | 65,535 | as stored state |
 //!
-//! 1. Acknowledgements can grow the buffer further, up to `TRANSMIT_BYTES_MAX`.
+//! 1. Acknowledgements can grow the buffer up to `TRANSMIT_BYTES_MAX` and one message.
 //! 2. The first message of a read is held even if it is larger than that.
 //! 3. An entry with a long MQTT topic or key is not cached, and is held only while it is in use.
 //!

@@ -210,6 +210,7 @@ impl Protocol {
             refusals: Refusals::default(),
             budget: Quota::default(),
             transmit,
+            last_message_bytes: 0,
         };
         protocol.resume();
         protocol

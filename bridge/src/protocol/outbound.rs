@@ -27,9 +27,10 @@ const TRANSMIT_BYTES_MAX: usize = 1 << 20;
 
 impl Protocol {
     /// Whether the client reads its acknowledgements fast enough for the gateway to keep reading
-    /// from it.
+    /// from it. The last message does not count, because the client's pings have to be read while
+    /// it downloads a large one.
     pub(crate) fn client_keeps_up(&self) -> bool {
-        self.transmit.len() < TRANSMIT_BYTES_MAX
+        self.transmit.len() < TRANSMIT_BYTES_MAX + self.last_message_bytes as usize
     }
 
     /// Whether a message at this QoS may be written now. Receive Maximum does not apply to QoS 0
@@ -86,7 +87,8 @@ impl Protocol {
             expiry_s: delivery.expiry_s,
             alias,
         };
-        if publish_bytes(self.version, publish, fields) > self.packet_bytes_max {
+        let bytes = publish_bytes(self.version, publish, fields);
+        if bytes > self.packet_bytes_max {
             return Err(TooLarge);
         }
         let Some((pkid, dup)) = self.packet_id(delivery) else {
@@ -101,6 +103,7 @@ impl Protocol {
             self.aliases_out.register(&publish.topic, number);
         }
         encode_publish(self.version, publish, fields, &mut self.transmit);
+        self.last_message_bytes = bytes as u32;
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use super::*;
 use crate::codec::packet::{
     Connect, ConnectProperties, PublishProperties, Subscribe, SubscribeFilter, Will,
 };
-use crate::message::{Delivery, Outcome};
+use crate::message::{Delivery, Message, Outcome};
 
 const LIMITS: Limits = Limits {
     in_flight_max: 3,
@@ -356,6 +356,22 @@ fn the_window_towards_a_client_is_what_it_takes() {
     protocol.handle_packet(0, Packet::PubAck(2, Reason::SUCCESS));
     protocol.handle_packet(0, Packet::PubAck(2, Reason::SUCCESS));
     assert!(protocol.has_window());
+}
+
+#[test]
+fn a_client_is_still_read_while_it_downloads_a_large_message() {
+    let mut protocol = protocol(Version::V5);
+    let mut message = Message::default();
+    message.publish.payload = vec![7; 1_900_000].into();
+    let delivery = Delivery {
+        message: message.into(),
+        ..Delivery::default()
+    };
+    protocol.deliver(&delivery).unwrap();
+    assert!(protocol.client_keeps_up());
+    // These bytes stand for acknowledgements that the client does not read.
+    protocol.transmit().resize(3_000_000, 0);
+    assert!(!protocol.client_keeps_up());
 }
 
 #[test]
