@@ -108,6 +108,7 @@ const routes = new List('view/routes', {
 		['Topic', one => one.topic, 'name'],
 		['Key', one => one.key, 'name wide'],
 		['Acknowledged at', one => one.ack],
+		['QoS 0', one => (one.store_qos0 ? 'stored' : 'only delivered')],
 		['Priority', one => one.priority ?? '–', 'wide']
 	]
 })

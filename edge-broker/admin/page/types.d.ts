@@ -232,7 +232,7 @@ interface Rows {
     worst?: { uplink: string; remote_topic: string; waiting: number; state: string; reason?: string; parked_ms?: number }
     partitions: number
   }
-  'view/routes': { filter: string; topic: string; key: string; ack: string; priority: string | null }
+  'view/routes': { filter: string; topic: string; key: string; ack: string; store_qos0: boolean; priority: string | null }
   'view/consumers': { group: string; members: number; lag: number; topics: Record<string, number> }
   'view/doors': { door: string; address: string; tls: boolean; certificate_end_s: number | null; fault: string | null }
   'view/users': {

@@ -171,10 +171,9 @@ fn lists_are_filtered_sorted_and_cut_by_the_gateway() {
     gateway.kafka().commit(&commit);
     let groups = tab.ok("view/consumers", &json!({}));
     assert_eq!(groups["items"][0]["topics"], json!({ "hall": 2 }));
-    assert_eq!(
-        column(&tab.ok("view/routes", &json!({})), "topic"),
-        ["hall"]
-    );
+    let routes = tab.ok("view/routes", &json!({}));
+    assert_eq!(column(&routes, "topic"), ["hall"]);
+    assert_eq!(routes["items"][0]["store_qos0"], true);
     let set = tab.ok(
         "view/settings",
         &json!({ "sort": "changed", "filter": "admin" }),
