@@ -165,16 +165,19 @@ function treeView() {
 	)
 }
 
-/** The form is made anew when a link changes the search, but not when it was sent itself. */
-const form = { query: '', key: 0 }
+/**
+ * The form is made anew when a link changes the search, but not when it was sent itself.
+ * @type {{ query: string, sent: string | null, key: number }}
+ */
+const form = { query: '', sent: null, key: 0 }
 
 function searchForm() {
 	const query = String(shared.fragment.query)
-	if (form.query !== query) Object.assign(form, { query, key: form.key + 1 })
+	if (form.query !== query) Object.assign(form, { query, sent: null, key: form.key + Number(query !== form.sent) })
 	/** @param {Event} event */
 	function onsubmit(event) {
 		const wanted = link('messages', submitted(event))
-		form.query = wanted.split('?')[1] ?? ''
+		form.sent = wanted.split('?')[1] ?? ''
 		if (wanted !== location.hash) return (location.hash = wanted)
 		search = new Search()
 		shared.refresh()

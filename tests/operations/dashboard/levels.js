@@ -50,12 +50,19 @@ async function logIn(page, user, password) {
   await page.locator('.account').getByText(user).waitFor()
 }
 
+/** Draws the page between a form's submission and the change of the address, as a poll can. */
+async function drawAfterSubmit() {
+  const { shared } = await import('./api.js')
+  addEventListener('submit', () => shared.draw(), { once: true })
+}
+
 async function readPayloads(page, hostile) {
   await go(page, 'messages')
   await page.locator('.line', { hasText: hostile }).click()
   assert.equal(await page.locator('.payload').textContent(), hostile)
   await press(page, 'plant/raw')
   await sees(page, /000000\s+ff 41\s+\.A/)
+  await page.evaluate(drawAfterSubmit)
   await page.getByLabel('MQTT filter').fill('+/press')
   await page.keyboard.press('Enter')
   await page.locator('.line', { hasText: 'plant/raw' }).waitFor({ state: 'detached' })
