@@ -47,11 +47,12 @@ impl Hook {
             if status == HANGS {
                 sleep(Duration::from_secs(600));
             }
-            Response(
-                status,
-                "Retry-After: 3\r\nLocation: /elsewhere\r\n",
-                echo.into(),
-            )
+            let headers = match status {
+                // With `Retry-After`, a 400 would mean that the server is busy.
+                400 => "",
+                _ => "Retry-After: 3\r\nLocation: /elsewhere\r\n",
+            };
+            Response(status, headers, echo.into())
         });
         let url = format!("http://{address}/hook?code=secret-code");
         Hook {
