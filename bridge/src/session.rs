@@ -268,12 +268,20 @@ impl SessionStore {
         queued
     }
 
+    /// The first frame that may have a message which the owner of a mailbox has not finished.
+    fn resume_frame(&self, mailbox: &Mailbox) -> u64 {
+        // The dispatcher is asked first, because what it has finished is in the mailbox by then.
+        let mark = self.subscriptions.next_frame();
+        mailbox.first_frame().map_or(mark, |first| first.min(mark))
+    }
+
     /// Stops delivery to a session that continues at another gateway.
     fn release(&self, mailbox: &Mailbox, session: &Session) {
+        let position = self.resume_frame(mailbox);
         mailbox.close();
         self.leave_groups_for(None, mailbox.id, session.filters());
         let filters = self.subscriptions.leave(mailbox.id, session.filters());
-        self.keep_cursor(mailbox, &filters);
+        self.keep_cursor(mailbox, &filters, position);
         lock(&self.known).remove(&session.client_id);
     }
 

@@ -78,6 +78,13 @@ struct Subscriber {
     since_proposal: u64,
 }
 
+/// The last frame and the last proposal from which a subscription gets no messages.
+#[derive(Clone, Copy)]
+pub(crate) struct Since {
+    pub(crate) frame: u64,
+    pub(crate) proposal: u64,
+}
+
 impl Subscriptions {
     pub(crate) fn new(router: Arc<Router>, spool: Arc<Spool>, gauge: &Arc<Gauge>) -> Subscriptions {
         let tree = Tree {
@@ -177,17 +184,18 @@ impl Subscriptions {
         self.version.fetch_add(1, Ordering::Release);
     }
 
-    /// Removes subscriptions of a session. Returns each removed filter with its `since_proposal`.
+    /// Removes subscriptions of a session. Returns each removed filter with its beginning.
     pub(crate) fn remove<'a>(
         &self,
         session: u64,
         filters: impl Iterator<Item = &'a Bytes>,
-    ) -> Vec<(&'a Bytes, u64)> {
+    ) -> Vec<(&'a Bytes, Since)> {
         let mut tree = self.tree_mut();
         let remove = |filter: &'a Bytes| {
             tree.starting.remove(&(session, filter.clone()));
             let removed = tree.subscribers.remove(filter, session)?;
-            Some((filter, removed.since_proposal))
+            let (frame, proposal) = (removed.since.frame, removed.since_proposal);
+            Some((filter, Since { frame, proposal }))
         };
         let removed: Vec<_> = filters.filter_map(remove).collect();
         // If nothing changed, the dispatcher need not recompute the set of wanted topics.
@@ -203,7 +211,7 @@ impl Subscriptions {
         &self,
         session: u64,
         filters: impl Iterator<Item = &'a Bytes>,
-    ) -> Vec<(&'a Bytes, u64)> {
+    ) -> Vec<(&'a Bytes, Since)> {
         let removed = self.remove(session, filters);
         let mut tree = self.tree_mut();
         tree.mailboxes.remove(&session);

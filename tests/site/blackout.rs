@@ -1,6 +1,7 @@
 //! All gateways lose power right after some acknowledgements, and return one by one.
 
-use std::collections::BTreeSet;
+use std::thread::sleep;
+use std::time::Duration;
 
 use test_support::eventually;
 use test_support::gateways::{AGREED, Network, by_role};
@@ -23,20 +24,24 @@ fn read_until(client: &mut Client, last: &str, connect: impl Fn() -> Client) -> 
     payloads
 }
 
-#[test]
-fn a_subscriber_gets_the_last_commits_although_the_spool_has_overtaken_them() {
+/// The number of messages that are acknowledged before the blackout.
+const SENT: usize = 20;
+
+/// Returns what an absent subscriber gets if the power fails this long after the last PUBACK, and
+/// the follower takes the message `new` before the leader is back.
+fn received_across_blackout(before_blackout: Duration) -> Vec<String> {
     let network = Network::new();
     let [(first, leader), (second, follower)] = by_role(network.pair(""));
     let hello = Hello::v3("historian").persistent();
     follower.subscriber(&hello, "plant/#", 1).leave();
     let mut device = follower.connect(&Hello::v3("press"));
     device.publish_acked("other", b"creates the topic");
-    std::thread::sleep(std::time::Duration::from_secs(2));
-    let sent: Vec<String> = (0..20).map(|number| number.to_string()).collect();
-    for payload in &sent {
-        device.publish("plant/count", payload.as_bytes(), 1, false);
+    sleep(Duration::from_secs(2));
+    for number in 0..SENT {
+        device.publish("plant/count", number.to_string().as_bytes(), 1, false);
     }
-    sent.iter().for_each(|_| _ = device.puback());
+    (0..SENT).for_each(|_| _ = device.puback());
+    sleep(before_blackout);
     follower.kill9();
     leader.kill9();
 
@@ -52,11 +57,27 @@ fn a_subscriber_gets_the_last_commits_although_the_spool_has_overtaken_them() {
     let mut got = read_until(&mut historian, "new", connect);
     let _leader = network.start(first, "");
     eventually("the spool is in the log", AGREED, || {
-        follower.log_now("mqtt").filter(|log| log.len() == 22)
+        follower.log_now("mqtt").filter(|log| log.len() == SENT + 2)
     });
+    // The gateway compares its sessions with the log in this time.
+    sleep(Duration::from_secs(1));
     publish("plant/mark", b"end");
     got.extend(read_until(&mut historian, "end", connect));
-    let all = BTreeSet::from_iter(&got);
-    assert!(sent.iter().all(|it| all.contains(it)), "{got:?}");
-    assert_eq!(got[got.len() - 2], "new", "the newest state comes last");
+    got
+}
+
+fn assert_is_whole_and_ends_on_the_newest(got: &[String]) {
+    let has = |number: usize| got.contains(&number.to_string());
+    assert!((0..SENT).all(has), "{got:?}");
+    assert_eq!(got[got.len() - 2], "new", "{got:?}");
+}
+
+#[test]
+fn a_subscriber_gets_the_last_commits_although_the_spool_has_overtaken_them() {
+    assert_is_whole_and_ends_on_the_newest(&received_across_blackout(Duration::ZERO));
+}
+
+#[test]
+fn a_session_that_is_reloaded_after_a_blackout_does_not_go_back_behind_the_spool() {
+    assert_is_whole_and_ends_on_the_newest(&received_across_blackout(Duration::from_secs(2)));
 }

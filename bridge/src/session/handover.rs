@@ -204,15 +204,12 @@ impl SessionStore {
     /// The position of a session that is about to be handed over, and its delayed will. The session
     /// stays here until the log says that it has moved.
     pub(crate) fn prepare_handover(&self, client_id: &Bytes) -> (u64, Option<Will>) {
-        // Read this first, so that all earlier frames are already in the mailbox.
-        let mark = self.subscriptions.next_frame();
         let mut known = lock(&self.known);
         let Some(one) = known.get_mut(client_id) else {
-            return (mark, None);
+            return (self.subscriptions.next_frame(), None);
         };
-        let first = one.mailbox.first_frame();
         let will = one.away.as_mut().and_then(|away| away.session.take_will());
-        (first.map_or(mark, |first| first.min(mark)), will)
+        (self.resume_frame(&one.mailbox), will)
     }
 
     /// Drops the copy of a session, unless a connection has it.

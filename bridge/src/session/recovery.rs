@@ -189,13 +189,13 @@ impl SessionStore {
                 .map(|retained_at| retained_at.frame);
             self.add_subscription(&mailbox, &mut session, one, since, retained_at);
         }
-        self.continue_cursor(&mailbox, session.filters());
+        let position = self.continue_cursor(&mailbox, persistent);
         restore_qos_2(&mut session, persistent);
         session
             .outbox
             .expect_repeats_until(self.sent_until(persistent));
         let dispatching = || self.subscriptions.dispatching().max(committed);
-        mailbox.prepend_unscanned(self.first_frame(persistent), dispatching);
+        mailbox.prepend_unscanned(self.first_frame(persistent).max(position), dispatching);
         session.shrink();
         let since_ms = self.monitor.now_ms() as i64 - *away_ms as i64;
         SessionEntry {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use door::lock;
-use edge_site::state::ClientChange;
+use edge_site::state::{ClientChange, ClientSession};
 use edge_site::{LossCause, Refused};
 
 pub(super) use self::idle::LastLeaves;
@@ -74,7 +74,7 @@ impl SessionStore {
         let client_id = client_id(filter);
         let start_after = since.unwrap_or_else(|| self.site.committed_index());
         let group = self.new_group(filter, start_after);
-        self.continue_cursor(&group.mailbox, std::iter::empty());
+        self.continue_cursor(&group.mailbox, &ClientSession::default());
         lock(&self.groups).insert(filter.clone(), group.clone());
         if self.are_shared() {
             return group;
@@ -213,14 +213,6 @@ impl SessionStore {
             .await
     }
 
-    /// The first frame that may have an unfinished message for a group.
-    fn resume_frame(&self, group: &Group) -> u64 {
-        // The dispatcher is asked first, because what it has finished is in the mailbox by then.
-        let mark = self.subscriptions.next_frame();
-        let first = group.mailbox.first_frame();
-        first.map_or(mark, |first| first.min(mark))
-    }
-
     /// Releases a group that this gateway served before its restart. The first gateway with a
     /// connected member takes it over.
     pub(super) fn free_group(&self, client: &str, position: u64) {
@@ -236,7 +228,7 @@ impl SessionStore {
         if !self.are_shared() {
             return;
         }
-        let checkpoint = group.checkpoint(self.resume_frame(group));
+        let checkpoint = group.checkpoint(self.resume_frame(&group.mailbox));
         let free = stored::release(self.site.store_id(), &checkpoint);
         match group.is_lost() || group.counts().0 == 0 {
             true => self.stop_serving(group),
@@ -273,7 +265,7 @@ impl SessionStore {
                     self.note_last_leave(&group, cause);
                 }
                 self.stop_watching(&group);
-                self.keep_cursor(&group.mailbox, &[]);
+                self.keep_cursor(&group.mailbox, &[], 0);
                 // The group may have members at other gateways. The local distributor stops by
                 // itself.
                 continue;

@@ -108,7 +108,10 @@ impl SessionStore {
         if !is_outdated || !self.claims.has_epochs() || !self.has_leader() {
             return *lock(&group.watched) = Some(stored.checkpoint.clone());
         }
-        let checkpoint = group.checkpoint(self.resume_frame(group).max(stored.checkpoint.frame));
+        let checkpoint = group.checkpoint(
+            self.resume_frame(&group.mailbox)
+                .max(stored.checkpoint.frame),
+        );
         let changes = stored.replace(Some(&checkpoint));
         *lock(&group.watched) = Some(checkpoint);
         // After a failure the next check tries again.
@@ -127,7 +130,7 @@ impl SessionStore {
     pub(super) fn note_last_leave(&self, group: &Group, cause: LossCause) {
         let is_watched = lock(&group.watched).is_some();
         let first = if is_watched {
-            self.resume_frame(group)
+            self.resume_frame(&group.mailbox)
         } else {
             0
         };
