@@ -8,7 +8,7 @@ mod prompts;
 use self::books::*;
 use test_support::burst::{PUBLISHERS, received_of_burst};
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Hello, Packet, SOON};
+use test_support::mqtt::{Hello, Packet, SOON, frame, string};
 use test_support::raw_kafka::groups::Member;
 use test_support::sensor::{KEY_HEX, Sensor};
 use test_support::transaction::Job;
@@ -169,6 +169,33 @@ fn a_full_store_degrades_the_gateway_only_if_somebody_awaited_what_it_dropped() 
     let status = expect_ledger(&gateway, &[("overwritten_unread", 7)]);
     assert!(has_drop_alarm(&status));
     waits(&gateway, "hmi", 0);
+}
+
+#[test]
+fn a_job_that_was_finished_late_is_not_counted_when_a_full_store_drops_other_messages() {
+    let route = "[[route]]\nfilter = 'jobs'\ntopic = 'jobs'\n";
+    let gateway = Setup::fresh()
+        .config(&format!("{SMALL_STORE}\n{route}"))
+        .start();
+    absent_subscriber(&gateway, "spare", "$share/w/jobs");
+    let mut worker = gateway.subscriber(&Hello::v3("worker"), "$share/w/jobs", 1);
+    publish(&gateway, "jobs", 1);
+    gateway.command("topic set jobs edge.when_full=refuse");
+    let Packet::Publish { id, .. } = worker.wait(Packet::is_publish) else {
+        unreachable!()
+    };
+    worker.send(&frame(
+        0xa2,
+        &[&[0, 2][..], &string("$share/w/jobs")].concat(),
+    ));
+    waits(&gateway, "$share/w/jobs", 1);
+    worker.ack(0x40, id);
+    assert!(worker.is_alive());
+    fill_store(&gateway);
+    waits(&gateway, "$share/w/jobs", 0);
+    // A count reaches the ledger within a second.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    assert!(!has_drop_alarm(&expect_ledger(&gateway, &[])));
 }
 
 #[test]

@@ -89,8 +89,8 @@ struct Count {
     /// The topics whose removals this count covers.
     topics: BTreeSet<TopicId>,
     found: Backlog,
-    /// The number of messages found in spans that had an exact count.
-    found_again: u64,
+    /// A copy of `head`, without the messages that the log was found to have.
+    missing: Head,
     /// The number of messages of newly deleted topics found in spans without an exact count.
     deleted: u64,
 }
@@ -169,25 +169,31 @@ impl Count {
     ) -> Count {
         Count {
             mailbox: mailbox.clone(),
+            missing: head.clone(),
             head,
             progress,
             purpose,
             topics,
             found: Backlog::default(),
-            found_again: 0,
             deleted: 0,
         }
     }
 
     /// Records that the log has a message for the session at this position.
     fn note(&mut self, position: LogPosition, bytes: usize, is_deleted: bool) {
-        let was_counted = self.head.is_counted_at(position.frame);
-        let Some(was_counted) = was_counted.filter(|_| self.progress.lacks(position)) else {
+        let Some(was_counted) = self.head.is_counted_at(position.frame) else {
             return;
         };
-        if !is_deleted {
+        if !self.progress.lacks(position) {
+            // A group's backlog can count a message that was finished late or at another gateway.
+            // In a longer span, a finished message could hide the removal of an older, open one.
+            let is_group = filter_of(&self.mailbox.client_id).is_some();
+            if is_group && !is_deleted && self.head.is_whole_span(position.frame) {
+                self.missing.subtract(position.frame);
+            }
+        } else if !is_deleted {
             self.found.note(position.frame, bytes as u64, SPANS_MAX);
-            self.found_again += u64::from(was_counted);
+            self.missing.subtract(position.frame);
         } else {
             let is_newly_deleted = self.topics.contains(&position.partition.topic);
             self.deleted += u64::from(is_newly_deleted && !was_counted);
@@ -501,7 +507,7 @@ impl SessionStore {
             retry.to = retry.to.max(to);
             return retry.topics.extend(topics);
         }
-        let missing = count.head.counted().saturating_sub(count.found_again) + count.deleted;
+        let missing = count.missing.counted() + count.deleted;
         if missing > 0 {
             self.count_removed(mailbox, topics.into_iter().collect(), missing)
                 .await;

@@ -26,7 +26,7 @@ pub(crate) struct Backlog {
 }
 
 /// A snapshot of the first spans of a backlog, whose messages are to be counted by reading the log.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Head {
     spans: Vec<Span>,
     uncounted_to: u64,
@@ -41,9 +41,25 @@ impl Head {
     /// Whether the span that contains `frame` had an exact count. Returns `None` if no span
     /// contains it.
     pub(crate) fn is_counted_at(&self, frame: u64) -> Option<bool> {
+        Some(self.spans[self.span_of(frame)?].from > self.uncounted_to)
+    }
+
+    /// Whether this frame is a span by itself.
+    pub(crate) fn is_whole_span(&self, frame: u64) -> bool {
+        let span = self.span_of(frame).map(|at| self.spans[at]);
+        span.is_some_and(|span| span.from == span.to)
+    }
+
+    /// Takes one message of this frame off the count of its span.
+    pub(crate) fn subtract(&mut self, frame: u64) {
+        if let Some(at) = self.span_of(frame) {
+            self.spans[at].messages = self.spans[at].messages.saturating_sub(1);
+        }
+    }
+
+    fn span_of(&self, frame: u64) -> Option<usize> {
         let at = self.spans.partition_point(|span| span.to < frame);
-        let span = self.spans.get(at).filter(|span| span.from <= frame)?;
-        Some(span.from > self.uncounted_to)
+        (self.spans.get(at)?.from <= frame).then_some(at)
     }
 
     /// Returns the number of messages in the spans with exact counts.
