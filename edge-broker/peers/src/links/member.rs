@@ -63,6 +63,8 @@ const LINK_SILENCE: Duration = Duration::from_secs(3);
 const LINK_POLL: Duration = Duration::from_millis(50);
 /// The longest plausible round trip. A longer one was measured while a gateway was paused.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(10);
+/// A stalled link has to be replaced well before a gateway takes its silence for a failure.
+const ROUND_TRIP_POLL: Duration = Duration::from_millis(250);
 const FIRST_PAUSE_MS: u64 = 200;
 const PAUSE_MS_MAX: u64 = 10_000;
 
@@ -338,7 +340,7 @@ pub(super) async fn read_greeting(connection: &Connection, limit: Duration) -> O
 /// stretches its timeouts with it, so the link would neither carry messages nor end.
 async fn stalled(connection: &Connection) -> ConnectionError {
     while connection.rtt() < ROUND_TRIP_MAX {
-        Timer::after(ROUND_TRIP_MAX / 2).await;
+        Timer::after(ROUND_TRIP_POLL).await;
     }
     ConnectionError::TimedOut
 }
