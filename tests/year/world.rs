@@ -520,6 +520,8 @@ impl World {
             self.until(|world, _| world.meter.publish(address, meter::LARGE_BYTES));
         }
         self.send_pictures(LOG_BYTES_MAX);
+        // Pictures in a spool take room from the log, and push out later messages, too.
+        self.until(|world, _| world.site.is_whole());
     }
 
     fn send_pictures(&mut self, bytes: usize) {
