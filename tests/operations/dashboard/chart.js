@@ -15,14 +15,16 @@ async function watchCharts() {
 /**
  * Answers the chart's requests as if the log had no end, and returns a function that undoes this.
  * It runs in the page, because a request that Playwright intercepts takes up to a second on busy cores.
+ * Each answer waits for a timer, or the page would draw all of them within one click and block its polls.
  */
 function pretendEndlessLog() {
   const { fetch } = window
   const endless = { items: [], before: { mqtt: [1e9] }, after: { mqtt: [1e9] }, step_ms: 0 }
-  window.fetch = (url, options) =>
-    url.endsWith('/series')
-      ? Promise.resolve({ ok: true, json: async () => ({ ...endless, complete: 'after' in JSON.parse(options.body) }) })
-      : fetch(url, options)
+  window.fetch = async (url, options) => {
+    if (!url.endsWith('/series')) return fetch(url, options)
+    await new Promise((resume) => setTimeout(resume))
+    return { ok: true, json: async () => ({ ...endless, complete: 'after' in JSON.parse(options.body) }) }
+  }
   return () => void (window.fetch = fetch)
 }
 

@@ -20,7 +20,7 @@ async function run(steps) {
   /** Opens a page. It may ask only for addresses below its own. `page.expected` lists errors that are no faults. */
   async function open(url, options = {}) {
     const page = await browser.newPage(options)
-    page.setDefaultTimeout(30_000)
+    page.setDefaultTimeout(90_000) // Other groups of tests can leave the browser a tenth of a core.
     page.expected = []
     page.on('request', (request) => request.url().startsWith(url.split('#')[0]) || faults.push(request.url()))
     page.on('pageerror', (error) => faults.push(error.stack))
