@@ -7,7 +7,7 @@
 //! | publishes in flight | `IN_FLIGHT_BYTES_MAX` and one append | by the site, as its queue |
 //! | acknowledgements that wait for `site` or `central` | the client's own window | yes |
 //! | bytes that wait to be written | `TRANSMIT_BYTES_HIGH` and one message (1) | yes |
-//! | its mailbox | twice `QUEUE_BYTES_MAX`; an empty queue takes one message (4) | yes |
+//! | its mailbox | twice `QUEUE_BYTES_MAX`; an empty queue takes one message | yes |
 //! | its reads from the log or the spool | `PIECE_BYTES_MAX`, and one read or frame | yes |
 //! | retained messages on their way to it | a page of topics, and `MESSAGES_BYTES_MAX` (2) | yes |
 //! | its topic aliases | `TOPIC_ALIAS_MAX` topics | yes |
@@ -20,8 +20,6 @@
 //! 1. Acknowledgements can grow the buffer up to `TRANSMIT_BYTES_MAX` and one message.
 //! 2. The first message of a read is held even if it is larger than that.
 //! 3. An entry with a long MQTT topic or key is not cached, and is held only while it is in use.
-//! 4. While its publishers pause, it takes `PAUSED_BYTES_MAX` of small live messages and
-//!    `PAUSED_LARGE_BYTES_MAX` of large ones.
 //!
 //! The parts marked "yes" count towards the doors' buffers. As those fill up, first clients wait,
 //! then QoS 0 is shed, then new clients are refused, and finally the client that holds the most is

@@ -520,7 +520,7 @@ impl Mailbox {
     fn has_capacity_for(&self, delivery: &Delivery, contents: &Contents) -> bool {
         let (queued_bytes, bytes_max) = match (delivery.qos, delivery.position) {
             (QoS::AtMostOnce, None) if is_large(delivery) => {
-                (contents.large_bytes, contents.large_bytes_max())
+                (contents.large_bytes, contents.live_bytes_max())
             }
             (QoS::AtMostOnce, None) => (contents.qos_0_bytes, contents.live_bytes_max()),
             (QoS::AtMostOnce, _) => (contents.logged_qos_0_bytes, QUEUE_BYTES_MAX),

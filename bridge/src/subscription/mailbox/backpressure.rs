@@ -25,8 +25,6 @@ const STALL_DEBT: Duration = Duration::from_secs(110);
 /// The capacity for live messages during a pause. It is larger because each publisher only learns
 /// of the pause by delivering one more message.
 const PAUSED_BYTES_MAX: usize = 8 * QUEUE_BYTES_MAX;
-/// The same for large messages, so that several cameras can send a picture at the same moment.
-const PAUSED_LARGE_BYTES_MAX: usize = 8 << 20;
 
 /// The pauses that one subscriber causes.
 pub(super) struct Backpressure {
@@ -124,23 +122,14 @@ impl Contents {
 
     /// Returns the capacity for live messages, in bytes.
     pub(super) fn live_bytes_max(&self) -> usize {
-        match self.is_pausing() {
+        match self
+            .backpressure
+            .as_ref()
+            .is_some_and(|one| one.pause.is_some())
+        {
             true => PAUSED_BYTES_MAX,
             false => QUEUE_BYTES_MAX,
         }
-    }
-
-    /// Returns the capacity for large live messages, in bytes.
-    pub(super) fn large_bytes_max(&self) -> usize {
-        match self.is_pausing() {
-            true => PAUSED_LARGE_BYTES_MAX,
-            false => QUEUE_BYTES_MAX,
-        }
-    }
-
-    fn is_pausing(&self) -> bool {
-        let backpressure = self.backpressure.as_ref();
-        backpressure.is_some_and(|one| one.pause.is_some())
     }
 }
 

@@ -127,17 +127,6 @@ fn a_live_message_for_which_there_is_no_room_takes_that_of_an_older_one() {
 }
 
 #[test]
-fn pictures_of_several_cameras_wait_together_while_their_publishers_pause() {
-    let mailbox = mailbox(&roomy());
-    let cameras = ["door", "yard", "shed", "gate"];
-    for camera in cameras {
-        assert!(mailbox.live(camera, 1_900_000).is_empty());
-        assert!(mailbox.pause_publishers().is_some());
-    }
-    assert_eq!(mailbox.due(None), cameras);
-}
-
-#[test]
 fn the_last_message_of_a_topic_is_the_last_to_be_shed() {
     let mailbox = mailbox(&roomy());
     mailbox.committed(at(7, 0), "light", 1);
