@@ -29,8 +29,9 @@ pub struct FramesLeft {
     pub entries: Vec<Entry>,
     /// The index to go on from.
     pub next_index: u64,
-    /// The partitions whose last record deleted by retention was in the range covered by this read.
-    /// Only deletions since the store was opened are known.
+    /// The partitions whose last record deleted by retention was in the range covered by this read,
+    /// or after it if the read has reached `to_index`. Only deletions since the store was opened
+    /// are known.
     pub taken: Vec<TopicPartition>,
 }
 
@@ -92,7 +93,10 @@ impl<D: Disk> Reader<D> {
         bytes_max: usize,
     ) -> Result<FramesLeft, ReadError> {
         let mut left = self.attempt(|| self.frames_left_once(from_index, to_index, bytes_max))?;
-        left.taken = self.shared.catalog().taken(from_index..left.next_index);
+        // The caller may have the later frames in memory, and would then never learn of a deletion.
+        let is_last = from_index < to_index && left.next_index >= to_index;
+        let end = if is_last { u64::MAX } else { left.next_index };
+        left.taken = self.shared.catalog().taken(from_index..end);
         Ok(left)
     }
 

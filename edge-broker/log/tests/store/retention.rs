@@ -299,6 +299,9 @@ fn readers_of_old_frames_get_what_is_left_and_are_told_once_what_retention_took(
     assert!(kept.into_iter().all(|index| indexes.contains(&index)));
     assert_eq!((all.next_index, all.taken), (end, vec![partition(0)]));
     assert_eq!(left(end - 1).taken, []);
+    let taken = |to, bytes_max| reader.frames_left(1, to, bytes_max).unwrap().taken;
+    assert_eq!(taken(end, 1), [], "a later read will say it");
+    assert_eq!(taken(10, usize::MAX), [partition(0)], "no read follows");
 }
 
 /// Rewritten slices stand for all they were made of, so nothing told of what went with them.
