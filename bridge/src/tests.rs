@@ -8,7 +8,7 @@ pub(crate) mod client;
 mod conformance;
 mod cost;
 mod cuts;
-mod delivery;
+pub(crate) mod delivery;
 mod greeting;
 mod import;
 mod intake;

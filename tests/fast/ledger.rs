@@ -172,6 +172,41 @@ fn a_full_store_degrades_the_gateway_only_if_somebody_awaited_what_it_dropped() 
 }
 
 #[test]
+fn a_subscriber_that_catches_up_between_kept_messages_has_its_gap_counted() {
+    let route = "[[route]]\nfilter = 'kept'\ntopic = 'kept'\n";
+    let gateway = Setup::fresh()
+        .config(&format!("{SMALL_STORE}\n{route}"))
+        .start();
+    absent_subscriber(&gateway, "hmi", "plant/#");
+    publish(&gateway, "kept", 1);
+    gateway.command("topic set kept edge.when_full=refuse");
+    let mut device = gateway.connect(&Hello::v3("device"));
+    for _ in 0..50 {
+        device.publish_acked("plant/temp", b"21");
+        device.publish_acked("kept", &[7; 20_000]);
+        device.publish_acked("bulk", &[7; 60_000]);
+    }
+    // No read for the subscriber gets past these, to where the removal ends.
+    (0..20).for_each(|_| _ = device.publish_acked("kept", &[7; 20_000]));
+    let mut hello = kept_for("hmi", 3600);
+    hello.properties.extend([0x21, 0, 1]); // Receive Maximum
+    let mut hmi = gateway.connect(&hello);
+    let Packet::Publish { id, .. } = hmi.wait(Packet::is_publish) else {
+        unreachable!()
+    };
+    fill_store(&gateway);
+    device.publish_acked("plant/end", b"");
+    hmi.ack(0x40, id);
+    let received = (1..).find(|_| hmi.receive().0 == "plant/end").unwrap();
+    assert!(received < 50, "nothing was removed");
+    eventually("the gap is counted", SOON, || {
+        let status = status(&gateway);
+        let has_gap = counts(&status, |_, _| true).contains_key("subscriber_gap");
+        (has_gap && has_drop_alarm(&status)).then_some(())
+    });
+}
+
+#[test]
 fn a_job_that_was_finished_late_is_not_counted_when_a_full_store_drops_other_messages() {
     let route = "[[route]]\nfilter = 'jobs'\ntopic = 'jobs'\n";
     let gateway = Setup::fresh()

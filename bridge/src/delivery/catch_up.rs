@@ -16,7 +16,7 @@
 mod spool;
 mod walk;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use edge_site::{
-    CommittedFrame, FrameReadError, FrameReader, LogPosition, LossCause, TopicPartition,
+    CommittedFrame, FrameReadError, FrameReader, LogPosition, LossCause, TopicId, TopicPartition,
 };
 use smol::future::Boxed;
 
@@ -58,6 +58,10 @@ pub(crate) struct CatchUp {
     passed: u64,
     /// The delay before retrying after a read error.
     pause: Option<smol::Timer>,
+    /// The number of messages that were read since a span of the backlog was last completed.
+    read_in_span: u64,
+    /// The last removal of each topic that was reported as a gap.
+    gaps: BTreeMap<TopicId, u64>,
 }
 
 /// The approximate size of one read from the log, which returns at least one frame.
@@ -124,6 +128,8 @@ impl CatchUp {
             found_bytes: 0,
             passed: from.frame.saturating_sub(1),
             pause: None,
+            read_in_span: 0,
+            gaps: BTreeMap::new(),
         }
     }
 
@@ -161,9 +167,10 @@ impl CatchUp {
             }
             match std::task::ready!(self.poll_frame(hub, cx)) {
                 Ok(frame) => self.take_piece(hub, mailbox, &may_want, &frame),
-                Err(FrameReadError::Gone { mut partitions }) => {
-                    partitions.retain(|gone| !hub.sessions.has_counted(mailbox, gone.topic));
-                    return Poll::Ready(CatchUpStep::Gap { partitions });
+                Err(FrameReadError::Gone { partitions }) => {
+                    let mut removals = hub.sessions.uncounted_removals(mailbox, 0);
+                    removals.retain(|(topic, _)| partitions.iter().any(|it| it.topic == *topic));
+                    return Poll::Ready(self.gap(removals));
                 }
                 Err(error) => {
                     self.pause = Some(smol::Timer::after(PAUSE));
@@ -171,6 +178,17 @@ impl CatchUp {
                 }
             }
         }
+    }
+
+    /// Returns the step for those of these removals that were not reported yet.
+    fn gap(&mut self, mut removals: Vec<(TopicId, u64)>) -> CatchUpStep {
+        removals.retain(|&(topic, number)| self.gaps.insert(topic, number) != Some(number));
+        let first = |(topic, _)| TopicPartition {
+            topic,
+            partition: 0,
+        };
+        let partitions = removals.into_iter().map(first).collect();
+        CatchUpStep::Gap { partitions }
     }
 
     fn poll_pause(&mut self, cx: &mut Context) -> Poll<()> {
@@ -226,6 +244,7 @@ impl CatchUp {
         let (frame, table) = (self.passed + 1, hub.site.topics());
         while let Some((at, delivery)) = share.pop_until(frame) {
             let topic = at.partition.topic;
+            self.read_in_span += u64::from(at.frame == frame);
             if at.frame < frame || mailbox.lock().is_repeat(&delivery, &hub.spool) {
                 // The backlog does not have that frame, or the client has had the message.
             } else if table.by_id(topic).is_some() {
@@ -282,7 +301,9 @@ impl CatchUp {
                     (self.from, self.reader) = (at, Some(reader_at(hub, at, READ_BYTES)));
                     return;
                 }
-                match hub.subscriptions.delivery_for(mailbox.id, at, &record) {
+                let delivery = hub.subscriptions.delivery_for(mailbox.id, at, &record);
+                self.read_in_span += u64::from(delivery.is_some());
+                match delivery {
                     Some(delivery) if mailbox.lock().is_repeat(&delivery, &hub.spool) => {}
                     Some(_) if is_deleted => count_deleted(hub, first.partition),
                     Some(delivery) => self.add_found(delivery),
@@ -376,8 +397,17 @@ impl CatchUp {
         }
         let is_live = match contents.state {
             DeliveryState::Noted => {
+                let (first, before) = (contents.backlog.first(), contents.backlog.messages());
                 contents.backlog.pass(self.passed);
                 contents.count_backlog();
+                let expected = before - contents.backlog.messages();
+                // The log reports a removal only to a reader that passes its last frame, which a
+                // sparse backlog skips.
+                if expected > 0 && std::mem::take(&mut self.read_in_span) < expected {
+                    drop(contents);
+                    let removals = hub.sessions.uncounted_removals(mailbox, first?);
+                    return Some(self.gap(removals));
+                }
                 let next = contents.backlog.first();
                 if let Some(next) = next.filter(|next| *next > self.passed + 1) {
                     (self.passed, self.reader, self.reading) = (next - 1, None, None);

@@ -86,8 +86,11 @@ struct Count {
     head: Head,
     progress: Progress,
     purpose: Purpose,
+    filters: Vec<Bytes>,
     /// The topics whose removals this count covers.
     topics: BTreeSet<TopicId>,
+    /// The number of the last removal before the count began.
+    removal: u64,
     found: Backlog,
     /// A copy of `head`, without the messages that the log was found to have.
     missing: Head,
@@ -97,7 +100,7 @@ struct Count {
 
 enum Purpose {
     /// The session has ended. Its subscriptions stay until the count is done.
-    Ended(LossCause, Vec<Bytes>),
+    Ended(LossCause),
     /// Records were removed, up to this frame.
     Recount(u64),
 }
@@ -153,8 +156,13 @@ impl Pending {
     /// Some removals may predate the session's move to this gateway.
     fn uncounted(&self, mailbox: &Mailbox, frame: u64) -> BTreeSet<TopicId> {
         let counted = mailbox.lock().counted_removal;
+        self.removed_after(counted, frame)
+    }
+
+    /// The topics that lost records from `frame` on, after the removal with this number.
+    fn removed_after(&self, removal: u64, frame: u64) -> BTreeSet<TopicId> {
         let all = self.removals.iter();
-        let removed = all.filter(|(_, it)| it.last > counted && it.to >= frame);
+        let removed = all.filter(|(_, it)| it.last > removal && it.to >= frame);
         removed.map(|(topic, _)| *topic).collect()
     }
 }
@@ -165,7 +173,8 @@ impl Count {
         head: Head,
         progress: Progress,
         purpose: Purpose,
-        topics: BTreeSet<TopicId>,
+        filters: Vec<Bytes>,
+        (topics, removal): (BTreeSet<TopicId>, u64),
     ) -> Count {
         Count {
             mailbox: mailbox.clone(),
@@ -173,7 +182,9 @@ impl Count {
             head,
             progress,
             purpose,
+            filters,
             topics,
+            removal,
             found: Backlog::default(),
             deleted: 0,
         }
@@ -265,23 +276,27 @@ impl SessionStore {
         };
         let filters: Vec<Bytes> = filters.cloned().collect();
         self.poll_removals();
-        let topics = lock(&self.unread.pending).uncounted(mailbox, first);
-        self.count_gaps(filters.iter(), &topics);
+        let pending = lock(&self.unread.pending);
+        let removed = (pending.uncounted(mailbox, first), pending.removal);
+        drop(pending);
+        self.count_gaps(&filters, &removed.0);
         progress.next = progress.next.max(Some(abandoned.from));
-        let purpose = Purpose::Ended(cause, filters);
-        self.count_later(Count::new(mailbox, head, progress, purpose, topics));
+        let purpose = Purpose::Ended(cause);
+        self.count_later(Count::new(
+            mailbox, head, progress, purpose, filters, removed,
+        ));
         Some(counted)
     }
 
     /// Counts gaps of unknown size for the messages that these filters matched before the removals.
-    fn count_gaps<'f>(&self, filters: impl Iterator<Item = &'f Bytes>, topics: &BTreeSet<TopicId>) {
+    fn count_gaps(&self, filters: &[Bytes], topics: &BTreeSet<TopicId>) {
         let first = |&topic| TopicPartition {
             topic,
             partition: 0,
         };
         let gone: Vec<_> = topics.iter().map(first).collect();
         if !gone.is_empty() {
-            self.router.count_gap(filters, &gone);
+            self.router.count_gap(filters.iter(), &gone);
         }
     }
 
@@ -305,8 +320,9 @@ impl SessionStore {
     /// Records a gap of unknown size in the ledger, when the log cannot be read for a count.
     fn give_up_count(&self, count: &Count) {
         self.router.dropped(LossCause::SubscriberGap, None, 1);
-        if let Purpose::Ended(_, filters) = &count.purpose {
-            self.subscriptions.leave(count.mailbox.id, filters.iter());
+        if let Purpose::Ended(_) = count.purpose {
+            self.subscriptions
+                .leave(count.mailbox.id, count.filters.iter());
         }
     }
 
@@ -328,6 +344,15 @@ impl SessionStore {
         self.poll_removals();
         let removal = (lock(&self.unread.pending).removals.get(&topic)).map(|it| it.last);
         removal.is_none_or(|removal| removal <= mailbox.lock().counted_removal)
+    }
+
+    /// The topics that lost records from `frame` on, in removals that are not counted for a
+    /// session, each with the number of its last removal.
+    pub(crate) fn uncounted_removals(&self, mailbox: &Mailbox, frame: u64) -> Vec<(TopicId, u64)> {
+        self.poll_removals();
+        let pending = lock(&self.unread.pending);
+        let topics = pending.uncounted(mailbox, frame).into_iter();
+        topics.map(|it| (it, pending.removals[&it].last)).collect()
     }
 
     /// Schedules a recount of the backlogs that new removals may have affected.
@@ -375,17 +400,20 @@ impl SessionStore {
         let (_, is_counted) = mailbox.offline_backlog()?;
         let head = mailbox.begin_recount(due.to, removal)?;
         let group = self.group_named(&mailbox.client_id);
+        let group_filter = group.as_ref().map(|group| group.topic_filter());
+        let filters = session.into_iter().flat_map(Session::filters).cloned();
+        let filters: Vec<Bytes> = filters.chain(group_filter).collect();
         if !is_counted {
-            let group_filter = group.as_ref().map(|group| group.topic_filter());
-            let filters = session.into_iter().flat_map(Session::filters);
-            self.count_gaps(filters.chain(&group_filter), &due.topics);
+            self.count_gaps(&filters, &due.topics);
         }
         let session_progress = session.map(|session| session.outbox.progress());
         let progress = session_progress
             .or_else(|| Some(group?.progress()))
             .unwrap_or_default();
-        let purpose = Purpose::Recount(due.to);
-        Some(Count::new(mailbox, head, progress, purpose, due.topics))
+        let (purpose, removed) = (Purpose::Recount(due.to), (due.topics, removal));
+        Some(Count::new(
+            mailbox, head, progress, purpose, filters, removed,
+        ))
     }
 
     /// Runs the counts as they become due. Never returns.
@@ -453,8 +481,8 @@ impl SessionStore {
                 match frames.next_committed().await {
                     Ok(Some(frame)) => self.count_frame(&frame, &mut by_session),
                     Ok(None) => return Ok(()),
-                    // The loss shows up as a difference, or was recorded as a gap when the count
-                    // began.
+                    // The loss shows up as a difference, or is recorded as a gap when the count
+                    // begins or ends.
                     Err(FrameReadError::Gone { .. }) => {}
                     Err(error) => return Err(error),
                 }
@@ -488,17 +516,21 @@ impl SessionStore {
 
     async fn finish(&self, count: Count) {
         let mailbox = &count.mailbox;
+        // Records removed while the log was being read are missing from this count too.
+        self.poll_removals();
+        if let Some(first) = count.head.first_uncounted() {
+            let removed = lock(&self.unread.pending).removed_after(count.removal, first);
+            self.count_gaps(&count.filters, &removed);
+        }
         let mut topics = count.topics;
         let to = match count.purpose {
-            Purpose::Ended(cause, filters) => {
+            Purpose::Ended(cause) => {
                 self.count_ended(mailbox, cause, count.found.messages() + count.deleted);
-                self.subscriptions.leave(mailbox.id, filters.iter());
+                self.subscriptions.leave(mailbox.id, count.filters.iter());
                 return;
             }
             Purpose::Recount(to) => to,
         };
-        // Records removed while the log was being read are missing from this count too.
-        self.poll_removals();
         let later = (lock(&self.unread.pending).due.get(&mailbox.id)).map(|it| it.topics.clone());
         topics.extend(later.unwrap_or_default());
         if !mailbox.finish_recount(&count.head, count.found) {
@@ -532,4 +564,33 @@ impl SessionStore {
 /// The id of a client, or the filter of a group, formatted for log messages.
 fn name_of(mailbox: &Mailbox) -> String {
     name(filter_of(&mailbox.client_id).unwrap_or(&mailbox.client_id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::client::Door;
+    use crate::tests::delivery::ledger;
+
+    #[test]
+    fn a_removal_during_the_first_count_of_a_backlog_is_a_gap() {
+        let door = Door::open();
+        door.subscribe_and_leave("hmi", "a", 1);
+        let mut device = door.client("dev7");
+        device.publish("a", "waits");
+        let sessions = &door.bridge.hub.sessions;
+        let is_away = || lock(&sessions.known)[&b"hmi"[..]].away.is_some();
+        crate::tests::backpressure::soon("the client is away", is_away);
+        let paused = smol::block_on(sessions.unread.pass.lock());
+        let mailbox = lock(&sessions.known)[&b"hmi"[..]].mailbox.clone();
+        mailbox.restore(Backlog::unknown(1, door.site.committed_index()));
+        sessions.schedule_uncounted();
+        let count = sessions.take_due(mailbox.id).unwrap();
+        let mut removed = HashMap::from([(door.site.topics().get("mqtt").unwrap().id, 1)]);
+        lock(&sessions.unread.pending).watch = Box::new(move || std::mem::take(&mut removed));
+        smol::block_on(sessions.count_all(vec![count]));
+        drop(paused);
+        let lines = ledger(&door, &mut device, 1);
+        assert_eq!(lines, [(LossCause::SubscriberGap, "mqtt".to_owned(), 1)]);
+    }
 }

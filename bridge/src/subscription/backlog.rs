@@ -71,6 +71,12 @@ impl Head {
         exact.map(|span| span.messages).sum()
     }
 
+    /// The first frame of the spans without exact counts.
+    pub(crate) fn first_uncounted(&self) -> Option<u64> {
+        let first = self.spans.first()?.from;
+        (first <= self.uncounted_to).then_some(first)
+    }
+
     /// Returns only the spans without exact counts.
     pub(crate) fn uncounted(mut self) -> Head {
         self.spans.retain(|span| span.from <= self.uncounted_to);

@@ -294,7 +294,7 @@ fn a_publish_at_qos_0_that_its_topic_refuses_is_counted_under_its_reason() {
 }
 
 /// The lines of the loss ledger, once they count so many; it is written with the next frame.
-pub(super) fn ledger(
+pub(crate) fn ledger(
     door: &Door,
     device: &mut Client,
     count: u64,

@@ -14,7 +14,7 @@ impl Door {
     }
 
     /// Leaves a session with one subscription behind.
-    pub(super) fn subscribe_and_leave(&self, id: &str, filter: &str, qos: u8) {
+    pub(crate) fn subscribe_and_leave(&self, id: &str, filter: &str, qos: u8) {
         let (mut client, _) = self.returning(id);
         client.subscribe(filter, qos);
         client.leave();
