@@ -388,10 +388,12 @@ fn rights(bench: &mut Bench) {
         ..Group::default()
     };
     let groups = [(ANONYMOUS.to_owned(), group.into())];
-    let accounts = &bench.config.accounts;
+    let (accounts, before) = (&bench.config.accounts, bench.settled_bytes().0);
     accounts.update(|tables| tables.groups = std::sync::Arc::new(groups.into()));
-    // The clients that are connected get the new rules within a second.
-    std::thread::sleep(Duration::from_millis(1200));
+    // The door wakes all connected clients for the new rules, and serves a new one after them.
+    let has_begun = || (bench.bytes().0 > before + 1e6).then_some(());
+    eventually("the clients get the new rules", TIMEOUT, has_begun);
+    bench.connect(1, |number, _| (plain(number), Vec::new()));
     bench.measure("rights", |bench| {
         bench.connect(200, |number, _| (plain(number), Vec::new()));
     });
