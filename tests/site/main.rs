@@ -14,6 +14,7 @@ mod copies;
 mod damage;
 mod drift;
 mod follower;
+mod hanging_disk;
 mod join_duplicates;
 mod joining;
 mod late_batches;

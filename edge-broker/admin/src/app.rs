@@ -158,11 +158,7 @@ impl App {
         if members::takes_messages(&status) {
             return Ok(());
         }
-        let storage = status
-            .alarms
-            .iter()
-            .find(|alarm| alarm.code.starts_with("storage."));
-        Err(storage.map_or_else(
+        Err(members::blocking_alarm(&status).map_or_else(
             || "the gateway cannot store messages yet".to_owned(),
             |alarm| alarm.message.clone(),
         ))

@@ -87,7 +87,7 @@ impl AlarmCode {
     pub fn stops_storage(self) -> bool {
         matches!(
             self,
-            Self::StorageFull | Self::StoragePoisoned | Self::StorageReadOnly
+            Self::StorageFull | Self::StoragePoisoned | Self::StorageStuck | Self::StorageReadOnly
         )
     }
 }

@@ -131,6 +131,11 @@ alarms! {
     StoragePoisoned = "storage.poisoned", Failure, ShownWith("data folder"),
         "A write or sync to the disk failed.", "Messages are blocked.",
         "Check the SD card. The gateway retries automatically.";
+    StorageStuck = "storage.stuck", Failure, ShownWith("data folder"),
+        "A write to the disk has not returned for 20 seconds.",
+        "Messages are blocked. `/ready` answers 503, so that a virtual address moves to another \
+         gateway.",
+        "Check the SD card and its power supply. The alarm ends when the disk answers.";
     StorageReadOnly = "storage.readonly", Failure, FoundBy("data folder"),
         "The gateway cannot write its log. The disk has turned read-only, or the log was written \
          by a newer version, or it no longer matches the log of the site.",

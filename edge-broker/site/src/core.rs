@@ -147,6 +147,8 @@ impl<T> SiteCore<T> {
         self.appender.check_spool(now, &mut self.out);
         self.tick_requests(now);
         self.tick_peers(now);
+        let spool_since_ms = self.appender.spool_writing_since_ms();
+        self.disk.check_hanging(now, spool_since_ms, &mut self.out);
         self.disk.retry_persist(now, &mut self.out);
         self.disk.check_space(now, &mut self.out);
         self.advance(now);

@@ -49,13 +49,15 @@ fn may_fail(one: &MemberStatus, site: &SiteStatus) -> bool {
 /// Whether this gateway can store messages now. In a site, every gateway accepts messages, and
 /// spools them on its own disk while there is no leader.
 pub fn takes_messages(site: &SiteStatus) -> bool {
-    let stops = |code: AlarmCode| code.stops_storage() || code == AlarmCode::SiteSpool;
-    let mut raised = site
-        .alarms
-        .iter()
-        .filter_map(|alarm| AlarmCode::parse(alarm.code));
     let can_spool = site.members.len() > 1 && !site.read_only && site.fatal.is_none();
-    site.ready || (can_spool && !raised.any(stops))
+    site.ready || (can_spool && blocking_alarm(site).is_none())
+}
+
+/// The alarm that explains why this gateway cannot store messages, if one is raised.
+pub fn blocking_alarm(site: &SiteStatus) -> Option<&edge_site::Alarm> {
+    let stops = |code: AlarmCode| code.stops_storage() || code == AlarmCode::SiteSpool;
+    let mut alarms = site.alarms.iter();
+    alarms.find(|alarm| AlarmCode::parse(alarm.code).is_some_and(stops))
 }
 
 /// Whether another gateway forwards to central.

@@ -155,7 +155,7 @@ impl<T> SiteCore<T> {
 
     /// Whether appends of ordinary topics can be stored now.
     pub fn is_ready(&self) -> bool {
-        self.leads() && self.disk.refusal(&self.replica).is_none()
+        self.leads() && !self.disk.hangs() && self.disk.refusal(&self.replica).is_none()
     }
 
     /// Whether the disk takes appends for every topic, also for those that refuse when it is full.

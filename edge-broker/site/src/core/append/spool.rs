@@ -26,7 +26,8 @@ const FORGET_MS: u64 = 1000;
 /// The core's view of the spool. At most one write and one read are in flight at a time.
 #[derive(Default)]
 pub(super) struct SpoolState {
-    is_writing: bool,
+    /// When the write in flight began.
+    writing_since_ms: Option<u64>,
     pub(super) reads: bool,
     /// When a failed read may be retried. Until then, `reads` stays set.
     pub(super) read_at_ms: Option<u64>,
@@ -56,7 +57,7 @@ impl<T> Appender<T> {
         out: &mut Outbox<T>,
     ) {
         let at = self.spool_at_ms(replica, disk, consensus);
-        if self.spool.is_writing || at.is_none_or(|at| now.mono_ms < at) {
+        if at.is_none_or(|at| now.mono_ms < at) {
             return self.forget_spool(now, out);
         }
         while !self.pending.queue.is_empty() && !disk.no_space() {
@@ -68,7 +69,7 @@ impl<T> Appender<T> {
             .map(OwnProposal::encode_for_spool);
         let proposals: Vec<Bytes> = proposals.collect();
         if !proposals.is_empty() {
-            self.spool.is_writing = true;
+            self.spool.writing_since_ms = Some(now.mono_ms);
             out.push(Output::Spool(proposals));
         }
     }
@@ -80,7 +81,7 @@ impl<T> Appender<T> {
         if !is_needed
             || replica.halted.is_some()
             || !consensus.is_started()
-            || self.spool.is_writing
+            || self.spool.writing_since_ms.is_some()
         {
             return None;
         }
@@ -96,6 +97,11 @@ impl<T> Appender<T> {
         let waiting = waiting.filter(|_| !disk.no_space());
         let since_ms = waiting.chain(oldest.map(|own| own.since_ms)).min()?;
         Some((since_ms + self.timeout_ms(replica, disk, consensus)).max(self.spool.retry_at_ms))
+    }
+
+    /// Returns when the write to the spool began, if one is in flight.
+    pub fn spool_writing_since_ms(&self) -> Option<u64> {
+        self.spool.writing_since_ms
     }
 
     /// Whether messages are waiting in the spool because the log is stalled.
@@ -132,7 +138,7 @@ impl<T> Appender<T> {
         outcome: Result<u64, PersistError>,
         out: &mut Outbox<T>,
     ) {
-        self.spool.is_writing = false;
+        self.spool.writing_since_ms = None;
         match outcome {
             Ok(number) => {
                 self.spool.unwritable = None;

@@ -37,6 +37,8 @@ const STUCK_FULL_MS: u64 = 3000;
 
 const FAILING_FIX: &str = "check the SD card and its power supply; replace it if this continues";
 
+const HANGS: &str = "the disk does not answer: a write has not returned for over 20 s";
+
 const READ_ONLY: &str = "the filesystem is read-only; stored messages can still be read";
 
 const READ_ONLY_FIX: &str = "make a backup on another disk now (edge-broker backup FILE): this \
@@ -52,6 +54,7 @@ pub(super) struct WriteQueue {
     number: u64,
     active: Option<ActiveWrite>,
     active_since_ms: u64,
+    hangs: bool,
     pub(super) queued: NextWrite,
     pub(super) failures: u32,
     pub(super) retry_at_ms: Option<u64>,
@@ -184,6 +187,29 @@ impl Disk {
             false => STUCK_MS,
         };
         self.writes.active.is_some() && now.mono_ms >= since + limit_ms
+    }
+
+    /// Raises `storage.stuck` while a write does not return, and clears it afterwards.
+    ///
+    /// Without a leader only the spool is written, so its write counts, too. `spool_since_ms` is
+    /// when that write began.
+    pub fn check_hanging<T>(&mut self, now: Now, spool_since_ms: Option<u64>, out: &mut Outbox<T>) {
+        // A disk that answers with errors has alarms that name the error.
+        let has_error =
+            self.filesystem_full || self.is_broken() || self.writes.retry_at_ms.is_some();
+        let log_hangs = self.is_write_stuck(now) && !has_error;
+        let spool_hangs = spool_since_ms.is_some_and(|since| now.mono_ms >= since + STUCK_MS);
+        let hangs = log_hangs || spool_hangs;
+        if hangs != self.writes.hangs {
+            self.writes.hangs = hangs;
+            let alarm = hangs.then(|| (HANGS.to_owned(), FAILING_FIX));
+            out.set_alarm(now, AlarmCode::StorageStuck, alarm);
+        }
+    }
+
+    /// Whether `storage.stuck` is raised.
+    pub fn hangs(&self) -> bool {
+        self.writes.hangs
     }
 
     /// Starts the next write, if none is in flight and there is something to write.
