@@ -13,6 +13,7 @@ mod commands;
 mod copies;
 mod damage;
 mod drift;
+mod fleet;
 mod follower;
 mod hanging_disk;
 mod join_duplicates;

@@ -94,6 +94,11 @@ impl Reader {
         lock(&self.view).table.rows(&self.expected, wall_ms())
     }
 
+    /// Whether the server has a record under this name, which need not be among the rows.
+    pub fn has_record(&self, name: &str) -> bool {
+        lock(&self.view).table.has_record(name)
+    }
+
     /// The reason why the list may be incomplete, and the remedy.
     pub fn warning(&self) -> Option<&'static str> {
         (self.expected.is_empty() && lock(&self.view).lacks_retained).then_some(NO_RETAINED)

@@ -33,7 +33,7 @@ pub fn run(args: &FleetArgs) -> Result<ExitCode, Failure> {
     }
     let rows = first_rows(&reader)?;
     if let Some(name) = &args.forget {
-        return forget(args, &uplink, name, &rows);
+        return forget(args, &uplink, name, &reader);
     }
     if args.watch {
         return watch::run(
@@ -112,10 +112,11 @@ fn forget(
     args: &FleetArgs,
     uplink: &UplinkConfig,
     name: &str,
-    rows: &[Row],
+    reader: &Reader,
 ) -> Result<ExitCode, Failure> {
+    let rows = reader.rows();
     let names = rows.iter().map(|row| &*row.record.name);
-    if names.clone().all(|known| known != name) {
+    if !reader.has_record(name) && names.clone().all(|known| known != name) {
         let fix = suggest(name, names, "run it without --forget, to see the names");
         return Err(Failure::refused(format!("no such gateway: {name}")).fix(fix));
     }

@@ -62,6 +62,8 @@ struct LastSeen {
     at_ms: i64,
     /// The run ids seen under this name, most recent first. Each start of a gateway has a new id.
     runs: VecDeque<String>,
+    /// When the most recent run first reported.
+    run_began_ms: i64,
     /// When an earlier run last reported after a later one, which indicates a clone.
     alternated_ms: Option<i64>,
 }
@@ -81,6 +83,9 @@ impl Table {
         };
         let seen = self.0.entry(key.to_owned()).or_default();
         seen.at_ms = stamp_ms.unwrap_or(record.time_ms);
+        if seen.runs.front() != Some(&record.run) {
+            seen.run_began_ms = seen.at_ms;
+        }
         if let Some(index) = seen.runs.iter().position(|run| *run == record.run) {
             seen.alternated_ms = if index > 0 {
                 Some(seen.at_ms)
@@ -94,8 +99,32 @@ impl Table {
         seen.record = record;
     }
 
+    /// Whether there is a record under this name, even one that `rows` leaves out.
+    pub fn has_record(&self, name: &str) -> bool {
+        self.0.values().any(|seen| seen.record.name == name)
+    }
+
+    /// The records, except those that gateways have left behind when they formed a site.
+    ///
+    /// A single gateway reports as `site`, and a member as `site/gateway`. A join ends with a
+    /// restart, so a record of `site` is obsolete if a member has started after it. A single
+    /// gateway that goes on reporting under that name stays in the list.
+    fn current(&self) -> impl Iterator<Item = &LastSeen> {
+        let mut member_started_ms = HashMap::new();
+        for seen in self.0.values() {
+            if let Some((site, _)) = seen.record.name.split_once('/') {
+                let latest_ms = member_started_ms.entry(site).or_insert(i64::MIN);
+                *latest_ms = seen.run_began_ms.max(*latest_ms);
+            }
+        }
+        self.0.values().filter(move |seen| {
+            let started_ms = member_started_ms.get(seen.record.name.as_str());
+            started_ms.is_none_or(|started_ms| *started_ms < seen.at_ms)
+        })
+    }
+
     pub fn rows(&self, expected: &[String], now_ms: i64) -> Vec<Row> {
-        let mut rows: Vec<_> = self.0.values().map(|seen| seen.row(now_ms)).collect();
+        let mut rows: Vec<_> = self.current().map(|seen| seen.row(now_ms)).collect();
         let mut known = HashSet::new();
         for name in self.0.values().map(|seen| &*seen.record.name) {
             known.insert(name);
