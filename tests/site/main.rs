@@ -25,6 +25,7 @@ mod order;
 mod pair;
 mod pictures;
 mod presence;
+mod removal;
 mod returning;
 mod stopping;
 mod transactions;

@@ -376,9 +376,9 @@ How to read it:
 
 /// `edge-broker site remove --help`.
 pub const SITE_REMOVE: &str = "\
-Move its clients to the other gateways first. The removed gateway keeps its log, but messages that
-it takes afterwards may wait on its disk until you invite it again. To replace it with a new one in
-a single step, see edge-broker site join --help.
+Stop that gateway first, so that its clients and the virtual address move to the others. A removed
+gateway that runs still acknowledges messages, and they wait on its disk until you invite it again.
+To replace it with a new one in a single step, see edge-broker site join --help.
 
 Example:
   edge-broker site remove gw2";

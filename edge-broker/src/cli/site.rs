@@ -32,6 +32,9 @@ pub enum SiteCommand {
         common: Common,
         /// Its name in site status
         name: String,
+        /// Do not ask, even if that gateway still runs
+        #[arg(short, long)]
+        yes: bool,
     },
     /// Make this gateway the leader while the other one of a pair is off.
     #[command(after_help = examples::SITE_PROMOTE)]
@@ -60,7 +63,7 @@ pub struct JoinArgs {
     /// Discard the messages that only this gateway has, instead of adding them to the site's log
     #[arg(long)]
     pub forget: bool,
-    /// Do not ask if logins will stop working or get other rights
+    /// Do not ask, even if logins will change or subscribers will miss messages
     #[arg(short, long)]
     pub yes: bool,
 }

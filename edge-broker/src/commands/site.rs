@@ -36,11 +36,7 @@ pub fn run(command: &SiteCommand) -> Result<ExitCode, Failure> {
             let report: Report = common.gateway()?.get(path::STATUS)?;
             common.answer(&Site::of(&report), |_| render(&report))
         }
-        SiteCommand::Remove { common, name } => {
-            let request = RemoveFromSite { name: name.clone() };
-            let done: RemoveFromSite = common.gateway()?.ask(path::REMOVE_GATEWAY, &request)?;
-            common.answer(&done, |done| format!("{} is out of the site\n", done.name))
-        }
+        SiteCommand::Remove { common, name, yes } => remove(common, name, *yes),
         SiteCommand::Promote { common, .. } => {
             common.gateway()?.ask::<_, ()>(path::PROMOTE, &())?;
             common.answer(&(), |()| "this gateway leads the site now\n".to_owned())
@@ -61,6 +57,26 @@ fn invite(common: &Common, name: Option<String>) -> Result<ExitCode, Failure> {
         invited.token
     );
     common.answer(&invited, |_| text)
+}
+
+fn remove(common: &Common, name: &str, yes: bool) -> Result<ExitCode, Failure> {
+    let gateway = common.gateway()?;
+    let report: Report = gateway.get(path::STATUS)?;
+    // The gateway itself refuses an unknown name, and its own.
+    let member = report
+        .members
+        .iter()
+        .find(|it| it.name == name && !it.is_self);
+    if let Some(member) = member
+        && !clients::confirm_removal(member, yes || common.json)?
+    {
+        return print("nothing was done\n");
+    }
+    let request = RemoveFromSite {
+        name: name.to_owned(),
+    };
+    let done: RemoveFromSite = gateway.ask(path::REMOVE_GATEWAY, &request)?;
+    common.answer(&done, |done| format!("{} is out of the site\n", done.name))
 }
 
 /// Joins a site, and waits until the gateway has restarted as a member.
@@ -348,10 +364,13 @@ fn table(members: &[Member]) -> Table<'_, Member> {
 /// A gateway is shown as away after it has been silent for this long.
 const AWAY_MS: u64 = 2000;
 
+fn is_present(one: &Member) -> bool {
+    one.is_self || one.silent_ms.is_some_and(|ms| ms < AWAY_MS)
+}
+
 fn state(one: &Member) -> String {
-    let is_present = one.is_self || one.silent_ms.is_some_and(|ms| ms < AWAY_MS);
     let role = match (one.leads, one.votes) {
-        _ if !is_present => return "away".to_owned(),
+        _ if !is_present(one) => return "away".to_owned(),
         (true, _) => "leads",
         (false, true) => "follows",
         (false, false) => "copies",
