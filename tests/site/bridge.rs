@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use test_support::bridged::{IN, OUT, Subscriber, Upstream, numbered, publish_numbers};
 use test_support::commands::command;
-use test_support::gateway::Gateway;
-use test_support::gateways::{AGREED, Network, all_may_fail, found, leads};
-use test_support::wait_until;
+use test_support::gateway::{Gateway, on_terminal};
+use test_support::gateways::{AGREED, Network, all_may_fail, found, has, invite, leads};
+use test_support::{assert_contains, wait_until};
 
 /// Sends messages in, and then out through a gateway that does not lead. Each gateway delivers
 /// each message once. The outgoing ones follow the PUBACKs of the incoming ones on the link.
@@ -108,4 +108,31 @@ fn messages_from_before_a_join_go_out_and_those_of_kafka_clients_gain_no_trust()
     let mut there = Subscriber::new(upstream.mqtt(), &["north/plant/#"]);
     relay.bring_up();
     assert_eq!(there.take(2), numbered("north/plant/a", 0..2));
+}
+
+#[test]
+fn a_join_says_that_subscribers_will_miss_what_the_newcomer_has_received() {
+    let network = Network::new();
+    let upstream = Gateway::fresh();
+    let (_relay, uplink) = Upstream::at(upstream.mqtt(), "5").relay();
+    let first = network.start(1, "");
+    let mut there = Subscriber::new(upstream.mqtt(), &["north/plant/hello"]);
+    let second = network.start(2, &format!("{uplink}{OUT}{IN}"));
+    second.command("publish plant/hello hello");
+    there.receive();
+    let token = invite(&first, "gw1");
+    let decline = || on_terminal(&network.data(2), &["site", "join", &token], "n");
+    assert_contains(&decline(), "uplink up has an in line");
+
+    publish_numbers(upstream.mqtt(), "north/plant/goal", 0..3, 0);
+    has(&second, &["hello", "0", "1", "2"]);
+    second.stop();
+    let second = network.start(2, "");
+    let said = decline();
+    assert_contains(&said, "at least 3 messages came in");
+    assert_contains(&said, "edge-broker tail mqtt --from-beginning -e");
+    assert_contains(
+        &second.command("tail mqtt --from-beginning -e"),
+        "plant/goal",
+    );
 }

@@ -74,7 +74,7 @@ pub async fn command(
         path::VERIFY => verify(app, parse(&body)?),
         backup::BackupRequest::PATH => commands::backup::backup(app, parse(&body)?),
         path::INVITE => ok(&app.membership.invite(&parse(&body)?).await?),
-        path::PREVIEW_JOIN => ok(&app.membership.preview_join(&parse(&body)?).await?),
+        path::PREVIEW_JOIN => ok(&commands::join::preview(app, &parse(&body)?).await?),
         path::JOIN => Ok(join(app, parse(&body)?)),
         path::REMOVE_GATEWAY => ok(&remove_gateway(app, parse(&body)?).await?),
         path::PROMOTE => ok(&app.membership.promote().await?),
