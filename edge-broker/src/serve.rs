@@ -2,6 +2,7 @@
 
 mod agreement;
 mod banner;
+mod edits;
 mod folder;
 mod last_good;
 pub mod offline;
@@ -13,6 +14,7 @@ pub mod start;
 mod switch;
 mod systemd;
 mod topic_changes;
+mod topic_keys;
 mod topics;
 mod trial;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use test_support::clock::DAY;
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{
-    AGREED, Network, Referee, all_may_fail, has, publish, raises, sees_lead,
+    AGREED, Network, Referee, all_may_fail, follow_advice, has, publish, raises, sees_lead,
 };
 use test_support::raw_kafka::topics::batch;
 use test_support::{assert_contains, eventually, reserved_address, wait_until};
@@ -218,7 +218,7 @@ fn the_forwarded_topics_change_only_by_a_reload_or_once_the_files_agree() {
     arrive("orders", 1);
     first.stop();
     sees_lead(&second, "gw2");
-    second.command("reload");
+    raises(&second, "config.unapplied");
     produce(&second);
     arrive("orders", 2);
     assert_eq!((count("wages"), count("raw")), (0, 0));
@@ -226,12 +226,59 @@ fn the_forwarded_topics_change_only_by_a_reload_or_once_the_files_agree() {
     let first = plant.start(1, &new);
     arrive("wages", 2);
     arrive("raw", 2);
+    ends(&first, "config.unapplied");
+    ends(&second, "config.unapplied");
     produce(&second);
     arrive("wages", 3);
     assert_eq!(count("orders"), 2);
     first.stop();
     plant.reload(2, &second, &old);
     arrive("orders", 3);
+}
+
+#[test]
+fn an_edit_before_a_restart_waits_for_a_reload_that_applies_nothing_stale() {
+    let plant = Plant::new();
+    let file = |include: &str, forward: bool| {
+        let route = format!("[[route]]\nfilter = 'raw'\ntopic = 'raw'\nforward = {forward}");
+        format!("{}include = [{include}]\n{route}", plant.central_section())
+    };
+    let stale = file("'wages'", true);
+    let central = plant.start_central();
+    let [first, second] = plant.pair([&stale; 2]);
+    first.kafka().create("orders", 1, &[]);
+    first.kafka().create("wages", 1, &[]);
+    plant.reload(1, &first, &file("", true));
+    first.wait_for_line("topic wages stays here", AGREED);
+    all_may_fail(&second, 2);
+    first.kill9();
+    sees_lead(&second, "gw2");
+    let restart = |gateway: Gateway, settings: &str| {
+        gateway.stop();
+        let gateway = plant.start(2, settings);
+        sees_lead(&gateway, "gw2");
+        gateway
+    };
+
+    let second = restart(second, &stale);
+    assert_eq!(second.alarm("config.unapplied"), None);
+    assert_contains(&second.command("reload"), "no key has changed");
+
+    let edited = file("'wages', 'orders'", false);
+    let second = restart(restart(second, &edited), &edited);
+    assert_contains(&second.command("reload --dry-run"), "topics orders, raw\n");
+    let alarm = raises(&second, "config.unapplied");
+    follow_advice(&second, &alarm);
+    second.wait_for_line("topic orders goes to central", AGREED);
+    for topic in ["wages", "raw", "orders"] {
+        second.kafka().produce(topic, &batch(&["1"])).unwrap();
+    }
+    let count = |topic| central.log_now(topic).map_or(0, |it| it.len());
+    wait_until("the order arrives", AGREED, || count("orders") == 1);
+    let_ticks_pass();
+    assert_eq!([count("wages"), count("raw")], [0, 0]);
+    assert_eq!(second.alarm("config.unapplied"), None);
+    assert_eq!(restart(second, &edited).alarm("config.unapplied"), None);
 }
 
 #[test]

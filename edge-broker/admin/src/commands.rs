@@ -8,7 +8,7 @@ pub mod clients;
 mod connections;
 pub mod devices;
 pub mod import;
-pub(crate) mod join;
+pub mod join;
 pub mod resend;
 mod skipping;
 pub mod uplinks;

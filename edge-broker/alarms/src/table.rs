@@ -174,6 +174,11 @@ alarms! {
     ConfigPending = "config.pending", Warning, FoundBy("configuration"),
         "A reload has changed keys that need a restart.", "None. The other changes apply.",
         "Restart the gateway, or undo those changes and reload.";
+    ConfigUnapplied = "config.unapplied", Warning, ShownWith("configuration"),
+        "A gateway of a site was restarted with an edit of `central.include`, `central.exclude` or \
+         a route, and [existing topics do not follow it yet](configuration.md#files-in-a-site).",
+        "None. Those topics are forwarded and kept as before the edit.",
+        "Run `edge-broker reload`, or undo the edit.";
     AccountsFile = "accounts.file", Failure, ShownWith("files"),
         "A `password_file` or `acl_file` of `[mqtt]` or of a listener cannot be used.",
         "The users and rights that were read last stay in force. After a restart there are none.",

@@ -22,6 +22,7 @@ use self::status::State;
 pub use self::status::StatusPart;
 use super::start::selections;
 use super::switch::{Gateway, Prepared};
+use super::topic_keys::TopicKeys;
 use super::trial::{Trial, Undo, not_kept};
 use super::{last_good, topics};
 use crate::config::{Config, Refused, Rejection, note_data_dir};
@@ -144,6 +145,17 @@ impl Reloader {
         let bytes_used = self.gateway.app.site.status().await.storage.bytes_used;
         let (new, mut prepared) = self.prepare(&fresh, bytes_used, answer)?;
         let mut outcome = outcome_of(&answer.changes);
+        prepared.applies_edits =
+            self.state.trial_ends.is_none() && !matches!(request, ReloadRequest::Try(_));
+        let site = &self.gateway.app.site;
+        if prepared.applies_edits
+            && let Some(note) = self.status.edits.reload_note(site, &TopicKeys::of(&new))
+        {
+            answer.notes.push(note);
+            if outcome == Outcome::Unchanged {
+                outcome = Outcome::Applied;
+            }
+        }
         if request == ReloadRequest::DryRun {
             return Ok(outcome);
         }

@@ -57,7 +57,7 @@ pub async fn start(
     let facts = facts(config, &status.source(), &store, node);
     let handles = start_on_log(config, site, store, parts).await?;
     let app = Arc::new(App::new(handles, parts.clone(), facts));
-    let gateway = Gateway::new(app.clone(), admin.clone(), config);
+    let gateway = Gateway::new(app.clone(), admin.clone(), status.edits.clone(), config);
     gateway.publish(config, wear_budget);
     admin.set_program(status.clone());
     admin.enter(&app);

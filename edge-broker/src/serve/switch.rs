@@ -23,6 +23,7 @@ use kafka_door::PreparedKafka;
 use smol::Task;
 use users::PreparedUsers;
 
+use super::edits::Edits;
 use super::start::{kafka_config, selections};
 use super::topic_changes::TopicChanges;
 use super::{agreement, topics};
@@ -36,6 +37,7 @@ const TOPICS_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Gateway {
     pub app: Arc<App>,
     admin: Arc<Admin>,
+    edits: Arc<Edits>,
     /// Applies the forwarding rules, which may have to wait for a leader. Each reload replaces and
     /// so cancels the task, so that old rules cannot overwrite newer ones.
     forward_rules: Task<()>,
@@ -57,17 +59,21 @@ pub struct Prepared {
     /// The changes to existing topics. This is empty for the rollback of a trial, which keeps its
     /// own record of the topics.
     pub topics: TopicChanges,
+    /// Whether edits from before a restart are applied, too. A trial leaves them waiting, because
+    /// its rollback could not take them back.
+    pub applies_edits: bool,
     /// The listeners that cannot be opened. A commit proceeds without them.
     pub failures: Vec<Rejection>,
 }
 
 impl Gateway {
     /// Wraps the parts that have just started.
-    pub fn new(app: Arc<App>, admin: Arc<Admin>, config: &Config) -> Gateway {
-        let forward_rules = agreement::follow(app.clone(), config);
+    pub fn new(app: Arc<App>, admin: Arc<Admin>, edits: Arc<Edits>, config: &Config) -> Gateway {
+        let forward_rules = agreement::start(app.clone(), edits.clone(), config);
         Gateway {
             app,
             admin,
+            edits,
             forward_rules,
         }
     }
@@ -112,6 +118,7 @@ impl Gateway {
             wear_budget,
             changes_referee,
             topics: TopicChanges::default(),
+            applies_edits: false,
             failures,
         })
     }
@@ -137,7 +144,13 @@ impl Gateway {
         if let Some(admin) = prepared.admin {
             self.admin.commit(admin).await;
         }
-        self.forward_rules = agreement::follow(app.clone(), old);
+        self.forward_rules = agreement::follow(
+            app.clone(),
+            self.edits.clone(),
+            old,
+            new,
+            prepared.applies_edits,
+        );
         if !prepared.topics.resets.is_empty() {
             let mut reset = background::spawn(topics::reset(app.clone(), prepared.topics.resets));
             if within(TOPICS_TIMEOUT, &mut reset).await.is_none() {

@@ -1,5 +1,5 @@
 //! Reports the state of the configuration: whether the file matches the running settings, and the
-//! alarms `config.rejected` and `config.pending`.
+//! alarms `config.rejected`, `config.pending` and `config.unapplied`.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -14,6 +14,7 @@ use smol::future::Boxed;
 
 use crate::cli::ServeArgs;
 use crate::config::{Cause, Config, Rejection, Source};
+use crate::serve::edits::Edits;
 use crate::serve::last_good::{Choice, is_empty};
 use crate::serve::trial::Trial;
 
@@ -45,6 +46,7 @@ pub(super) struct Rejected {
 /// Holds the configuration's `State`, and adds it to each status report.
 pub struct StatusPart {
     pub args: ServeArgs,
+    pub edits: Arc<Edits>,
     state: Live<State>,
     /// The cached result of `is_current`, with the versions that it was computed for.
     compared: Mutex<Option<(CacheKey, bool)>>,
@@ -137,6 +139,7 @@ impl StatusPart {
         }
         StatusPart {
             args: args.clone(),
+            edits: Arc::new(Edits::read(&state.running.storage.dir)),
             state: Live::new(state),
             compared: Mutex::default(),
         }
@@ -221,6 +224,7 @@ impl Part for StatusPart {
             .alarms
             .extend(state.rejected.as_ref().map(|it| it.alarm.clone()));
         report.alarms.extend(state.pending_alarm(report.time_ms));
+        report.alarms.extend(self.edits.alarm(report.time_ms));
     }
 
     fn stop(self: Arc<Self>) -> Boxed<()> {
