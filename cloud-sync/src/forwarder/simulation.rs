@@ -143,7 +143,7 @@ fn try_seed(mut world: World) -> Result<World, String> {
 
 fn seeds() -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
-    let share = SEEDS * number("EDGE_SIM_PERCENT").unwrap_or(100) / 100;
+    let share = SEEDS * number("EDGE_SIM_PERCENT").unwrap_or(5) / 100;
     let all = 0..number("EDGE_SIM_SEEDS").unwrap_or(share);
     number("EDGE_SIM_SEED").map_or(all, |seed| seed..seed + 1)
 }

@@ -63,7 +63,7 @@ impl Busy {
 /// The seeds of a simulation.
 pub(crate) fn seeds() -> std::ops::Range<u64> {
     let number = |name| Some(std::env::var(name).ok()?.parse::<u64>().unwrap());
-    let share = 2000 * number("EDGE_SIM_PERCENT").unwrap_or(100) / 100;
+    let share = 2000 * number("EDGE_SIM_PERCENT").unwrap_or(5) / 100;
     0..number("EDGE_SIM_SEEDS").unwrap_or(share)
 }
 

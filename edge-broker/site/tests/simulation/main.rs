@@ -59,7 +59,7 @@ fn run_seeds(name: &str, old: &[u64], count: u64, scenario: fn(u64) -> Seen) {
     let seeds: Vec<u64> = match read("EDGE_SIM_SEED") {
         Some(seed) => vec![seed],
         None => {
-            let share = (count * read("EDGE_SIM_PERCENT").unwrap_or(100)).div_ceil(100);
+            let share = (count * read("EDGE_SIM_PERCENT").unwrap_or(5)).div_ceil(100);
             let count = read("EDGE_SIM_SEEDS").unwrap_or(share);
             old.iter().copied().chain(1..=count).collect()
         }

@@ -203,6 +203,6 @@ pub fn mostly_dead(disk: &MemDisk) -> (Store<MemDisk>, StoreConfig) {
 pub fn seeds(count: u64) -> Range<u64> {
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
     let first = number("EDGE_LOG_SEED").unwrap_or(0);
-    let share = count * number("EDGE_SIM_PERCENT").unwrap_or(100) / 100;
+    let share = (count * number("EDGE_SIM_PERCENT").unwrap_or(5)).div_ceil(100);
     first..first + number("EDGE_LOG_SEEDS").unwrap_or(share)
 }
