@@ -14,25 +14,14 @@ mod signatures;
 
 use rustdoc::Libraries;
 
-/// The commits of the versions 0.2.0 to 0.5.0.
+/// The commits of the versions 0.2.0 to 0.6.0.
 ///
 /// The last one does not stand for those before it: a type that has become a struct of settings
 /// since, or a stored enum, may grow against the last release but not against an earlier one.
-const RELEASED: [&str; 4] = ["03b1873", "73b519c", "665590da", "68e5f4f5"];
+const RELEASED: [&str; 5] = ["03b1873", "73b519c", "665590da", "68e5f4f5", "2cf190c8"];
 
 /// The public items that users need and that the last release lacks. Each has to stay for good.
-const ADDITIONS: &[&str] = &[
-    "bridge::ListenerConfig::http",
-    "bridge::RouteConfig::store_qos0",
-    "firmware_client::Client::confirm_command()",
-    "firmware_client::Client::is_confirmed()",
-    "firmware_client::Client::request_retained()",
-    "firmware_client::Client::wait_for_commands()",
-    "firmware_client::client::Client::confirm_command()",
-    "firmware_client::client::Client::is_confirmed()",
-    "firmware_client::client::Client::request_retained()",
-    "firmware_client::client::Client::wait_for_commands()",
-];
+const ADDITIONS: &[&str] = &[];
 
 #[test]
 fn no_library_breaks_its_users_or_grows_unnoticed() {

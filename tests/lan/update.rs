@@ -17,8 +17,8 @@ use test_support::load::{Insist, Load, Plan, value};
 use test_support::mqtt::Hello;
 use test_support::{eventually, proved, reserved_address, scratch_root, wait_until};
 
-/// The commits of the versions 0.5.0 back to 0.2.0.
-const RELEASED: [&str; 4] = ["68e5f4f5", "665590da", "73b519c", "03b1873"];
+/// The commits of the versions 0.6.0 back to 0.2.0.
+const RELEASED: [&str; 5] = ["2cf190c8", "68e5f4f5", "665590da", "73b519c", "03b1873"];
 
 /// The backlog fills several slices of the default size.
 const PICTURES: u32 = 600;

@@ -15,9 +15,10 @@ const UPLINKS: [&str; 2] = [
     "name = 'a'\nmqtt = 'mqtts://a'",
     "name = 'a'\nkafka = 'a:1'",
 ];
-const RULES: [&str; 2] = [
+const RULES: [&str; 3] = [
     "name = 'a'\nfrom = 'b'\nto = 'c'\ndeadband = { payload = 0 }",
     "name = 'a'\nfrom = 'b'\nto = 'c'\nwindow_s = 1\nselect = 'count(*) AS n'",
+    "name = 'a'\nfrom = 'b'\npublish = \"'c'\"\ndeadband = { payload = 0 }\nexpiry_s = 0",
 ];
 
 /// Tries the released values, and when a release is recorded, those of today as well.
@@ -39,13 +40,13 @@ pub fn observe(released: &Facts) -> Facts {
 fn check(file: &Path, fact: &str) -> Value {
     let (section, line) = fact["key ".len()..].split_once(' ').unwrap();
     // An uplink needs a name and a server, and the key may belong to either kind. A rule needs
-    // its topics, and the key may belong to a deadband or to a window.
+    // its topics, and the key may belong to a deadband, a window or a rule that publishes.
     let (list, kinds) = match section {
-        "[[rule]]" => ("[[rule]]", RULES),
-        _ if section.contains("[uplink") => ("[[uplink]]", UPLINKS),
+        "[[rule]]" => ("[[rule]]", &RULES[..]),
+        _ if section.contains("[uplink") => ("[[uplink]]", &UPLINKS[..]),
         _ => return answer(file, &format!("{section}\n{line}\n")),
     };
-    let answers = kinds.map(|needed| {
+    let answers = kinds.iter().map(|needed| {
         let needed = needed.lines();
         let needed = needed.filter(|it| it.split(' ').next() != line.split(' ').next());
         let needed: String = needed.map(|it| format!("{it}\n")).collect();
@@ -53,7 +54,7 @@ fn check(file: &Path, fact: &str) -> Value {
         answer(file, &format!("{list}\n{needed}{section}\n{line}\n"))
     });
     let rank = |it: &Value| (it["ok"] != true, it.to_string().contains("unknown key"));
-    answers.into_iter().min_by_key(rank).unwrap()
+    answers.min_by_key(rank).unwrap()
 }
 
 fn answer(file: &Path, text: &str) -> Value {
