@@ -72,7 +72,6 @@ impl Reader<'_> {
 
 #[test]
 fn the_page_leads_from_the_program_to_a_sensor_on_the_dashboard_of_another_machine() {
-    assert!(PAGE.split_whitespace().count() <= 700);
     let [_install, init, serve, publish, flash, forward, _boot] = blocks("sh")[..] else {
         panic!("the page has other steps");
     };

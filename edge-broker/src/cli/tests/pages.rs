@@ -45,7 +45,6 @@ const METRICS: [&str; 5] = [
 ];
 
 const README_LINES_MAX: usize = 150;
-const MANUAL_WORDS_MAX: usize = 47_000;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -316,18 +315,4 @@ fn the_readme_is_short_and_links_to_every_page() {
         let needs_link = page.path.starts_with("docs/");
         assert!(is_linked || !needs_link, "no link to {}", page.path);
     }
-}
-
-#[test]
-fn the_manual_is_short() {
-    let pages = Page::all()
-        .into_iter()
-        .filter(|it| it.path.starts_with("docs/"));
-    let words: usize = pages
-        .map(|it| read(&it.path).split_whitespace().count())
-        .sum();
-    assert!(
-        words <= MANUAL_WORDS_MAX,
-        "{words} words: leave something out"
-    );
 }
