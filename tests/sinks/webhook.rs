@@ -311,3 +311,33 @@ fn a_reload_ends_the_wait_after_a_refusal() {
     gateway.command("reload");
     wait_drained(&gateway, "hook");
 }
+
+#[test]
+fn a_server_that_answers_409_to_repeats_gets_all_later_messages() {
+    // With more than 100 repeats, the search sends one of the newest messages ahead.
+    for repeats in [20, 130] {
+        let rows = Arc::new(Mutex::new(readings(0..repeats)));
+        let table = rows.clone();
+        let address = serve(move |request| {
+            let mut table = table.lock().unwrap();
+            for line in serde_json::from_slice::<Vec<Value>>(&request.body).unwrap() {
+                let value = line["value"].as_str().unwrap().to_owned();
+                if table.contains(&value) {
+                    return Response::of(409);
+                }
+                table.push(value);
+            }
+            Response::of(200)
+        });
+        let section = format!("[[uplink]]\nname = 'hook'\nhttp = 'http://{address}/'");
+        let gateway = Setup::fresh().config(&section).start();
+        let records = Vec::from_iter(readings(0..260).into_iter().map(record));
+        let batch = batch_of(Compression::None, &records);
+        gateway.kafka().produce("mqtt", &batch).unwrap();
+        wait_until("the server has all", TIME, || {
+            rows.lock().unwrap().len() == 260
+        });
+        wait_drained(&gateway, "hook");
+        assert_eq!(gateway.values("_dead_letter"), readings(0..repeats));
+    }
+}

@@ -16,12 +16,15 @@
 //! message is followed by a try of one later message. In this order, a server that has recovered
 //! gets the oldest message first.
 
+mod witnesses;
+
 use std::collections::{BTreeMap, HashMap};
 
 use alarm_codes::AlarmCode;
 use edge_site::{TopicId, TopicPartition};
 use uplink::{Backoff, Ms, Problem};
 
+use self::witnesses::{Order, Witnesses};
 use super::body::Body;
 use crate::schedule::{BRIEF_MS, Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, Span, Unread};
 
@@ -151,6 +154,7 @@ pub(super) struct Poster {
     unconfirmed: BTreeMap<TopicPartition, Suspects>,
     /// The number of dead letters for each topic since one of its records was last accepted.
     dead_letters: HashMap<TopicId, u32>,
+    witnesses: Witnesses,
 }
 
 impl Batch {
@@ -209,8 +213,10 @@ impl Poster {
             }
             span.is_some_and(|span| span.to <= suspects.below)
         });
+        let mark_of = |tp| schedule.span(tp, now).map_or(i64::MAX, |span| span.from);
+        self.witnesses.forget_passed(mark_of);
         self.stalls.retain(|&tp, stall| {
-            let mark = schedule.span(tp, now).map_or(i64::MAX, |span| span.from);
+            let mark = mark_of(tp);
             if stall.suspect.take_if(|offset| *offset < mark).is_some() {
                 stall.confirmations = 0;
             }
@@ -239,10 +245,22 @@ impl Poster {
         // others.
         let is_lasting = |it: &Stall| it.is_searching || now - it.since > BRIEF_MS;
         let is_stalled = |span: &Span| self.stalls.get(&span.tp).is_some_and(is_lasting);
-        if let Some(at) = spans.iter().position(is_stalled) {
+        // A witness goes alone, because the server may refuse any request that repeats it.
+        let is_at_witness = |span: &Span| self.witnesses.first_in(span) == Some(span.from);
+        if let Some(at) = spans
+            .iter()
+            .position(|it| is_stalled(it) || is_at_witness(it))
+        {
             spans.truncate(at.max(1));
         }
-        let is_alone = self.has_suspect(spans.first()?.tp);
+        let first = spans.first()?;
+        let is_alone = self.has_suspect(first.tp) || is_at_witness(first);
+        for span in &mut spans {
+            if !is_alone && let Some(witness) = self.witnesses.first_in(span) {
+                span.to = witness;
+                span.end_at = None;
+            }
+        }
         Some(ReadRequest {
             spans,
             bytes_max: schedule.batch_bytes(),
@@ -305,6 +323,9 @@ impl Poster {
             schedule.handle_unread(tp, unread, now);
             self.mode = Mode::Normal;
         }
+        if let Some((part, Order::Kept)) = self.due_witness(&batch) {
+            return self.deliver(schedule, part);
+        }
         match &mut self.mode {
             _ if batch.records() > 0 => self.batch = Some(batch),
             // Do not deliver the empty parts, because that would move the cursor past the suspects.
@@ -313,6 +334,15 @@ impl Poster {
             }
             _ => batch.parts.into_iter().for_each(|it| schedule.deliver(it)),
         }
+    }
+
+    /// Returns the batch's only record if that is a witness whose turn has come.
+    fn due_witness(&self, batch: &Batch) -> Option<(Part, Order)> {
+        if matches!(self.mode, Mode::Scan(..)) {
+            return None;
+        }
+        let part = batch.single()?;
+        Some((part, self.witnesses.get(part)?))
     }
 
     /// Handles the response to a request, and the batch that was read ahead in the meantime.
@@ -342,7 +372,10 @@ impl Poster {
                     .is_some_and(|part| schedule.handle_refused(part)) =>
             {
                 schedule.handle_answered(now);
-                self.skip(&batch, server_message);
+                match self.due_witness(&batch) {
+                    Some((part, _)) => self.deliver(schedule, part),
+                    None => self.skip(&batch, server_message),
+                }
             }
             Answer::Error(fault) => self.handle_error(schedule, &batch, fault, now),
             Answer::Failed(fault) => self.fail(schedule, &batch, &fault, now),
@@ -368,7 +401,13 @@ impl Poster {
     }
 
     fn handle_acceptance(&mut self, schedule: &mut Schedule, batch: Batch) {
+        for part in batch.parts.iter().filter(|part| part.records > 0) {
+            self.witnesses.handle_accepted(*part);
+        }
         if let Mode::Scan(suspects, _) = std::mem::take(&mut self.mode) {
+            if let Some(part) = batch.single() {
+                self.witnesses.add(part);
+            }
             self.mode = Mode::Confirm(suspects, batch.parts.first().copied());
             return;
         }
@@ -538,6 +577,9 @@ impl Poster {
         server_message: String,
         now: Ms,
     ) {
+        if let Some((part, _)) = self.due_witness(batch) {
+            return self.deliver(schedule, part);
+        }
         let Some(part) = batch.single() else {
             self.records = batch.records() / 2;
             return;

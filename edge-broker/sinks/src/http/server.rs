@@ -101,9 +101,8 @@ impl Server {
                 server_message,
                 is_too_large,
             }
-        } else if matches!(status, 403 | 409 | 500) {
-            // A firewall may return 403 for a particular payload, and an application 409 for a
-            // duplicate.
+        } else if matches!(status, 403 | 500) {
+            // A firewall may return 403 for a particular payload, and an application 500.
             Answer::Error(self.fault(&response, &server_message))
         } else {
             Answer::Failed(self.fault(&response, &server_message))
@@ -275,10 +274,10 @@ fn is_busy(response: &Response, server_message: &str) -> bool {
     response.retry_after_s().is_some() || server_message.contains("cache-max-memory-size")
 }
 
-/// Whether a message may have caused the refusal. Some releases of InfluxDB 2 return 500 for a bad
-/// point.
+/// Whether a message may have caused the refusal. A server with a unique key returns 409 for a
+/// repeat, and some releases of InfluxDB 2 return 500 for a bad point.
 fn is_about_content(status: u16, server_message: &str) -> bool {
-    matches!(status, 400 | 413 | 422)
+    matches!(status, 400 | 409 | 413 | 422)
         || status == 500 && server_message.contains("field type conflict")
 }
 

@@ -31,6 +31,8 @@ struct World {
     /// It refuses with 500 instead of 400.
     has_errors: bool,
     has_wrong_token: bool,
+    /// It refuses a request with a message that it already has.
+    has_unique_key: bool,
     schedule: Schedule,
     poster: Poster,
     received: Vec<Id>,
@@ -66,6 +68,7 @@ impl World {
             record_bytes: 0,
             sent_bytes: 0,
             has_wrong_token: false,
+            has_unique_key: false,
         };
         world.restart();
         world
@@ -123,7 +126,9 @@ impl World {
             };
         }
         let fails = self.rng.u32(..100) < self.faults;
-        let is_refused = self.now < self.broken_until || ids.iter().any(|it| self.bad.contains(it));
+        let is_repeat = self.has_unique_key && ids.iter().any(|it| self.received.contains(it));
+        let is_bad = ids.iter().any(|it| self.bad.contains(it));
+        let is_refused = self.now < self.broken_until || is_bad || is_repeat;
         if !is_refused && (!fails || self.rng.bool()) {
             self.received.extend(ids);
         }
@@ -382,4 +387,20 @@ fn a_bad_message_is_found_behind_a_rate_limit() {
     world.bad.insert((0, 60));
     world.work_for(300_000);
     world.check(1);
+}
+
+#[test]
+fn a_server_with_a_unique_key_costs_only_the_repeats() {
+    for (repeats, has_errors) in [(1, false), (60, false), (150, false), (1, true), (20, true)] {
+        let mut world = World::new(1);
+        world.has_unique_key = true;
+        world.has_errors = has_errors;
+        world.append(0, 400, 0);
+        let repeated = Vec::from_iter((0..repeats).map(|offset| (0, offset)));
+        world.received.clone_from(&repeated);
+        world.work_for(if has_errors { HOUR_MS } else { 10_000 });
+        assert_eq!(world.letters, repeated, "{repeats} {has_errors}");
+        assert_eq!(world.received.len(), 400);
+        assert_eq!(world.marks, world.ends);
+    }
 }
