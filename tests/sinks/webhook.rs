@@ -341,3 +341,21 @@ fn a_server_that_answers_409_to_repeats_gets_all_later_messages() {
         assert_eq!(gateway.values("_dead_letter"), readings(0..repeats));
     }
 }
+
+#[test]
+fn the_line_in_the_alarm_makes_a_status_blame_the_message() {
+    for (status, code) in [(500, "central.degraded"), (403, "central.auth")] {
+        let setup = with_picky_hook(status);
+        let gateway = setup.start();
+        publish(&gateway, "a/b", ["bad", "1", "2"].repeat(20));
+        let line = format!("bad_message_statuses = [{status}]");
+        assert_contains(&raises(&gateway, code).to_string(), &line);
+        assert_eq!(uplink(&gateway, "hook")["waiting"], 60);
+        gateway.stop();
+
+        let gateway = setup.config(&line).start();
+        wait_drained(&gateway, "hook");
+        assert_eq!(gateway.values("_dead_letter"), ["bad"; 20]);
+        assert_eq!(uplink(&gateway, "hook")["forward"]["forwarded"], 40);
+    }
+}

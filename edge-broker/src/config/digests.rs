@@ -4,6 +4,8 @@
 //! A setting belongs here if it decides where a message goes, what it looks like or who gets it.
 //! Each is listed by name, so that no secret gets into a digest by default.
 
+use std::collections::BTreeSet;
+
 use admin::uplinks::{Target, UplinkConfig};
 use admin::{Digests, digest};
 use edge_site::CENTRAL;
@@ -147,10 +149,16 @@ fn uplink_digest_input(uplink: &UplinkConfig) -> Value {
             (json!(bucket), json!(it.archive), ARCHIVE_KEYS)
         }
     };
-    let values: Value = keys
+    let mut values: Value = keys
         .split(' ')
         .map(|key| (key, table[key].clone()))
         .collect();
+    // Left out while it is empty, so that a file without the key keeps its digest.
+    if let Target::Http(it) = &uplink.target
+        && !it.http.bad_message_statuses.is_empty()
+    {
+        values["bad_message_statuses"] = json!(BTreeSet::from_iter(&it.http.bad_message_statuses));
+    }
     // `start` applies only when a cursor is created, so it is not compared.
     let cursor = uplink.cursor();
     json!([servers, values, cursor.topics, cursor.hold])
@@ -227,6 +235,11 @@ mod tests {
         for case in [
             ("%", &*format!("{a}{b}"), &*format!("{b}{a}")),
             (UPLINK, "http = 'http://h/a'", "http = 'http://i/a'"),
+            (
+                UPLINK,
+                "http = 'http://h'",
+                "http = 'http://h'\nbad_message_statuses = [500]",
+            ),
             (&*bridge("[[uplink.in]]\nfilter = '%'"), "a", "b"),
             (&*bridge("[[uplink.out]]\nfilter = '%'"), "a", "b"),
             (&*bridge("topics = ['%']"), "a", "b"),

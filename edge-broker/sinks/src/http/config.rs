@@ -42,6 +42,8 @@ settings::settings! {
             "a request is given up when nothing has moved for so long";
         compression: String = "auto".into(), Choice(&["auto", "gzip", "none"]),
             "gzip | none | auto = gzip for influx only";
+        bad_message_statuses: Vec<u16> = Vec::new(), Numbers(400, 599),
+            "statuses that mean a bad message at this server, as 400, 409, 413 and 422 always do";
     }
 }
 

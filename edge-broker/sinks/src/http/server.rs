@@ -32,6 +32,7 @@ pub(super) struct Server {
     label: Label,
     url: Url,
     is_influx: bool,
+    bad_message_statuses: Vec<u16>,
     headers_file: String,
     may_send_secrets: bool,
     session: Mutex<Session>,
@@ -53,6 +54,7 @@ impl Server {
             label: label.clone(),
             url,
             is_influx: config.is_influx(),
+            bad_message_statuses: config.http.bad_message_statuses.clone(),
             headers_file: config.http.headers_file.clone(),
             may_send_secrets: config.may_send_secrets(),
             clock: Arc::default(),
@@ -90,12 +92,13 @@ impl Server {
         if let Some(topic) = body.mqtt_topic.filter(|_| body.records == 1) {
             server_message += &format!(" (MQTT topic {})", quote(&topic));
         }
+        let is_listed = self.bad_message_statuses.contains(&status);
         let answer = if self.has_accepted(&response) || expired.is_some() {
             Answer::Accepted
         } else if status != 413 && is_busy(&response, &server_message) {
             // Some servers throttle with 400, and only `Retry-After` tells that from a bad message.
             Answer::Failed(self.fault(&response, &server_message))
-        } else if is_too_old || is_about_content(status, &server_message) {
+        } else if is_too_old || is_listed || is_about_content(status, &server_message) {
             let is_too_large = status == 413;
             Answer::Refused {
                 server_message,
@@ -103,11 +106,24 @@ impl Server {
             }
         } else if matches!(status, 403 | 500) {
             // A firewall may return 403 for a particular payload, and an application 500.
-            Answer::Error(self.fault(&response, &server_message))
+            let mut fault = self.fault(&response, &server_message);
+            fault.problem.remedies.push(self.advice_to_list(status));
+            Answer::Error(fault)
         } else {
             Answer::Failed(self.fault(&response, &server_message))
         };
         (answer, expired.unwrap_or(0))
+    }
+
+    /// The remedy for a server that answers a bad message with this status.
+    fn advice_to_list(&self, status: u16) -> String {
+        let mut statuses = self.bad_message_statuses.clone();
+        statuses.push(status);
+        format!(
+            "if this server answers {status} to a bad message, write bad_message_statuses = \
+             {statuses:?} into the [[uplink]] {}, and run edge-broker reload",
+            self.label.name()
+        )
     }
 
     /// Whether the write succeeded. InfluxDB's success response has no body, unlike a login page in
