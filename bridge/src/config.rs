@@ -146,6 +146,9 @@ settings::settings! {
             "a record of a Kafka client whose header mqtt.topic is routed to another topic here, \
              such as the output of a stream job: false = it is an MQTT message | true = it is \
              counted, and withheld from subscribers, devices and the MQTT bridge";
+        withhold_copies: bool = false, Bool,
+            "true = withhold such a record if it is a consumer's copy of a message, with \
+             mqtt.client_id and without edge-src; leave it off at a gateway that is central";
         ..
         /// The `[[mqtt.listener]]` sections.
         listener: Vec<ListenerConfig> = vec![ListenerConfig::default()];

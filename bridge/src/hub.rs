@@ -142,7 +142,10 @@ impl Hub {
     /// Applies a new configuration, and wakes the connections so that they apply it too.
     pub(crate) fn set_config(&self, config: BridgeConfig, routes: Arc<Routes>) {
         let (old, mqtt) = (self.config.get(), &config.mqtt);
-        if old.routes != config.routes || old.mqtt.withhold_misrouted != mqtt.withhold_misrouted {
+        if old.routes != config.routes
+            || old.mqtt.withhold_misrouted != mqtt.withhold_misrouted
+            || old.mqtt.withhold_copies != mqtt.withhold_copies
+        {
             self.router.set_routes(routes);
         }
         self.monitor.set_config(&config);

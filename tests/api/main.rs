@@ -21,7 +21,7 @@ use rustdoc::Libraries;
 const RELEASED: [&str; 5] = ["03b1873", "73b519c", "665590da", "68e5f4f5", "2cf190c8"];
 
 /// The public items that users need and that the last release lacks. Each has to stay for good.
-const ADDITIONS: &[&str] = &[];
+const ADDITIONS: &[&str] = &["bridge::MqttConfig::withhold_copies"];
 
 #[test]
 fn no_library_breaks_its_users_or_grows_unnoticed() {

@@ -1,10 +1,10 @@
-//! `mqtt.withhold_misrouted`: the output of a stream job has the `mqtt.topic` of its input.
+//! Retries, dead letters and the output of a stream job have the `mqtt.topic` of their input.
 
 use kafka_wire::{Compression, Header};
 
-use test_support::bridged::{Bridged, OUT, Subscriber, Upstream};
+use test_support::bridged::{Bridged, OUT, Subscriber, Upstream, numbered};
 use test_support::gateway::Gateway;
-use test_support::mqtt::Hello;
+use test_support::mqtt::{Hello, SOON};
 use test_support::raw_kafka::topics::{batch_of, record};
 
 const ROUTES: &str = r#"
@@ -74,4 +74,76 @@ fn a_record_whose_header_is_routed_elsewhere_is_withheld_and_counted_once_if_the
     let mut by_default = Subscriber::new(upstream.mqtt(), &["plant/#"]);
     produce_all(&upstream);
     assert_eq!(by_default.take(RECORDS.len()), messages("", false));
+}
+
+/// Topics, and the headers that their records have beside `mqtt.topic`.
+const COPIES: [(&str, &str); 9] = [
+    ("retry", "mqtt.client_id retry_topic-attempts"),
+    ("retry", "mqtt.client_id kafka_dlt-original-topic"),
+    ("retry", "mqtt.client_id edge-src __connect.errors.topic"),
+    ("retry", "kafka_exception-fqcn"),
+    ("plain", "mqtt.client_id"),
+    ("of.hmi-retry", "mqtt.client_id"),
+    ("north.mqtt", "mqtt.client_id edge-src"),
+    ("of.hmi", "mqtt.client_id"),
+    ("orders", ""),
+];
+
+/// Writes [`COPIES`], and checks that those from `first` on reach subscribers and the bridge.
+fn expect_copies_from(first: usize, bridged: &mut Bridged) {
+    let gateway = &bridged.gateway;
+    let away = Hello::v3(&format!("away-{first}")).persistent();
+    gateway.subscriber(&away, "plant/own", 1).disconnect();
+    let mut live = Subscriber::new(gateway.mqtt(), &["plant/own"]);
+    for (number, (topic, names)) in COPIES.into_iter().enumerate() {
+        let mut record = record(number.to_string());
+        let further = names.split_whitespace().map(|name| (name, "hmi"));
+        for (key, value) in [("mqtt.topic", "plant/own")].into_iter().chain(further) {
+            record.headers.push(Header {
+                key: key.into(),
+                value: Some(value.into()),
+            });
+        }
+        gateway
+            .kafka()
+            .produce(topic, &batch_of(Compression::None, &[record]))
+            .unwrap();
+    }
+    let numbers = first..COPIES.len();
+    assert_eq!(
+        live.take(numbers.len()),
+        numbered("plant/own", numbers.clone())
+    );
+    assert_eq!(
+        gateway.connect(&away).receive().1,
+        first.to_string().as_bytes()
+    );
+    let mut there = bridged.there.take(numbers.len());
+    there.sort();
+    assert_eq!(there, numbered("north/plant/own", numbers));
+    assert!(bridged.settle().there.is_empty());
+}
+
+#[test]
+fn copies_with_error_headers_are_always_withheld_and_plain_ones_by_the_key() {
+    let upstream = Gateway::fresh();
+    let settings = format!("{OUT}{ROUTES}");
+    let mut bridged = Bridged::start(Upstream::at(upstream.mqtt(), "5"), &settings);
+    for (topic, _) in &COPIES[3..] {
+        bridged.gateway.command(&format!("topic create {topic}"));
+    }
+    expect_copies_from(4, &mut bridged);
+    bridged.reload_with("[mqtt]\nwithhold_copies = true\n");
+    expect_copies_from(6, &mut bridged);
+    for words in [
+        "to retry: they have error headers",
+        "to plain: they are published again",
+        "to plain: they are not published",
+        "to north.mqtt: they have the header edge-src",
+    ] {
+        bridged.gateway.wait_for_line(words, SOON);
+        let mut lines = bridged.gateway.said();
+        lines.retain(|line| line.contains(words) && line.contains("mqtt.withhold_copies"));
+        assert_eq!(lines.len(), 1, "{words}");
+    }
 }

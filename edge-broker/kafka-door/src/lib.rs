@@ -14,6 +14,7 @@ mod brokers;
 mod budget;
 mod client;
 mod connection;
+mod copies;
 mod error;
 mod forward_rules;
 mod listener;
@@ -49,6 +50,7 @@ use smol::future::Boxed;
 
 use self::brokers::Brokers;
 use self::budget::Budget;
+use self::copies::CopyLog;
 pub use self::forward_rules::ForwardRules;
 pub use self::listener::Listener;
 pub use self::metrics::Metrics;
@@ -88,6 +90,7 @@ struct Door {
     /// Closed when the door stops.
     stopped: Receiver<()>,
     logged: Mutex<SaidLately>,
+    copy_log: CopyLog,
     begun: Instant,
 }
 
@@ -162,6 +165,7 @@ pub fn start(config: KafkaConfig, site: &Site, history: Arc<History>) -> Kafka {
         departures: Departures::default(),
         stopped,
         logged: Mutex::new(SaidLately::new(config.log_repeat_s * 1000)),
+        copy_log: CopyLog::default(),
         begun: Instant::now(),
         config: Live::new(config),
     });

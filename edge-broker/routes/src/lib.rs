@@ -10,6 +10,7 @@
 //! The package does no I/O. The caller has to find out which topics exist.
 
 mod config;
+mod copies;
 mod history;
 mod message_limit;
 mod output;
@@ -29,6 +30,7 @@ use door::{Trie, check_filter};
 use edge_site::{AckLevel, COMMANDS_TOPIC, check_topic_name};
 
 pub use config::{RouteConfig, RouteError};
+pub use copies::CopyKind;
 pub use history::{RouteHistory, RoutesNow};
 pub use message_limit::raised_limit;
 pub use output::{RETAINED_OUTPUTS, Sources, is_output_topic, retained_topic};
@@ -54,6 +56,8 @@ pub struct Routes {
     settings: HashMap<String, TopicSettings>,
     /// See [`Routes::withholding_misrouted`].
     withholds_misrouted: bool,
+    /// See [`Routes::withholding_copies`].
+    withholds_copies: bool,
 }
 
 /// One route.
@@ -136,6 +140,7 @@ impl Routes {
             routes,
             filters,
             withholds_misrouted: false,
+            withholds_copies: false,
             settings: topic_settings::gather(configs).map_err(|conflict| vec![conflict])?,
         })
     }

@@ -31,6 +31,14 @@ pub struct MqttTopics<'t>(ReverseRoutes<'t>, &'t Routes);
 impl MqttTopics<'_> {
     /// The MQTT topic under which subscribers get a record. `None` means that they do not get it.
     pub fn of<'r>(&'r self, record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
+        if self.1.withholds_copy(self.0.name, record) {
+            return None;
+        }
+        self.including_copies(record)
+    }
+
+    /// Like [`Self::of`], but a withheld copy has its MQTT topic, too.
+    pub(crate) fn including_copies<'r>(&'r self, record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
         mqtt_topic(record, || self.0.of_key(record.key)).filter(|_| !self.withholds(record))
     }
 

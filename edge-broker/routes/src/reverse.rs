@@ -23,7 +23,7 @@ use super::{Route, Routes, capture, is_mqtt_topic, is_topic_name};
 /// The routes that lead to one topic.
 pub struct ReverseRoutes<'r> {
     site: &'r Bytes,
-    name: &'r str,
+    pub(crate) name: &'r str,
     /// Each route with the placeholder values that the topic's name implies. A route appears once
     /// for each possible `Reading` of the name.
     candidates: Vec<(&'r Route, Reading<'r>)>,

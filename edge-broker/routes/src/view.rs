@@ -12,6 +12,9 @@
 //! write any header, so its headers never mark a record as retained, as a rule's output, or as
 //! already read by a rule.
 //!
+//! A consumer's copy of a message may be withheld from subscribers and bridges (`copies`). It keeps
+//! its MQTT topic for all other readers.
+//!
 //! The output row of a window has the origin `Uplink` only if all its messages came through
 //! uplinks.
 
@@ -71,6 +74,7 @@ pub struct View<'r> {
     pub record: RecordView<'r>,
     kind: Kind,
     topic: Option<Cow<'r, [u8]>>,
+    is_withheld_copy: bool,
 }
 
 impl Routes {
@@ -90,15 +94,21 @@ impl Viewer<'_> {
     #[inline]
     pub fn view<'r>(&'r self, record: RecordView<'r>) -> View<'r> {
         if let Some(topics) = &self.produced {
+            let topic = topics.including_copies(&record);
             return View {
                 record,
                 kind: Kind::Produced,
-                topic: topics.of(&record).or_else(|| dollar_topic(&record)),
+                is_withheld_copy: topic.is_some()
+                    && self.routes.withholds_copy(self.topic, &record),
+                topic: topic.or_else(|| dollar_topic(&record)),
             };
         }
         let mut view = View::of_own(record);
-        if view.kind == Kind::Copied && view.topic.is_none() {
-            view.topic = self.by_route(&record).map(Cow::Owned);
+        if view.kind == Kind::Copied {
+            view.is_withheld_copy = self.routes.withholds_copy(self.topic, &record);
+            view.topic = view
+                .topic
+                .or_else(|| self.by_route(&record).map(Cow::Owned));
         }
         view
     }
@@ -139,6 +149,7 @@ impl<'r> View<'r> {
             record,
             kind,
             topic,
+            is_withheld_copy: false,
         }
     }
 
@@ -223,9 +234,9 @@ impl<'r> View<'r> {
         self.kind != Kind::Produced && self.record.headers().any(|header| header == mark)
     }
 
-    /// Whether the record lacks an MQTT topic only because of [`Routes::withholding_misrouted`].
+    /// Whether the record is kept from MQTT as a copy, or by [`Routes::withholding_misrouted`].
     pub fn is_withheld(&self) -> bool {
-        self.topic.is_none() && named_topic(&self.record).is_some()
+        self.is_withheld_copy || self.topic.is_none() && named_topic(&self.record).is_some()
     }
 
     /// Whether an MQTT bridge may send the record.
@@ -234,6 +245,7 @@ impl<'r> View<'r> {
         match self.kind {
             Kind::Published => true,
             Kind::Other => false,
+            _ if self.is_withheld_copy => false,
             _ => self.topic().is_some_and(|it| !it.starts_with(b"$")),
         }
     }

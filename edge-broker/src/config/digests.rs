@@ -58,6 +58,10 @@ impl Config {
         for key in KEYS {
             add(key, json!(lookup(&self.values, key)));
         }
+        // Left out while it is off, so that a file without the key keeps its digests.
+        if self.bridge.mqtt.withhold_copies {
+            add("mqtt.withhold_copies", json!(true));
+        }
         let referee = match self.site.referee.as_str() {
             _ if has_central_referee => servers(&self.central.bootstrap),
             "auto" => json!("none"),
@@ -240,6 +244,7 @@ mod tests {
                 "http = 'http://h'",
                 "http = 'http://h'\nbad_message_statuses = [500]",
             ),
+            ("[mqtt]\nwithhold_copies = %", "true", "false"),
             (&*bridge("[[uplink.in]]\nfilter = '%'"), "a", "b"),
             (&*bridge("[[uplink.out]]\nfilter = '%'"), "a", "b"),
             (&*bridge("topics = ['%']"), "a", "b"),

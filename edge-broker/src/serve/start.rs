@@ -178,7 +178,9 @@ pub fn kafka_config(
     users: &Arc<Users>,
 ) -> Result<KafkaConfig, Failure> {
     let routes = Routes::compile(&site.name(), &config.bridge.routes);
-    let routes = Arc::new(routes.map_err(|error| mqtt_failure(config, &error.into()))?);
+    let routes = routes.map_err(|error| mqtt_failure(config, &error.into()))?;
+    let routes = routes.withholding_misrouted(config.bridge.mqtt.withhold_misrouted);
+    let routes = Arc::new(routes.withholding_copies(config.bridge.mqtt.withhold_copies));
     let central = &config.central;
     let clusters = config.uplinks.iter().filter_map(UplinkConfig::kafka);
     let store = users.clone();

@@ -198,3 +198,30 @@ fn user_properties_cannot_pose_as_our_headers_and_reach_subscribers_unchanged() 
         frame(0x31, &[&string("a/b")[..], &properties, b"x"].concat())
     );
 }
+
+#[test]
+fn a_dead_letter_needs_the_right_to_its_mqtt_topic_and_the_log_says_how_to_go_on() {
+    let gateway = Gateway::fresh();
+    gateway.kafka().create("mqtt-dlt", 1, &[]);
+    let app = User::add(&gateway, "app", "--publish $kafka/topic/mqtt-dlt");
+    let writes = |names: &[&'static str]| {
+        let mut letter = record("ON");
+        letter.headers.extend(names.iter().map(|name| Header {
+            key: (*name).into(),
+            value: Some("hall/heater/set".into()),
+        }));
+        let batch = batch_of(Compression::None, &[letter]);
+        app.kafka(&gateway, "c").produce("mqtt-dlt", &batch).is_ok()
+    };
+    let headers = ["mqtt.topic", "mqtt.client_id", "kafka_dlt-original-topic"];
+    assert!(!writes(&headers));
+    for remedy in [
+        "remove the header mqtt.topic",
+        "user set NAME --add --publish FILTER",
+    ] {
+        gateway.wait_for_line(remedy, SOON);
+    }
+    assert!(writes(&headers[1..]));
+    gateway.command("user set app --add --publish hall/#");
+    assert!(writes(&headers));
+}

@@ -23,10 +23,12 @@ use kafka_wire::protocol::{
     response_frame,
 };
 use kafka_wire::{BatchHeader, BatchRules, Compression, InvalidBatch, RecordBatch, RecordView};
+use routes::CopyKind;
 
 pub(super) use self::stream::serve_streamed;
 use super::{Answer, Api, Client, Closed};
 use crate::client::rights::{Action, Resource, partition};
+use crate::copies::REFUSAL_REMEDY;
 use crate::error::ApiError;
 use crate::reserved::check_not_reserved;
 
@@ -345,7 +347,14 @@ fn validate(
     let limited = limited.map(|access| (access, config.routes.mqtt_topics(&topic.name)));
     let (compacts, mut denied) = (topic.config.cleanup_policy.compacts(), None);
     let (mut index, mut reserved) = (0, Vec::new());
+    let mut has_routed = false;
+    let mut copy = None;
     let validated = batch.validate(rules, |record: &RecordView<'_>| {
+        // Routing every record would slow down a gateway that is central, only for a log line.
+        if !has_routed && CopyKind::by_headers(record).is_some() {
+            has_routed = true;
+            copy = config.routes.copy_kind(&topic.name, record);
+        }
         if let (Some((access, topics)), None) = (&limited, &denied) {
             denied = topics.denied(record, compacts, |what| access.allows(Action::Write, what));
             let is_reserved = denied.take_if(|name| access.is_reserved(name)).is_some();
@@ -365,13 +374,22 @@ fn validate(
             ..ApiError::new(ErrorCode::INVALID_RECORD, what)
         });
     }
-    denied.map_or(Ok(validated.max_timestamp_ms), |name| {
+    if let Some(name) = denied {
         let what = "a header or a key names an MQTT topic that the client may not publish to";
         let name = format!("{:.200}", String::from_utf8_lossy(&name));
-        client.log_refusal(what, &name);
+        match copy {
+            Some(_) => client.log_refusal(what, format_args!("{name}; {REFUSAL_REMEDY}")),
+            None => client.log_refusal(what, &name),
+        }
         let code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-        Err(ApiError::new(code, format_args!("{what}: {name}")))
-    })
+        return Err(ApiError::new(code, format_args!("{what}: {name}")));
+    }
+    if let Some(kind) = copy {
+        let door = &client.door;
+        door.copy_log
+            .note(&door.site, &config.routes, client, topic, kind);
+    }
+    Ok(validated.max_timestamp_ms)
 }
 
 async fn await_commits(site: &Site, parts: Parts, until: Instant) -> ProduceResponse {

@@ -129,3 +129,22 @@ fn misplaced_wildcards_are_refused() {
         assert!(door::check_filter(text).is_err(), "{text}");
     }
 }
+
+#[test]
+fn a_dead_letter_keeps_its_mqtt_topic_and_stays_withheld_after_a_join() {
+    let all = [
+        ("edge-origin", "kafka"),
+        ("mqtt.topic", "a/b"),
+        ("kafka_dlt-original-topic", ""),
+    ];
+    for (is_of_client, first) in [(true, 1), (false, 0)] {
+        viewed(is_of_client, headers(&all[first..]), |routed| {
+            assert!(routed.is_for_bridges());
+            let routes = Routes::compile("", &[]).unwrap();
+            let viewer = routes.viewer("mqtt-dlt", is_of_client);
+            let letter = viewer.view(routed.record);
+            assert_eq!(letter.topic(), Some(&b"a/b"[..]));
+            assert!(!letter.is_for_bridges() && !letter.is_for_subscribers());
+        });
+    }
+}

@@ -1,0 +1,98 @@
+//! Recognises the copies that Kafka consumers make of MQTT messages.
+//!
+//! Retry topics, dead-letter topics and the outputs of stream jobs keep the headers of their input.
+//! By its `mqtt.topic`, each such record would be published again, and would repeat a command.
+
+use bytes::Bytes;
+use edge_site::RecordView;
+use edge_site::headers::{CLIENT_ID, SOURCE};
+
+use crate::Routes;
+use crate::record::mqtt_topic;
+
+/// The prefixes of the headers that frameworks add to a record that a consumer failed to process.
+const ERROR_HEADERS: [&[u8]; 7] = [
+    // Spring for Apache Kafka has one set for dead-letter topics, and others for retry topics.
+    b"kafka_dlt-",
+    b"kafka_exception-",
+    b"kafka_original-",
+    b"retry_topic-",
+    // Spring Cloud Stream.
+    b"x-exception-fqcn",
+    b"__connect.errors.",
+    b"__streams.errors.",
+];
+
+/// The kind of a message's copy in a topic that the routes do not lead its MQTT topic to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum CopyKind {
+    /// A retry or a dead letter, by its error headers.
+    Failed,
+    /// A record that another gateway has forwarded, by its `edge-src`.
+    Forwarded,
+    /// Any other record with the client id of a publisher.
+    Plain,
+}
+
+impl CopyKind {
+    /// The kind of copy that a record is if it is misrouted. A program that means to publish sets
+    /// none of these headers.
+    pub fn by_headers(record: &RecordView<'_>) -> Option<CopyKind> {
+        let mut has_client_id = false;
+        let mut kind = CopyKind::Plain;
+        for (name, _) in record.headers() {
+            match name {
+                CLIENT_ID => has_client_id = true,
+                SOURCE => kind = CopyKind::Forwarded,
+                _ if ERROR_HEADERS.iter().any(|it| name.starts_with(it)) => {
+                    return Some(CopyKind::Failed);
+                }
+                _ => {}
+            }
+        }
+        has_client_id.then_some(kind)
+    }
+}
+
+impl Routes {
+    /// Sets whether plain copies are withheld from MQTT.
+    #[doc(hidden)]
+    pub fn withholding_copies(mut self, withholds: bool) -> Routes {
+        self.withholds_copies = withholds;
+        self
+    }
+
+    /// The kind of copy that a Kafka client's record in `topic` is, if it is one.
+    #[doc(hidden)]
+    pub fn copy_kind(&self, topic: &str, record: &RecordView<'_>) -> Option<CopyKind> {
+        let kind = CopyKind::by_headers(record)?;
+        self.leads_elsewhere(topic, record).then_some(kind)
+    }
+
+    /// Whether copies of this kind are kept from subscribers, devices and bridges.
+    #[doc(hidden)]
+    pub fn withholds_kind(&self, kind: CopyKind) -> bool {
+        match kind {
+            CopyKind::Failed => true,
+            CopyKind::Forwarded => self.withholds_misrouted,
+            CopyKind::Plain => self.withholds_misrouted || self.withholds_copies,
+        }
+    }
+
+    /// Whether a Kafka client's record in `topic` is a copy that is withheld.
+    pub(crate) fn withholds_copy(&self, topic: &str, record: &RecordView<'_>) -> bool {
+        CopyKind::by_headers(record).is_some_and(|kind| self.withholds_kind(kind))
+            && self.leads_elsewhere(topic, record)
+    }
+
+    /// Whether the message in a record's headers belongs in another topic. Its own client id
+    /// counts, or a route to `of.{client}` would seem to lead to `of.hmi-retry`, too.
+    fn leads_elsewhere(&self, topic: &str, record: &RecordView<'_>) -> bool {
+        let Some(named) = mqtt_topic(record, || None) else {
+            return false;
+        };
+        let client = Bytes::copy_from_slice(record.header(CLIENT_ID).unwrap_or_default());
+        let (decision, _) = self.decide(&Bytes::copy_from_slice(&named), &client);
+        decision.topic != topic
+    }
+}
