@@ -68,6 +68,8 @@ pub use publish::Published;
 pub use publish::numbered::{Ends, Numbered, Numbers, UnderWay};
 pub use reload::PreparedBridge;
 pub use retained::{RetainedContent, RetainedInfo};
+#[doc(hidden)]
+pub use router::RouteFallback;
 pub use routes::{MqttTopics, RouteConfig, RouteSetting, Routes};
 pub use session::clients::ClientInfo;
 pub use session::{SessionInfo, SessionState};
@@ -395,6 +397,12 @@ impl Bridge {
     pub fn routes_now(&self) -> routes::RoutesNow {
         let hub = self.hub.clone();
         Arc::new(move || hub.router.routes())
+    }
+
+    /// The routes whose messages went to the built-in route since the routes last changed.
+    #[doc(hidden)]
+    pub fn route_fallbacks(&self) -> Vec<RouteFallback> {
+        self.hub.router.fallbacks()
     }
 
     /// Filters of the MQTT topics that routes may put into a topic; none if no route leads there.

@@ -2,18 +2,20 @@
 //! its first message arrives. It also counts lost messages by topic.
 
 mod decode;
+mod fallbacks;
 mod losses;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use door::Live;
+use door::{Live, lock};
 use edge_site::{AckLevel, Site, Topic, TopicError, TopicPartition};
 use kafka_wire::partition_for_key;
 use routes::{Decision, RouteHistory, Routes};
 
 pub(crate) use self::decode::DecodedBatch;
+pub use self::fallbacks::RouteFallback;
 use self::losses::Losses;
 pub(crate) use self::losses::cause_of;
 use crate::metrics::Monitor;
@@ -34,6 +36,8 @@ pub(crate) struct Router {
     has_unstored: AtomicBool,
     monitor: Arc<Monitor>,
     shed: Mutex<Losses>,
+    /// At most one for each route.
+    fallbacks: Mutex<Vec<RouteFallback>>,
 }
 
 impl Router {
@@ -44,6 +48,7 @@ impl Router {
             history: Live::new(RouteHistory::new(routes)),
             monitor,
             shed: Mutex::default(),
+            fallbacks: Mutex::default(),
         }
     }
 
@@ -63,7 +68,10 @@ impl Router {
             .store(routes.has_unstored(), Ordering::Relaxed);
         let last_frame = self.site.committed_index();
         let history = self.history.get().followed_by(routes, last_frame);
+        // Hold the lock, so that a fallback under the new routes is not cleared with the old ones.
+        let mut fallbacks = lock(&self.fallbacks);
         self.history.set(history);
+        fallbacks.clear();
     }
 
     /// Whether the route of an MQTT topic has `store_qos0 = false`.
@@ -75,9 +83,11 @@ impl Router {
     /// Routes a message, and logs a warning if it cannot go to the topic that its route names.
     fn decide(&self, routes: &Routes, mqtt_topic: &Bytes, client_id: &Bytes) -> Decision {
         let (decision, fallback) = routes.decide(mqtt_topic, client_id);
-        if let Some(fallback) = fallback
-            && self.monitor.should_log(mqtt_topic, "fallback")
-        {
+        let Some(fallback) = fallback else {
+            return decision;
+        };
+        self.note_fallback(routes, mqtt_topic, &fallback);
+        if self.monitor.should_log(mqtt_topic, "fallback") {
             let mqtt_topic = String::from_utf8_lossy(mqtt_topic);
             let shown: String = mqtt_topic.chars().take(100).collect();
             log::warn!("{shown:?} goes to topic {}: {fallback}", decision.topic);
@@ -186,6 +196,7 @@ impl Router {
         if !is_name_suspect || builtin.topic == *topic {
             return None;
         }
+        self.note_fallback(routes, mqtt_topic, error);
         if self.monitor.should_log(topic.as_bytes(), "fallback") {
             log::warn!("topic {topic} cannot be created, messages go to the last route: {error}");
         }

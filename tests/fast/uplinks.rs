@@ -2,6 +2,7 @@
 
 mod abandoned;
 mod blocked;
+mod fallbacks;
 mod resend;
 mod skipping;
 mod texts;

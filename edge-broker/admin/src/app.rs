@@ -29,8 +29,8 @@ use crate::status::alarm_log::AlarmLog;
 use crate::status::drift::Drift;
 use crate::status::rates::{Rates, Sample};
 use crate::status::verdict::{sort_alarms, verdict};
-use crate::status::{alarms, members, peers, uplink_alarms};
-use crate::uplinks::Uplinks;
+use crate::status::{alarms, fallbacks, members, peers, uplink_alarms};
+use crate::uplinks::{UplinkConfig, Uplinks};
 use crate::{Current, Facts, Parts, Snapshot};
 
 /// If the sampling task has not run for this long, the executor is considered stalled.
@@ -271,6 +271,15 @@ async fn collect(app: &App) -> Report {
     let volatile = snapshot.current.volatile.as_deref();
     (report.alarms).extend(volatile.map(|why| alarms::of_volatile(&report, &app.facts.data, why)));
     report.alarms.extend(alarms::of_letters(&report));
+    let cursors = || {
+        app.uplinks
+            .configs()
+            .iter()
+            .map(UplinkConfig::cursor)
+            .collect()
+    };
+    let fallbacks = fallbacks::alarms(&app.site, &app.bridge, cursors, report.time_ms);
+    report.alarms.extend(fallbacks);
     let problems = lock(&app.files).problems.clone();
     uplink_alarms::add_files(&mut report.alarms, &problems, report.time_ms);
     add_site(app, &site, snapshot.rates, &mut report);

@@ -4,6 +4,7 @@ pub mod alarm_log;
 pub mod alarms;
 pub mod backlog;
 pub mod drift;
+pub mod fallbacks;
 pub mod forecast;
 pub mod members;
 pub mod peers;

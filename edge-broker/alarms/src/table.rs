@@ -72,6 +72,12 @@ alarms! {
     TopicParked = "topic.parked", Failure, ShownWith("uplink"),
         "An uplink's server rejects a topic or one of its partitions.", "None.",
         "Fix the cause that `status` names, and then run `edge-broker central retry TOPIC`.";
+    RouteFallback = "route.fallback", Failure, ShownWith("uplink"),
+        "Messages went to the topic `mqtt`, because their route gave no usable topic. So they miss \
+         an uplink, or leave the site despite `forward = false`.",
+        "None.",
+        "Add a [route](concepts.md#routes) with a fixed topic for them. The alarm ends when the \
+         routes change or the gateway restarts.";
     LettersUnseen = "letters.unseen", Warning, ShownWith("letters"),
         "A server upstream rejected single messages for good, which are now in `_dead_letter`.",
         "None.",

@@ -262,6 +262,14 @@ impl Routes {
         (self.decide_builtin(mqtt_topic), None)
     }
 
+    /// The `topic` of the first route that matches, with its placeholders.
+    #[doc(hidden)]
+    pub fn template_for(&self, mqtt_topic: &Bytes) -> Option<&str> {
+        let mut routes = self.routes[self.first_candidate(mqtt_topic)..].iter();
+        let route = routes.find(|route| capture(&route.filter, mqtt_topic).is_some())?;
+        Some(route.topic.source())
+    }
+
     /// The decision of the built-in route.
     pub fn decide_builtin(&self, mqtt_topic: &Bytes) -> Decision {
         let route = self.routes.len() - 1;

@@ -1,0 +1,55 @@
+//! Raises an alarm if a message that missed the topic of its route goes to other uplinks for that.
+
+use alarm_codes::AlarmCode;
+use bridge::{Bridge, RouteFallback};
+use edge_site::{CursorConfig, Site};
+
+use crate::report::Alarm;
+
+/// One alarm for each route that is affected. `uplinks` lists the cursors of the uplinks.
+pub fn alarms(
+    site: &Site,
+    bridge: &Bridge,
+    uplinks: impl Fn() -> Vec<CursorConfig>,
+    now_ms: i64,
+) -> Vec<Alarm> {
+    let alarm = |fallback: &RouteFallback| {
+        let effect = effect(site, bridge, &uplinks(), fallback)?;
+        let message = format!(
+            "{:?} goes to the topic {} instead of {}, so {effect}: {}",
+            fallback.mqtt_topic, fallback.topic, fallback.template, fallback.reason
+        );
+        let fix = "add a [[route]] with a fixed topic for it above that route, and run \
+                   edge-broker reload; or remove the cause, and restart the gateway";
+        Some(Alarm::new(AlarmCode::RouteFallback, now_ms, message, fix).about(&fallback.template))
+    };
+    bridge.route_fallbacks().iter().filter_map(alarm).collect()
+}
+
+/// Describes how the fallback defeats the owner's choice of what is forwarded, if it does.
+fn effect(
+    site: &Site,
+    bridge: &Bridge,
+    uplinks: &[CursorConfig],
+    fallback: &RouteFallback,
+) -> Option<String> {
+    let actual = site.topics().get(&fallback.topic)?.clone();
+    let settings = bridge.routes_at(u64::MAX).values_of(&fallback.template);
+    let mut intended = site.current_config().topic_defaults.clone();
+    intended.set_all(&settings).ok()?;
+    // The intended topic has no valid name, but a pattern such as `iot.*` matches the template.
+    let name = fallback.template.replace("{site}", &site.name());
+    uplinks.iter().find_map(|uplink| {
+        let is_sent = uplink.takes(&actual.name, &actual.config);
+        if !is_sent && uplink.takes(&name, &intended) {
+            Some(format!("it does not reach {}", uplink.name))
+        } else if is_sent && actual.config.forward && !intended.forward {
+            Some(format!(
+                "it can reach {} despite forward = false",
+                uplink.name
+            ))
+        } else {
+            None
+        }
+    })
+}
