@@ -436,6 +436,14 @@ impl Bridge {
         self.hub.config.get().mqtt.packet_bytes_max
     }
 
+    /// Returns a function that gives the size up to which a topic's `max.message.bytes` grows. It
+    /// follows a reload.
+    #[doc(hidden)]
+    pub fn grown_limit(&self) -> impl Fn(&edge_site::TopicConfig) -> u32 + Send + Sync + use<> {
+        let hub = self.hub.clone();
+        move |config| routes::grown_limit(config, hub.config.get().mqtt.packet_bytes_max)
+    }
+
     /// Stores a QoS 1 message as if a client had published it; returns when it is stored.
     ///
     /// The routes decide where it goes. If the future is dropped, it may or may not be stored.

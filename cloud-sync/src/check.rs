@@ -49,6 +49,9 @@ pub struct CheckedTopic {
     pub partitions: u32,
     /// The topic's settings.
     pub config: TopicConfig,
+    /// The size to which its `max.message.bytes` grows when a larger message arrives.
+    #[doc(hidden)]
+    pub grown_limit: u32,
 }
 
 impl CheckedTopic {
@@ -58,6 +61,7 @@ impl CheckedTopic {
         Self {
             name,
             partitions,
+            grown_limit: config.max_message_bytes,
             config,
         }
     }

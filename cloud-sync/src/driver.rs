@@ -59,6 +59,9 @@ const EVENTS_MAX: usize = 256;
 /// How long `stop` waits for answers in flight.
 const STOP_GRACE: Duration = Duration::from_secs(2);
 
+/// Gives the size to which the gateway raises a topic's `max.message.bytes` for a large message.
+pub(crate) type GrownLimit = Box<dyn Fn(&edge_site::TopicConfig) -> u32 + Send + Sync>;
+
 /// State shared by the uplink's handle and the main loop.
 pub(crate) struct Shared {
     label: Label,
@@ -68,6 +71,7 @@ pub(crate) struct Shared {
     meter: Arc<Meter>,
     pub dialer: Dialer,
     pub clock: Arc<ServerClock>,
+    pub grown_limit: GrownLimit,
     started: Instant,
     configured: bool,
     link_bytes_max: u64,
@@ -83,6 +87,7 @@ impl Shared {
         Self {
             dialer: Dialer::new(label.clone(), config, meter.clone()),
             clock: Arc::default(),
+            grown_limit: Box::new(|config| config.max_message_bytes),
             label,
             core: Mutex::new(core),
             perhaps_twice: Mutex::default(),
@@ -187,9 +192,14 @@ pub(crate) fn prepare(
     site: Site,
     cursor: Cursor,
     clock: Arc<ServerClock>,
+    grown_limit: GrownLimit,
 ) -> (Arc<Shared>, Sender<Event>, impl Future<Output = ()>) {
     let shared = Shared::new(Label::kafka(cursor.name()), &config);
-    let shared = Arc::new(Shared { clock, ..shared });
+    let shared = Arc::new(Shared {
+        clock,
+        grown_limit,
+        ..shared
+    });
     shared.meter.resume(cursor.link());
     let (events, inbox) = bounded(EVENTS_MAX);
     let driver = Driver {
@@ -414,6 +424,7 @@ impl Driver {
             Some(template) => template.fill(&topic.name, &self.site_name),
             None => Err("central.topic is not a template".into()),
         };
+        let grown_limit = (self.shared.grown_limit)(&topic.config);
         LocalTopic {
             id: topic.id,
             name: topic.name.to_string(),
@@ -424,7 +435,7 @@ impl Driver {
                 Priority::Normal => Class::Normal,
             },
             cleanup_policy: topic.config.cleanup_policy,
-            accepts: Accepts::of(&topic.config, self.config.source_headers),
+            accepts: Accepts::of(&topic.config, grown_limit, self.config.source_headers),
         }
     }
 }

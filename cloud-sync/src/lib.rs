@@ -95,7 +95,25 @@ pub fn start_with_clock(
     cursor: Cursor,
     clock: Arc<ServerClock>,
 ) -> CloudSync {
-    let (shared, events, run) = driver::prepare(config, site, cursor, clock);
+    start_with_limit(
+        config,
+        site,
+        cursor,
+        clock,
+        Box::new(|it| it.max_message_bytes),
+    )
+}
+
+/// Like [`start_with_clock`], but creates topics at central for the size that `grown_limit` gives.
+#[doc(hidden)]
+pub fn start_with_limit(
+    config: CentralConfig,
+    site: Site,
+    cursor: Cursor,
+    clock: Arc<ServerClock>,
+    grown_limit: driver::GrownLimit,
+) -> CloudSync {
+    let (shared, events, run) = driver::prepare(config, site, cursor, clock, grown_limit);
     if shared.is_configured() {
         let guarded = shared.clone();
         background::spawn(async move { guarded.guard.run("forwarder", run).await }).detach();

@@ -77,9 +77,10 @@ impl KafkaResender {
         self.is_unanswered = false;
         let name = self.central_name(&chunk.topic)?;
         let config = &chunk.topic.config;
+        let grown_limit = (self.shared.grown_limit)(config);
         let topic = NewTopic {
             partitions: chunk.topic.partitions,
-            accepts: Some(Accepts::of(config, self.config.source_headers)),
+            accepts: Some(Accepts::of(config, grown_limit, self.config.source_headers)),
             ..NewTopic::single(&name, config.cleanup_policy, &[])
         };
         loop {

@@ -15,7 +15,9 @@ pub fn of_gateway(gateway: &Gateway) -> Option<CheckedSite> {
     let topics: Vec<TopicInfo> = gateway.ask(path::TOPICS, &()).ok()?;
     let report: Report = gateway.get(path::STATUS).ok()?;
     let topic = |info: TopicInfo| {
-        let config = with_settings(TopicConfig::default(), info.settings);
+        let mut config = with_settings(TopicConfig::default(), info.settings);
+        // The gateway lists the defaults, too, and a size limit that is the default can still grow.
+        config.given.remove("max.message.bytes");
         CheckedTopic::new(&info.name, info.partitions.len() as u32, config)
     };
     Some(CheckedSite {

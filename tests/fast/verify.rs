@@ -9,6 +9,7 @@ use kafka_wire::{Compression, Record};
 use serde_json::{Value, json};
 use test_support::gateway::{Gateway, Setup, command_on};
 use test_support::gateways::{Network, found};
+use test_support::mqtt::Hello;
 use test_support::raw_kafka::topics::{batch_of, deleting, deleting_records, record};
 use test_support::{assert_contains_all, reserved_address, scratch, tools, wait_until};
 
@@ -371,4 +372,35 @@ fn check_fails_for_a_pair_whose_referee_would_forget_and_only_warns_a_single_gat
     let (_, fix) = failure.split_once("fix: edge-broker ").unwrap();
     central.command(fix.lines().next().unwrap());
     assert_contains_all(&check(0), &["allows the transactions of a pair"]);
+}
+
+#[test]
+fn a_topic_that_the_gateway_created_takes_a_later_picture_and_check_mentions_one_that_does_not() {
+    let central = Gateway::fresh();
+    central.command("topic create old");
+    let route = "source_headers = true\n[[route]]\nfilter = 'cam/#'\ntopic = 'cam'\n";
+    let gateway = forwarding_to(Setup::fresh(), central.kafka_address(), route).start();
+    gateway.command("topic create old");
+    let mut camera = gateway.connect(&Hello::v3("camera"));
+    for bytes in [10, 1_500_000] {
+        let noise = Vec::from_iter((0..bytes).map(|_| fastrand::u8(..)));
+        camera.publish_acked("cam/door", &noise);
+        gateway.command("uplink flush central");
+    }
+    assert_eq!(central.json("topic describe cam")["records"], 2);
+
+    for flags in [
+        &[][..],
+        &["--central", &central.kafka_address().to_string()],
+    ] {
+        let text = ended(&gateway.run(&[&["central", "check"], flags].concat()), 0);
+        assert_contains_all(
+            &text,
+            &["over 1048588 bytes", "set old max.message.bytes=226"],
+        );
+        assert!(
+            !text.contains("set cam") && !text.contains("warning"),
+            "{text}"
+        );
+    }
 }

@@ -21,7 +21,7 @@ const TIME: Duration = Duration::from_secs(120);
 const STRICT: &str = "message.max.bytes=100000\nlog.cleanup.policy=compact\n\
                       log.message.timestamp.before.max.ms=3600000\n";
 
-/// A policy like those of hosted clusters, which let nobody tune the segments of a topic.
+/// A policy like those of hosted clusters, which limit messages and let nobody tune segments.
 const POLICY: &str = r#"
 public class Hosted implements org.apache.kafka.server.policy.CreateTopicPolicy {
   public void configure(java.util.Map<String, ?> settings) {}
@@ -29,6 +29,8 @@ public class Hosted implements org.apache.kafka.server.policy.CreateTopicPolicy 
   public void validate(RequestMetadata topic) {
     if (topic.configs().containsKey("segment.bytes"))
       throw new org.apache.kafka.common.errors.PolicyViolationException("not segment.bytes");
+    if (Integer.parseInt(topic.configs().getOrDefault("max.message.bytes", "0")) > 2097164)
+      throw new org.apache.kafka.common.errors.PolicyViolationException("too large");
   }
 }
 "#;
@@ -105,6 +107,7 @@ fn a_strict_cluster_gets_every_record_in_the_codec_that_is_set() {
         1_800_000
     );
     read_until(&kafka, "mqtt", 1, TIME);
+    assert_eq!(setting_of(&kafka, "mqtt", "max.message.bytes"), "1048588");
     assert_eq!(kafka.stored("mqtt")[0].compression(), Compression::Gzip);
     let said = alarm_text(&gateway, "central.retention");
     assert_contains(&said, "central may delete 10 records of old");

@@ -11,7 +11,7 @@ use super::CheckedTopic;
 use crate::{
     config::CentralConfig,
     describe::{AGE_LIMITS, CentralTopic, Grants, Operation},
-    forwarder::types::CreateAnswer,
+    forwarder::types::{Accepts, CreateAnswer},
 };
 
 /// The rights that the gateway uses on a topic that exists.
@@ -274,16 +274,24 @@ impl<'a> TopicCheck<'a> {
     }
 
     fn check_size_limit(&mut self, central: &CentralTopic) {
-        let local_max = i64::from(self.local.config.max_message_bytes);
-        if let Some(central_max) = central
-            .number("max.message.bytes")
-            .filter(|it| *it < local_max)
-        {
-            let detail =
-                format!("central rejects messages over {central_max} bytes; {local_max} pass here");
-            let fix = self.setting_command("max.message.bytes", local_max);
-            self.add(Outcome::Warning, &detail, &[&fix]);
+        let Some(central_max) = central.number("max.message.bytes") else {
+            return;
+        };
+        let local = self.local;
+        let grown_max = i64::from(local.grown_limit);
+        if central_max >= grown_max {
+            return;
         }
+        // Most topics never get a large message, so `doctor` must not warn of Kafka's default.
+        let outcome = match central_max < i64::from(local.config.max_message_bytes) {
+            true => Outcome::Warning,
+            false => Outcome::Ok,
+        };
+        let detail =
+            format!("central rejects messages over {central_max} bytes; {grown_max} can pass here");
+        let needed = Accepts::of(&local.config, local.grown_limit, self.config.source_headers);
+        let fix = self.setting_command("max.message.bytes", needed.grown_bytes);
+        self.add(outcome, &detail, &[&fix]);
     }
 
     /// Checks central's limits on the age of records. Records keep their timestamps while they

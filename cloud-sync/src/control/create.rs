@@ -28,6 +28,9 @@ const VERSION_WITH_SETTINGS: i16 = 5;
 /// Settings of a topic by their names.
 type Settings = BTreeMap<String, String>;
 
+/// The smaller sizes to ask for if central refuses the larger ones, by topic and setting.
+type SecondChoices = BTreeMap<(String, String), CreatableTopicConfig>;
+
 /// Creates the topics. `brokers` is the size of the cluster.
 pub(super) async fn create(
     connection: &mut Connection,
@@ -40,8 +43,15 @@ pub(super) async fn create(
         defaults = settings_in(dry_run(connection, version, topics, brokers).await?);
     }
     let mut wanted = Vec::new();
+    let mut second_choices = SecondChoices::new();
     for topic in topics {
-        let mut optional = overrides(topic, &defaults.remove(&topic.name).unwrap_or_default());
+        let defaults = defaults.remove(&topic.name).unwrap_or_default();
+        let mut optional = overrides(topic, &defaults, |it| it.grown_bytes);
+        for setting in overrides(topic, &defaults, |it| it.bytes) {
+            if !optional.contains(&setting) {
+                second_choices.insert((topic.name.clone(), setting.0.to_owned()), config(setting));
+            }
+        }
         optional.extend(topic.settings.iter().map(|it| (it.0, it.1.to_owned())));
         let mut creatable = base_topic(topic, replication(topic, version, brokers));
         let mandatory = creatable.configs.len();
@@ -55,7 +65,7 @@ pub(super) async fn create(
     });
     if !wanted.is_empty() {
         answers.retain(|it| !wanted.iter().any(|one| one.0.name.as_str() == it.name));
-        let allowed = without_refused(connection, version, wanted).await?;
+        let allowed = without_refused(connection, version, wanted, second_choices).await?;
         answers.extend(answers_in(call(connection, version, allowed, false).await?));
     }
     Ok(answers)
@@ -98,6 +108,7 @@ async fn without_refused(
     connection: &mut Connection,
     version: i16,
     mut topics: Vec<(CreatableTopic, usize)>,
+    mut second_choices: SecondChoices,
 ) -> Result<Vec<CreatableTopic>, ConnectError> {
     loop {
         let mut trials = Vec::new();
@@ -115,6 +126,14 @@ async fn without_refused(
                 *accepted += 1;
                 continue;
             };
+            let refused = (
+                answer.name.clone(),
+                topic.configs[*accepted].name.to_string(),
+            );
+            if let Some(smaller) = second_choices.remove(&refused) {
+                topic.configs[*accepted] = smaller;
+                continue;
+            }
             log::warn!(
                 "central refuses the setting {} for {}: {} ({}); the cluster's default applies",
                 topic.configs.remove(*accepted).name.as_str(),
@@ -194,10 +213,17 @@ fn config((name, value): (&str, String)) -> CreatableTopicConfig {
 }
 
 /// Returns overrides for the defaults that would reject records which the local topic accepts.
-fn overrides(topic: &NewTopic, defaults: &Settings) -> Vec<(&'static str, String)> {
-    let Some(Accepts { bytes, ahead_ms }) = topic.accepts else {
+/// `size` chooses between the topic's present size limit and the one that it can grow to.
+fn overrides(
+    topic: &NewTopic,
+    defaults: &Settings,
+    size: fn(Accepts) -> i64,
+) -> Vec<(&'static str, String)> {
+    let Some(accepts) = topic.accepts else {
         return Vec::new();
     };
+    let bytes = size(accepts);
+    let ahead_ms = accepts.ahead_ms;
     let reported = |key: &str| defaults.get(key).and_then(|text| text.parse::<i64>().ok());
     // Each entry has the key, the required value, and the value assumed if central reports none. A
     // backlog can be arbitrarily old, so past timestamps must not be limited at all.
@@ -232,7 +258,11 @@ mod tests {
             name: "states".into(),
             partitions: 3,
             cleanup_policy,
-            accepts: Some(Accepts { bytes, ahead_ms }),
+            accepts: Some(Accepts {
+                bytes,
+                grown_bytes: bytes,
+                ahead_ms,
+            }),
             copies: None,
             settings: &[],
         }
@@ -240,7 +270,7 @@ mod tests {
 
     fn overridden(topic: &NewTopic, defaults: &[(&str, &str)]) -> String {
         let defaults = defaults.iter().map(|(k, v)| ((*k).into(), (*v).into()));
-        let all = overrides(topic, &defaults.collect()).into_iter();
+        let all = overrides(topic, &defaults.collect(), |it| it.bytes).into_iter();
         let all: Vec<_> = all.map(|(key, value)| format!("{key}={value}")).collect();
         all.join(" ")
     }

@@ -28,11 +28,12 @@ const SOURCE_HEADER_BYTES: i64 = 1_024;
 impl Accepts {
     /// Derives what central must accept from the local topic's settings, allowing for source
     /// headers if they are added.
-    pub fn of(config: &TopicConfig, has_source_header: bool) -> Self {
+    pub fn of(config: &TopicConfig, grown_limit: u32, has_source_header: bool) -> Self {
         let header_bytes = SOURCE_HEADER_BYTES * i64::from(has_source_header);
         let ahead_ms = config.given.get("message.timestamp.after.max.ms");
         Self {
             bytes: i64::from(config.max_message_bytes) + header_bytes,
+            grown_bytes: i64::from(grown_limit) + header_bytes,
             ahead_ms: ahead_ms.and_then(|ms| ms.parse().ok()),
         }
     }

@@ -83,6 +83,8 @@ pub(crate) struct LocalTopic {
 pub(crate) struct Accepts {
     /// The size of the largest batch.
     pub bytes: i64,
+    /// The size to which that limit grows when a larger message arrives.
+    pub grown_bytes: i64,
     /// How far in the future a timestamp may be, if that is configured for the topic.
     pub ahead_ms: Option<i64>,
 }

@@ -49,6 +49,13 @@ impl CheckedSite {
         }
     }
 
+    /// Notes how far `mqtt.packet_bytes_max` lets the size limit of each topic grow.
+    pub fn set_packet_bytes_max(&mut self, bytes: usize) {
+        for topic in &mut self.topics {
+            topic.grown_limit = routes::grown_limit(&topic.config, bytes);
+        }
+    }
+
     /// The outcome to report if central cannot act as the referee. That is a failure for a pair of
     /// gateways, and a warning for a single gateway, which may become half of a pair.
     pub fn without_referee(&self) -> Option<Outcome> {

@@ -32,7 +32,7 @@ use edge_site::{AckLevel, COMMANDS_TOPIC, check_topic_name};
 pub use config::{RouteConfig, RouteError};
 pub use copies::CopyKind;
 pub use history::{RouteHistory, RoutesNow};
-pub use message_limit::raised_limit;
+pub use message_limit::{grown_limit, raised_limit};
 pub use output::{RETAINED_OUTPUTS, Sources, is_output_topic, retained_topic};
 pub use publisher::{Appending, Publisher, RULE_SENDER_PREFIX, RuleMessage};
 pub use record::{MqttTopics, TOPIC_HEADER};

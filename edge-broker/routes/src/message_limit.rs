@@ -19,15 +19,22 @@ pub fn raised_limit(
     bytes: usize,
     packet_bytes_max: usize,
 ) -> Option<BTreeMap<String, String>> {
-    let current = config.max_message_bytes as usize;
-    if bytes <= current {
+    if bytes <= config.max_message_bytes as usize {
         return None;
     }
+    let raised = grown_limit(config, packet_bytes_max);
+    (bytes <= raised as usize).then(|| [(SETTING.to_owned(), raised.to_string())].into())
+}
+
+/// The limit that a topic has once a message has needed more than its present one.
+pub fn grown_limit(config: &TopicConfig, packet_bytes_max: usize) -> u32 {
+    let current = config.max_message_bytes as usize;
     let default = TopicConfig::default().max_message_bytes as usize;
     let is_untouched = current == default && !config.given.contains_key(SETTING);
     let is_automatic = current > default && (current - HEADROOM_BYTES).is_multiple_of(1000);
+    if !is_untouched && !is_automatic {
+        return config.max_message_bytes;
+    }
     let raised = packet_bytes_max.next_multiple_of(1000) + HEADROOM_BYTES;
-    let raised = raised.min(*MESSAGE_BYTES.end() as usize);
-    ((is_untouched || is_automatic) && bytes <= raised)
-        .then(|| [(SETTING.to_owned(), raised.to_string())].into())
+    raised.min(*MESSAGE_BYTES.end() as usize).max(current) as u32
 }

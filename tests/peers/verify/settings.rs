@@ -109,7 +109,8 @@ fn check_fails_a_topic_that_refuses_old_timestamps() {
         1,
         &["older than 1 h", "1 step failed"],
     );
-    let (_, setting) = text.split_once("--add-config ").unwrap();
+    let (_, failure) = text.split_once("FAILED").unwrap();
+    let (_, setting) = failure.split_once("--add-config ").unwrap();
     kafka.alter_topic("t", setting.lines().next().unwrap());
     until(0, "guarantee: exactly-once", || {
         gateway.run(&["central", "check"])

@@ -102,6 +102,7 @@ async fn remove_gateway(app: &App, request: RemoveFromSite) -> Result<RemoveFrom
 /// Checks the uplinks that this gateway runs.
 async fn check(app: &App, request: CheckRequest) -> Result<Vec<Checked>, Refused> {
     let mut site = CheckedSite::of(&app.site);
+    site.set_packet_bytes_max(app.bridge.packet_bytes_max());
     site.has_central_referee = app.membership.has_central_referee();
     let mut checked = Vec::new();
     for uplink in choose(&app.uplinks.configs(), request.name.as_deref())? {

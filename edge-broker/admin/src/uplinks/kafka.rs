@@ -71,12 +71,14 @@ impl Kind for CentralConfig {
     fn start(&self, context: Context<'_>) -> Started {
         let Context {
             site,
+            bridge,
             cursor,
             clock,
             ..
         } = context;
+        let limit = Box::new(bridge.grown_limit());
         let client =
-            cloud_sync::start_with_clock(self.clone(), site.clone(), cursor, clock.clone());
+            cloud_sync::start_with_limit(self.clone(), site.clone(), cursor, clock.clone(), limit);
         let reporter = || {
             let outlet = StatusOutlet {
                 topic: client.status_topic(self),
