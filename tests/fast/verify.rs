@@ -108,10 +108,10 @@ fn verify_finds_a_missing_and_a_doubled_record() {
     replace(&central, "t", &Vec::from_iter(records.iter().map(earlier)));
     assert_eq!(gateway.json("verify")["by_content"], 30);
 
-    // A copy with a new timestamp may be another site's, but none has written anything else.
+    // A copy with a new timestamp may be another site's.
     replace(&central, "t", &[&records[..], &[record("off")]].concat());
-    let text = ended(&gateway.run(&["verify"]), 1);
-    assert_contains_all(&text, &["twice 1, at offset 28", "has another timestamp"]);
+    let text = ended(&gateway.run(&["verify"]), 0);
+    assert_contains_all(&text, &["1 message with an equal one at central"]);
 
     // They are too young for central's retention, and too few, until its limit is lowered.
     replace(&central, "t", &records);
@@ -403,4 +403,40 @@ fn a_topic_that_the_gateway_created_takes_a_later_picture_and_check_mentions_one
             "{text}"
         );
     }
+}
+
+#[test]
+fn verify_says_what_it_cannot_tell_if_nothing_names_the_site() {
+    let central = Gateway::fresh();
+    let ours = readings(3);
+    let mut theirs = ours.clone();
+    theirs.iter_mut().for_each(|it| it.timestamp_ms += 100);
+    let site = |keys: &str, records: &[Record]| {
+        let gateway = forwarding_to(Setup::fresh(), central.kafka_address(), keys).start();
+        gateway.command("topic create t --partitions 1");
+        write(&gateway, "t", records);
+        wait_for_mark(&gateway, "t", 3);
+        gateway
+    };
+    let north = site("", &ours);
+    let text = ended(&north.run(&["verify"]), 0);
+    assert!(!text.contains("note"), "{text}");
+    site("", &theirs).stop();
+    let text = ended(&north.run(&["verify"]), 0);
+    assert_contains_all(&text, &["cannot tell if that is a copy", "twice 0"]);
+    replace(&central, "t", &theirs);
+    let text = ended(&north.run(&["verify"]), 0);
+    assert_contains_all(
+        &text,
+        &[
+            "3 messages found only by content: cannot tell",
+            "source_headers = true",
+        ],
+    );
+
+    // No other site writes to a topic with this site's name, so there a copy is a duplicate.
+    let east = site("topic = '{site}.{topic}'\n[site]\nname = 'east'", &ours);
+    write(&central, "east.t", &theirs[1..2]);
+    let text = ended(&east.run(&["verify"]), 1);
+    assert_contains_all(&text, &["twice 1, at offset 1", "has another timestamp"]);
 }

@@ -89,10 +89,11 @@ fn login_config(dir: &Path, address: SocketAddr) -> String {
     )
 }
 
-/// Deletes the first message at central, and writes the third once more with a new timestamp.
+/// Deletes the first message at central, and writes the third once more.
 fn plant(kafka: &Kafka) {
     let third = kafka.read("mqtt").swap_remove(2);
     let mut copy = record(third.payload);
+    copy.timestamp_ms = third.timestamp_ms;
     copy.key = third.key.map(Into::into);
     let header = |(key, value): (String, String)| kafka_wire::Header {
         key: key.into(),

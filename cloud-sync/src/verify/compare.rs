@@ -89,6 +89,8 @@ pub(super) struct Scope {
     pub compacts_here: bool,
     pub compacts_there: bool,
     pub has_source_headers: bool,
+    /// Whether other sites may write to the topic, because its name at central lacks `{site}`.
+    pub may_be_shared: bool,
     /// The number of local records that are kept on each side of the last match.
     pub reach: usize,
 }

@@ -56,6 +56,7 @@ pub(super) struct Job {
     may_restamp: bool,
     compacts_there: bool,
     has_source_headers: bool,
+    may_be_shared: bool,
 }
 
 impl Run<'_> {
@@ -98,6 +99,7 @@ impl Run<'_> {
             may_restamp: remote.restamps() != Some(false),
             compacts_there: remote.has_policy("compact").unwrap_or(compacts_here),
             has_source_headers: self.config.source_headers,
+            may_be_shared: !self.config.topic.contains("{site}"),
         }))
     }
 
@@ -223,6 +225,7 @@ impl Job {
             compacts_here: self.topic.config.cleanup_policy.compacts(),
             compacts_there: self.compacts_there,
             has_source_headers: self.has_source_headers,
+            may_be_shared: self.may_be_shared,
             reach: REACH,
         }
     }

@@ -76,6 +76,9 @@ pub struct VerifiedUplink {
     /// had sent them.
     #[serde(default)]
     pub dropped: u64,
+    /// Whether other sites may write to the same topics, because their names lack `{site}`.
+    #[serde(default)]
+    pub may_share_topics: bool,
     /// The reason why nothing was compared.
     pub problem: Option<Problem>,
 }
@@ -196,6 +199,9 @@ impl Verifier {
                 name,
                 verified,
                 dropped: self.dropped(&cursor).await,
+                may_share_topics: uplink
+                    .kafka()
+                    .is_some_and(|it| !it.topic.contains("{site}")),
                 problem,
             });
         }

@@ -20,6 +20,9 @@ pub(super) struct Tally {
     /// Records older than this may have expired at central. Cleared at the first match.
     expired_before_ms: Option<i64>,
     compacts_here: bool,
+    may_be_shared: bool,
+    /// Whether central has replaced timestamps.
+    is_restamped: bool,
     /// The keys, if central compacts the topic.
     keys: Option<Keys>,
     /// The number of records with a possible duplicate at central (`Repeat::Alike`).
@@ -52,6 +55,7 @@ impl Tally {
             mark: scope.mark,
             expired_before_ms: scope.expired_before_ms,
             compacts_here: scope.compacts_here,
+            may_be_shared: scope.may_be_shared,
             keys: scope.compacts_there.then(Keys::default),
             ..Self::default()
         }
@@ -119,6 +123,7 @@ impl Tally {
     /// Counts a record from central. A reread record has already been counted as another
     /// producer's.
     pub fn count_central(&mut self, record: &Digest, is_ours: bool, is_reread: bool) {
+        self.is_restamped |= record.is_restamped;
         let others = &mut self.findings.counts.others;
         match (is_ours, is_reread) {
             (false, false) => *others += 1,
@@ -223,9 +228,11 @@ impl Tally {
         let counts = &mut findings.counts;
         counts.once += self.alike.saturating_sub(self.surplus);
         self.alike = self.alike.min(self.surplus);
+        // A record that is sent again keeps its timestamp, so another one suggests another site.
+        let suggests_other_site = self.may_be_shared && !self.is_restamped;
         if self.compacts_here || self.alike == 0 {
             counts.once += self.alike;
-        } else if counts.others > 0 || self.has_unknown_past {
+        } else if counts.others > 0 || self.has_unknown_past || suggests_other_site {
             counts.once += self.alike;
             counts.unsure += self.alike;
         } else {

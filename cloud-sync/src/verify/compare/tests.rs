@@ -394,3 +394,13 @@ fn the_few_records_of_a_new_cluster_are_found_at_the_end_of_a_long_log() {
     let findings = compare(&local, &restamped(&local[195..]));
     assert_eq!(verdict(&findings), (5, 195, 0));
 }
+
+#[test]
+fn on_a_shared_topic_only_central_can_have_given_a_copy_another_timestamp() {
+    let local = log(u64::MAX);
+    let mut central = planted(&local);
+    central[122].timestamp_ms = 99_999;
+    let counts = |central: &[Digest]| run(&local, central, |it| it.may_be_shared = true).0.counts;
+    assert_eq!((counts(&central).twice, counts(&central).unsure), (0, 1));
+    assert_eq!(counts(&restamped(&central)).twice, 1);
+}

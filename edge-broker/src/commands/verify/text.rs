@@ -37,7 +37,7 @@ fn uplink_lines(uplink: &VerifiedUplink, since_ms: i64) -> Vec<String> {
     }
     lines.extend(partitions.iter().find_map(tail_command));
     lines.extend(resend_command(uplink, since_ms));
-    lines.extend(notes(partitions));
+    lines.extend(notes(partitions, uplink.may_share_topics));
     if uplink.dropped > 0 {
         lines.push(format!(
             "{} left the log unsent and cannot be compared; to see why: edge-broker ledger",
@@ -151,9 +151,13 @@ fn resend_command(uplink: &VerifiedUplink, since_ms: i64) -> Option<String> {
 }
 
 /// Returns caveats about records whose origin is uncertain.
-fn notes(partitions: &[PartitionReport]) -> Vec<String> {
+fn notes(partitions: &[PartitionReport], may_share_topics: bool) -> Vec<String> {
     let sum = |count: fn(&Counts) -> u64| -> u64 {
         partitions.iter().map(|it| count(&it.findings.counts)).sum()
+    };
+    let by_content = match may_share_topics {
+        true => sum(|it| it.by_content),
+        false => sum(|it| it.by_content * it.others.min(1)),
     };
     let doubts = [
         (
@@ -162,11 +166,11 @@ fn notes(partitions: &[PartitionReport]) -> Vec<String> {
         ),
         (
             sum(|it| it.unsure),
-            "with an equal one at central, which may be a copy or another site's",
+            "with an equal one at central: cannot tell if that is a copy or another site's",
         ),
         (
-            sum(|it| it.by_content * it.others.min(1)),
-            "found only by content, which another site may have sent",
+            by_content,
+            "found only by content: cannot tell if central has this site's or another site's",
         ),
     ];
     let others = (
