@@ -152,3 +152,28 @@ fn a_second_run_says_how_to_replace_a_lost_password() {
         fs::remove_file(&file).unwrap();
     }
 }
+
+#[test]
+fn its_file_names_the_site_upstream_and_withholds_copies() {
+    let central = Gateway::fresh();
+    let mut upstream = central.subscriber(&Hello::v3("cloud"), "barn/#", 1);
+    let folder = scratch();
+    let folder = folder.path();
+    let flags = format!(
+        "--name barn --central {} --uplink mqtt://{}",
+        central.kafka_address(),
+        central.mqtt()
+    );
+    summary(&init(folder, &flags));
+    let text = fs::read_to_string(file(folder)).unwrap();
+    assert_contains_all(&text, &["[mqtt]\nwithhold_copies = true", "{site}.{topic}"]);
+    fs::write(file(folder), text.replace("# out =", "out =")).unwrap();
+
+    let gateway = start(folder);
+    gateway.command("uplink flush upstream");
+    gateway.command("publish home/temp 21.5");
+    upstream.expect_message("barn/home/temp", b"21.5", false);
+    gateway.command("uplink flush central");
+    let records = central.command("tail mqtt --from-beginning -e --json");
+    assert_contains_all(&records, &["edge-src", "barn/mqtt/"]);
+}

@@ -17,6 +17,25 @@ Existing users keep their passwords and rights. To replace a lost password,
 start the gateway and run: edge-broker user password NAME
 ";
 
+const WITHHOLD_COPIES: &str = "
+# The retries and dead letters of Kafka consumers do not reach devices again.
+# Turn this off at a gateway that is central for other gateways.
+[mqtt]
+withhold_copies = true
+";
+
+const SOURCE_HEADERS: &str = r#"
+# Each message names its site in a header. That costs 40 to 60 bytes a message.
+# On a metered link, give each site its own topics instead:
+# topic = "{site}.{topic}"
+source_headers = true
+"#;
+
+const PREFIX_EXAMPLE: &str = r##"
+# If several sites use this broker, put the site's name before each MQTT topic:
+# out = [{ filter = "#", remote_prefix = "{site}/" }]
+"##;
+
 /// The text of the configuration file.
 pub fn configuration(args: &InitArgs, data: &Path) -> String {
     let path = |path: &Path| toml_string(&path.to_string_lossy());
@@ -29,6 +48,7 @@ pub fn configuration(args: &InitArgs, data: &Path) -> String {
     if args.common.data.is_some() {
         text += &format!("\n[storage]\ndir = {}\n", path(data));
     }
+    text += WITHHOLD_COPIES;
     text += "\n# Other machines must log in. To create a user: edge-broker user add NAME\n";
     text += &match args.tls {
         true => format!(
@@ -44,6 +64,7 @@ pub fn configuration(args: &InitArgs, data: &Path) -> String {
         let servers = Vec::from_iter(servers.split(',').map(|it| toml_string(it.trim())));
         text += "\n# Forwarding to Kafka. To test it: edge-broker central check\n";
         text += &format!("[central]\nbootstrap = [{}]\n", servers.join(", "));
+        text += SOURCE_HEADERS;
     }
     if let Some(url) = &args.uplink {
         text += "\n# Forwarding to an MQTT broker. For a login, add user and password_file.\n";
@@ -51,6 +72,7 @@ pub fn configuration(args: &InitArgs, data: &Path) -> String {
             "[[uplink]]\nname = \"upstream\"\nmqtt = {}\n",
             toml_string(url)
         );
+        text += PREFIX_EXAMPLE;
     }
     text
 }
