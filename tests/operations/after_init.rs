@@ -2,11 +2,12 @@
 //! with and without sudo. Needs root.
 
 use std::fs;
-use std::os::unix::fs::chown;
+use std::io::Write;
+use std::os::unix::fs::{OpenOptionsExt, chown};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use test_support::gateway::{Gateway, Setup, ask_on, program};
+use test_support::gateway::{Gateway, Setup, ask_on, program, program_under};
 use test_support::lan::{CLIENTS, Lan};
 use test_support::process::{Process, TIMEOUT};
 use test_support::{assert_contains, assert_contains_all, scratch, tools, wait_until};
@@ -183,4 +184,40 @@ fn the_list_of_users_tells_an_administrator_from_a_sensor() {
         ["DASHBOARD", "view", "view, messages, act", "every topic"],
         "{list}"
     );
+}
+
+/// Runs `init` on a host of this name. Returns the site's name, and whether there was a warning.
+fn init_on_host(host: &str, flags: &[&str], input: Stdio) -> (String, bool) {
+    let home = scratch();
+    let script = r#"hostname "$0" && exec "$@""#;
+    let mut init = program_under(&["unshare", "--uts", "sh", "-c", script, host].map(String::from));
+    init.args(["init", "--data", "data", "--config", FILE])
+        .args(flags);
+    let out = init.current_dir(home.path()).stdin(input).output().unwrap();
+    assert!(out.status.success(), "{out:?}");
+    let text = fs::read_to_string(home.path().join(FILE)).unwrap();
+    let name = text.lines().find_map(|it| it.strip_prefix("name = "));
+    let has_warned = String::from_utf8_lossy(&out.stderr).contains("init --name NAME");
+    (name.unwrap().replace('"', ""), has_warned)
+}
+
+#[test]
+fn a_stock_host_name_is_made_unique_on_a_terminal_and_gets_a_warning_in_a_script() {
+    let in_script = |host, flags| init_on_host(host, flags, Stdio::null());
+    assert_eq!(in_script("raspberrypi", &[]), ("raspberrypi".into(), true));
+    assert_eq!(in_script("barn", &[]), ("barn".into(), false));
+    assert!(!in_script("raspberrypi", &["--name", "barn"]).1);
+
+    let on_terminal = |host| {
+        let (mut keyboard, port) = test_support::sensor::serial_line();
+        let mut options = fs::OpenOptions::new();
+        options.custom_flags(rustix::fs::OFlags::NOCTTY.bits().cast_signed());
+        let terminal = options.read(true).open(port).unwrap();
+        keyboard.write_all(b"\n\n\n\n").unwrap();
+        init_on_host(host, &[], terminal.into()).0
+    };
+    assert_eq!(on_terminal("barn"), "barn");
+    let first = on_terminal("raspberrypi");
+    assert!(first.starts_with("raspberrypi-"), "{first}");
+    assert_ne!(first, on_terminal("raspberrypi"));
 }

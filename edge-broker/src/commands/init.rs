@@ -4,6 +4,7 @@
 //! passwords are shown only once. If they cannot be stored, the change to the file is undone.
 
 mod logins;
+mod name;
 mod text;
 
 use std::fs;
@@ -65,6 +66,12 @@ pub fn run(mut args: InitArgs) -> Result<ExitCode, Failure> {
             None => fs::remove_file(&real_path),
         };
     })?;
+    // A script may rely on the host name, so it only gets a warning.
+    if args.name.is_none()
+        && let Some(warning) = name::warning(&site, &shell_word(&file))
+    {
+        super::tell(&warning);
+    }
     let summary = Summary {
         site,
         host: machine::lan_host(),
@@ -150,11 +157,9 @@ fn check_running(report: &Report, file: &Path) -> Result<(), Failure> {
 /// Prompts for the values that were not given as flags.
 fn interview(args: &mut InitArgs) -> Result<(), Failure> {
     if args.name.is_none() {
-        let name = ask(
-            "Name of this site (a-z, 0-9, -)",
-            &membership::name_of_host(),
-        )?;
-        args.name = name.map(|it| it.to_lowercase().replace([' ', '_'], "-"));
+        let proposal = name::proposal(&membership::name_of_host())?;
+        let name = ask("Name of this site (a-z, 0-9, -)", &proposal)?.unwrap_or(proposal);
+        args.name = Some(name.to_lowercase().replace([' ', '_'], "-"));
     }
     if args.user.is_none() {
         args.user = ask("User name for your devices", DEVICE_USER)?;
