@@ -1,4 +1,4 @@
-//! Kafka Streams and Kafka Connect, with a gateway as their only broker.
+//! Kafka Streams, Kafka Connect and Spring, with a gateway as their only broker.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use crate::broker::{Broker, create_topic, metric};
 use crate::clients::{JAVA_4, consume, produce};
+use test_support::bridged::Subscriber;
+use test_support::kafka::short_lived_jvm;
 use test_support::process::{Process, TIMEOUT};
+use test_support::tools::installed;
 use test_support::{assert_contains, eventually, proved};
 
 const LINES: &str = "all streams lead to kafka\nhello kafka streams\njoin kafka summit\n";
@@ -66,8 +69,8 @@ fn streams_counts_each_word_once_though_it_is_killed_and_loses_its_state() {
     );
 }
 
-/// Starts a worker with a source of the file `in.txt` and a sink into `out.txt`.
-fn connect(broker: &Broker) -> Process {
+/// Starts a worker with these connectors.
+fn connect(broker: &Broker, connectors: &[&str]) -> Process {
     let (address, dir) = (&broker.address, broker.path(""));
     let strings = "org.apache.kafka.connect.storage.StringConverter";
     let worker = format!(
@@ -75,11 +78,10 @@ fn connect(broker: &Broker) -> Process {
          offset.storage.file.filename=offsets\noffset.flush.interval.ms=200\n\
          listeners=http://127.0.0.1:0\nplugin.discovery=service_load\n"
     );
-    let source = "name=source\nconnector.class=FileStreamSource\nfile=in.txt\ntopic=piped\n";
-    let sink = "name=sink\nconnector.class=FileStreamSink\nfile=out.txt\ntopics=piped\n";
     let mut java = JAVA_4.program("org.apache.kafka.connect.cli.ConnectStandalone");
-    for (name, text) in [("worker", &*worker), ("source", source), ("sink", sink)] {
-        java.arg(broker.file(&format!("{name}.properties"), text));
+    java.arg(broker.file("worker.properties", &worker));
+    for (number, text) in connectors.iter().enumerate() {
+        java.arg(broker.file(&format!("{number}.properties"), text));
     }
     Process::start(java.current_dir(dir))
 }
@@ -88,7 +90,9 @@ fn connect(broker: &Broker) -> Process {
 fn connect_carries_a_file_through_a_topic_into_another_file() {
     let broker = Broker::start();
     let mut input = fs::File::create(broker.path("in.txt")).unwrap();
-    let mut worker = connect(&broker);
+    let source = "name=source\nconnector.class=FileStreamSource\nfile=in.txt\ntopic=piped\n";
+    let sink = "name=sink\nconnector.class=FileStreamSink\nfile=out.txt\ntopics=piped\n";
+    let mut worker = connect(&broker, &[source, sink]);
     let mut written = String::new();
     for numbers in [0..500, 500..1000] {
         let lines: String = numbers.map(|number| format!("line {number}\n")).collect();
@@ -107,4 +111,54 @@ fn connect_carries_a_file_through_a_topic_into_another_file() {
     let log = broker.gateway.log("piped");
     assert!(log.iter().map(|one| &one.value).eq(written.lines()));
     proved!("Kafka Connect carries 1,000 lines from a file through a topic into a file");
+}
+
+/// Switches a heater on and off, lets a consumer fail, and checks that the heater got nothing more.
+fn heater_stays_off_after(consume_and_fail: impl FnOnce(&Broker)) {
+    let broker = Broker::start();
+    let mut heater = Subscriber::new(broker.gateway.mqtt(), &["hall/#"]);
+    broker.gateway.command("publish hall/heater/set ON");
+    broker.gateway.command("publish hall/heater/set OFF");
+    consume_and_fail(&broker);
+    produce(
+        &broker.address,
+        "-t orders -H mqtt.topic=hall/light/set",
+        "on\n",
+    );
+    assert_eq!(
+        heater.take(3),
+        [
+            "hall/heater/set ON",
+            "hall/heater/set OFF",
+            "hall/light/set on"
+        ]
+    );
+}
+
+#[test]
+fn the_retries_of_a_spring_listener_switch_no_device() {
+    heater_stays_off_after(|broker| {
+        let mut java = short_lived_jvm();
+        java.current_dir(installed("spring"))
+            .args(["-cp", ".:*", "Retries"]);
+        java.arg(format!("bootstrap.servers={}", broker.address));
+        Process::start(&mut java).until("the dead letter", |lines| {
+            lines.iter().find(|it| *it == "dead letter ON").map(drop)
+        });
+    });
+}
+
+#[test]
+fn the_dead_letters_of_a_connect_sink_switch_no_device() {
+    let sink = "name=sink\nconnector.class=FileStreamSink\nfile=out.txt\ntopics=mqtt\n\
+                value.converter=org.apache.kafka.connect.json.JsonConverter\n\
+                errors.tolerance=all\nerrors.deadletterqueue.topic.name=letters\n\
+                errors.deadletterqueue.context.headers.enable=true\n";
+    heater_stays_off_after(|broker| {
+        create_topic(&broker.gateway, "letters", 1);
+        connect(broker, &[sink]).until("both dead letters", |_| {
+            let name = "kafka_topic_partition_current_offset";
+            metric(&broker.gateway, name, &["topic=\"letters\""]).filter(|end| *end == 2)
+        });
+    });
 }

@@ -1,0 +1,12 @@
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <!-- Spring for Apache Kafka, with the Kafka client that it depends on. -->
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>t</groupId><artifactId>spring-listener</artifactId><version>1</version>
+  <packaging>pom</packaging>
+  <dependencies>
+    <dependency>
+      <groupId>org.springframework.kafka</groupId><artifactId>spring-kafka</artifactId>
+      <version>3.3.10</version>
+    </dependency>
+  </dependencies>
+</project>
