@@ -77,6 +77,9 @@ const ARROWS: &[(&str, &str)] = &[
 /// Modules that decide and never act: `now` and everything else is an argument.
 const CORES: &[&str] = &[
     "bridge/src/codec",
+    "bridge/src/listener/http/chunks",
+    "bridge/src/listener/http/packet",
+    "bridge/src/listener/http/query",
     "bridge/src/listener/http/request",
     "bridge/src/order",
     "bridge/src/presence/table",

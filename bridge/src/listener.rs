@@ -458,20 +458,30 @@ impl<S: Transport> PendingConnection<S> {
         log_in(accounts, self.realm, login, connect.will.as_ref()).await
     }
 
-    /// Counts and logs a refusal, naming the client by its id and by its certificate or user name.
     fn log_refused(&self, client_id: &Bytes, connect: &Connect, violation: &Violation) {
-        self.hub.monitor.counters.connections_refused.add(1);
-        note_refusal(&self.hub, &self.peer, Some(connect), violation);
-        let certified = self.peer.identity.clone().map(Bytes::from);
-        let user = certified.or_else(|| connect.user.clone());
-        let user = user.map(|user| format!(" (user {})", name(&user)));
-        let who = format!("client {}{}", name(client_id), user.unwrap_or_default());
-        self.log_violation(&who, violation);
+        log_refused(&self.hub, &self.peer, client_id, connect, violation);
     }
 
     fn log_violation(&self, who: &str, violation: &Violation) {
         log_violation(&self.hub, &self.peer, who, violation);
     }
+}
+
+/// Counts and logs a refusal, naming the client by its id and by its certificate or user name.
+fn log_refused(
+    hub: &Hub,
+    peer: &Peer,
+    client_id: &Bytes,
+    connect: &Connect,
+    violation: &Violation,
+) {
+    hub.monitor.counters.connections_refused.add(1);
+    note_refusal(hub, peer, Some(connect), violation);
+    let certified = peer.identity.clone().map(Bytes::from);
+    let user = certified.or_else(|| connect.user.clone());
+    let user = user.map(|user| format!(" (user {})", name(&user)));
+    let who = format!("client {}{}", name(client_id), user.unwrap_or_default());
+    log_violation(hub, peer, &who, violation);
 }
 
 /// Puts a client on the list of those that were refused.

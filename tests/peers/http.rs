@@ -1,5 +1,7 @@
 //! Publishing and reading by HTTP, with curl, mosquitto_sub and Chromium as the clients.
 
+mod senders;
+
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
@@ -175,7 +177,6 @@ fn refused_requests_get_their_status_and_store_nothing() {
         (404, "/"),
         (404, "/retained/absent --anyauth"),
         (405, "/retained/a -d 1"),
-        (411, "/publish/a -d 1 -H Transfer-Encoding:chunked"),
         (411, "/publish/a -X POST"),
     ] {
         curl.expect(status, line);

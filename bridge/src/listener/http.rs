@@ -7,35 +7,50 @@
 //! A message passes through an ordinary MQTT 5 connection without a client id, so rights, quotas
 //! and acknowledgement levels apply to it. The body is read only after the CONNACK.
 
+mod chunks;
+mod packet;
 mod publisher;
+mod query;
 mod request;
 mod response;
+mod upload;
 
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use door::rights::{Action, Resource};
 use door::{Anonymous, Refused, Stream, linger, within};
+use smol::future::{or, yield_now};
 use smol::io::AsyncWriteExt;
 
-use self::request::{Refusal, Request};
+use self::packet::PacketStart;
+use self::request::{Body, NO_LENGTH, Refusal, Request};
 use self::response::Response;
+use self::upload::Upload;
 use super::session::lease_quota;
-use super::{Admitted, HandshakeGuard, PendingConnection, refuse_early, refuse_layer, should_log};
+use super::{
+    Admitted, HandshakeGuard, PendingConnection, log_refused, refuse_early, refuse_layer,
+    should_log,
+};
 use crate::codec::packet::{Connect, ConnectProperties, Limit, Reason, Version, Violation};
 use crate::codec::topic::check_name;
-use crate::codec::{frame_bytes, put_length};
 use crate::connection::read_some;
+use crate::hub::Hub;
 use crate::protocol::{Session, denied_by};
 use crate::session::clients::no_memory;
 
 /// A request is aborted if its body, acknowledgement or response makes no progress for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The largest remaining length that MQTT can express.
-const LENGTH_MAX: usize = (1 << 28) - 1;
+/// How long a POST without a length is watched for a body that it has failed to declare. A
+/// `Content-Type` makes one likely, so the wait is then longer.
+const UNDECLARED_BODY_WAIT: Duration = Duration::from_millis(200);
+const LIKELY_BODY_WAIT: Duration = Duration::from_secs(2);
+
+/// How much of a refused request is discarded. It is twice the largest message that can be allowed.
+const DISCARDED_BYTES_MAX: usize = 16 << 20;
 
 const NO_LOGIN: &str = "log in with Basic authentication, as in http://USER:PASSWORD@HOST";
 
@@ -47,20 +62,25 @@ impl PendingConnection<Stream> {
         let head = head.inspect_err(|late| refuse_early(&self.hub, &self.peer, &late.violation));
         let request = match head.ok()? {
             Ok(request) => request,
-            Err((status, what)) => {
-                refuse_layer::<()>(&self.hub, &self.peer, &Refused::new(what));
-                return send(&mut self.stream, Response::text(status, &what)).await;
+            Err(refusal) => {
+                let response = self.note_invalid(refusal);
+                return self.refuse_guest(response, &waiting).await;
             }
         };
         let admitted = match self.log_in(&request, &waiting).await? {
             Ok(admitted) => admitted,
-            Err(response) => return send(&mut self.stream, response).await,
+            Err(response) => return self.refuse_guest(response, &waiting).await,
         };
+        self.received.advance(request.head_bytes);
+        if self.sends_undeclared_body(request.body).await {
+            let response = self.note_invalid(NO_LENGTH);
+            return self.refuse_guest(response, &waiting).await;
+        }
         drop(waiting);
         let violation = match check_name(request.topic.as_bytes()) {
             Err(violation) => violation,
             Ok(()) if request.publishes => match self.begin_packet(&request) {
-                Ok(packet) => return self.publish(&request, admitted, packet).await,
+                Ok(start) => return self.publish(&request, admitted, start).await,
                 Err(violation) => violation,
             },
             Ok(()) => match self.send_retained(&request, &admitted).await {
@@ -69,17 +89,55 @@ impl PendingConnection<Stream> {
             },
         };
         self.log_refused(&admitted.sender?, &admitted.connect, &violation);
-        send(&mut self.stream, violation.into()).await
+        send(&self.hub, &mut self.stream, violation.into()).await
     }
 
     async fn read_head(&mut self) -> Option<Result<Request, Refusal>> {
+        let is_certified = self.peer.identity.is_some();
         loop {
             let count = read_some(&mut self.stream, &mut self.received).await.ok();
             count.filter(|count| *count > 0)?;
-            if let Some(parsed) = request::parse(&self.received).transpose() {
+            if let Some(parsed) = request::parse(&self.received, is_certified).transpose() {
                 return Some(parsed);
             }
         }
+    }
+
+    /// Counts and logs an invalid request, and returns its response.
+    fn note_invalid(&self, (status, what): Refusal) -> Response {
+        refuse_layer::<()>(&self.hub, &self.peer, &Refused::new(what));
+        Response::text(status, &what)
+    }
+
+    /// Refuses a request that still counts towards `mqtt.pre_auth_max`, and so can be evicted.
+    async fn refuse_guest(&mut self, response: Response, waiting: &HandshakeGuard) -> Option<()> {
+        let evicted = async {
+            waiting.permit.lost().await;
+            None
+        };
+        or(send(&self.hub, &mut self.stream, response), evicted).await
+    }
+
+    /// Small devices write the head and the body separately. If the query were published at once,
+    /// such a sender would get 200 for a body that is lost.
+    async fn sends_undeclared_body(&mut self, body: Body) -> bool {
+        let Body::Undeclared { has_content_type } = body else {
+            return false;
+        };
+        let wait = match has_content_type {
+            true => LIKELY_BODY_WAIT,
+            false => UNDECLARED_BODY_WAIT,
+        };
+        let watch = async {
+            while let Ok(1..) = read_some(&mut self.stream, &mut self.received).await {
+                if request::is_body(&std::mem::take(&mut self.received)) {
+                    return true;
+                }
+                yield_now().await;
+            }
+            false
+        };
+        within(wait, watch).await.unwrap_or(false)
     }
 
     async fn log_in(
@@ -88,11 +146,10 @@ impl PendingConnection<Stream> {
         waiting: &HandshakeGuard,
     ) -> Option<Result<Admitted, Response>> {
         self.peer.is_local &= !request.is_proxied;
-        if request.is_get {
-            // Any web page can make a browser send a GET.
+        if request.is_only_url {
             self.anonymous = Anonymous::No;
         }
-        let login = request.login.clone().filter(|(user, _)| !user.is_empty());
+        let login = request.login.clone();
         let is_named = login.is_some() || self.peer.identity.is_some();
         if !is_named && !self.anonymous.takes(self.peer.is_local) {
             // Many clients log in only after this challenge, so it does not count as a failed
@@ -126,39 +183,45 @@ impl PendingConnection<Stream> {
         })
     }
 
-    /// Encodes the part of a QoS 1 PUBLISH that precedes the request body. Fails if the whole
-    /// packet would be too large.
-    fn begin_packet(&self, request: &Request) -> Result<BytesMut, Violation> {
-        const ID_AND_NO_PROPERTIES: [u8; 3] = [0, 1, 0];
-        let (topic, payload) = (request.topic.as_bytes(), request.payload.as_bytes());
-        let topic_bytes = (topic.len() as u16).to_be_bytes();
-        let start = [&topic_bytes, topic, &ID_AND_NO_PROPERTIES, payload].concat();
-        let length = start.len().saturating_add(request.body_bytes);
-        let mut packet = BytesMut::new();
-        packet.put_u8(0x32 | u8::from(request.retain));
-        put_length(&mut packet, length.min(LENGTH_MAX));
-        packet.extend_from_slice(&start);
-        let bytes_max = self.hub.config.get().mqtt.packet_bytes_max;
-        frame_bytes(&packet, Some(Version::V5), bytes_max)?;
-        Ok(packet)
+    /// Fails if the declared body makes the packet too large.
+    fn begin_packet(&self, request: &Request) -> Result<PacketStart, Violation> {
+        let start = PacketStart::of(request, self.hub.config.get().mqtt.packet_bytes_max);
+        start.check(request.body.declared_bytes())?;
+        Ok(start)
     }
 
     async fn publish(
         mut self,
         request: &Request,
         admitted: Admitted,
-        mut packet: BytesMut,
+        start: PacketStart,
     ) -> Option<()> {
+        let hub = self.hub.clone();
         let (client, server) = match socket_pair() {
             Ok(pair) => pair,
-            Err(error) => return send(&mut self.stream, Response::text(503, &error)).await,
+            Err(error) => return send(&hub, &mut self.stream, Response::text(503, &error)).await,
         };
-        let http = std::mem::replace(&mut self.stream, server);
-        let body = &self.received[request.head_bytes..];
-        let arrived = body.len().min(request.body_bytes);
-        packet.extend_from_slice(&body[..arrived]);
-        self.received = BytesMut::new();
-        let client = publisher::run(http, client, request, packet, request.body_bytes - arrived);
+        let mut http = std::mem::replace(&mut self.stream, server);
+        let received = std::mem::take(&mut self.received);
+        let peer = self.peer.clone();
+        let sender = admitted.sender.clone()?;
+        let connect = admitted.connect.clone();
+        let client = async {
+            let upload = Upload {
+                http: &mut http,
+                request,
+                start,
+                received,
+                memory: hub.site.memory(),
+            };
+            let response = publisher::run(client, upload).await;
+            let response = response.unwrap_or_else(|violation| {
+                log_refused(&hub, &peer, &sender, &connect, &violation);
+                violation.into()
+            });
+            send(&hub, &mut http, response).await;
+            drop(http);
+        };
         let server = async {
             self.welcome(admitted).await?.run().await;
             Some(())
@@ -209,10 +272,27 @@ fn socket_pair() -> io::Result<(Stream, Stream)> {
 }
 
 /// Sends a response, and closes the connection.
-async fn send(stream: &mut Stream, response: Response) -> Option<()> {
+async fn send(hub: &Hub, stream: &mut Stream, response: Response) -> Option<()> {
+    let is_refusal = response.status != 200;
     write_response(stream, response).await?;
     linger(stream, b"").await;
+    if is_refusal {
+        let timeout = Duration::from_secs(hub.config.get().mqtt.connect_timeout_s);
+        within(timeout, discard(stream)).await;
+    }
     Some(())
+}
+
+/// Reads until the sender closes the connection. wget and urllib write their whole body before they
+/// read the response, and they log in only after a 401, which a reset would keep from them.
+async fn discard(stream: &mut Stream) {
+    let mut discarded = 0;
+    while discarded < DISCARDED_BYTES_MAX
+        && let Ok(count @ 1..) = read_some(stream, &mut BytesMut::new()).await
+    {
+        discarded += count;
+        yield_now().await;
+    }
 }
 
 async fn write_response(stream: &mut Stream, response: Response) -> Option<()> {

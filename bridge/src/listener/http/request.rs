@@ -4,8 +4,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use httparse::{EMPTY_HEADER, Status};
-use serde_json::{Number, Value};
-use uplink::url::percent_decode;
+
+use super::query::{Login, Query, decode};
 
 /// Browsers send all cookies of the host along, so a head can be large.
 pub(super) const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -17,29 +17,61 @@ const MALFORMED: &str = "this is no valid HTTP/1 request: it needs a path, %20 f
                          true, and for HTTPS set cert_file and key_file";
 const USAGE: &str = "use GET or POST with /publish/TOPIC, or GET with /retained/TOPIC";
 const WEB_PAGE: &str = "a web page may have sent this, because it has an Origin header or a \
-                        User-Agent that begins with Mozilla/: use a POST without Origin";
+                        User-Agent that begins with Mozilla/: use a POST with a body and without \
+                        Origin";
+const NO_QUESTION_MARK: &str = "the path contains ID and PASSWORD: end the path in the settings of \
+                                the weather station with a question mark";
+const BAD_HOST: &str = "the URL in the request line needs a host without USER:PASSWORD@: log in \
+                        with Basic authentication, or with ID and PASSWORD in the query";
+const NOT_RETAIN: &str = "a name in the query resembles retain: write retain=true, or rename it";
+
+pub(super) const NO_LENGTH: Refusal = (411, "send the body with a Content-Length, or in chunks");
 
 /// The status code of a refused request, and the remedy.
 pub(super) type Refusal = (u16, &'static str);
 
-#[derive(Default)]
+/// What the head says about the body.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Body {
+    Length(usize),
+    Chunked,
+    /// A POST has neither a length nor chunks. That means no body, unless its sender forgot them.
+    Undeclared {
+        has_content_type: bool,
+    },
+}
+
+impl Body {
+    pub(super) fn declared_bytes(self) -> usize {
+        match self {
+            Body::Length(bytes) => bytes,
+            Body::Chunked | Body::Undeclared { .. } => 0,
+        }
+    }
+}
+
 pub(super) struct Request {
     pub(super) head_bytes: usize,
-    pub(super) body_bytes: usize,
+    pub(super) body: Body,
     pub(super) topic: String,
-    /// The payload of a GET that publishes, which is its query as JSON.
+    /// The query as JSON, if that is the payload. Otherwise it is empty.
     pub(super) payload: String,
-    /// The user name and the password.
-    pub(super) login: Option<(Vec<u8>, Vec<u8>)>,
+    /// The fields of the query, if the body is the payload.
+    pub(super) properties: Vec<(String, String)>,
+    /// Whether the query has anything but the retain flag.
+    pub(super) has_fields: bool,
+    pub(super) login: Option<Login>,
+    /// Whether the URL is the whole request. Any web page can make a browser send one of those.
+    pub(super) is_only_url: bool,
     pub(super) publishes: bool,
     pub(super) retain: bool,
-    pub(super) is_get: bool,
     pub(super) is_proxied: bool,
     pub(super) expects_continue: bool,
 }
 
-/// Returns `None` until the head is complete.
-pub(super) fn parse(received: &[u8]) -> Result<Option<Request>, Refusal> {
+/// Returns `None` until the head is complete. `is_certified` means that a client certificate has
+/// named the sender.
+pub(super) fn parse(received: &[u8], is_certified: bool) -> Result<Option<Request>, Refusal> {
     let mut headers = [EMPTY_HEADER; HEADERS_MAX];
     let mut head = httparse::Request::new(&mut headers);
     let head_bytes = match head.parse(&received[..received.len().min(HEAD_BYTES_MAX)]) {
@@ -50,99 +82,153 @@ pub(super) fn parse(received: &[u8]) -> Result<Option<Request>, Refusal> {
         }
         Err(_) => return Err((400, MALFORMED)),
     };
-    let values = |name: &'static str| {
-        let all = head.headers.iter();
-        all.filter_map(move |it| it.name.eq_ignore_ascii_case(name).then_some(it.value))
-    };
-    let has = |name| values(name).next().is_some();
-    let target = head.path.unwrap_or_default();
-    let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    let (publishes, topic) = match path.strip_prefix("/publish/") {
-        Some(topic) => (true, topic),
-        None => (false, path.strip_prefix("/retained/").ok_or((404, USAGE))?),
-    };
-    let is_get = match head.method {
-        Some("GET") => true,
-        Some("POST") if publishes => false,
-        _ => return Err((405, USAGE)),
-    };
-    // An image tag sends no Origin, but it may carry a login that the browser remembers.
-    let is_browser = values("User-Agent").any(|it| it.starts_with(b"Mozilla/"));
-    if has("Origin") || is_browser && is_get && publishes {
-        return Err((403, WEB_PAGE));
-    }
-    if has("Transfer-Encoding") || !is_get && !has("Content-Length") {
-        return Err((411, "send the body with a Content-Length, not in chunks"));
-    }
-    let length = values("Content-Length").next().unwrap_or(b"0");
-    let is_consistent = values("Content-Length").all(|it| it == length);
-    let body_bytes = match String::from_utf8_lossy(length).parse::<u64>() {
-        Ok(1..) if is_get => return Err((400, "a GET cannot have a body: use POST")),
-        Ok(bytes) if is_consistent => usize::try_from(bytes).unwrap_or(usize::MAX),
-        _ => return Err((400, "Content-Length must be one number")),
-    };
-    let login = values("Authorization").next();
-    let login = login.map(|it| basic_login(it).ok_or((401, "use Basic authentication")));
-    let mut request = Request {
-        head_bytes,
-        body_bytes,
-        topic: decode(topic)?,
-        login: login.transpose()?,
-        publishes,
-        is_get,
-        is_proxied: PROXY_HEADERS.into_iter().any(has),
-        expects_continue: head.version == Some(1) && has("Expect"),
-        ..Request::default()
-    };
-    if publishes {
-        request.read_query(query)?;
+    let request = Head(head).interpret(head_bytes, is_certified)?;
+    if matches!(request.body, Body::Undeclared { .. }) {
+        let has_body = request.expects_continue || is_body(&received[head_bytes..]);
+        if has_body || !request.has_fields {
+            return Err(NO_LENGTH);
+        }
     }
     Ok(Some(request))
 }
 
-impl Request {
-    fn read_query(&mut self, query: &str) -> Result<(), Refusal> {
-        let mut fields = Vec::new();
-        for pair in query.replace('+', " ").split('&') {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            match (&*decode(name)?, &*decode(value)?) {
-                ("", "") => {}
-                ("retain", "true" | "1") => self.retain = true,
-                ("retain", "false" | "0") => self.retain = false,
-                ("retain", _) => return Err((400, "retain must be true or false")),
-                (name, value) if self.is_get => {
-                    fields.push(format!("{}:{}", Value::from(name), to_json(value)));
-                }
-                _ => return Err((400, "the query of a POST takes only retain: use the body")),
+/// Whether bytes after the head are more than the extra line end that many Arduino sketches send.
+pub(super) fn is_body(bytes: &[u8]) -> bool {
+    bytes.iter().any(|it| !b"\r\n".contains(it))
+}
+
+struct Head<'a>(httparse::Request<'a, 'a>);
+
+impl Head<'_> {
+    fn interpret(&self, head_bytes: usize, is_certified: bool) -> Result<Request, Refusal> {
+        let target = without_host(self.0.path.unwrap_or_default())?;
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let (publishes, topic) = match path.strip_prefix("/publish/") {
+            Some(topic) => (true, topic),
+            None => (false, path.strip_prefix("/retained/").ok_or((404, USAGE))?),
+        };
+        let is_get = match self.0.method {
+            Some("GET") => true,
+            Some("POST") if publishes => false,
+            _ => return Err((405, USAGE)),
+        };
+        let body = self.body(is_get)?;
+        let mut query = match Query::parse(query) {
+            Ok(query) => query,
+            Err(what) if publishes => return Err((400, what)),
+            Err(_) => Query::default(),
+        };
+        let has_fields = !query.fields.is_empty();
+        let has_body = matches!(body, Body::Chunked | Body::Length(1..));
+        let is_only_url = is_get || has_fields && !has_body;
+        // An image tag sends no Origin, but it may carry a login that the browser remembers.
+        let is_browser = self
+            .values("User-Agent")
+            .any(|it| it.starts_with(b"Mozilla/"));
+        if self.has("Origin") || is_browser && is_only_url && publishes {
+            return Err((403, WEB_PAGE));
+        }
+        if !is_get && query.misspells_retain() {
+            return Err((400, NOT_RETAIN));
+        }
+        let mut login = self.login()?;
+        if login.is_some() || is_certified {
+            query.remove_password();
+        } else if is_get && path.contains("&PASSWORD=") {
+            return Err((401, NO_QUESTION_MARK));
+        } else {
+            login = query.take_login().filter(|(user, _)| !user.is_empty());
+        }
+        let mut request = Request {
+            head_bytes,
+            body,
+            topic: decode(topic).map_err(|what| (400, what))?,
+            payload: String::new(),
+            properties: Vec::new(),
+            has_fields,
+            login,
+            is_only_url,
+            publishes,
+            retain: query.retain,
+            is_proxied: PROXY_HEADERS.into_iter().any(|name| self.has(name)),
+            expects_continue: self.0.version == Some(1) && self.has("Expect"),
+        };
+        match is_only_url {
+            true => request.payload = query.to_json(),
+            false => request.properties = query.fields,
+        }
+        Ok(request)
+    }
+
+    /// Follows RFC 9112, section 6.3. A head that a proxy could read in another way is refused.
+    fn body(&self, is_get: bool) -> Result<Body, Refusal> {
+        let mut encodings = self.values("Transfer-Encoding");
+        let mut lengths = self.values("Content-Length");
+        let body = match (encodings.next(), lengths.next()) {
+            (Some(_), Some(_)) => {
+                return Err((400, "send Content-Length or Transfer-Encoding, not both"));
             }
+            (Some(encoding), None) => {
+                let is_chunked = encoding.eq_ignore_ascii_case(b"chunked");
+                if !is_chunked || encodings.next().is_some() || self.0.version != Some(1) {
+                    return Err((400, "Transfer-Encoding must be chunked, and needs HTTP/1.1"));
+                }
+                Body::Chunked
+            }
+            (None, Some(length)) => match String::from_utf8_lossy(length).parse::<u64>() {
+                Ok(bytes) if lengths.all(|it| it == length) => {
+                    Body::Length(usize::try_from(bytes).unwrap_or(usize::MAX))
+                }
+                _ => return Err((400, "Content-Length must be one number")),
+            },
+            (None, None) if is_get => Body::Length(0),
+            (None, None) => Body::Undeclared {
+                has_content_type: self.has("Content-Type"),
+            },
+        };
+        if is_get && body != Body::Length(0) {
+            return Err((400, "a GET cannot have a body: use POST"));
         }
-        if self.is_get {
-            self.payload = format!("{{{}}}", fields.join(","));
-        }
-        Ok(())
+        Ok(body)
+    }
+
+    /// Returns the user name and the password in the header. An empty name is no login.
+    fn login(&self) -> Result<Option<Login>, Refusal> {
+        let Some(header) = self.values("Authorization").next() else {
+            return Ok(None);
+        };
+        let (user, password) = basic_login(header).ok_or((401, "use Basic authentication"))?;
+        Ok((!user.is_empty()).then_some((user, password)))
+    }
+
+    fn values(&self, name: &'static str) -> impl Iterator<Item = &[u8]> {
+        let all = self.0.headers.iter();
+        all.filter_map(move |it| it.name.eq_ignore_ascii_case(name).then_some(it.value))
+    }
+
+    fn has(&self, name: &'static str) -> bool {
+        self.values(name).next().is_some()
     }
 }
 
-/// Converts a query value to JSON. Decimal numbers are copied verbatim, while serial numbers such
-/// as `007` and `12E4` remain strings.
-fn to_json(value: &str) -> String {
-    let is_decimal = value.bytes().all(|it| b"-.0123456789".contains(&it));
-    let is_number = is_decimal && value.parse::<Number>().is_ok();
-    match is_number || matches!(value, "true" | "false" | "null") {
-        true => value.to_owned(),
-        false => Value::from(value).to_string(),
+/// Reduces a whole URL to its path and query (RFC 9112, section 3.2.2). Its host is ignored, like
+/// the header `Host`.
+fn without_host(target: &str) -> Result<&str, Refusal> {
+    let Some((scheme, rest)) = target.split_once("://") else {
+        return Ok(target);
+    };
+    if !scheme.eq_ignore_ascii_case("http") && !scheme.eq_ignore_ascii_case("https") {
+        return Ok(target);
     }
+    let (host, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    // RFC 9110, section 4.2, makes both an error.
+    if host.is_empty() || host.starts_with(':') || host.contains('@') {
+        return Err((400, BAD_HOST));
+    }
+    Ok(path)
 }
 
-fn decode(text: &str) -> Result<String, Refusal> {
-    let decoded = percent_decode(text.as_bytes());
-    match decoded.contains(char::REPLACEMENT_CHARACTER) {
-        true => Err((400, "the URL must be encoded in UTF-8")),
-        false => Ok(decoded),
-    }
-}
-
-fn basic_login(header: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+fn basic_login(header: &[u8]) -> Option<Login> {
     let (scheme, encoded) = header.split_at_checked("Basic ".len())?;
     let credentials = BASE64.decode(encoded.trim_ascii()).ok()?;
     let colon = credentials.iter().position(|it| *it == b':')?;
