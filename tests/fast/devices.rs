@@ -1,5 +1,6 @@
 //! Devices with `firmware-client`: each message once and in order, whatever ends in between.
 
+mod old_copy;
 mod serial_ports;
 mod starts;
 

@@ -11,6 +11,7 @@
 
 mod drops;
 mod mailboxes;
+mod resume;
 mod retained;
 
 use std::collections::HashMap;
@@ -81,6 +82,7 @@ impl Commands {
         // A device whose position is before the shared scan's reads the log separately.
         let scanned_to = first.unwrap_or(0).max(sessions.looked_to());
         let mut mailboxes = Mailboxes::from(scanned_to, site.memory().doors());
+        mailboxes.started_after = site.open_report().last_index;
         for (client, session, position) in sessions.iter() {
             if let Some(name) = client.strip_prefix("device/") {
                 mailboxes.open(name, session.clone(), position);
@@ -205,6 +207,7 @@ impl Commands {
         filters: &[String],
         received: u32,
     ) -> Result<(), Refused> {
+        self.resume(name, received).await?;
         self.set_filters(name, filters, received, LossCause::Unsubscribed)
             .await
     }
@@ -218,8 +221,6 @@ impl Commands {
         received: u32,
         cause: LossCause,
     ) -> Result<(), Refused> {
-        let jumped_at = self.take_over_session(name).await;
-        lock(&self.mailboxes).resume(name, received, jumped_at);
         let (current, first_pending) = lock(&self.mailboxes).known(name).unzip();
         if current.as_ref().map_or(&[][..], |current| &current.filters) == filters {
             return Ok(());
@@ -244,33 +245,6 @@ impl Commands {
         Ok(())
     }
 
-    /// Takes over the session of a device that has executed commands at another gateway. Returns
-    /// the last frame before the log jumped, if it has since the session was stored. The log jumps
-    /// when a restore or data loss removes its newest frames.
-    async fn take_over_session(&self, name: &str) -> Option<u64> {
-        let client = client(name);
-        let found = self.site.ask(move |state| {
-            let gateway = state.sessions.gateway_of(&client);
-            let mut all = state.sessions.iter();
-            let found = all.find(|(id, ..)| *id == client);
-            let jumped_at = state.sessions.jumped_at(&client);
-            found.map(|(_, session, position)| (gateway, session.clone(), position, jumped_at))
-        });
-        let (gateway, session, position, jumped_at) = found.await.ok()??;
-        if gateway == 0 || gateway == self.site.store_id() {
-            return jumped_at;
-        }
-        let session = Session {
-            place: Some(position),
-            ..session
-        };
-        // From here on, this gateway owns the session.
-        if self.store(name, Some(session.clone())).await.is_ok() {
-            self.open_mailbox(name, session, position);
-        }
-        jumped_at
-    }
-
     fn open_mailbox(&self, name: &str, session: Session, from: LogPosition) {
         let mut mailboxes = lock(&self.mailboxes);
         if mailboxes.is_empty() {
@@ -285,6 +259,7 @@ impl Commands {
     /// Drops everything that waits for a revoked device.
     pub async fn forget(&self, name: &str) -> Result<(), Refused> {
         self.forget_retained(name);
+        self.take_over_session(name).await;
         self.set_filters(name, &[], 0, LossCause::SessionDeleted)
             .await
     }
@@ -303,7 +278,12 @@ impl Commands {
                 MailboxState::Command(command) if self.has_expired(&command) => {
                     self.expire(name, command).await
                 }
-                MailboxState::Command(command) => return Delivery::Queued(command),
+                MailboxState::Command(command) => {
+                    if let Some(mailbox) = lock(&self.mailboxes).of(name) {
+                        mailbox.offered_frame = command.position.frame;
+                    }
+                    return Delivery::Queued(command);
+                }
                 MailboxState::Empty(wakeup) => match Box::pin(self.next_retained(name)).await {
                     Some(retained)
                         if matches!(self.mailbox_state(name), MailboxState::Empty(_)) =>

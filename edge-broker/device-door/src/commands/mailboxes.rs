@@ -17,9 +17,9 @@ const WAITING_MAX: usize = 32;
 /// The largest payload of a command, which must fit into a protocol frame of 4 KiB.
 const PAYLOAD_BYTES_MAX: usize = 4000;
 
-/// How many commands a device may be ahead of its stored session. Each consecutive crash of the
-/// gateway can add one. A device that reports more is counting from a different session.
-const AHEAD_MAX: u32 = 8;
+/// How many commands a device in a site may be ahead of its stored session. A device that reports
+/// more is counting from a different session.
+const SITE_AHEAD_MAX: u32 = 8;
 
 /// The memory limit for the queued commands of all devices together.
 const BYTES_MAX: usize = 4 << 20;
@@ -38,6 +38,20 @@ pub struct Command {
     /// For a command that expires, the wall-clock time at which it was stored (in milliseconds) and
     /// its lifetime in seconds.
     pub expiry: Option<(i64, u32)>,
+}
+
+/// What may have happened since a device's session was stored. It decides which of the waiting
+/// commands the device can have executed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum History {
+    /// Only this gateway has served the device. It stores the session before it sends the next
+    /// command, so a crash leaves the device at most one ahead. If it is further ahead, it ran
+    /// commands that this log never had, as when an older copy of the data folder is put back.
+    Alone,
+    /// Another gateway may have served the device, with frames that have not arrived here yet.
+    Shared,
+    /// A restore or data loss has removed the frames that once followed this one.
+    Jumped(u64),
 }
 
 /// The parts of a logged message that matter for delivery to devices.
@@ -61,6 +75,8 @@ pub struct Mailboxes {
     pub scanned_to: u64,
     /// The last frame that has been scanned at least in part.
     last_begun: Option<u64>,
+    /// The last frame that the log had when the gateway started.
+    pub started_after: u64,
     /// The topic of each command that was too large for a device, until it is counted.
     pub too_large: Vec<TopicId>,
 }
@@ -78,6 +94,8 @@ pub struct Mailbox {
     too_large_at: Option<LogPosition>,
     /// Queued commands that the ledger has already counted because their records left the log.
     counted: Vec<LogPosition>,
+    /// The frame of the last command that was offered to the device since the gateway started.
+    pub offered_frame: u64,
     /// Whether the device has executed more commands than its stored session records.
     is_ahead: bool,
     /// How many commands from the log must still be skipped because the device has executed them.
@@ -99,6 +117,7 @@ impl Mailboxes {
             held: Held::of(gauge),
             scanned_to,
             last_begun: None,
+            started_after: 0,
             too_large: Vec::new(),
         }
     }
@@ -140,6 +159,7 @@ impl Mailboxes {
             has_gap: false,
             counted: Vec::new(),
             too_large_at: previous.as_ref().and_then(|previous| previous.too_large_at),
+            offered_frame: previous.as_ref().map_or(0, |it| it.offered_frame),
             is_ahead: previous.as_ref().is_some_and(|previous| previous.is_ahead),
             skips_to: previous.as_ref().map_or(0, |previous| previous.skips_to),
             skips: previous.map_or(0, |previous| previous.skips),
@@ -235,24 +255,27 @@ impl Mailboxes {
     }
 
     /// Records the last command that a device has executed. After a crash of the gateway, the
-    /// device may be ahead of its stored session. The commands in between are not delivered again.
-    ///
-    /// After a restore or data loss, the device may also have executed commands that the log no
-    /// longer has. `jumped_at` is then the last frame before that event, and no later command is
-    /// skipped.
-    pub fn resume(&mut self, name: &str, received: u32, jumped_at: Option<u64>) {
+    /// device may be ahead of its stored session. The commands in between are not delivered again,
+    /// as far as the device can have got them. Returns how far it was ahead.
+    pub fn resume(&mut self, name: &str, received: u32, history: History) -> u32 {
+        let started_after = self.started_after;
         let Some(mailbox) = self
             .of(name)
             .filter(|mailbox| received > mailbox.session.done)
         else {
-            return;
+            return 0;
         };
         let ahead = received - std::mem::replace(&mut mailbox.session.done, received);
-        if mailbox.has_gap || ahead > AHEAD_MAX && jumped_at.is_none() {
-            return;
+        let (ahead_max, skips_to) = match history {
+            History::Alone => (1, started_after.max(mailbox.offered_frame)),
+            History::Shared => (SITE_AHEAD_MAX, u64::MAX),
+            History::Jumped(last_frame) => (u32::MAX, last_frame),
+        };
+        if mailbox.has_gap || ahead > ahead_max {
+            return ahead;
         }
         (mailbox.is_ahead, mailbox.skips) = (true, mailbox.skips.saturating_add(ahead));
-        mailbox.skips_to = jumped_at.unwrap_or(u64::MAX);
+        mailbox.skips_to = skips_to;
         let is_earlier = |command: &Command| command.position.frame <= mailbox.skips_to;
         let earlier = mailbox.waiting.partition_point(is_earlier);
         if earlier < mailbox.waiting.len() {
@@ -265,6 +288,7 @@ impl Mailboxes {
             mailbox.session.place = Some(last.next_position());
         }
         self.free(&done);
+        ahead
     }
 }
 
@@ -273,6 +297,17 @@ impl Mailbox {
     /// scan.
     pub fn is_waiting(&self) -> bool {
         !self.waiting.is_empty() || self.resume_from.is_some() || self.is_ahead || self.skips > 0
+    }
+
+    /// Whether commands that the device has executed may still be found in the log.
+    pub fn has_skips(&self) -> bool {
+        self.skips > 0
+    }
+
+    /// Records that the stored session has caught up with the device.
+    pub fn note_settled(&mut self) {
+        self.is_ahead = false;
+        self.skips = 0;
     }
 
     /// The number of waiting commands whose records are gone and that were not counted before.

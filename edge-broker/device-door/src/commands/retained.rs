@@ -88,7 +88,7 @@ impl Commands {
     }
 
     /// Waits until the mailboxes have the frames that are committed now.
-    async fn catch_up(&self) {
+    pub(super) async fn catch_up(&self) {
         let committed = self.site.committed_index();
         loop {
             let scanned_to = lock(&self.mailboxes).scanned_to;

@@ -67,19 +67,19 @@ fn a_message_comes_once_and_never_from_the_device_itself() {
     assert_eq!(waiting(&mut boxes), ["0", "1", "5"]);
 }
 
-/// Two crashes in a row, each just before the state learned of a command.
+/// Two gateways of a site crash in a row, each just before the state learned of a command.
 #[test]
 fn commands_that_the_state_forgot_are_not_given_again() {
     let mut late = boxes(5);
     put(&mut late, 1, &messages(SET, "b", 6..7));
-    late.resume("a", 7, None);
+    late.resume("a", 7, History::Shared);
     put(&mut late, 2, &messages(SET, "b", 7..9));
     assert_eq!(waiting(&mut late), ["8"]);
     assert!(late.of("a").unwrap().is_waiting());
 
     let mut foreign = boxes(5);
     put(&mut foreign, 1, &messages(SET, "b", 6..8));
-    foreign.resume("a", 700, None);
+    foreign.resume("a", 700, History::Shared);
     assert_eq!(waiting(&mut foreign), ["6", "7"]);
 }
 
@@ -92,9 +92,27 @@ fn after_a_restore_no_new_command_is_taken_for_one_that_was_carried_out() {
         if is_new_one_read {
             put(&mut boxes, 2, &messages(SET, "b", 20..21));
         }
-        boxes.resume("a", received, Some(1));
+        boxes.resume("a", received, History::Jumped(1));
         put(&mut boxes, 2, &messages(SET, "b", 20..22));
         assert_eq!(waiting(&mut boxes), ["20", "21"]);
+    }
+}
+
+/// The gateway started with frame 1 in its log.
+#[test]
+fn a_single_gateway_skips_only_one_command_that_it_can_have_sent() {
+    for (frame, offered_frame, received, expected) in [
+        (1, 0, 6, &["7"][..]),
+        (2, 2, 6, &["7"]),
+        (2, 0, 6, &["6", "7"]),
+        (1, 0, 7, &["6", "7"]),
+    ] {
+        let mut boxes = boxes(5);
+        boxes.started_after = 1;
+        put(&mut boxes, frame, &messages(SET, "b", 6..8));
+        boxes.of("a").unwrap().offered_frame = offered_frame;
+        boxes.resume("a", received, History::Alone);
+        assert_eq!(waiting(&mut boxes), expected);
     }
 }
 
@@ -112,7 +130,7 @@ fn what_finds_no_room_is_read_again() {
 #[test]
 fn a_command_that_was_carried_out_is_not_given_to_a_device_with_other_filters() {
     let mut boxes = boxes(5);
-    boxes.resume("a", 6, None);
+    boxes.resume("a", 6, History::Shared);
     boxes.open("a", session(&[SET, "all"], 6), LogPosition::start_of(1));
     put(&mut boxes, 1, &messages(SET, "b", 6..8));
     assert_eq!(waiting(&mut boxes), ["7"]);
