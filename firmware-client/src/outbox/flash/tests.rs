@@ -1,5 +1,6 @@
 //! A flash that can lose its power in the middle of a write or an erase, and the outbox on it.
 
+mod erased_to_zero;
 mod starts;
 
 use core::cell::Cell;
