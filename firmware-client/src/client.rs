@@ -187,24 +187,36 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
     }
 
     /// Subscribes to the commands that match `filter`, which may contain `+` and `#`. There can be
-    /// up to four filters. Call this before the first `drive`.
+    /// up to four filters. A filter that the client already has changes nothing.
+    ///
+    /// In the middle of a session, the client starts a new one to tell the gateway. After a reset,
+    /// subscribe before the first `drive`, because the gateway drops the waiting commands that no
+    /// filter of a session matches.
     pub fn subscribe(&mut self, filter: &'a str) -> Result<(), PublishError> {
+        if self.session.filters.contains(&filter) {
+            return Ok(());
+        }
         if filter.len() > FILTER_BYTES_MAX
             || self.session.filters_len + filter.len() + handshake::PROOF_BYTES > FRAME
         {
             return Err(PublishError::TooLarge);
         }
-        self.session.filters_len += filter.len() + 1;
-        self.session
-            .filters
-            .push(filter)
-            .map_err(|_| PublishError::TooMany)
+        let session = &mut self.session;
+        let pushed = session.filters.push(filter);
+        pushed.map_err(|_| PublishError::TooMany)?;
+        session.filters_len += filter.len() + 1;
+        session.retained = session.retained.and(Some(RetainedRequest::All));
+        session.renew();
+        Ok(())
     }
 
     /// Requests the retained messages that match the filters, such as a setpoint. They arrive as
-    /// commands, after any that are already queued. Call this before the first `drive`.
+    /// commands, after any that are already queued. They all come again after a later `subscribe`.
     pub fn request_retained(&mut self) {
-        self.session.retained = Some(RetainedRequest::All);
+        let before = self.session.retained.replace(RetainedRequest::All);
+        if before.is_none() {
+            self.session.renew();
+        }
     }
 
     /// Queues a message and returns its number at once. `drive` sends it.
@@ -347,9 +359,16 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
     }
 
     /// Sets the number of seconds of silence after which the client sends a ping. The default
-    /// is 30. After three times as long, the client starts a new session.
+    /// is 30. After three times as long, both ends give the session up.
+    ///
+    /// Gateways before 0.7 ignore the value and end a session after 90 s of silence, so stay below
+    /// that with them. Otherwise commands wait until the client next sends something.
     pub fn set_keep_alive(&mut self, seconds: u16) {
-        self.session.keep_alive_ms = u32::from(seconds.max(1)) * 1000;
+        let keep_alive_ms = u32::from(seconds.max(1)) * 1000;
+        if self.session.keep_alive_ms != keep_alive_ms {
+            self.session.keep_alive_ms = keep_alive_ms;
+            self.session.renew();
+        }
     }
 
     /// Sets the device's address on a shared bus, from 1 to 254. The device then transmits only

@@ -31,7 +31,7 @@ use crate::proof::Key;
 use crate::wire::cobs::Cobs;
 use crate::wire::down::{Denial, Refusal};
 use crate::wire::link::Link;
-use crate::wire::{Down, FRAME_BYTES_MAX, Level, WINDOW_MAX};
+use crate::wire::{Down, FRAME_BYTES_MAX, KEEP_ALIVE_MS, Level, WINDOW_MAX};
 
 /// The limit on buffered output that the caller has not taken. Further frames are dropped, and the
 /// protocol retransmits them.
@@ -51,8 +51,8 @@ pub struct Rules {
     pub window: u8,
     /// The largest accepted frame, before COBS encoding. It can be at most 4,096.
     pub frame_bytes_max: u16,
-    /// The period of silence after which a device sends PING. After three times as long, the
-    /// session is closed.
+    /// The period of silence after which a device sends PING, unless it announces its own. After
+    /// three times as long, the session is closed.
     pub keep_alive_ms: u64,
     /// Whether there are other gateways to replicate to. If not, messages for the level `site` are
     /// acknowledged at the level `disk`.
@@ -69,7 +69,7 @@ impl Default for Rules {
             seal: false,
             window: 32,
             frame_bytes_max,
-            keep_alive_ms: 30_000,
+            keep_alive_ms: KEEP_ALIVE_MS.into(),
             has_site: false,
             has_central: true,
         }
@@ -140,7 +140,7 @@ pub enum Output {
 pub enum Reason {
     /// The device closed the session.
     Bye,
-    /// Nothing was received for three times `keep_alive_ms`.
+    /// Nothing was received for three times the keep-alive.
     Silent,
 }
 
@@ -409,7 +409,7 @@ impl Session {
     fn silent_at(&self) -> Option<u64> {
         self.open
             .as_ref()
-            .map(|open| open.heard_at + 3 * self.rules.keep_alive_ms)
+            .map(|open| open.heard_at + 3 * open.keep_alive_ms)
     }
 
     fn close(&mut self, reason: Reason) {

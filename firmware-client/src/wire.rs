@@ -36,6 +36,8 @@ pub const FILTERS_MAX: usize = 4;
 pub const KEY_BYTES_MAX: usize = 127;
 /// The topic id of a message that has no registered topic and always carries the topic's name.
 pub const TOPIC_UNNAMED: u8 = 255;
+/// The keep-alive of a device that announces none in PROOF.
+pub(crate) const KEEP_ALIVE_MS: u32 = 30_000;
 /// The age that is sent if the real age is unknown, because the device was reset after queueing the
 /// message.
 pub const AGE_UNKNOWN: u32 = u32::MAX;

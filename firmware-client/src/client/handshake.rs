@@ -11,9 +11,10 @@ use crate::outbox::Outbox;
 use crate::proof::{Greeting, is_equal};
 use crate::wire::down::{Denial, Welcome};
 use crate::wire::up::{Hello, PROOF_HEAD, RetainedRequest};
-use crate::wire::{Level, VERSION};
+use crate::wire::{KEEP_ALIVE_MS, Level, VERSION};
 
 /// The maximum encoded size of a PROOF frame without its filters, including the leading zero.
+/// It allows 15 bytes for the three numbers, and the three optional bytes use what those leave.
 pub(super) const PROOF_BYTES: usize = 51;
 
 /// Message numbers that differ by less than this can be told apart by their low byte.
@@ -34,6 +35,14 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.timers.repeat_at = self.now();
         self.timers.rtt_probe = None;
         self.rewind(self.marks.base);
+    }
+
+    /// Starts a new session if PROOF may have been sent, so that the gateway learns of a change to
+    /// its fields.
+    pub(super) fn renew(&mut self) {
+        if matches!(self.stage, Stage::Proof | Stage::Open) {
+            self.begin();
+        }
     }
 
     /// Restarts sending at `number`, as if nothing had been sent in this session.
@@ -159,8 +168,12 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.filters
             .iter()
             .for_each(|filter| frame.counted(filter.as_bytes()));
-        if let Some(request) = self.retained {
-            frame.byte(request as u8);
+        let retained = self.retained.map_or(0, |request| request as u8);
+        if self.keep_alive_ms != KEEP_ALIVE_MS {
+            let [low, high, ..] = (self.keep_alive_ms / 1000).to_le_bytes();
+            frame.raw(&[retained, low, high]);
+        } else if retained != 0 {
+            frame.byte(retained);
         }
         let proved = self
             .greeting()
@@ -189,6 +202,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.timers.ping_at = self.now();
         self.note_time(welcome.time_ms);
         self.resume_from(welcome.next as Number);
+        self.awaits_pong = self.lowest(0) < self.marks.base;
         self.restart_retry_timer();
         self.is_known = true;
         self.retained = self.retained.and(Some(RetainedRequest::Rest));

@@ -71,6 +71,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             Down::Pong(pong) => self.handle_pong(pong),
             _ => return,
         }
+        self.awaits_pong = false;
         self.advance();
     }
 

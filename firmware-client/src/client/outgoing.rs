@@ -114,6 +114,12 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         if !self.is_finishing || !is_done {
             return u32::MAX;
         }
+        // If central has earlier messages, PONG follows WELCOME. A device whose outbox is full has
+        // no ACK to wait for, and would hang up between the two at every wake.
+        let pong_ms = self.until(self.timers.repeat_at);
+        if self.awaits_pong && pong_ms > 0 {
+            return pong_ms;
+        }
         let work_ms = if self.has_command { COMMAND_MS } else { 0 };
         (u32::from(self.linger_ms) + work_ms).saturating_sub(self.since(self.timers.command_at))
     }

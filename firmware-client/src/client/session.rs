@@ -14,9 +14,9 @@ use heapless::{Deque, Vec};
 use super::{Device, Event, Number};
 use crate::hash::hmac;
 use crate::outbox::{Entry, Outbox};
-use crate::wire::FILTERS_MAX;
 use crate::wire::link::Link;
 use crate::wire::up::RetainedRequest;
+use crate::wire::{FILTERS_MAX, KEEP_ALIVE_MS};
 
 /// The maximum number of messages that this client has in flight.
 pub(super) const WINDOW_MAX: u8 = 32;
@@ -130,6 +130,8 @@ pub(super) struct Session<'a, O, const TOPICS: usize> {
     pub(super) has_command: bool,
     /// Whether to start a new session after GOT, for `confirm_command`.
     pub(super) is_confirming: bool,
+    /// Whether messages wait for central, and nothing has followed WELCOME yet.
+    pub(super) awaits_pong: bool,
     pub(super) retained: Option<RetainedRequest>,
     /// How long BYE is delayed to wait for a further command.
     pub(super) linger_ms: u16,
@@ -219,13 +221,14 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
             owes_got: false,
             has_command: false,
             is_confirming: false,
+            awaits_pong: false,
             retained: None,
             linger_ms: 0,
             is_stalled: false,
             skipping_to: None,
             received: 0,
             time_at_zero: None,
-            keep_alive_ms: 30_000,
+            keep_alive_ms: KEEP_ALIVE_MS,
             timers: Timers::NEW,
         }
     }

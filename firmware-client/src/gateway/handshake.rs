@@ -43,6 +43,7 @@ pub(super) struct ProofFields {
     pub(super) received: u32,
     pub(super) frame_bytes_max: usize,
     retained: Option<RetainedRequest>,
+    pub(super) keep_alive_ms: Option<u64>,
 }
 
 impl ProofFields {
@@ -212,17 +213,23 @@ fn parse_proof(bytes: &[u8]) -> Option<(ProofFields, Vec<String>)> {
         received: fields.number() as u32,
         frame_bytes_max: fields.number().min(FRAME_BYTES_MAX as u64) as usize,
         retained: None,
+        keep_alive_ms: None,
     };
     let count = usize::from(fields.byte());
     if count > FILTERS_MAX {
         return None;
     }
     let filters: Vec<String> = (0..count).map(|_| fields.text().into()).collect();
-    proved.retained = match fields.rest() {
+    let optional = fields.rest();
+    proved.retained = match optional {
         [1, ..] => Some(RetainedRequest::All),
         [2, ..] => Some(RetainedRequest::Rest),
         _ => None,
     };
+    if let [_, low, high, ..] = *optional {
+        let seconds = u16::from_le_bytes([low, high]);
+        proved.keep_alive_ms = (seconds > 0).then_some(u64::from(seconds) * 1000);
+    }
     let is_short = |filter: &String| filter.len() <= FILTER_BYTES_MAX;
     let is_valid = proved.first <= NUMBER_MAX && filters.iter().all(is_short);
     (is_valid && fields.is_whole()).then_some((proved, filters))

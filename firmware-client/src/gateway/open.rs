@@ -24,6 +24,7 @@ const WANT_MS: u64 = 50;
 pub(super) struct Open {
     pub(super) link: Link,
     pub(super) heard_at: u64,
+    pub(super) keep_alive_ms: u64,
     pub(super) frame_bytes_max: usize,
     /// The id of the last command that the device had carried out when the session opened.
     pub(super) received: u32,
@@ -78,6 +79,7 @@ impl Open {
         Self {
             link,
             heard_at: now_ms,
+            keep_alive_ms: proved.keep_alive_ms.unwrap_or(rules.keep_alive_ms),
             frame_bytes_max: proved.frame_bytes_max,
             received: proved.received,
             restart_at: proved.ambiguity_ms(next).map(|wait_ms| now_ms + wait_ms),

@@ -1,5 +1,6 @@
 //! Both ends on a line that loses nothing: levels, refusals, commands, and lines that are swapped.
 
+mod announcements;
 mod sizes;
 
 use std::vec::Vec;

@@ -11,7 +11,7 @@ pub const PING_HEAD: u8 = PING << 4;
 /// The single byte of a BYE packet.
 pub const BYE_HEAD: u8 = BYE << 4;
 
-/// The optional last field of PROOF, by which a device asks for retained messages.
+/// An optional field of PROOF, by which a device asks for retained messages.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetainedRequest {

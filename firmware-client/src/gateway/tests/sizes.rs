@@ -82,8 +82,9 @@ fn filters_that_are_taken_fit_into_the_proof() {
         .flat_map(|way| (0..20).map(move |len| (*way, len)))
     {
         let mut pair = pair_on(way);
-        for _ in 0..3 {
-            pair.client.subscribe(FILTER).unwrap();
+        for first in ["a", "b", "c"] {
+            let filter = FILTER.replacen('d', first, 1).leak();
+            pair.client.subscribe(filter).unwrap();
         }
         if pair.client.subscribe(&FILTER[..len]).is_err() {
             assert!(len > 10, "{len}");
@@ -91,6 +92,10 @@ fn filters_that_are_taken_fit_into_the_proof() {
         }
         pair.next = 1 << 31;
         assert!(pair.is_heard(), "{way:?}, {len} bytes");
+        pair.client.set_keep_alive(300);
+        assert!(pair.is_heard(), "{way:?}, {len} bytes, a keep-alive");
+        pair.client.set_keep_alive(30);
+        pair.talk();
         pair.session.command(u32::MAX, "valve", b"").unwrap();
         pair.talk();
         pair.client.command_done();
