@@ -1,7 +1,9 @@
 //! Devices with `firmware-client`: each message once and in order, whatever ends in between.
 
+mod central;
 mod old_copy;
 mod serial_ports;
+mod sessions;
 mod starts;
 
 use std::io::{Read, Write};

@@ -95,6 +95,8 @@ struct Open {
     rights: Rights,
     /// The device's name and boot id, within which its messages are numbered.
     numbers: Numbers,
+    /// This is dropped before the lease, so that the device's next session finds what it leaves.
+    central: CentralAcks,
     /// The exclusive claim to the device's name, which a newer connection takes over.
     lease: Lease,
     has_filters: bool,
@@ -102,7 +104,6 @@ struct Open {
     command: Option<(u32, Delivery)>,
     /// This future is preserved between polls, so that other events do not cancel a slow log read.
     next_command: Option<Pin<Box<dyn Future<Output = Delivery> + Send>>>,
-    central: CentralAcks,
     /// When something was last stored for the device.
     stored_ms: u64,
 }
@@ -421,9 +422,10 @@ impl Client {
             session.deny(Denial::Busy);
             return Ok(());
         };
-        let (next, central) = resume_point(&self.door, &numbers, first, self.has_central).await?;
+        let (next, mut central) =
+            resume_point(&self.door, &numbers, first, self.has_central).await?;
         let rights = device.rights(name);
-        let (filters, refused) = permitted(&rights, filters);
+        let (filters, refused) = self.permitted(name, &device, &rights, filters);
         let subscribed = self.door.commands.subscribe(name, &filters, received).await;
         subscribed.map_err(End::Refused)?;
         let commands = &self.door.commands;
@@ -432,6 +434,8 @@ impl Client {
             None => commands.forget_retained(name),
         }
         session.handle_opened(next, trusted_ms(), refused);
+        // A sleeping device hangs up before the next periodic check.
+        session.handle_central(central.reached(&self.door));
         lease.follow_presence(&self.door.bridge);
         self.open = Some(Open {
             device,
@@ -445,6 +449,36 @@ impl Client {
             stored_ms: self.door.now_ms(),
         });
         Ok(())
+    }
+
+    /// Returns the filters that a device may subscribe to, and a bit mask of the refused ones.
+    fn permitted(
+        &self,
+        name: &str,
+        device: &Device,
+        rights: &Rights,
+        filters: Vec<String>,
+    ) -> (Vec<String>, u8) {
+        let mut allowed = Vec::new();
+        let mut refused = Vec::new();
+        let mut mask = 0;
+        for (at, filter) in (0_u32..).zip(filters) {
+            if rights.allows(Action::Read, Resource::Filter(filter.as_bytes())) {
+                allowed.push(filter);
+            } else {
+                mask |= 1_u8.checked_shl(at).unwrap_or(0);
+                refused.push(format!("{filter:?}"));
+            }
+        }
+        if !refused.is_empty() && self.door.should_log(name, "filter") {
+            log::warn!(
+                "device {name} may not subscribe to {}, only to {}; change its firmware, or revoke \
+                 it and add it again with --allow",
+                refused.join(" or "),
+                device.allow.join(" ")
+            );
+        }
+        (allowed, mask)
     }
 
     /// Queues a message for the next append, or refuses it if the device may not write to its
@@ -647,9 +681,7 @@ impl Client {
         self.checked_ms = now_ms;
         open.check(&self.door).await?;
         open.lease.follow_presence(&self.door.bridge);
-        if let Some(to) = open.central.reached(&self.door) {
-            session.handle_central(to);
-        }
+        session.handle_central(open.central.reached(&self.door));
         Ok(())
     }
 }
@@ -666,8 +698,8 @@ async fn resume_point(
     let written = written.await.map_err(End::Refused)?;
     let next = written.next().unsigned_abs().max(first);
     let central = match first < next && has_central {
-        true => CentralAcks::to(next, door.ends_of(written.partitions())),
-        false => CentralAcks::default(),
+        true => CentralAcks::resume(door, numbers, first, next, written.partitions()),
+        false => CentralAcks::new(door, numbers),
     };
     Ok((next, central))
 }
@@ -683,19 +715,6 @@ fn trusted_ms() -> u64 {
         true => door::wall_ms().unsigned_abs(),
         false => 0,
     }
-}
-
-/// Returns the filters that a device may subscribe to, and a bit mask of the refused ones.
-fn permitted(rights: &Rights, filters: Vec<String>) -> (Vec<String>, u8) {
-    let mut refused = 0;
-    let filters = (0_u32..).zip(filters).filter_map(|(at, filter)| {
-        let is_allowed = rights.allows(Action::Read, Resource::Filter(filter.as_bytes()));
-        if !is_allowed {
-            refused |= 1_u8.checked_shl(at).unwrap_or(0);
-        }
-        is_allowed.then_some(filter)
-    });
-    (filters.collect(), refused)
 }
 
 fn numbered(messages: Vec<Message>) -> Vec<Numbered> {

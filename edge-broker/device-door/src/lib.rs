@@ -37,6 +37,7 @@ use firmware_client::gateway::Rules;
 use smol::channel::Receiver;
 use smol::future::Boxed;
 
+use self::central_acks::KeptAcks;
 use self::commands::Commands;
 use self::connection::Connection;
 use self::health::Health;
@@ -59,6 +60,7 @@ struct Door {
     bridge: Arc<Bridge>,
     settings: Live<DeviceSettings>,
     has_central: AtomicBool,
+    central_acks: Arc<KeptAcks>,
     registry: Registry,
     presence: Arc<Presence>,
     commands: Arc<Commands>,
@@ -162,6 +164,7 @@ impl Door {
             bridge: bridge.clone(),
             settings: Live::new(settings),
             has_central: has_central.into(),
+            central_acks: Arc::new(KeptAcks::new(site.memory().kept())),
             presence: Arc::default(),
             commands: commands.clone(),
             watchers: Watchers::default(),
@@ -262,6 +265,7 @@ impl Devices {
         self.door.registry.remove(name).await?;
         // End the connection first, so that it cannot store anything after the clean-up.
         self.door.presence.remove(name).await;
+        self.door.central_acks.forget(name);
         self.door.commands.forget(name).await?;
         Ok(())
     }
