@@ -5,6 +5,8 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+#[path = "device/c_library.rs"]
+mod c_library;
 #[path = "device/c_sensor.rs"]
 mod c_sensor;
 
@@ -112,13 +114,14 @@ fn check_c_board() {
     let gateway = Setup::fresh().config(&config).start();
     gateway.ask(&["device", "add", "press-7", "--key", KEY_HEX]);
     let target = std::env::var("CARGO_TARGET_DIR").unwrap_or("../target".into());
-    let board = |words: &str| {
+    let board_with = |flash: &str, words: &str| {
         let mut board = Command::new(Path::new(&target).join("c/board"));
-        board.arg(dir.path().join("flash")).args(words.split(' '));
+        board.arg(dir.path().join(flash)).args(words.split(' '));
         let out = board.stdin(line.try_clone().unwrap()).output().unwrap();
         assert!(out.status.success(), "{words}: {out:?}");
         String::from_utf8(out.stdout).unwrap()
     };
+    let board = |words: &str| board_with("flash", words);
     board("queue one two");
     assert_eq!(board("sealed"), "the gateway does not seal\n");
     board("queue three");
@@ -132,4 +135,14 @@ fn check_c_board() {
     gateway.command("publish dev/press-7/reset second");
     assert_eq!(board("reset"), "dev/press-7/reset first\n");
     assert_eq!(board("reset"), "dev/press-7/reset second\n");
+
+    // Three outages of 48 wakes each take the outbox around its 16 kB.
+    for outage in 0..3 {
+        let readings = Vec::from_iter((0..48).map(|wake| format!("{outage}{wake:0100}")));
+        for reading in &readings {
+            board_with("stm32l0", &format!("queue {reading}"));
+        }
+        board_with("stm32l0", "send");
+        assert!(gateway.values("mqtt").ends_with(&readings));
+    }
 }

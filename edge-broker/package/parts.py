@@ -1,6 +1,7 @@
 """Lists all parts of the static programs and the images, with their licences.
 
 parts.py licences                the texts of all licences, each with its parts
+parts.py client-licences         the same for the C library of firmware-client
 parts.py bom VERSION PROGRAM...  a bill of materials in CycloneDX 1.6
 """
 
@@ -24,6 +25,14 @@ TRIPLES = [
     "aarch64-unknown-linux-musl",
     "armv7-unknown-linux-musleabihf",
     "arm-unknown-linux-musleabihf",
+]
+# The arguments by which `cargo tree` finds the crates of the program, and those of the C library.
+PROGRAM = ["--package=edge-broker", *(f"--target={triple}" for triple in TRIPLES)]
+CLIENT = [
+    "--package=firmware-client",
+    "--features=flash,seal",
+    "--target=thumbv6m-none-eabi",
+    "--target=riscv32imc-unknown-none-elf",
 ]
 LICENCE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
 # The data of a crate's tests, and the GPL that zstd offers beside the BSD licence that we take.
@@ -64,15 +73,14 @@ def output(*command: str) -> str:
     return done.stdout
 
 
-def linked_crates() -> dict[str, set[str]]:
-    """The crates in the program, each with those that it needs.
+def linked_crates(product: list[str]) -> dict[str, set[str]]:
+    """The crates in a product, each with those that it needs.
 
     `cargo metadata` would add what only the tests and the compiler's macros use.
     """
     tree = output(
-        *("cargo", "tree", "--quiet", "--locked", "--package=edge-broker", "--prefix=depth"),
-        "--edges=normal,no-proc-macro",
-        *(f"--target={triple}" for triple in TRIPLES),
+        *("cargo", "tree", "--quiet", "--locked", "--prefix=depth", "--edges=normal,no-proc-macro"),
+        *product,
     )
     needs: dict[str, set[str]] = {}
     path: list[str] = []
@@ -123,9 +131,9 @@ def c_library(package: Json) -> Part | None:
     sys.exit(f"package/parts.py: {folder} links to {package['links']}; name that library here")
 
 
-def crates() -> list[Part]:
-    """The crates and their C libraries. The program itself is the first."""
-    needs = linked_crates()
+def crates(product: list[str]) -> list[Part]:
+    """The crates and their C libraries. The product itself is the first."""
+    needs = linked_crates(product)
     platforms = (f"--filter-platform={triple}" for triple in TRIPLES)
     metadata = output("cargo", "metadata", "--quiet", "--locked", "--format-version=1", *platforms)
     packages = {f"{it['name']} {it['version']}": it for it in json.loads(metadata)["packages"]}
@@ -184,15 +192,25 @@ def runtime(programs: list[Path]) -> list[Part]:
 
 def all_parts(programs: list[Path]) -> list[Part]:
     """The program, and then all its parts by name."""
-    program, *parts = crates()
+    program, *parts = crates(PROGRAM)
     others = [uplot(), root_certificates(), *runtime(programs)]
     program.needs.update(part.title for part in others)
     return [program, *sorted(parts + others, key=lambda part: part.title.lower())]
 
 
+def client_parts() -> list[Part]:
+    """The C library of firmware-client, and then all its parts by name."""
+    client, *parts = crates(CLIENT)
+    apache = [read(PROJECT / "LICENSE-APACHE")]
+    parts.append(Part("rust-core", "", "MIT OR Apache-2.0", apache))
+    licence = "MIT AND Apache-2.0 WITH LLVM-exception"
+    parts.append(Part("compiler_builtins", "", licence, apache))
+    return [client, *sorted(parts, key=lambda part: part.title.lower())]
+
+
 def licences(parts: list[Part]) -> str:
     """A list of the parts, and then each text once, below the parts that have it."""
-    lines = [f"edge-broker is under the licence {parts[0].licence}. It has these parts:", ""]
+    lines = [f"{parts[0].name} is under the licence {parts[0].licence}. It has these parts:", ""]
     texts: dict[str, tuple[str, list[str]]] = {}
     for part in parts:
         about = f" ({part.description})" if part.description else ""
@@ -238,6 +256,8 @@ def main() -> None:
     match sys.argv[1:]:
         case ["licences"]:
             print(licences(all_parts([])))
+        case ["client-licences"]:
+            print(licences(client_parts()))
         case ["bom", version, *programs]:
             print(bom(all_parts([Path(program) for program in programs]), version))
         case _:

@@ -3,7 +3,8 @@
  * usage: board FLASH queue MESSAGE…   queues the messages, and loses its power
  *        board FLASH send             sends what the flash has
  *        board FLASH sealed           the same, but only in a sealed session
- *        board FLASH reset            with its outbox in RAM: confirms a command, prints it, and ends */
+ *        board FLASH reset            with its outbox in RAM: confirms a command, prints it, and ends
+ * If the name of FLASH has stm32l0 in it, the chip erases to zero, in pages of 128 bytes. */
 #include <assert.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -13,8 +14,9 @@
 #include <unistd.h>
 
 #include "firmware_client.h"
+#include "inverted_flash.h"
 
-enum { FLASH_BYTES = 16384, PAGE_BYTES = 2048, WORD_BYTES = 8 };
+enum { FLASH_BYTES = 16384, PAGE_BYTES = 2048, WORD_BYTES = 8, L0_PAGE_BYTES = 128 };
 
 static const uint8_t KEY[16] = {7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7};
 
@@ -39,6 +41,12 @@ static int erase_flash(void *file, uint32_t offset, size_t size) {
     for (size_t done = 0; done < size; done += PAGE_BYTES)
         if (write_flash(file, offset + (uint32_t)done, page, sizeof page) != 0) return -1;
     return 0;
+}
+
+static int erase_l0(void *file, uint32_t offset, size_t size) {
+    static const uint8_t page[L0_PAGE_BYTES];
+    assert(offset % sizeof page == 0 && size == sizeof page);
+    return write_flash(file, offset, page, sizeof page);
 }
 
 /* An error of a UART is noise, and no reason to stop. */
@@ -98,6 +106,8 @@ int main(int argc, char **argv) {
     if (strcmp(argv[2], "reset") == 0) return reset_on_command(random);
 
     fw_flash flash = {&file, read_flash, write_flash, erase_flash, FLASH_BYTES, WORD_BYTES, PAGE_BYTES};
+    fw_flash l0 = {&file, read_flash, write_flash, erase_l0, FLASH_BYTES, WORD_BYTES, L0_PAGE_BYTES};
+    if (strstr(argv[1], "stm32l0")) flash = inverted_flash(&l0);
     fw_flash coarse = flash;
     coarse.erase_size = 8192;
     if (fw_init_flash(&client, "press-7", KEY, random, &coarse) != FW_INVALID) return 1;

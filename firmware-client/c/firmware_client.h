@@ -46,7 +46,8 @@ typedef struct {
 int fw_init(fw_client *client, const char *name, const uint8_t key[16], const uint8_t random[8]);
 
 /* NOR flash that the client has for itself: all of it is erased in turn, beginning at offset 0.
- * Offsets count from its start, so add that of your partition. Its erased bytes are 0xff. */
+ * Offsets count from its start, so add that of your partition. Erased bytes have to read as 0xff;
+ * inverted_flash.h adapts a chip that erases to zero. */
 typedef struct {
     void *context;
     /* They return 0, or something else if they failed. bytes is in RAM and aligned to 32. */
@@ -62,8 +63,8 @@ typedef struct {
  * flash. *flash is copied, and the first fw_drive or fw_publish finds the messages that it has kept.
  *
  * The library writes FW_WRITE_BYTES and erases FW_ERASE_BYTES at once: 32 and 4096, unless these
- * variables of the environment said otherwise when it was built. Returns FW_INVALID unless the chip's
- * units divide them, and size is at least twice FW_ERASE_BYTES and 16 times FW_WRITE_BYTES. */
+ * variables said otherwise when it was built or chosen. Returns FW_INVALID unless the chip's units
+ * divide them, and size is at least twice FW_ERASE_BYTES and 16 times FW_WRITE_BYTES. */
 int fw_init_flash(fw_client *client, const char *name, const uint8_t key[16], const uint8_t random[8],
                   const fw_flash *flash);
 
@@ -79,7 +80,10 @@ void fw_require_sealed(fw_client *client);
  * that number, so new firmware adds its topics at the end. */
 int fw_topic(fw_client *client, const char *name);
 
-/* Asks for the commands of a topic; + and # stand for any level and for all that follow. */
+/* Asks for the commands of a topic; + and # stand for any level and for all that follow. Returns 0 or
+ * FW_FULL. In the middle of a session, the client starts a new one to tell the gateway. After a reset,
+ * subscribe before the first fw_drive, because the gateway drops the waiting commands that no filter of
+ * a session matches. The gateway's log names a filter that the device may not use. */
 int fw_subscribe(fw_client *client, const char *filter);
 
 /* Queues a message. Returns 0, FW_FULL until something is acknowledged, FW_TOO_LARGE, or FW_INVALID
@@ -116,7 +120,7 @@ int fw_denied(const fw_client *client);
 uint64_t fw_next_wakeup(fw_client *client, uint64_t now_ms);
 
 /* Asks for the retained messages that match the filters. They come as commands, after those that wait.
- * Call it before the first fw_drive. */
+ * They all come again after a later fw_subscribe. */
 void fw_request_retained(fw_client *client);
 
 /* A command. Its bytes do not end with a zero, and are valid until it is confirmed. */
@@ -145,8 +149,9 @@ int fw_is_idle(const fw_client *client);
 /* Makes fw_finish wait so long for a command, and as long again after each one. */
 void fw_wait_for_commands(fw_client *client, uint16_t quiet_ms);
 
-/* Lets messages in flash keep their times over a reset. Only if now_ms goes on meanwhile, and for less
- * than 49 days. Call it before the first fw_drive. */
+/* Lets messages in flash keep their times over a reset. Only if now_ms has gone on since the oldest of
+ * them was queued, and for less than 49 days. So after a cold start, leave it out until fw_is_empty has
+ * been true. Call it before the first fw_drive. */
 void fw_keep_ages(fw_client *client);
 
 /* Saves a round trip after a reset. Only if random comes from a real generator: if it ever repeats,

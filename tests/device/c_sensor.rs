@@ -7,7 +7,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -17,12 +17,14 @@ use test_support::sensor::KEY_HEX;
 use test_support::{eventually, proved, scratch};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// QEMU's board with a Cortex-M3, which also runs the code for an M0+.
+pub const M3: &str = "mps2-an385";
 const HOUR_MS: u128 = 3_600_000;
 /// The sensor with the large variants of the ciphers does not fit.
 const PROGRAM_BYTES_MAX: u32 = 21_000;
 
-/// Builds the sensor, and returns its file.
-fn build() -> String {
+/// Builds the sensor in the source tree, and returns its file.
+fn build() -> PathBuf {
     let out = std::env::var("CARGO_TARGET_DIR").unwrap_or("../target".into()) + "/c-sensor";
     for words in [
         &["-S", "../examples/firmware/c-sensor", "-B"][..],
@@ -35,12 +37,16 @@ fn build() -> String {
             .unwrap();
         assert!(made.status.success(), "{made:?}");
     }
-    let program = out + "/sensor";
-    let sizes = run(Command::new("arm-none-eabi-size").arg(&program));
-    let bytes: u32 = sizes[1].split_whitespace().next().unwrap().parse().unwrap();
-    assert!(bytes <= PROGRAM_BYTES_MAX, "{bytes} bytes");
-    proved!("the whole C sensor takes {bytes} bytes of flash");
+    let program = Path::new(&out).join("sensor");
+    check_size(&program, PROGRAM_BYTES_MAX);
     program
+}
+
+pub fn check_size(program: &Path, bytes_max: u32) {
+    let sizes = run(Command::new("arm-none-eabi-size").arg(program));
+    let bytes: u32 = sizes[1].split_whitespace().next().unwrap().parse().unwrap();
+    assert!(bytes <= bytes_max, "{bytes} bytes");
+    proved!("the whole C sensor takes {bytes} bytes of flash");
 }
 
 /// One wake, as the console shows it.
@@ -67,6 +73,8 @@ struct Board {
     console: UnixStream,
     modem: Option<TcpStream>,
     wakes: Vec<Wake>,
+    /// Whether the next wake is a cold start.
+    has_new_battery: bool,
 }
 
 /// Copies the bytes that have come, and returns their number. A broken line loses them.
@@ -77,11 +85,11 @@ fn relay(mut from: impl Read, mut to: impl Write) -> usize {
 }
 
 impl Board {
-    fn start(dir: &Path) -> Board {
+    fn start(dir: &Path, machine: &str, program: &Path) -> Board {
         let sockets = ["uart", "console"].map(|name| dir.join(name));
         let mut qemu = Command::new("qemu-system-arm");
-        qemu.args("-M mps2-an385 -display none -monitor none -kernel".split(' '));
-        qemu.arg(build());
+        qemu.args("-display none -monitor none -M".split(' '));
+        qemu.args([machine, "-kernel"]).arg(program);
         for socket in &sockets {
             qemu.args(["-serial", &format!("unix:{},server=on", socket.display())]);
         }
@@ -99,6 +107,7 @@ impl Board {
             console,
             modem: None,
             wakes: Vec::new(),
+            has_new_battery: false,
         }
     }
 
@@ -112,7 +121,9 @@ impl Board {
     /// Lets the sensor run until it sleeps. `watch` sees how many bytes the gateway has sent.
     fn wake(&mut self, mut watch: impl FnMut(usize)) -> &Wake {
         if !self.wakes.is_empty() {
-            self.console.write_all(b"!").unwrap();
+            let is_cold = std::mem::take(&mut self.has_new_battery);
+            let signal = if is_cold { b"B" } else { b"!" };
+            self.console.write_all(signal).unwrap();
         }
         let (mut said, mut answered, begun) = (Vec::new(), 0, Instant::now());
         while !said.ends_with(b"asleep\n") {
@@ -146,17 +157,30 @@ impl Board {
     }
 }
 
-fn check_readings(gateway: &Gateway, wakes: &[Wake]) {
+/// The readings in the log, each with its age in whole hours.
+fn stored_readings(gateway: &Gateway) -> Vec<(String, usize)> {
     let log = gateway.command(r"tail --mqtt dev/meter-1/litres --from-beginning -e -f %s,%T\n");
-    let mut stored = log.lines().map(|line| line.split_once(',').unwrap());
     let now_ms = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis();
+    let parse = |line: &str| {
+        let (value, time_ms) = line.split_once(',').unwrap();
+        let hours = (now_ms - time_ms.parse::<u128>().unwrap()) / HOUR_MS;
+        (value.to_owned(), hours as usize)
+    };
+    log.lines().map(parse).collect()
+}
+
+fn check_readings(gateway: &Gateway, wakes: &[Wake]) {
+    let mut stored = stored_readings(gateway).into_iter();
     for (at, wake) in wakes.iter().enumerate() {
-        let least = wakes[at..].iter().position(|it| it.had_line).unwrap();
+        let mut least = wakes[at..].iter().position(|it| it.had_line).unwrap();
+        if !wakes[..at].iter().any(Wake::has_delivered) {
+            // The sensor keeps ages only once its outbox has been empty.
+            least = 0;
+        }
         let most = wakes[at..].iter().position(Wake::has_delivered).unwrap();
         for reading in wake.all("reading ") {
-            let (value, time_ms) = stored.next().unwrap();
+            let (value, hours) = stored.next().unwrap();
             assert_eq!(value, reading);
-            let hours = ((now_ms - time_ms.parse::<u128>().unwrap()) / HOUR_MS) as usize;
             assert!(
                 (least..=most).contains(&hours),
                 "{value}: {hours} hours old"
@@ -166,12 +190,14 @@ fn check_readings(gateway: &Gateway, wakes: &[Wake]) {
     assert_eq!(stored.next(), None);
 }
 
-fn live(wakes: usize, outage: usize) {
+/// Lets a program live on one of QEMU's boards, through commands, an outage and killed gateways.
+pub fn live(machine: &str, program: &Path, wakes: usize, outage: usize) {
     let (data, sockets) = (scratch(), scratch());
     let setup = Setup::on(data.path()).args(&["--device", "127.0.0.1:0"]);
     let mut gateway = setup.start();
     gateway.ask(&["device", "add", "meter-1", "--key", KEY_HEX]);
-    let (mut board, mut commands) = (Board::start(sockets.path()), Vec::new());
+    let mut board = Board::start(sockets.path(), machine, program);
+    let mut commands = Vec::new();
     board.dial(gateway.device());
     board.settle(0);
     for wake in 1..wakes {
@@ -214,10 +240,31 @@ fn live(wakes: usize, outage: usize) {
 
 #[test]
 fn a_sensor_in_c_sleeps_through_an_outage_and_a_killed_gateway() {
-    live(40, 3);
+    live(M3, &build(), 40, 3);
+}
+
+/// Changes the battery while readings wait. The gateway is away until the second wake after that,
+/// which is no cold start.
+pub fn change_battery(program: &Path) {
+    let sockets = scratch();
+    let gateway = Setup::fresh().args(&["--device", "127.0.0.1:0"]).start();
+    gateway.ask(&["device", "add", "meter-1", "--key", KEY_HEX]);
+    let mut board = Board::start(sockets.path(), M3, program);
+    board.dial(gateway.device());
+    board.settle(0);
+    board.modem = None;
+    board.wake(drop);
+    board.wake(drop);
+    board.has_new_battery = true;
+    board.wake(drop);
+    board.dial(gateway.device());
+    board.settle(0);
+    let stored = stored_readings(&gateway);
+    assert_eq!(stored.len(), board.wakes.len());
+    assert!(stored.iter().all(|(_, hours)| *hours == 0), "{stored:?}");
 }
 
 #[test]
 fn long_a_sensor_in_c_wakes_a_thousand_times() {
-    live(1000, 24);
+    live(M3, &build(), 1000, 24);
 }

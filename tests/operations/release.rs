@@ -1,7 +1,8 @@
 //! The release script, in a small repository of its own.
 //!
 //! The scripts, dpkg, buildah and ssh-keygen are real. The compiler, the emulators, the program
-//! and the tests of that repository have stand-ins, which are in `tests/package/stand-ins`.
+//! and the tests of that repository, and the build of the C library, have stand-ins, which are in
+//! `tests/package/stand-ins`.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -64,6 +65,7 @@ impl Repository {
             "(cd {} && cp -r --parents edge-broker/package edge-broker/admin/page/uplot \
                LICENSE-* $OLDPWD)
              mkdir .ci && cp {} .ci/run && cp .ci/run tests/run
+             cp .ci/run edge-broker/package/c-library
              ssh-keygen -q -t ed25519 -N '' -f ../key && cargo generate-lockfile --offline
              git init -q && git add . && git commit -qm One && git tag v1.2.3",
             project().display(),
@@ -172,8 +174,8 @@ fn a_release_has_all_its_files_and_the_manual_verifies_them() {
     assert_contains_all(&calls, &[".ci/run --full", "tests/run package"]);
     let ask =
         |script: &str| repository.ask(&format!("cd target/cross/edge-broker-1.2.3\n{script}"));
-    assert_eq!(ask("ls").lines().count(), 4 + 3 + 4 + 6);
-    assert_eq!(ask("sha256sum --check SHA256SUMS").lines().count(), 14);
+    assert_eq!(ask("ls").lines().count(), 4 + 3 + 4 + 7);
+    assert_eq!(ask("sha256sum --check SHA256SUMS").lines().count(), 15);
     assert_eq!(
         ask("cat NOTES.md"),
         "## Before you update\n\n- The port (docs/install.md#update) is closed. There is no way\n  \

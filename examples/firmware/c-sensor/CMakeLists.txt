@@ -10,6 +10,12 @@ add_executable(sensor main.c board.c)
 target_compile_options(sensor PRIVATE -Os -ffreestanding -Wall -Wextra -Werror)
 target_link_options(sensor PRIVATE
   -nostdlib -Wl,--gc-sections,-z,noexecstack "-T${CMAKE_CURRENT_SOURCE_DIR}/memory.ld")
+target_link_libraries(sensor gcc)
 
-add_subdirectory(../../../firmware-client/c firmware-client)
-target_link_libraries(sensor PRIVATE firmware_client)
+# In the archive of a release, this folder is inside that of the client.
+if(EXISTS "${CMAKE_CURRENT_SOURCE_DIR}/../firmware_client.h")
+  add_subdirectory(.. firmware-client)
+else()
+  add_subdirectory(../../../firmware-client/c firmware-client)
+endif()
+fw_link(sensor)

@@ -1,10 +1,10 @@
 /* Arm's MPS2 with a Cortex-M3, as QEMU emulates it. It has no flash, no backup registers and no deep
  * sleep, so memory that a reset spares stands in for the first two. Sleep moves the clock ahead, and
- * ends with a byte on the console. */
+ * ends with a byte on the console. If that is a B, the battery was changed meanwhile. */
 #include "board.h"
 
 typedef struct { uint32_t data, state, control, interrupt, divisor; } uart;
-typedef struct { uint64_t clock_ms; uint32_t starts, is_asleep; } backup;
+typedef struct { uint64_t clock_ms; uint32_t flag, starts, is_asleep; } backup;
 
 #define LINE ((volatile uart *)0x40004000)
 #define CONSOLE ((volatile uart *)0x40005000)
@@ -60,6 +60,9 @@ const fw_flash board_flash = {NULL, read_flash, write_flash, erase_flash, 4 * SE
 
 uint64_t board_now_ms(void) { return BACKUP->clock_ms + awake_ms; }
 
+int board_has_flag(void) { return BACKUP->flag != 0; }
+void board_set_flag(void) { BACKUP->flag = 1; }
+
 /* These bytes only differ at each start. A product asks its random generator. */
 void board_random(uint8_t bytes[8]) {
     for (int i = 0; i < 8; i++) bytes[i] = (uint8_t)(BACKUP->starts >> 8 * (i % 4));
@@ -91,8 +94,11 @@ int main(void);
 extern uint8_t data_start[], data_source[], data_size[], bss_start[], bss_size[];
 
 void start(void) {
-    __builtin_memcpy(data_start, data_source, (size_t)data_size);
-    __builtin_memset(bss_start, 0, (size_t)bss_size);
+    for (size_t i = 0; i < (size_t)data_size; i++) data_start[i] = data_source[i];
+    for (size_t i = 0; i < (size_t)bss_size; i++) bss_start[i] = 0;
+#ifdef __ARM_FP
+    *(volatile uint32_t *)0xe000ed88 |= 0xf << 20; /* Turn the FPU on. */
+#endif
     LINE->divisor = CONSOLE->divisor = CORE_HZ / 115200;
     LINE->control = 11; /* Send, receive, and interrupt at each byte. */
     CONSOLE->control = 3;
@@ -102,7 +108,10 @@ void start(void) {
     if (BACKUP->is_asleep) {
         board_log("asleep", NULL, 0);
         while (!(CONSOLE->state & RX_FULL)) board_rest();
-        (void)CONSOLE->data;
+        if (CONSOLE->data == 'B') {
+            BACKUP->clock_ms = 0;
+            BACKUP->flag = 0;
+        }
     }
     BACKUP->is_asleep = 0;
     BACKUP->starts++;

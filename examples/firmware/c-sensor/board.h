@@ -8,8 +8,13 @@
 extern const fw_line board_line;
 extern const fw_flash board_flash;
 
-/* A clock that goes on during sleep. */
+/* A clock that goes on during sleep and over a reset. With a new battery it begins at 0. */
 uint64_t board_now_ms(void);
+
+/* A flag in a backup register. It lasts as long as the clock, so it is clear after a cold start. */
+int board_has_flag(void);
+void board_set_flag(void);
+
 void board_random(uint8_t bytes[8]);
 uint32_t board_measure(void);
 

@@ -26,9 +26,15 @@ static int drive(uint64_t end_ms) {
     return board_now_ms() < end_ms;
 }
 
+static int says(const fw_message *command, const char *text) {
+    size_t at = 0;
+    while (at < command->payload_size && text[at] && command->payload[at] == (uint8_t)text[at]) at++;
+    return at == command->payload_size && !text[at];
+}
+
 static void obey(const fw_message *command, uint64_t end_ms) {
     board_log("command ", command->payload, command->payload_size);
-    if (command->payload_size == 5 && __builtin_memcmp(command->payload, "reset", 5) == 0) {
+    if (says(command, "reset")) {
         /* The flash has the confirmation at once, so the reset is safe even without an answer. */
         fw_confirm_command(&client);
         while (!fw_is_confirmed(&client) && drive(end_ms)) {}
@@ -41,7 +47,9 @@ int main(void) {
     uint8_t random[8];
     board_random(random);
     if (fw_init_flash(&client, "meter-1", KEY, random, &board_flash) != 0) board_sleep(SLEEP_MS);
-    fw_keep_ages(&client);
+    /* After a cold start the clock has begun anew, and would give wrong ages to the readings in flash.
+     * The flag says that all of those are gone. Until then, readings get the time of their arrival. */
+    if (board_has_flag()) fw_keep_ages(&client);
     fw_wait_for_commands(&client, QUIET_MS);
     fw_subscribe(&client, "dev/meter-1/do");
     queue_reading(fw_topic(&client, "dev/meter-1/litres"));
@@ -52,6 +60,7 @@ int main(void) {
         fw_message command;
         if (fw_command(&client, &command)) obey(&command, end_ms);
     }
+    if (fw_is_empty(&client)) board_set_flag();
     if (fw_is_idle(&client)) board_log("delivered", NULL, 0);
     board_sleep(SLEEP_MS);
 }

@@ -77,7 +77,7 @@ impl Page {
     /// The pages at the top of the repository, in `docs` and in `firmware-client`.
     fn all() -> Vec<Page> {
         let mut pages = Vec::new();
-        for folder in ["", "docs/", "firmware-client/"] {
+        for folder in ["", "docs/", "firmware-client/", "firmware-client/c/"] {
             for entry in fs::read_dir(root().join(folder)).unwrap() {
                 let path = format!("{folder}{}", entry.unwrap().file_name().display());
                 if path.ends_with(".md") {
