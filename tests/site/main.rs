@@ -12,6 +12,7 @@ mod bridge;
 mod commands;
 mod copies;
 mod damage;
+mod devices;
 mod drift;
 mod fleet;
 mod follower;
