@@ -39,6 +39,7 @@ pub mod resend;
 pub(crate) mod rule_checkpoint;
 pub mod sessions;
 pub(crate) mod set_back;
+pub(crate) mod spooled_ranges;
 pub mod state;
 pub mod status;
 pub mod topics;

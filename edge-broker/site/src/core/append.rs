@@ -160,8 +160,15 @@ impl<T> Appender<T> {
 
     /// Returns the next proposal for the leader, and the number of its predecessor. A proposal that
     /// is only in the spool has to be read from there first.
-    pub fn next_proposal(&mut self, out: &mut Outbox<T>) -> Option<(u64, Arc<Proposal>)> {
+    pub fn next_proposal(&mut self, now: Now, out: &mut Outbox<T>) -> Option<(u64, Arc<Proposal>)> {
         match self.uncommitted.next() {
+            Next::Proposal(after, own)
+                if own.proposal.number <= self.uncommitted.last_spooled() =>
+            {
+                let mut proposal = Proposal::clone(&own.proposal);
+                proposal.left_spool_ms = Some(now.wall_ms);
+                return Some((after, Arc::new(proposal)));
+            }
             Next::Proposal(after, own) => return Some((after, own.proposal.clone())),
             Next::Spooled(after) => self.read_spool(after, out),
             Next::Nothing => {}

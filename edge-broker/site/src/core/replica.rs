@@ -234,6 +234,7 @@ impl Replica {
             number,
             notes: Vec::new(),
             requests: Vec::new(),
+            left_spool_ms: None,
         }
     }
 }

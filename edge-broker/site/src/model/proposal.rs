@@ -43,6 +43,9 @@ pub(crate) struct Proposal {
     pub notes: Vec<Control>,
     /// The requests, in order of arrival.
     pub requests: Vec<AppendRequest>,
+    /// If the proposal has waited in the spool, the gateway's wall clock when it was submitted. It
+    /// travels in place of the site time, which is otherwise 0 and which older versions ignore.
+    pub left_spool_ms: Option<i64>,
 }
 
 /// First byte of a request; control entries begin with their level, which is at least 1.
@@ -65,7 +68,7 @@ impl Proposal {
             proposer_term: 0,
             store_id: self.store_id,
             first_intake: self.number,
-            site_time_ms: 0,
+            site_time_ms: self.left_spool_ms.unwrap_or(0),
             boot_id: self.boot_id,
             boot_ms: self.boot_ms,
         };
@@ -90,6 +93,7 @@ impl Proposal {
             number: header.first_intake,
             notes: Vec::new(),
             requests: Vec::new(),
+            left_spool_ms: (header.site_time_ms != 0).then_some(header.site_time_ms),
         };
         for item in frame.items() {
             match item {

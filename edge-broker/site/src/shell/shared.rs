@@ -16,6 +16,7 @@ use crate::model::cursor::{CursorConfig, CursorStatus};
 use crate::model::memory::Memory;
 use crate::model::referee::RefereeRequest;
 use crate::model::set_back::SetBack;
+use crate::model::spooled_ranges::SpooledRanges;
 use crate::model::{
     Aborted, Lead, LinkMonth, Marks, Members, Mends, OpenReport, Refused, SessionMove, SiteConfig,
     SiteStatus, SpoolEnd, TopicTable,
@@ -74,6 +75,9 @@ pub(crate) struct Shared {
     pub cursor_marks: CursorMarks,
     pub compacted_fill: Mutex<CompactedFill>,
     pub has_space: Mutex<bool>,
+    pub is_wear_budget_spent: Mutex<bool>,
+    /// The records from a spool in the partitions that rules read.
+    pub spooled_ranges: RwLock<SpooledRanges>,
     pub topics: RwLock<Arc<TopicTable>>,
     pub corrections: RwLock<Arc<Mends>>,
     pub set_back: RwLock<SetBack>,
@@ -144,6 +148,8 @@ impl Shared {
             cursor_marks: Default::default(),
             compacted_fill: Mutex::default(),
             has_space: Mutex::default(),
+            is_wear_budget_spent: Mutex::default(),
+            spooled_ranges: RwLock::default(),
             topics: RwLock::default(),
             corrections: RwLock::default(),
             set_back: RwLock::default(),

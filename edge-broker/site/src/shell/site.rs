@@ -459,6 +459,20 @@ impl Site {
         *self.shared().has_space.lock()
     }
 
+    /// Whether nothing was left of the wear budget within the last second.
+    #[doc(hidden)]
+    pub fn is_wear_budget_spent(&self) -> bool {
+        *self.shared().is_wear_budget_spent.lock()
+    }
+
+    /// If this leader has taken a batch of a rule's input from a spool, returns how far the clock
+    /// of that spool's gateway was behind its own.
+    #[doc(hidden)]
+    pub fn spool_clock_behind_ms(&self, tp: TopicPartition, batch: &RecordBatch) -> Option<i64> {
+        let ranges = self.shared().spooled_ranges.read();
+        ranges.clock_behind_ms(tp, batch)
+    }
+
     /// The memory budget, which tracks all large buffers and decides when to shed messages.
     pub fn memory(&self) -> &Memory {
         &self.shared().memory

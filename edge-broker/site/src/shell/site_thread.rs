@@ -12,6 +12,7 @@ use smol::channel::Sender;
 use crate::core::burst::Burst;
 use crate::core::retention::Expired;
 use crate::core::{KeysWanted, Output, PeerMessage, SiteCore};
+use crate::model::cursor::CursorKind;
 use crate::model::referee::RefereeRequest;
 use crate::model::{
     Aborted, FALLBACK, LinkMonth, Marks, Member, MemberStatus, Members, Now, SiteStatus,
@@ -282,6 +283,8 @@ impl SiteThread {
         self.core.forget_senders(is_gone);
         self.publish_fill();
         self.shared.turned.wake_all();
+        let left_bytes = self.core.wear_left_bytes(now);
+        *self.shared.is_wear_budget_spent.lock() = left_bytes.is_some_and(|it| it <= 0);
         if let Some(left) = self.core.take_wear_note(now) {
             self.jobs.post(Job::WearNote(left));
         }
@@ -357,6 +360,7 @@ impl SiteThread {
         let mut topics_changed = false;
         let mut readable = Vec::new();
         self.publish_corrections();
+        self.publish_spooled();
         while let Some(output) = self.core.poll_output() {
             match output {
                 Output::Persist(job) => self.jobs.post(Job::Persist {
@@ -435,6 +439,20 @@ impl SiteThread {
         if let Some(corrections) = self.core.take_mends() {
             *self.shared.corrections.write() = Arc::new(corrections);
             *self.shared.set_back.write() = self.core.state().ages.set_back;
+        }
+    }
+
+    /// Tells the rules which records came from a spool, before they can read them.
+    fn publish_spooled(&mut self) {
+        for (tp, range) in self.core.poll_spooled() {
+            let Some(topic) = self.shared.topics.read().by_id(tp.topic).cloned() else {
+                continue;
+            };
+            let cursors = self.shared.own_cursors.read();
+            let mut rules = cursors.iter().filter(|it| it.kind == CursorKind::Rule);
+            if rules.any(|it| it.takes(&topic.name, &topic.config)) {
+                self.shared.spooled_ranges.write().add(tp, range);
+            }
         }
     }
 

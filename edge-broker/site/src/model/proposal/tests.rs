@@ -39,6 +39,7 @@ fn proposal() -> Proposal {
             level: crate::model::control::Level::SECOND,
         }],
         requests: vec![request],
+        left_spool_ms: Some(11),
     }
 }
 
@@ -46,6 +47,7 @@ fn proposal() -> Proposal {
 fn a_proposal_comes_out_as_it_went_in() {
     let (before, after) = (proposal(), Proposal::decode(proposal().encode()).unwrap());
     assert_eq!((after.store_id, after.number), (7, 10));
+    assert_eq!(after.left_spool_ms, Some(11));
     assert_eq!(after.notes, before.notes);
     let written = |proposal: &Proposal| -> Vec<_> {
         let items = proposal.requests[0].items.written();

@@ -309,6 +309,7 @@ mod tests {
             number: (3 << 40) + number,
             notes: Vec::new(),
             requests: vec![request.clone(); 2],
+            left_spool_ms: None,
         };
         for count in [2, 3] {
             let dir = folder.path().join(count.to_string());
