@@ -578,7 +578,12 @@ impl<S: Transport> Connection<S> {
             progress = true;
             let sent = batch.sent;
             match self.try_append(now_ms, batch.request) {
-                Ok(ticket) => self.track_append(ticket, sent),
+                Ok(ticket) => {
+                    self.track_append(ticket, sent);
+                    if batch.is_awaited {
+                        self.hub.request_commit();
+                    }
+                }
                 // A batch with only QoS 0 messages is shed instead of waiting.
                 Err(TryAppendError::Busy(_)) if sent.append.is_none() => {
                     self.lost(LossCause::QosZeroOverload, &sent.sheddable);

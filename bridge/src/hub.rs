@@ -19,13 +19,13 @@
 //! A part may depend on those listed below it, and none depends on this module. Locks are held
 //! briefly, and never across an await or while a client's bytes are parsed.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Wake, Waker};
 
 use door::Live;
 use door::accounts::Accounts;
-use edge_site::{AppendRequest, Site, Ticket, TryAppendError, Urgency};
-use routes::Routes;
+use edge_site::{AckLevel, AppendRequest, Site, Ticket, TryAppendError, Urgency};
+use routes::{Routes, RuleTriggers};
 
 use crate::config::BridgeConfig;
 use crate::message::expiry::Expiry;
@@ -62,6 +62,7 @@ pub(crate) struct Hub {
     pub(crate) sequencer: Sequencer,
     pub(crate) sys: Sys,
     pub(crate) requests: ReadRequests,
+    pub(crate) rule_triggers: OnceLock<Arc<dyn RuleTriggers>>,
     submit: Waker,
 }
 
@@ -126,6 +127,7 @@ impl Hub {
             relay,
             sequencer,
             sys: Sys::default(),
+            rule_triggers: OnceLock::new(),
             requests: ReadRequests::default(),
         };
         hub.set_presence(&hub.config.get());
@@ -166,6 +168,13 @@ impl Hub {
         let ticket = self.site.try_append_deferred(request, urgency);
         door::wake_after_turn(&self.submit);
         ticket
+    }
+
+    /// Has the relaxed appends committed without their usual delay. An empty append does that. If
+    /// it is refused, they are committed no later than otherwise.
+    pub(crate) fn request_commit(&self) {
+        let empty = AppendRequest::records(Vec::new(), AckLevel::Disk);
+        drop(self.try_append(empty, Urgency::Unhurried));
     }
 
     /// Spawns a task that is vital to the gateway on the connections' thread.

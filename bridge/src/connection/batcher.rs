@@ -13,6 +13,7 @@ use edge_site::{
     AckLevel, AppendRequest, Change, Goal, Items, Refused, TopicId, TopicPartition, TopicTable,
     TopicWhenFull,
 };
+use routes::RuleInput;
 
 use crate::codec::packet::{Publish, QoS};
 use crate::hub::Hub;
@@ -26,6 +27,8 @@ use crate::router::Target;
 pub(super) struct Batch {
     pub(super) request: AppendRequest,
     pub(super) sent: Sent,
+    /// Whether a rule waits for one of its QoS 0 messages.
+    pub(super) is_awaited: bool,
     class: Class,
 }
 
@@ -131,6 +134,8 @@ const CACHED_TOPIC_BYTES_MAX: usize = 256;
 /// Once a connection has this many appends in flight, its retained QoS 0 messages no longer wait
 /// for other traffic before they are written. That keeps the number of appends small.
 const RELAXED_IN_FLIGHT_MAX: usize = 32;
+/// Rules are asked about this many records of a batch. A longer batch is a flood or a backlog.
+const OFFERED_TO_RULES_MAX: usize = 32;
 
 impl Batcher {
     /// The total size of the batched records in bytes.
@@ -302,6 +307,9 @@ impl Batcher {
             }
             retained => (self.batch(class, bytes + retained_bytes), retained),
         };
+        if batch.request.relaxed {
+            batch.offer_to_rules(hub, target, publish, &client_id);
+        }
         batch.push(hub, protocol, cached, publish, apart);
         record.push_to(&mut batch.request.items, target.partition, wall_ms);
         if let Some(retained) = retained {
@@ -425,6 +433,7 @@ impl Batch {
         Batch {
             request,
             sent,
+            is_awaited: false,
             class,
         }
     }
@@ -466,6 +475,21 @@ impl Batch {
             self.mark(protocol.session(), publish, queued.item);
         }
         protocol.handle_queued(publish.pkid, publish.qos, queued);
+    }
+
+    /// Asks the rules whether a QoS 0 message may wait for other traffic before it is committed.
+    fn offer_to_rules(&mut self, hub: &Hub, target: &Target, publish: &Publish, client: &[u8]) {
+        if self.request.items.len() < OFFERED_TO_RULES_MAX
+            && let Some(triggers) = hub.rule_triggers.get()
+        {
+            self.is_awaited |= triggers.wants_commit(&RuleInput {
+                topic: &target.topic.name,
+                key: &target.key,
+                mqtt_topic: &publish.topic,
+                client,
+                payload: &publish.payload,
+            });
+        }
     }
 
     /// Adds the packet id to the session, on condition that this record enters the log.

@@ -34,7 +34,9 @@ pub use copies::CopyKind;
 pub use history::{RouteHistory, RoutesNow};
 pub use message_limit::{grown_limit, raised_limit};
 pub use output::{RETAINED_OUTPUTS, Sources, is_output_topic, retained_topic};
-pub use publisher::{Appending, Publisher, RULE_SENDER_PREFIX, RuleMessage};
+pub use publisher::{
+    Appending, Publisher, RULE_SENDER_PREFIX, RuleInput, RuleMessage, RuleTriggers,
+};
 pub use record::{MqttTopics, TOPIC_HEADER};
 pub use reverse::ReverseRoutes;
 use template::{Template, Values, capture};
@@ -94,6 +96,19 @@ pub enum Fallback {
     Ambiguous(String),
     /// The template expands to an invalid topic name.
     NotAName(String),
+}
+
+/// A route, as far as it matters to a reader of one topic.
+#[derive(Clone, Copy, Debug)]
+pub struct RouteSummary<'r> {
+    /// The route's filter.
+    pub filter: &'r [u8],
+    /// Its `topic`, with the placeholders.
+    pub topic: &'r str,
+    /// Whether it can lead to the reader's topic.
+    pub leads_here: bool,
+    /// Its `store_qos0`.
+    pub store_qos0: bool,
 }
 
 impl fmt::Display for Fallback {
@@ -163,6 +178,24 @@ impl Routes {
         let mut routes = self.routes[self.first_candidate(mqtt_topic)..].iter();
         let route = routes.find(|route| capture(&route.filter, mqtt_topic).is_some());
         route.is_some_and(|route| !route.store_qos0)
+    }
+
+    /// The name of the site, which `{site}` stands for.
+    #[doc(hidden)]
+    pub fn site_name(&self) -> &str {
+        str::from_utf8(&self.site).unwrap_or_default()
+    }
+
+    /// All routes in their order, for a reader of `topic`.
+    #[doc(hidden)]
+    pub fn summaries(&self, topic: &str) -> Vec<RouteSummary<'_>> {
+        let summaries = self.routes.iter().map(|route| RouteSummary {
+            filter: &route.filter,
+            topic: route.topic.source(),
+            leads_here: route.topic.may_make(topic),
+            store_qos0: route.store_qos0,
+        });
+        summaries.collect()
     }
 
     /// The topics that routes name literally, without placeholders.
