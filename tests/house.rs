@@ -115,6 +115,7 @@ const CORES: &[&str] = &[
     "cloud-sync/src/verify/compare",
     "edge-broker/kafka-wire/src",
     "edge-broker/routes/src",
+    "edge-broker/rules/src/config",
     "edge-broker/rules/src/engine",
     "edge-broker/rules/src/expr",
     "edge-broker/sinks/src/archive/index/rows",

@@ -116,7 +116,7 @@ pub enum Command {
     /// List and manage the uplinks.
     #[command(subcommand)]
     Uplink(UplinkCommand),
-    /// List or test the rules that filter and summarise messages.
+    /// List or test the rules that raise alarms, switch devices, or summarise messages.
     #[command(subcommand)]
     Rule(rules::RuleCommand),
     /// List all gateways that report to central, worst first.

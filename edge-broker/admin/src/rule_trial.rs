@@ -65,7 +65,7 @@ pub(crate) fn lines(
 }
 
 fn choose(app: &App, request: &TrialRequest) -> Result<RuleConfig, Failure> {
-    let running: Vec<_> = app.rules.states().into_iter().map(|it| it.config).collect();
+    let running = app.rules.configs();
     let Some(rule) = request
         .rule
         .iter()

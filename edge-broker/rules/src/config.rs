@@ -2,6 +2,7 @@
 
 mod compile;
 mod publishing;
+mod warnings;
 
 use edge_site::{CursorConfig, CursorKind, CursorStart, check_topic_name, is_internal};
 
@@ -28,7 +29,7 @@ settings::settings! {
              \"'ON'\"";
         retain: bool = false, Bool, "with publish: true = the output is retained";
         expiry_s: u64 = 60, Int(0, 2_592_000),
-            "with publish: older input publishes nothing; 0 = no limit";
+            "with publish: older input publishes nothing; 0 = no limit, for alarms and states";
         silence_s: u64 = 0, Int(0, 604_800),
             "with publish: a key that has no message for so long gets an output in which silent \
              is true; 0 = never";

@@ -7,10 +7,12 @@
 
 mod deadband;
 mod message;
+mod newest;
 mod outlet;
 mod shape;
 mod steps;
 mod timers;
+mod triggers;
 mod window;
 
 use std::sync::Arc;
@@ -22,6 +24,7 @@ use routes::{Publisher, View};
 use self::deadband::Deadband;
 pub use self::deadband::{Band, KeyHash};
 use self::message::Message;
+use self::newest::Newest;
 use self::outlet::Outlet;
 pub use self::outlet::{Clock, Publishing};
 pub use self::shape::Shape;
@@ -29,6 +32,7 @@ use self::steps::Steps;
 pub use self::steps::{Counts, Step};
 pub use self::timers::Delay;
 use self::timers::Timers;
+pub use self::triggers::Triggers;
 use self::window::Windows;
 use crate::cursor_name;
 use crate::expr::{Fields, Row, Select};
@@ -71,6 +75,7 @@ pub struct Engine {
     steps: Steps,
     outlet: Option<Outlet>,
     timers: Timers,
+    newest: Newest,
     /// Whether this is a trial run on stored records, whose timestamps then drive the clocks.
     is_trial: bool,
 }
@@ -125,6 +130,7 @@ impl Engine {
             steps: Steps::default(),
             outlet: None,
             timers: Timers::new(rule.publishing.map_or(0, |it| it.delay_ms), rule.keys_max),
+            newest: Newest::new(rule.keys_max),
             is_trial: false,
         }
     }
@@ -189,12 +195,38 @@ impl Engine {
         }
     }
 
-    /// Forgets the last values and the timers, because they belong to another input or output.
+    /// Forgets the last values, because they belong to another input or output.
     pub fn forget_last_values(&mut self) {
-        self.timers.cancel_all(&mut self.steps);
         if let Some(deadband) = &mut self.deadband {
             deadband.forget_all(&mut self.steps);
         }
+    }
+
+    /// Cancels all timers, and returns their number.
+    pub fn cancel_timers(&mut self) -> usize {
+        self.timers.cancel_where(|_| true, &mut self.steps)
+    }
+
+    /// Cancels the timers of the MQTT topics that `where` excludes, and returns their number.
+    pub fn cancel_excluded_timers(&mut self) -> usize {
+        let (Some(filter), Some(outlet)) = (&self.shape.filter, &self.outlet) else {
+            return 0;
+        };
+        let is_excluded = |topic: Option<&[u8]>| {
+            let row = Row {
+                topic,
+                is_silent: outlet.settings.delay == Delay::Silence,
+                ..Row::default()
+            };
+            topic.is_some() && filter.truth_by_topic(&row) == Some(false)
+        };
+        self.timers.cancel_where(is_excluded, &mut self.steps)
+    }
+
+    /// Says where the next records come from. For records from a spool, this is how far the clock
+    /// of that spool's gateway was behind the leader's.
+    pub fn set_spool_clock(&mut self, behind_ms: Option<i64>) {
+        self.newest.spool_clock_behind_ms = behind_ms;
     }
 
     /// Processes the next record of a partition.
@@ -214,6 +246,7 @@ impl Engine {
             view,
             now,
             timers: &mut self.timers,
+            newest: &mut self.newest,
             partition,
             step: &mut step,
             rule: &self.name,
@@ -265,6 +298,16 @@ impl Engine {
     /// Whether the engine should get no further record until its steps have been polled.
     pub fn is_full(&self) -> bool {
         self.steps.is_full()
+    }
+
+    /// Whether any step waits to be polled.
+    pub fn has_steps(&self) -> bool {
+        !self.steps.is_empty()
+    }
+
+    /// Whether any of those steps has a message to publish.
+    pub fn has_messages(&self) -> bool {
+        self.steps.has_messages()
     }
 
     /// Returns the oldest pending step. Unless `is_flush` is set, it is returned only if it is

@@ -11,6 +11,7 @@ mod faults;
 mod path;
 #[cfg(feature = "sql")]
 mod sql;
+mod topics;
 mod value;
 
 use std::borrow::Cow;
@@ -24,7 +25,8 @@ pub use self::path::Path;
 #[cfg(not(feature = "sql"))]
 pub use self::select as bare;
 #[cfg(feature = "sql")]
-pub use self::sql::{bare, condition, select};
+pub use self::sql::{bare, condition, conditions_before_else, conjuncts, select};
+pub use self::topics::TopicPattern;
 pub use self::value::Value;
 
 /// An error in an expression. The text is worded to follow the name of the setting, as in "is
@@ -41,6 +43,20 @@ pub fn condition(_: &str) -> Result<Expr, Mistake> {
 #[cfg(not(feature = "sql"))]
 pub fn select(text: &str, _: bool) -> Result<Select, Mistake> {
     condition(text).map(|_| Select::default())
+}
+
+#[cfg(not(feature = "sql"))]
+pub fn conjuncts(_: &str) -> Vec<Fragment> {
+    Vec::new()
+}
+
+#[cfg(not(feature = "sql"))]
+pub use self::conjuncts as conditions_before_else;
+
+/// A part of an expression, with its text as the user wrote it.
+pub struct Fragment {
+    pub text: String,
+    pub expr: Expr,
 }
 
 /// The fields of an output.
@@ -85,6 +101,8 @@ pub enum Column {
     WindowStart,
     WindowEnd,
     Silent,
+    /// The name of the site. [`Fields::add`] replaces it with a literal.
+    Site,
 }
 
 /// Operators and functions. The parser has checked the number of arguments.
@@ -179,6 +197,35 @@ impl Expr {
         }
     }
 
+    /// The expression and all expressions within it.
+    pub fn parts(&self) -> Vec<&Expr> {
+        let mut parts = vec![self];
+        if let Expr::Call(_, arguments) = self {
+            parts.extend(arguments.iter().flat_map(Expr::parts));
+        }
+        parts
+    }
+
+    /// The two sides of an expression of the form `a = b`.
+    pub fn as_equation(&self) -> Option<(&Expr, &Expr)> {
+        let Expr::Call(Function::Compare(holds), sides) = self else {
+            return None;
+        };
+        let is_equation = !holds(Ordering::Less) && !holds(Ordering::Greater);
+        is_equation.then(|| (&sides[0], &sides[1]))
+    }
+
+    /// The condition of a `CASE` that has one `WHEN` and no `ELSE`.
+    pub fn sole_condition(&self) -> Option<&Expr> {
+        match self {
+            Expr::Call(Function::Case, parts) => match &parts[..] {
+                [condition, _, Expr::Literal(Value::Null)] => Some(condition),
+                _ => None,
+            },
+            _ => None,
+        }
+    }
+
     pub fn value<'a>(&'a self, row: &Row<'a>) -> Value<'a> {
         let text = |bytes: Option<&'a [u8]>| bytes.map(String::from_utf8_lossy).into();
         match self {
@@ -200,6 +247,7 @@ impl Expr {
                 Value::Number(row.timestamp_ms as f64 + row.window_ms as f64)
             }
             Expr::Column(Column::Silent) => Value::Bool(row.is_silent),
+            Expr::Column(Column::Site) => Value::Null,
             Expr::Aggregate(at) => row.aggregates.get(*at).map_or(Value::Null, Value::borrowed),
             Expr::Call(function, arguments) => function.call(arguments, row),
         }

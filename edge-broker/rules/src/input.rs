@@ -22,7 +22,8 @@ pub struct Input {
     partition: u32,
     from: i64,
     next: i64,
-    batches: Vec<RecordBatch>,
+    /// Each batch, with the result of `Site::spool_clock_behind_ms` for it.
+    batches: Vec<(RecordBatch, Option<i64>)>,
     corrections: Arc<[Correction]>,
     topic: Arc<Topic>,
     routes: Arc<Routes>,
@@ -46,11 +47,15 @@ impl Input {
         let reader = site.partition_reader(tp, OnDamage::AwaitCopy);
         let piece = reader.read(from..i64::MAX, READ_BYTES_MAX).await?.whole()?;
         let topic = site.topics().by_id(tp.topic).cloned();
+        let with_origin = |batch| {
+            let behind_ms = site.spool_clock_behind_ms(tp, &batch);
+            (batch, behind_ms)
+        };
         Ok(Input {
             partition: tp.partition,
             from,
             next: piece.offsets.end,
-            batches: piece.batches,
+            batches: piece.batches.into_iter().map(with_origin).collect(),
             corrections: site.mends(tp),
             topic: topic.ok_or(ReadError::UnknownTopic)?,
             routes,
@@ -60,7 +65,7 @@ impl Input {
     /// Feeds the records to an engine. Stops early if the engine's output is full, because a small
     /// read can produce a large output.
     pub async fn feed(self, now: Now, mut engine: Box<Engine>) -> (Box<Engine>, Fed) {
-        let bytes: usize = self.batches.iter().map(|batch| batch.bytes().len()).sum();
+        let bytes: usize = self.batches.iter().map(|it| it.0.bytes().len()).sum();
         let feed = move || {
             let mut undecodable = 0;
             let mut batches = self.batches.iter();
@@ -81,7 +86,7 @@ impl Input {
     fn feed_batch(
         &self,
         now: Now,
-        batch: &RecordBatch,
+        (batch, spool_clock_behind_ms): &(RecordBatch, Option<i64>),
         engine: &mut Engine,
         undecodable: &mut u64,
     ) -> Option<i64> {
@@ -92,6 +97,10 @@ impl Input {
         } else {
             &[]
         };
+        engine.set_spool_clock(match has_gateway_time {
+            true => *spool_clock_behind_ms,
+            false => None,
+        });
         let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client());
         for (offset, record) in Unpacked::new(batch, self.from).records() {
             let Ok(mut record) = record else {

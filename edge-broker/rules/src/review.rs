@@ -3,7 +3,7 @@
 use edge_site::{Site, Topic};
 use serde::{Deserialize, Serialize};
 
-use crate::config::RuleConfig;
+use crate::config::{Problem, RuleConfig};
 use crate::engine::Counts;
 
 /// The number of windows closed by late messages that triggers a warning. A few are normal after a
@@ -23,10 +23,12 @@ pub struct Review {
 }
 
 impl Review {
-    /// Checks a rule's source topic and its fault counters.
-    pub fn of(site: &Site, config: &RuleConfig, counts: &Counts) -> Review {
+    /// Checks a rule's source topic and its fault counters, and adds the `warnings` about its keys.
+    pub fn of(site: &Site, config: &RuleConfig, counts: &Counts, warnings: &[Problem]) -> Review {
+        let sentence = |it: &Problem| format!("{} {}", it.key, it.reason);
         let mut review = Review {
             publishes: config.publishes(),
+            warnings: warnings.iter().map(sentence).collect(),
             ..Review::default()
         };
         let topics = site.topics();

@@ -9,6 +9,7 @@ mod dates;
 mod retained;
 mod run;
 mod stored;
+mod triggers;
 mod writer;
 
 use std::sync::{Arc, Mutex};
@@ -24,12 +25,16 @@ use uplink::{Guard, Label, leadership};
 use self::age::Start;
 use self::retained::Copies;
 use self::run::Run;
+use self::triggers::SharedTriggers;
 use crate::{Counts, Problem, RuleConfig};
 
 /// The delay before a rule is retried after a failure.
 const RETRY: Duration = Duration::from_secs(2);
 /// The delay before a rule restarts after its cursor or a topic has changed.
 const RESTART: Duration = Duration::from_millis(100);
+/// A rule that publishes reads at most this often, and a millisecond less often for each rule of
+/// the gateway. Otherwise 64 rules would wake up for every commit of a busy topic.
+const READ_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 /// The rules of a gateway.
 pub struct Rules {
@@ -38,6 +43,7 @@ pub struct Rules {
     copies: Arc<Copies>,
     publisher: Arc<dyn Publisher>,
     start: Arc<Start>,
+    triggers: Arc<SharedTriggers>,
     all: Mutex<Vec<(Arc<Shared>, Task<()>)>>,
 }
 
@@ -50,6 +56,8 @@ pub struct RuleState {
     pub counts: Counts,
     /// If the rule is stalled, the wall-clock time in milliseconds when that began, and the reason.
     pub failure: Option<(i64, String)>,
+    /// The likely mistakes in the configuration.
+    pub warnings: Vec<Problem>,
 }
 
 /// The state that a rule's task shares with `Rules` and with the rules that read its output.
@@ -57,6 +65,10 @@ struct Shared {
     config: RuleConfig,
     counts: Mutex<Counts>,
     failure: Mutex<Option<(i64, String)>>,
+    /// The result of [`RuleConfig::warnings`], which changes with the routes.
+    warnings: Mutex<Vec<Problem>>,
+    /// The least time between two reads of a rule that publishes.
+    read_interval: Mutex<Duration>,
     guard: Guard,
     routes: RoutesNow,
     copies: Arc<Copies>,
@@ -85,7 +97,10 @@ impl Rules {
         routes: RoutesNow,
         publisher: Arc<dyn Publisher>,
     ) -> Rules {
+        let triggers = Arc::new(SharedTriggers::new(site));
+        publisher.set_triggers(triggers.clone());
         let rules = Rules {
+            triggers,
             site: site.clone(),
             routes,
             copies: Arc::default(),
@@ -109,12 +124,23 @@ impl Rules {
                 },
             );
         }
+        let routes = (self.routes)();
+        self.triggers.set(configs, routes.site_name());
+        let read_interval = READ_INTERVAL_MIN + Duration::from_millis(configs.len() as u64);
         for (shared, _) in all.iter() {
+            *lock(&shared.warnings) = shared.config.warnings(&routes);
+            *lock(&shared.read_interval) = read_interval;
             let feeders = all
                 .iter()
                 .filter(|(it, _)| it.config.to == shared.config.from);
             *lock(&shared.feeders) = feeders.map(|(it, _)| it.clone()).collect();
         }
+    }
+
+    /// Returns the configuration of each rule.
+    pub fn configs(&self) -> Vec<RuleConfig> {
+        let all = lock(&self.all);
+        all.iter().map(|(it, _)| it.config.clone()).collect()
     }
 
     /// Returns the current status of each rule.
@@ -126,6 +152,7 @@ impl Rules {
                 config: shared.config.clone(),
                 counts: *lock(&shared.counts),
                 failure: crash.or_else(|| lock(&shared.failure).clone()),
+                warnings: lock(&shared.warnings).clone(),
             }
         };
         lock(&self.all).iter().map(state).collect()
@@ -138,6 +165,8 @@ fn spawn(config: RuleConfig, rules: &Rules) -> (Arc<Shared>, Task<()>) {
         config,
         counts: Mutex::default(),
         failure: Mutex::default(),
+        warnings: Mutex::default(),
+        read_interval: Mutex::new(READ_INTERVAL_MIN),
         guard: Guard::default(),
         routes: rules.routes.clone(),
         copies: rules.copies.clone(),

@@ -55,7 +55,7 @@ pub async fn try_on_log(
     progress: &(dyn Fn(u64) + Sync),
 ) -> Result<Trial, String> {
     let rule = config
-        .compile()
+        .compile_at(routes.site_name())
         .map_err(|it| format!("{} {}", it.key, it.reason))?;
     let ranges = ranges(site, &config.from, since_ms).await;
     let ranges = ranges.map_err(|error| format!("{}: {error}", config.from))?;
@@ -81,7 +81,7 @@ pub async fn try_on_log(
     }
     // This brings the site's list of uplinks up to date.
     site.status().await;
-    trial.review = Review::of(site, config, &trial.counts);
+    trial.review = Review::of(site, config, &trial.counts, &config.warnings(routes));
     Ok(trial)
 }
 

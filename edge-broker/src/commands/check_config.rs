@@ -32,7 +32,8 @@ pub fn run(args: &CheckConfigArgs) -> Result<ExitCode, Failure> {
         Ok(config) if args.effective => print(&config.effective()),
         Ok(config) => {
             let found = config.check_files();
-            let warnings = Vec::from_iter(found.warnings.into_iter().map(|(_, text)| text));
+            let mut warnings = Vec::from_iter(found.warnings.into_iter().map(|(_, text)| text));
+            warnings.extend(config.rule_warnings().iter().map(ToString::to_string));
             report(args, &source, found.problems, &warnings)
         }
         Err(refused) => report(args, &source, refused.problems, &[]),

@@ -112,10 +112,16 @@ pub(super) fn notes(counts: &Counts, review: &Review) -> impl Iterator<Item = St
             counts.expired,
             "expired: older than expiry_s, or dated by a wrong clock",
         ),
+        (
+            counts.superseded,
+            "skipped: late from a gateway's spool, after a newer reading",
+        ),
     ];
+    let none_passed = counts.read > 0 && counts.excluded == counts.read;
     let occurred = causes.into_iter().filter(|(count, _)| *count > 0);
     occurred
         .map(|(count, cause)| format!("{} {cause}", counted(count, "message")))
+        .chain(none_passed.then(|| "no message has passed where".to_owned()))
         .chain(
             review
                 .warnings

@@ -1,6 +1,7 @@
 //! Handles `[[rule]]` sections: converts deadband tables to lists, and adds line numbers to errors
 //! in rules.
 
+use routes::Routes;
 use toml::{Table, Value};
 
 use super::{Config, KeyLocator, Problem, tolerated};
@@ -19,6 +20,29 @@ pub(super) fn table_to_list(table: &Table) -> Vec<String> {
 }
 
 impl Config {
+    /// The likely mistakes in the rules. They prevent nothing, and change no exit code.
+    pub fn rule_warnings(&self) -> Vec<Problem> {
+        let Ok(routes) = Routes::compile(&self.site.name, &self.bridge.routes) else {
+            return Vec::new();
+        };
+        let mut all = Vec::new();
+        for (position, rule) in self.rules.iter().enumerate() {
+            let section = format!("rule[{position}]");
+            let mut warnings = rule.warnings(&routes);
+            if !self.lines.contains_key(&format!("{section}.expiry_s")) {
+                warnings.extend(rule.warning_of_default_expiry());
+            }
+            for rules::Problem { key, reason } in warnings {
+                let path = format!("{section}.{key}");
+                let line = self.lines.get(&path).or(self.lines.get(&section));
+                let line = line.copied().unwrap_or(0);
+                let message = format!("in the rule {}, {key} {reason}", rule.name);
+                all.push(Problem::at(&self.source.to_string(), line, &path, message));
+            }
+        }
+        all
+    }
+
     pub(super) fn rule_problems(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
         let located = |(position, problem): (usize, rules::Problem)| {
             let (section, key) = (format!("rule[{position}]"), problem.key);

@@ -55,6 +55,9 @@ pub fn print_head(config: &Config) {
     for warning in config.ignored.iter().chain(&config.displaced) {
         log::warn!("{warning}");
     }
+    for warning in config.rule_warnings() {
+        log::warn!("{warning}");
+    }
     for file in config.files_left_behind() {
         log::warn!("{file}");
     }

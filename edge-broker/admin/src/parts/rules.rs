@@ -27,7 +27,7 @@ impl Part for RulesPart {
             });
             report.alarms.extend(alarm);
             site::add_losses(&mut report.ledger, &cursor.ledger, &cursor.name);
-            let review = state.map(|it| Review::of(&self.1, &it.config, &it.counts));
+            let review = state.map(|it| Review::of(&self.1, &it.config, &it.counts, &it.warnings));
             report.rules.push(report::Rule {
                 name: name.to_owned(),
                 from: config.from,

@@ -7,9 +7,14 @@ use crate::engine::{Band, Reduction, Rule, Shape};
 use crate::expr::{self, Expr, Fields, Function, Mistake, Path, Select};
 
 impl RuleConfig {
+    /// Compiles the rule in order to check it, for which the name of the site does not matter.
     pub(crate) fn compile(&self) -> Result<Rule, Problem> {
+        self.compile_at("site")
+    }
+
+    pub(crate) fn compile_at(&self, site: &str) -> Result<Rule, Problem> {
         self.check_publishing()?;
-        let mut fields = Fields::default();
+        let mut fields = Fields::at_site(site);
         let shape = self.shape(&mut fields)?;
         let reduction = self.reduction(&mut fields)?;
         let select = self.selection(&mut fields)?;

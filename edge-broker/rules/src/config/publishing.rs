@@ -50,6 +50,34 @@ impl RuleConfig {
         !self.publishes() || adjusted == *self
     }
 
+    /// Whether the timers stored under the `earlier` configuration go on under this one, except
+    /// those of the MQTT topics that `where` now excludes.
+    pub(crate) fn keeps_timers_of(&self, earlier: &RuleConfig) -> bool {
+        self.continues(RuleConfig {
+            filter: self.filter.clone(),
+            ..earlier.clone()
+        })
+    }
+
+    /// Says which running timers are dropped if this configuration replaces `earlier`.
+    pub fn note_on_timers(&self, earlier: &RuleConfig) -> Option<String> {
+        let name = &self.name;
+        if earlier.silence_s == 0 && earlier.hold_s == 0 {
+            None
+        } else if !self.publishes() || !self.keeps_timers_of(earlier) {
+            Some(format!(
+                "the rule {name} drops its timers, so it reports nothing about a sensor until that \
+                 sends again"
+            ))
+        } else if self.filter != earlier.filter {
+            Some(format!(
+                "the rule {name} keeps its timers, except for topics that where now excludes"
+            ))
+        } else {
+            None
+        }
+    }
+
     /// Checks that the settings are compatible with each other.
     pub(super) fn check_publishing(&self) -> Result<(), Problem> {
         if !self.publishes() {
@@ -130,7 +158,11 @@ fn is_anchored(expr: &Expr, is_whole: bool) -> bool {
     match expr {
         Expr::Column(Column::Topic) => true,
         Expr::Literal(value) => is_whole || value.text().is_some_and(|it| it.contains('/')),
-        Expr::Call(Function::Concat, parts) => is_anchored(&parts[0], false),
+        Expr::Call(Function::Concat, parts) => match &parts[..] {
+            // This is a fixed text in pieces, such as `site || '/alarm'`.
+            [Expr::Literal(_), second @ Expr::Literal(_)] if is_anchored(second, is_whole) => true,
+            _ => is_anchored(&parts[0], false),
+        },
         Expr::Call(Function::Case, parts) => {
             let mut results = parts.chunks(2).filter_map(<[Expr]>::last);
             results.all(|it| is_anchored(it, is_whole))

@@ -165,6 +165,11 @@ impl Deadband {
         }
     }
 
+    /// The timestamp of the message that was last written for a key.
+    pub fn written_ms(&self, key: KeyHash) -> Option<i64> {
+        self.last.get(&key).map(|it| it.timestamp_ms)
+    }
+
     /// Notes the current fields as written. Returns false for a key beyond `keys_max`.
     pub fn write(&mut self, key: KeyHash, now_ms: i64, step: &mut Step, steps: &mut Steps) -> bool {
         let fits = self.last.contains_key(&key) || self.has_capacity_after_evicting(now_ms, steps);

@@ -11,6 +11,7 @@ use routes::View;
 use serde_json::Value as Json;
 
 use super::deadband::{Deadband, Verdict};
+use super::newest::Newest;
 use super::outlet::Outlet;
 use super::shape::Shape;
 use super::steps::{STEP_BYTES_MAX, Step, Steps};
@@ -33,6 +34,7 @@ pub struct Message<'e> {
     pub deadband: Option<&'e mut Deadband>,
     pub windows: Option<&'e mut Windows>,
     pub timers: &'e mut Timers,
+    pub newest: &'e mut Newest,
     pub steps: &'e mut Steps,
 }
 
@@ -54,6 +56,8 @@ impl Message<'_> {
         if let Some(deadband) = &mut self.deadband {
             deadband.begin(&message);
         }
+        // This is taken back as soon as one of the message's rows passes.
+        self.step.counts.excluded = self.shape.filter.is_some().into();
         if let Some(outlet) = outlet {
             self.publish(outlet, &message);
         } else if payload.is_some() && self.shape.each.is_none() {
@@ -115,6 +119,7 @@ impl Message<'_> {
         if self.shape.excludes(input) {
             return;
         }
+        self.step.counts.excluded = 0;
         let key = self.shape.key(input);
         if key.is_none() && self.shape.key.is_some() {
             return self.pass_unread(input);
@@ -161,6 +166,7 @@ impl Message<'_> {
     /// Writes a row with its payload unchanged. It gets the rule's key and MQTT topic where those
     /// can be computed, so that an empty message clears the retained output.
     fn pass_unread(&mut self, input: &Row<'_>) {
+        self.step.counts.excluded = 0;
         self.step.counts.unreadable = 1;
         let key = self.shape.key(input);
         let row = keyed(input, key.as_deref());
@@ -214,7 +220,7 @@ impl Message<'_> {
 }
 
 /// The row with the key that the rule has computed, if there is one.
-fn keyed<'r>(row: &Row<'r>, key: Option<&'r str>) -> Row<'r> {
+pub fn keyed<'r>(row: &Row<'r>, key: Option<&'r str>) -> Row<'r> {
     let key = key.map(str::as_bytes).or(row.key);
     Row { key, ..*row }
 }

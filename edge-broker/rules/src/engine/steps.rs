@@ -47,6 +47,12 @@ pub struct Counts {
     /// Messages that the rule did not publish, because they were older than `expiry_s`.
     #[serde(default)]
     pub expired: u64,
+    /// Messages that did not pass `where`.
+    #[serde(default)]
+    pub excluded: u64,
+    /// Messages that the rule did not publish, because they came from a spool after newer ones.
+    #[serde(default)]
+    pub superseded: u64,
     /// The fields that were missing or mistyped.
     #[serde(skip)]
     pub(crate) faults: Faults,
@@ -67,6 +73,8 @@ impl AddAssign for Counts {
         self.mistyped += more.mistyped;
         self.skipped += more.skipped;
         self.expired += more.expired;
+        self.excluded += more.excluded;
+        self.superseded += more.superseded;
         self.faults |= more.faults;
         self.closed_by_late += more.closed_by_late;
     }
@@ -164,6 +172,14 @@ impl Steps {
             Some(last) if last.bytes + step.bytes <= STEP_BYTES_MAX => last.append(step),
             _ => self.0.push_back(step),
         }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn has_messages(&self) -> bool {
+        self.0.iter().any(|it| !it.messages.is_empty())
     }
 
     pub fn is_full(&self) -> bool {

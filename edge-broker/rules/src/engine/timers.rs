@@ -27,7 +27,8 @@ pub enum Delay {
 }
 
 /// An output, with the snapshot of the deadband's fields that goes with it. This type is part of
-/// the stored format.
+/// the stored format. The MQTT topic of the input follows it as plain bytes. Version 0.6 wrote no
+/// topic, and ignores one.
 type Pending<'a> = (Content<'a>, &'a [u8]);
 
 struct Timer {
@@ -82,16 +83,25 @@ impl Timers {
         now: Now,
         key: KeyHash,
         pending: Pending<'_>,
+        input_topic: &[u8],
         step: &mut Step,
     ) -> Option<()> {
         let is_full = self.all.len() >= self.keys_max && !self.all.contains_key(&key);
         if is_full || pending.0.iter().map(|it| it.len()).sum::<usize>() > CONTENT_BYTES_MAX {
             return None;
         }
-        let pending = postcard::to_stdvec(&pending).ok()?;
-        let is_stored =
-            |it: &Timer| *it.pending == *pending && it.stored_ms.abs_diff(now.wall_ms) < REFRESH_MS;
+        let mut pending = postcard::to_stdvec(&pending).ok()?;
+        let has_topic = (1..=CONTENT_BYTES_MAX).contains(&input_topic.len());
+        // Any stored topic will do. Otherwise two topics of one key would cause constant writes.
+        let is_stored = |it: &Timer| {
+            it.pending.starts_with(&pending)
+                && (it.pending.len() > pending.len() || !has_topic)
+                && it.stored_ms.abs_diff(now.wall_ms) < REFRESH_MS
+        };
         if !self.all.get(&key).is_some_and(is_stored) {
+            if has_topic {
+                pending.extend(input_topic);
+            }
             self.restore(key, Some(&pending), now.wall_ms);
             step.remember_timer(key, Some(pending));
         }
@@ -118,12 +128,20 @@ impl Timers {
         }
     }
 
-    pub fn cancel_all(&mut self, steps: &mut Steps) {
-        for (key, _) in self.all.drain() {
+    /// Cancels the timers that `is_cancelled` chooses by the MQTT topic of their input, which may
+    /// be unknown. Returns their number.
+    pub fn cancel_where(
+        &mut self,
+        is_cancelled: impl Fn(Option<&[u8]>) -> bool,
+        steps: &mut Steps,
+    ) -> usize {
+        let count_before = self.all.len();
+        for (key, _) in self.all.extract_if(|_, it| is_cancelled(it.input_topic())) {
             let mut step = Step::default();
             step.remember_timer(key, None);
             steps.push(step);
         }
+        count_before - self.all.len()
     }
 
     /// The deadlines and keys of the timers that are due, oldest first. The caller fires them all.
@@ -174,5 +192,10 @@ impl Timers {
 impl Timer {
     fn decode(&self) -> Option<Pending<'_>> {
         postcard::from_bytes(&self.pending).ok()
+    }
+
+    fn input_topic(&self) -> Option<&[u8]> {
+        let (_, topic) = postcard::take_from_bytes::<Pending<'_>>(&self.pending).ok()?;
+        (!topic.is_empty()).then_some(topic)
     }
 }

@@ -5,7 +5,7 @@
 use std::cell::Cell;
 use std::ops::BitOrAssign;
 
-use super::{Column, Expr, Path, Row};
+use super::{Column, Expr, Path, Row, Value};
 
 /// The bit shared by all values that are not fields, and by a rule's fields after the 63rd.
 const UNNAMED: u64 = 1 << 63;
@@ -30,10 +30,18 @@ pub struct Fields {
     paths: Vec<Path>,
     /// Whether any expression names `silent`.
     pub has_silent: bool,
+    site: String,
 }
 
 impl Fields {
-    /// Gives each field of an expression its bit.
+    pub fn at_site(site: &str) -> Fields {
+        Fields {
+            site: site.to_owned(),
+            ..Fields::default()
+        }
+    }
+
+    /// Gives each field of an expression its bit, and `site` its value.
     pub fn add(&mut self, expr: &mut Expr) {
         match expr {
             Expr::Field(path, bit) => {
@@ -45,6 +53,9 @@ impl Fields {
             }
             Expr::Call(_, arguments) => arguments.iter_mut().for_each(|it| self.add(it)),
             Expr::Column(Column::Silent) => self.has_silent = true,
+            Expr::Column(Column::Site) => {
+                *expr = Expr::Literal(Value::Text(self.site.clone().into()));
+            }
             _ => {}
         }
     }

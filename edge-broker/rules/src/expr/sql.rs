@@ -13,7 +13,7 @@ use sqlparser::tokenizer::Token;
 
 use self::tokens::Tokens;
 use super::path::Part;
-use super::{Aggregate, Column, Expr, Function, Mistake, Path, Select, Value};
+use super::{Aggregate, Column, Expr, Fragment, Function, Mistake, Path, Select, Value};
 
 /// This limit and `OPERATORS_IN_A_ROW_MAX` together bound the stack that an expression needs.
 const DEPTH_MAX: usize = 24;
@@ -114,11 +114,53 @@ pub fn bare(text: &str, in_window: bool) -> Result<Select, Mistake> {
     })
 }
 
+/// Splits a valid condition at its outermost `AND`s.
+pub fn conjuncts(text: &str) -> Vec<Fragment> {
+    let split = || {
+        let mut parser = Parser::new(text, false)?;
+        let mut conjuncts = Vec::new();
+        while conjuncts.is_empty() || parser.tokens.take("AND") {
+            let start = parser.tokens.position();
+            let expr = parser.expr(Precedence::And)?;
+            let text = parser.tokens.text_since(start);
+            conjuncts.push(Fragment { text, expr });
+        }
+        parser.tokens.require_end().map(|()| conjuncts)
+    };
+    // An outermost `OR` makes the whole condition one conjunct, which needs brackets beside others.
+    let whole = |_| {
+        let text = format!("({})", text.trim());
+        condition(&text).map(|expr| vec![Fragment { text, expr }])
+    };
+    split().or_else(whole).unwrap_or_default()
+}
+
+/// Finds the conditions of each `CASE` with an `ELSE`, in a valid expression or `select`.
+pub fn conditions_before_else(text: &str) -> Vec<Fragment> {
+    let Ok(mut parser) = Parser::new(text, false) else {
+        return Vec::new();
+    };
+    while parser.tokens.peek().is_some() {
+        if parser.tokens.take("CASE") {
+            drop(parser.case(0));
+        } else {
+            parser.tokens.take_if(|_| Some(()));
+        }
+    }
+    let parse = |text: String| {
+        let expr = condition(&text).ok()?;
+        Some(Fragment { text, expr })
+    };
+    parser.before_else.into_iter().filter_map(parse).collect()
+}
+
 struct Parser {
     tokens: Tokens,
     /// Whether the parser is in the output of a window rule, and outside any aggregate.
     in_window: bool,
     aggregates: Vec<(Aggregate, Expr)>,
+    /// The text of each condition in a `CASE` whose `ELSE` has a value.
+    before_else: Vec<String>,
     depth: usize,
 }
 
@@ -128,6 +170,7 @@ impl Parser {
             tokens: Tokens::new(text)?,
             in_window,
             aggregates: Vec::new(),
+            before_else: Vec::new(),
             depth: 0,
         })
     }
@@ -324,8 +367,11 @@ impl Parser {
 
     fn case(&mut self, start: usize) -> Result<Expr, Mistake> {
         let mut parts = Vec::new();
+        let mut conditions = Vec::new();
         while self.tokens.take("WHEN") {
+            let condition_start = self.tokens.position();
             parts.push(self.expr(Precedence::Lowest)?);
+            conditions.push(self.tokens.text_since(condition_start));
             self.tokens.require("THEN")?;
             parts.push(self.expr(Precedence::Lowest)?);
         }
@@ -337,6 +383,9 @@ impl Parser {
             false => Expr::Literal(Value::Null),
         });
         self.tokens.require("END")?;
+        if !matches!(parts.last(), Some(Expr::Literal(Value::Null))) {
+            self.before_else.append(&mut conditions);
+        }
         Ok(Expr::Call(Function::Case, parts))
     }
 
@@ -366,6 +415,7 @@ impl Parser {
         let expr = match (&*first.to_lowercase(), &parts[..], self.in_window) {
             ("topic", [], _) => Expr::Column(Column::Topic),
             ("key", [], _) => Expr::Column(Column::Key),
+            ("site", [], _) => Expr::Column(Column::Site),
             ("client", [], false) => Expr::Column(Column::Client),
             ("silent", [], false) => Expr::Column(Column::Silent),
             ("timestamp", [], false) => Expr::Column(Column::Timestamp),

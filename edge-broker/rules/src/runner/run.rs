@@ -25,7 +25,8 @@ use crate::{RuleConfig, cursor_name};
 
 /// How often open windows and timers are checked.
 const TICK: Duration = Duration::from_millis(500);
-/// How long input is collected after a step, unless the output topic has high priority.
+/// How long input is collected after a step, unless the output topic has high priority. A rule that
+/// publishes collects it only after an output, and otherwise holds back just the next step.
 const LINGER: Duration = Duration::from_millis(100);
 /// While the rule works through a backlog, a step is stored after this time even if it is not full.
 const STEP_INTERVAL_MAX: Duration = Duration::from_secs(1);
@@ -48,6 +49,8 @@ pub struct Run<'a> {
     last_step_at: Instant,
     /// A rule that publishes reads no further input before this time.
     resume_at: Instant,
+    /// When the rule last read input.
+    last_read_at: Instant,
     /// The last time at which no window had unsaved input, and `Site::committed_bytes` at that
     /// time.
     saved: (Instant, u64),
@@ -68,14 +71,11 @@ impl<'a> Run<'a> {
         }
         let from = await_input(shared, site, &mut watch).await;
         let (mut run, mut engine) = Run::open(shared, site, &shared.config, from).await?;
-        if !run.writer.has_same_topics() || !run.writer.has_same_output(&shared.config) {
-            engine.forget_last_values();
-            run.store_steps(&mut engine, true).await?;
-        }
+        run.drop_outdated_state(&mut engine).await?;
         run.writer.adopt(&shared.config).await?;
         loop {
             engine = run.work(engine, &mut watch).await?;
-            run.wait(&engine, &mut watch).await;
+            run.wait(&engine, &mut watch).await?;
         }
     }
 
@@ -85,7 +85,7 @@ impl<'a> Run<'a> {
         config: &RuleConfig,
         from: Arc<Topic>,
     ) -> Result<(Run<'a>, Box<Engine>), Interruption> {
-        let rule = config.compile()?;
+        let rule = config.compile_at((shared.routes)().site_name())?;
         let mut engine = Box::new(Engine::with_publisher(rule, &shared.publisher));
         if engine.windows().is_some_and(|it| it.shows_dates()) {
             dates::await_clock(shared, site, &from, unsaved_bytes_max(site, &from)).await;
@@ -110,6 +110,7 @@ impl<'a> Run<'a> {
             started: Instant::now(),
             last_step_at: Instant::now(),
             resume_at: Instant::now(),
+            last_read_at: Instant::now(),
             saved: (Instant::now(), site.committed_bytes()),
         };
         Ok((run, engine))
@@ -154,6 +155,26 @@ impl<'a> Run<'a> {
         run.writer.retire().await
     }
 
+    /// Drops the last values and the timers that do not apply to the present configuration.
+    async fn drop_outdated_state(&mut self, engine: &mut Engine) -> Result<(), Interruption> {
+        let config = &self.shared.config;
+        let earlier = self.writer.earlier_config();
+        let has_same_topics = self.writer.has_same_topics();
+        if has_same_topics && config.continues(earlier.clone()) {
+            return Ok(());
+        }
+        let cancelled = match has_same_topics && config.keeps_timers_of(&earlier) {
+            true => engine.cancel_excluded_timers(),
+            false => engine.cancel_timers(),
+        };
+        if cancelled > 0 {
+            let name = &config.name;
+            log::info!("the rule {name} has changed, and drops {cancelled} of its timers");
+        }
+        engine.forget_last_values();
+        self.store_steps(engine, true).await
+    }
+
     fn now(&self) -> Now {
         let mono_ms = self.started.elapsed().as_millis() as u64;
         Now {
@@ -194,7 +215,7 @@ impl<'a> Run<'a> {
             windows.awaited_ms = awaited_ms;
             self.maintain_windows(&mut engine).await?;
         }
-        let is_flush = self.unread.is_empty() || self.last_step_at.elapsed() >= STEP_INTERVAL_MAX;
+        let is_flush = self.is_step_due(&engine);
         self.store_steps(&mut engine, is_flush).await?;
         if self.unread.is_empty() {
             *lock(&self.shared.failure) = None;
@@ -202,6 +223,18 @@ impl<'a> Run<'a> {
             *lock(&self.shared.watermark_ms) = open.fold(watermark_ms, |ms, it| ms.min(it.1));
         }
         Ok(engine)
+    }
+
+    /// Whether to store the last step although it is not full.
+    fn is_step_due(&self, engine: &Engine) -> bool {
+        let elapsed = self.last_step_at.elapsed();
+        if !self.unread.is_empty() {
+            return elapsed >= STEP_INTERVAL_MAX;
+        }
+        if self.writer.to.is_some() || engine.has_messages() {
+            return true;
+        }
+        !self.writer.has_step_in_flight() && elapsed >= LINGER
     }
 
     /// Closes the windows that have ended. Saves the open ones before their input can be deleted to
@@ -260,6 +293,7 @@ impl<'a> Run<'a> {
         if self.is_at_end(partition) {
             return Ok(engine);
         }
+        self.last_read_at = Instant::now();
         let (tp, index) = (self.from.partition(partition), partition as usize);
         let input = Input::read(self.site, (self.shared.routes)(), tp, self.next[index]).await?;
         if engine.windows().is_some()
@@ -279,21 +313,33 @@ impl<'a> Run<'a> {
         Ok(engine)
     }
 
-    async fn wait(&self, engine: &Engine, watch: &mut CursorWatch) {
+    async fn wait(&mut self, engine: &Engine, watch: &mut CursorWatch) -> Result<(), Interruption> {
         if !self.unread.is_empty() {
-            return smol::future::yield_now().await;
+            smol::future::yield_now().await;
+            return Ok(());
         }
         if self.writer.to.is_none() {
-            Timer::at(self.resume_at).await;
+            let read_at = self.last_read_at + *lock(&self.shared.read_interval);
+            let resume_at = self.resume_at.max(read_at);
+            let committed = self.writer.committed();
+            committed.or(expired(Timer::at(resume_at))).await?;
+            Timer::at(resume_at).await;
         } else if !self.is_urgent() {
             Timer::at(self.last_step_at + LINGER).await;
         }
         let has_watermark = *lock(&self.shared.watermark_ms) < i64::MAX;
-        let tick = match engine.needs_ticks() || has_watermark {
-            true => Timer::after(TICK),
-            false => Timer::never(),
+        let timer = if engine.has_steps() && !self.writer.has_step_in_flight() {
+            Timer::at(self.last_step_at + LINGER)
+        } else if engine.needs_ticks() || has_watermark {
+            Timer::after(TICK)
+        } else {
+            Timer::never()
         };
-        watch.changed().or(async { _ = tick.await }).await;
+        let changed = async {
+            watch.changed().await;
+            Ok(())
+        };
+        self.writer.committed().or(changed).or(expired(timer)).await
     }
 
     fn is_urgent(&self) -> bool {
@@ -314,7 +360,7 @@ impl<'a> Run<'a> {
                 let mut watermark_ms = lock(&self.shared.watermark_ms);
                 *watermark_ms = first_ms.min(*watermark_ms);
             }
-            if step.counts.read > 0 {
+            if step.counts.read > 0 && !step.messages.is_empty() {
                 // Throttle a feedback loop through a device to one round per `LINGER`. Input that
                 // arrives more slowly is not delayed.
                 let now = Instant::now();
@@ -330,6 +376,11 @@ impl<'a> Run<'a> {
         }
         Ok(())
     }
+}
+
+async fn expired(timer: Timer) -> Result<(), Interruption> {
+    timer.await;
+    Ok(())
 }
 
 /// Waits until the rule's input topic exists.

@@ -2,6 +2,7 @@
 //! atomically with the move of the rule's cursor.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use door::{lock, wall_ms};
@@ -11,12 +12,15 @@ use edge_site::{
 };
 use kafka_wire::Bytes;
 use routes::RuleMessage;
-use smol::Timer;
+use smol::{Timer, future};
 
 use super::retained::{fit_topic, largest_bytes};
 use super::{Interruption, RETRY, Shared, stored};
-use crate::engine::{Engine, Step};
+use crate::engine::{Counts, Engine, Step};
 use crate::{RuleConfig, cursor_name};
+
+/// A step that has been submitted. It ends with the step's commit.
+type Storing<'a> = Pin<Box<dyn Future<Output = Result<(), Interruption>> + Send + 'a>>;
 
 pub struct Writer<'a> {
     shared: &'a Shared,
@@ -36,6 +40,9 @@ pub struct Writer<'a> {
     committed: Bytes,
     /// Whether this writer has submitted a step.
     has_stepped: bool,
+    /// The last step of a rule that publishes, if it has no output and waits to share a commit. The
+    /// rule reads on meanwhile, because its next input may be a press of a button.
+    in_flight: Option<Storing<'a>>,
 }
 
 impl<'a> Writer<'a> {
@@ -78,6 +85,7 @@ impl<'a> Writer<'a> {
             checkpoint,
             committed,
             has_stepped: false,
+            in_flight: None,
         })
     }
 
@@ -119,11 +127,9 @@ impl<'a> Writer<'a> {
         [self.from.id, to.unwrap_or_default()]
     }
 
-    /// Whether the stored state was built by a configuration that publishes the same output as
-    /// `config`.
-    pub fn has_same_output(&self, config: &RuleConfig) -> bool {
-        let earlier = serde_json::from_slice(self.checkpoint.config.as_bytes());
-        config.continues(earlier.unwrap_or_default())
+    /// The configuration that has built the stored state.
+    pub fn earlier_config(&self) -> RuleConfig {
+        serde_json::from_str(&self.checkpoint.config).unwrap_or_default()
     }
 
     /// Records in the checkpoint that the stored state now belongs to `config`.
@@ -144,9 +150,37 @@ impl<'a> Writer<'a> {
         self.store(Step::default(), false).await
     }
 
-    /// Stores a step and waits for its commit. If the disk is full, the wait can last until space
-    /// is freed.
+    pub fn has_step_in_flight(&self) -> bool {
+        self.in_flight.is_some()
+    }
+
+    /// Waits for the commit of the step in flight, and for ever if there is none. This method is
+    /// cancel-safe.
+    pub async fn committed(&mut self) -> Result<(), Interruption> {
+        let Some(storing) = &mut self.in_flight else {
+            return future::pending().await;
+        };
+        let outcome = storing.await;
+        self.in_flight = None;
+        outcome
+    }
+
+    /// Has the step in flight committed at once, because the leader takes one step of a rule at a
+    /// time.
+    async fn finish_step_in_flight(&mut self) -> Result<(), Interruption> {
+        let Some(mut storing) = self.in_flight.take() else {
+            return Ok(());
+        };
+        match future::poll_once(&mut storing).await {
+            Some(outcome) => outcome,
+            None => future::zip(storing, self.site.flush()).await.0,
+        }
+    }
+
+    /// Stores a step and waits for its commit, unless it can stay in flight. If the disk is full,
+    /// the wait can last until space is freed.
     pub async fn store(&mut self, mut step: Step, is_relaxed: bool) -> Result<(), Interruption> {
+        self.finish_step_in_flight().await?;
         if let Some(to) = &mut self.to {
             let outputs = step.records.iter().map(|(_, record)| record);
             *to = fit_topic(self.site, to.clone(), largest_bytes(outputs)).await?;
@@ -164,31 +198,23 @@ impl<'a> Writer<'a> {
         request.changes.push(Change::moved(moved));
         request.in_log = true;
         request.relaxed = is_relaxed && messages.is_empty();
-        match &self.to {
-            Some(to) => self.append(&to.name, request).await?,
-            None => self.publish(messages, request).await?,
+        if let Some(to) = self.to.clone() {
+            self.append(&to.name, request).await?;
+            count_stored(self.shared, counts);
+            return Ok(());
         }
-        *lock(&self.shared.counts) += counts;
-        *lock(&self.shared.failure) = None;
-        Ok(())
+        let stays_in_flight = request.relaxed;
+        let storing = Box::pin(publish(self.shared, messages, request, counts));
+        if stays_in_flight {
+            self.in_flight = Some(storing);
+            return future::poll_once(self.committed()).await.unwrap_or(Ok(()));
+        }
+        storing.await
     }
 
-    /// Appends the step of a publishing rule. A refusal ends the run instead of being retried,
-    /// because the input may have expired by the next attempt.
-    async fn publish(
-        &self,
-        messages: Vec<RuleMessage>,
-        request: AppendRequest,
-    ) -> Result<(), Interruption> {
-        let appended = self.shared.publisher.append(messages, request).await;
-        appended.map_err(|error| match error {
-            TopicError::Refused(Refused::Fenced | Refused::UnknownTopic) => Interruption::Outdated,
-            error => Interruption::Failed(format!("its output cannot be stored: {error}")),
-        })
-    }
-
-    async fn append(&self, to: &str, request: AppendRequest) -> Result<(), Interruption> {
-        while let Err(refused) = async { self.site.append(request.clone()).await?.await }.await {
+    async fn append(&mut self, to: &str, request: AppendRequest) -> Result<(), Interruption> {
+        let site = self.site;
+        while let Err(refused) = async { site.append(request.clone()).await?.await }.await {
             let why = format!("{to} takes no message: {refused}");
             match refused {
                 Refused::Fenced | Refused::UnknownTopic => return Err(Interruption::Outdated),
@@ -243,6 +269,28 @@ impl<'a> Writer<'a> {
         }
         AppendRequest::records(records, AckLevel::Disk)
     }
+}
+
+/// Appends the step of a publishing rule. A refusal ends the run instead of being retried, because
+/// the input may have expired by the next attempt.
+async fn publish(
+    shared: &Shared,
+    messages: Vec<RuleMessage>,
+    request: AppendRequest,
+    counts: Counts,
+) -> Result<(), Interruption> {
+    let appended = shared.publisher.append(messages, request).await;
+    appended.map_err(|error| match error {
+        TopicError::Refused(Refused::Fenced | Refused::UnknownTopic) => Interruption::Outdated,
+        error => Interruption::Failed(format!("its output cannot be stored: {error}")),
+    })?;
+    count_stored(shared, counts);
+    Ok(())
+}
+
+fn count_stored(shared: &Shared, counts: Counts) {
+    *lock(&shared.counts) += counts;
+    *lock(&shared.failure) = None;
 }
 
 /// Returns the output topic. A missing one is created with as many partitions as the input, and

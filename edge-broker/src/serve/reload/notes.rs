@@ -32,6 +32,7 @@ pub(super) fn of(
     notes.extend(removed.map(|it| removed_uplink_note(it, gateway.has_peers())));
     notes.extend_from_slice(&prepared.topics.notes);
     notes.extend(missing_port_notes(old, new));
+    notes.extend(rule_notes(old, new));
     let closed = prepared.kafka.left_out.iter();
     notes.extend(closed.map(|it| format!("a Kafka listener is closed, as {}", it.message)));
     let bytes_max = prepared.store.store.bytes_max;
@@ -48,6 +49,22 @@ pub(super) fn of(
     }
     if gateway.has_peers() {
         notes.push(OTHER_GATEWAYS.to_owned());
+    }
+    notes
+}
+
+/// Describes the timers that edited rules drop, and the warnings that are new.
+fn rule_notes(old: &Config, new: &Config) -> Vec<String> {
+    let mut notes = Vec::new();
+    for rule in &new.rules {
+        let earlier = old.rules.iter().find(|it| it.name == rule.name);
+        notes.extend(earlier.and_then(|it| rule.note_on_timers(it)));
+    }
+    let known = old.rule_warnings();
+    for warning in new.rule_warnings() {
+        if !known.iter().any(|it| it.message == warning.message) {
+            notes.push(warning.to_string());
+        }
     }
     notes
 }

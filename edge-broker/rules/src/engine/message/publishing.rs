@@ -12,7 +12,7 @@ use crate::engine::key_of;
 use crate::engine::outlet::Outlet;
 use crate::engine::steps::STEP_BYTES_MAX;
 use crate::engine::timers::Delay;
-use crate::expr::Row;
+use crate::expr::{Expr, Row};
 
 impl Message<'_> {
     pub(super) fn publish(&mut self, outlet: &Outlet, message: &Row<'_>) {
@@ -56,6 +56,7 @@ impl Message<'_> {
         if !restarts_timer && !is_selected {
             return;
         }
+        self.step.counts.excluded = 0;
         let key = shape.key(input);
         if key.is_none() && shape.key.is_some() || self.step.bytes > STEP_BYTES_MAX {
             self.step.counts.skipped = 1;
@@ -97,19 +98,27 @@ impl Message<'_> {
             return matches!(self.reduce(row), Verdict::Unchanged).then_some(());
         }
         let key = self.key_hash(row);
-        let holds = outlet.settings.delay == Delay::Hold;
-        let mut comparison = Comparison::Different;
         if let Some(deadband) = &mut self.deadband {
             deadband.read(row).then_some(())?;
-            comparison = deadband.compare(key, row.timestamp_ms);
-            // This also applies to expired input, which starts no timer but does show that a held
-            // value has not lasted.
-            if holds && let Some(held) = self.timers.snapshot(key) {
-                match comparison == Comparison::Different && deadband.is_near_snapshot(held) {
-                    true => comparison = Comparison::Same,
-                    false => self.timers.cancel(key, self.step),
-                }
+        }
+        if self.is_superseded(outlet, key, row) {
+            self.step.counts.superseded = 1;
+            return Some(());
+        }
+        let holds = outlet.settings.delay == Delay::Hold;
+        let comparison = self.compare(key, row, holds);
+        if self.is_condition_false(row)
+            && let Some(deadband) = &mut self.deadband
+        {
+            // The event is over, so the next one is published even if it has the same values. This
+            // reading does not supersede an event from a spool, which would otherwise be lost.
+            if comparison == Comparison::Different {
+                deadband.forget(row, self.step);
             }
+            return Some(());
+        }
+        if self.keeps_state(outlet) {
+            self.newest.note(key, row.timestamp_ms);
         }
         let windows_ms = self.view.rule().map_or(0, |_| outlet.clock.windows_ms);
         let created_ms = row.timestamp_ms.saturating_add(windows_ms);
@@ -133,6 +142,45 @@ impl Message<'_> {
         Some(())
     }
 
+    /// Whether the output stands for a state, of which only the newest matters.
+    fn keeps_state(&self, outlet: &Outlet) -> bool {
+        self.deadband.is_some() || outlet.settings.retain
+    }
+
+    fn is_superseded(&self, outlet: &Outlet, key: KeyHash, row: &Row<'_>) -> bool {
+        let written_ms = || self.deadband.as_ref()?.written_ms(key);
+        let now_ms = outlet.clock.wall_ms;
+        self.keeps_state(outlet)
+            && (self.newest).supersedes(key, row.timestamp_ms, written_ms(), now_ms)
+    }
+
+    /// Compares the row that the deadband has read with the last output, and with a held one.
+    fn compare(&mut self, key: KeyHash, row: &Row<'_>, holds: bool) -> Comparison {
+        let Some(deadband) = &self.deadband else {
+            return Comparison::Different;
+        };
+        let comparison = deadband.compare(key, row.timestamp_ms);
+        // This also applies to expired input, which starts no timer but does show that a held value
+        // has not lasted.
+        if holds && let Some(held) = self.timers.snapshot(key) {
+            if comparison == Comparison::Different && deadband.is_near_snapshot(held) {
+                return Comparison::Same;
+            }
+            self.timers.cancel(key, self.step);
+        }
+        comparison
+    }
+
+    /// Whether the payload or the topic is a `CASE` with one `WHEN` and no `ELSE`, whose condition
+    /// is false. With several `WHEN`s, NULL is the gap of a hysteresis, and changes nothing.
+    fn is_condition_false(&self, row: &Row<'_>) -> bool {
+        let payload = self.select.filter(|it| it.is_bare);
+        let outputs = payload.map(|it| &it.fields[0].1).into_iter();
+        let outputs = outputs.chain(&self.shape.mqtt_topic);
+        let mut conditions = outputs.filter_map(Expr::sole_condition);
+        conditions.any(|it| it.truth(&row.without_faults()) == Some(false))
+    }
+
     /// Stores the output of a row as the pending output of its key, and starts the timer.
     fn postpone(&mut self, key: KeyHash, row: &Row<'_>) -> Option<()> {
         let [topic, payload, via] = &self.content(row)?;
@@ -140,8 +188,10 @@ impl Message<'_> {
             .deadband
             .as_ref()
             .map_or(Vec::new(), |it| it.snapshot());
+        let pending = ([&topic[..], payload, via], &snapshot[..]);
+        let input_topic = row.topic.unwrap_or_default();
         self.timers
-            .start(self.now, key, ([topic, payload, via], &snapshot), self.step)
+            .start(self.now, key, pending, input_topic, self.step)
     }
 
     fn content(&self, row: &Row<'_>) -> Option<[Vec<u8>; 3]> {

@@ -1,0 +1,144 @@
+//! Decides which QoS 0 messages get a commit of their own, so that a rule can act on them at once.
+//!
+//! Such messages otherwise wait up to a second to share a commit. Each extra commit wears the card,
+//! so it is spent only on a message that is likely to give an output, and each rule has a limited
+//! number. A wrong guess costs a write or a second, and never changes a result.
+
+use routes::RuleInput;
+
+use super::deadband::{Comparison, Deadband};
+use super::message::keyed;
+use super::steps::{Step, Steps};
+use super::{Delay, Reduction, Rule, Shape};
+use crate::expr::Row;
+
+/// The number of commits that a rule can have in a row, as for a person who works a dimmer.
+const BURST: u32 = 30;
+/// All rules together earn one more commit in this time.
+const REFILL_MS: u64 = 4000;
+/// A larger payload is not parsed here, because that would hold up other clients.
+const PAYLOAD_BYTES_MAX: usize = 4096;
+/// The number of keys whose last values are compared here. Further keys count as changed.
+const KEYS_MAX: usize = 1000;
+
+/// The triggers of all rules of a gateway.
+#[derive(Default)]
+pub struct Triggers {
+    all: Vec<Trigger>,
+    /// The position of the rule that is the first to be offered the next commit.
+    turn: usize,
+    refilled_ms: u64,
+}
+
+struct Trigger {
+    from: String,
+    shape: Shape,
+    reads_payload: bool,
+    /// The rule's deadband, with the values that have passed this gateway's door.
+    deadband: Option<Deadband>,
+    commits_left: u32,
+}
+
+impl Triggers {
+    /// Adds a rule that reads the topic `from`, if it publishes without a delay of its own.
+    pub fn add(&mut self, from: &str, rule: Rule) {
+        let Some(publishing) = rule.publishing.filter(|it| it.delay != Delay::Hold) else {
+            return;
+        };
+        let deadband = match rule.reduction {
+            Reduction::Window { .. } => return,
+            Reduction::None => None,
+            // After `silence_s`, the same value can give an output again.
+            Reduction::Deadband { bands, .. } => {
+                Some(Deadband::new(bands, "", publishing.delay_ms, KEYS_MAX))
+            }
+        };
+        self.all.push(Trigger {
+            from: from.to_owned(),
+            shape: rule.shape,
+            reads_payload: publishing.reads_payload,
+            deadband,
+            commits_left: BURST,
+        });
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// Returns whether a message gets a commit, and charges it to one of the rules that want it.
+    pub fn handle_input(&mut self, mono_ms: u64, input: &RuleInput<'_>) -> bool {
+        self.refill(mono_ms);
+        let mut is_granted = false;
+        for trigger in &mut self.all {
+            if trigger.expects_output(mono_ms, input) && !is_granted && trigger.commits_left > 0 {
+                trigger.commits_left -= 1;
+                is_granted = true;
+            }
+        }
+        is_granted
+    }
+
+    /// Gives the earned commits in turn to the rules that have spent some, so that a busy rule
+    /// cannot take the share of another.
+    fn refill(&mut self, mono_ms: u64) {
+        while self.refilled_ms + REFILL_MS <= mono_ms {
+            let count = self.all.len();
+            let mut in_turn = (self.turn..self.turn + count).map(|it| it % count);
+            let Some(position) = in_turn.find(|it| self.all[*it].commits_left < BURST) else {
+                self.refilled_ms = mono_ms;
+                return;
+            };
+            self.all[position].commits_left += 1;
+            self.turn = position + 1;
+            self.refilled_ms += REFILL_MS;
+        }
+    }
+}
+
+impl Trigger {
+    fn expects_output(&mut self, mono_ms: u64, input: &RuleInput<'_>) -> bool {
+        let row = Row {
+            topic: Some(input.mqtt_topic),
+            key: Some(input.key),
+            client: Some(input.client),
+            ..Row::default()
+        };
+        if input.topic != self.from || self.shape.excludes_unread(&row) {
+            return false;
+        }
+        let mut payload = None;
+        if self.reads_payload {
+            if self.shape.each.is_some() || input.payload.len() > PAYLOAD_BYTES_MAX {
+                return true;
+            }
+            payload = self.shape.payload(Some(input.payload));
+            if payload.is_none() {
+                return false;
+            }
+        }
+        let row = Row {
+            payload: payload.as_ref(),
+            ..row
+        };
+        if self.shape.excludes(&row) {
+            return false;
+        }
+        let Some(deadband) = &mut self.deadband else {
+            return true;
+        };
+        let key = self.shape.key(&row);
+        let key = deadband.hash(&keyed(&row, key.as_deref()));
+        let now_ms = mono_ms as i64;
+        if !deadband.read(&row) || deadband.compare(key, now_ms) == Comparison::Same {
+            return false;
+        }
+        // Nothing is stored of this deadband, so its steps are dropped.
+        deadband.write(key, now_ms, &mut Step::default(), &mut Steps::default());
+        true
+    }
+}
+
+#[cfg(test)]
+#[cfg(feature = "sql")]
+mod tests;

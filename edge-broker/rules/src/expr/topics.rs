@@ -1,0 +1,59 @@
+//! Finds out what a condition says about MQTT topics, without a message.
+
+use super::{Column, Expr, Function, Row};
+
+/// A text that a condition compares `topic` with.
+pub struct TopicPattern<'e> {
+    pub text: &'e str,
+    /// Whether it follows `LIKE`, so that `%` is a wildcard.
+    pub is_like: bool,
+}
+
+impl Expr {
+    /// The value of a condition if the row's topic and `silent` decide it, and otherwise `None`.
+    pub fn truth_by_topic(&self, row: &Row<'_>) -> Option<bool> {
+        match self {
+            Expr::Call(Function::Not, parts) => parts[0].truth_by_topic(row).map(|it| !it),
+            Expr::Call(function @ (Function::And | Function::Or), parts) => {
+                // One true operand decides an OR, and one false operand an AND.
+                let deciding = matches!(function, Function::Or);
+                match (parts[0].truth_by_topic(row), parts[1].truth_by_topic(row)) {
+                    (left, right) if left == right => left,
+                    (Some(one), _) if one == deciding => Some(deciding),
+                    (_, Some(one)) if one == deciding => Some(deciding),
+                    _ => None,
+                }
+            }
+            _ if self.parts().into_iter().any(Expr::needs_message) => None,
+            _ => Some(self.truth(row) == Some(true)),
+        }
+    }
+
+    fn needs_message(&self) -> bool {
+        match self {
+            Expr::Column(column) => !matches!(column, Column::Topic | Column::Silent),
+            Expr::Field(..) | Expr::Aggregate(_) => true,
+            Expr::Literal(_) | Expr::Call(..) => false,
+        }
+    }
+
+    /// The patterns by which a condition selects topics. Those below a `NOT` are left out.
+    pub fn topic_patterns(&self) -> Vec<TopicPattern<'_>> {
+        let Expr::Call(function, parts) = self else {
+            return Vec::new();
+        };
+        if matches!(function, Function::And | Function::Or) {
+            return parts.iter().flat_map(Expr::topic_patterns).collect();
+        }
+        let is_like = matches!(function, Function::Like);
+        let selects = is_like || matches!(function, Function::In) || self.as_equation().is_some();
+        if !selects || !matches!(parts[0], Expr::Column(Column::Topic)) {
+            return Vec::new();
+        }
+        let texts = parts[1..].iter().filter_map(|it| match it {
+            Expr::Literal(value) => value.text(),
+            _ => None,
+        });
+        texts.map(|text| TopicPattern { text, is_like }).collect()
+    }
+}
