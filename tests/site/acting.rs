@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use test_support::bridged::{Subscriber, publish_numbers};
+use test_support::bridged::{Subscriber, publish_numbers, publisher};
 use test_support::gateway::Gateway;
-use test_support::gateways::{AGREED, Network, all_may_fail, leads};
-use test_support::{eventually, proved, wait_until};
+use test_support::gateways::{AGREED, Network, all_may_fail, both_vote, by_role, leads, raises};
+use test_support::{assert_contains_all, eventually, proved, wait_until};
 
 use crate::updating::{ONE_LEVEL_LESS, Version, start};
 
@@ -74,4 +74,90 @@ fn an_older_follower_delivers_and_retains_the_output() {
     publish_numbers(follower.mqtt(), "in", 7..8, 0);
     assert_eq!(early.receive(), "out 7 (retained)");
     assert_eq!(subscribe().receive(), "out 7 (retained)");
+}
+
+/// A rule with a deadband, one with `retain`, one for an event, and one that passes everything.
+const READERS: &str = r#"
+[[rule]]
+name = "fan"
+from = "mqtt"
+deadband = { "payload > 80" = 0 }
+publish = "'fan'"
+expiry_s = 0
+[[rule]]
+name = "last"
+from = "mqtt"
+publish = "'last'"
+retain = true
+expiry_s = 0
+[[rule]]
+name = "cold"
+from = "mqtt"
+deadband = { "payload < 80" = 0 }
+publish = "'cold'"
+payload = "CASE WHEN payload < 80 THEN payload END"
+expiry_s = 0
+[[rule]]
+name = "every"
+from = "mqtt"
+publish = "'every'"
+expiry_s = 0
+"#;
+
+/// Sends a reading, and waits until the leader's rules have acted on it.
+fn read(gateway: &Gateway, leader: &Gateway, value: &str) {
+    publisher(gateway.mqtt()).publish_acked("oven", value.as_bytes());
+    await_reading(leader, value);
+}
+
+fn await_reading(leader: &Gateway, value: &str) {
+    wait_until("the rules have read it", AGREED, || {
+        let rules = leader.json("rule list");
+        let mut rules = rules.as_array().unwrap().iter();
+        values(leader, "every").iter().any(|it| it == value) && rules.all(|it| it["waiting"] == 0)
+    });
+}
+
+#[test]
+fn a_late_reading_from_a_spool_does_not_undo_a_newer_one() {
+    let network = Network::new();
+    let [(first, leader), (second, follower)] = by_role(network.pair(READERS));
+    read(&leader, &leader, "90");
+    leader.kill9();
+    publisher(follower.mqtt()).publish_acked("oven", b"70");
+    follower.kill9();
+    let leader = network.start(first, READERS);
+    read(&leader, &leader, "95");
+    // The time that a proposal takes to reach the leader counts in favour of its readings.
+    std::thread::sleep(Duration::from_secs(2));
+    read(&leader, &leader, "96");
+    let follower = network.start(second, READERS);
+    await_reading(&leader, "70");
+    assert_eq!(values(&leader, "fan"), ["90"]);
+    assert_eq!(values(&leader, "last"), ["90", "95", "96"]);
+    assert_eq!(values(&leader, "cold"), ["70"]);
+    assert_eq!(values(&leader, "every"), ["90", "95", "96", "70"]);
+
+    // Live input counts, although its date is before that of the last reading.
+    both_vote(&leader);
+    network.machines.clocks(second).step(-90_000);
+    read(&follower, &leader, "60");
+    assert_eq!(values(&leader, "fan"), ["90", "60"]);
+    assert_eq!(values(&leader, "last").last().unwrap(), "60");
+}
+
+#[test]
+fn a_follower_whose_clock_is_behind_raises_an_alarm_until_it_is_set() {
+    let network = Network::new();
+    let fan = include_str!("../../configs/fan.toml");
+    let [(_, leader), (second, follower)] = by_role(network.pair(fan));
+    network.machines.clocks(second).step(-90_000);
+    for gateway in [&leader, &follower] {
+        let alarm = raises(gateway, "rule.clock");
+        assert_contains_all(alarm["message"].as_str().unwrap(), &["behind", "rule fan"]);
+    }
+    network.machines.clocks(second).set_right();
+    wait_until("the alarm ends", AGREED, || {
+        leader.alarm("rule.clock").is_none()
+    });
 }

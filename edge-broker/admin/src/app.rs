@@ -29,7 +29,7 @@ use crate::status::alarm_log::AlarmLog;
 use crate::status::drift::Drift;
 use crate::status::rates::{Rates, Sample};
 use crate::status::verdict::{sort_alarms, verdict};
-use crate::status::{alarms, fallbacks, members, peers, uplink_alarms};
+use crate::status::{alarms, fallbacks, members, peers, rule_clocks, uplink_alarms};
 use crate::uplinks::{UplinkConfig, Uplinks};
 use crate::{Current, Facts, Parts, Snapshot};
 
@@ -298,14 +298,21 @@ async fn collect(app: &App) -> Report {
 /// Adds the site information that is not in the log: the spool's rate, and each gateway's status.
 fn add_site(app: &App, site: &SiteStatus, rates: &Rates, report: &mut Report) {
     report.alarms.extend(app.drift_alarm(report.time_ms));
-    peers::add_own(report);
     for (index, member) in site.members.iter().enumerate() {
         if member.is_self {
             report.spool_in_per_s = member.spools.then(|| rates.spool_in_per_s());
         } else if let Some((message, age)) = app.membership.status_of(member.id) {
-            peers::add(report, index, &message, age.as_millis() as i64);
+            let ahead_ms = peers::add(report, index, &message, age.as_millis() as i64);
+            if site.leader
+                && let Some(ahead_ms) = ahead_ms
+            {
+                let rules = app.rules.configs();
+                let alarm = rule_clocks::alarm(&member.name, ahead_ms, &rules, report.time_ms);
+                report.alarms.extend(alarm);
+            }
         }
     }
+    peers::add_own(report);
 }
 
 /// Creates a report with only the process-wide fields filled in.

@@ -9,5 +9,6 @@ pub mod forecast;
 pub mod members;
 pub mod peers;
 pub mod rates;
+pub mod rule_clocks;
 pub mod uplink_alarms;
 pub mod verdict;

@@ -69,6 +69,10 @@ alarms! {
         "A rule has a mistake in its SQL or cannot write its output, or the log has a rule that is \
          not in the configuration.",
         "None.", "Fix the cause that `status` names, or run `edge-broker rule forget NAME`.";
+    RuleClock = "rule.clock", Warning, ShownWith("rule"),
+        "A gateway's clock is behind the leader's by more than half of a rule's `expiry_s`.",
+        "Their messages to that gateway look old, so they may switch nothing.",
+        "Give all gateways of the site the same time service.";
     TopicParked = "topic.parked", Failure, ShownWith("uplink"),
         "An uplink's server rejects a topic or one of its partitions.", "None.",
         "Fix the cause that `status` names, and then run `edge-broker central retry TOPIC`.";

@@ -76,21 +76,17 @@ fn is_site_wide(code: &str) -> bool {
 }
 
 /// Merges the status message of the member at index `member_index` in `report.members`. The message
-/// arrived `age_ms` ago.
-pub fn add(report: &mut Report, member_index: usize, message: &[u8], age_ms: i64) {
-    let (Ok(other), Some(member)) = (
-        serde_json::from_slice::<Report>(message),
-        report.members.get_mut(member_index),
-    ) else {
-        return;
-    };
+/// arrived `age_ms` ago. Returns how far this gateway's clock is ahead of the member's.
+pub fn add(report: &mut Report, member_index: usize, message: &[u8], age_ms: i64) -> Option<i64> {
+    let other = serde_json::from_slice::<Report>(message).ok()?;
+    let member = report.members.get_mut(member_index)?;
     member.mqtt_clients = Some(other.devices.connected);
     member.alarms = codes(&other.alarms);
+    let ahead_ms = (report.time_ms - age_ms).saturating_sub(other.time_ms);
     if !member.leads {
-        return;
+        return Some(ahead_ms);
     }
     // Convert the leader's times to our clock, because the two may be years apart.
-    let ahead_ms = (report.time_ms - age_ms).saturating_sub(other.time_ms);
     for mut alarm in other.alarms {
         let is_same = |own: &Alarm| own.code == alarm.code && own.about == alarm.about;
         if is_site_wide(&alarm.code) && !report.alarms.iter().any(is_same) {
@@ -105,6 +101,7 @@ pub fn add(report: &mut Report, member_index: usize, message: &[u8], age_ms: i64
     for uplink in other.uplinks {
         add_uplink(report, uplink);
     }
+    Some(ahead_ms)
 }
 
 fn add_uplink(report: &mut Report, remote: Uplink) {
@@ -134,8 +131,9 @@ pub fn add_own(report: &mut Report) {
 
 fn codes(alarms: &[Alarm]) -> Vec<String> {
     let mut codes = Vec::new();
-    for Alarm { code, .. } in alarms {
-        if !is_note(code) && !codes.contains(code) {
+    for Alarm { code, gateway, .. } in alarms {
+        // An alarm that names a gateway was relayed from there.
+        if gateway.is_empty() && !is_note(code) && !codes.contains(code) {
             codes.push(code.clone());
         }
     }
