@@ -1,5 +1,10 @@
 //! Rules that publish, and their timers, as subscribers see them.
 
+mod delay;
+mod recipes;
+mod results;
+mod warnings;
+
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -16,7 +21,6 @@ use test_support::{
 const FAN: &str = include_str!("../../configs/fan.toml");
 const WATCHDOG: &str = include_str!("../../configs/watchdog.toml");
 const OPEN_DOOR: &str = include_str!("../../configs/open-door.toml");
-const MANUAL: &str = include_str!("../../docs/rules.md");
 
 /// A data folder and clocks that outlast a gateway.
 struct Machine {
@@ -94,15 +98,6 @@ fn tried(gateway: &Gateway, name: &str) -> Vec<String> {
     text.lines()
         .filter_map(|it| Some(it.split_once("Z  ")?.1.replace("  ", " ")))
         .collect()
-}
-
-#[test]
-fn the_first_rule_of_the_manual_raises_an_alarm() {
-    let config = MANUAL.split("```").nth(1).unwrap().strip_prefix("toml");
-    let gateway = Setup::fresh().config(config.unwrap()).start();
-    let mut panel = Subscriber::new(gateway.mqtt(), &["alarm/#"]);
-    send(&gateway, &["a nan", r#"b {"temp":80}"#, r#"c {"temp":81}"#]);
-    assert_eq!(panel.receive(), r#"alarm/c {"temp":81}"#);
 }
 
 #[test]
@@ -343,7 +338,7 @@ fn an_open_door_is_reported_after_a_minute_unless_it_is_closed() {
     assert_eq!(tried(&gateway, "open-door"), expected);
 
     machine.leave_backlog(gateway, &["door/a closed", "door/d open"]);
-    let gateway = machine.start(OPEN_DOOR);
+    let gateway = machine.start(&OPEN_DOOR.replace("expiry_s = 0", "expiry_s = 60"));
     await_note(&gateway, "2 messages expired");
     machine.pass(60);
     feed(&gateway, &["other 1"]);
