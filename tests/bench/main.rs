@@ -64,7 +64,7 @@ pub struct Options {
     /// Another build of the gateway
     #[arg(long, value_name = "FILE", default_value = env!("CARGO_BIN_EXE_edge-broker"))]
     pub program: PathBuf,
-    /// An earlier build, which `light`, `one-client` and `instructions` measure, too
+    /// An earlier build, which `light`, `one-client`, `acting` and `instructions` measure, too
     #[arg(long, value_name = "FILE")]
     pub before: Option<PathBuf>,
     /// Added by `cargo bench`

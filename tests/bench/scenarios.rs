@@ -148,7 +148,7 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "acting",
-        about: "the latency of a rule that publishes, and the price of a watchdog",
+        about: "the time from a press to a rule's output, and the writes and memory of rules",
         run: acting::run,
     },
     Scenario {

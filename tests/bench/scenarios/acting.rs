@@ -1,7 +1,10 @@
-//! Rules that publish: the time from a reading to the output, and the price of a watchdog.
+//! Rules that publish: the time from a press to the output, and what rules cost.
+
+mod delay;
+mod writes;
 
 use std::io;
-use std::thread::{self, sleep};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use test_support::mqtt::{Client, Hello, publish};
@@ -11,21 +14,16 @@ use crate::Options;
 use crate::peers::gateway::Setup;
 use crate::table::Table;
 
-const RENAME: &str =
-    "[[rule]]\nname = 'r'\nfrom = 'mqtt'\npublish = \"'out'\"\nwhere = \"topic = 'in'\"\n";
 const WATCHDOG: &str = include_str!("../../../configs/watchdog.toml");
 const PERIOD: Duration = Duration::from_millis(100);
-const READINGS: u32 = 60;
 const SENSORS: u16 = 10_000;
 const BURST: u16 = 100;
 
 /// `acting`.
 pub fn run(options: &Options) -> io::Result<Table> {
     let mut table = Table::new("acting");
-    for qos in [1, 0] {
-        let what = format!("QoS {qos} reading to output, 10 a second, p50");
-        table.figure(what, median_ms(options, qos)?, "ms");
-    }
+    delay::add_figures(&mut table, options)?;
+    writes::add_figures(&mut table, options)?;
     let (heap_without, written_without) = heap_and_writes(options, "")?;
     let (heap, written) = heap_and_writes(options, WATCHDOG)?;
     let more = megabytes(heap.saturating_sub(heap_without));
@@ -48,26 +46,6 @@ fn setup(config: &str) -> Setup<'_> {
 
 fn await_period(began: Instant, number: u32) {
     sleep((PERIOD * number).saturating_sub(began.elapsed()));
-}
-
-fn median_ms(options: &Options, qos: u8) -> io::Result<f64> {
-    let (gateway, _folder) = fresh(options, "acting", &setup(RENAME))?;
-    let connect = |id| Client::connect(gateway.address, &Hello::v3(id));
-    let (mut sensor, mut plug) = (connect("sensor"), connect("plug"));
-    plug.subscribe(&[("out", 1)]);
-    let began = Instant::now();
-    let latency = move |number| {
-        plug.receive();
-        began.elapsed() - PERIOD * number
-    };
-    let receiver = thread::spawn(|| Vec::from_iter((0..READINGS).map(latency)));
-    for number in 0..READINGS {
-        await_period(began, number);
-        sensor.publish("in", b"21.5", qos, false);
-    }
-    let mut latencies = receiver.join().unwrap();
-    latencies.sort();
-    Ok(latencies[latencies.len() / 2].as_secs_f64() * 1e3)
 }
 
 /// The heap after two readings of each sensor, and the bytes written for the second ones.
