@@ -1,7 +1,9 @@
 //! Pictures in a site.
 
+use std::time::Duration;
+
 use test_support::gateways::{Network, by_role, has};
-use test_support::mqtt::Hello;
+use test_support::mqtt::{Hello, publish};
 use test_support::picture;
 
 #[test]
@@ -43,4 +45,24 @@ fn unstored_pictures_reach_subscribers_at_both_gateways_and_no_log() {
         has(gateway, &["end"]);
         assert_eq!(gateway.log_now("_retained").map_or(0, |it| it.len()), 0);
     }
+}
+
+#[test]
+fn unstored_pictures_cost_the_other_gateway_no_small_message() {
+    let network = Network::new();
+    let (near, far) = network.pair("[[route]]\nfilter = 'cam/#'\nstore_qos0 = false\n");
+    let mut listener = far.subscriber(&Hello::v3("listener"), "door", 0);
+    let mut door = near.connect(&Hello::v3("door"));
+    let mut cameras = [(); 8].map(|()| near.connect(&Hello::v3("")));
+    let packet = publish(4, "cam/yard", &picture(900_000), 0, false, 0);
+    let (most, last) = packet.split_at(packet.len() - 1);
+    // The last bytes come together, so that the pictures are queued faster than any link is.
+    cameras.iter_mut().for_each(|it| it.send(most));
+    std::thread::sleep(Duration::from_millis(300));
+    cameras.iter_mut().for_each(|it| it.send(last));
+    for number in 0..100 {
+        door.publish("door", &[number], 0, false);
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    (0..100).for_each(|number| listener.expect_message("door", &[number], false));
 }

@@ -31,8 +31,13 @@ use crate::subscription::Subscriptions;
 /// The longest message between gateways, which is the limit of their link's live lane.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
-/// The memory limit for relayed messages that wait for a frame. Beyond it, the oldest are dropped.
+/// The memory limit for small relayed messages that wait for a frame. Beyond it, the oldest of them
+/// are dropped.
 const WAITING_BYTES_MAX: usize = 1 << 20;
+/// The same for large messages, which are counted apart so that they displace no small ones.
+const WAITING_LARGE_BYTES_MAX: usize = 4 << 20;
+/// A message above this size is large, as on the live lane.
+const LARGE_BYTES: usize = 16 << 10;
 
 /// Nothing is relayed to a gateway that has been silent for longer, and no loss is counted.
 const SILENT_MAX: Duration = Duration::from_secs(1);
@@ -56,7 +61,8 @@ struct Waiting {
     delivered: u64,
     frames: AppendFrames,
     queue: VecDeque<Relayed>,
-    bytes: usize,
+    small_bytes: usize,
+    large_bytes: usize,
 }
 
 /// A message of another gateway that waits for a frame.
@@ -65,6 +71,38 @@ struct Relayed {
     after_frame: u64,
     since_ms: u64,
     message: Arc<Message>,
+}
+
+impl Relayed {
+    fn is_large(&self) -> bool {
+        self.message.bytes() > LARGE_BYTES
+    }
+}
+
+impl Waiting {
+    fn bytes_of(&mut self, relayed: &Relayed) -> &mut usize {
+        match relayed.is_large() {
+            true => &mut self.large_bytes,
+            false => &mut self.small_bytes,
+        }
+    }
+
+    fn push(&mut self, relayed: Relayed) {
+        *self.bytes_of(&relayed) += relayed.message.bytes();
+        self.queue.push_back(relayed);
+    }
+
+    /// Removes and returns the oldest message of a kind that exceeds its limit.
+    fn take_excess(&mut self) -> Option<Relayed> {
+        let is_large = self.large_bytes > WAITING_LARGE_BYTES_MAX;
+        if !is_large && self.small_bytes <= WAITING_BYTES_MAX {
+            return None;
+        }
+        let at = self.queue.iter().position(|it| it.is_large() == is_large)?;
+        let oldest = self.queue.remove(at)?;
+        *self.bytes_of(&oldest) -= oldest.message.bytes();
+        Some(oldest)
+    }
 }
 
 impl Relay {
@@ -141,16 +179,12 @@ impl Relay {
             // Deliver under the lock, so that a later message cannot overtake this one.
             return self.deliver(Arc::new(message));
         }
-        waiting.bytes += message.bytes();
-        waiting.queue.push_back(Relayed {
+        waiting.push(Relayed {
             after_frame,
             since_ms: self.monitor.now_ms(),
             message: Arc::new(message),
         });
-        while waiting.bytes > WAITING_BYTES_MAX
-            && let Some(oldest) = waiting.queue.pop_front()
-        {
-            waiting.bytes -= oldest.message.bytes();
+        while let Some(oldest) = waiting.take_excess() {
             self.router.count_slow_loss(&oldest.message);
         }
     }
@@ -184,7 +218,7 @@ impl Relay {
         let (due, left): (VecDeque<_>, _) = all.partition(is_due);
         waiting.queue = left;
         for one in due {
-            waiting.bytes -= one.message.bytes();
+            *waiting.bytes_of(&one) -= one.message.bytes();
             self.deliver(one.message);
         }
     }
@@ -217,6 +251,27 @@ fn decode(mut bytes: Bytes) -> Option<(u64, Message)> {
 mod tests {
     use super::*;
     use crate::codec::packet::{PublishProperties, QoS};
+
+    #[test]
+    fn pictures_that_wait_for_a_frame_displace_only_pictures() {
+        let mut waiting = Waiting::default();
+        let mut dropped = Vec::new();
+        for bytes in [4, 900_001, 900_002, 900_003, 900_004, 900_005, 5] {
+            let mut message = Message::default();
+            message.publish.payload = vec![7; bytes].into();
+            waiting.push(Relayed {
+                after_frame: 1,
+                since_ms: 0,
+                message: message.into(),
+            });
+            dropped.extend(
+                waiting
+                    .take_excess()
+                    .map(|it| it.message.publish.payload.len()),
+            );
+        }
+        assert_eq!(dropped, [900_001]);
+    }
 
     #[test]
     fn a_relayed_message_survives_a_round_trip() {

@@ -47,6 +47,15 @@ impl Lane {
         }
     }
 
+    /// The limit for large messages, if they do not count towards `queue_bytes_max`. Only the live
+    /// lane has one, because what it refuses is lost, whereas the others are sent again.
+    pub(crate) const fn large_bytes_max(self) -> Option<usize> {
+        match self {
+            Lane::Live => Some(4 * MIB),
+            Lane::Control | Lane::Raft | Lane::HandIn | Lane::Copy => None,
+        }
+    }
+
     /// The stream priority for quinn, where higher is more urgent.
     pub(crate) const fn priority(self) -> i32 {
         -(self as i32)

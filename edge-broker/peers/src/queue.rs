@@ -12,6 +12,8 @@ use bytes::Bytes;
 /// messages.
 pub(crate) struct Queue {
     bytes_max: usize,
+    /// The limit for large messages, if they are counted apart from the others.
+    large_bytes_max: Option<usize>,
     state: Mutex<State>,
 }
 
@@ -21,6 +23,8 @@ struct State {
     messages: VecDeque<Bytes>,
     /// The size of the queued messages, including those that are being written.
     bytes: usize,
+    /// The same for the messages that are counted as large, which `bytes` excludes.
+    large_bytes: usize,
     writer: Option<Waker>,
     /// The tasks that are waiting for free capacity.
     senders: Vec<Waker>,
@@ -30,6 +34,8 @@ struct State {
 const GATHERED_BYTES: usize = 256 << 10;
 /// Memory that a message takes beside its bytes, so that empty ones count, too.
 const OVERHEAD_BYTES: usize = 64;
+/// A message above this size is large.
+const LARGE_BYTES: usize = 16 << 10;
 
 fn cost(message: &Bytes) -> usize {
     message.len() + OVERHEAD_BYTES
@@ -37,9 +43,11 @@ fn cost(message: &Bytes) -> usize {
 
 impl Queue {
     /// Creates a closed queue. Once opened, it accepts messages until `bytes_max` are queued.
-    pub fn new(bytes_max: usize) -> Queue {
+    /// With `large_bytes_max`, large messages have that limit instead, and displace no small ones.
+    pub fn new(bytes_max: usize, large_bytes_max: Option<usize>) -> Queue {
         Queue {
             bytes_max,
+            large_bytes_max,
             state: Mutex::default(),
         }
     }
@@ -56,10 +64,12 @@ impl Queue {
     /// Appends a message. Returns `false` if there is no link or the queue is full.
     pub fn push(&self, message: Bytes) -> bool {
         let mut state = self.state();
-        if !state.is_open || state.bytes >= self.bytes_max {
+        let is_open = state.is_open;
+        let (bytes, bytes_max) = self.count_for(&message, &mut state);
+        if !is_open || *bytes >= bytes_max {
             return false;
         }
-        state.bytes += cost(&message);
+        *bytes += cost(&message);
         state.messages.push_back(message);
         let writer = state.writer.take();
         drop(state);
@@ -67,6 +77,14 @@ impl Queue {
             writer.wake();
         }
         true
+    }
+
+    /// The count that a message belongs to, and its limit.
+    fn count_for<'s>(&self, message: &Bytes, state: &'s mut State) -> (&'s mut usize, usize) {
+        match self.large_bytes_max {
+            Some(bytes_max) if message.len() > LARGE_BYTES => (&mut state.large_bytes, bytes_max),
+            _ => (&mut state.bytes, self.bytes_max),
+        }
     }
 
     /// Waits for messages and takes at least one. They count towards the limit until they are
@@ -94,7 +112,9 @@ impl Queue {
     /// Records that these messages are in flight.
     pub fn wrote(&self, messages: &[Bytes]) {
         let mut state = self.state();
-        state.bytes -= messages.iter().map(cost).sum::<usize>();
+        for message in messages {
+            *self.count_for(message, &mut state).0 -= cost(message);
+        }
         if state.bytes < self.bytes_max {
             let senders = mem::take(&mut state.senders);
             drop(state);
@@ -102,7 +122,7 @@ impl Queue {
         }
     }
 
-    /// Waits until `push` would succeed, or the link has ended. This is cancel-safe.
+    /// Waits until `push` would take a small message, or the link has ended. This is cancel-safe.
     pub async fn wait_for_capacity(&self) {
         poll_fn(|cx| self.poll_capacity(cx)).await;
     }
@@ -132,10 +152,11 @@ mod tests {
     use smol::future::{block_on, poll_once, zip};
 
     use super::*;
+    use crate::Lane;
 
     #[test]
     fn a_full_queue_refuses_until_messages_have_left() {
-        let queue = Queue::new(1000);
+        let queue = Queue::new(1000, None);
         let message = Bytes::from(vec![7; 900]);
         assert!(!queue.push(message.clone()), "there is no link");
         queue.reset(true);
@@ -152,8 +173,19 @@ mod tests {
     }
 
     #[test]
+    fn pictures_on_the_live_lane_leave_its_space_to_small_messages() {
+        let queue = Queue::new(Lane::Live.queue_bytes_max(), Lane::Live.large_bytes_max());
+        queue.reset(true);
+        let picture = Bytes::from(vec![7; 900_000]);
+        assert_eq!((0..9).filter(|_| queue.push(picture.clone())).count(), 5);
+        assert!((0..1000).all(|_| queue.push(Bytes::from_static(b"open"))));
+        queue.wrote(&block_on(queue.take()));
+        assert!(queue.push(picture));
+    }
+
+    #[test]
     fn empty_messages_fill_it_too() {
-        let queue = Queue::new(1000);
+        let queue = Queue::new(1000, None);
         queue.reset(true);
         let taken = (0..1000).filter(|_| queue.push(Bytes::new())).count();
         assert_eq!(taken, 16);
@@ -161,7 +193,7 @@ mod tests {
 
     #[test]
     fn closing_the_queue_wakes_waiting_senders() {
-        let queue = Queue::new(1);
+        let queue = Queue::new(1, None);
         queue.reset(true);
         assert!(queue.push(Bytes::from_static(b"x")));
         block_on(async {

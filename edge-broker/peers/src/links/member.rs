@@ -74,7 +74,8 @@ impl Member {
             store_id: peer.store_id,
             key: peer.key,
             addresses: Mutex::new(peer.addresses.clone()),
-            queues: Lane::ALL.map(|lane| Queue::new(lane.queue_bytes_max())),
+            queues: Lane::ALL
+                .map(|lane| Queue::new(lane.queue_bytes_max(), lane.large_bytes_max())),
             link: Mutex::default(),
             hints: bounded(1),
             open_calls: AtomicUsize::default(),
