@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use edge_site::{Compression, Record};
+use edge_site::{Compression, Header, Record};
 use serde_json::{Value, json};
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Hello, SOON};
 use test_support::page::Tab;
 use test_support::raw_kafka::groups::Member;
 use test_support::raw_kafka::topics::{batch, batch_of, producing, record};
-use test_support::{scratch_in_memory, wait_until};
+use test_support::{picture, scratch_in_memory, wait_until};
 
 use super::{column, operator};
 
@@ -128,6 +128,49 @@ fn the_tree_has_the_last_value_of_each_topic_and_follows() {
     device.publish_acked("hall/press", b"stopped");
     let timeout = SOON + Duration::from_secs(2);
     wait_until("the new value", timeout, || values()[1] == "stopped");
+}
+
+/// The value that the tree shows for a topic of one level.
+fn last_value(tab: &Tab, topic: &str) -> Value {
+    let tree = tab.ok("messages/tree", &json!({ "filter": topic }));
+    tree["items"][0]["last"]["value"].clone()
+}
+
+#[test]
+fn pictures_hide_no_value_that_came_before_them_from_the_tree() {
+    let gateway = Gateway::fresh();
+    let mut device = gateway.connect(&Hello::v3("device"));
+    device.publish_acked("door", b"shut");
+    let tab = operator(&gateway);
+    assert_eq!(last_value(&tab, "door"), "shut");
+    // The second burst takes several refreshes.
+    for (state, pictures) in [("open", 3), ("ajar", 10)] {
+        device.publish_acked("door", state.as_bytes());
+        for _ in 0..pictures {
+            device.publish_acked("camera", &picture(1_500_000));
+        }
+        wait_until(state, 2 * SOON, || last_value(&tab, "door") == state);
+    }
+}
+
+#[test]
+fn the_tree_shows_the_last_record_of_a_partition_whatever_its_date() {
+    let gateway = Gateway::fresh();
+    let mut kafka = gateway.kafka();
+    kafka.create("states", 1, &[]);
+    for (value, ahead_ms) in [("early", 1_800_000), ("1", 0), ("2", 0), ("last", 0)] {
+        let dated = Record {
+            timestamp_ms: door::wall_ms() + ahead_ms,
+            headers: vec![Header {
+                key: "mqtt.topic".into(),
+                value: Some("door".into()),
+            }],
+            ..record(value)
+        };
+        let batch = batch_of(Compression::None, &[dated]);
+        kafka.produce("states", &batch).unwrap();
+    }
+    assert_eq!(last_value(&operator(&gateway), "door"), "last");
 }
 
 #[test]

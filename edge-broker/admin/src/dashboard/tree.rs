@@ -2,11 +2,15 @@
 //!
 //! The publish path does no work for the tree. It is built on demand from the retained messages and
 //! the end of the log, is shared by all pages, and is dropped when no longer used.
+//!
+//! Each refresh reads the new records, newest first and within a budget. What it does not reach is
+//! kept as a gap and read later, so that large messages hide no value that came before them.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
 use door::rights::{Action, Resource};
+use edge_site::TopicPartition;
 use routes::View;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -29,6 +33,8 @@ const VALUE_BYTES_MAX: usize = 100;
 
 const RETAINED_MAX: usize = 5000;
 const LOOK_BACK_BYTES: usize = 8_000_000;
+/// Beyond this many gaps, the two oldest are merged, and what lies between them is read again.
+const GAPS_MAX: usize = 8;
 const REFRESH_INTERVAL: Duration = Duration::from_millis(1900);
 const UNUSED_MAX: Duration = Duration::from_secs(60);
 
@@ -52,9 +58,12 @@ pub struct TreeRequest {
 /// The last value of an MQTT topic.
 #[derive(Serialize)]
 struct LastValue {
-    /// The pass over the log that found this value. A later pass wins, regardless of timestamps.
+    /// The pass over the log that this value belongs to.
     #[serde(skip)]
     pass: u64,
+    /// The partition and offset of its record, or `None` if it comes from the retained messages.
+    #[serde(skip)]
+    position: Option<(TopicPartition, i64)>,
     /// Whether an empty retained message has cleared the topic. The entry is hidden rather than
     /// removed, so that no older value reappears.
     #[serde(skip)]
@@ -77,6 +86,13 @@ struct Row<'t> {
     first: &'t str,
 }
 
+/// The records that a pass did not reach within its budget.
+struct Gap {
+    pass: u64,
+    after: Positions,
+    before: Positions,
+}
+
 #[derive(Default)]
 pub struct Tree {
     topics: BTreeMap<String, LastValue>,
@@ -86,6 +102,8 @@ pub struct Tree {
     refreshed: Option<Instant>,
     /// The offsets from which the next refresh reads.
     after: Positions,
+    /// The gaps before `after`, oldest first.
+    gaps: Vec<Gap>,
     /// How far back the log has been read.
     scanned: Progress,
 }
@@ -131,22 +149,68 @@ impl Tree {
         let mut query = SearchRequest::default();
         if further && self.refreshed.is_some() {
             query.before = Some(self.scanned.before.clone());
-            self.scanned = self.read(app, &query, 0).await?.0;
+            self.scanned = self.read(app, &query, 0, LOOK_BACK_BYTES).await?.0;
             return Ok(());
         }
         match self.refreshed {
             Some(at) if at.elapsed() < REFRESH_INTERVAL => return Ok(()),
             Some(_) => {
-                self.passes += 1;
-                query.after = Some(self.after.clone());
-                self.after = self.read(app, &query, self.passes).await?.1;
+                self.follow(app).await?;
+                self.read_gaps(app).await?;
             }
             None => {
-                (self.scanned, self.after) = self.read(app, &query, 0).await?;
+                (self.scanned, self.after) = self.read(app, &query, 0, LOOK_BACK_BYTES).await?;
                 self.add_retained(app).await?;
             }
         }
         self.refreshed = Some(Instant::now());
+        Ok(())
+    }
+
+    /// Reads the records that have arrived since the last refresh.
+    async fn follow(&mut self, app: &App) -> Result<(), Refused> {
+        self.passes += 1;
+        let query = SearchRequest {
+            after: Some(self.after.clone()),
+            ..SearchRequest::default()
+        };
+        let (progress, ends) = self
+            .read(app, &query, self.passes, FOLLOW_BYTES_MAX)
+            .await?;
+        let after = std::mem::replace(&mut self.after, ends);
+        if !progress.complete {
+            self.gaps.push(Gap {
+                pass: self.passes,
+                after,
+                before: progress.before,
+            });
+        }
+        if self.gaps.len() > GAPS_MAX {
+            let second = self.gaps.remove(1);
+            self.gaps[0].before = second.before;
+        }
+        Ok(())
+    }
+
+    /// Reads the gaps, newest first, until one of them outlasts the budget.
+    async fn read_gaps(&mut self, app: &App) -> Result<(), Refused> {
+        let mut bytes_left = LOOK_BACK_BYTES;
+        while let Some(gap) = self.gaps.last() {
+            let query = SearchRequest {
+                after: Some(gap.after.clone()),
+                before: Some(gap.before.clone()),
+                ..SearchRequest::default()
+            };
+            let (progress, _) = self.read(app, &query, gap.pass, bytes_left).await?;
+            bytes_left = bytes_left.saturating_sub(progress.read_bytes);
+            if let Some(gap) = self.gaps.pop()
+                && !progress.complete
+            {
+                let before = progress.before;
+                self.gaps.push(Gap { before, ..gap });
+                break;
+            }
+        }
         Ok(())
     }
 
@@ -157,30 +221,25 @@ impl Tree {
         app: &App,
         query: &SearchRequest,
         pass: u64,
+        bytes_max: usize,
     ) -> Result<(Progress, Positions), Refused> {
         let (spans, ends) = messages::spans(app, &messages::topics(app, "")?, query).await;
-        // The offset breaks ties between records with the same timestamp.
-        let mut offsets = BTreeMap::new();
-        let pick = |_: &Span, view: &View<'_>| {
+        let pick = |span: &Span, view: &View<'_>| {
             // Skip the output of rules, which is not the device's own value. Also skip records that
             // need read rights to other MQTT topics, because all visitors share the tree and only a
             // value's own topic is checked.
             if view.rule().is_some() || view.input_topics().next().is_some() {
                 return None;
             }
-            let record = &view.record;
             let key = self.key_for(std::str::from_utf8(view.topic()?).ok()?)?;
-            let rank = (pass, record.timestamp_ms, record.offset);
-            let offset = offsets.get(&key).copied().unwrap_or(i64::MAX);
+            let partition = span.topic.partition(span.partition);
             let current = self.topics.get(&key);
-            if current.is_none_or(|it| rank > (it.pass, it.timestamp_ms, offset)) {
-                offsets.insert(key.clone(), record.offset);
-                self.topics.insert(key, LastValue::of(view, pass));
+            if current.is_none_or(|it| it.is_before(view, partition, pass)) {
+                self.topics
+                    .insert(key, LastValue::of(view, partition, pass));
             }
             None::<()>
         };
-        let follows = query.after.as_ref();
-        let bytes_max = follows.map_or(LOOK_BACK_BYTES, |_| FOLLOW_BYTES_MAX);
         let (_, progress) = Walk::new(app, bytes_max, pick).run(spans, 1).await;
         Ok((progress, ends))
     }
@@ -198,6 +257,7 @@ impl Tree {
             if let Some((key, bytes)) = self.key_for(&message.topic).zip(bytes) {
                 self.topics.entry(key).or_insert(LastValue {
                     pass: 0,
+                    position: None,
                     is_cleared: false,
                     timestamp_ms: message.stored_ms.unwrap_or_default(),
                     value: truncated(&bytes, VALUE_BYTES_MAX),
@@ -270,11 +330,21 @@ impl<'t> Row<'t> {
 }
 
 impl LastValue {
-    fn of(view: &View<'_>, pass: u64) -> LastValue {
+    /// Whether a record is later than this value. Within a partition the offset decides, because
+    /// a client chooses its own timestamps. Otherwise the pass does, and then the timestamp.
+    fn is_before(&self, view: &View<'_>, partition: TopicPartition, pass: u64) -> bool {
+        match self.position {
+            Some((own, offset)) if own == partition => offset < view.record.offset,
+            _ => (self.pass, self.timestamp_ms) < (pass, view.record.timestamp_ms),
+        }
+    }
+
+    fn of(view: &View<'_>, partition: TopicPartition, pass: u64) -> LastValue {
         let record = &view.record;
         let value = record.value.unwrap_or_default();
         LastValue {
             pass,
+            position: Some((partition, record.offset)),
             is_cleared: value.is_empty() && view.is_retained(),
             timestamp_ms: record.timestamp_ms,
             value: truncated(value, VALUE_BYTES_MAX),
@@ -293,6 +363,7 @@ mod tests {
         for name in ["a-b", "a/x/1", "a", "a/x/2", "a/secret", "/lead", "a//y"] {
             let last = LastValue {
                 pass: 0,
+                position: None,
                 is_cleared: false,
                 timestamp_ms: 0,
                 value: Blob::new(b""),
