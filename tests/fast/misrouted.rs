@@ -77,10 +77,12 @@ fn a_record_whose_header_is_routed_elsewhere_is_withheld_and_counted_once_if_the
 }
 
 /// Topics, and the headers that their records have beside `mqtt.topic`.
-const COPIES: [(&str, &str); 9] = [
+const COPIES: [(&str, &str); 11] = [
     ("retry", "mqtt.client_id retry_topic-attempts"),
     ("retry", "mqtt.client_id kafka_dlt-original-topic"),
     ("retry", "mqtt.client_id edge-src __connect.errors.topic"),
+    ("retry", "mqtt.client_id dead-letter-reason"),
+    ("retry", "mqtt.client_id delayed-retry-count"),
     ("retry", "kafka_exception-fqcn"),
     ("plain", "mqtt.client_id"),
     ("of.hmi-retry", "mqtt.client_id"),
@@ -129,12 +131,12 @@ fn copies_with_error_headers_are_always_withheld_and_plain_ones_by_the_key() {
     let upstream = Gateway::fresh();
     let settings = format!("{OUT}{ROUTES}");
     let mut bridged = Bridged::start(Upstream::at(upstream.mqtt(), "5"), &settings);
-    for (topic, _) in &COPIES[3..] {
+    for (topic, _) in &COPIES[5..] {
         bridged.gateway.command(&format!("topic create {topic}"));
     }
-    expect_copies_from(4, &mut bridged);
-    bridged.reload_with("[mqtt]\nwithhold_copies = true\n");
     expect_copies_from(6, &mut bridged);
+    bridged.reload_with("[mqtt]\nwithhold_copies = true\n");
+    expect_copies_from(8, &mut bridged);
     for words in [
         "to retry: they have error headers",
         "to plain: they are published again",

@@ -11,7 +11,7 @@ use crate::Routes;
 use crate::record::mqtt_topic;
 
 /// The prefixes of the headers that frameworks add to a record that a consumer failed to process.
-const ERROR_HEADERS: [&[u8]; 7] = [
+const ERROR_HEADERS: [&[u8]; 9] = [
     // Spring for Apache Kafka has one set for dead-letter topics, and others for retry topics.
     b"kafka_dlt-",
     b"kafka_exception-",
@@ -19,6 +19,9 @@ const ERROR_HEADERS: [&[u8]; 7] = [
     b"retry_topic-",
     // Spring Cloud Stream.
     b"x-exception-fqcn",
+    // SmallRye, which Quarkus uses.
+    b"dead-letter-reason",
+    b"delayed-retry-count",
     b"__connect.errors.",
     b"__streams.errors.",
 ];
