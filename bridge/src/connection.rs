@@ -36,7 +36,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use bytes::{Buf, BytesMut};
+use bytes::BytesMut;
 use door::accounts::QuotaLease;
 use door::wall_ms;
 use edge_site::{AppendRequest, Held, LossCause, Pressure, Ticket, TryAppendError, Urgency};
@@ -324,16 +324,15 @@ impl<S: Transport> Connection<S> {
     /// Writes to the socket until it would block. Returns whether there was progress.
     fn poll_write(&mut self, cx: &mut Context) -> bool {
         let mut progress = false;
-        let transmit = self.protocol.transmit();
-        self.transmit_bytes = self.transmit_bytes.max(transmit.capacity());
-        while !transmit.is_empty() {
+        self.transmit_bytes = self.transmit_bytes.max(self.protocol.transmit().capacity());
+        while let unsent @ [_, ..] = self.protocol.unsent() {
             if self.write_failed {
-                transmit.clear();
-                break;
+                self.protocol.handle_written(unsent.len());
+                continue;
             }
-            match Pin::new(&mut self.stream).poll_write(cx, transmit) {
+            match Pin::new(&mut self.stream).poll_write(cx, unsent) {
                 Poll::Pending => break,
-                Poll::Ready(Ok(count)) if count > 0 => transmit.advance(count),
+                Poll::Ready(Ok(count)) if count > 0 => self.protocol.handle_written(count),
                 // The client is gone, but packets that it sent before are still read.
                 Poll::Ready(_) => self.write_failed = true,
             }

@@ -6,6 +6,7 @@
 //!         └─▶ catch_up, for a session that is behind ────▶ connection
 //! ```
 
+pub(crate) mod admission;
 pub(crate) mod catch_up;
 pub(crate) mod dispatcher;
 pub(crate) mod shared;

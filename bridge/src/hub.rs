@@ -26,6 +26,7 @@ use door::Live;
 use door::accounts::Accounts;
 use edge_site::{AckLevel, AppendRequest, Site, Ticket, TryAppendError, Urgency};
 use routes::{Routes, RuleTriggers};
+use smol::lock::Semaphore;
 
 use crate::config::BridgeConfig;
 use crate::message::expiry::Expiry;
@@ -42,6 +43,10 @@ use crate::session::will::Wills;
 use crate::spool::Spool;
 use crate::subscription::Subscriptions;
 use crate::subscription::sys::Sys;
+
+/// How many sessions may read the log at the same time. A read can return a large message, which is
+/// charged to the memory budget only afterwards.
+const READS_MAX: usize = 4;
 
 /// The state shared by all connections.
 pub(crate) struct Hub {
@@ -63,6 +68,7 @@ pub(crate) struct Hub {
     pub(crate) sys: Sys,
     pub(crate) requests: ReadRequests,
     pub(crate) rule_triggers: OnceLock<Arc<dyn RuleTriggers>>,
+    read_turns: Arc<Semaphore>,
     submit: Waker,
 }
 
@@ -129,6 +135,7 @@ impl Hub {
             sys: Sys::default(),
             rule_triggers: OnceLock::new(),
             requests: ReadRequests::default(),
+            read_turns: Arc::new(Semaphore::new(READS_MAX)),
         };
         hub.set_presence(&hub.config.get());
         hub
@@ -175,6 +182,19 @@ impl Hub {
     pub(crate) fn request_commit(&self) {
         let empty = AppendRequest::records(Vec::new(), AckLevel::Disk);
         drop(self.try_append(empty, Urgency::Unhurried));
+    }
+
+    /// Runs a session's read of the log when its turn comes. The read is a task of its own, because
+    /// a session does not poll it while its client takes nothing, and must not keep the turn.
+    pub(crate) fn read_in_turn<T: Send + 'static>(
+        &self,
+        read: impl Future<Output = T> + Send + 'static,
+    ) -> smol::Task<T> {
+        let turns = self.read_turns.clone();
+        door::background::spawn(async move {
+            let _turn = turns.acquire().await;
+            read.await
+        })
     }
 
     /// Spawns a task that is vital to the gateway on the connections' thread.

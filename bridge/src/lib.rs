@@ -26,6 +26,7 @@ mod listener;
 mod message;
 mod metrics;
 mod order;
+mod payloads;
 mod poll;
 mod presence;
 mod protocol;

@@ -67,6 +67,9 @@ impl Message {
 /// The approximate memory of a delivery, excluding its strings and payload.
 pub(crate) const ENTRY_BYTES: usize = 200;
 
+/// A payload above this size is large: the sessions that get it share it (see `payloads`).
+pub(crate) const LARGE_PAYLOAD_BYTES: usize = 128 << 10;
+
 /// One message for one session.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Delivery {
@@ -132,9 +135,27 @@ impl fmt::Debug for Lease {
 }
 
 impl Delivery {
-    /// The memory of the delivery. A shared message is counted in full for each recipient.
+    /// The size of the delivery, with all of its message.
     pub(crate) fn bytes(&self) -> usize {
         ENTRY_BYTES + self.message.bytes() + size_of_val(&self.subscription_ids[..])
+    }
+
+    /// The memory that its session is charged for, which excludes a large payload. A small message
+    /// is counted in full for each recipient.
+    pub(crate) fn own_bytes(&self) -> usize {
+        self.bytes() - self.shared_bytes()
+    }
+
+    /// The size of its payload if that is large, or else 0.
+    pub(crate) fn shared_bytes(&self) -> usize {
+        match self.has_large_payload() {
+            true => self.message.publish.payload.len(),
+            false => 0,
+        }
+    }
+
+    pub(crate) fn has_large_payload(&self) -> bool {
+        self.message.publish.payload.len() > LARGE_PAYLOAD_BYTES
     }
 }
 
@@ -431,6 +452,10 @@ impl<'r> MqttRecord<'r> {
         number(broker_headers.find(|(name, _)| *name == EXPIRY_S)?.1?)
     }
 
+    pub(crate) fn has_large_payload(&self) -> bool {
+        self.record.value.map_or(0, <[u8]>::len) > LARGE_PAYLOAD_BYTES
+    }
+
     /// Whether this client is in the message's audience.
     pub(crate) fn is_for(&self, client_id: &[u8]) -> bool {
         let is_among = |ids: &[u8]| ids.split(|byte| *byte == 0).any(|id| id == client_id);
@@ -608,15 +633,24 @@ fn number<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
 }
 
 /// An allocation that parts of messages are copied into; another one follows when it is full.
+///
+/// A large payload gets an allocation of its own, so that it is freed when an equal one takes its
+/// place.
 struct Arena(BytesMut);
 
 impl Arena {
     fn sized(bytes: usize) -> Arena {
-        Arena(BytesMut::with_capacity(bytes))
+        match bytes > LARGE_PAYLOAD_BYTES {
+            true => Arena(BytesMut::new()),
+            false => Arena(BytesMut::with_capacity(bytes)),
+        }
     }
 
     #[inline]
     fn copy(&mut self, part: &[u8]) -> Bytes {
+        if part.len() > LARGE_PAYLOAD_BYTES {
+            return Bytes::copy_from_slice(part);
+        }
         self.0.extend_from_slice(part);
         self.0.split().freeze()
     }

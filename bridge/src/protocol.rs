@@ -34,8 +34,8 @@ pub(crate) use self::acks::Queued;
 use self::acks::{AckQueue, Answer};
 pub(crate) use self::connect::{CLIENT_ID_BYTES_MAX, Limits, Opened, admit};
 pub(crate) use self::disconnect::{Cause, Close};
-use self::outbound::Aliases;
 pub(crate) use self::outbound::TooLarge;
+use self::outbound::{Aliases, LargeTransmit};
 pub(crate) use self::pending_acks::PendingAck;
 pub(crate) use self::quota::MEMORY_BYTES_MAX;
 use self::quota::Quota;
@@ -108,6 +108,8 @@ pub(crate) struct Protocol {
     refusals: Refusals,
     budget: Quota,
     transmit: BytesMut,
+    /// The bytes that are sent before those in `transmit`, while a large payload is on its way.
+    large: Option<Box<LargeTransmit>>,
     /// The size of the last message that was written to `transmit`.
     last_message_bytes: u32,
 }
@@ -179,14 +181,15 @@ impl Protocol {
         self.alias_bytes = 0;
     }
 
-    /// The transmit buffer. The caller removes the bytes that it has written from the front.
+    /// The transmit buffer. Bytes for the socket come from `unsent`, because a large payload
+    /// bypasses this buffer.
     pub(crate) fn transmit(&mut self) -> &mut BytesMut {
         &mut self.transmit
     }
 
-    /// How many bytes wait for the socket.
+    /// How many bytes wait for the socket, apart from a large payload.
     pub(crate) fn transmit_bytes(&self) -> usize {
-        self.transmit.len()
+        self.transmit.len() + self.large.as_ref().map_or(0, |large| large.head.len())
     }
 
     /// Handles a packet from the client.

@@ -46,6 +46,7 @@ use crate::codec::packet::Will;
 use crate::config::MqttConfig;
 use crate::message::{name, string};
 use crate::metrics::Monitor;
+use crate::payloads::Payloads;
 use crate::protocol::{Opened, Session};
 use crate::router::Router;
 use crate::subscription::Subscriptions;
@@ -59,6 +60,8 @@ pub(crate) struct SessionStore {
     router: Arc<Router>,
     subscriptions: Arc<Subscriptions>,
     pub(crate) limits: limits::SessionLimits,
+    /// The large payloads of all sessions, whether persistent or not.
+    pub(crate) payloads: Arc<Payloads>,
     /// The sessions by client id.
     known: Mutex<HashMap<Bytes, SessionEntry>>,
     /// The groups of shared subscriptions.
@@ -159,6 +162,7 @@ impl SessionStore {
         mqtt: &MqttConfig,
     ) -> SessionStore {
         SessionStore {
+            payloads: Payloads::new(site.memory().doors()),
             unread: unread::Unread::new(&site),
             claims: Arc::new(Claims::new(site.members().list.is_empty())),
             site,
@@ -246,8 +250,7 @@ impl SessionStore {
 
     fn mailbox(&self, client_id: &Bytes) -> Arc<Mailbox> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let held = self.site.memory().doors().clone();
-        Arc::new(Mailbox::new(id, client_id.clone(), held))
+        Arc::new(Mailbox::new(id, client_id.clone(), self.payloads.clone()))
     }
 
     fn take(&self, client_id: &Bytes) -> Taken {

@@ -31,8 +31,8 @@ use self::walk::OVERLONG_VARINT;
 pub(crate) use connect::{ConnectRefusal, put_length, refuse_unread};
 pub(crate) use decode::decode_connect;
 pub(crate) use publishing::{
-    Alias, Delivered, PLAIN_PUBACK_BYTES, encode_publish, publish_bytes, publish_of,
-    put_plain_puback, take_plain_puback,
+    Alias, Delivered, PLAIN_PUBACK_BYTES, encode_publish, encode_publish_head, publish_bytes,
+    publish_of, put_plain_puback, take_plain_puback,
 };
 
 /// Returns the lengths of the first packet's fixed header and of the whole packet, or `None` if

@@ -268,8 +268,29 @@ pub(crate) fn encode_publish(
     delivery: Delivered,
     buffer: &mut BytesMut,
 ) {
+    put_publish(version, publish, delivery, &publish.payload, buffer);
+}
+
+/// Writes a PUBLISH without its payload, which the caller has to send next.
+pub(crate) fn encode_publish_head(
+    version: Version,
+    publish: &Publish,
+    delivery: Delivered,
+    buffer: &mut BytesMut,
+) {
+    put_publish(version, publish, delivery, &[], buffer);
+}
+
+/// `payload` is the part of the message's payload that goes into the buffer.
+fn put_publish(
+    version: Version,
+    publish: &Publish,
+    delivery: Delivered,
+    payload: &[u8],
+    buffer: &mut BytesMut,
+) {
     let (remaining, properties) = publish_remaining(version, publish, delivery);
-    buffer.reserve(5 + remaining);
+    buffer.reserve(5 + remaining - publish.payload.len() + payload.len());
     let flags =
         u8::from(delivery.retain) | ((delivery.qos as u8) << 1) | (u8::from(delivery.dup) << 3);
     // The methods of `BufMut` are not inlined, and would call `memcpy` for each byte.
@@ -287,7 +308,7 @@ pub(crate) fn encode_publish(
         }
         put_properties(publish.properties.as_deref(), delivery, buffer);
     }
-    buffer.extend_from_slice(&publish.payload);
+    buffer.extend_from_slice(payload);
 }
 
 fn properties_bytes(properties: Option<&PublishProperties>, ids: &[u32]) -> usize {

@@ -141,7 +141,7 @@ impl<S: Transport> Connection<S> {
         let reads = self.catch_up.is_some() || self.spool.is_some();
         let is_behind = reads && self.protocol.has_window();
         let wants = is_behind || self.may_send_retained();
-        let is_sending = self.protocol.transmit_bytes() > 0;
+        let is_sending = !self.protocol.unsent().is_empty();
         let permit = &mut self.permits.get_or_insert_default().fetch;
         if !(wants || (is_sending && permit.is_held())) {
             *permit = Permit::None;

@@ -124,7 +124,7 @@ impl<S: Transport> Connection<S> {
     async fn flush(&mut self) {
         let work = until(|cx| {
             self.poll_write(cx);
-            self.protocol.transmit().is_empty()
+            self.protocol.unsent().is_empty()
         });
         within(FLUSH_TIMEOUT, work).await;
     }

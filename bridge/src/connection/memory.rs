@@ -7,9 +7,10 @@
 //! | publishes in flight | `IN_FLIGHT_BYTES_MAX` and one append | by the site, as its queue |
 //! | acknowledgements that wait for `site` or `central` | the client's own window | yes |
 //! | bytes that wait to be written | `TRANSMIT_BYTES_HIGH` and one message (1) | yes |
-//! | its mailbox | twice `QUEUE_BYTES_MAX`; an empty queue takes one message | yes |
+//! | its mailbox | `QUEUE_BYTES_MAX` or one message for each kind, and `LARGE_BYTES_MAX` | yes |
 //! | its reads from the log or the spool | `PIECE_BYTES_MAX`, and one read or frame | yes |
 //! | retained messages on their way to it | a page of topics, and `MESSAGES_BYTES_MAX` (2) | yes |
+//! | large payloads in any of these | as above | once for all clients, by `payloads` |
 //! | its topic aliases | `TOPIC_ALIAS_MAX` topics | yes |
 //! | cached routes of its MQTT topics | `CACHED_TOPICS_MAX` entries (3) | yes |
 //! | the connection itself, TLS and WebSocket | `footprint` | as a connection |
@@ -62,6 +63,8 @@ impl<S: Transport> Connection<S> {
         let (metrics, session) = (&self.mailbox.metrics, self.protocol.session());
         metrics.subscriptions.set(session.filters().len() as u64);
         metrics.in_flight.set(self.protocol.in_flight() as u64);
+        let unsent_bytes = self.protocol.unsent_payload_bytes();
+        metrics.unsent_payload_bytes.set(unsent_bytes as u64);
         self.charge_session();
         if self.mailbox.note_held(self.held_bytes()) {
             self.hub.clients.disconnect_largest();
@@ -99,7 +102,8 @@ impl<S: Transport> Connection<S> {
     fn sending_bytes(&self) -> usize {
         let waiting = self.protocol.transmit_bytes();
         let layers = self.registered.as_ref().map_or(0, |one| one.layers);
-        waiting.max(self.transmit_bytes) + layers * waiting.min(READ_BYTES)
+        let piece_bytes = READ_BYTES.min(waiting + self.protocol.unsent_payload_bytes());
+        waiting.max(self.transmit_bytes) + layers * piece_bytes
     }
 
     /// The memory of the publishes that wait for capacity or for a topic. A publish that waits for

@@ -386,6 +386,11 @@ fn close_for(signal: Signal) -> Close {
             let close = Close::gateway(Reason::QUOTA_EXCEEDED, what);
             return close.by(Limit::of("memory.bytes_max"));
         }
+        Signal::Stalled => {
+            let what = "it has stopped reading a large message, and others wait for that memory";
+            let close = Close::gateway(Reason::QUOTA_EXCEEDED, what);
+            return close.by(Limit::of("memory.bytes_max"));
+        }
         Signal::Stop => (Reason::SERVER_SHUTTING_DOWN, "the gateway is stopping"),
         Signal::Kicked | Signal::Forgotten => (
             Reason::ADMINISTRATIVE_ACTION,

@@ -15,6 +15,7 @@ use edge_site::{LogPosition, ReadError, RecordBatch, TopicId, TopicPartition};
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 
 use crate::codec::packet::QoS;
+use crate::delivery::admission::Admission;
 use crate::hub::Hub;
 use crate::message::{Delivery, Message, MqttRecord};
 use crate::protocol::Subscription;
@@ -43,6 +44,7 @@ pub(crate) struct RetainedStream {
     message_bytes: usize,
     /// A read for the first entry in `wanted`, or a wait for the dispatcher to catch up.
     reading: Option<Reading>,
+    admission: Admission,
 }
 
 /// A subscription whose retained messages are not all found yet.
@@ -145,7 +147,8 @@ impl RetainedStream {
                 }
             }
             if !self.wanted.is_empty() {
-                if let Some(delivery) = self.take_first(hub) {
+                ready!(self.admission.poll_ready(hub, session, cx));
+                if let Some(delivery) = self.take_first(hub, session) {
                     return Poll::Ready(Some(delivery));
                 }
             } else if self.next_page(hub, session) {
@@ -199,7 +202,7 @@ impl RetainedStream {
     /// Returns the first message in `wanted`, or starts reading it. The message is skipped if its
     /// topic has a newer one by now, because that is delivered live and must not be followed by an
     /// older state.
-    fn take_first(&mut self, hub: &Hub) -> Option<Delivery> {
+    fn take_first(&mut self, hub: &Hub, session: u64) -> Option<Delivery> {
         let (lookup, first) = (self.current.as_ref()?, self.wanted.front_mut()?);
         let location = hub.retained.index().find(&first.topic, lookup.moment);
         let message = match (location, first.message.clone()) {
@@ -208,7 +211,7 @@ impl RetainedStream {
                 first.offset = Some(offset);
                 let retained = hub.retained.clone();
                 let read = async move { Read::Log(retained.read(offset, READ_BYTES_MAX).await) };
-                self.reading = Some(Box::pin(read));
+                self.reading = Some(Box::pin(hub.read_in_turn(read)));
                 return None;
             }
             (Some(Source::Spooled(proposal)), None) => {
@@ -219,12 +222,19 @@ impl RetainedStream {
         };
         let location = first.offset.zip(hub.retained.index().log);
         let location = location.map(|(offset, topic)| position_of(topic, offset));
-        let delivery = message.and_then(|message| lookup.delivery(message, location));
+        let mut delivery = message.and_then(|message| lookup.delivery(message, location));
+        if let Some(delivery) = &mut delivery
+            && !self.admission.admit(hub, session, delivery)
+        {
+            self.message_bytes -= first.message.take().map_or(0, |message| message.bytes());
+            return None;
+        }
         self.pop();
         delivery
     }
 
     fn pop(&mut self) {
+        self.admission.cancel();
         if let Some(wanted) = self.wanted.pop_front() {
             self.topic_bytes -= wanted.topic.len();
             self.message_bytes -= wanted.message.map_or(0, |message| message.bytes());
@@ -319,7 +329,8 @@ impl Lookup {
 
 fn read_spooled(hub: &Hub, proposal: u64, topic: Bytes) -> Reading {
     let retained = hub.retained.clone();
-    Box::pin(async move { Read::Spool(proposal, retained.read_spooled(proposal, &topic).await) })
+    let read = async move { Read::Spool(proposal, retained.read_spooled(proposal, &topic).await) };
+    Box::pin(hub.read_in_turn(read))
 }
 
 /// The position of a retained message; it has no frame.

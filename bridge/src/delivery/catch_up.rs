@@ -30,6 +30,7 @@ use edge_site::{
 use smol::future::Boxed;
 
 pub(crate) use self::spool::{SpoolReader, decode_from};
+use crate::delivery::admission::Admission;
 use crate::hub::Hub;
 use crate::message::Delivery;
 use crate::read_ahead::Share;
@@ -54,6 +55,7 @@ pub(crate) struct CatchUp {
     /// Deliveries from the current frame that have not been returned yet.
     found: VecDeque<Delivery>,
     found_bytes: usize,
+    admission: Admission,
     /// The last frame that has been searched completely.
     passed: u64,
     /// The delay before retrying after a read error.
@@ -126,6 +128,7 @@ impl CatchUp {
             unshared_until: 0,
             found: VecDeque::new(),
             found_bytes: 0,
+            admission: Admission::default(),
             passed: from.frame.saturating_sub(1),
             pause: None,
             read_in_span: 0,
@@ -161,6 +164,7 @@ impl CatchUp {
                 return Poll::Ready(caught);
             }
             std::task::ready!(self.poll_pause(cx));
+            std::task::ready!(self.admission.poll_ready(hub, mailbox.id, cx));
             self.request_frames(hub, mailbox, filters());
             if std::task::ready!(self.poll_share(hub, mailbox, cx)) {
                 continue;
@@ -267,13 +271,13 @@ impl CatchUp {
     }
 
     fn add_found(&mut self, delivery: Delivery) {
-        self.found_bytes += delivery.bytes();
+        self.found_bytes += delivery.own_bytes();
         self.found.push_back(delivery);
     }
 
     fn take_found(&mut self) -> Option<Delivery> {
         let delivery = self.found.pop_front()?;
-        self.found_bytes -= delivery.bytes();
+        self.found_bytes -= delivery.own_bytes();
         Some(delivery)
     }
 
@@ -297,11 +301,16 @@ impl CatchUp {
             let decoded = decoded.of_proposal(proposal, &hub.spool);
             let is_deleted = table.by_id(first.partition.topic).is_none();
             for (at, record) in decoded.messages(false).filter(|one| may_want(&one.1.topic)) {
-                if self.found_bytes >= bytes_max {
-                    (self.from, self.reader) = (at, Some(reader_at(hub, at, READ_BYTES)));
-                    return;
+                let has_large = self.found.back().is_some_and(Delivery::has_large_payload);
+                if self.found_bytes >= bytes_max || has_large {
+                    return self.resume_at(hub, at);
                 }
-                let delivery = hub.subscriptions.delivery_for(mailbox.id, at, &record);
+                let mut delivery = hub.subscriptions.delivery_for(mailbox.id, at, &record);
+                if let Some(delivery) = &mut delivery
+                    && !self.admission.admit(hub, mailbox.id, delivery)
+                {
+                    return self.resume_at(hub, at);
+                }
                 self.read_in_span += u64::from(delivery.is_some());
                 match delivery {
                     Some(delivery) if mailbox.lock().is_repeat(&delivery, &hub.spool) => {}
@@ -311,7 +320,14 @@ impl CatchUp {
                 }
             }
         }
+        self.admission.cancel();
         self.pass(frame);
+    }
+
+    /// Ends a piece before this record, so that its frame is read again.
+    fn resume_at(&mut self, hub: &Hub, at: LogPosition) {
+        self.from = at;
+        self.reader = Some(reader_at(hub, at, READ_BYTES));
     }
 
     /// Advances past a frame, or past one piece of a frame that commits transactions.
@@ -361,8 +377,17 @@ impl CatchUp {
             return Poll::Ready(Ok(frame));
         }
         if let Some(mut reader) = self.reader.take() {
+            let read = hub.read_in_turn(async move {
+                let frame = reader.next_committed().await;
+                (reader, frame)
+            });
             self.reading = Some(Box::pin(async move {
-                let frame = reader.next().await;
+                let (mut reader, frame) = read.await;
+                let frame = match frame.transpose() {
+                    Some(frame) => frame,
+                    // Waiting for the next commit takes no turn.
+                    None => reader.next().await,
+                };
                 (reader, frame)
             }));
         }

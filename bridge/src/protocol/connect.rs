@@ -210,6 +210,7 @@ impl Protocol {
             refusals: Refusals::default(),
             budget: Quota::default(),
             transmit,
+            large: None,
             last_message_bytes: 0,
         };
         protocol.resume();

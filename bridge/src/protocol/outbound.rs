@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 
 use super::{Protocol, Step};
 use crate::codec::packet::{QoS, Reason, Reply};
-use crate::codec::{Alias, Delivered, encode_publish, publish_bytes};
+use crate::codec::{Alias, Delivered, encode_publish, encode_publish_head, publish_bytes};
 use crate::message::Delivery;
 use crate::protocol::Sending;
 
@@ -25,7 +25,38 @@ const TRANSMIT_BYTES_HIGH: usize = 64 << 10;
 /// If unsent acknowledgements grow the transmit buffer beyond this size, reading stops as well.
 const TRANSMIT_BYTES_MAX: usize = 1 << 20;
 
+/// A large payload that is sent from the memory which its subscribers share.
+pub(super) struct LargeTransmit {
+    /// The packets before the payload, and the beginning of its own.
+    pub(super) head: Bytes,
+    payload: Bytes,
+}
+
 impl Protocol {
+    /// The next bytes for the socket. They are empty only if nothing waits.
+    pub(crate) fn unsent(&self) -> &[u8] {
+        match self.large.as_deref() {
+            Some(large) if large.head.is_empty() => &large.payload,
+            Some(large) => &large.head,
+            None => &self.transmit,
+        }
+    }
+
+    /// Removes the first `count` bytes of `unsent`, which the socket has taken.
+    pub(crate) fn handle_written(&mut self, count: usize) {
+        match self.large.as_deref_mut() {
+            Some(large) if !large.head.is_empty() => large.head.advance(count),
+            Some(large) if count < large.payload.len() => large.payload.advance(count),
+            Some(_) => self.large = None,
+            None => self.transmit.advance(count),
+        }
+    }
+
+    /// How many bytes of a large payload wait for the socket.
+    pub(crate) fn unsent_payload_bytes(&self) -> usize {
+        self.large.as_ref().map_or(0, |large| large.payload.len())
+    }
+
     /// Whether the client reads its acknowledgements fast enough for the gateway to keep reading
     /// from it. The last message does not count, because the client's pings have to be read while
     /// it downloads a large one.
@@ -44,7 +75,7 @@ impl Protocol {
 
     /// Whether the transmit buffer takes another message.
     pub(crate) fn has_capacity(&self) -> bool {
-        self.transmit.len() < TRANSMIT_BYTES_HIGH
+        self.transmit.len() < TRANSMIT_BYTES_HIGH && self.large.is_none()
     }
 
     /// Whether a message at QoS 1 or 2 may be written now.
@@ -102,8 +133,18 @@ impl Protocol {
         {
             self.aliases_out.register(&publish.topic, number);
         }
-        encode_publish(self.version, publish, fields, &mut self.transmit);
-        self.last_message_bytes = bytes as u32;
+        // A message that waited for its packet id can follow another large one, and is then copied.
+        if delivery.has_large_payload() && self.large.is_none() {
+            encode_publish_head(self.version, publish, fields, &mut self.transmit);
+            self.large = Some(Box::new(LargeTransmit {
+                head: self.transmit.split().freeze(),
+                payload: publish.payload.clone(),
+            }));
+            self.last_message_bytes = 0;
+        } else {
+            encode_publish(self.version, publish, fields, &mut self.transmit);
+            self.last_message_bytes = bytes as u32;
+        }
         Ok(())
     }
 

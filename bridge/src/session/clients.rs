@@ -1,6 +1,7 @@
 //! The connected clients. Each client id has one connection, and a newer one takes over.
 
 mod listing;
+mod stalled;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -17,6 +18,7 @@ use smol::lock::Semaphore;
 
 pub use self::listing::ClientInfo;
 pub(crate) use self::listing::ConnectionDetails;
+use self::stalled::StallCheck;
 use crate::codec::packet::{Limit, Reason, Violation};
 use crate::message::name;
 use crate::metrics::Monitor;
@@ -32,6 +34,7 @@ pub(crate) struct Clients {
     next_id: AtomicU64,
     /// The earliest time at which another client may be disconnected to free memory.
     relief_due_ms: AtomicU64,
+    stall_check: Mutex<StallCheck>,
     is_stopping: AtomicBool,
     /// While memory is short, a connection needs one of these to read a large packet to its end.
     pub(crate) read_permits: Arc<Semaphore>,
@@ -58,6 +61,8 @@ pub(crate) enum Signal {
     Outdated,
     /// The gateway is short of memory, and no other client holds as much of it.
     HoldsMost,
+    /// The client has stopped reading, and others wait for the memory of its large message.
+    Stalled,
     /// The gateway is stopping.
     Stop,
     /// An operator disconnects the client.
@@ -196,6 +201,7 @@ impl Clients {
             connected: Mutex::default(),
             next_id: AtomicU64::new(1),
             relief_due_ms: AtomicU64::new(0),
+            stall_check: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             read_permits: Arc::new(Semaphore::new(PERMITS)),
             fetch_permits: Arc::new(Semaphore::new(PERMITS)),

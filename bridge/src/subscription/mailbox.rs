@@ -42,6 +42,7 @@ use self::metrics::ClientMetrics;
 pub(crate) use self::spooled::{InFlight, SpoolCursor};
 use crate::codec::packet::QoS;
 use crate::message::{Delivery, Message};
+use crate::payloads::{Payloads, Shortage};
 use crate::spool::Spool;
 use crate::subscription::backlog::{Backlog, BacklogLimits, SPANS_MAX, SPANS_MIN};
 
@@ -93,6 +94,7 @@ pub(crate) struct Mailbox {
     pub(crate) metrics: ClientMetrics,
     /// Bytes that all connections hold together.
     all_bytes: Arc<Gauge>,
+    pub(crate) payloads: Arc<Payloads>,
 }
 
 /// The outcome of `push_all`.
@@ -135,7 +137,9 @@ pub(crate) struct Contents {
     /// The bytes of large live messages, counted separately so that they do not displace small
     /// ones.
     large_bytes: usize,
-    /// The sum of the four sizes above, as last charged to `all_bytes`. The charge is updated in
+    /// The part of the four sizes above that is large payloads, which `Payloads` charges.
+    shared_bytes: usize,
+    /// The rest of the four sizes, as last charged to `all_bytes`. The charge is updated in
     /// batches.
     counted_bytes: usize,
     /// The last frame that the owner had fully read when it last had to catch up from the log.
@@ -158,8 +162,10 @@ struct Waiting {
     delivery: Delivery,
 }
 
-/// The size limit for each of the four kinds of queued messages that `Contents` counts.
+/// The size limit for each kind of queued messages that `Contents` counts, except the large ones.
 const QUEUE_BYTES_MAX: usize = 256 << 10;
+/// The size limit for large live messages. Several cameras can send a picture at the same moment.
+const LARGE_BYTES_MAX: usize = 8 << 20;
 /// The extra space that shedding frees. Shedding scans the whole queue, so it frees enough for
 /// several messages.
 const SHED_EXTRA_BYTES: usize = QUEUE_BYTES_MAX / 4;
@@ -179,7 +185,8 @@ const LOGGED_PERCENT: usize = 70;
 const SMALL_BYTES_MAX: usize = 2 << 10;
 
 impl Mailbox {
-    pub(crate) fn new(id: u64, client_id: Bytes, all_bytes: Arc<Gauge>) -> Mailbox {
+    pub(crate) fn new(id: u64, client_id: Bytes, payloads: Arc<Payloads>) -> Mailbox {
+        let all_bytes = payloads.doors().clone();
         let contents = Contents {
             queue: VecDeque::new(),
             state: DeliveryState::Live {
@@ -195,6 +202,7 @@ impl Mailbox {
             logged_qos_0_bytes: 0,
             qos_1_bytes: 0,
             large_bytes: 0,
+            shared_bytes: 0,
             counted_bytes: 0,
             read_to: 0,
             counted_removal: 0,
@@ -210,6 +218,7 @@ impl Mailbox {
             external_bytes: AtomicUsize::new(0),
             metrics: ClientMetrics::default(),
             all_bytes,
+            payloads,
         }
     }
 
@@ -227,14 +236,21 @@ impl Mailbox {
         bytes > before
     }
 
-    /// Returns the bytes that disconnecting the client would free, or 0 if it is already being
+    /// Returns the most bytes that disconnecting the client could free, or 0 if it is already being
     /// closed.
     pub(crate) fn held_bytes(&self) -> usize {
         let contents = self.lock();
         if contents.is_closed {
             return 0;
         }
-        contents.queued_bytes() + self.external_bytes.load(Ordering::Relaxed)
+        let unsent_bytes = self.metrics.unsent_payload_bytes.get() as usize;
+        contents.queued_bytes() + unsent_bytes + self.external_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns a value that changes whenever the client takes a message, or a part of a large one.
+    pub(crate) fn progress(&self) -> (u64, u64) {
+        let metrics = &self.metrics;
+        (metrics.sent.get(), metrics.unsent_payload_bytes.get())
     }
 
     /// Adds deliveries to the queue in order.
@@ -251,12 +267,18 @@ impl Mailbox {
             contents.queue = VecDeque::with_capacity(deliveries.size_hint().0);
         }
         let mut guaranteed_capacity = self.guaranteed_capacity(&contents);
-        for (source, delivery) in deliveries {
+        for (source, mut delivery) in deliveries {
             let Some(after_frame) = self.admit_after(&mut contents, source, &delivery) else {
                 continue;
             };
             should_wake = true;
             guaranteed_capacity = guaranteed_capacity.saturating_sub(delivery.bytes());
+            if delivery.has_large_payload() {
+                guaranteed_capacity = 0;
+                if source == Source::Group {
+                    (self.payloads).claim(self.id, &mut delivery, Shortage::Accept);
+                }
+            }
             match guaranteed_capacity > 0 || source == Source::Group {
                 true => contents.add(after_frame, delivery),
                 false => self.push_if_fits(
@@ -295,24 +317,38 @@ impl Mailbox {
         &self,
         contents: &mut Contents,
         (source, after_frame): (Source, u64),
-        delivery: Delivery,
+        mut delivery: Delivery,
         shed: &mut Vec<Delivery>,
     ) {
         contents.count_queue();
-        if self.has_capacity_for(&delivery, contents) {
+        if self.admits(source, &mut delivery, contents) {
             contents.add(after_frame, delivery);
         } else if let Source::Log(from) = source {
             contents.state = DeliveryState::Behind { from };
         } else if delivery.qos == QoS::AtMostOnce {
-            if self.all_bytes.bytes() + delivery.bytes() > self.mailboxes_bytes_max() {
+            let is_memory_short = match delivery.has_large_payload() {
+                true => !self.payloads.has_space_for(delivery.bytes()),
+                false => self.all_bytes.bytes() + delivery.bytes() > self.mailboxes_bytes_max(),
+            };
+            if is_memory_short {
                 self.all_bytes.note_refusal("a message at QoS 0");
             }
             shed.extend(contents.shed_for(&delivery));
-            match self.has_capacity_for(&delivery, contents) {
+            match self.admits(source, &mut delivery, contents) {
                 true => contents.add(after_frame, delivery),
                 false => shed.push(delivery),
             }
         }
+    }
+
+    /// Whether a message fits. If it does, it gets a claim on its large payload.
+    fn admits(&self, source: Source, delivery: &mut Delivery, contents: &Contents) -> bool {
+        let shortage = match source {
+            Source::Log(_) => Shortage::Wait,
+            _ => Shortage::Shed,
+        };
+        self.has_capacity_for(delivery, contents)
+            && self.payloads.claim(self.id, delivery, shortage)
     }
 
     /// Returns the frame that must be delivered before this message, or `None` if the message is
@@ -515,12 +551,12 @@ impl Mailbox {
         is_behind || !contents.backlog.is_counted()
     }
 
-    /// Whether a message fits. If the queue has none of its QoS, any size fits, as long as all
-    /// mailboxes together are within their share.
+    /// Whether the queue has space for a message. If it has none of its QoS, any size fits, as long
+    /// as all mailboxes together are within their share.
     fn has_capacity_for(&self, delivery: &Delivery, contents: &Contents) -> bool {
         let (queued_bytes, bytes_max) = match (delivery.qos, delivery.position) {
             (QoS::AtMostOnce, None) if is_large(delivery) => {
-                (contents.large_bytes, contents.live_bytes_max())
+                (contents.large_bytes, contents.large_bytes_max())
             }
             (QoS::AtMostOnce, None) => (contents.qos_0_bytes, contents.live_bytes_max()),
             (QoS::AtMostOnce, _) => (contents.logged_qos_0_bytes, QUEUE_BYTES_MAX),
@@ -533,7 +569,7 @@ impl Mailbox {
             None => MAILBOXES_PERCENT,
         };
         (queued_bytes == 0 || queued_bytes + bytes <= bytes_max)
-            && all_bytes + bytes <= self.all_bytes.bytes_max() / 100 * percent
+            && all_bytes + delivery.own_bytes() <= self.all_bytes.bytes_max() / 100 * percent
     }
 
     /// Whether all connections together use more memory than the mailboxes' share of the budget.
@@ -637,7 +673,7 @@ impl Contents {
 
     /// Updates the queue's charge against the memory budget.
     pub(crate) fn count_queue(&mut self) {
-        let bytes = self.queued_bytes();
+        let bytes = self.queued_bytes() - self.shared_bytes;
         let before = std::mem::replace(&mut self.counted_bytes, bytes);
         if bytes > before {
             self.all_bytes.add(bytes - before);
@@ -681,6 +717,7 @@ impl Contents {
     fn add(&mut self, after_frame: u64, delivery: Delivery) {
         let bytes = delivery.bytes();
         *self.bytes_of(&delivery) += bytes;
+        self.shared_bytes += delivery.shared_bytes();
         self.queue.push_back(Waiting {
             after_frame,
             after_proposal: self.last_spooled(),
@@ -692,6 +729,7 @@ impl Contents {
     fn release(&mut self, delivery: &Delivery) {
         let bytes = delivery.bytes();
         *self.bytes_of(delivery) -= bytes;
+        self.shared_bytes -= delivery.shared_bytes();
         self.relieve_publishers();
     }
 
@@ -704,16 +742,30 @@ impl Contents {
         }
     }
 
+    /// How many bytes of its own kind are shed for a live message that does not fit.
+    fn excess_bytes_for(&self, delivery: &Delivery) -> usize {
+        let bytes = delivery.bytes();
+        if is_large(delivery) {
+            // Large messages are few, so no more of them are shed than necessary.
+            return match (self.large_bytes + bytes).saturating_sub(self.large_bytes_max()) {
+                // The shared budget is full rather than this mailbox.
+                0 => bytes,
+                excess_bytes => excess_bytes,
+            };
+        }
+        let kept_bytes_max = (QUEUE_BYTES_MAX - SHED_EXTRA_BYTES).saturating_sub(bytes);
+        let excess_bytes = self.qos_0_bytes.saturating_sub(kept_bytes_max);
+        // If the shared budget is full rather than this mailbox, shed a quarter of the queued
+        // bytes.
+        excess_bytes.max(bytes).max(self.qos_0_bytes / 4)
+    }
+
     /// Sheds live QoS 0 messages to free space for `delivery`, and returns them. Messages
     /// superseded by a later one with the same sender and topic are shed first, then the others. In
     /// both cases the oldest go first.
     fn shed_for(&mut self, delivery: &Delivery) -> Vec<Delivery> {
-        let kept_bytes_max = (QUEUE_BYTES_MAX - SHED_EXTRA_BYTES).saturating_sub(delivery.bytes());
-        let (queued_bytes, sheds_large) = (*self.bytes_of(delivery), is_large(delivery));
-        let excess_bytes = queued_bytes.saturating_sub(kept_bytes_max);
-        // If the shared budget is full rather than this mailbox, shed a quarter of the queued
-        // bytes.
-        let mut excess_bytes = excess_bytes.max(delivery.bytes()).max(queued_bytes / 4);
+        let sheds_large = is_large(delivery);
+        let mut excess_bytes = self.excess_bytes_for(delivery);
         let mut seen_topics = HashSet::from([sender_and_topic(delivery)]);
         let mut candidates = Vec::new();
         for (at, Waiting { delivery, .. }) in self.queue.iter().enumerate().rev() {

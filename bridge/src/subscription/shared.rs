@@ -374,7 +374,9 @@ impl Group {
         if outgoing.qos > QoS::AtMostOnce || delivery.position.is_some() || delivery.lease.is_some()
         {
             member.leased += 1;
-            outgoing.lease = Some(self.lease(&mut members, &member.mailbox, delivery.clone()));
+            // A worker may take long to acknowledge, and other sessions must not wait for that.
+            let kept = self.mailbox.payloads.unclaimed(delivery);
+            outgoing.lease = Some(self.lease(&mut members, &member.mailbox, kept));
         }
         let mailbox = member.mailbox.clone();
         members.connected.push_back(member);

@@ -15,6 +15,7 @@ use super::{PAUSE, SPARSE_BYTES, piece_bytes_max};
 use crate::codec::packet::QoS;
 use crate::hub::Hub;
 use crate::message::{Delivery, Lease};
+use crate::payloads::Shortage;
 use crate::router::DecodedBatch;
 use crate::spool::{Proposals, bytes_of};
 use crate::subscription::mailbox::{InFlight, Mailbox};
@@ -79,7 +80,7 @@ impl SpoolReader {
         let current = self.current.iter().map(|current| &current.proposal);
         let proposals = self.ahead.iter().chain(current).map(|one| bytes_of(one));
         proposals
-            .chain(self.found.iter().map(Delivery::bytes))
+            .chain(self.found.iter().map(Delivery::own_bytes))
             .sum()
     }
 
@@ -192,6 +193,10 @@ impl SpoolReader {
                 if let Some(mut found) = hub.subscriptions.delivery_for(mailbox.id, from, &record) {
                     let lease = current.in_flight.lease(proposal.number);
                     (found.position, found.lease) = (None, Some(Arc::new(lease)));
+                    if found.has_large_payload() {
+                        // The proposal is in memory, too, so waiting would free nothing.
+                        (mailbox.payloads).claim_copy(mailbox.id, &mut found, Shortage::Accept);
+                    }
                     bytes += found.bytes();
                     self.found.push_back(found);
                 }

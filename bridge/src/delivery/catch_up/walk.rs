@@ -239,6 +239,10 @@ impl<'a> Walk<'a> {
         if share.held.bytes() >= PIECE_BYTES_MAX >> u8::from(is_new_frame) {
             return share.end_before(at.frame);
         }
+        // The session reads a large message itself, because it may have to wait for memory.
+        if record.has_large_payload() {
+            return share.end_before(at.frame);
+        }
         if let Some(delivery) = self.hub.subscriptions.delivery_for(session, at, record) {
             self.found_bytes += delivery.bytes();
             share.held.set(share.held.bytes() + delivery.bytes());

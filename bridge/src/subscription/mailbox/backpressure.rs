@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use smol::channel::{Receiver, Sender, bounded};
 
-use super::{CROWDED_BYTES, Contents, Mailbox, QUEUE_BYTES_MAX};
+use super::{CROWDED_BYTES, Contents, LARGE_BYTES_MAX, Mailbox, QUEUE_BYTES_MAX};
 
 /// The longest pause. A subscriber that needs more has stalled.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -22,8 +22,8 @@ const DEBT_FACTOR: u32 = 10;
 const DEBT_MAX: Duration = Duration::from_secs(50);
 /// The debt after a stall: a minute passes before the next pause.
 const STALL_DEBT: Duration = Duration::from_secs(110);
-/// The capacity for live messages during a pause. It is larger because each publisher only learns
-/// of the pause by delivering one more message.
+/// The capacity for small live messages during a pause. It is larger because each publisher only
+/// learns of the pause by delivering one more message.
 const PAUSED_BYTES_MAX: usize = 8 * QUEUE_BYTES_MAX;
 
 /// The pauses that one subscriber causes.
@@ -120,7 +120,16 @@ impl Contents {
         }
     }
 
-    /// Returns the capacity for live messages, in bytes.
+    /// Returns the capacity for large live messages, in bytes. A stalled subscriber gets little,
+    /// because old pictures would only delay its newer messages.
+    pub(super) fn large_bytes_max(&self) -> usize {
+        match self.backpressure.as_ref().is_some_and(|one| one.is_stalled) {
+            true => QUEUE_BYTES_MAX,
+            false => LARGE_BYTES_MAX,
+        }
+    }
+
+    /// Returns the capacity for small live messages, in bytes.
     pub(super) fn live_bytes_max(&self) -> usize {
         match self
             .backpressure

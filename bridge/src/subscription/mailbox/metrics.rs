@@ -17,6 +17,8 @@ pub(crate) struct ClientMetrics {
     pub(crate) subscriptions: Gauge,
     /// Messages at QoS 1 and 2 without an acknowledgement, in both directions.
     pub(crate) in_flight: Gauge,
+    /// The bytes of a large payload that the socket has not taken yet.
+    pub(crate) unsent_payload_bytes: Gauge,
     /// The time for which a quota or a rate limit has delayed the client.
     pub(crate) waits: Waits,
 }

@@ -234,11 +234,13 @@ mod tests {
     use super::*;
     use crate::codec::packet::QoS;
     use crate::message::Delivery;
+    use crate::payloads::Payloads;
     use crate::subscription::mailbox::Source;
 
     /// A mailbox for which these proposals wait.
     fn noted(proposals: &[u64]) -> Mailbox {
-        let mailbox = Mailbox::new(1, Bytes::new(), Arc::new(Gauge::new(32 << 20)));
+        let payloads = Payloads::new(&Arc::new(Gauge::new(32 << 20)));
+        let mailbox = Mailbox::new(1, Bytes::new(), payloads);
         proposals.iter().for_each(|one| mailbox.note_spooled(*one));
         mailbox
     }

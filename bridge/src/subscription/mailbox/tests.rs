@@ -71,7 +71,7 @@ fn roomy() -> Arc<Gauge> {
 }
 
 fn mailbox(all_bytes: &Arc<Gauge>) -> Mailbox {
-    Mailbox::new(1, Bytes::from_static(b"dev7"), all_bytes.clone())
+    Mailbox::new(1, Bytes::from_static(b"dev7"), Payloads::new(all_bytes))
 }
 
 #[test]
@@ -119,11 +119,21 @@ fn a_live_message_for_a_session_that_reads_the_log_comes_behind_its_frame() {
 fn a_live_message_for_which_there_is_no_room_takes_that_of_an_older_one() {
     let all_bytes = roomy();
     let mailbox = mailbox(&all_bytes);
-    assert!(mailbox.live("large", 1_000_000).is_empty());
+    assert!(mailbox.live("large", 4_000_000).is_empty());
     assert!(mailbox.live("small", 1).is_empty());
-    assert_eq!(mailbox.live("larger", 2_000_000), ["large"]);
+    assert_eq!(mailbox.live("larger", 5_000_000), ["large"]);
     assert_eq!(mailbox.due(None), ["small", "larger"]);
     assert_eq!(all_bytes.bytes(), 0);
+}
+
+#[test]
+fn one_picture_too_many_takes_the_place_of_only_one() {
+    let mailbox = mailbox(&roomy());
+    for camera in ["door", "yard", "shed", "gate"] {
+        assert!(mailbox.live(camera, 1_900_000).is_empty());
+    }
+    assert_eq!(mailbox.live("yard", 1_900_000), ["yard"]);
+    assert_eq!(mailbox.due(None), ["door", "shed", "gate", "yard"]);
 }
 
 #[test]
@@ -249,7 +259,7 @@ fn a_large_message_waits_in_the_log_before_anything_else_gives_way() {
 
 #[test]
 fn a_full_backlog_loses_nothing_while_its_client_reads_it() {
-    let mailbox = Mailbox::new(1, Bytes::new(), roomy());
+    let mailbox = mailbox(&roomy());
     let limits = BacklogLimits {
         messages_max: 2,
         bytes_max: u64::MAX,
