@@ -6,6 +6,7 @@ mod chart;
 mod connections;
 mod devices;
 mod drain;
+mod firmware;
 mod fleet;
 mod growth;
 mod idle;
@@ -145,6 +146,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "pictures",
         about: "the writes for unstored pictures, and the heap for stored ones of 1.9 MB",
         run: pictures::run,
+    },
+    Scenario {
+        name: "firmware",
+        about: "peak memory for a firmware of 4 MB to 50 slow devices, beside Mosquitto",
+        run: firmware::run,
     },
     Scenario {
         name: "acting",
