@@ -4,6 +4,7 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+use rustix::net::{self, AddressFamily, SocketType, sockopt};
 use test_support::mqtt::{Client, Hello, Packet, decode, split_frame, subscribe};
 use test_support::picture;
 use test_support::process::Process;
@@ -20,6 +21,8 @@ const SMALL_MESSAGES: usize = 100;
 /// A device reads this much and then pauses, which makes 4 Mbit/s.
 const READ_BYTES: usize = 25_000;
 const PAUSE: Duration = Duration::from_millis(50);
+/// The receive buffer of a device.
+const WINDOW_BYTES: usize = 32_000;
 /// A device gives up after this much silence.
 const SILENCE: Duration = Duration::from_secs(45);
 
@@ -98,7 +101,11 @@ fn measure(
 
 /// Connects a device, and waits until it has subscribed.
 fn connect(address: SocketAddr, number: usize) -> io::Result<TcpStream> {
-    let mut socket = TcpStream::connect(address)?;
+    let socket = net::socket(AddressFamily::INET, SocketType::STREAM, None)?;
+    // With the usual window, the kernel would hold most of the firmware in the server's place.
+    sockopt::set_socket_recv_buffer_size(&socket, WINDOW_BYTES)?;
+    net::connect(&socket, &address)?;
+    let mut socket = TcpStream::from(socket);
     socket.set_read_timeout(Some(SILENCE))?;
     let hello = Hello {
         keep_alive_s: 0,
