@@ -17,7 +17,7 @@
 //! - A full map covers a share of the keys across the whole log, rather than all keys in a part of
 //!   the log. The rounds collect their dead records for a single rewrite (see `dead`).
 //! - The space that a rewrite would free is measured first, because SD cards wear out. It must be
-//!   half of a slice, or a tenth if the store is nearly full.
+//!   half of a slice, a quarter if the store is half full, or a tenth if it is nearly full.
 //!
 //! Compaction considers only the slices that retention may remove: those that are sealed, covered
 //! by a checkpoint, and older than Raft's window (`storage.raft_window_bytes`). It removes only

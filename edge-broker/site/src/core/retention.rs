@@ -86,13 +86,17 @@ pub struct Plan {
 
 /// Decides what retention deletes in this situation.
 pub fn plan(situation: &Situation<'_>) -> Plan {
-    plan_for_slices(situation, 0)
+    plan_for_slices(situation, 0, 0)
 }
 
 /// Like `plan`, for a store that closes slices before they reach `slice_bytes`. Such a slice
 /// expires only once it would have been full, so closing it early does not make an uplink lose
-/// records.
-pub(crate) fn plan_for_slices(situation: &Situation<'_>, slice_bytes: u64) -> Plan {
+/// records. `obsolete_bytes` are the stored records of compacted topics that newer ones replace.
+pub(crate) fn plan_for_slices(
+    situation: &Situation<'_>,
+    slice_bytes: u64,
+    obsolete_bytes: u64,
+) -> Plan {
     let mut planner = Planner {
         situation,
         plan: Plan::default(),
@@ -112,7 +116,7 @@ pub(crate) fn plan_for_slices(situation: &Situation<'_>, slice_bytes: u64) -> Pl
         // undelivered records.
         let own_lacking = match usage.filesystem_full {
             true => 0,
-            false => shortfall(usage.own_bytes_left + planner.compacted_soon_bytes()),
+            false => shortfall(usage.own_bytes_left + planner.compacted_soon_bytes(obsolete_bytes)),
         };
         let mut reach = Reach::Delivered;
         if own_lacking > 0 {
@@ -346,25 +350,43 @@ impl<'a> Planner<'a> {
         retention_ms.is_some_and(|retention_ms| age_ms > retention_ms)
     }
 
-    /// The appendable bytes that compaction will free soon, so that no records need to be dropped
-    /// for them. The store compacts all records older than Raft's window, and if compacted topics
-    /// fill the store, most of their records are obsolete. If they are not, appends wait briefly
-    /// and then the oldest records are dropped.
-    fn compacted_soon_bytes(&self) -> u64 {
-        let Situation { state, usage, .. } = *self.situation;
-        let to = compaction::plan(state, 0, self.situation.forwarding);
-        let older = slices_older_than_window(usage);
-        let is_waiting = |span: &&PartitionSpan| {
-            let compacted_to = usage.compacted.get(&span.partition).copied();
+    /// The appendable bytes that compaction is expected to free, so that no records need to be
+    /// dropped for them. If compacted topics fill the store, most of their records are obsolete. If
+    /// they are not, the oldest records are dropped as soon as compaction has found that out, or
+    /// after appends have waited briefly.
+    fn compacted_soon_bytes(&self, obsolete_bytes: u64) -> u64 {
+        let situation = self.situation;
+        if situation.waited {
+            return 0;
+        }
+        let to = compaction::plan(situation.state, 0, situation.forwarding);
+        let is_unscanned = |span: &&PartitionSpan| {
+            let compacted_to = situation.usage.compacted.get(&span.partition).copied();
             let to = to.get(&span.partition).map_or(0, |to| to.below);
             (compacted_to.unwrap_or(0)..to).contains(&span.first_offset)
         };
-        let waiting = older.flat_map(|slice| &slice.partitions).filter(is_waiting);
-        match waiting.map(|span| span.bytes).sum::<u64>() {
-            bytes if self.situation.waited || bytes > COMPACTED_SOON_BYTES_MAX => 0,
-            // Each appended byte takes up to two bytes on disk.
-            bytes => bytes / 2,
-        }
+        let unscanned_bytes = |slice: &SliceInfo| {
+            let spans = slice.partitions.iter().filter(is_unscanned);
+            spans.map(|span| span.bytes).sum::<u64>()
+        };
+        // Each appended byte takes up to two bytes on disk.
+        let older = slices_older_than_window(situation.usage);
+        let within_seconds = match older.map(unscanned_bytes).sum() {
+            bytes @ ..=COMPACTED_SOON_BYTES_MAX => bytes / 2,
+            _ => 0,
+        };
+        // The rest is freed after a longer run, when it leaves Raft's window, or when its slice is
+        // worth rewriting. Appends must not wait for that, so a quarter of the wanted space has to
+        // be really free.
+        let all_bytes: u64 = situation.usage.slices.iter().map(unscanned_bytes).sum();
+        let all_bytes = all_bytes.max(obsolete_bytes);
+        // A slice that is being rewritten is on disk twice.
+        let copy_bytes = match situation.usage.compacting {
+            true => situation.wanted_bytes / 4,
+            false => 0,
+        };
+        let later = (all_bytes / 2 + copy_bytes).min(situation.wanted_bytes / 4 * 3);
+        within_seconds.max(later)
     }
 
     /// The bytes that can be freed once a busy store has sealed its slices and saved a checkpoint.

@@ -22,6 +22,11 @@ use crate::{Disk, Store, TopicId, TopicPartition};
 /// batches.
 const DIRTY_PERCENT: u64 = 50;
 
+/// The dirty ratio, in percent, that applies once the store is half full. A run over a large log
+/// takes minutes, so it has to begin long before records are deleted for lack of space. A slice of
+/// retained messages is just less than half dead, because it also has each in its own topic.
+const DIRTY_PERCENT_HALF_FULL: u64 = 25;
+
 /// The dirty ratio, in percent, that applies when the store is nearly full.
 const DIRTY_PERCENT_LOW_SPACE: u64 = 10;
 
@@ -232,10 +237,12 @@ impl<D: Disk> Store<D> {
 
     fn dirty_percent(&self) -> u64 {
         let slices = LOW_SPACE_SLICES * self.config.slice_bytes;
-        let pressed_bytes = slices.min(self.smallest_config().bytes_max / 4);
-        match self.site_bytes_left() < pressed_bytes {
-            true => DIRTY_PERCENT_LOW_SPACE,
-            false => DIRTY_PERCENT,
+        // An appended byte counts as two on disk, so this is half of the store.
+        let half_bytes = self.smallest_config().bytes_max / 4;
+        match self.site_bytes_left() {
+            left if left >= half_bytes => DIRTY_PERCENT,
+            left if left >= slices => DIRTY_PERCENT_HALF_FULL,
+            _ => DIRTY_PERCENT_LOW_SPACE,
         }
     }
 

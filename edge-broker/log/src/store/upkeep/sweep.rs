@@ -50,6 +50,13 @@ pub enum Sweep {
         /// The newest frame that is older than its `delete.retention.ms`.
         tombstone_index: u64,
     },
+    /// Shortens Raft's window, so that compaction reaches newer slices. Unlike `Run`, it has a
+    /// slice rewritten only if that frees the usual share.
+    #[doc(hidden)]
+    Release {
+        /// Raft needs no frame before this one.
+        index: u64,
+    },
 }
 
 type Starts = Arc<BTreeMap<TopicPartition, i64>>;
@@ -92,6 +99,10 @@ impl<D: Disk> Store<D> {
                     bytes_left: retention_bytes,
                 });
                 self.upkeep.compacting.sweep(compaction_bytes);
+                self.upkeep.check_again();
+            }
+            Sweep::Release { index } => {
+                self.upkeep.sweeping.index = index.max(self.upkeep.sweeping.index);
                 self.upkeep.check_again();
             }
             Sweep::Aged {

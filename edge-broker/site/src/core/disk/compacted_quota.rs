@@ -66,6 +66,18 @@ impl Disk {
         self.peer_bytes_max.unwrap_or(site.store.bytes_max) / 100 * site.compacted_percent_max
     }
 
+    fn compacted_stored_bytes(&self) -> u64 {
+        let spans = self.usage.slices.iter().flat_map(|slice| &slice.partitions);
+        let spans = spans.filter(|span| self.compaction.contains_key(&span.partition));
+        spans.map(|span| span.bytes).sum()
+    }
+
+    /// The stored bytes of compacted topics that newer records replace, or 0 if that is not known.
+    pub(super) fn obsolete_bytes(&self) -> u64 {
+        let live_bytes = self.compacted.live_bytes.unwrap_or(u64::MAX);
+        self.compacted_stored_bytes().saturating_sub(live_bytes)
+    }
+
     /// Handles a change of the store's size limit. Discards the keys, whose sample depends on the
     /// share, and requests a usage report to restart the tracking.
     pub fn handle_new_limit<T>(&mut self, out: &mut Outbox<T>) {
@@ -80,9 +92,7 @@ impl Disk {
     /// Starts or stops tracking the keys, depending on the size of the compacted topics on disk.
     pub fn check_compacted<T>(&mut self, replica: &Replica, out: &mut Outbox<T>) {
         let share_bytes = self.compacted_share_bytes(replica);
-        let spans = self.usage.slices.iter().flat_map(|slice| &slice.partitions);
-        let spans = spans.filter(|span| self.compaction.contains_key(&span.partition));
-        let stored_bytes: u64 = spans.map(|span| span.bytes).sum();
+        let stored_bytes = self.compacted_stored_bytes();
         let compacted = &mut self.compacted;
         compacted
             .read

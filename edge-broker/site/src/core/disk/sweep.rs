@@ -11,10 +11,13 @@
 //! A sweep copies at most 256 MiB, oldest slices first. If `max.compaction.lag.ms` or `segment.ms`
 //! is less than a day, two sweeps run within that time, each with a proportional part of the 256
 //! MiB. Values below ten minutes are treated as ten minutes.
+//!
+//! A store that is about to drop undelivered records does not wait for a sweep to compact within
+//! Raft's window.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use edge_log::{PartitionSpan, SliceInfo, Sweep, TopicId};
+use edge_log::{PartitionSpan, SliceInfo, StoreConfig, Sweep, TopicId};
 
 use super::Disk;
 use crate::core::{Outbox, Replica};
@@ -120,6 +123,10 @@ impl Disk {
         out: &mut Outbox<T>,
     ) {
         self.send_ages(now, index, replica);
+        if self.needs_window_compacted(replica) {
+            self.sweeps.steps.push_back(Sweep::Release { index });
+            self.cover_slices(replica, out);
+        }
         let closing = &mut self.sweeps.closing;
         if let Some(closed) = closing.take_if(|it| now.mono_ms >= it.until_ms) {
             self.sweeps.steps.push_back(Sweep::Run {
@@ -130,6 +137,26 @@ impl Disk {
         } else if closing.is_some() {
             self.cover_slices(replica, out);
         }
+    }
+
+    /// Whether records that cannot be deleted without loss nearly fill the store, and Raft's window
+    /// keeps a worthwhile amount from being compacted.
+    fn needs_window_compacted(&self, replica: &Replica) -> bool {
+        let store = StoreConfig {
+            bytes_max: self.site_bytes_max(),
+            ..replica.config.site.store
+        };
+        if store.append_bytes_left(self.pinned_bytes) >= 2 * store.wanted_bytes() {
+            return false;
+        }
+        let slices = self.usage.slices.iter();
+        let protected = slices.filter(|slice| slice.sealed && !slice.droppable);
+        let spans = protected.flat_map(|slice| &slice.partitions);
+        let compactable = spans.filter(|span| {
+            let to = self.compaction.get(&span.partition);
+            to.is_some_and(|to| span.first_offset < to.below)
+        });
+        compactable.map(|span| span.bytes).sum::<u64>() >= store.slice_bytes / 4
     }
 
     /// Notifies the store which records are old enough to be compacted. A tombstone also stays

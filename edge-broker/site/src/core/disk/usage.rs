@@ -51,7 +51,8 @@ impl Disk {
             wanted_bytes,
             waited: self.space_wait.has_waited(now),
         };
-        plan_for_slices(&situation, replica.config.site.store.slice_bytes)
+        let slice_bytes = replica.config.site.store.slice_bytes;
+        plan_for_slices(&situation, slice_bytes, self.obsolete_bytes())
     }
 
     /// Sets the smallest log size limit among the other members.
