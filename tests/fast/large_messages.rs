@@ -1,5 +1,7 @@
 //! Messages above Kafka's default limit of 1 MiB, such as pictures.
 
+mod beside;
+
 use std::io::Write;
 use std::process::Stdio;
 use std::time::Duration;
