@@ -10,7 +10,7 @@ use test_support::mqtt::{Client, Hello};
 use test_support::scratch;
 
 use super::recipes::recipe;
-use super::{send, stored};
+use super::stored;
 
 const RELAXED: &str = "[storage]\ncommit_interval_ms_relaxed = 60000\n";
 const BUTTON: &str = "zigbee2mqtt/button";
@@ -40,11 +40,13 @@ fn a_press_at_qos_0_switches_at_once_beside_a_chatty_sensor() {
 
 #[test]
 fn a_step_that_only_moves_the_cursor_delays_no_press() {
-    let (gateway, mut zigbee, mut lamp) = start(Setup::fresh().config(RELAXED));
-    // The rule's step for the other message is submitted while the press is being committed.
-    for _ in 0..30 {
-        send(&gateway, &["other 1"]);
-        zigbee.publish_acked(BUTTON, PRESS);
+    let (_gateway, mut zigbee, mut lamp) = start(Setup::fresh().config(RELAXED));
+    // In some rounds, the rule's step for the other message just misses the commit of the press.
+    for round in 0..20 {
+        sleep(Duration::from_millis(120));
+        zigbee.publish("other", b"1", 1, false);
+        sleep(Duration::from_micros(200 * round));
+        zigbee.publish(BUTTON, PRESS, 1, false);
         lamp.expect_message("cmnd/lamp/POWER", b"TOGGLE", false);
     }
 }
