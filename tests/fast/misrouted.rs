@@ -122,7 +122,9 @@ fn expect_copies_from(first: usize, bridged: &mut Bridged) {
     );
     let mut there = bridged.there.take(numbers.len());
     there.sort();
-    assert_eq!(there, numbered("north/plant/own", numbers));
+    let mut expected = numbered("north/plant/own", numbers);
+    expected.sort();
+    assert_eq!(there, expected);
     assert!(bridged.settle().there.is_empty());
 }
 
