@@ -16,9 +16,12 @@ use crate::expr::Row;
 const BURST: u32 = 30;
 /// All rules together earn one more commit in this time.
 const REFILL_MS: u64 = 4000;
+/// After a start, every sensor's first reading is a change. A rule gives one of these a commit in
+/// this time, which suffices for a sensor that a person sets off.
+const NEW_KEY_INTERVAL_MS: u64 = 5000;
 /// A larger payload is not parsed here, because that would hold up other clients.
 const PAYLOAD_BYTES_MAX: usize = 4096;
-/// The number of keys whose last values are compared here. Further keys count as changed.
+/// The number of keys whose last values are compared here. Further keys count as new.
 const KEYS_MAX: usize = 1000;
 
 /// The triggers of all rules of a gateway.
@@ -36,6 +39,9 @@ struct Trigger {
     reads_payload: bool,
     /// The rule's deadband, with the values that have passed this gateway's door.
     deadband: Option<Deadband>,
+    has_silence: bool,
+    /// When the first reading of a key may get a commit again.
+    new_key_at_ms: u64,
     commits_left: u32,
 }
 
@@ -58,6 +64,8 @@ impl Triggers {
             shape: rule.shape,
             reads_payload: publishing.reads_payload,
             deadband,
+            has_silence: publishing.delay == Delay::Silence,
+            new_key_at_ms: 0,
             commits_left: BURST,
         });
     }
@@ -124,18 +132,33 @@ impl Trigger {
         if self.shape.excludes(&row) {
             return false;
         }
+        self.is_change(mono_ms, &row)
+    }
+
+    fn is_change(&mut self, mono_ms: u64, row: &Row<'_>) -> bool {
         let Some(deadband) = &mut self.deadband else {
             return true;
         };
-        let key = self.shape.key(&row);
-        let key = deadband.hash(&keyed(&row, key.as_deref()));
-        let now_ms = mono_ms as i64;
-        if !deadband.read(&row) || deadband.compare(key, now_ms) == Comparison::Same {
+        if !deadband.read(row) {
             return false;
         }
-        // Nothing is stored of this deadband, so its steps are dropped.
-        deadband.write(key, now_ms, &mut Step::default(), &mut Steps::default());
-        true
+        let key = self.shape.key(row);
+        let key = deadband.hash(&keyed(row, key.as_deref()));
+        let now_ms = mono_ms as i64;
+        let is_new_key = deadband.written_ms(key).is_none();
+        let is_change = deadband.compare(key, now_ms) != Comparison::Same;
+        // A silence counts from the last message, so each one is noted.
+        if is_change || self.has_silence {
+            // Nothing is stored of this deadband, so its steps are dropped.
+            deadband.write(key, now_ms, &mut Step::default(), &mut Steps::default());
+        }
+        if is_new_key {
+            if mono_ms < self.new_key_at_ms {
+                return false;
+            }
+            self.new_key_at_ms = mono_ms + NEW_KEY_INTERVAL_MS;
+        }
+        is_change
     }
 }
 

@@ -61,8 +61,17 @@ fn motion_after_a_silence_gets_a_commit_although_the_value_is_the_same() {
         ..rule("", &["silent = 0"])
     };
     let mut triggers = triggers(&[light]);
-    let granted = [0, 60_000, 200_000].map(|ms| offer(&mut triggers, ms, "hall 1"));
-    assert_eq!(granted, [true, false, true]);
+    let granted = [0, 60_000, 150_000, 300_000].map(|ms| offer(&mut triggers, ms, "hall 1"));
+    assert_eq!(granted, [true, false, false, true]);
+}
+
+#[test]
+fn the_first_readings_of_many_sensors_share_a_commit() {
+    let mut triggers = triggers(&[rule("", &["payload > 80 = 0"])]);
+    let granted = (0..100).filter(|it| offer(&mut triggers, it * 10, &format!("oven/{it} 70")));
+    assert_eq!(granted.count(), 1);
+    assert!(offer(&mut triggers, 1000, "oven/7 81"));
+    assert!(offer(&mut triggers, 10_000, "oven/new 70"));
 }
 
 #[test]
