@@ -1,0 +1,1 @@
+//! The installation Fleet: three sites that report to one Kafka.

@@ -1,0 +1,1 @@
+//! The installation Plant: a pair behind keepalived, with Kafka as central.
