@@ -13,7 +13,7 @@ use crate::gateway::{Gateway, Setup, Stored};
 use crate::mqtt::{Client, Hello, Packet};
 use crate::process::TIMEOUT;
 use crate::relay::{Link, Relay};
-use crate::{eventually, reserved_address, scratch_root};
+use crate::{eventually, reserved_address, scratch_root, wait_until};
 
 /// Sends `plant/#` to `north/plant/#`.
 pub const OUT: &str = "[[uplink.out]]\nfilter = \"plant/#\"\nremote_prefix = \"north/\"\n";
@@ -106,6 +106,15 @@ pub fn publisher(broker: SocketAddr) -> Client {
     let mut hello = Hello::v3(&format!("publisher-{}", fastrand::u32(..)));
     hello.keep_alive_s = 0;
     Client::connect(broker, &hello)
+}
+
+/// The retained messages that a new subscriber to this filter gets.
+///
+/// A live message can overtake them, so it cannot mark their end. Another retained message does.
+/// Its filter is subscribed to last and sorts last, so every broker sends it last.
+pub fn retained(broker: SocketAddr, filter: &str) -> Vec<String> {
+    publisher(broker).retain_acked("~end", b"now");
+    Subscriber::new(broker, &[filter, "~end"]).until("~end now (retained)")
 }
 
 /// Publishes each number at QoS 1, padded with dots to `bytes`, and waits for all PUBACKs.
@@ -248,6 +257,10 @@ impl Bridged {
     /// Takes the link down once nothing is in flight any more, so that nothing is sent again.
     pub fn begin_outage(&mut self) {
         self.settle();
+        // The subscriber there can have a message whose PUBACK is still on its way back.
+        wait_until("the uplink has every PUBACK", TIMEOUT, || {
+            self.gateway.status()["uplinks"][0]["waiting"] == 0
+        });
         self.relay.take_down();
     }
 

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use test_support::bridged::{IN, OUT, Subscriber, Upstream, publisher};
+use test_support::bridged::{IN, OUT, Subscriber, Upstream, publisher, retained};
 use test_support::gateway::Setup;
 use test_support::mosquitto::Mosquitto;
 use test_support::mqtt::{Client, Hello};
@@ -22,12 +22,6 @@ fn restart(broker: Mosquitto) -> Mosquitto {
     let address = broker.address;
     broker.stop();
     Mosquitto::try_start(config, address).unwrap()
-}
-
-fn retained(broker: SocketAddr, topic: &str) -> Vec<String> {
-    let mut subscriber = Subscriber::new(broker, &[topic, "end"]);
-    publisher(broker).publish_acked("end", b"now");
-    subscriber.until("end now")
 }
 
 fn clear_at_qos_0(broker: SocketAddr) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{
     Bridged, IN, OUT, Seen, Subscriber, Upstream, dead_letters, numbered, publish_numbers,
-    publisher,
+    publisher, retained,
 };
 use crate::process::TIMEOUT;
 use crate::wait_until;
@@ -149,9 +149,7 @@ pub fn new_out_line_sends_its_retained_messages(upstream: Upstream) {
 /// The retained messages that a new subscriber gets here and there, by their local topics.
 fn retained_on_both_sides(bridged: &Bridged) -> [Vec<String>; 2] {
     [(bridged.gateway.mqtt(), ""), (bridged.upstream, "north/")].map(|(broker, prefix)| {
-        let mut subscriber = Subscriber::new(broker, &[&format!("{prefix}plant/#"), "end"]);
-        publisher(broker).publish_acked("end", b"now");
-        let messages = subscriber.until("end now").into_iter();
+        let messages = retained(broker, &format!("{prefix}plant/#")).into_iter();
         let mut messages: Vec<_> = messages.map(|it| it[prefix.len()..].to_owned()).collect();
         messages.sort();
         messages
