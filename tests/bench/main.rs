@@ -64,8 +64,8 @@ pub struct Options {
     /// Another build of the gateway
     #[arg(long, value_name = "FILE", default_value = env!("CARGO_BIN_EXE_edge-broker"))]
     pub program: PathBuf,
-    /// An earlier build, which `light`, `one-client`, `acting` and `instructions` measure, too
-    #[arg(long, value_name = "FILE")]
+    /// A second build, for `brokers`, `light`, `one-client`, `acting` and `instructions`
+    #[arg(long, visible_alias = "beside", value_name = "FILE")]
     pub before: Option<PathBuf>,
     /// Added by `cargo bench`
     #[arg(long, hide = true)]

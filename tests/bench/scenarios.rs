@@ -54,7 +54,7 @@ pub struct Scenario {
 pub const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "brokers",
-        about: "publish, 10 to 10, 1 to 50 and CPU a message, beside rumqttd and Mosquitto",
+        about: "publish, 10 to 10, 1 to 50 and CPU a message, in turns with rumqttd and Mosquitto",
         run: brokers::run,
     },
     Scenario {
