@@ -92,7 +92,7 @@ pub fn is_warned(machine: &Machine, code: &str) {
     sees(&format!("the alarm {code}"), || {
         let status = machine.json("status");
         let is_raised = items(&status["alarms"]).iter().any(|it| it["code"] == code);
-        match is_raised && status["verdict"] != "ok" {
+        match is_raised && status["verdict"]["degree"] != "ok" {
             true => Ok(()),
             false => Err(format!("{} {}", status["verdict"], status["alarms"])),
         }
