@@ -12,6 +12,9 @@ use rustix::process::{getegid, getgroups};
 /// The largest file that is read. This is twenty times the size of a bundle of all public CAs.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
+/// The folder in which Docker and Podman mount a container's secrets.
+const SECRETS_FOLDER: &str = "/run/secrets";
+
 /// A file's inode, size and timestamps. The stamp changes when the file is written or replaced, or
 /// its mode changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +48,10 @@ pub(crate) fn read_private(path: &str) -> Result<Vec<u8>, String> {
         return read_small(path);
     }
     let remedy = match is_mounted_read_only(path) {
+        // After a chmod on the host, the container's user could no longer read the file.
+        _ if is_image() => {
+            "so mount it read-only below /run/secrets, or make it private to the container's user"
+        }
         true => {
             "and it is mounted read-only; chmod 600 it at its source, or in Kubernetes set \
                  defaultMode: 0440 and an fsGroup"
@@ -64,7 +71,24 @@ pub fn is_exposed(path: &str) -> bool {
 
 fn is_private(path: &str, metadata: &Metadata) -> bool {
     let is_shared = metadata.mode() & 0o077 != 0 && !metadata.is_dir();
-    !is_shared || is_credential(path, metadata) || is_for_our_group(path, metadata)
+    !is_shared
+        || is_credential(path, metadata)
+        || is_for_our_group(path, metadata)
+        || is_container_secret(path)
+}
+
+/// Whether this process runs in the container image, which sets `EDGE_BROKER_IMAGE`.
+#[doc(hidden)]
+pub fn is_image() -> bool {
+    env::var_os("EDGE_BROKER_IMAGE").is_some_and(|value| value == "1")
+}
+
+/// Whether a container engine has mounted the file as a secret. Its mode says nothing then, because
+/// it belongs to a user of the host, and the container has no other user who could read it.
+fn is_container_secret(path: &str) -> bool {
+    is_image()
+        && fs::canonicalize(path).is_ok_and(|real| real.starts_with(SECRETS_FOLDER))
+        && is_mounted_read_only(path)
 }
 
 /// Whether a file was handed to this process through one of its groups, which may only read it.

@@ -63,9 +63,9 @@ pub use admission::{Anonymous, ClientCertificate, ClientIdentity, TlsKeys};
 pub use broadcast::Broadcast;
 pub use certificate::{common_name, host_names, not_after};
 pub use escape::{Syntax, escape, escape_as, toml_string};
-#[doc(hidden)]
-pub use files::is_exposed;
 pub use files::{Stamp, read_secret, replace_file, why_unreadable};
+#[doc(hidden)]
+pub use files::{is_exposed, is_image};
 pub use layers::{Layers, Opened};
 pub use listen::{BindError, accept, accept_when, bind};
 pub use listeners::{Endpoint, Listener, ListenerPlan, Listeners, Socket};

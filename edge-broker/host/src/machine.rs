@@ -18,6 +18,7 @@ use door::wall_ms;
 use edge_site::ClockTrust;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+pub use door::is_image;
 pub use medium::{Medium, medium};
 pub use memory::{MemoryLimit, memory_limit};
 pub use mounts::{Mount, Mounts};
@@ -76,11 +77,6 @@ pub fn clock_synced() -> Option<bool> {
     // A container has its own /run, so ask the kernel. Only a positive answer counts, because the
     // host may have no time service.
     synced.or_else(|| (is_image() && kernel_clock::is_synchronised()?).then_some(true))
-}
-
-/// Whether this process runs in the container image, which sets `EDGE_BROKER_IMAGE`.
-pub fn is_image() -> bool {
-    std::env::var_os("EDGE_BROKER_IMAGE").is_some_and(|value| value == "1")
 }
 
 /// Whether a time service or central confirms the wall-clock reading `wall_ms`.

@@ -84,7 +84,8 @@ fn judge(findings: FileFindings, files: &[(String, String)], reported: &[&str]) 
     let problem = |(key, message): (String, String)| {
         let path = files.iter().find(|(named, _)| *named == key);
         let path = path.map_or("", |(_, path)| path);
-        let fix = match key.ends_with(".key_file") && door::is_exposed(path) {
+        // In a container, a chmod alone would make the file unreadable.
+        let fix = match key.ends_with(".key_file") && door::is_exposed(path) && !door::is_image() {
             true => format!("sudo chmod 600 {}", quoted(path)),
             false => format!("correct the file, or name another one in {key}"),
         };
