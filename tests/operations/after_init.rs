@@ -57,7 +57,7 @@ fn other_machines_are_redirected_to_https_under_each_name_of_the_certificate() {
     for rest in [
         &address,
         "barn.example:9883/status?a=%20",
-        "barn.example:80/",
+        "barn.example:8080/",
         "[::1]:8000/metrics",
     ] {
         assert_eq!(
@@ -70,6 +70,7 @@ fn other_machines_are_redirected_to_https_under_each_name_of_the_certificate() {
         (CLIENTS, "http://other.example:9883/", "421 http:"),
         (CLIENTS, "-k https://other.example:9883/", "421 https:"),
         (CLIENTS, "http://barn.example:9883/ready", "400 http:"),
+        (CLIENTS, "http://barn.example/", "400 http:"),
         (
             CLIENTS,
             "-d {} http://barn.example:9883/api/login",

@@ -179,7 +179,12 @@ function loginForm() {
 		field('Password', { name: 'password', type: 'password', autocomplete: 'current-password', required: true }),
 		h('button.button.primary', { 'aria-disabled': isLoggingIn }, isLoggingIn ? 'Checking…' : 'Log in')
 	]
-	const unsafe = h('p', 'Passwords need HTTPS (', h('code', 'admin.cert_file'), '), and this connection is not encrypted.')
+	const unsafe = h(
+		'p',
+		'Passwords need HTTPS (',
+		h('code', 'admin.cert_file'),
+		'), and this connection is not encrypted. A reverse proxy has to connect to the gateway with HTTPS, too.'
+	)
 	const user = login.user?.replace(/.*[^\w.-].*/, name => `'${name.replaceAll("'", "'\\''")}'`)
 	const [purpose, command] =
 		user && level

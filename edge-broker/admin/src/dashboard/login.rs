@@ -208,6 +208,7 @@ fn refuse_insecure() -> Refused {
     Refused::new(StatusCode::FORBIDDEN, text)
         .fix("use the SSH tunnel that this command prints: edge-broker dashboard")
         .fix("or set admin.cert_file and admin.key_file")
+        .fix("a proxy in another container needs those, too, and has to connect with https://")
 }
 
 fn token_in(headers: &HeaderMap) -> Option<Secret> {

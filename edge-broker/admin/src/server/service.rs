@@ -6,6 +6,7 @@
 //! No request over TCP changes a setting, so the configuration file remains the only source of
 //! settings.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use hyper::body::Incoming;
@@ -37,7 +38,12 @@ pub async fn handle(state: Arc<State>, door: Door, request: Request<Incoming>) -
     let admitted = admit(&state, door, &request);
     let closes = admitted.is_err();
     let answer = match admitted {
-        Ok(()) if lacks_tls(&state, door) => Ok(redirect::to_https(&request, host_of(&request))),
+        Ok(()) if lacks_tls(&state, door) => {
+            let port = door::lock(&state.addresses)
+                .first()
+                .map_or(0, SocketAddr::port);
+            Ok(redirect::to_https(&request, host_of(&request), port))
+        }
         Ok(()) => Box::pin(route_when_ready(&state, door, request)).await,
         Err(refused) => Err(refused),
     };
