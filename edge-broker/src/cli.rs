@@ -189,7 +189,7 @@ pub struct ServeArgs {
     /// Accept MQTT and Kafka clients without a user name from other machines, too
     #[arg(long)]
     pub allow_anonymous: bool,
-    /// If the configuration file is wrong, start with the last one that ran for a minute
+    /// If the configuration file is wrong or missing, start with the last one that ran for a minute
     #[arg(long)]
     pub last_good: bool,
     /// Also print the node id, the state of the log and the budgets

@@ -177,10 +177,10 @@ alarms! {
         "Unless a time service confirms the clock, commands expire by the cluster's time.",
         "Give the machine a time service, or set the cluster's clock if that one is wrong.";
     ConfigRejected = "config.rejected", Failure, FoundBy("configuration"),
-        "The configuration file was rejected: it has errors, cannot be applied, or was on trial \
-         and not kept.",
+        "The configuration file was rejected: it is missing, has errors, cannot be applied, or was \
+         on trial and not kept.",
         "None. The previous settings still apply, or after a restart those of `last-good.toml`.",
-        "Fix the line that the alarm names, and run `edge-broker reload`.";
+        "Put the file back, or fix the line that the alarm names, and run `edge-broker reload`.";
     ConfigPending = "config.pending", Warning, FoundBy("configuration"),
         "A reload has changed keys that need a restart.", "None. The other changes apply.",
         "Restart the gateway, or undo those changes and reload.";

@@ -55,11 +55,14 @@ use host::failure::{Exit, Failure};
 use serde::Serialize;
 
 use crate::cli::{Common, ServeArgs, variables};
-use crate::config::{Config, Source, data_dir_by_default, data_dir_in};
+use crate::config::{Config, Source, data_dir_by_default, data_dir_in, data_dir_of_system_file};
 use crate::import::shell_word;
 
 /// The exit code that a shell reports for a command interrupted by Ctrl-C.
 const INTERRUPTED: i32 = 130;
+
+/// How long a command waits to learn whether a gateway is running.
+const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Prints a command's output. If the pipe is closed (`| head`), the command ends quietly.
 ///
@@ -151,11 +154,23 @@ impl Common {
 
     /// `--data`, or else the folder that the configuration on this machine names.
     fn data_folder(&self) -> Result<PathBuf, Failure> {
-        if let Some(data) = &self.data {
-            return Ok(data.clone());
+        if let Some(data) = self.data.clone().or_else(|| self.folder_without_file()) {
+            return Ok(data);
         }
         let configured = self.load().map(|config| config.storage.dir);
         configured.or_else(|failure| self.fallback_folder(&failure).ok_or(failure))
+    }
+
+    /// The data folder that the system-wide file named, if that file is missing and a gateway still
+    /// runs there.
+    fn folder_without_file(&self) -> Option<PathBuf> {
+        let has_variable = std::env::var_os("EDGE_BROKER_STORAGE__DIR").is_some();
+        if has_variable || Source::find(self.config.as_deref()) != Source::BuiltIn {
+            return None;
+        }
+        let folder = data_dir_of_system_file()?;
+        Gateway::at(folder.clone()).health(ANSWER_MAX).ok()?;
+        Some(folder)
     }
 
     /// Finds the data folder of an invalid configuration, because a gateway may still be running
@@ -208,8 +223,9 @@ impl Common {
     fn running(&self) -> Option<(Gateway, Report)> {
         let text = || Source::find(self.config.as_deref()).read_leniently();
         let configured = || data_dir_in(&text().unwrap_or_default(), &self.flags());
-        let gateway = Gateway::at(self.data.clone().unwrap_or_else(configured));
-        gateway.health(Duration::from_secs(10)).ok()?;
+        let folder = self.data.clone().or_else(|| self.folder_without_file());
+        let gateway = Gateway::at(folder.unwrap_or_else(configured));
+        gateway.health(ANSWER_MAX).ok()?;
         let report = gateway.get(path::STATUS).ok()?;
         Some((gateway, report))
     }

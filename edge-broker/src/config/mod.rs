@@ -52,7 +52,7 @@ pub use digests::TOPIC_SECTIONS;
 pub use moved::is_same_file;
 pub use paths::{
     FIRST_CONFIG, HOME_DATA, LOCAL_FILE, SYSTEM_DATA, SYSTEM_FILE, Source, data_dir_by_default,
-    data_dir_in, is_untouched, note_data_dir,
+    data_dir_in, data_dir_of_system_file, is_untouched, note_data_dir,
 };
 pub use rejection::{Cause, Rejection};
 pub use schema::holds;

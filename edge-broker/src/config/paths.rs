@@ -166,6 +166,12 @@ pub fn note_data_dir(source: &Source, data: &Path) {
     }
 }
 
+/// The data folder that the system-wide file named when a gateway last ran with it, unless that was
+/// the default one.
+pub fn data_dir_of_system_file() -> Option<PathBuf> {
+    noted_data_dir(&Source::System(SYSTEM_FILE.into()))
+}
+
 fn noted_data_dir(source: &Source) -> Option<PathBuf> {
     let bytes = std::fs::read(data_dir_by_default().join(POINTER)).ok()?;
     let (file, data): (PathBuf, PathBuf) = serde_json::from_slice(&bytes).ok()?;

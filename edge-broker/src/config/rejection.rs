@@ -25,6 +25,8 @@ pub enum Cause {
     Mistakes(Vec<Problem>),
     /// The file was on trial, and was not confirmed with `reload --keep`.
     NotKept,
+    /// The file is missing or empty, although the gateway had settings.
+    Absent,
     /// The file as a whole cannot be used, and the failure quotes none of its values.
     File,
 }
@@ -42,7 +44,7 @@ impl Rejection {
     pub fn mistakes(&self) -> &[Problem] {
         match &self.cause {
             Cause::Mistakes(problems) => problems,
-            Cause::NotKept | Cause::File => &[],
+            Cause::NotKept | Cause::Absent | Cause::File => &[],
         }
     }
 

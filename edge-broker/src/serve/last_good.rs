@@ -4,7 +4,7 @@
 //! | The file | The gateway runs |
 //! |---|---|
 //! | is on trial, or was and has not changed since | the configuration from before the trial |
-//! | is wrong or empty, with `--last-good` | the last good one |
+//! | is wrong, empty or missing, with `--last-good` | the last good one |
 //! | names an unusable port or certificate, with `--last-good` | the last good one, if possible |
 //! | adds a mistake that prevents no start, with `--last-good` | the last good one, if possible |
 //! | any other | the file |
@@ -17,6 +17,7 @@
 //! in `data-folder.json` in the default data folder, if that exists.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use door::Endpoint;
@@ -25,7 +26,7 @@ use host::failure::{Exit, Failure};
 use super::switch::cannot_open;
 use super::trial::{Trial, not_kept};
 use crate::cli::ServeArgs;
-use crate::config::{Config, Refused, Rejection, Source, Texts, data_dir_in};
+use crate::config::{Cause, Config, Refused, Rejection, SYSTEM_FILE, Source, Texts, data_dir_in};
 
 const FILE: &str = "last-good.toml";
 
@@ -42,6 +43,8 @@ pub struct Choice {
 
 /// Reads the configuration file, and falls back to an earlier configuration if necessary.
 pub fn choose(args: &ServeArgs) -> Result<Choice, Failure> {
+    let with_missing_file = name_missing_file(args);
+    let args = with_missing_file.as_ref().unwrap_or(args);
     let source = Source::find(args.common.config.as_deref());
     let file = load(&source, args);
     let (text, data) = match &file {
@@ -76,6 +79,20 @@ pub fn choose(args: &ServeArgs) -> Result<Choice, Failure> {
         rejected,
         trial,
     })
+}
+
+/// Returns the flags with the system-wide file as `--config`, if that file is missing although the
+/// gateway had settings. The defaults would drop its access rules, and could shrink its log.
+fn name_missing_file(args: &ServeArgs) -> Option<ServeArgs> {
+    if !args.last_good || Source::find(args.common.config.as_deref()) != Source::BuiltIn {
+        return None;
+    }
+    let mut named = args.clone();
+    named.common.config = Some(SYSTEM_FILE.into());
+    let (_, data) = salvage_text_and_dir(&Source::BuiltIn, &named);
+    let copy = fs::read_to_string(data.join(FILE)).ok()?;
+    let is_setting = |line: &str| !line.is_empty() && !line.starts_with('#');
+    copy.lines().map(str::trim).any(is_setting).then_some(named)
 }
 
 /// Rebuilds an earlier configuration from `texts`, with the current data folder.
@@ -152,25 +169,31 @@ fn listener_failure(config: &Config) -> Option<Rejection> {
     (!problems.is_empty()).then(|| Refused { problems }.into())
 }
 
-/// The error for an empty file. Such a file is valid TOML, but may have been truncated by an editor
-/// or a power cut.
-pub fn is_empty(source: &Source) -> Failure {
-    let fix = "write it again; for the defaults, a comment in it is enough";
-    Failure::new(Exit::CONFIG, format!("{source} is empty")).fix(fix)
+/// Rejects a file that is missing or empty. An empty file is valid TOML, but may have been truncated
+/// by an editor or a power cut.
+pub fn check_present(source: &Source) -> Result<(), Rejection> {
+    let state = match source.path().map(fs::metadata) {
+        Some(Ok(found)) if found.is_file() && found.len() == 0 => "empty",
+        Some(Err(error)) if error.kind() == ErrorKind::NotFound => "missing",
+        _ => return Ok(()),
+    };
+    let failure = Failure::new(Exit::CONFIG, format!("{source} is {state}"))
+        .fix("put it back, or mount its folder, and run edge-broker reload")
+        .fix("to return to the defaults, write only a comment into it instead");
+    let cause = Cause::Absent;
+    Err(Rejection { failure, cause })
 }
 
-/// Reads the file, which must not be empty if there is a last good one to take its place.
+/// Reads the file, which must be present if there is a last good one to take its place.
 fn load(source: &Source, args: &ServeArgs) -> Result<Config, Rejection> {
-    let config = Config::read(args)?;
-    let has_no_text = config.texts.file.is_empty() && source.path().is_some_and(Path::is_file);
     let has_copy = || {
         let copy = salvage_text_and_dir(source, args).1.join(FILE);
         fs::metadata(copy).is_ok_and(|found| found.len() > 0)
     };
-    if args.last_good && has_no_text && has_copy() {
-        return Err(is_empty(source).into());
+    if args.last_good && has_copy() {
+        check_present(source)?;
     }
-    Ok(config)
+    Config::read(args)
 }
 
 /// Saves a configuration as the last good one, unless it is itself a fallback or one of its

@@ -12,15 +12,23 @@ use membership::swap::STORE_NAMES;
 use super::folder::{self, Folder};
 use super::last_good;
 use crate::cli::ServeArgs;
-use crate::config::Config;
+use crate::config::{Config, Source};
 
-/// Opens an existing log, runs `work` on it and closes it.
+/// Opens an existing log, runs `work` on it and closes it. If there is no configuration file, the
+/// log is opened with the settings that it last ran with.
 pub fn with_log<T>(
     config: &Config,
     work: impl AsyncFnOnce(&Site) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     check_has_log(&config.storage.dir)?;
-    with_any_log(config, work)
+    let mut last = match config.source {
+        Source::BuiltIn => last_good::previous(config, &ServeArgs::default()),
+        _ => None,
+    };
+    if let Some(last) = &mut last {
+        last.storage.dir.clone_from(&config.storage.dir);
+    }
+    with_any_log(last.as_ref().unwrap_or(config), work)
 }
 
 /// Runs `work` on the log, which is created if there is none. An existing one is opened with the

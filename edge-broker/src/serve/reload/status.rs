@@ -15,7 +15,7 @@ use smol::future::Boxed;
 use crate::cli::ServeArgs;
 use crate::config::{Cause, Config, Rejection, Source};
 use crate::serve::edits::Edits;
-use crate::serve::last_good::{Choice, is_empty};
+use crate::serve::last_good::{Choice, check_present};
 use crate::serve::trial::Trial;
 
 /// The state of the configuration after the start or a reload.
@@ -66,10 +66,12 @@ impl State {
             let texts = self.running.texts.clone();
             return Ok(Config::from_texts(texts, &source, args)?);
         }
-        let text = source.read()?;
-        if text.is_empty() && !self.running.texts.file.is_empty() {
-            return Err(is_empty(&source).into());
+        let text = source.read();
+        let has_text = text.as_ref().is_ok_and(|text| !text.is_empty());
+        if !has_text && !self.running.texts.file.is_empty() {
+            check_present(&source)?;
         }
+        let text = text?;
         Ok(Config::from_text(&text, &source, args)?)
     }
 
@@ -101,7 +103,7 @@ impl State {
             log::warn!("{explained}");
         }
         let fix = match rejection.cause {
-            Cause::NotKept => rejection.failure.fixes.join("; "),
+            Cause::NotKept | Cause::Absent => rejection.failure.fixes.join("; "),
             _ => "see edge-broker reload --dry-run, fix that, and run edge-broker reload".into(),
         };
         let alarm = Alarm::new(AlarmCode::ConfigRejected, wall_ms(), message, fix);
