@@ -38,6 +38,17 @@ pub fn exec_prefix() -> Option<String> {
     is_image().then(|| exec_prefix_from(&Mounts::read()))
 }
 
+/// Whether a host name is the one that the engine gives a container, which is its abbreviated id.
+pub fn is_own_id(name: &str) -> bool {
+    let name = name.trim_end_matches(".local");
+    is_image() && name.len() == SHORT_ID_DIGITS && name.bytes().all(|it| it.is_ascii_hexdigit())
+}
+
+/// Whether a folder for the configuration file is mounted, and the container may write to it.
+pub fn has_writable_config_folder() -> bool {
+    rustix::fs::access("/etc/edge-broker", Access::WRITE_OK).is_ok()
+}
+
 /// Returns a warning if the data folder would be lost when the container is replaced.
 pub fn volume_warning(data: &Path) -> Option<String> {
     let why = is_image().then(|| why_lost(&Mounts::read(), data))??;

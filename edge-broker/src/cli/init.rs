@@ -11,6 +11,7 @@ the flags leave open. It never overwrites a file that has been edited.
 
 The file is that of --config. The default is /etc/edge-broker/edge-broker.toml
 for root, which the service reads, and ./edge-broker.toml for other users.
+In the container image, it writes a file only if /etc/edge-broker is writable.
 
 Examples:
   sudo edge-broker init

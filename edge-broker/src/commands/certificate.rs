@@ -12,19 +12,18 @@ mod folder;
 mod keys;
 mod listeners;
 
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use admin::api::Setting;
 use host::failure::Failure;
-use host::machine;
 use serde::Serialize;
 
 use self::authority::Authority;
 use self::folder::Folder;
 use self::keys::Kind;
 use self::listeners::Listeners;
-use super::tell;
+use super::{hosts, tell};
 use crate::cli::{CertificateArgs, CertificateCommand, Common};
 use crate::config::{Config, is_same_file};
 
@@ -62,8 +61,8 @@ pub(super) struct Issued {
 }
 
 fn server(args: &CertificateArgs) -> Result<ExitCode, Failure> {
-    let made = make_server(args)?;
     let listeners = Listeners::find(&args.common);
+    let made = make_server(args, &listeners.all_settings())?;
     let mut serves_old = false;
     for file in listeners.config.iter().flat_map(Config::files_left_behind) {
         tell(&format!("warning: {}\n", door::escape(&file.to_string())));
@@ -78,8 +77,8 @@ fn server(args: &CertificateArgs) -> Result<ExitCode, Failure> {
     })
 }
 
-/// Creates or renews the certificate of the gateway.
-pub(super) fn make_server(args: &CertificateArgs) -> Result<Issued, Failure> {
+/// Creates or renews the certificate of a gateway that has these settings.
+pub(super) fn make_server(args: &CertificateArgs, settings: &[Setting]) -> Result<Issued, Failure> {
     args.names.iter().try_for_each(|name| check_host(name))?;
     let folder = Folder::open(&args.common, args.out.as_deref())?;
     let authority = Authority::open_or_make(&folder, Kind::of(args.rsa))?;
@@ -87,7 +86,7 @@ pub(super) fn make_server(args: &CertificateArgs) -> Result<Issued, Failure> {
     let previous = previous.map_or(Vec::new(), |certificate| door::host_names(&certificate));
     let mut names = Vec::new();
     // A renewal keeps the names of the previous certificate.
-    for name in machine::own_names()
+    for name in hosts::all(settings)
         .into_iter()
         .chain(args.names.clone())
         .chain(previous)
@@ -104,8 +103,7 @@ pub(super) fn make_server(args: &CertificateArgs) -> Result<Issued, Failure> {
 }
 
 fn check_host(name: &str) -> Result<(), Failure> {
-    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-*".contains(letter);
-    if name.parse::<IpAddr>().is_ok() || !name.is_empty() && name.chars().all(is_allowed) {
+    if hosts::is_valid(name) {
         return Ok(());
     }
     let text = format!("this is neither a host name nor an address: --name {name:?}");

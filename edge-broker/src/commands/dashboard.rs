@@ -4,11 +4,15 @@ use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::ExitCode;
 
-use admin::api::{Ticket, path};
+use admin::api::{Setting, Ticket, path};
+use admin::client::Gateway;
 use host::failure::{Exit, Failure};
+use host::machine::is_image;
 use serde::Serialize;
 
+use super::hosts;
 use crate::cli::dashboard::DashboardArgs;
+use crate::container;
 
 /// The output of `--json`.
 #[derive(Serialize)]
@@ -29,15 +33,32 @@ struct Links {
 
 /// Runs the command.
 pub fn run(args: &DashboardArgs) -> Result<ExitCode, Failure> {
-    let ticket: Ticket = args.common.gateway()?.ask(path::TICKET, &())?;
+    let gateway = args.common.gateway()?;
+    let ticket: Ticket = gateway.ask(path::TICKET, &())?;
     let unknown = |_| Failure::new(Exit::SOFTWARE, "the gateway names no address of admin.http");
     let address = ticket.address.parse().map_err(unknown)?;
-    let machine = rustix::system::uname();
-    let machine = machine.nodename().to_string_lossy();
+    let machine = machine_name(&gateway)?;
     let mut names = ["SUDO_USER", "USER"].into_iter();
     let user = names.find_map(|name| std::env::var(name).ok());
     let links = links(&ticket, address, &machine, user.as_deref());
     args.common.answer(&links, text)
+}
+
+/// The name of the machine to which the tunnel leads. A container does not know the name of its
+/// host, unless the configuration has it.
+fn machine_name(gateway: &Gateway) -> Result<String, Failure> {
+    if is_image() {
+        let settings: Vec<Setting> = gateway.ask(path::SETTINGS, &())?;
+        if let Some(host) = hosts::first_public(&settings) {
+            return Ok(host);
+        }
+    }
+    let machine = rustix::system::uname();
+    let name = machine.nodename().to_string_lossy();
+    Ok(match container::is_own_id(&name) {
+        true => "HOST".to_owned(),
+        false => name.into_owned(),
+    })
 }
 
 fn links(ticket: &Ticket, address: SocketAddr, machine: &str, user: Option<&str>) -> Links {
@@ -46,6 +67,9 @@ fn links(ticket: &Ticket, address: SocketAddr, machine: &str, user: Option<&str>
     let needs_tunnel = !ip.is_unspecified() && !localhost_ips.contains(&ip);
     let [inside, outside] = match needs_tunnel {
         true => [address.to_string(), address.to_string()],
+        false if machine.contains(':') => {
+            [format!("localhost:{port}"), format!("[{machine}]:{port}")]
+        }
         false => ["localhost", machine].map(|host| format!("{host}:{port}")),
     };
     let needs_tls = ticket.tls && !ip.is_loopback();

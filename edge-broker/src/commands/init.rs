@@ -13,6 +13,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use admin::api::Setting;
 use admin::client::has_service;
 use admin::report::Report;
 use host::failure::Failure;
@@ -26,12 +27,16 @@ use super::service::install::write;
 use crate::cli::init::InitArgs;
 use crate::cli::{CertificateArgs, Common};
 use crate::config::{Config, LOCAL_FILE, SYSTEM_FILE, Source, data_dir_in, is_untouched};
+use crate::container;
 use crate::examination::absolute;
 use crate::import::shell_word;
 
 pub fn run(mut args: InitArgs) -> Result<ExitCode, Failure> {
     let file = target(&args.common)?;
     let template = read_template(&file)?;
+    let is_of_image = machine::is_image() && file == Path::new(SYSTEM_FILE);
+    // The defaults of the image already admit users from other machines, so it needs no file.
+    let writes_file = !is_of_image || container::has_writable_config_folder();
     let data = args.common.data.clone();
     let data = absolute(&data.unwrap_or_else(|| data_dir_in("", &args.common.flags())));
     let common = Common {
@@ -39,42 +44,48 @@ pub fn run(mut args: InitArgs) -> Result<ExitCode, Failure> {
         ..Common::default()
     };
     let (gateway, report) = common.running().unzip();
-    report.iter().try_for_each(|it| check_running(it, &file))?;
-    if has_terminal() && !args.yes && !args.common.json {
-        interview(&mut args)?;
+    let mut text = String::new();
+    if writes_file {
+        report.iter().try_for_each(|it| check_running(it, &file))?;
+        if has_terminal() && !args.yes && !args.common.json {
+            interview(&mut args)?;
+        }
+        text = text::configuration(&args, &data);
+    } else {
+        logins::check_single(report.as_ref().map_or(0, |it| it.members.len()))?;
+        check_needs_no_file(&args)?;
     }
     let user = args.user.as_deref().unwrap_or(DEVICE_USER);
     logins::check_name(user)?;
-    let text = text::configuration(&args, &data);
     let config = validate(&text, &common)?;
     let site = config.site.name.clone();
+    let settings = config.settings();
 
-    let (out, names, command) = (None, Vec::new(), None);
-    make_server(&CertificateArgs {
+    let certificate = CertificateArgs {
         common,
-        out,
-        names,
+        out: None,
+        names: Vec::new(),
         rsa: false,
-        command,
-    })?;
-    let real_path = file.canonicalize().unwrap_or_else(|_| absolute(&file));
-    write(&real_path, text.as_bytes(), 0o644).map_err(|error| write_failure(&file, &error))?;
-    let [device, admin] = logins::add(gateway.as_ref(), config, user).inspect_err(|_| {
-        // The first failure is the one to report.
-        let _ = match template {
-            Some(text) => write(&real_path, text.as_bytes(), 0o644),
-            None => fs::remove_file(&real_path),
-        };
-    })?;
+        command: None,
+    };
+    make_server(&certificate, &settings)?;
+    let add_users = || logins::add(gateway.as_ref(), config, user);
+    let [device, admin] = match writes_file {
+        true => write_and(&file, &text, template, add_users)?,
+        false => add_users()?,
+    };
     // A script may rely on the host name, so it only gets a warning.
     if args.name.is_none()
         && let Some(warning) = name::warning(&site, &shell_word(&file))
     {
         super::tell(&warning);
     }
+    if let Some(warning) = container::volume_warning(&data) {
+        super::tell(&format!("warning: {warning}\n"));
+    }
     let summary = Summary {
         site,
-        host: machine::lan_host(),
+        host: host_for_clients(&settings),
         mqtt_port: if args.tls { 8883 } else { 1883 },
         ca_file: args.tls.then(|| data.join("tls/ca.crt")),
         user,
@@ -82,17 +93,56 @@ pub fn run(mut args: InitArgs) -> Result<ExitCode, Failure> {
         dashboard_user: ADMIN,
         dashboard_password: admin,
         start: start_command(&file),
-        config_file: file,
+        config_file: writes_file.then_some(file),
     };
     args.common
         .answer(&summary, |it| it.text(gateway.is_some()))
+}
+
+/// Writes the file and runs `next`. If that fails, the file becomes the `template` again, or is
+/// removed if there was none.
+fn write_and<T>(
+    file: &Path,
+    text: &str,
+    template: Option<String>,
+    next: impl FnOnce() -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let real_path = file.canonicalize().unwrap_or_else(|_| absolute(file));
+    write(&real_path, text.as_bytes(), 0o644).map_err(|error| write_failure(file, &error))?;
+    next().inspect_err(|_| {
+        // The first failure is the one to report.
+        let _ = match template {
+            Some(text) => write(&real_path, text.as_bytes(), 0o644),
+            None => fs::remove_file(&real_path),
+        };
+    })
+}
+
+/// Fails if a flag asks for a setting, in a container that has no place for the file.
+fn check_needs_no_file(args: &InitArgs) -> Result<(), Failure> {
+    if !args.tls && args.name.is_none() && args.uplink.is_none() && args.central.is_none() {
+        return Ok(());
+    }
+    let text = "--name, --tls, --uplink and --central need a configuration file, and this \
+                container cannot write to /etc/edge-broker";
+    Err(Failure::io(text)
+        .fix("on the host, run: sudo install -d -o 65532 config")
+        .fix("then add this to docker run: -v ./config:/etc/edge-broker"))
+}
+
+/// The host for the examples. The address of a container is of no use outside of it.
+fn host_for_clients(settings: &[Setting]) -> String {
+    match machine::is_image() {
+        true => super::hosts::first_public(settings).unwrap_or_else(|| "localhost".to_owned()),
+        false => machine::lan_host(),
+    }
 }
 
 /// The file to write.
 fn target(common: &Common) -> Result<PathBuf, Failure> {
     match Source::find(common.config.as_deref()) {
         Source::File(file) | Source::Variable(file) => Ok(file),
-        _ if rustix::process::geteuid().is_root() => Ok(SYSTEM_FILE.into()),
+        _ if machine::is_image() || rustix::process::geteuid().is_root() => Ok(SYSTEM_FILE.into()),
         Source::BuiltIn => Ok(LOCAL_FILE.into()),
         Source::System(_) => Err(
             Failure::refused(format!("only root can set up {SYSTEM_FILE}"))
@@ -197,6 +247,9 @@ fn validate(text: &str, common: &Common) -> Result<Config, Failure> {
 }
 
 fn start_command(file: &Path) -> String {
+    if file == Path::new(SYSTEM_FILE) && machine::is_image() {
+        return "docker run -d …, with the same volumes".to_owned();
+    }
     let sudo = if std::env::var_os("SUDO_USER").is_some() {
         "sudo "
     } else {

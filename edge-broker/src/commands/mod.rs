@@ -20,6 +20,7 @@ pub mod export;
 pub mod fleet;
 mod format;
 pub mod group;
+mod hosts;
 pub mod import;
 pub mod init;
 pub mod ledger;
@@ -52,6 +53,7 @@ use admin::client::Gateway;
 use admin::report::Report;
 use door::{Syntax, escape_as};
 use host::failure::{Exit, Failure};
+use host::machine::is_image;
 use serde::Serialize;
 
 use crate::cli::{Common, ServeArgs, variables};
@@ -204,6 +206,9 @@ impl Common {
 
     /// The command line that starts the gateway, for use in hints.
     fn serve_command(&self) -> String {
+        if is_image() {
+            return "docker run -d …; once it is ready, run this command with docker exec".into();
+        }
         let config = self
             .config
             .clone()

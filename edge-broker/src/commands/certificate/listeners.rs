@@ -38,6 +38,11 @@ impl Listeners {
         }
     }
 
+    /// The settings that are in use, and those of the file, which may not have been reloaded yet.
+    pub fn all_settings(&self) -> Vec<Setting> {
+        [&self.running[..], &self.file].concat()
+    }
+
     /// Whether any listener presents the certificate.
     pub fn any_presents(&self, made: &Issued) -> bool {
         self.running.iter().any(|it| points_to(it, made))

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use admin::client::has_service;
 use door::toml_string;
+use host::machine::is_image;
 use serde::Serialize;
 
 use crate::cli::init::InitArgs;
@@ -80,7 +81,8 @@ pub fn configuration(args: &InitArgs, data: &Path) -> String {
 /// The result of `init`. A password is `None` if its user already existed.
 #[derive(Serialize)]
 pub struct Summary<'a> {
-    pub config_file: PathBuf,
+    /// `None` in a container that has no folder for it.
+    pub config_file: Option<PathBuf>,
     pub site: String,
     pub host: String,
     pub mqtt_port: u16,
@@ -97,11 +99,21 @@ pub struct Summary<'a> {
 impl Summary<'_> {
     pub fn text(&self, is_running: bool) -> String {
         let (host, port, start) = (&self.host, self.mqtt_port, &self.start);
-        let (user, admin, file) = (
-            self.user,
-            self.dashboard_user,
-            shell_word(&self.config_file),
-        );
+        let user = self.user;
+        let admin = self.dashboard_user;
+        let file = self.config_file.as_deref();
+        let (head, dashboard, note) = match file {
+            Some(file) => (
+                format!("Wrote {}.", shell_word(file)),
+                format!("https://{host}:9883/#messages"),
+                "Your browser will warn you, because the certificate is self-signed.",
+            ),
+            None => (
+                "The image needs no configuration file, so none was written.".to_owned(),
+                "edge-broker dashboard prints a link that logs you in.".to_owned(),
+                "This login works once admin.cert_file is set.",
+            ),
+        };
         let [user_password, admin_password] = [&self.password, &self.dashboard_password]
             .map(|it| it.as_deref().unwrap_or("unchanged"));
         let password = self.password.as_deref().unwrap_or("PASSWORD");
@@ -113,7 +125,7 @@ impl Summary<'_> {
             ),
             None => ("mqtt", String::new(), ""),
         };
-        let is_system = self.config_file == Path::new(SYSTEM_FILE);
+        let is_system = file == Some(Path::new(SYSTEM_FILE)) && !is_image();
         let verb = match is_running {
             true if is_system && has_service() => "Restart the gateway",
             true => "Stop the running gateway, and start it again",
@@ -122,6 +134,10 @@ impl Summary<'_> {
         let boot = match is_system && !has_service() {
             true => "Or start it now and at every boot:\n  sudo edge-broker service --install\n",
             false => "",
+        };
+        let start = match is_running && file.is_none() {
+            true => "The gateway is running.\n".to_owned(),
+            false => format!("{verb}:\n  {start}\n{boot}"),
         };
         let is_new = [&self.password, &self.dashboard_password].map(Option::is_some);
         let save = match is_new.contains(&true) {
@@ -134,17 +150,15 @@ impl Summary<'_> {
             ""
         };
         format!(
-            "Wrote {file}.
+            "{head}
 {save}{kept}
 MQTT       {scheme}://{host}:{port}
            user {user}, password {user_password}
-Dashboard  https://{host}:9883/#messages
+Dashboard  {dashboard}
            user {admin}, password {admin_password}
-           Your browser will warn you, because the certificate is self-signed.
+           {note}
 
-{verb}:
-  {start}
-{boot}
+{start}
 Then publish from any machine{copy}:
   mosquitto_pub -h {host}{flags} -u {user} \\
     -P {password} -q 1 -t home/temp -m 21.5
