@@ -169,8 +169,8 @@ fn listener_failure(config: &Config) -> Option<Rejection> {
     (!problems.is_empty()).then(|| Refused { problems }.into())
 }
 
-/// Rejects a file that is missing or empty. An empty file is valid TOML, but may have been truncated
-/// by an editor or a power cut.
+/// Rejects a file that is missing or empty. An empty file is valid TOML, but may have been
+/// truncated by an editor or a power cut.
 pub fn check_present(source: &Source) -> Result<(), Rejection> {
     let state = match source.path().map(fs::metadata) {
         Some(Ok(found)) if found.is_file() && found.len() == 0 => "empty",
