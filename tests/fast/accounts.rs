@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Client, Hello, SOON, publish};
-use test_support::{assert_contains, assert_contains_all, scratch};
+use test_support::{assert_contains, assert_contains_all, scratch, secret_file};
 
 /// The password in what `user add` and `user password` print: a line of its own.
 fn password(said: &str) -> String {
@@ -197,6 +197,33 @@ fn a_client_is_told_what_it_may_not_do() {
         let hello = old().will(topic, "gone", 1, true);
         assert_eq!(Client::connack_code(gateway.mqtt(), &hello), code);
     }
+}
+
+#[test]
+fn setting_the_same_password_again_disconnects_nobody() {
+    let dir = scratch();
+    let gateway = closed_to_strangers();
+    let file = secret_file(&dir.path().join("password"), "correct horse");
+    let from_file = format!("--password-file {}", file.display());
+    let connect =
+        |user: &str, password: &str| gateway.connect(&Hello::v5(user).login(user, password));
+    gateway.command(&format!("user add anna {from_file}"));
+    let mut anna = connect("anna", "correct horse");
+    gateway.command(&format!("user password anna {from_file}"));
+
+    let generated = add(&gateway, "press-7", "");
+    let mut press = connect("press-7", &generated);
+    secret_file(&file, &generated);
+    gateway.command(&format!("user password press-7 {from_file}"));
+
+    // A real change comes last, so the others are in effect once its client is disconnected.
+    let mut bert = connect("bert", &add(&gateway, "bert", ""));
+    gateway.command(&format!("user password bert {from_file}"));
+    bert.until_closed(SOON).unwrap();
+    anna.publish_acked("a", b"1");
+    press.publish_acked("a", b"2");
+    connect("anna", "correct horse");
+    connect("bert", &generated);
 }
 
 #[test]

@@ -88,7 +88,8 @@ Examples:
 
 /// `edge-broker user password --help`.
 pub const USER_PASSWORD: &str = "\
-Clients that are connected with the old password are disconnected within seconds.
+Clients that are connected with the old password are disconnected within seconds. Setting the
+password that the user already has changes nothing.
 
 Examples:
   edge-broker user password press-7                     # a new one, shown once

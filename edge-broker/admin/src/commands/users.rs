@@ -171,7 +171,8 @@ async fn keep_default_denials(app: &App, rules: &mut Rules) -> Result<(), Refuse
     Ok(())
 }
 
-/// Gives a user a new password, and disconnects the clients that logged in with the old one.
+/// Gives a user a new password, and disconnects the clients that logged in with the old one. If the
+/// password is the one that the user has, they stay connected.
 pub async fn password(app: &App, request: NewPassword) -> Result<UserInfo, Refused> {
     let user = stored_user(app, &request.name).await?;
     store_with_password(app, &request.name, user, request.password, Vec::new()).await
@@ -371,7 +372,8 @@ async fn with_password(
     let supports_sha512 =
         app.site.members().list.len() < 2 || app.site.ask(supports_sha512).await == Ok(true);
     let set = move || {
-        let is_set = user.set_password(&text, is_generated, salts);
+        let is_set = keep_password(&mut user, &text, salts[1])
+            || user.set_password(&text, is_generated, salts);
         user.scram_sha512.take_if(|_| !supports_sha512);
         is_set.then(|| (user, is_generated.then_some(text)))
     };
@@ -379,6 +381,25 @@ async fn with_password(
         let text = "there is no memory to store a password";
         Refused::unavailable(text)
     })
+}
+
+/// Returns whether `text` is already the user's password. Its hash must then stay as it is, because
+/// clients are disconnected when the hash changes. Only the SCRAM verifiers that an older version
+/// did not store are added.
+fn keep_password(user: &mut User, text: &str, salt: [u8; 16]) -> bool {
+    let Some(stored) = &user.password else {
+        return false;
+    };
+    if !stored.check(text.as_bytes()) {
+        return false;
+    }
+    if user.scram.is_none() || user.scram_sha512.is_none() {
+        let mut complete = User::default();
+        complete.set_password(text, !stored.is_slow(), [salt; 2]);
+        user.scram = user.scram.take().or(complete.scram);
+        user.scram_sha512 = user.scram_sha512.take().or(complete.scram_sha512);
+    }
+    true
 }
 
 pub(super) fn random() -> Result<[u8; 16], Refused> {
@@ -466,4 +487,25 @@ fn check_name(what: &str, name: &str) -> Result<(), Refused> {
 fn registry_error(error: impl std::fmt::Display) -> Refused {
     let text = format!("the list of users cannot be read: {error}");
     Refused::unavailable(text).fix("try again in a moment")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_same_password_gives_the_user_of_an_older_version_its_scram_verifiers() {
+        let mut complete = User::default();
+        assert!(complete.set_password("k7qm2", true, [[1; 16]; 2]));
+        let mut user = User {
+            password: complete.password.clone(),
+            ..User::default()
+        };
+        assert!(!keep_password(&mut user, "other", [1; 16]));
+        assert_eq!(user.scram, None);
+        assert!(keep_password(&mut user, "k7qm2", [1; 16]));
+        assert_eq!(user, complete);
+        assert!(keep_password(&mut user, "k7qm2", [2; 16]));
+        assert_eq!(user, complete);
+    }
 }
