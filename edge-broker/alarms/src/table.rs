@@ -92,7 +92,8 @@ alarms! {
         "The broker of an MQTT uplink closes one connection after another, probably because a \
          second client uses the same id.",
         "None; messages are delayed, and some are sent twice.",
-        "Stop the copy of this gateway, or give each site its own `client_id`.";
+        "Give each site its own `site.name`, which cards from one image may share, or stop the \
+         copy of this gateway. A `client_id` that you have set must also differ between sites.";
     UplinkLoop = "uplink.loop", Warning, ShownWith("uplink"),
         "An `in` line is off, because its broker would send back what an `out` line sends.",
         "The messages of that line do not come in.",

@@ -114,17 +114,29 @@ impl Session {
                  the id {id:?}, such as a copy of this gateway",
                 self.address()
             );
-            let (id, count, rate) = (
-                key("client_id"),
-                key("in_flight_max"),
-                key("messages_per_s_max"),
-            );
+            let remedy = self.remedy_for_shared_id();
+            let count = key("in_flight_max");
+            let rate = key("messages_per_s_max");
             let hint = format!(
-                "stop the other client, or change {id}; if there is none, see the broker's log, \
-                 and lower {count} or {rate}"
+                "{remedy}; if there is no other client, see the broker's log, and lower {count} or \
+                 {rate}"
             );
             Alarm::new(AlarmCode::UplinkTaken, message, hint)
         })
+    }
+
+    /// Sites of one name also run each other's commands, so another client id alone would only hide
+    /// that a card was cloned.
+    fn remedy_for_shared_id(&self) -> String {
+        let rename = format!(
+            "if another site is also named {:?}, as on a cloned card, give each its own site.name",
+            self.settings.site
+        );
+        if self.settings.config.client_id.contains("{site}") {
+            return format!("{rename}, or else stop the other client");
+        }
+        let id = self.settings.label.key("client_id");
+        format!("{rename}; stop the other client, or put {{site}} into {id}")
     }
 
     fn line_of(&self, subscription: &Subscription) -> String {

@@ -400,6 +400,25 @@ fn being_thrown_out_again_and_again_raises_an_alarm_until_a_connection_lasts() {
     assert!(world.alarms().is_empty());
 }
 
+#[test]
+fn a_shared_client_id_is_blamed_on_the_name_of_the_site() {
+    let hint = |client_id: &'static str| {
+        let mut world = World::new(1, |config| config.client_id = client_id.into());
+        for _ in 0..3 {
+            world.run(2000);
+            world.session.handle_bytes(&[0xe0, 1, 0x8e], world.now);
+        }
+        world.run(10_000);
+        format!("{:?}", world.report().alarms)
+    };
+    let by_default = hint("{site}");
+    assert!(by_default.contains("its own site.name"), "{by_default}");
+    assert!(!by_default.contains("client_id"), "{by_default}");
+    let fixed = hint("gateway");
+    assert!(fixed.contains("its own site.name"), "{fixed}");
+    assert!(fixed.contains("client_id"), "{fixed}");
+}
+
 fn retained(topic: &str, payload: &str) -> Publish {
     let (topic, payload) = (topic.to_owned().into(), payload.to_owned().into());
     Publish {
