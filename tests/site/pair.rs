@@ -3,9 +3,15 @@
 use std::time::Instant;
 
 use test_support::eventually;
+use test_support::gateway::Gateway;
 use test_support::gateways::{AGREED, Network, all_may_fail, has, publish, sees_lead};
 use test_support::mqtt::{Hello, subscribe};
-use test_support::proved;
+use test_support::{proved, wait_until};
+
+fn counts_brokers(gateway: &Gateway, count: usize) {
+    let line = format!("\nkafka_brokers{{}} {count}.0\n");
+    wait_until(&line, AGREED, || gateway.get("/metrics").1.contains(&line));
+}
 
 #[test]
 fn either_gateway_of_a_pair_goes_on_alone() {
@@ -19,11 +25,13 @@ fn either_gateway_of_a_pair_goes_on_alone() {
     // Until the referee knows that both belong, only the first one may go on alone.
     all_may_fail(&first, 2);
     all_may_fail(&second, 2);
+    counts_brokers(&second, 2);
     first.kill9();
     let killed = Instant::now();
     publish(&second, "2");
     sees_lead(&second, "gw2");
     let pause = killed.elapsed();
+    counts_brokers(&second, 1);
 
     let first = network.start(1, &settings);
     has(&first, &["1", "2"]);

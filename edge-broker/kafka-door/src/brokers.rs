@@ -85,6 +85,13 @@ impl Cluster {
     }
 }
 
+/// Counts this gateway, and the others of the site that are not silent.
+pub(super) fn count_running(site: &Site) -> usize {
+    let is_running =
+        |gateway: &&u64| **gateway != site.store_id() && site.silent_for(**gateway) < SILENT_MAX;
+    1 + site.members().list.keys().filter(is_running).count()
+}
+
 fn other_gateways(client: &Client) -> Vec<(u64, (String, u16))> {
     if client.fails_over_itself {
         return Vec::new();

@@ -1,4 +1,4 @@
-//! The Kafka door's part of `/metrics`: partition offsets and consumer group lag.
+//! The Kafka door's part of `/metrics`: brokers, partition offsets and consumer group lag.
 //!
 //! Clients control the number of lines and the length of their labels, so the text can take ten
 //! times the memory of the groups themselves. It is therefore generated one page at a time, as the
@@ -6,19 +6,25 @@
 //! dashboards use.
 
 use std::fmt::Write;
-use std::ops::Bound::{Included, Unbounded};
+use std::iter::successors;
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::sync::atomic::Ordering;
 
 use edge_site::state::{GroupState, PartitionState, State};
 use edge_site::{Site, TopicPartition, is_internal};
 
-use super::Door;
+use super::{Door, brokers};
 
 /// A page ends with the line that reaches this size.
 const PAGE_BYTES: usize = 64 << 10;
 
 /// Name, help text and lines of each metric.
-const METRICS: [(&str, &str, Lines); 5] = [
+const METRICS: [(&str, &str, Lines); 7] = [
+    (
+        "kafka_topic_partitions",
+        "Partitions of a topic",
+        Lines::Topics,
+    ),
     (
         "kafka_topic_partition_oldest_offset",
         "First offset",
@@ -40,6 +46,11 @@ const METRICS: [(&str, &str, Lines); 5] = [
         Lines::Offsets(lag),
     ),
     (
+        "kafka_consumergroup_lag_sum",
+        "Records still to read in all partitions",
+        Lines::TopicsOfGroups,
+    ),
+    (
         "kafka_consumergroup_members",
         "Members of a group",
         Lines::Groups,
@@ -52,6 +63,9 @@ enum Lines {
     Partitions(fn(&PartitionState) -> i64),
     Offsets(fn(&PartitionState, i64) -> i64),
     Groups,
+    /// The position of a topic's line is that of its first partition, here and in the next variant.
+    Topics,
+    TopicsOfGroups,
 }
 
 /// A generator of the door's OpenMetrics text, without the final `# EOF` line.
@@ -75,8 +89,10 @@ impl Metrics {
     pub(super) fn of(door: &Door) -> Metrics {
         let connections = door.connections.load(Ordering::Relaxed);
         let in_flight_bytes = door.requests.used() + door.answers.used();
+        let brokers = brokers::count_running(&door.site);
         let mut text = String::new();
         for (name, help, value) in [
+            ("kafka_brokers", "Running gateways of the site", brokers),
             ("edge_kafka_connections", "Of Kafka clients", connections),
             (
                 "edge_kafka_in_flight_bytes",
@@ -116,7 +132,7 @@ fn write_page(text: &mut String, state: &State, mut at: Position) -> Position {
                 at.line = Some((group.unwrap_or_default().to_owned(), tp));
                 return at;
             }
-            let labels = labels(state, group, tp);
+            let labels = labels(state, group, tp, lines.has_partition());
             let _ = writeln!(text, "{name}{{{labels}}} {value}.0");
         }
         at.metric += 1;
@@ -128,6 +144,10 @@ fn write_page(text: &mut String, state: &State, mut at: Position) -> Position {
 type Line<'s> = (Option<&'s str>, Option<TopicPartition>, i64);
 
 impl Lines {
+    fn has_partition(self) -> bool {
+        matches!(self, Lines::Partitions(_) | Lines::Offsets(_))
+    }
+
     /// Iterates over the lines, starting at the given group and partition.
     fn from<'s>(
         self,
@@ -151,8 +171,48 @@ impl Lines {
                 })
             })),
             Lines::Groups => Box::new(groups.map(|(id, one)| (Some(&**id), None, members(one)))),
+            Lines::Topics => {
+                let firsts = partitions(state).filter(|(one, _)| one.partition == 0);
+                let rest = firsts.filter(move |(one, _)| Some(*one) >= tp);
+                Box::new(rest.filter_map(|(first, _)| {
+                    let count = state.topics.get(&first.topic)?.partitions.len();
+                    Some((None, Some(first), count as i64))
+                }))
+            }
+            Lines::TopicsOfGroups => Box::new(groups.flat_map(move |(id, one)| {
+                let from = match tp {
+                    Some(tp) if id == group => Included(tp),
+                    _ => Unbounded,
+                };
+                let sums = lag_sums(state, one, from);
+                sums.map(|(first, sum)| (Some(id.as_str()), Some(first), sum))
+            })),
         }
     }
+}
+
+/// The lag of a group in each topic for which it has committed an offset, with the topic's first
+/// partition.
+fn lag_sums<'s>(
+    state: &'s State,
+    group: &'s GroupState,
+    from: Bound<TopicPartition>,
+) -> impl Iterator<Item = (TopicPartition, i64)> + 's {
+    let next_topic = move |from: Bound<TopicPartition>| {
+        let (tp, _) = group.offsets.range((from, Unbounded)).next()?;
+        Some(tp.topic)
+    };
+    let at = |topic, partition| TopicPartition { topic, partition };
+    let topics = successors(next_topic(from), move |topic| {
+        next_topic(Excluded(at(*topic, u32::MAX)))
+    });
+    let existing = topics.filter(|topic| state.topics.contains_key(topic));
+    existing.map(move |topic| {
+        let offsets = group.offsets.range(at(topic, 0)..=at(topic, u32::MAX));
+        let lags = offsets
+            .filter_map(|(tp, committed)| Some(lag(state.partition(*tp)?, committed.offset)));
+        (at(topic, 0), lags.sum())
+    })
 }
 
 /// The partitions of all topics but the gateway's own, in their order.
@@ -183,7 +243,12 @@ fn write_heading(text: &mut String, name: &str, help: &str) {
 
 /// Formats the labels of a line. A group id can be any text and is escaped, which a topic name does
 /// not need.
-fn labels(state: &State, group: Option<&str>, tp: Option<TopicPartition>) -> String {
+fn labels(
+    state: &State,
+    group: Option<&str>,
+    tp: Option<TopicPartition>,
+    has_partition: bool,
+) -> String {
     let group = group.map(|id| {
         let id = id
             .replace('\\', r"\\")
@@ -193,7 +258,10 @@ fn labels(state: &State, group: Option<&str>, tp: Option<TopicPartition>) -> Str
     });
     let partition_labels = tp.and_then(|tp| {
         let name = &state.topics.get(&tp.topic)?.name;
-        Some(format!("topic=\"{name}\",partition=\"{}\"", tp.partition))
+        Some(match has_partition {
+            true => format!("topic=\"{name}\",partition=\"{}\"", tp.partition),
+            false => format!("topic=\"{name}\""),
+        })
     });
     Vec::from_iter(group.into_iter().chain(partition_labels)).join(",")
 }

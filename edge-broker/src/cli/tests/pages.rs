@@ -258,7 +258,12 @@ fn metrics(page: &Page) -> Vec<String> {
         let short = name.trim_start_matches("edge_").trim_end_matches("_total");
         source.contains(&format!("\"{name}\"")) || source.contains(&format!("\"{short}\""))
     };
-    let prefixes = ["edge_", "kafka_consumergroup_", "kafka_topic_"];
+    let prefixes = [
+        "edge_",
+        "kafka_brokers",
+        "kafka_consumergroup_",
+        "kafka_topic_",
+    ];
     let is_metric = |name: &String| {
         prefixes.iter().any(|prefix| name.starts_with(prefix)) && !name.contains("::")
     };
