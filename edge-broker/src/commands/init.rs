@@ -23,7 +23,7 @@ use self::logins::{ADMIN, DEVICE_USER, EXTEND_HINT};
 use self::text::Summary;
 use super::certificate::make_server;
 use super::confirm::{ask, confirm, has_terminal};
-use super::service::install::write;
+use super::service::install::{is_enabled, write};
 use crate::cli::init::InitArgs;
 use crate::cli::{CertificateArgs, Common};
 use crate::config::{Config, LOCAL_FILE, SYSTEM_FILE, Source, data_dir_in, is_untouched};
@@ -256,7 +256,13 @@ fn start_command(file: &Path) -> String {
         ""
     };
     if file == Path::new(SYSTEM_FILE) && has_service() {
-        format!("{sudo}systemctl restart edge-broker")
+        let restart = format!("{sudo}systemctl restart edge-broker");
+        if is_enabled() {
+            return restart;
+        }
+        // The package leaves the service disabled beside another broker. In this order, it stays so
+        // for as long as that broker has the port.
+        format!("{restart} && {sudo}systemctl enable edge-broker")
     } else if Source::find(None).path() == Some(file) {
         format!("{sudo}edge-broker serve")
     } else {

@@ -14,6 +14,7 @@ use crate::import::shell_word;
 
 const UNIT_FILE: &str = "/etc/systemd/system/edge-broker.service";
 const PACKAGED_UNIT_FILE: &str = "/usr/lib/systemd/system/edge-broker.service";
+const ENABLING_LINK: &str = "/etc/systemd/system/multi-user.target.wants/edge-broker.service";
 
 /// systemd keeps the data of a dynamic user here, and makes [`SYSTEM_DATA`] a link to it.
 const PRIVATE_DATA: &str = "/var/lib/private/edge-broker";
@@ -54,10 +55,7 @@ pub fn install(current_exe: &Path, program: &Path, unit: &str) -> Result<Install
         }
     }
     systemctl("daemon-reload")?;
-    systemctl("enable edge-broker")?;
-    // systemctl does not sync the symlink that enables the service, so a power cut could lose it.
-    let _ = File::open(UNIT_FILE).map(rustix::fs::syncfs);
-    systemctl("restart edge-broker")?;
+    start_and_enable()?;
     Ok(Installed {
         program: program.into(),
         unit_file: UNIT_FILE,
@@ -65,6 +63,27 @@ pub fn install(current_exe: &Path, program: &Path, unit: &str) -> Result<Install
         kept,
         earlier_data,
     })
+}
+
+/// A new service is enabled only once it runs. If it failed because another broker has its port, it
+/// would otherwise keep trying, and take that port at the next boot.
+fn start_and_enable() -> Result<(), Failure> {
+    if let Err(failure) = systemctl("restart edge-broker") {
+        if is_enabled() {
+            return Err(failure);
+        }
+        systemctl("stop edge-broker")?;
+        return Err(failure.fix("then run this command again, so that it starts at every boot"));
+    }
+    systemctl("enable edge-broker")?;
+    // systemctl does not sync the symlink that enables the service, so a power cut could lose it.
+    let _ = File::open(UNIT_FILE).map(rustix::fs::syncfs);
+    Ok(())
+}
+
+/// Whether systemd starts the gateway at boot.
+pub fn is_enabled() -> bool {
+    Path::new(ENABLING_LINK).is_symlink()
 }
 
 fn check_machine(current_exe: &Path, program: &Path) -> Result<(), Failure> {
