@@ -9,10 +9,14 @@ use tempfile::TempDir;
 use crate::process::{Process, TIMEOUT};
 use crate::{reserved_address, scratch, tools, wait_until};
 
+/// The login of the queries, which InfluxDB ignores unless it requires logins.
+const ADMIN: &str = "u=admin&p=secret";
+
 /// Killed when it is dropped.
 pub struct Influx {
     pub address: SocketAddr,
     process: Option<Process>,
+    requires_logins: bool,
     folder: TempDir,
 }
 
@@ -30,11 +34,20 @@ impl Influx {
         let mut influx = Influx {
             address,
             process: None,
+            requires_logins: false,
             folder,
         };
         influx.resume();
         influx.query("CREATE DATABASE raw");
         influx
+    }
+
+    /// Starts it again with authentication turned on.
+    pub fn require_logins(&mut self) {
+        self.query("CREATE USER admin WITH PASSWORD 'secret' WITH ALL PRIVILEGES");
+        self.requires_logins = true;
+        self.kill();
+        self.resume();
     }
 
     /// Kills it; its points stay.
@@ -48,6 +61,10 @@ impl Influx {
         command
             .current_dir(folder)
             .args(["-config", "influxdb.conf"]);
+        command.env(
+            "INFLUXDB_HTTP_AUTH_ENABLED",
+            self.requires_logins.to_string(),
+        );
         self.process = Some(Process::logged(&mut command, &folder.join("log")));
         wait_until("InfluxDB answers", TIMEOUT, || {
             crate::gateway::get(self.address, "/ping").is_ok_and(|(status, _)| status == 204)
@@ -61,7 +78,8 @@ impl Influx {
 
     /// The rows of a query, each as an object without its nulls.
     pub fn query(&self, query: &str) -> Vec<Value> {
-        let (query, url) = (format!("q={query}"), self.url("query?db=raw&epoch=ms"));
+        let query = format!("q={query}");
+        let url = self.url(&format!("query?db=raw&epoch=ms&{ADMIN}"));
         let answer = tools::stdout_of(Influx::curl().args(["--data-urlencode", &query, &url]));
         let answer: Value = serde_json::from_str(&answer).unwrap();
         assert!(answer["results"][0]["error"].is_null(), "{answer}");
