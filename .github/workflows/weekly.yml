@@ -18,6 +18,7 @@ jobs:
           - tests/run peers-long rabbitmq seaweedfs
           - tests/run kafka-long device-long operations-long
           - tests/run crash-long year-long
+          - tests/run plant fleet
     runs-on: ubuntu-latest
     timeout-minutes: 360
     env: { EDGE_SOAK_S: 1800 } # With an hour for each soak test, lan-long could exceed that limit.
