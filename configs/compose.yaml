@@ -3,8 +3,9 @@
 #   GATEWAY_HOST=gateway.local docker compose up -d
 #   GATEWAY_HOST=gateway.local docker compose --profile monitoring up -d
 #
-# GATEWAY_HOST is the name or address by which Kafka clients reach this machine. Without it, only
-# those on this machine can work. It may also stand in a file .env in this folder.
+# GATEWAY_HOST is the name or address by which Kafka clients reach this machine. It may also stand
+# in a file .env in this folder. Without it, they are sent to the container's own address, which
+# only the other containers and a Linux host can reach.
 name: edge-broker
 
 x-confined: &confined
@@ -22,9 +23,13 @@ services:
     container_name: edge-broker
     read_only: true
     environment:
-      EDGE_BROKER_KAFKA__LISTENER__ADVERTISED: "${GATEWAY_HOST:-localhost}:9092"
+      EDGE_BROKER_KAFKA__LISTENER__ADVERTISED: "${GATEWAY_HOST:+${GATEWAY_HOST}:9092}"
       # A browser may ask for the dashboard by this name.
       EDGE_BROKER_ADMIN__HOSTS: "${GATEWAY_HOST:-localhost}"
+    networks:
+      default:
+        # Kafka clients in other containers are sent to this name, too, so it has to resolve there.
+        aliases: ["${GATEWAY_HOST:-edge-broker}"]
     ports:
       - "1883:1883"
       - "9092:9092"
