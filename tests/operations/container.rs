@@ -1,5 +1,10 @@
 //! The program as it behaves in its image. `tests/run package` runs the image itself.
 
+mod engine;
+mod first_steps;
+mod missing_file;
+mod neighbours;
+
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
