@@ -25,21 +25,21 @@ fn either_gateway_of_a_pair_goes_on_alone() {
     // Until the referee knows that both belong, only the first one may go on alone.
     all_may_fail(&first, 2);
     all_may_fail(&second, 2);
-    counts_brokers(&second, 2);
     first.kill9();
     let killed = Instant::now();
     publish(&second, "2");
     sees_lead(&second, "gw2");
     let pause = killed.elapsed();
-    counts_brokers(&second, 1);
 
     let first = network.start(1, &settings);
     has(&first, &["1", "2"]);
     all_may_fail(&second, 2);
     all_may_fail(&first, 2);
+    counts_brokers(&first, 2);
     second.kill9();
     publish(&first, "3");
     sees_lead(&first, "gw1");
+    counts_brokers(&first, 1);
     let second = network.start(2, &settings);
     has(&second, &["1", "2", "3"]);
     proved!(
