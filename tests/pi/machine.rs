@@ -46,7 +46,12 @@ fn shell(folder: &Path, script: &str) -> String {
 
 /// A block of `docs/install.md`, counted from 1 among those of its language below a heading.
 pub fn manual(heading: &str, number: u32, language: &str) -> String {
-    let script = format!(". ./manual.sh; block install.md '{heading}' {number} {language}");
+    block("install.md", heading, number, language)
+}
+
+/// The same for any page of the manual.
+pub fn block(page: &str, heading: &str, number: u32, language: &str) -> String {
+    let script = format!(". ./manual.sh; block {page} '{heading}' {number} {language}");
     shell(Path::new("../tests/package"), &script)
 }
 

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 mod machine;
+mod mosquitto;
 mod power_cuts;
 
 use machine::{ADDRESS, Pi, manual};
