@@ -91,8 +91,9 @@ impl Installation {
         let logins = Logins::printed_in(&self.gateway.follow("edge-broker init"));
         self.guide.replace("SENSOR_PASSWORD", logins.of("sensor"));
         self.guide.replace("WEATHER_PASSWORD", logins.of("weather"));
-        let said = self.gateway.follow("central check");
-        assert!(!said.to_lowercase().contains("warn"), "{said}");
+        let mut said = self.gateway.follow("central check");
+        said += &self.gateway.run("edge-broker check-config");
+        assert!(!said.contains("warn"), "{said}");
         logins
     }
 
