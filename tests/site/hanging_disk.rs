@@ -5,7 +5,7 @@ use std::time::Duration;
 use test_support::clock::HOUR;
 use test_support::gateway::Gateway;
 use test_support::gateways::{AGREED, Network, all_may_fail, has, publish, raises};
-use test_support::mqtt::Hello;
+use test_support::mqtt::{Hello, Packet};
 use test_support::shim::{Shim, SyncFaults};
 use test_support::{assert_contains, reserved_address, wait_until};
 
@@ -78,6 +78,31 @@ fn only_the_partner_is_ready_while_the_disk_of_the_leader_hangs() {
         publish(&second, "moved");
     });
     has(&first, &["before", "waiting", "moved"]);
+}
+
+#[test]
+fn a_worker_at_the_partner_gets_the_jobs_while_the_disk_of_its_groups_gateway_hangs() {
+    const QUEUE: &str = "$share/workers/jobs";
+    let plant = Plant::new(1);
+    let referee = plant.network.referee();
+    let settings = format!("referee = '{}'\n", referee.address);
+    let [first, second] = plant.network.site(|number| plant.start(number, &settings));
+    all_may_fail(&second, 2);
+    // A connection to a virtual address that has moved also stays open.
+    let mut hello = Hello::v3("left");
+    hello.keep_alive_s = 0;
+    let mut left = first.subscriber(&hello, QUEUE, 1);
+    first.command("publish --mqtt jobs early");
+    left.expect_message("jobs", b"early", false);
+    plant.hang(&first, || {
+        let mut moved = second.subscriber(&Hello::v3("moved"), QUEUE, 1);
+        second.command("publish --mqtt jobs late");
+        let is_late = |packet: &Packet| match packet {
+            Packet::Publish { payload, .. } => payload == b"late",
+            _ => false,
+        };
+        moved.try_wait(AGREED, is_late).expect("the job");
+    });
 }
 
 #[test]

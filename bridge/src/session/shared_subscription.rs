@@ -193,17 +193,22 @@ impl SessionStore {
                     self.end_group(&group.filter, &stored, since).await.ok()?;
                     continue;
                 }
-                Some(StoredGroup { gateway: from, .. })
-                    if from == 0 || self.site.silent_for(from) >= SILENT_MAX =>
-                {
-                    ClientChange::Adopted { from }
-                }
+                Some(stored) if self.may_adopt(&stored) => ClientChange::Adopted {
+                    from: stored.gateway,
+                },
                 Some(_) => return None,
             };
             self.commit_changes(vec![(name.clone(), vec![claim])])
                 .await
                 .ok()?;
         }
+    }
+
+    /// Whether a group is idle, or belongs to a gateway that cannot serve it.
+    fn may_adopt(&self, stored: &StoredGroup) -> bool {
+        stored.gateway == 0
+            || self.site.silent_for(stored.gateway) >= SILENT_MAX
+            || stored.is_left_behind_by(self.site.store_id())
     }
 
     async fn stored_group(&self, group: &Group) -> Result<Option<StoredGroup>, Refused> {

@@ -14,6 +14,8 @@ use crate::subscription::shared::Checkpoint;
 pub(super) struct StoredGroup {
     /// The store id of the gateway that serves the group, or 0 if it is idle.
     pub(super) gateway: u64,
+    /// The voters of the site, which that gateway may not be among.
+    voters: Vec<u64>,
     pub(super) checkpoint: Checkpoint,
     /// Whether the group's checkpoint has a frame of its own, and not the mark of its gateway.
     pub(super) has_own_frame: bool,
@@ -34,6 +36,7 @@ impl StoredGroup {
         let positions = session.delivered.iter().copied();
         StoredGroup {
             gateway: session.gateway,
+            voters: state.voters.clone(),
             checkpoint: Checkpoint::new(session.place.unwrap_or(mark), positions),
             has_own_frame: session.place.is_some(),
             seen: state.applied_index,
@@ -87,6 +90,13 @@ impl StoredGroup {
         self.gateway == 0
             && (self.oldest_member).is_none_or(|(since, _)| since > self.released)
             && here_since.is_none_or(|since| since >= self.released)
+    }
+
+    /// Whether the gateway `own` has a vote, and the one that serves the group has none. That is
+    /// how a pair goes on without a gateway whose disk hangs. Such a gateway is not silent, but it
+    /// gets no new messages, and never learns that its members have moved.
+    pub(super) fn is_left_behind_by(&self, own: u64) -> bool {
+        self.voters.contains(&own) && !self.voters.contains(&self.gateway)
     }
 
     /// The changes that give an idle group another checkpoint, or end it if there is none. They are
