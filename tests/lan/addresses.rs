@@ -31,6 +31,25 @@ fn gateways_that_all_get_new_addresses_over_a_power_cut_find_each_other() {
     proved!("two gateways whose addresses both change over a power cut find each other");
 }
 
+#[test]
+fn a_virtual_address_is_not_among_those_of_a_member() {
+    let lan = Lan::new(2);
+    let folder = scratch();
+    let [first, second]: [Gateway; 2] = [1, 2].map(|place| {
+        lan.take_address(place, Lan::address(place + 50));
+        let data = folder.path().join(place.to_string());
+        Setup::on(&data).under(&lan.at(place)).start()
+    });
+    join(&second, &invite(&first, "gw1"), "gw2", &[]);
+    let members = members(&first);
+    assert_eq!(members.len(), 2);
+    for member in members {
+        let place = if member["name"] == "gw1" { 1 } else { 2 };
+        let own = format!("{}:4883", Lan::address(place));
+        assert_eq!(member["addresses"], serde_json::json!([own]));
+    }
+}
+
 /// Runs a command of the system at a place, and says whether it succeeded.
 fn succeeds(lan: &Lan, place: u8, command: &str) -> bool {
     let mut run = lan.command(place, "env");

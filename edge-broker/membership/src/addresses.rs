@@ -9,6 +9,9 @@ use crate::SiteSettings;
 /// The maximum number of detected addresses that a gateway advertises.
 const ADDRESSES_MAX: usize = 8;
 
+/// No network has this address, so the way to it is the default route.
+const TEST_NET_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+
 /// Returns this gateway's addresses as `HOST:PORT`, with the one most likely to work first.
 /// `listen` is the address that the socket is bound to.
 pub fn own(config: &SiteSettings, listen: SocketAddr) -> Vec<String> {
@@ -16,7 +19,11 @@ pub fn own(config: &SiteSettings, listen: SocketAddr) -> Vec<String> {
         return config.addresses.clone();
     }
     let ips = match listen.ip().is_unspecified() {
-        true => sorted(machine::own_addresses(), default_route_source()),
+        true => {
+            let mut ips = machine::own_addresses();
+            ips.retain(|ip| !is_secondary(*ip));
+            sorted(ips, source_towards(TEST_NET_ADDRESS))
+        }
         false => vec![listen.ip()],
     };
     let address = |ip| SocketAddr::new(ip, listen.port()).to_string();
@@ -32,12 +39,27 @@ pub fn broadcasts(config: &SiteSettings, listen: SocketAddr) -> Vec<Ipv4Addr> {
     }
 }
 
-/// The source address of this machine's default route. Connecting a UDP socket finds it without
-/// sending anything.
-fn default_route_source() -> Option<IpAddr> {
-    const TEST_NET_ADDRESS: &str = "192.0.2.1:9";
+/// Whether a recorded `HOST:PORT` has a secondary address of this machine, as 0.6 recorded them.
+pub fn names_secondary(address: &str) -> bool {
+    let Ok(address) = address.parse::<SocketAddr>() else {
+        return false;
+    };
+    is_secondary(address.ip()) && machine::own_addresses().contains(&address.ip())
+}
+
+/// Whether an address of this machine is a further one in its IPv4 network, as a virtual address
+/// is. A link to such an address would fall silent when keepalived moves it to another gateway.
+/// Linux reaches a secondary address from the primary one.
+fn is_secondary(ip: IpAddr) -> bool {
+    ip.is_ipv4() && !ip.is_loopback() && source_towards(ip).is_some_and(|source| source != ip)
+}
+
+/// The source address of this machine's route to an IPv4 address. Connecting a UDP socket finds it
+/// without sending anything.
+fn source_towards(ip: IpAddr) -> Option<IpAddr> {
+    const DISCARD_PORT: u16 = 9;
     let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
-    socket.connect(TEST_NET_ADDRESS).ok()?;
+    socket.connect((ip, DISCARD_PORT)).ok()?;
     Some(socket.local_addr().ok()?.ip())
 }
 

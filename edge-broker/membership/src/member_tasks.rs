@@ -112,7 +112,9 @@ impl Membership {
         };
         let addresses = addresses::own(&self.config, listen);
         let main = addresses.first();
-        if main.is_some_and(|at| !member.addresses.contains(at)) {
+        let has_moved = main.is_some_and(|at| !member.addresses.contains(at));
+        let is_virtual = |at: &String| !addresses.contains(at) && addresses::names_secondary(at);
+        if has_moved || member.addresses.iter().any(is_virtual) {
             log::info!("this gateway is at {} now", addresses.join(", "));
             let member = Member {
                 addresses,
