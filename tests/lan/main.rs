@@ -20,6 +20,7 @@ mod plant;
 mod power_cuts;
 mod referees;
 mod relay;
+mod releases;
 mod sessions;
 mod soak;
 mod update;

@@ -15,10 +15,9 @@ use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{AGREED, Network, Referee, all_may_fail, leads};
 use test_support::load::{Insist, Load, Plan, value};
 use test_support::mqtt::Hello;
-use test_support::{eventually, proved, reserved_address, scratch_root, wait_until};
+use test_support::{eventually, proved, reserved_address, wait_until};
 
-/// The commits of the versions 0.6.0 back to 0.2.0.
-const RELEASED: [&str; 5] = ["2cf190c8", "68e5f4f5", "665590da", "73b519c", "03b1873"];
+use crate::releases::{RELEASED, built};
 
 /// The backlog fills several slices of the default size.
 const PICTURES: u32 = 600;
@@ -38,24 +37,6 @@ pub static RELEASED_PROGRAMS: LazyLock<Vec<PathBuf>> =
 /// The programs of 0.3 and 0.2, or the one that the environment names.
 pub fn programs_before_0_4() -> &'static [PathBuf] {
     &RELEASED_PROGRAMS[RELEASED_PROGRAMS.len().saturating_sub(2)..]
-}
-
-fn built(commit: &str) -> PathBuf {
-    let source = scratch_root().join(format!("release-{commit}"));
-    let program = source.join("target/debug/edge-broker");
-    if !program.exists() {
-        let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        let script = r#"mkdir -p "$1" && git archive "$0" | tar -x -C "$1" && cd "$1" &&
-            cargo build --locked --bin edge-broker --target-dir target"#;
-        let mut build = Command::new("sh");
-        build.args(["-c", script, commit]).arg(&source);
-        let status = build.current_dir(repository).status().unwrap();
-        assert!(
-            status.success(),
-            "{commit} could not be built; name its program in EDGE_BROKER_OTHER_PROGRAM"
-        );
-    }
-    program
 }
 
 /// The place of a pair, whose settings of storage and retention are the defaults.
