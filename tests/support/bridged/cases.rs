@@ -4,8 +4,7 @@
 use std::time::Duration;
 
 use super::{
-    Bridged, IN, OUT, Seen, Subscriber, Upstream, dead_letters, numbered, publish_numbers,
-    publisher, retained,
+    Bridged, IN, OUT, Seen, Upstream, dead_letters, numbered, publish_numbers, publisher, retained,
 };
 use crate::process::TIMEOUT;
 use crate::wait_until;
