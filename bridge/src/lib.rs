@@ -28,6 +28,7 @@ mod metrics;
 mod order;
 mod payloads;
 mod poll;
+mod position;
 mod presence;
 mod protocol;
 mod publish;

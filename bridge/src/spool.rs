@@ -18,9 +18,6 @@
 //! - If the leader refuses to create a topic that spooled messages need, for example because of
 //!   `topics.count_max`, they go to `mqtt` with a warning.
 
-mod last;
-mod ranges;
-
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -28,8 +25,8 @@ use std::sync::{Arc, Mutex};
 use door::lock;
 use edge_site::{Held, ReadError, Site, SpooledProposal};
 
-use self::last::LastMessages;
-use self::ranges::SpooledRanges;
+use crate::position::last_spooled::LastMessages;
+use crate::position::spooled_ranges::SpooledRanges;
 
 /// The size limit of the cache of recent proposals. A single proposal may exceed it.
 const RECENT_BYTES_MAX: usize = 1 << 20;

@@ -5,7 +5,6 @@
 //!
 //! Lock order: the subscriptions, then the index of retained messages or one mailbox.
 
-pub(crate) mod backlog;
 mod listing;
 pub(crate) mod mailbox;
 pub(crate) mod shared;

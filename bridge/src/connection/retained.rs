@@ -18,6 +18,7 @@ use crate::codec::packet::QoS;
 use crate::delivery::admission::Admission;
 use crate::hub::Hub;
 use crate::message::{Delivery, Message, MqttRecord};
+use crate::position::RETAINED_FRAME;
 use crate::protocol::Subscription;
 use crate::retained::{Moment, PageLimits, Source};
 
@@ -336,7 +337,7 @@ fn read_spooled(hub: &Hub, proposal: u64, topic: Bytes) -> Reading {
 /// The position of a retained message; it has no frame.
 fn position_of(topic: TopicId, offset: i64) -> LogPosition {
     LogPosition {
-        frame: 0,
+        frame: RETAINED_FRAME,
         partition: TopicPartition {
             topic,
             partition: 0,

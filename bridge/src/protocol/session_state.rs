@@ -31,7 +31,7 @@ use door::rights::{Action, Resource, Rights};
 use edge_site::{LogPosition, LossCause};
 
 pub(crate) use self::memory::{text_bytes, will_bytes};
-pub(crate) use self::outbox::{Outbox, Progress, Receipt, Sending};
+pub(crate) use self::outbox::{Outbox, Receipt, Sending};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter, Will};
 use crate::message::Message;
 

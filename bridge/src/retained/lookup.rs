@@ -7,6 +7,7 @@ use edge_site::{LogPosition, Unpacked};
 use super::{Moment, Retained, Source};
 use crate::message::expiry::Expiry;
 use crate::message::{Delivery, Message, MqttRecord};
+use crate::position::RETAINED_FRAME;
 
 /// A message can leave the spool or be compacted away while it is read, so a lookup tries again.
 const LOOKUPS_MAX: usize = 3;
@@ -44,7 +45,7 @@ impl Retained {
                 Some(Source::Logged(offset)) => {
                     let partition = self.topic().ok_or(Unreadable)?.partition(0);
                     let position = LogPosition {
-                        frame: 0,
+                        frame: RETAINED_FRAME,
                         partition,
                         offset,
                     };

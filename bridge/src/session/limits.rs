@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use crate::config::MqttConfig;
-use crate::subscription::backlog::BacklogLimits;
+use crate::position::backlog::BacklogLimits;
 
 /// The keys of `[mqtt]` that are about sessions.
 #[derive(Default)]

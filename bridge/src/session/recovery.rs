@@ -20,9 +20,9 @@ use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition, Top
 
 use super::{Basis, Fetched, SessionEntry, SessionStore};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};
+use crate::position::backlog::{Backlog, SPANS_MAX};
 use crate::protocol::{Mark, Session, Subscription};
 use crate::router::DecodedBatch;
-use crate::subscription::backlog::{Backlog, SPANS_MAX};
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared;
 

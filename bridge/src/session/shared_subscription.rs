@@ -23,8 +23,8 @@ use super::{SessionEntry, SessionStore, string};
 use crate::codec::packet::{RetainHandling, SubscribeFilter};
 use crate::codec::topic::shared;
 use crate::poll::until;
+use crate::position::backlog::Backlog;
 use crate::protocol::{GROUP_QOS, Subscription};
-use crate::subscription::backlog::Backlog;
 use crate::subscription::shared::{Checkpoint, Group, client_id, filter_of};
 
 /// How often a gateway with connected members checks whether another still serves their group.

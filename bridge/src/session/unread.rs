@@ -25,9 +25,10 @@ use smol::channel::{Receiver, Sender, bounded};
 
 use super::SessionStore;
 use crate::message::name;
-use crate::protocol::{Progress, Session};
+use crate::position::backlog::{Backlog, Head, SPANS_MAX};
+use crate::position::progress::Progress;
+use crate::protocol::Session;
 use crate::router::DecodedBatch;
-use crate::subscription::backlog::{Backlog, Head, SPANS_MAX};
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared::{Group, filter_of};
 

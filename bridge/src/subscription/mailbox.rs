@@ -43,8 +43,8 @@ pub(crate) use self::spooled::{InFlight, SpoolCursor};
 use crate::codec::packet::QoS;
 use crate::message::{Delivery, Message};
 use crate::payloads::{Payloads, Shortage};
+use crate::position::backlog::{Backlog, BacklogLimits, SPANS_MAX, SPANS_MIN};
 use crate::spool::Spool;
-use crate::subscription::backlog::{Backlog, BacklogLimits, SPANS_MAX, SPANS_MIN};
 
 /// The position of a session in the stream of committed frames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

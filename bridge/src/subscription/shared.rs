@@ -35,7 +35,9 @@ pub(crate) use self::acknowledged::Checkpoint;
 use self::unreadable::Unreadable;
 use crate::codec::packet::QoS;
 use crate::message::{Attempt, Delivery, Lease};
-use crate::protocol::{GROUP_WINDOW, Progress, Subscription};
+use crate::position::RETAINED_FRAME;
+use crate::position::progress::Progress;
+use crate::protocol::{GROUP_WINDOW, Subscription};
 use crate::router::Router;
 use crate::subscription::mailbox::{Mailbox, Source};
 
@@ -231,7 +233,7 @@ impl Group {
         leased
             .chain(returned)
             .chain(members.unreadable.first_frame())
-            .filter(|frame| *frame > 0)
+            .filter(|frame| *frame != RETAINED_FRAME)
             .min()
     }
 

@@ -23,6 +23,8 @@ use edge_site::{LogPosition, TopicPartition};
 
 use crate::codec::packet::QoS;
 use crate::message::{Attempt, Lease};
+use crate::position::is_retained;
+use crate::position::progress::Progress;
 
 /// The messages in the order in which they were sent.
 #[derive(Debug, Default)]
@@ -52,40 +54,6 @@ pub(crate) struct Outbox {
     repeats_retained: bool,
 }
 
-/// A snapshot of which messages in the log a client has received.
-#[derive(Debug, Default)]
-pub(crate) struct Progress {
-    /// The client has all messages before this position, except the unacknowledged ones.
-    pub(crate) next: Option<LogPosition>,
-    unacknowledged: Vec<LogPosition>,
-    /// Messages in flight that were counted as dropped already, in the order of the log.
-    counted: Vec<LogPosition>,
-}
-
-impl Progress {
-    pub(crate) fn new(next: Option<LogPosition>, unacknowledged: Vec<LogPosition>) -> Progress {
-        Progress {
-            next,
-            unacknowledged,
-            counted: Vec::new(),
-        }
-    }
-
-    /// Whether the client still lacks the message at this position, and it is not yet counted as
-    /// dropped.
-    pub(crate) fn lacks(&self, position: LogPosition) -> bool {
-        let lacks = Some(position) >= self.next || self.unacknowledged.contains(&position);
-        lacks && self.counted.binary_search(&position).is_err()
-    }
-
-    /// Counts the messages in flight, so that a later pass over the log leaves them out.
-    pub(crate) fn count_in_flight(&mut self) -> u64 {
-        self.counted = std::mem::take(&mut self.unacknowledged);
-        self.counted.sort_unstable();
-        self.counted.len() as u64
-    }
-}
-
 /// An outbound message whose delivery is not complete.
 #[derive(Debug)]
 struct Sent {
@@ -97,11 +65,17 @@ struct Sent {
     stage: Stage,
     /// The number of later messages that the client has completed on this connection.
     overtakes: u32,
-    /// The message's position, for as long as it may have to be resent. The position of a retained
-    /// message has frame 0.
+    /// The message's position, for as long as it may have to be resent.
     position: Option<LogPosition>,
     /// The lease, if the message comes from a shared subscription or the spool.
     lease: Option<Arc<Lease>>,
+}
+
+impl Sent {
+    /// The message's position, unless it is a retained message, which no session reads in order.
+    fn position_in_log(&self) -> Option<LogPosition> {
+        self.position.filter(|at| !is_retained(*at))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -191,7 +165,7 @@ const OVERTAKES_MAX: u32 = 4096;
 /// in a partition get different ids.
 pub(crate) fn packet_id(position: LogPosition) -> u16 {
     let offset = position.offset.unsigned_abs();
-    if position.frame == 0 {
+    if is_retained(position) {
         let retained = offset % (PACKET_IDS - LOGGED_IDS);
         return (LOGGED_IDS + retained + 1) as u16;
     }
@@ -288,7 +262,9 @@ impl Outbox {
             position,
             lease: lease.cloned(),
         };
-        if let Some(position) = position.filter(|_| self.is_persistent) {
+        if self.is_persistent
+            && let Some(position) = position
+        {
             return self.send_by_position(position, sent);
         }
         let (pkid, is_resend) = match lease.and_then(|lease| lease.attempt.as_deref()) {
@@ -355,9 +331,9 @@ impl Outbox {
         let pkid = self.queue[at].pkid;
         let stage = std::mem::replace(&mut self.queue[at].stage, Stage::Sent);
         self.in_flight += 1;
-        let may_be_repeat = match position.frame {
-            0 => self.repeats_retained,
-            frame => frame <= self.sent_until,
+        let may_be_repeat = match is_retained(position) {
+            true => self.repeats_retained,
+            false => position.frame <= self.sent_until,
         };
         let is_resend = stage == Stage::Parked || may_be_repeat;
         Sending::Now { pkid, is_resend }
@@ -415,14 +391,20 @@ impl Outbox {
     /// Advances past a message, and returns false if a persistent session has already seen it. A
     /// QoS 0 message needs no other tracking.
     pub(crate) fn pass(&mut self, position: Option<LogPosition>) -> bool {
-        let Some(position) = position.filter(|_| self.is_persistent) else {
+        let Some(position) = position else {
             return true;
         };
-        let is_passed = position.frame > 0 && Some(position) < self.next;
-        if position.frame > 0 {
-            self.next = self.next.max(Some(position_after(position)));
+        if !self.is_persistent {
+            return true;
         }
-        !is_passed && !self.received.contains(&position)
+        // Retained messages come in the order of their topics, so they do not move `next`.
+        if !is_retained(position) {
+            if Some(position) < self.next {
+                return false;
+            }
+            self.next = Some(position_after(position));
+        }
+        !self.received.contains(&position)
     }
 
     /// The next packet id that no message in flight has.
@@ -521,7 +503,7 @@ impl Outbox {
         if let Some(at) = self.index_of(pkid) {
             let sent = &mut self.queue[at];
             sent.stage = Stage::Released;
-            let retained = sent.position.take().filter(|at| at.frame == 0);
+            let retained = sent.position.take().filter(|at| is_retained(*at));
             self.received.extend(retained);
         }
     }
@@ -554,17 +536,13 @@ impl Outbox {
 
     /// The oldest position in the log that the client did not acknowledge.
     pub(crate) fn cursor(&self) -> Option<LogPosition> {
-        let positions = self.queue.iter().filter_map(|sent| sent.position);
-        positions.filter(|at| at.frame > 0).min()
+        self.queue.iter().filter_map(Sent::position_in_log).min()
     }
 
     /// Frames of the log with messages that the client did not acknowledge.
     pub(crate) fn frames(&self) -> impl Iterator<Item = u64> {
-        let frames = self
-            .queue
-            .iter()
-            .filter_map(|sent| Some(sent.position?.frame));
-        frames.filter(|frame| *frame > 0)
+        let positions = self.queue.iter().filter_map(Sent::position_in_log);
+        positions.map(|at| at.frame)
     }
 
     /// Returns the client's progress. A session that is not persistent tracks only its
@@ -574,11 +552,7 @@ impl Outbox {
             .queue
             .iter()
             .filter(|sent| sent.stage < Stage::Received);
-        let open_positions = open.filter_map(|sent| sent.position);
-        Progress::new(
-            self.next,
-            open_positions.filter(|at| at.frame > 0).collect(),
-        )
+        Progress::new(self.next, open.filter_map(Sent::position_in_log).collect())
     }
 
     /// Marks the messages in flight to be sent again on the next connection.
@@ -587,7 +561,7 @@ impl Outbox {
         // Retained messages are looked up again, and messages without a position are resent by
         // their source.
         let is_resent_here = |sent: &Sent| match sent.position {
-            Some(at) => at.frame > 0 || sent.qos == QoS::ExactlyOnce,
+            Some(at) => !is_retained(at) || sent.qos == QoS::ExactlyOnce,
             None => !matches!(sent.stage, Stage::Sent | Stage::Received),
         };
         self.queue.retain(is_resent_here);
@@ -620,7 +594,7 @@ impl Outbox {
         if !std::mem::take(&mut self.is_behind) {
             return;
         }
-        self.received.retain(|at| at.frame == 0);
+        self.received.retain(|at| is_retained(*at));
         self.queue.retain(|sent| match sent.stage {
             Stage::Held => sent.position == held,
             Stage::Parked => sent.qos == QoS::ExactlyOnce,
@@ -628,20 +602,20 @@ impl Outbox {
         });
         let parked = self.queue.iter_mut();
         for sent in parked.filter(|sent| sent.stage == Stage::Parked) {
-            sent.position.take_if(|at| at.frame > 0);
+            sent.position.take_if(|at| !is_retained(*at));
         }
     }
 
     /// Whether a retained message is in flight.
     pub(crate) fn has_retained_in_flight(&self) -> bool {
-        let retained = |sent: &Sent| sent.position.is_some_and(|at| at.frame == 0);
+        let retained = |sent: &Sent| sent.position.is_some_and(is_retained);
         let mut queue = self.queue.iter();
         queue.any(|sent| retained(sent) && sent.stage != Stage::Parked)
     }
 
     /// Drops the duplicate tracking for retained messages, once none can be offered again.
     pub(crate) fn forget_retained(&mut self) {
-        self.received.retain(|at| at.frame > 0);
+        self.received.retain(|at| !is_retained(*at));
         self.repeats_retained = false;
     }
 

@@ -15,8 +15,8 @@ use edge_site::{AckLevel, AppendRequest, LossCause, Refused};
 
 use super::stored::StoredGroup;
 use super::{SILENT_MAX, subscription};
+use crate::position::backlog::Backlog;
 use crate::session::{SessionStore, string};
-use crate::subscription::backlog::Backlog;
 use crate::subscription::shared::{Checkpoint, Group, client_id};
 
 /// The last member's gateway ends an abandoned group after this many checks, and the leader after

@@ -20,7 +20,7 @@ use door::filter_matches;
 
 use super::{Contents, DeliveryState, Mailbox, Waiting, wake};
 use crate::message::Lease;
-use crate::subscription::backlog::{Backlog, SPANS_MAX};
+use crate::position::backlog::{Backlog, SPANS_MAX};
 
 /// The position of one session in the spool.
 #[derive(Default)]

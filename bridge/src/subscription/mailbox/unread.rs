@@ -3,7 +3,7 @@
 use edge_site::LogPosition;
 
 use super::{DeliveryState, Mailbox};
-use crate::subscription::backlog::{Backlog, Head};
+use crate::position::backlog::{Backlog, Head};
 
 /// The messages that were still undelivered when a session ended.
 pub(crate) struct Abandoned {

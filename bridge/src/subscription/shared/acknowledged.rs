@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use edge_site::LogPosition;
 
-use crate::protocol::Progress;
+use crate::position::progress::Progress;
 
 /// The maximum number of positions in a checkpoint. Finished messages beyond them may be
 /// redelivered.

@@ -98,7 +98,7 @@ impl LastMessages {
         last.is_some_and(|last| last.is_qos_0 && last.proposal > logged)
     }
 
-    pub(super) fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         self.topics.capacity() * (size_of::<(u64, Last)>() + 1) / 7 * 8
     }
 

@@ -15,11 +15,11 @@ use std::ops::Range;
 const RANGES_MAX: usize = 1024;
 
 #[derive(Default)]
-pub(super) struct SpooledRanges(VecDeque<Range<u64>>);
+pub(crate) struct SpooledRanges(VecDeque<Range<u64>>);
 
 impl SpooledRanges {
     /// Adds a number that is above all earlier ones.
-    pub(super) fn push(&mut self, number: u64) {
+    pub(crate) fn push(&mut self, number: u64) {
         match self.0.back_mut() {
             Some(last) if last.end == number => last.end += 1,
             _ => self.0.push_back(number..number + 1),
@@ -29,7 +29,7 @@ impl SpooledRanges {
         }
     }
 
-    pub(super) fn contains(&self, number: u64) -> bool {
+    pub(crate) fn contains(&self, number: u64) -> bool {
         let at = self.0.partition_point(|range| range.end <= number);
         self.0.get(at).is_some_and(|range| range.contains(&number))
     }
