@@ -38,7 +38,6 @@ use edge_site::{Held, LossCause, Refused, Site};
 use smol::channel::Sender;
 
 pub(crate) use self::claims::{Claims, ClientLock};
-use self::handover::DIRTY_POSITION;
 pub(crate) use self::handover::Fetched;
 pub use self::listing::{SessionInfo, SessionState};
 pub(crate) use self::replica::{Basis, Logged, OpenClaim, View};
@@ -47,6 +46,7 @@ use crate::config::MqttConfig;
 use crate::message::{name, string};
 use crate::metrics::Monitor;
 use crate::payloads::Payloads;
+use crate::position::mark::{MarkUpdate, Recorded};
 use crate::protocol::{Opened, Session};
 use crate::router::Router;
 use crate::subscription::Subscriptions;
@@ -86,10 +86,8 @@ struct SessionEntry {
     mailbox: Arc<Mailbox>,
     /// The offline state, or `None` while a connection is using the session.
     away: Option<Box<Away>>,
-    /// The session's position as recorded in the log, or `None` if it shares the mark.
-    position: Option<u64>,
-    /// The position at which the session was loaded. It never moves back before that, because the
-    /// log has forgotten which earlier QoS 2 messages the client received.
+    position: Recorded,
+    /// The position at which the session was loaded, or 0 for a new one.
     floor: u64,
     /// The state of the log that this copy of the session is based on.
     basis: Basis,
@@ -97,7 +95,7 @@ struct SessionEntry {
 
 impl SessionEntry {
     /// Creates the entry for a session that a connection or a group is using.
-    fn new(mailbox: Arc<Mailbox>, position: Option<u64>) -> SessionEntry {
+    fn new(mailbox: Arc<Mailbox>, position: Recorded) -> SessionEntry {
         SessionEntry {
             mailbox,
             away: None,
@@ -218,7 +216,10 @@ impl SessionStore {
             self.evict_if_full();
             // The previous session's position may have been recorded after the claim, so overwrite
             // it.
-            let position = request.is_claimed.then_some(DIRTY_POSITION);
+            let position = match request.is_claimed {
+                true => Recorded::Unknown,
+                false => Recorded::Mark,
+            };
             lock(&self.known).insert(
                 client_id.clone(),
                 SessionEntry::new(mailbox.clone(), position),
@@ -459,35 +460,32 @@ impl SessionStore {
         }
     }
 
-    /// Records the delivery positions of all sessions in the log. A session that holds back the
-    /// shared mark for a second gets a position of its own.
+    /// Records the delivery positions of all sessions in the log.
     pub(crate) fn note_positions(&self) {
-        let before = self.mark.load(Ordering::Relaxed);
+        let last_mark = self.mark.load(Ordering::Relaxed);
         // Read this first, so that all earlier frames are already in the mailboxes.
-        let mut mark = self.subscriptions.next_frame();
-        // Right after startup, the dispatcher may still lag behind the mark.
-        if mark < before || !self.claims.are_settled() {
+        let next_frame = self.subscriptions.next_frame();
+        let Some(mut update) = MarkUpdate::begin(last_mark, next_frame) else {
+            return;
+        };
+        if !self.claims.are_settled() {
             return;
         }
-        let mut positions = Vec::new();
+        let mut changed = Vec::new();
         let mut known = lock(&self.known);
-        for (client_id, one) in known.iter_mut() {
-            let first = one.mailbox.first_frame().filter(|first| *first < mark);
-            let position = first.filter(|first| *first <= before);
-            if let (Some(first), None) = (first, position) {
-                mark = first;
-            }
-            let position =
-                position.max((one.floor > position.unwrap_or(before)).then_some(one.floor));
-            if position != std::mem::replace(&mut one.position, position) {
-                positions.push((string(client_id), position));
+        for (client_id, entry) in known.iter_mut() {
+            let position = update.handle_session(entry.mailbox.first_frame(), entry.floor);
+            if position != entry.position {
+                entry.position = position;
+                changed.push((string(client_id), position.own()));
             }
         }
-        let has_changed = !positions.is_empty() || (mark > before && !known.is_empty());
+        // A gateway without sessions writes nothing.
+        let moves_mark = update.mark() > last_mark && !known.is_empty();
         drop(known);
-        if has_changed {
-            self.mark.fetch_max(mark, Ordering::Relaxed);
-            self.site.note_delivered(mark, positions);
+        if moves_mark || !changed.is_empty() {
+            self.mark.fetch_max(update.mark(), Ordering::Relaxed);
+            self.site.note_delivered(update.mark(), changed);
         }
     }
 

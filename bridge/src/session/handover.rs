@@ -14,11 +14,8 @@ use smol::channel::bounded;
 
 use super::{Basis, Logged, SessionEntry, SessionStore, Taken, View, string};
 use crate::codec::packet::Will;
+use crate::position::mark::Recorded;
 use crate::subscription::shared::{filter_of, is_group};
-
-/// A placeholder that differs from every position in the log, so that `note_positions` writes the
-/// real one.
-pub(super) const DIRTY_POSITION: u64 = 0;
 
 /// A session as the log has it, and the milliseconds for which its client has been away.
 pub(crate) type Fetched = (ClientSession, u64);
@@ -85,7 +82,10 @@ impl SessionStore {
         if let (Some(Basis::Loaded(_)), Some(logged)) = (view.basis, view.logged)
             && let Some(one) = lock(&self.known).get_mut(client_id)
         {
-            one.position = (!logged.shares_mark).then_some(logged.position);
+            one.position = match logged.shares_mark {
+                true => Recorded::Mark,
+                false => Recorded::Own(logged.position),
+            };
         }
     }
 
@@ -195,7 +195,7 @@ impl SessionStore {
     /// advance past its messages.
     pub(crate) fn restore_fetched(&self, client_id: &Bytes, fetched: &Fetched, basis: Basis) {
         let known = SessionEntry {
-            position: Some(DIRTY_POSITION),
+            position: Recorded::Unknown,
             ..self.copy_of(client_id, fetched, basis, 0)
         };
         lock(&self.known).insert(client_id.clone(), known);

@@ -11,6 +11,7 @@ use edge_site::state::{ClientChange, ClientSession};
 use edge_site::{AckLevel, AppendRequest, Change, Refused};
 
 use super::{Basis, SessionEntry, SessionStore, string};
+use crate::position::mark::Recorded;
 
 /// Reserves the client id of a session that is being stored. Dropping it early frees the id.
 struct Reservation<'s> {
@@ -64,7 +65,9 @@ impl SessionStore {
         let mailbox = self.mailbox(client_id);
         match lock(&self.known).entry(client_id.clone()) {
             Entry::Occupied(_) => return None,
-            Entry::Vacant(reservation) => reservation.insert(SessionEntry::new(mailbox, None)),
+            Entry::Vacant(reservation) => {
+                reservation.insert(SessionEntry::new(mailbox, Recorded::Mark))
+            }
         };
         Some(Reservation {
             sessions: self,

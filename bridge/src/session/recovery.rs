@@ -21,6 +21,7 @@ use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition, Top
 use super::{Basis, Fetched, SessionEntry, SessionStore};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};
 use crate::position::backlog::{Backlog, SPANS_MAX};
+use crate::position::mark::{Recorded, first_frame};
 use crate::protocol::{Mark, Session, Subscription};
 use crate::router::DecodedBatch;
 use crate::subscription::mailbox::Mailbox;
@@ -57,7 +58,7 @@ impl SessionStore {
         for (filter, (since, position)) in groups {
             let filter = Bytes::copy_from_slice(filter.as_bytes());
             let group = self.add_group(&filter, Some(since), position);
-            let from = position.unwrap_or(mark).max(since + 1);
+            let from = first_frame(position, mark, std::iter::once(since));
             group.mailbox.restore(Backlog::unknown(from, committed));
         }
         let (mut awaiting, mut page) = (Vec::new(), self.stored(own_id, None).await);
@@ -137,16 +138,8 @@ impl SessionStore {
 
     /// The first frame that may have a queued message for a session.
     fn first_frame(&self, persistent: &ClientSession) -> u64 {
-        // Frames from before the session's first subscription have no messages for it.
-        let since = persistent
-            .subscriptions
-            .values()
-            .map(|one| one.since + 1)
-            .min();
-        let from = persistent
-            .place
-            .unwrap_or(self.mark.load(Ordering::Relaxed));
-        from.max(since.unwrap_or(u64::MAX))
+        let since = persistent.subscriptions.values().map(|one| one.since);
+        first_frame(persistent.place, self.mark.load(Ordering::Relaxed), since)
     }
 
     /// The last frame from which the client of a session may have got a message.
@@ -198,11 +191,16 @@ impl SessionStore {
         mailbox.prepend_unscanned(self.first_frame(persistent).max(position), dispatching);
         session.shrink();
         let since_ms = self.monitor.now_ms() as i64 - *away_ms as i64;
+        // Only in a site can a session come with a position that is ahead of this gateway's mark.
+        let floor = match self.are_shared() {
+            true => persistent.place.unwrap_or(0),
+            false => 0,
+        };
         SessionEntry {
             away: Some(self.hold_away(session, since_ms)),
-            floor: persistent.place.filter(|_| self.are_shared()).unwrap_or(0),
+            floor,
             basis,
-            ..SessionEntry::new(mailbox, persistent.place)
+            ..SessionEntry::new(mailbox, Recorded::from_stored(persistent.place))
         }
     }
 
@@ -231,13 +229,13 @@ impl SessionStore {
     /// two.
     pub(crate) async fn scan_recent_backlogs(&self, committed: u64) {
         let mark = self.mark.load(Ordering::Relaxed);
-        let sharing = self.sessions(|one| one.position.is_none());
+        let sharing = self.sessions(|one| one.position == Recorded::Mark);
         self.scan_backlogs(sharing, mark, committed).await;
     }
 
     /// Like `scan_recent_backlogs`, but for sessions that were further behind.
     pub(crate) async fn scan_older_backlogs(&self, committed: u64) {
-        let behind = self.sessions(|one| one.position.is_some());
+        let behind = self.sessions(|one| one.position.own().is_some());
         if let Some(first) = self.first_position() {
             self.scan_backlogs(behind, first, committed).await;
         }
@@ -245,7 +243,7 @@ impl SessionStore {
 
     fn first_position(&self) -> Option<u64> {
         let known = lock(&self.known);
-        known.values().filter_map(|one| one.position).min()
+        known.values().filter_map(|one| one.position.own()).min()
     }
 
     fn sessions(&self, wanted: impl Fn(&SessionEntry) -> bool) -> HashSet<u64> {

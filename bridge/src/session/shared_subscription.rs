@@ -18,12 +18,12 @@ use edge_site::{LossCause, Refused};
 
 pub(super) use self::idle::LastLeaves;
 use self::stored::StoredGroup;
-use super::handover::DIRTY_POSITION;
 use super::{SessionEntry, SessionStore, string};
 use crate::codec::packet::{RetainHandling, SubscribeFilter};
 use crate::codec::topic::shared;
 use crate::poll::until;
 use crate::position::backlog::Backlog;
+use crate::position::mark::Recorded;
 use crate::protocol::{GROUP_QOS, Subscription};
 use crate::subscription::shared::{Checkpoint, Group, client_id, filter_of};
 
@@ -79,7 +79,7 @@ impl SessionStore {
         if self.are_shared() {
             return group;
         }
-        self.serve(&group, start_after, position);
+        self.serve(&group, start_after, Recorded::from_stored(position));
         // This session stores only the group's position. Its filter is derived from its members.
         let set_expiry = ClientChange::Kept(u32::MAX);
         self.site.note_client(&string(&client_id), set_expiry);
@@ -101,12 +101,12 @@ impl SessionStore {
         group.merge(checkpoint);
         group.mailbox.restore(Backlog::default());
         let start_after = checkpoint.frame.saturating_sub(1);
-        self.serve(group, start_after, Some(DIRTY_POSITION));
+        self.serve(group, start_after, Recorded::Unknown);
         (group.mailbox).prepend_unscanned(start_after + 1, || self.subscriptions.dispatching());
     }
 
     /// Starts delivering the messages of frames after `start_after` to the group at this gateway.
-    fn serve(&self, group: &Group, start_after: u64, position: Option<u64>) {
+    fn serve(&self, group: &Group, start_after: u64, position: Recorded) {
         let subscription = subscription(&group.filter);
         self.subscriptions
             .restore(&group.mailbox, &subscription, start_after);
@@ -140,7 +140,7 @@ impl SessionStore {
                 self.load_backlog(group, &checkpoint.unwrap_or_else(new));
                 if let Some(known) = lock(&self.known).get_mut(&group.mailbox.client_id) {
                     // The log ignored the position updates while the group was only watched.
-                    known.position = Some(DIRTY_POSITION);
+                    known.position = Recorded::Unknown;
                 }
                 self.attach(&group.mailbox, None);
                 return true;
