@@ -6,6 +6,7 @@
 
 pub(crate) mod backlog;
 pub(crate) mod last_spooled;
+pub(crate) mod log_cursor;
 pub(crate) mod mark;
 pub(crate) mod progress;
 pub(crate) mod spooled_ranges;

@@ -33,16 +33,16 @@ pub(crate) use self::spool::{SpoolReader, decode_from};
 use crate::delivery::admission::Admission;
 use crate::hub::Hub;
 use crate::message::Delivery;
+use crate::position::log_cursor::{DeliveryState, NextRead, Reading};
 use crate::read_ahead::Share;
 use crate::router::DecodedBatch;
-use crate::subscription::mailbox::{DeliveryState, Mailbox};
+use crate::subscription::mailbox::Mailbox;
 
 type Read = (FrameReader, Result<Arc<CommittedFrame>, FrameReadError>);
 
 /// Reads missed messages from the log for one session.
 pub(crate) struct CatchUp {
-    /// Records before this one were delivered.
-    from: LogPosition,
+    read: Reading,
     /// The frame reader, which is created on demand and moves into `reading` during a read.
     reader: Option<FrameReader>,
     reading: Option<Pin<Box<dyn Future<Output = Read> + Send>>>,
@@ -56,12 +56,8 @@ pub(crate) struct CatchUp {
     found: VecDeque<Delivery>,
     found_bytes: usize,
     admission: Admission,
-    /// The last frame that has been searched completely.
-    passed: u64,
     /// The delay before retrying after a read error.
     pause: Option<smol::Timer>,
-    /// The number of messages that were read since a span of the backlog was last completed.
-    read_in_span: u64,
     /// The last removal of each topic that was reported as a gap.
     gaps: BTreeMap<TopicId, u64>,
 }
@@ -120,7 +116,7 @@ fn count_deleted(hub: &Hub, partition: TopicPartition) {
 impl CatchUp {
     pub(crate) fn new(hub: &Hub, from: LogPosition) -> CatchUp {
         CatchUp {
-            from,
+            read: Reading::new(from),
             reader: Some(reader_at(hub, from, READ_BYTES)),
             reading: None,
             request: None,
@@ -129,9 +125,7 @@ impl CatchUp {
             found: VecDeque::new(),
             found_bytes: 0,
             admission: Admission::default(),
-            passed: from.frame.saturating_sub(1),
             pause: None,
-            read_in_span: 0,
             gaps: BTreeMap::new(),
         }
     }
@@ -211,21 +205,21 @@ impl CatchUp {
         mailbox: &Mailbox,
         filters: impl ExactSizeIterator<Item = &'f Bytes>,
     ) {
-        self.share.take_if(|share| share.until <= self.passed);
-        let is_in_frame = self.from > LogPosition::start_of(self.passed + 1)
+        self.share.take_if(|share| share.until <= self.read.passed);
+        let is_in_frame = self.read.from > LogPosition::start_of(self.read.passed + 1)
             || self.reader.as_ref().is_some_and(FrameReader::is_midway);
         let is_served = self.share.is_some() || self.request.is_some() || self.reading.is_some();
         let may_request = (1..=REQUEST_FILTERS_MAX).contains(&filters.len());
-        let is_unshared = self.passed < self.unshared_until || !may_request;
+        let is_unshared = self.read.passed < self.unshared_until || !may_request;
         if is_in_frame || is_served || is_unshared || mailbox.is_memory_short() {
             return;
         }
         // A subscription that is made from now on gets nothing of these frames.
         let dispatched = hub.subscriptions.next_frame().saturating_sub(1);
         let contents = mailbox.lock();
-        let spans = contents.backlog.spans_until(dispatched);
+        let spans = contents.log.backlog.spans_until(dispatched);
         let spans: Vec<_> = spans.take(REQUEST_SPANS_MAX).collect();
-        if contents.state == DeliveryState::Noted && !spans.is_empty() {
+        if contents.log.state == DeliveryState::Noted && !spans.is_empty() {
             drop(contents);
             let filters = filters.cloned().collect();
             self.request = Some(walk::request(hub, mailbox.id, filters, spans));
@@ -237,18 +231,19 @@ impl CatchUp {
     fn poll_share(&mut self, hub: &Hub, mailbox: &Mailbox, cx: &mut Context) -> Poll<bool> {
         if let Some(request) = &mut self.request {
             let share = std::task::ready!(request.as_mut().poll(cx));
-            (self.request, self.share) = (None, share.filter(|share| share.until > self.passed));
+            (self.request, self.share) =
+                (None, share.filter(|share| share.until > self.read.passed));
             if self.share.is_none() {
-                self.unshared_until = self.passed + UNSHARED_FRAMES;
+                self.unshared_until = self.read.passed + UNSHARED_FRAMES;
             }
         }
         let Some(mut share) = self.share.take() else {
             return Poll::Ready(false);
         };
-        let (frame, table) = (self.passed + 1, hub.site.topics());
+        let (frame, table) = (self.read.passed + 1, hub.site.topics());
         while let Some((at, delivery)) = share.pop_until(frame) {
             let topic = at.partition.topic;
-            self.read_in_span += u64::from(at.frame == frame);
+            self.read.messages += u64::from(at.frame == frame);
             if at.frame < frame || mailbox.lock().is_repeat(&delivery, &hub.spool) {
                 // The backlog does not have that frame, or the client has had the message.
             } else if table.by_id(topic).is_some() {
@@ -257,7 +252,7 @@ impl CatchUp {
                 count_deleted(hub, at.partition);
             }
         }
-        self.passed = match self.found.is_empty() {
+        self.read.passed = match self.found.is_empty() {
             true => share.next_frame().map_or(share.until, |next| next - 1),
             false => frame,
         };
@@ -296,7 +291,7 @@ impl CatchUp {
         };
         let proposal = self.reader.as_ref().map_or(0, FrameReader::own_parcel);
         let routes = hub.router.routes_at(frame.index);
-        for (first, batch) in frame.batches_from(self.from, is_relevant) {
+        for (first, batch) in frame.batches_from(self.read.from, is_relevant) {
             let decoded = DecodedBatch::committed(&routes, &table, frame, first, batch);
             let decoded = decoded.of_proposal(proposal, &hub.spool);
             let is_deleted = table.by_id(first.partition.topic).is_none();
@@ -311,7 +306,7 @@ impl CatchUp {
                 {
                     return self.resume_at(hub, at);
                 }
-                self.read_in_span += u64::from(delivery.is_some());
+                self.read.messages += u64::from(delivery.is_some());
                 match delivery {
                     Some(delivery) if mailbox.lock().is_repeat(&delivery, &hub.spool) => {}
                     Some(_) if is_deleted => count_deleted(hub, first.partition),
@@ -326,16 +321,16 @@ impl CatchUp {
 
     /// Ends a piece before this record, so that its frame is read again.
     fn resume_at(&mut self, hub: &Hub, at: LogPosition) {
-        self.from = at;
+        self.read.from = at;
         self.reader = Some(reader_at(hub, at, READ_BYTES));
     }
 
     /// Advances past a frame, or past one piece of a frame that commits transactions.
     fn pass(&mut self, frame: &CommittedFrame) {
         if !self.reader.as_ref().is_some_and(FrameReader::is_midway) {
-            self.passed = frame.index;
+            self.read.passed = frame.index;
         } else if let Some((partition, last)) = frame.batches.last() {
-            self.from = self.from.max(LogPosition {
+            self.read.from = self.read.from.max(LogPosition {
                 frame: frame.index,
                 partition: *partition,
                 offset: last.next_offset(),
@@ -346,8 +341,8 @@ impl CatchUp {
     /// Everything up to this frame was given to the session.
     pub(crate) fn delivered(&self) -> u64 {
         match self.found.is_empty() {
-            true => self.passed,
-            false => self.passed.saturating_sub(1),
+            true => self.read.passed,
+            false => self.read.passed.saturating_sub(1),
         }
     }
 
@@ -368,7 +363,10 @@ impl CatchUp {
         cx: &mut Context,
     ) -> Poll<Result<Arc<CommittedFrame>, FrameReadError>> {
         if self.reader.is_none() && self.reading.is_none() {
-            let from = self.from.max(LogPosition::start_of(self.passed + 1));
+            let from = self
+                .read
+                .from
+                .max(LogPosition::start_of(self.read.passed + 1));
             self.reader = Some(reader_at(hub, from, SPARSE_BYTES));
         }
         if let Some(reader) = &mut self.reader
@@ -402,9 +400,6 @@ impl CatchUp {
 
     /// Checks between two frames whether the session can go live, or whether a message in the
     /// mailbox comes first.
-    ///
-    /// The dispatcher publishes its frame index before it touches any mailbox. So it will itself
-    /// deliver every frame that it has not begun when this function holds the mailbox lock.
     fn check_mailbox(
         &mut self,
         hub: &Hub,
@@ -412,46 +407,29 @@ impl CatchUp {
         cursor: Option<u64>,
     ) -> Option<CatchUpStep> {
         let mut contents = mailbox.lock();
-        // Set the cursor first, so that no position recorded from now on skips messages in flight.
-        (contents.cursor, contents.read_to) = (cursor, self.passed);
-        if let DeliveryState::Behind { from } = &mut contents.state
-            && from.frame == self.from.frame
-        {
-            // A session that ends inside a large transaction has lost only the rest of it.
-            *from = self.from.max(*from);
-        }
-        let is_live = match contents.state {
-            DeliveryState::Noted => {
-                let (first, before) = (contents.backlog.first(), contents.backlog.messages());
-                contents.backlog.pass(self.passed);
-                contents.count_backlog();
-                let expected = before - contents.backlog.messages();
-                // The log reports a removal only to a reader that passes its last frame, which a
-                // sparse backlog skips.
-                if expected > 0 && std::mem::take(&mut self.read_in_span) < expected {
-                    drop(contents);
-                    let removals = hub.sessions.uncounted_removals(mailbox, first?);
-                    return Some(self.gap(removals));
-                }
-                let next = contents.backlog.first();
-                if let Some(next) = next.filter(|next| *next > self.passed + 1) {
-                    (self.passed, self.reader, self.reading) = (next - 1, None, None);
-                }
-                next.is_none()
+        // Set this first, so that no position recorded from now on skips messages in flight.
+        contents.log.in_flight = cursor;
+        let dispatching = hub.subscriptions.dispatching();
+        match mailbox.handle_read(&mut contents, &mut self.read, dispatching) {
+            NextRead::Live => return Some(CatchUpStep::Live),
+            NextRead::CheckRemovals { from } => {
+                drop(contents);
+                let removals = hub.sessions.uncounted_removals(mailbox, from);
+                return Some(self.gap(removals));
             }
-            _ => hub.subscriptions.dispatching() <= self.passed,
-        };
-        if is_live {
-            mailbox.go_live(&mut contents, self.passed);
-            return Some(CatchUpStep::Live);
+            NextRead::Seek => {
+                self.reader = None;
+                self.reading = None;
+            }
+            NextRead::Continue => {}
         }
-        let mail = contents.next_qos(Some(self.passed));
+        let mail = contents.next_qos(Some(self.read.passed));
         mail.map(|_| CatchUpStep::MailFirst)
     }
 
     /// The last frame that has been searched completely.
     pub(crate) fn passed(&self) -> u64 {
-        self.passed
+        self.read.passed
     }
 
     /// The frames with messages that were found but not yet returned, and any partly read frame.
@@ -463,7 +441,7 @@ impl CatchUp {
     pub(crate) fn frames_with(&self, is_wanted: impl Fn(LogPosition) -> bool) -> Vec<u64> {
         let found = self.found.iter().filter_map(|one| one.position);
         let found = found.filter(|at| is_wanted(*at)).map(|at| at.frame);
-        let begun = (self.from.frame > self.passed).then_some(self.from.frame);
+        let begun = (self.read.from.frame > self.read.passed).then_some(self.read.from.frame);
         found.chain(begun).collect()
     }
 }

@@ -141,7 +141,7 @@ fn poll(
     spool: &mut Option<Box<SpoolReader>>,
     cx: &mut Context,
 ) -> Poll<()> {
-    group.mailbox.lock().cursor = group.cursor();
+    group.mailbox.lock().log.in_flight = group.cursor();
     for _ in 0..DISTRIBUTED_AT_ONCE {
         if group.is_over(cx) || group.is_lost() {
             return Poll::Ready(());
@@ -184,7 +184,7 @@ fn take_mail(
         // Update the cursor under the lock, so that the group's position accounts for the message
         // that just left the queue.
         let frame = mail.position.map(|position| position.frame);
-        contents.cursor = contents.cursor.or(frame);
+        contents.log.in_flight = contents.log.in_flight.or(frame);
         let is_repeat = contents.is_repeat(&mail, &hub.spool);
         drop(contents);
         if !is_repeat {
@@ -192,7 +192,7 @@ fn take_mail(
         }
         return true;
     }
-    contents.cursor = group.cursor();
+    contents.log.in_flight = group.cursor();
     if catch_up.is_some() || contents.has_spooled_in_flight() {
         return false;
     }

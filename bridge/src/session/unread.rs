@@ -156,7 +156,7 @@ impl Pending {
     /// The topics that lost records from `frame` on, in removals not yet counted for this session.
     /// Some removals may predate the session's move to this gateway.
     fn uncounted(&self, mailbox: &Mailbox, frame: u64) -> BTreeSet<TopicId> {
-        let counted = mailbox.lock().counted_removal;
+        let counted = mailbox.lock().log.counted_removal;
         self.removed_after(counted, frame)
     }
 
@@ -344,7 +344,7 @@ impl SessionStore {
     pub(crate) fn has_counted(&self, mailbox: &Mailbox, topic: TopicId) -> bool {
         self.poll_removals();
         let removal = (lock(&self.unread.pending).removals.get(&topic)).map(|it| it.last);
-        removal.is_none_or(|removal| removal <= mailbox.lock().counted_removal)
+        removal.is_none_or(|removal| removal <= mailbox.lock().log.counted_removal)
     }
 
     /// The topics that lost records from `frame` on, in removals that are not counted for a

@@ -44,18 +44,8 @@ use crate::codec::packet::QoS;
 use crate::message::{Delivery, Message};
 use crate::payloads::{Payloads, Shortage};
 use crate::position::backlog::{Backlog, BacklogLimits, SPANS_MAX, SPANS_MIN};
+use crate::position::log_cursor::{DeliveryState, LogCursor, NextRead, Reading};
 use crate::spool::Spool;
-
-/// The position of a session in the stream of committed frames.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DeliveryState {
-    /// The dispatcher delivers the session's messages, starting at `from`.
-    Live { from: LogPosition },
-    /// The session reads the log itself, starting at `from`.
-    Behind { from: LogPosition },
-    /// The session reads the frames in its backlog, to which the dispatcher keeps adding.
-    Noted,
-}
 
 /// How a message comes into a mailbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,18 +104,12 @@ pub(crate) struct PushOutcome {
 /// The state of a mailbox that its lock protects.
 pub(crate) struct Contents {
     queue: VecDeque<Waiting>,
-    pub(crate) state: DeliveryState,
-    /// The frames still to be read while the state is [`DeliveryState::Noted`].
-    pub(crate) backlog: Backlog,
+    /// The session's position in the log.
+    pub(crate) log: LogCursor,
     /// The session's position in the spool. `None` until the spool has a message for it.
     spool: Option<Box<SpoolCursor>>,
-    /// The oldest frame with a message that has left the queue but is not known to have reached the
-    /// client. Only set for persistent sessions.
-    pub(crate) cursor: Option<u64>,
     /// The memory of the backlog and the spool cursor, as charged to `all_bytes`.
     backlog_bytes: usize,
-    /// The client is not connected.
-    is_away: bool,
     /// Whether the session is ending, so that the mailbox accepts nothing more.
     is_closed: bool,
     /// The bytes of queued live QoS 0 messages, excluding large ones.
@@ -142,11 +126,6 @@ pub(crate) struct Contents {
     /// The rest of the four sizes, as last charged to `all_bytes`. The charge is updated in
     /// batches.
     counted_bytes: usize,
-    /// The last frame that the owner had fully read when it last had to catch up from the log.
-    pub(crate) read_to: u64,
-    /// The sequence number of the last removal of records from the log that the backlog's counts
-    /// reflect.
-    pub(crate) counted_removal: u64,
     /// `None` until the mailbox first makes publishers pause.
     backpressure: Option<Box<Backpressure>>,
     all_bytes: Arc<Gauge>,
@@ -189,14 +168,9 @@ impl Mailbox {
         let all_bytes = payloads.doors().clone();
         let contents = Contents {
             queue: VecDeque::new(),
-            state: DeliveryState::Live {
-                from: LogPosition::start_of(0),
-            },
-            backlog: Backlog::default(),
+            log: LogCursor::new(),
             spool: None,
-            cursor: None,
             backlog_bytes: 0,
-            is_away: false,
             is_closed: false,
             qos_0_bytes: 0,
             logged_qos_0_bytes: 0,
@@ -204,8 +178,6 @@ impl Mailbox {
             large_bytes: 0,
             shared_bytes: 0,
             counted_bytes: 0,
-            read_to: 0,
-            counted_removal: 0,
             backpressure: None,
             all_bytes: all_bytes.clone(),
             waker: None,
@@ -324,7 +296,7 @@ impl Mailbox {
         if self.admits(source, &mut delivery, contents) {
             contents.add(after_frame, delivery);
         } else if let Source::Log(from) = source {
-            contents.state = DeliveryState::Behind { from };
+            contents.log.state = DeliveryState::Behind { from };
         } else if delivery.qos == QoS::AtMostOnce {
             let is_memory_short = match delivery.has_large_payload() {
                 true => !self.payloads.has_space_for(delivery.bytes()),
@@ -360,12 +332,13 @@ impl Mailbox {
         source: Source,
         delivery: &Delivery,
     ) -> Option<u64> {
-        match (source, contents.state) {
+        match (source, contents.log.state) {
             _ if contents.is_closed => None,
             (Source::Log(position), DeliveryState::Live { from }) if position >= from => Some(0),
             (Source::Log(position), DeliveryState::Noted) => {
                 let bytes = delivery.bytes() as u64;
                 contents
+                    .log
                     .backlog
                     .note(position.frame, bytes, self.spans_max());
                 contents.count_backlog();
@@ -373,7 +346,7 @@ impl Mailbox {
             }
             (Source::Log(_), _) => None,
             // QoS 0 messages are not queued for an offline client.
-            _ if contents.is_away => None,
+            _ if contents.log.is_away => None,
             (Source::Group, _) | (Source::Live { .. }, DeliveryState::Live { .. }) => Some(0),
             (Source::Live { after_frame }, _) => Some(after_frame),
         }
@@ -404,22 +377,17 @@ impl Mailbox {
         }
         let spans_max = self.spans_max();
         let mut contents = self.lock();
-        if contents.state != DeliveryState::Noted {
+        if contents.log.state != DeliveryState::Noted {
             return None;
         }
         if contents.is_closed {
             return Some(0);
         }
-        let is_away = contents.is_away;
-        let backlog = &mut contents.backlog;
-        messages
-            .for_each(|(position, bytes)| backlog.note(position.frame, bytes as u64, spans_max));
-        // A reconnected client is reading the oldest messages, so it would still receive those that
-        // we counted as dropped.
-        let dropped = match is_away {
-            true => backlog.drop_oldest(limits),
-            false => 0,
-        };
+        let log = &mut contents.log;
+        for (position, bytes) in messages {
+            log.backlog.note(position.frame, bytes as u64, spans_max);
+        }
+        let dropped = log.drop_oldest(limits);
         contents.count_backlog();
         Some(dropped)
     }
@@ -436,8 +404,7 @@ impl Mailbox {
     /// Restores the frames in which messages may wait, after a start of the gateway.
     pub(crate) fn restore(&self, backlog: Backlog) {
         let mut contents = self.lock();
-        (contents.state, contents.backlog) = (DeliveryState::Noted, backlog);
-        contents.is_away = true;
+        contents.log.handle_load(backlog);
         contents.count_backlog();
         self.is_noting.store(true, Ordering::Release);
     }
@@ -446,9 +413,7 @@ impl Mailbox {
     /// unscanned. The dispatcher notes later frames itself.
     pub(crate) fn prepend_unscanned(&self, from: u64, dispatching: impl FnOnce() -> u64) {
         let mut contents = self.lock();
-        let unscanned = Backlog::unknown(from, dispatching());
-        let noted = std::mem::replace(&mut contents.backlog, unscanned);
-        contents.backlog.extend(noted);
+        contents.log.prepend_unscanned(from, dispatching());
         contents.count_backlog();
     }
 
@@ -456,7 +421,7 @@ impl Mailbox {
     /// unknown at start-up.
     pub(crate) fn refine(&self, to: u64, found: Backlog) {
         let mut contents = self.lock();
-        if contents.is_away && contents.backlog.refine(to, found) {
+        if contents.log.is_away && contents.log.backlog.refine(to, found) {
             contents.count_backlog();
         }
     }
@@ -480,16 +445,11 @@ impl Mailbox {
             frames.extend(delivery.position.map(|position| position.frame));
         }
         contents.count_queue();
-        frames.sort_unstable();
-        if let DeliveryState::Behind { from } = contents.state {
-            let from = from.frame.max(passed + 1);
-            // Call `dispatching` under the lock, so that every later frame will be noted.
-            contents.backlog = Backlog::unknown(from, dispatching());
-        }
-        contents.backlog.pass(passed);
-        contents.backlog.add(frames.into_iter());
-        (contents.state, contents.cursor) = (DeliveryState::Noted, None);
-        (contents.is_away, contents.waker) = (true, None);
+        // Call `dispatching` under the lock, so that every later frame will be noted.
+        contents
+            .log
+            .handle_disconnect(frames, passed, dispatching());
+        contents.waker = None;
         contents.count_backlog();
         self.is_noting.store(true, Ordering::Release);
     }
@@ -497,58 +457,59 @@ impl Mailbox {
     /// Records that the client is connected again.
     pub(crate) fn attach(&self) {
         let mut contents = self.lock();
-        contents.is_away = false;
+        contents.log.is_away = false;
         contents.spool.iter_mut().for_each(|cursor| cursor.rewind());
     }
 
     /// Returns the position from which the connection must read the log, or `None` if delivery is
     /// live.
     pub(crate) fn reads_from(&self, contents: &mut Contents) -> Option<LogPosition> {
-        match contents.state {
-            DeliveryState::Live { .. } => None,
-            DeliveryState::Behind { from } => Some(from),
-            DeliveryState::Noted => {
-                let first = contents.backlog.first();
-                if first.is_none() {
-                    self.go_live(contents, 0);
-                }
-                first.map(LogPosition::start_of)
-            }
+        if contents.log.is_live() {
+            return None;
         }
+        let from = contents.log.poll_read();
+        if from.is_none() {
+            self.is_noting.store(false, Ordering::Release);
+        }
+        from
     }
 
-    /// Switches to live delivery once all frames up to `passed` have been read. The dispatcher
-    /// delivers the later frames.
-    pub(crate) fn go_live(&self, contents: &mut Contents, passed: u64) {
-        let from = LogPosition::start_of(passed + 1);
-        contents.state = DeliveryState::Live { from };
-        self.is_noting.store(false, Ordering::Release);
+    /// Takes note of how far the owner has read the log, and decides how it goes on.
+    ///
+    /// The dispatcher publishes its frame index before it touches any mailbox. So it will itself
+    /// deliver every frame after `dispatching`, if that was asked for under the mailbox's lock.
+    pub(crate) fn handle_read(
+        &self,
+        contents: &mut Contents,
+        reading: &mut Reading,
+        dispatching: u64,
+    ) -> NextRead {
+        let next = contents.log.handle_read(reading, dispatching);
+        contents.count_backlog();
+        if next == NextRead::Live {
+            self.is_noting.store(false, Ordering::Release);
+        }
+        next
     }
 
     /// The oldest frame with a message that the client does not have.
     pub(crate) fn first_frame(&self) -> Option<u64> {
         let contents = self.lock();
         let queued = contents.queue.iter().find_map(|one| one.delivery.position);
-        let state = match contents.state {
-            DeliveryState::Live { .. } => None,
-            DeliveryState::Behind { from } => Some(from.frame),
-            DeliveryState::Noted => contents.backlog.first(),
-        };
-        let all = [contents.cursor, queued.map(|at| at.frame), state];
-        all.into_iter().flatten().min()
+        contents.log.first_unfinished(queued.map(|at| at.frame))
     }
 
     /// Returns the number of messages pending for the client, excluding any not yet counted.
     pub(crate) fn waiting(&self) -> u64 {
         let contents = self.lock();
-        contents.backlog.messages() + contents.queue.len() as u64
+        contents.log.backlog.messages() + contents.queue.len() as u64
     }
 
     /// Whether more messages may be pending than `waiting` returns.
     pub(crate) fn may_have_more(&self) -> bool {
         let contents = self.lock();
-        let is_behind = matches!(contents.state, DeliveryState::Behind { .. });
-        is_behind || !contents.backlog.is_counted()
+        let is_behind = matches!(contents.log.state, DeliveryState::Behind { .. });
+        is_behind || !contents.log.backlog.is_counted()
     }
 
     /// Whether the queue has space for a message. If it has none of its QoS, any size fits, as long
@@ -646,26 +607,16 @@ impl Contents {
     /// log or the spool must be delivered first. If the owner is reading the log itself,
     /// `delivered` is the last frame that it has delivered.
     pub(crate) fn next_qos(&self, delivered: Option<u64>) -> Option<QoS> {
-        let delivered = match self.state {
-            DeliveryState::Live { .. } => u64::MAX,
-            DeliveryState::Behind { from } => delivered.unwrap_or(from.frame.saturating_sub(1)),
-            DeliveryState::Noted => delivered.unwrap_or(self.before_backlog()),
-        };
+        let delivered = self.log.delivered(delivered);
         let first = self.queue.front()?;
         let is_next = first.after_frame <= delivered && !self.waits_for_spool(first);
         is_next.then_some(first.delivery.qos)
     }
 
-    /// The last frame before the backlog.
-    fn before_backlog(&self) -> u64 {
-        let first = self.backlog.first();
-        first.map_or(u64::MAX, |first| first.saturating_sub(1))
-    }
-
     /// Updates the backlog's charge against the memory budget.
     pub(crate) fn count_backlog(&mut self) {
         let spool = self.spool.as_deref().map_or(0, SpoolCursor::held_bytes);
-        let bytes = self.backlog.held_bytes() + spool;
+        let bytes = self.log.backlog.held_bytes() + spool;
         self.all_bytes.add(bytes);
         let before = std::mem::replace(&mut self.backlog_bytes, bytes);
         self.all_bytes.sub(before);

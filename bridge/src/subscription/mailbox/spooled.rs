@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use bytes::Bytes;
 use door::filter_matches;
 
-use super::{Contents, DeliveryState, Mailbox, Waiting, wake};
+use super::{Contents, Mailbox, Waiting, wake};
 use crate::message::Lease;
 use crate::position::backlog::{Backlog, SPANS_MAX};
 
@@ -179,8 +179,7 @@ impl Contents {
     }
 
     fn is_log_delivered(&self) -> bool {
-        let is_live = matches!(self.state, DeliveryState::Live { .. });
-        is_live && self.qos_1_bytes + self.logged_qos_0_bytes == 0
+        self.log.is_live() && self.qos_1_bytes + self.logged_qos_0_bytes == 0
     }
 
     /// Records that the owner is delivering `proposal`. The proposals up to `logged` were delivered

@@ -83,7 +83,7 @@ fn a_session_falls_behind_at_the_message_that_found_no_room() {
     }
     mailbox.committed(at(8, 0), "a", 1);
     assert_eq!(
-        mailbox.lock().state,
+        mailbox.lock().log.state,
         DeliveryState::Behind { from: at(7, 2) }
     );
     assert_eq!(mailbox.due(None).len(), 2);
@@ -104,14 +104,14 @@ fn messages_of_both_qualities_leave_in_the_order_in_which_they_came() {
 fn a_live_message_for_a_session_that_reads_the_log_comes_behind_its_frame() {
     let mailbox = mailbox(&roomy());
     mailbox.live("before", 1);
-    mailbox.lock().state = DeliveryState::Behind { from: at(7, 2) };
+    mailbox.lock().log.state = DeliveryState::Behind { from: at(7, 2) };
     mailbox.live_after(8, "off", 1);
     mailbox.live_after(9, "open", 1);
     assert_eq!(mailbox.due(None), ["before"]);
     assert_eq!(mailbox.due(Some(7)).len(), 0);
     assert_eq!(mailbox.due(Some(8)), ["off"]);
     // Live again, it has delivered all frames up to there.
-    mailbox.lock().state = DeliveryState::Live { from: at(9, 0) };
+    mailbox.lock().log.state = DeliveryState::Live { from: at(9, 0) };
     assert_eq!(mailbox.due(None), ["open"]);
 }
 
@@ -168,14 +168,14 @@ fn with_all_of_the_share_in_use_an_empty_mailbox_takes_nothing() {
     assert_eq!(mailbox.live("a", 1), ["a"]);
     mailbox.committed(at(7, 3), "a", 1);
     let contents = mailbox.lock();
-    assert_eq!(contents.state, DeliveryState::Behind { from: at(7, 3) });
+    assert_eq!(contents.log.state, DeliveryState::Behind { from: at(7, 3) });
     assert_eq!(all_bytes.bytes(), all_bytes.bytes_max());
 }
 
 #[test]
 fn messages_before_the_position_where_it_went_live_are_not_for_it() {
     let mailbox = mailbox(&roomy());
-    mailbox.lock().state = DeliveryState::Live { from: at(9, 0) };
+    mailbox.lock().log.state = DeliveryState::Live { from: at(9, 0) };
     mailbox.committed(at(8, 3), "before", 1);
     mailbox.committed(at(9, 0), "after", 1);
     assert_eq!(mailbox.due(None), ["after"]);
@@ -252,7 +252,7 @@ fn a_large_message_waits_in_the_log_before_anything_else_gives_way() {
     let mailbox = mailbox(&all_bytes);
     mailbox.committed(at(7, 0), "firmware", 900_000);
     assert_eq!(
-        mailbox.lock().state,
+        mailbox.lock().log.state,
         DeliveryState::Behind { from: at(7, 0) }
     );
 }

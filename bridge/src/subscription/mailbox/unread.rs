@@ -1,19 +1,8 @@
 //! Reports the undelivered messages of a mailbox, so that dropped messages can be counted.
 
-use edge_site::LogPosition;
-
-use super::{DeliveryState, Mailbox};
+use super::Mailbox;
 use crate::position::backlog::{Backlog, Head};
-
-/// The messages that were still undelivered when a session ended.
-pub(crate) struct Abandoned {
-    /// The number of messages that were counted exactly.
-    pub(crate) counted: u64,
-    /// Frames that have to be read to find the others.
-    pub(crate) uncounted: Head,
-    /// Messages before this position were either delivered or are included in `counted`.
-    pub(crate) from: LogPosition,
-}
+use crate::position::log_cursor::Abandoned;
 
 impl Mailbox {
     /// Closes the mailbox and returns its undelivered messages, or `None` if it was already closed.
@@ -26,32 +15,27 @@ impl Mailbox {
         // Messages without a position were never acknowledged, or go back to their group.
         let queued = std::iter::from_fn(|| contents.pop());
         let queued = queued.filter(|one| one.position.is_some()).count() as u64;
-        let mut from = LogPosition::start_of(0);
-        let mut backlog = std::mem::take(&mut contents.backlog);
+        let abandoned = contents.log.abandon(queued, dispatching());
         contents.count_backlog();
-        if let DeliveryState::Behind { from: behind } = contents.state {
-            from = behind.max(LogPosition::start_of(contents.read_to + 1));
-            backlog = Backlog::unknown(from.frame, dispatching());
-        }
-        let all = backlog.head(u64::MAX);
-        Some(Abandoned {
-            counted: queued + all.counted(),
-            uncounted: all.uncounted(),
-            from,
-        })
+        Some(abandoned)
     }
 
     /// Whether the client is offline.
     pub(crate) fn is_away(&self) -> bool {
-        self.lock().is_away
+        self.lock().log.is_away
     }
 
     /// Returns the first frame of an offline client's backlog, and whether the backlog's count is
     /// exact.
     pub(crate) fn offline_backlog(&self) -> Option<(u64, bool)> {
         let contents = self.lock();
-        let first = contents.backlog.first().filter(|_| contents.is_away)?;
-        Some((first, contents.backlog.is_counted()))
+        if !contents.log.is_away {
+            return None;
+        }
+        Some((
+            contents.log.backlog.first()?,
+            contents.log.backlog.is_counted(),
+        ))
     }
 
     /// Returns the backlog up to frame `to`, to be recounted after the removal of records numbered
@@ -59,22 +43,22 @@ impl Mailbox {
     /// notices gaps as it reads.
     pub(crate) fn begin_recount(&self, to: u64, removal: u64) -> Option<Head> {
         let mut contents = self.lock();
-        if !contents.is_away || contents.is_closed {
+        if !contents.log.is_away || contents.is_closed {
             return None;
         }
-        contents.counted_removal = removal;
-        Some(contents.backlog.head(to))
+        contents.log.counted_removal = removal;
+        Some(contents.log.backlog.head(to))
     }
 
     /// Applies the result of a recount. Returns false if the result is outdated.
     pub(crate) fn finish_recount(&self, head: &Head, found: Backlog) -> bool {
         let mut contents = self.lock();
-        if contents.is_closed || !contents.is_away {
+        if contents.is_closed || !contents.log.is_away {
             // An ended session has its whole backlog counted anyway, and a reconnected client reads
             // it.
             return !contents.is_closed;
         }
-        let is_replaced = contents.backlog.replace_head(head, found);
+        let is_replaced = contents.log.backlog.replace_head(head, found);
         contents.count_backlog();
         is_replaced
     }

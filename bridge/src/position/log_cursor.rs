@@ -1,0 +1,259 @@
+//! The position of one session in the log, and who finds its next messages.
+//!
+//! ```text
+//!          the queue is full                  the client disconnects
+//! Live ─────────────────────────▶ Behind ────────────────────────────▶ Noted
+//!  ▲ ▲                              │                                    │
+//!  │ └── it reaches the dispatcher ─┘                                    │
+//!  └────────────────────── it has read its backlog ──────────────────────┘
+//! ```
+//! A live session becomes `Noted`, too, when its client disconnects.
+
+use edge_site::LogPosition;
+
+use super::backlog::{Backlog, BacklogLimits, Head};
+
+/// Who finds the next messages of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DeliveryState {
+    /// The dispatcher delivers the session's messages, starting at `from`.
+    Live { from: LogPosition },
+    /// The session reads the log itself, starting at `from`.
+    Behind { from: LogPosition },
+    /// The session reads the frames in its backlog, to which the dispatcher keeps adding.
+    Noted,
+}
+
+/// The position of one session in the log.
+pub(crate) struct LogCursor {
+    pub(crate) state: DeliveryState,
+    /// The frames still to be read while the state is [`DeliveryState::Noted`].
+    pub(crate) backlog: Backlog,
+    /// The oldest frame with a message that has left the queue but is not known to have reached the
+    /// client. Only set for persistent sessions.
+    pub(crate) in_flight: Option<u64>,
+    /// The client is not connected.
+    pub(crate) is_away: bool,
+    /// The number of the last removal of records from the log that the backlog's counts reflect.
+    pub(crate) counted_removal: u64,
+    /// The last frame that the session had fully read when it last had to catch up from the log.
+    read_to: u64,
+}
+
+/// How far a session that catches up has read.
+pub(crate) struct Reading {
+    /// Records before this one were delivered.
+    pub(crate) from: LogPosition,
+    /// The last frame that has been searched completely.
+    pub(crate) passed: u64,
+    /// The number of messages that were read since a span of the backlog was last completed.
+    pub(crate) messages: u64,
+}
+
+impl Reading {
+    pub(crate) fn new(from: LogPosition) -> Reading {
+        Reading {
+            from,
+            passed: from.frame.saturating_sub(1),
+            messages: 0,
+        }
+    }
+}
+
+/// What a session that catches up does between two frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NextRead {
+    /// It reads the next frame.
+    Continue,
+    /// It reads on at a later frame, because [`Reading::passed`] has jumped ahead.
+    Seek,
+    /// It first reports the removals that reach the frame `from`, because it may have missed
+    /// messages.
+    CheckRemovals { from: u64 },
+    /// It stops reading, because the dispatcher delivers from here on.
+    Live,
+}
+
+/// The messages that were still undelivered when a session ended.
+pub(crate) struct Abandoned {
+    /// The number of messages that were counted exactly.
+    pub(crate) counted: u64,
+    /// Frames that have to be read to find the others.
+    pub(crate) uncounted: Head,
+    /// Messages before this position were either delivered or are included in `counted`.
+    pub(crate) from: LogPosition,
+}
+
+impl LogCursor {
+    /// Creates the cursor of a new session, which is live.
+    pub(crate) fn new() -> LogCursor {
+        LogCursor {
+            state: DeliveryState::Live {
+                from: LogPosition::start_of(0),
+            },
+            backlog: Backlog::default(),
+            in_flight: None,
+            is_away: false,
+            counted_removal: 0,
+            read_to: 0,
+        }
+    }
+
+    pub(crate) fn is_live(&self) -> bool {
+        matches!(self.state, DeliveryState::Live { .. })
+    }
+
+    /// Makes this the cursor of an offline session that is loaded from the log.
+    pub(crate) fn handle_load(&mut self, backlog: Backlog) {
+        self.state = DeliveryState::Noted;
+        self.backlog = backlog;
+        self.is_away = true;
+    }
+
+    /// Puts the frames `from..=to`, which nobody has scanned, in front of the backlog.
+    pub(crate) fn prepend_unscanned(&mut self, from: u64, to: u64) {
+        let noted = std::mem::replace(&mut self.backlog, Backlog::unknown(from, to));
+        self.backlog.extend(noted);
+    }
+
+    /// Drops the oldest messages of an offline session that are beyond `limits`, and returns their
+    /// number.
+    pub(crate) fn drop_oldest(&mut self, limits: &BacklogLimits) -> u64 {
+        // A connected client is reading the oldest messages, so it would still receive those that
+        // we counted as dropped.
+        if !self.is_away {
+            return 0;
+        }
+        self.backlog.drop_oldest(limits)
+    }
+
+    /// Switches to noting frames when the client disconnects.
+    ///
+    /// `frames` has one entry for each message that was queued, read or sent, and that the client
+    /// has not acknowledged. `passed` is the frame up to which the session had read the log, if it
+    /// was catching up. The dispatcher notes every frame after `dispatching` itself.
+    pub(crate) fn handle_disconnect(
+        &mut self,
+        mut frames: Vec<u64>,
+        passed: u64,
+        dispatching: u64,
+    ) {
+        if let DeliveryState::Behind { from } = self.state {
+            // Nobody has noted which of the frames since then have messages for the session.
+            self.backlog = Backlog::unknown(from.frame.max(passed + 1), dispatching);
+        }
+        self.backlog.pass(passed);
+        frames.sort_unstable();
+        self.backlog.add(frames.into_iter());
+        self.state = DeliveryState::Noted;
+        self.in_flight = None;
+        self.is_away = true;
+    }
+
+    /// Returns the position from which the session must read the log, or `None` if it is live. A
+    /// session with an empty backlog becomes live at once.
+    pub(crate) fn poll_read(&mut self) -> Option<LogPosition> {
+        match self.state {
+            DeliveryState::Live { .. } => None,
+            DeliveryState::Behind { from } => Some(from),
+            DeliveryState::Noted => {
+                let first = self.backlog.first();
+                if first.is_none() {
+                    self.go_live(0);
+                }
+                first.map(LogPosition::start_of)
+            }
+        }
+    }
+
+    /// Takes note of how far the session has read, once it has sent all that it found. The
+    /// dispatcher delivers every frame after `dispatching` to a session that becomes live now.
+    pub(crate) fn handle_read(&mut self, reading: &mut Reading, dispatching: u64) -> NextRead {
+        self.read_to = reading.passed;
+        if let DeliveryState::Behind { from } = &mut self.state
+            && from.frame == reading.from.frame
+        {
+            // A session that ends inside a large transaction has lost only the rest of it.
+            *from = reading.from.max(*from);
+        }
+        let next = match self.state {
+            DeliveryState::Noted => self.pass_backlog(reading),
+            _ if dispatching <= reading.passed => NextRead::Live,
+            _ => NextRead::Continue,
+        };
+        if next == NextRead::Live {
+            self.go_live(reading.passed);
+        }
+        next
+    }
+
+    fn pass_backlog(&mut self, reading: &mut Reading) -> NextRead {
+        let Some(first) = self.backlog.first() else {
+            return NextRead::Live;
+        };
+        let waited = self.backlog.messages();
+        self.backlog.pass(reading.passed);
+        let expected = waited - self.backlog.messages();
+        // The log reports a removal only to a reader that passes its last frame, which a sparse
+        // backlog skips. So the messages of each span are compared with its count.
+        if expected > 0 && std::mem::take(&mut reading.messages) < expected {
+            return NextRead::CheckRemovals { from: first };
+        }
+        match self.backlog.first() {
+            None => NextRead::Live,
+            Some(next) if next > reading.passed + 1 => {
+                reading.passed = next - 1;
+                NextRead::Seek
+            }
+            Some(_) => NextRead::Continue,
+        }
+    }
+
+    fn go_live(&mut self, passed: u64) {
+        let from = LogPosition::start_of(passed + 1);
+        self.state = DeliveryState::Live { from };
+    }
+
+    /// The first frame that the session still has to read itself.
+    fn first_unread(&self) -> Option<u64> {
+        match self.state {
+            DeliveryState::Live { .. } => None,
+            DeliveryState::Behind { from } => Some(from.frame),
+            DeliveryState::Noted => self.backlog.first(),
+        }
+    }
+
+    /// The oldest frame with a message that the client lacks. `queued` is that of the queue.
+    pub(crate) fn first_unfinished(&self, queued: Option<u64>) -> Option<u64> {
+        let frames = [self.in_flight, queued, self.first_unread()];
+        frames.into_iter().flatten().min()
+    }
+
+    /// The last frame whose messages have been queued or sent. While the session reads the log,
+    /// `read` says how far it has come.
+    #[inline]
+    pub(crate) fn delivered(&self, read: Option<u64>) -> u64 {
+        if self.is_live() {
+            return u64::MAX;
+        }
+        let before_unread = self.first_unread().map(|frame| frame.saturating_sub(1));
+        read.or(before_unread).unwrap_or(u64::MAX)
+    }
+
+    /// Gives up the messages of a session that ends. `queued` is the number of those in its queue,
+    /// and `last_frame` is the last frame that may have one.
+    pub(crate) fn abandon(&mut self, queued: u64, last_frame: u64) -> Abandoned {
+        let mut from = LogPosition::start_of(0);
+        let mut backlog = std::mem::take(&mut self.backlog);
+        if let DeliveryState::Behind { from: behind } = self.state {
+            from = behind.max(LogPosition::start_of(self.read_to + 1));
+            backlog = Backlog::unknown(from.frame, last_frame);
+        }
+        let all = backlog.head(u64::MAX);
+        Abandoned {
+            counted: queued + all.counted(),
+            uncounted: all.uncounted(),
+            from,
+        }
+    }
+}
