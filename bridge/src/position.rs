@@ -9,6 +9,7 @@ pub(crate) mod last_spooled;
 pub(crate) mod log_cursor;
 pub(crate) mod mark;
 pub(crate) mod progress;
+pub(crate) mod spool_cursor;
 pub(crate) mod spooled_ranges;
 
 use edge_site::LogPosition;

@@ -26,6 +26,7 @@ use self::starting::Starting;
 use crate::codec::packet::QoS;
 use crate::codec::topic::check_name;
 use crate::message::{Delivery, Message, MqttRecord};
+use crate::position::spool_cursor::Since;
 use crate::protocol::Subscription;
 use crate::retained::{Moment, Retained};
 use crate::router::Router;
@@ -75,13 +76,6 @@ struct Subscriber {
     since: Moment,
     /// The counterpart of `since` for this gateway's proposals, which may enter the log much later.
     since_proposal: u64,
-}
-
-/// The last frame and the last proposal from which a subscription gets no messages.
-#[derive(Clone, Copy)]
-pub(crate) struct Since {
-    pub(crate) frame: u64,
-    pub(crate) proposal: u64,
 }
 
 impl Subscriptions {

@@ -2,9 +2,7 @@
 //!
 //! The leader takes over the sessions of a gateway that is cut off for long, so that gateway
 //! reloads them when their clients return. Without its old cursor, each session would receive the
-//! whole spool again. The log may also have an older position than the dropped copy had. A session
-//! that went back to it and skipped the spool would end on old messages, so the position is saved,
-//! too.
+//! whole spool again.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -16,9 +14,9 @@ use edge_site::heap::slot_bytes;
 use edge_site::state::ClientSession;
 
 use super::SessionStore;
+use crate::position::spool_cursor::{DroppedCopy, Since};
 use crate::protocol::text_bytes;
-use crate::subscription::Since;
-use crate::subscription::mailbox::{Mailbox, SpoolCursor};
+use crate::subscription::mailbox::{Mailbox, Spooled};
 
 /// How long a cursor is saved. A client that is offline for longer may get spooled messages again.
 const EXPIRY_MS: u64 = 600_000;
@@ -27,21 +25,10 @@ const EXPIRY_MS: u64 = 600_000;
 pub(super) type Cursors = Mutex<HashMap<Bytes, SavedCursor>>;
 
 pub(super) struct SavedCursor {
-    cursor: Box<SpoolCursor>,
-    /// The client has all messages of `filters` before this frame.
-    position: u64,
-    filters: HashMap<Bytes, Since>,
+    spooled: Box<Spooled>,
+    copy: DroppedCopy,
     since_ms: u64,
     _held: Held,
-}
-
-impl SavedCursor {
-    /// Whether the client has the messages before `position` for a subscription that began after
-    /// the frame `since`.
-    fn covers(&self, filter: &[u8], since: u64) -> bool {
-        let old = self.filters.get(filter);
-        since + 1 >= self.position || old.is_some_and(|old| old.frame <= since)
-    }
 }
 
 impl SessionStore {
@@ -53,17 +40,19 @@ impl SessionStore {
         filters: &[(&Bytes, Since)],
         position: u64,
     ) {
-        let Some(cursor) = mailbox.take_cursor() else {
+        let Some(spooled) = mailbox.take_cursor() else {
             return;
         };
         let bytes = |(one, _): &(&Bytes, Since)| text_bytes(one) + slot_bytes::<(Bytes, Since)>();
         let mut held = Held::of(self.site.memory().kept());
-        held.set(cursor.held_bytes() + filters.iter().map(bytes).sum::<usize>());
+        held.set(spooled.held_bytes() + filters.iter().map(bytes).sum::<usize>());
         let filters = filters.iter().map(|&(one, since)| (one.clone(), since));
         let saved = SavedCursor {
-            cursor,
-            position,
-            filters: filters.collect(),
+            spooled,
+            copy: DroppedCopy {
+                position,
+                filters: filters.collect(),
+            },
             since_ms: self.monitor.now_ms(),
             _held: held,
         };
@@ -72,20 +61,18 @@ impl SessionStore {
 
     /// Restores the saved cursor into a new copy of a session with these subscriptions. Returns the
     /// frame before which the client is known to have all their messages.
-    pub(super) fn continue_cursor(&self, mailbox: &Mailbox, stored: &ClientSession) -> u64 {
-        let Some(mut saved) = lock(&self.cursors).remove(&mailbox.client_id) else {
-            return 0;
-        };
-        let subscriptions = stored.subscriptions.iter();
-        let unshared = subscriptions.filter(|(filter, _)| !filter.starts_with("$share/"));
-        let is_covered =
-            (unshared.clone()).all(|(filter, one)| saved.covers(filter.as_bytes(), one.since));
-        saved.cursor.carry_over(unshared.map(|(filter, _)| {
-            let old = saved.filters.get(filter.as_bytes());
-            (Bytes::from(filter.clone()), old.map(|old| old.proposal))
-        }));
-        mailbox.continue_cursor(*saved.cursor);
-        if is_covered { saved.position } else { 0 }
+    pub(super) fn continue_cursor(&self, mailbox: &Mailbox, stored: &ClientSession) -> Option<u64> {
+        let mut saved = lock(&self.cursors).remove(&mailbox.client_id)?;
+        let mut subscriptions = Vec::new();
+        for (filter, subscribed) in &stored.subscriptions {
+            // The group of a shared subscription has a cursor of its own.
+            if !filter.starts_with("$share/") {
+                subscriptions.push((Bytes::from(filter.clone()), subscribed.since));
+            }
+        }
+        let position = saved.copy.resume(&mut saved.spooled.cursor, &subscriptions);
+        mailbox.continue_cursor(*saved.spooled);
+        position
     }
 
     pub(super) fn forget_old_cursors(&self) {

@@ -182,13 +182,16 @@ impl SessionStore {
                 .map(|retained_at| retained_at.frame);
             self.add_subscription(&mailbox, &mut session, one, since, retained_at);
         }
-        let position = self.continue_cursor(&mailbox, persistent);
+        let known_position = self.continue_cursor(&mailbox, persistent);
         restore_qos_2(&mut session, persistent);
         session
             .outbox
             .expect_repeats_until(self.sent_until(persistent));
         let dispatching = || self.subscriptions.dispatching().max(committed);
-        mailbox.prepend_unscanned(self.first_frame(persistent).max(position), dispatching);
+        let first = self
+            .first_frame(persistent)
+            .max(known_position.unwrap_or(0));
+        mailbox.prepend_unscanned(first, dispatching);
         session.shrink();
         let since_ms = self.monitor.now_ms() as i64 - *away_ms as i64;
         // Only in a site can a session come with a position that is ahead of this gateway's mark.

@@ -39,7 +39,7 @@ use edge_site::{Gauge, LogPosition};
 use self::backpressure::Backpressure;
 pub(crate) use self::backpressure::PauseEnd;
 use self::metrics::ClientMetrics;
-pub(crate) use self::spooled::{InFlight, SpoolCursor};
+pub(crate) use self::spooled::{InFlight, Spooled};
 use crate::codec::packet::QoS;
 use crate::message::{Delivery, Message};
 use crate::payloads::{Payloads, Shortage};
@@ -107,7 +107,7 @@ pub(crate) struct Contents {
     /// The session's position in the log.
     pub(crate) log: LogCursor,
     /// The session's position in the spool. `None` until the spool has a message for it.
-    spool: Option<Box<SpoolCursor>>,
+    spool: Option<Box<Spooled>>,
     /// The memory of the backlog and the spool cursor, as charged to `all_bytes`.
     backlog_bytes: usize,
     /// Whether the session is ending, so that the mailbox accepts nothing more.
@@ -458,7 +458,9 @@ impl Mailbox {
     pub(crate) fn attach(&self) {
         let mut contents = self.lock();
         contents.log.is_away = false;
-        contents.spool.iter_mut().for_each(|cursor| cursor.rewind());
+        if let Some(spooled) = &mut contents.spool {
+            spooled.rewind();
+        }
     }
 
     /// Returns the position from which the connection must read the log, or `None` if delivery is
@@ -615,7 +617,7 @@ impl Contents {
 
     /// Updates the backlog's charge against the memory budget.
     pub(crate) fn count_backlog(&mut self) {
-        let spool = self.spool.as_deref().map_or(0, SpoolCursor::held_bytes);
+        let spool = self.spool.as_deref().map_or(0, Spooled::held_bytes);
         let bytes = self.log.backlog.held_bytes() + spool;
         self.all_bytes.add(bytes);
         let before = std::mem::replace(&mut self.backlog_bytes, bytes);

@@ -1,45 +1,31 @@
-//! Tracks a session's position in the spool: which proposals are pending for it, and which it has
-//! already received. A proposal is a numbered batch of messages on its way into the log.
+//! Delivers from the spool and from the log in turns, and tracks the spooled messages in flight.
 //!
-//! ```text
-//! proposals  17   18   19   20   21
-//!            taken     │    waiting
-//! log        skipped   │    delivered, if their frames come before the owner takes them
-//! ```
 //! The owner of the mailbox takes proposals only after it has delivered all its messages from the
 //! log. Delivery from the log then pauses until the client has acknowledged the spooled messages.
 //! The session's position in the log therefore never passes a message that the client lacks, and a
 //! crash can repeat messages but not lose them.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use bytes::Bytes;
-use door::filter_matches;
-
 use super::{Contents, Mailbox, Waiting, wake};
 use crate::message::Lease;
-use crate::position::backlog::{Backlog, SPANS_MAX};
+use crate::position::spool_cursor::SpoolCursor;
 
-/// The position of one session in the spool.
+/// The value of [`InFlight::failed`] while no delivery has failed. It is above every proposal.
+const NONE_FAILED: u64 = u64::MAX;
+
+/// What a session has had from the spool, and what waits for it there.
 #[derive(Default)]
-pub(crate) struct SpoolCursor {
-    /// The proposals with messages for the mailbox. This backlog holds proposal numbers instead of
-    /// frames.
-    waiting: Backlog,
-    last_noted: u64,
-    /// The proposals whose messages the client has received, unless their delivery failed.
-    taken: Range<u64>,
-    /// Filters that were subscribed later. For each, `taken` applies only after the given proposal.
-    late_filters: Vec<(Bytes, u64)>,
+pub(crate) struct Spooled {
+    pub(crate) cursor: SpoolCursor,
     in_flight: Arc<InFlight>,
 }
 
 /// The messages from the spool that the client has not acknowledged.
 pub(crate) struct InFlight {
     count: AtomicUsize,
-    /// The first proposal with a message whose delivery failed, or `u64::MAX` if there is none.
+    /// The first proposal with a message whose delivery failed.
     failed: AtomicU64,
 }
 
@@ -47,7 +33,7 @@ impl Default for InFlight {
     fn default() -> InFlight {
         InFlight {
             count: AtomicUsize::new(0),
-            failed: AtomicU64::new(u64::MAX),
+            failed: AtomicU64::new(NONE_FAILED),
         }
     }
 }
@@ -66,85 +52,49 @@ impl InFlight {
     }
 }
 
-impl SpoolCursor {
-    /// Adds the proposals `from..=to` as possibly having messages for the session.
-    fn add_unscanned(&mut self, from: u64, to: u64) {
-        let from = self.waiting.first().map_or(from, |first| first.min(from));
-        let noted = std::mem::replace(&mut self.waiting, Backlog::unknown(from, to));
-        self.waiting.extend(noted);
-        self.last_noted = self.last_noted.max(to);
-    }
-
+impl Spooled {
     /// Moves the cursor back so that failed deliveries are pending again.
     pub(super) fn rewind(&mut self) {
-        let failed = self.in_flight.failed.swap(u64::MAX, Ordering::SeqCst);
-        if failed < self.taken.end {
-            self.add_unscanned(failed, self.taken.end - 1);
-            self.taken.end = failed.max(self.taken.start);
-        }
-    }
-
-    fn has_received(&self, proposal: u64, topic: &[u8]) -> bool {
-        let is_late =
-            |(filter, to): &(Bytes, u64)| proposal <= *to && filter_matches(filter, topic);
-        self.taken.contains(&proposal)
-            && proposal < self.in_flight.failed.load(Ordering::SeqCst)
-            && !self.late_filters.iter().any(is_late)
-    }
-
-    /// Adapts the cursor to another copy of its session. `filters` are the new copy's filters, each
-    /// with the proposal after which the old copy subscribed to it, if it did.
-    pub(crate) fn carry_over(&mut self, filters: impl Iterator<Item = (Bytes, Option<u64>)>) {
-        let taken = &self.taken;
-        let filters = filters.map(|(filter, since)| (filter, since.unwrap_or(taken.end - 1)));
-        self.late_filters
-            .extend(filters.filter(|(_, to)| *to >= taken.start));
-        self.late_filters
-            .sort_unstable_by(|one, other| other.cmp(one));
-        self.late_filters.dedup_by(|one, other| one.0 == other.0);
+        let failed = self.in_flight.failed.swap(NONE_FAILED, Ordering::SeqCst);
+        self.cursor.rewind(failed);
     }
 
     pub(crate) fn held_bytes(&self) -> usize {
-        let late_filters = self.late_filters.capacity() * size_of::<(Bytes, u64)>();
-        size_of::<(SpoolCursor, InFlight)>() + self.waiting.held_bytes() + late_filters
+        size_of::<(Spooled, InFlight)>() + self.cursor.held_bytes()
     }
 }
 
 impl Mailbox {
     /// Records that a proposal has messages for this mailbox.
     pub(crate) fn note_spooled(&self, proposal: u64) {
-        self.change_cursor(|cursor| {
-            if std::mem::replace(&mut cursor.last_noted, proposal) != proposal {
-                cursor.waiting.note(proposal, 0, SPANS_MAX);
-            }
-        });
+        self.change_spooled(|spooled| spooled.cursor.note(proposal));
     }
 
     /// Marks the proposals `from..=to` as pending, because they were dispatched before one of the
     /// session's subscriptions was added.
     pub(crate) fn add_unscanned_proposals(&self, from: u64, to: u64) {
         if from <= to {
-            self.change_cursor(|cursor| cursor.add_unscanned(from, to));
+            self.change_spooled(|spooled| spooled.cursor.add_unscanned(from, to));
         }
     }
 
     /// Removes and returns the spool cursor, if the client has received messages from the spool.
-    pub(crate) fn take_cursor(&self) -> Option<Box<SpoolCursor>> {
+    pub(crate) fn take_cursor(&self) -> Option<Box<Spooled>> {
         let mut contents = self.lock();
-        let cursor = contents.spool.take_if(|cursor| !cursor.taken.is_empty());
+        let spooled = contents.spool.take_if(|it| it.cursor.has_taken_any());
         contents.count_backlog();
-        cursor
+        spooled
     }
 
     /// Records that the client has already received the messages that an earlier cursor covers.
-    pub(crate) fn continue_cursor(&self, earlier: SpoolCursor) {
-        self.change_cursor(|cursor| {
-            (cursor.taken, cursor.late_filters) = (earlier.taken, earlier.late_filters);
-            cursor.in_flight = earlier.in_flight;
+    pub(crate) fn continue_cursor(&self, earlier: Spooled) {
+        self.change_spooled(|spooled| {
+            spooled.cursor.continue_from(earlier.cursor);
+            spooled.in_flight = earlier.in_flight;
         });
     }
 
-    fn change_cursor(&self, change: impl FnOnce(&mut SpoolCursor)) {
+    fn change_spooled(&self, change: impl FnOnce(&mut Spooled)) {
         let mut contents = self.lock();
         change(contents.spool.get_or_insert_default());
         contents.count_backlog();
@@ -157,22 +107,24 @@ impl Mailbox {
 impl Contents {
     /// Returns the first proposal that is pending for the mailbox.
     pub(crate) fn first_spooled(&self) -> Option<u64> {
-        self.spool.as_ref()?.waiting.first()
+        self.spool.as_ref()?.cursor.first()
     }
 
     /// Skips the proposals up to `proposal`, which are delivered from the log or have no messages
     /// for the mailbox.
     pub(crate) fn pass_spooled(&mut self, proposal: u64) {
-        if let Some(cursor) = &mut self.spool {
-            let taken = cursor.taken.end.saturating_sub(1);
-            cursor.waiting.pass(proposal.max(taken));
+        if let Some(spooled) = &mut self.spool {
+            spooled.cursor.pass(proposal);
             self.count_backlog();
         }
     }
 
     /// Returns the next spooled proposal, once all earlier logged and live messages are delivered.
     pub(crate) fn next_spooled(&self) -> Option<u64> {
-        let proposal = self.first_spooled().filter(|_| self.is_log_delivered())?;
+        let proposal = self.first_spooled()?;
+        if !self.is_log_delivered() {
+            return None;
+        }
         let first = self.queue.front();
         let is_next = first.is_none_or(|first| first.after_proposal >= proposal);
         is_next.then_some(proposal)
@@ -185,35 +137,34 @@ impl Contents {
     /// Records that the owner is delivering `proposal`. The proposals up to `logged` were delivered
     /// from the log.
     pub(crate) fn take_spooled(&mut self, proposal: u64, logged: u64) -> Arc<InFlight> {
-        let cursor = self.spool.get_or_insert_default();
-        if cursor.taken.end <= logged + 1 {
-            cursor.taken.start = logged + 1;
-            cursor.late_filters = Vec::new();
+        let spooled = self.spool.get_or_insert_default();
+        if spooled.cursor.take(proposal, logged) {
             // Earlier failed deliveries have since been repeated from the log.
-            let failed = &cursor.in_flight.failed;
-            let forget = |proposal: u64| (proposal <= logged).then_some(u64::MAX);
+            let forget = |failed: u64| (failed <= logged).then_some(NONE_FAILED);
+            let failed = &spooled.in_flight.failed;
             let _ = failed.fetch_update(Ordering::SeqCst, Ordering::SeqCst, forget);
         }
-        cursor.taken.end = proposal + 1;
-        cursor.waiting.pass(proposal);
-        cursor.in_flight.clone()
+        spooled.in_flight.clone()
     }
 
     /// Whether the client has already received this logged message from the spool.
     pub(crate) fn has_received(&self, proposal: u64, topic: &[u8]) -> bool {
-        let cursor = self.spool.as_ref();
-        cursor.is_some_and(|cursor| cursor.has_received(proposal, topic))
+        let Some(spooled) = &self.spool else {
+            return false;
+        };
+        let failed = spooled.in_flight.failed.load(Ordering::SeqCst);
+        proposal < failed && spooled.cursor.has_taken(proposal, topic)
     }
 
     /// Whether delivery from the log must wait for acknowledgements of spooled messages.
     pub(crate) fn has_spooled_in_flight(&self) -> bool {
-        let cursor = self.spool.as_ref();
-        cursor.is_some_and(|cursor| cursor.in_flight.count.load(Ordering::SeqCst) > 0)
+        let spooled = self.spool.as_ref();
+        spooled.is_some_and(|it| it.in_flight.count.load(Ordering::SeqCst) > 0)
     }
 
     /// The last proposal that precedes a message which is added now.
     pub(super) fn last_spooled(&self) -> u64 {
-        self.spool.as_ref().map_or(0, |cursor| cursor.last_noted)
+        self.spool.as_ref().map_or(0, |it| it.cursor.last_noted())
     }
 
     /// Whether the first message of the queue has to wait for the spool.
@@ -228,6 +179,7 @@ impl Contents {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use edge_site::{Gauge, LogPosition};
 
     use super::*;
@@ -310,10 +262,11 @@ mod tests {
         let (first, second) = (noted(&[17, 18]), noted(&[17, 18, 19]));
         take(&first).done();
         take(&first).done();
-        let mut cursor = first.take_cursor().unwrap();
+        let mut spooled = first.take_cursor().unwrap();
         let filters = [("old", Some(0)), ("later", Some(17)), ("unknown", None)];
-        cursor.carry_over(filters.into_iter().map(|(one, since)| (one.into(), since)));
-        second.continue_cursor(*cursor);
+        let filters = filters.into_iter().map(|(one, since)| (one.into(), since));
+        spooled.cursor.carry_over(filters);
+        second.continue_cursor(*spooled);
         let all = ["old", "later", "unknown"].map(|topic| had(&second, topic));
         assert_eq!(all, [vec![17, 18], vec![18], vec![]]);
         second.lock().pass_spooled(16);
