@@ -9,6 +9,8 @@ pub(crate) mod last_spooled;
 pub(crate) mod log_cursor;
 pub(crate) mod mark;
 pub(crate) mod progress;
+pub(crate) mod recount;
+pub(crate) mod removals;
 pub(crate) mod spool_cursor;
 pub(crate) mod spooled_ranges;
 

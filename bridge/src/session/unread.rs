@@ -25,8 +25,9 @@ use smol::channel::{Receiver, Sender, bounded};
 
 use super::SessionStore;
 use crate::message::name;
-use crate::position::backlog::{Backlog, Head, SPANS_MAX};
 use crate::position::progress::Progress;
+use crate::position::recount::{Recount, TopicState};
+use crate::position::removals::Removals;
 use crate::protocol::Session;
 use crate::router::DecodedBatch;
 use crate::subscription::mailbox::Mailbox;
@@ -54,23 +55,12 @@ pub(super) struct Unread {
 struct Pending {
     /// Returns the topics that lost records since it was last called.
     watch: Box<dyn FnMut() -> HashMap<TopicId, u64> + Send>,
-    /// The number of the last removal.
-    removal: u64,
-    removals: HashMap<TopicId, Removals>,
+    removals: Removals,
     /// Backlogs to count again, by the number of their session.
     due: HashMap<u64, Due>,
     /// Counts whose range of frames is final, because the session has ended or its client has
     /// reconnected.
     ready: Vec<Count>,
-}
-
-/// The removals in one topic.
-#[derive(Default)]
-struct Removals {
-    /// The number of the topic's last removal.
-    last: u64,
-    /// The last frame that any removal may have affected.
-    to: u64,
 }
 
 /// An offline session's backlog that may have lost messages of `topics` up to frame `to`.
@@ -80,23 +70,16 @@ struct Due {
     topics: BTreeSet<TopicId>,
 }
 
-/// A count of the messages for one session in some frames.
+/// A count that waits for the log to be read.
 struct Count {
     mailbox: Arc<Mailbox>,
-    /// The frames to read, taken from the front of the session's backlog.
-    head: Head,
-    progress: Progress,
+    recount: Recount,
     purpose: Purpose,
     filters: Vec<Bytes>,
     /// The topics whose removals this count covers.
     topics: BTreeSet<TopicId>,
     /// The number of the last removal before the count began.
     removal: u64,
-    found: Backlog,
-    /// A copy of `head`, without the messages that the log was found to have.
-    missing: Head,
-    /// The number of messages of newly deleted topics found in spans without an exact count.
-    deleted: u64,
 }
 
 enum Purpose {
@@ -110,8 +93,7 @@ impl Unread {
     pub(super) fn new(site: &Site) -> Unread {
         let pending = Pending {
             watch: Box::new(site.watch_removals()),
-            removal: 0,
-            removals: HashMap::new(),
+            removals: Removals::default(),
             due: HashMap::new(),
             ready: Vec::new(),
         };
@@ -150,66 +132,14 @@ impl Pending {
         if let Some((first, false)) = due.mailbox.offline_backlog() {
             due.topics.extend(self.uncounted(&due.mailbox, first));
         }
-        Some((due, self.removal))
+        Some((due, self.removals.last()))
     }
 
     /// The topics that lost records from `frame` on, in removals not yet counted for this session.
     /// Some removals may predate the session's move to this gateway.
     fn uncounted(&self, mailbox: &Mailbox, frame: u64) -> BTreeSet<TopicId> {
         let counted = mailbox.lock().log.counted_removal;
-        self.removed_after(counted, frame)
-    }
-
-    /// The topics that lost records from `frame` on, after the removal with this number.
-    fn removed_after(&self, removal: u64, frame: u64) -> BTreeSet<TopicId> {
-        let all = self.removals.iter();
-        let removed = all.filter(|(_, it)| it.last > removal && it.to >= frame);
-        removed.map(|(topic, _)| *topic).collect()
-    }
-}
-
-impl Count {
-    fn new(
-        mailbox: &Arc<Mailbox>,
-        head: Head,
-        progress: Progress,
-        purpose: Purpose,
-        filters: Vec<Bytes>,
-        (topics, removal): (BTreeSet<TopicId>, u64),
-    ) -> Count {
-        Count {
-            mailbox: mailbox.clone(),
-            missing: head.clone(),
-            head,
-            progress,
-            purpose,
-            filters,
-            topics,
-            removal,
-            found: Backlog::default(),
-            deleted: 0,
-        }
-    }
-
-    /// Records that the log has a message for the session at this position.
-    fn note(&mut self, position: LogPosition, bytes: usize, is_deleted: bool) {
-        let Some(was_counted) = self.head.is_counted_at(position.frame) else {
-            return;
-        };
-        if !self.progress.lacks(position) {
-            // A group's backlog can count a message that was finished late or at another gateway.
-            // In a longer span, a finished message could hide the removal of an older, open one.
-            let is_group = filter_of(&self.mailbox.client_id).is_some();
-            if is_group && !is_deleted && self.head.is_whole_span(position.frame) {
-                self.missing.subtract(position.frame);
-            }
-        } else if !is_deleted {
-            self.found.note(position.frame, bytes as u64, SPANS_MAX);
-            self.missing.subtract(position.frame);
-        } else {
-            let is_newly_deleted = self.topics.contains(&position.partition.topic);
-            self.deleted += u64::from(is_newly_deleted && !was_counted);
-        }
+        self.removals.after(counted, frame)
     }
 }
 
@@ -278,14 +208,19 @@ impl SessionStore {
         let filters: Vec<Bytes> = filters.cloned().collect();
         self.poll_removals();
         let pending = lock(&self.unread.pending);
-        let removed = (pending.uncounted(mailbox, first), pending.removal);
+        let topics = pending.uncounted(mailbox, first);
+        let removal = pending.removals.last();
         drop(pending);
-        self.count_gaps(&filters, &removed.0);
+        self.count_gaps(&filters, &topics);
         progress.next = progress.next.max(Some(abandoned.from));
-        let purpose = Purpose::Ended(cause);
-        self.count_later(Count::new(
-            mailbox, head, progress, purpose, filters, removed,
-        ));
+        self.count_later(Count {
+            mailbox: mailbox.clone(),
+            recount: Recount::new(head, progress, is_group(mailbox)),
+            purpose: Purpose::Ended(cause),
+            filters,
+            topics,
+            removal,
+        });
         Some(counted)
     }
 
@@ -343,8 +278,8 @@ impl SessionStore {
     /// Whether the messages that a session lost by the last removal in a topic are counted.
     pub(crate) fn has_counted(&self, mailbox: &Mailbox, topic: TopicId) -> bool {
         self.poll_removals();
-        let removal = (lock(&self.unread.pending).removals.get(&topic)).map(|it| it.last);
-        removal.is_none_or(|removal| removal <= mailbox.lock().log.counted_removal)
+        let removal = lock(&self.unread.pending).removals.last_of(topic);
+        removal <= mailbox.lock().log.counted_removal
     }
 
     /// The topics that lost records from `frame` on, in removals that are not counted for a
@@ -353,7 +288,9 @@ impl SessionStore {
         self.poll_removals();
         let pending = lock(&self.unread.pending);
         let topics = pending.uncounted(mailbox, frame).into_iter();
-        topics.map(|it| (it, pending.removals[&it].last)).collect()
+        topics
+            .map(|it| (it, pending.removals.last_of(it)))
+            .collect()
     }
 
     /// Schedules a recount of the backlogs that new removals may have affected.
@@ -363,16 +300,13 @@ impl SessionStore {
         if changed.is_empty() {
             return;
         }
-        pending.removal += 1;
-        let (removal, table) = (pending.removal, self.site.topics());
-        if pending.removals.len() > table.iter().count() + DELETED_TOPICS_MAX {
-            pending.removals.retain(|id, _| table.by_id(*id).is_some());
+        let table = self.site.topics();
+        if pending.removals.topic_count() > table.iter().count() + DELETED_TOPICS_MAX {
+            pending
+                .removals
+                .forget_deleted(|id| table.by_id(id).is_some());
         }
-        for (topic, to) in &changed {
-            let removals = pending.removals.entry(*topic).or_default();
-            removals.last = removal;
-            removals.to = removals.to.max(*to);
-        }
+        pending.removals.handle_removal(&changed);
         for one in lock(&self.known).values() {
             let Some((first, _)) = one.mailbox.offline_backlog() else {
                 continue;
@@ -411,10 +345,14 @@ impl SessionStore {
         let progress = session_progress
             .or_else(|| Some(group?.progress()))
             .unwrap_or_default();
-        let (purpose, removed) = (Purpose::Recount(due.to), (due.topics, removal));
-        Some(Count::new(
-            mailbox, head, progress, purpose, filters, removed,
-        ))
+        Some(Count {
+            mailbox: mailbox.clone(),
+            recount: Recount::new(head, progress, is_group(mailbox)),
+            purpose: Purpose::Recount(due.to),
+            filters,
+            topics: due.topics,
+            removal,
+        })
     }
 
     /// Runs the counts as they become due. Never returns.
@@ -463,7 +401,10 @@ impl SessionStore {
 
     /// Reads each frame that any of the counts covers, once.
     async fn read_for(&self, counts: &mut [Count]) -> Result<(), FrameReadError> {
-        let mut ranges: Vec<_> = counts.iter().flat_map(|one| one.head.ranges()).collect();
+        let mut ranges: Vec<_> = counts
+            .iter()
+            .flat_map(|one| one.recount.head.ranges())
+            .collect();
         ranges.sort_unstable();
         let mut by_session: HashMap<u64, Vec<&mut Count>> = HashMap::new();
         for count in counts {
@@ -506,10 +447,17 @@ impl SessionStore {
             for (position, record) in decoded.messages(false) {
                 let subscriptions = &self.subscriptions;
                 for receiver in subscriptions.receivers_of_record(frame.index, &record, only) {
-                    let theirs = counts.get_mut(&receiver.mailbox.id).into_iter().flatten();
-                    theirs.for_each(|count| {
-                        count.note(position, record.delivery_bytes(), is_deleted)
-                    });
+                    for count in counts.get_mut(&receiver.mailbox.id).into_iter().flatten() {
+                        let topic = match is_deleted {
+                            false => TopicState::Exists,
+                            true if count.topics.contains(&first.partition.topic) => {
+                                TopicState::NewlyDeleted
+                            }
+                            true => TopicState::Deleted,
+                        };
+                        let bytes = record.delivery_bytes() as u64;
+                        count.recount.handle_message(position, bytes, topic);
+                    }
                 }
             }
         }
@@ -519,14 +467,16 @@ impl SessionStore {
         let mailbox = &count.mailbox;
         // Records removed while the log was being read are missing from this count too.
         self.poll_removals();
-        if let Some(first) = count.head.first_uncounted() {
-            let removed = lock(&self.unread.pending).removed_after(count.removal, first);
+        if let Some(first) = count.recount.head.first_uncounted() {
+            let removed = lock(&self.unread.pending)
+                .removals
+                .after(count.removal, first);
             self.count_gaps(&count.filters, &removed);
         }
         let mut topics = count.topics;
         let to = match count.purpose {
             Purpose::Ended(cause) => {
-                self.count_ended(mailbox, cause, count.found.messages() + count.deleted);
+                self.count_ended(mailbox, cause, count.recount.unread());
                 self.subscriptions.leave(mailbox.id, count.filters.iter());
                 return;
             }
@@ -534,13 +484,13 @@ impl SessionStore {
         };
         let later = (lock(&self.unread.pending).due.get(&mailbox.id)).map(|it| it.topics.clone());
         topics.extend(later.unwrap_or_default());
-        if !mailbox.finish_recount(&count.head, count.found) {
+        let missing = count.recount.removed();
+        if !mailbox.finish_recount(&count.recount.head, count.recount.found) {
             let mut pending = lock(&self.unread.pending);
             let retry = pending.due(mailbox);
             retry.to = retry.to.max(to);
             return retry.topics.extend(topics);
         }
-        let missing = count.missing.counted() + count.deleted;
         if missing > 0 {
             self.count_removed(mailbox, topics.into_iter().collect(), missing)
                 .await;
@@ -562,6 +512,11 @@ impl SessionStore {
     }
 }
 
+/// Whether this is the mailbox of a shared subscription's group.
+fn is_group(mailbox: &Mailbox) -> bool {
+    filter_of(&mailbox.client_id).is_some()
+}
+
 /// The id of a client, or the filter of a group, formatted for log messages.
 fn name_of(mailbox: &Mailbox) -> String {
     name(filter_of(&mailbox.client_id).unwrap_or(&mailbox.client_id))
@@ -570,6 +525,7 @@ fn name_of(mailbox: &Mailbox) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::position::backlog::Backlog;
     use crate::tests::client::Door;
     use crate::tests::delivery::ledger;
 
