@@ -253,7 +253,8 @@ impl<S: Transport> Connection<S> {
 
     /// Runs one turn, which does all the work that is possible without waiting.
     fn poll(&mut self, cx: &mut Context) -> Poll<Close> {
-        (self.is_socket_drained, self.qos0_bytes) = (false, 0);
+        self.is_socket_drained = false;
+        self.qos0_bytes = 0;
         for _ in 0..ROUNDS_MAX {
             match self.round(cx) {
                 Err(close) => return Poll::Ready(close),
@@ -502,7 +503,8 @@ impl<S: Transport> Connection<S> {
             }
             self.deliver_unstored();
         }
-        let (hub, client_id) = (&self.hub, self.protocol.sender());
+        let hub = &self.hub;
+        let client_id = self.protocol.sender();
         let has_reason_code =
             publish.qos > QoS::AtMostOnce && self.protocol.version() == Version::V5;
         if has_reason_code && let Some(refused) = hub.retained.refusal(&publish) {

@@ -277,7 +277,8 @@ impl Protocol {
     fn check_v5(&mut self, publish: &mut Publish) -> Result<(), Violation> {
         // At QoS 1 backpressure is applied instead. At QoS 2 that would not help, because the
         // PUBRELs that free the window come after this packet.
-        let (marks, in_flight_max) = (&self.session.marks, self.limits.in_flight_max.into());
+        let marks = &self.session.marks;
+        let in_flight_max = self.limits.in_flight_max.into();
         if publish.qos == QoS::ExactlyOnce
             && marks.len() >= in_flight_max
             && !marks.contains_key(&publish.pkid)
@@ -327,7 +328,8 @@ impl Protocol {
     /// Permanently refuses a topic with too many levels. MQTT 5 has a reason code for that, whereas
     /// 3.1.1 can only close the connection.
     fn refuse_levels(&mut self, publish: Publish) -> Step {
-        let (levels, levels_max) = (level_count(&publish.topic), self.limits.topic_levels_max);
+        let levels = level_count(&publish.topic);
+        let levels_max = self.limits.topic_levels_max;
         let what = "a publish is refused, its topic has too many levels";
         let limit = Limit::passed(TOPIC_LEVELS_MAX, levels, levels_max);
         let reason = Reason::TOPIC_NAME_INVALID;

@@ -342,7 +342,8 @@ impl SessionStore {
 
     /// Records a session's new expiry in the log, unless another gateway owns it by now.
     fn note_expiry(&self, client_id: &Bytes, expiry_s: u32) {
-        let (client, seen) = (string(client_id), self.site.committed_index());
+        let client = string(client_id);
+        let seen = self.site.committed_index();
         if self.claims.has_epochs() {
             let unclaimed = ClientChange::Unclaimed { seen };
             self.site.note_client(&client, unclaimed);

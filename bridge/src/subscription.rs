@@ -157,7 +157,8 @@ impl Subscriptions {
             // The dispatcher has found no frame between the stored start and now.
             tree.starting.remove(&key);
         } else if let Some(starting) = tree.starting.get_mut(&key) {
-            (starting.subscription, starting.is_acknowledged) = (subscription.clone(), true);
+            starting.subscription = subscription.clone();
+            starting.is_acknowledged = true;
         }
         let replaced = tree.subscribers.remove(&filter.filter, mailbox.id);
         let (since, since_proposal) = replaced.map_or(now, |one| (one.since, one.since_proposal));
@@ -187,7 +188,8 @@ impl Subscriptions {
         let remove = |filter: &'a Bytes| {
             tree.starting.remove(&(session, filter.clone()));
             let removed = tree.subscribers.remove(filter, session)?;
-            let (frame, proposal) = (removed.since.frame, removed.since_proposal);
+            let frame = removed.since.frame;
+            let proposal = removed.since_proposal;
             Some((filter, Since { frame, proposal }))
         };
         let removed: Vec<_> = filters.filter_map(remove).collect();

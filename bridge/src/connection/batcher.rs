@@ -180,7 +180,8 @@ impl Batcher {
 
     /// Clears the cache of targets.
     pub(super) fn forget_targets(&mut self) {
-        (self.cached, self.cached_bytes) = (HashMap::new(), 0);
+        self.cached = HashMap::new();
+        self.cached_bytes = 0;
     }
 
     /// The memory used by the cached targets.
@@ -494,7 +495,8 @@ impl Batch {
 
     /// Adds the packet id to the session, on condition that this record enters the log.
     fn mark(&mut self, session: &Session, publish: &Publish, item: usize) {
-        let (client, pkid) = (String::from_utf8_lossy(&session.client_id), publish.pkid);
+        let client = String::from_utf8_lossy(&session.client_id);
+        let pkid = publish.pkid;
         if session.outbox.is_on_hold() && !publish.dup {
             // The log may still have this packet id from an earlier session, although the client
             // was told that it has none. Release the id, or this message would be a duplicate.

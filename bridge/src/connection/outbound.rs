@@ -36,7 +36,8 @@ impl<S: Transport> Connection<S> {
                 .add(&self.mailbox, subscription, &hub.retained);
             let is_sys = subscription.filter.filter.starts_with(sys::PREFIX);
             if is_sys && hub.config.get().mqtt.sys_interval_s > 0 {
-                let (now_ms, connected) = (hub.monitor.now_ms(), hub.clients.len() as u64);
+                let now_ms = hub.monitor.now_ms();
+                let connected = hub.clients.len() as u64;
                 hub.sys.update(now_ms, connected, || hub.stats());
                 hub.sys.greet(&self.mailbox, subscription);
             }
@@ -95,7 +96,8 @@ impl<S: Transport> Connection<S> {
     /// Defers the will of a client that is expected to reconnect. The will is sent if it does not.
     fn defer_will(&mut self) {
         if let Some(will) = self.protocol.take_will() {
-            let (hub, client_id) = (&self.hub, self.protocol.client_id());
+            let hub = &self.hub;
+            let client_id = self.protocol.client_id();
             let wait_s = hub.config.get().mqtt.will_after_s.max(will.delay_s.into());
             let seen = hub.site.committed_index();
             hub.wills.defer(client_id, will, wait_s, seen);
@@ -294,7 +296,8 @@ impl<S: Transport> Connection<S> {
             let cursor = self.protocol.cursor();
             let session = self.protocol.session();
             let may_want = |topic: &[u8]| session.may_want(topic);
-            let (hub, filters) = (&self.hub, || session.filters());
+            let hub = &self.hub;
+            let filters = || session.filters();
             match catch_up.poll_next(hub, &self.mailbox, cursor, may_want, filters, cx) {
                 Poll::Pending => break,
                 Poll::Ready(CatchUpStep::Delivery(mail)) => self.deliver_live_one(mail),

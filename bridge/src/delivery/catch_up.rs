@@ -231,8 +231,8 @@ impl CatchUp {
     fn poll_share(&mut self, hub: &Hub, mailbox: &Mailbox, cx: &mut Context) -> Poll<bool> {
         if let Some(request) = &mut self.request {
             let share = std::task::ready!(request.as_mut().poll(cx));
-            (self.request, self.share) =
-                (None, share.filter(|share| share.until > self.read.passed));
+            self.request = None;
+            self.share = share.filter(|share| share.until > self.read.passed);
             if self.share.is_none() {
                 self.unshared_until = self.read.passed + UNSHARED_FRAMES;
             }
@@ -240,7 +240,8 @@ impl CatchUp {
         let Some(mut share) = self.share.take() else {
             return Poll::Ready(false);
         };
-        let (frame, table) = (self.read.passed + 1, hub.site.topics());
+        let frame = self.read.passed + 1;
+        let table = hub.site.topics();
         while let Some((at, delivery)) = share.pop_until(frame) {
             let topic = at.partition.topic;
             self.read.messages += u64::from(at.frame == frame);
@@ -256,13 +257,15 @@ impl CatchUp {
             true => share.next_frame().map_or(share.until, |next| next - 1),
             false => frame,
         };
-        (self.share, self.reader) = (Some(share), None);
+        self.share = Some(share);
+        self.reader = None;
         Poll::Ready(true)
     }
 
     /// Forgets what was read ahead for subscriptions that may have ended.
     pub(crate) fn forget_share(&mut self) {
-        (self.request, self.share) = (None, None);
+        self.request = None;
+        self.share = None;
     }
 
     fn add_found(&mut self, delivery: Delivery) {
@@ -284,7 +287,8 @@ impl CatchUp {
         may_want: impl Fn(&[u8]) -> bool,
         frame: &CommittedFrame,
     ) {
-        let (bytes_max, table) = (piece_bytes_max(mailbox), hub.site.topics());
+        let bytes_max = piece_bytes_max(mailbox);
+        let table = hub.site.topics();
         let is_relevant = |TopicPartition { topic, .. }| match table.by_id(topic) {
             Some(known) => !known.is_internal(),
             None => !hub.sessions.has_counted(mailbox, topic),

@@ -51,7 +51,8 @@ pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader, caught_up: Arc<S
     hub.subscriptions.set_dispatched(committed);
     hub.sequencer.frame_delivered(committed, 0);
     hub.relay.frame_delivered(committed, 0);
-    let (mut dispatcher, mut spool) = (Dispatcher::default(), hub.site.watch_spool());
+    let mut dispatcher = Dispatcher::default();
+    let mut spool = hub.site.watch_spool();
     let mut is_running = dispatcher.follow_spool(&hub, &mut frames, &spool).await;
     caught_up.give();
     while is_running {
@@ -160,7 +161,8 @@ impl Dispatcher {
         let start = LogPosition::start_of(frame.index);
         let mut burst = Burst::default();
         let is_foreign = frame.gateway != hub.site.store_id();
-        let (table, routes) = (hub.site.topics(), hub.router.routes_at(frame.index));
+        let table = hub.site.topics();
+        let routes = hub.router.routes_at(frame.index);
         let needs_records = needs_records(hub);
         for (first, batch) in frame.batches_from(start, |_| needs_records) {
             if !self.wants(hub, &table, first.partition.topic, batch) {
@@ -191,7 +193,8 @@ impl Dispatcher {
         let versions = (hub.subscriptions.version(), hub.router.history.version());
         let has_peers = hub.site.members().list.len() > 1;
         if (versions, has_peers) != (self.versions, self.has_peers) {
-            (self.versions, self.has_peers) = (versions, has_peers);
+            self.versions = versions;
+            self.has_peers = has_peers;
             self.topics.values_mut().for_each(Interest::forget);
         }
     }
@@ -212,8 +215,11 @@ impl Dispatcher {
         let interest = self.topics.entry(id).or_default();
         let records = batch.record_count() as usize;
         interest.wants(records, hub.subscriptions.len(), || {
-            let filters = hub.router.history.get().filters_of(&topic.name);
-            let filters = filters.filter(|_| !has_peers);
+            // The routes of another gateway may put any MQTT topic into this topic.
+            let filters = match has_peers {
+                true => None,
+                false => hub.router.history.get().filters_of(&topic.name),
+            };
             hub.subscriptions.any_filter(|subscribed| match &filters {
                 Some(filters) => filters
                     .iter()
@@ -246,7 +252,8 @@ async fn deliver_batch(hub: &Hub, decoded: &DecodedBatch<'_>, is_foreign: bool, 
         if burst.should_yield() {
             run.deliver(hub, burst);
             // Subscriptions may change meanwhile.
-            (run, *burst) = Default::default();
+            run = Run::default();
+            *burst = Burst::default();
             smol::future::yield_now().await;
         }
     }

@@ -74,7 +74,8 @@ async fn distribute(hub: Arc<Hub>, group: Arc<Group>) {
 
 /// Distributes messages until no member is connected here or another gateway takes the group.
 async fn distribute_here(hub: &Arc<Hub>, group: &Arc<Group>) {
-    let (mut catch_up, mut spool) = (None, None);
+    let mut catch_up = None;
+    let mut spool = None;
     let distribution = poll_fn(|cx| poll(hub, group, &mut catch_up, &mut spool, cx));
     smol::future::or(distribution, review_unreadable(hub, group)).await;
     let progress = group.progress();

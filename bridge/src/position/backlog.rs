@@ -229,7 +229,8 @@ impl Backlog {
     /// Adds one pending message for each of `frames`, which must be in ascending order.
     pub(crate) fn add(&mut self, frames: impl Iterator<Item = u64>) {
         let mut existing = std::mem::take(&mut self.spans).into_iter().peekable();
-        (self.messages, self.bytes) = (0, 0);
+        self.messages = 0;
+        self.bytes = 0;
         let mut existing_to = None;
         for frame in frames {
             while let Some(span) = existing.next_if(|span| span.from <= frame) {

@@ -124,7 +124,8 @@ mod tests {
 
     #[test]
     fn beyond_the_topic_limit_the_rest_of_the_spool_is_redelivered() {
-        let (mut all, full) = (LastMessages::default(), TOPICS_MAX as u64);
+        let mut all = LastMessages::default();
+        let full = TOPICS_MAX as u64;
         for proposal in 1..=full + 2 {
             all.handle_spooled(&proposal.to_le_bytes(), proposal, false, 0);
         }

@@ -125,7 +125,8 @@ impl Protocol {
         let Some((pkid, dup)) = self.packet_id(delivery) else {
             return Ok(());
         };
-        (fields.pkid, fields.dup) = (pkid, dup);
+        fields.pkid = pkid;
+        fields.dup = dup;
         if let Some(Alias {
             number,
             is_known: false,

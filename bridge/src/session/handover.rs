@@ -44,7 +44,8 @@ impl SessionStore {
 
     /// Looks a client up in the log and in memory.
     pub(crate) async fn view(&self, client_id: &Bytes) -> View {
-        let (client, own) = (string(client_id), self.site.store_id());
+        let client = string(client_id);
+        let own = self.site.store_id();
         let query = self.site.ask(move |state| View {
             seen: state.applied_index,
             site_ms: state.monotonic_time_ms(),

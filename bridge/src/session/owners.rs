@@ -41,7 +41,10 @@ impl SessionStore {
                 .clients
                 .get(&client)
                 .is_some_and(|one| one.expiry_s > 0);
-            let owner = state.clients.owner_of(&client).filter(|_| is_persistent);
+            let owner = match is_persistent {
+                true => state.clients.owner_of(&client),
+                false => None,
+            };
             Ownership {
                 owner: owner.and_then(Identity::parse),
                 can_be_stored: state.level >= Level::SEVENTH,

@@ -61,7 +61,8 @@ impl SessionStore {
             let from = first_frame(position, mark, std::iter::once(since));
             group.mailbox.restore(Backlog::unknown(from, committed));
         }
-        let (mut awaiting, mut page) = (Vec::new(), self.stored(own_id, None).await);
+        let mut awaiting = Vec::new();
+        let mut page = self.stored(own_id, None).await;
         while let Some(last) = page.last().map(|(client, ..)| client.clone()) {
             for stored in page {
                 let subscriptions = stored.1.0.subscriptions.values();
@@ -106,7 +107,8 @@ impl SessionStore {
     async fn stored(&self, gateway: u64, after: Option<String>) -> Vec<Stored> {
         let page = self.site.ask(move |state| {
             let rest = state.clients.behind(after.as_deref());
-            let (mut page, mut bytes) = (Vec::new(), 0);
+            let mut page = Vec::new();
+            let mut bytes = 0;
             for (client, session) in rest.filter(|(_, session)| session.gateway == gateway) {
                 let since = session.away_since;
                 let away_ms = since.map_or(0, |index| state.ages.ran_since_ms(index));
@@ -176,7 +178,8 @@ impl SessionStore {
         mailbox.restore(Backlog::default());
         let mut session = Session::new(client_id.clone(), persistent.expiry_s);
         for (filter, subscribed) in &persistent.subscriptions {
-            let (one, since) = (subscription(filter, subscribed), subscribed.since);
+            let one = subscription(filter, subscribed);
+            let since = subscribed.since;
             let retained_at = subscribed
                 .wants_retained
                 .map(|retained_at| retained_at.frame);
@@ -317,7 +320,8 @@ fn restore_qos_2(session: &mut Session, persistent: &ClientSession) {
         .iter()
         .map(|pkid| (*pkid, Mark::Stored)))
     .collect();
-    let (delivered, unfinished) = (persistent.delivered.iter(), persistent.unfinished.iter());
+    let delivered = persistent.delivered.iter();
+    let unfinished = persistent.unfinished.iter();
     let outbox = &mut session.outbox;
     outbox.restore(delivered.copied(), unfinished.copied());
 }

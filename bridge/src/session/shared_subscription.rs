@@ -87,7 +87,8 @@ impl SessionStore {
     }
 
     fn new_group(&self, filter: &Bytes, start_after: u64) -> Arc<Group> {
-        let (mailbox, held) = (self.mailbox(&client_id(filter)), self.hold_group(filter));
+        let mailbox = self.mailbox(&client_id(filter));
+        let held = self.hold_group(filter);
         Group::new(filter, mailbox, start_after, self.router.clone(), held)
     }
 
@@ -119,7 +120,8 @@ impl SessionStore {
         let filter = subscription(&group.filter).filter.filter;
         let filters = [&filter].into_iter();
         self.subscriptions.leave(group.mailbox.id, filters);
-        let (mut known, mailbox) = (lock(&self.known), &group.mailbox);
+        let mut known = lock(&self.known);
+        let mailbox = &group.mailbox;
         // A new group may have the same name by now.
         if (known.get(&mailbox.client_id)).is_some_and(|one| one.mailbox.id == mailbox.id) {
             known.remove(&mailbox.client_id);
@@ -180,7 +182,8 @@ impl SessionStore {
     }
 
     async fn claim_in_log(&self, group: &Group) -> Option<Option<Checkpoint>> {
-        let (name, since) = (string(&group.mailbox.client_id), Some(group.start_after));
+        let name = string(&group.mailbox.client_id);
+        let since = Some(group.start_after);
         // This gateway may have just released the group, so wait until the log reflects that.
         self.commit_changes(Vec::new()).await.ok()?;
         loop {

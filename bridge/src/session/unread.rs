@@ -242,7 +242,8 @@ impl SessionStore {
         }
         self.router.dropped(cause, None, count);
         if !cause.is_chosen() && self.monitor.should_log(&mailbox.client_id, "dropped") {
-            let (name, description) = (name_of(mailbox), cause.words());
+            let name = name_of(mailbox);
+            let description = cause.words();
             log::warn!("client {name}: {count} messages are dropped: {description}");
         }
     }
@@ -435,7 +436,11 @@ impl SessionStore {
     }
 
     fn count_frame(&self, frame: &CommittedFrame, counts: &mut HashMap<u64, Vec<&mut Count>>) {
-        let only = counts.keys().next().copied().filter(|_| counts.len() == 1);
+        // For a single session, the search need not visit the subscriptions of all others.
+        let only = match counts.len() {
+            1 => counts.keys().next().copied(),
+            _ => None,
+        };
         let topics = self.site.topics();
         let is_public = |TopicPartition { topic, .. }| {
             topics.by_id(topic).is_none_or(|known| !known.is_internal())
@@ -498,15 +503,19 @@ impl SessionStore {
     }
 
     async fn count_removed(&self, mailbox: &Mailbox, topics: Vec<TopicId>, count: u64) {
-        let only = topics.first().filter(|_| topics.len() == 1);
-        let partition = only.map(|&topic| TopicPartition {
-            topic,
-            partition: 0,
-        });
+        // The ledger can name the topic only if no other one has lost records.
+        let partition = match topics[..] {
+            [topic] => Some(TopicPartition {
+                topic,
+                partition: 0,
+            }),
+            _ => None,
+        };
         let cause = self.site.cause_of_removal(topics).await;
         self.router.dropped(cause, partition, count);
         if self.monitor.should_log(&mailbox.client_id, "removed") {
-            let (name, description) = (name_of(mailbox), cause.words());
+            let name = name_of(mailbox);
+            let description = cause.words();
             log::warn!("client {name} will not get {count} messages: {description}");
         }
     }

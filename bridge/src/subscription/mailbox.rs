@@ -234,7 +234,8 @@ impl Mailbox {
     ) -> PushOutcome {
         let mut contents = self.lock();
         let was_crowded = contents.is_crowded();
-        let (mut outcome, mut should_wake) = (PushOutcome::default(), false);
+        let mut outcome = PushOutcome::default();
+        let mut should_wake = false;
         if contents.queue.is_empty() {
             contents.queue = VecDeque::with_capacity(deliveries.size_hint().0);
         }
@@ -525,7 +526,8 @@ impl Mailbox {
             (QoS::AtMostOnce, _) => (contents.logged_qos_0_bytes, QUEUE_BYTES_MAX),
             _ => (contents.qos_1_bytes, QUEUE_BYTES_MAX),
         };
-        let (bytes, all_bytes) = (delivery.bytes(), self.all_bytes.bytes());
+        let bytes = delivery.bytes();
+        let all_bytes = self.all_bytes.bytes();
         let percent = match delivery.position {
             _ if queued_bytes == 0 && bytes <= SMALL_BYTES_MAX => 100,
             Some(_) => LOGGED_PERCENT,

@@ -51,7 +51,8 @@ struct Decoder {
 }
 
 impl Source {
-    /// Reads a span until it ends or the encoder is full. Returns the encoder, too.
+    /// Reads a span of offsets until it ends or the encoder is full. Returns the encoder, and the
+    /// part of the span that it has taken.
     pub async fn read<E: Encoder>(
         &self,
         span: Span,
@@ -63,29 +64,30 @@ impl Source {
         if awaits_clock && self.site.mends(span.tp).iter().any(is_in_doubt) {
             return (encoder, Err(Unread::AwaitsClock));
         }
-        let (mut part, mut is_full) = (Part::of(span), false);
+        let mut part = Part::of(span);
+        let mut is_full = false;
         let reader = self.site.partition_reader(span.tp, OnDamage::AwaitCopy);
         // Start with a small read, or a request for one record would read thousands.
         let mut bytes_max = INLINE_BYTES_MAX / 2;
         while part.next < span.to && !is_full {
-            let piece = match reader.read(part.next..span.to, bytes_max).await {
-                Ok(piece) if !piece.offsets.is_empty() => Ok(piece),
+            let read = match reader.read(part.next..span.to, bytes_max).await {
+                Ok(read) if !read.offsets.is_empty() => Ok(read),
                 Ok(_) => Err("a transaction is still open".to_owned()),
                 Err(error) => Err(error.to_string()),
             };
             let decoder = self.decoder(span.tp).ok_or("its topic is gone".to_owned());
-            let (piece, decoder) = match piece.and_then(|piece| Ok((piece, decoder?))) {
+            let (read, decoder) = match read.and_then(|read| Ok((read, decoder?))) {
                 Ok(both) => both,
                 Err(_) if part.next > span.from => break,
                 Err(why) => return (encoder, Err(Unread::Failed(why))),
             };
-            let is_small = piece.read_bytes <= INLINE_BYTES_MAX && bytes_max < READ_BYTES_MAX;
+            let is_small = read.read_bytes <= INLINE_BYTES_MAX && bytes_max < READ_BYTES_MAX;
             let work = move || {
-                let mut batches = piece.batches.iter();
+                let mut batches = read.batches.iter();
                 let has_capacity = batches.all(|it| decoder.encode(it, &mut part, &mut encoder));
                 // Skip any gap at the end of the read. The ledger has already counted its records.
                 if has_capacity {
-                    part.next = piece.offsets.end;
+                    part.next = read.offsets.end;
                 }
                 (encoder, part, !has_capacity)
             };
@@ -156,8 +158,11 @@ impl Decoder {
         };
         let end = batch.next_offset().min(part.span.to);
         for (offset, record) in Unpacked::new(batch, part.next).records() {
-            let Some(record) = record.ok().filter(|_| offset < end) else {
-                part.undecodable += (end - offset).max(0) as u64;
+            if offset >= end {
+                break;
+            }
+            let Ok(record) = record else {
+                part.undecodable += (end - offset) as u64;
                 break;
             };
             let view = viewer.view(record);

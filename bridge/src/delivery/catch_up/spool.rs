@@ -139,7 +139,8 @@ impl SpoolReader {
     fn poll_proposal(&mut self, hub: &Hub, mailbox: &Mailbox) -> Poll<()> {
         // Check this first, so that `logged` covers every proposal that the spool has dropped.
         let has_all_frames = hub.subscriptions.next_frame() > hub.site.committed_index();
-        let (logged, mut contents) = (hub.spool.logged(), mailbox.lock());
+        let logged = hub.spool.logged();
+        let mut contents = mailbox.lock();
         let first = contents.first_spooled();
         contents.pass_spooled(logged);
         if contents.first_spooled() != first {
@@ -170,7 +171,8 @@ impl SpoolReader {
     }
 
     fn read(&mut self, hub: &Hub, number: u64) {
-        let (spool, dispatched) = (hub.spool.clone(), hub.spool.dispatched());
+        let spool = hub.spool.clone();
+        let dispatched = hub.spool.dispatched();
         let read = async move { (dispatched, spool.read(number, SPARSE_BYTES).await) };
         self.reading = Some(Box::pin(read));
     }
@@ -183,7 +185,8 @@ impl SpoolReader {
         may_want: impl Fn(&[u8]) -> bool,
         current: Current,
     ) -> Option<Current> {
-        let (proposal, mut bytes) = (current.proposal.clone(), 0);
+        let proposal = current.proposal.clone();
+        let mut bytes = 0;
         for decoded in decode_from(hub, &proposal, current.from) {
             let messages = decoded.spooled_messages();
             for (from, record) in messages.filter(|(_, record)| may_want(&record.topic)) {
@@ -192,7 +195,8 @@ impl SpoolReader {
                 }
                 if let Some(mut found) = hub.subscriptions.delivery_for(mailbox.id, from, &record) {
                     let lease = current.in_flight.lease(proposal.number);
-                    (found.position, found.lease) = (None, Some(Arc::new(lease)));
+                    found.position = None;
+                    found.lease = Some(Arc::new(lease));
                     if found.has_large_payload() {
                         // The proposal is in memory, too, so waiting would free nothing.
                         (mailbox.payloads).claim_copy(mailbox.id, &mut found, Shortage::Accept);

@@ -82,7 +82,9 @@ async fn serve(hub: Arc<Hub>) {
         let mut shares = walk.shares.into_iter();
         requests.retain(|request| {
             let is_reached = (from..=end.reached).contains(&request.first());
-            if let Some(mut share) = shares.next().filter(|_| is_reached) {
+            // Each request has a share, so one is taken even for a request that waits.
+            let share = shares.next();
+            if is_reached && let Some(mut share) = share {
                 share.end_before(end.unread);
                 let _ = request.answer.try_send(share);
             }
@@ -122,7 +124,8 @@ impl<'a> Walk<'a> {
     /// Creates a walk for the requests that begin at frame `from` or later.
     fn new(hub: &'a Hub, requests: &'a [ReadRequest], from: u64) -> Walk<'a> {
         let doors = hub.site.memory().doors();
-        let (mut shares, mut ahead) = (Vec::new(), Vec::new());
+        let mut shares = Vec::new();
+        let mut ahead = Vec::new();
         for (number, request) in requests.iter().enumerate() {
             shares.push(Share {
                 until: request.spans.last().map_or(0, |(_, to)| *to),
@@ -150,7 +153,8 @@ impl<'a> Walk<'a> {
     }
 
     async fn run(&mut self) -> End {
-        let (mut unread, mut reader) = (0, None::<FrameReader>);
+        let mut unread = 0;
+        let mut reader = None::<FrameReader>;
         while self.read_bytes.max(self.found_bytes) < self.bytes_max {
             let Some((next, last)) = self.wanted_from(unread) else {
                 return End::before(u64::MAX);
@@ -197,8 +201,11 @@ impl<'a> Walk<'a> {
         while let Some((first, last, number)) = self.ahead.pop_if(|span| span.0 <= frame) {
             self.begun.push((last, number));
             let request = &self.requests[number];
-            for filter in request.filters.iter().filter(|_| first == request.first()) {
-                self.filters.insert(filter, number as u64, ());
+            // The filters of a request are added once, with its first span.
+            if first == request.first() {
+                for filter in &request.filters {
+                    self.filters.insert(filter, number as u64, ());
+                }
             }
         }
     }
@@ -206,8 +213,10 @@ impl<'a> Walk<'a> {
     /// Adds the messages of a frame to the shares. Returns false if they exceed the memory limit.
     fn take(&mut self, frame: &CommittedFrame, proposal: u64) -> bool {
         self.begin_until(frame.index);
-        let (hub, start) = (self.hub, LogPosition::start_of(frame.index));
-        let (table, routes) = (hub.site.topics(), hub.router.routes_at(frame.index));
+        let hub = self.hub;
+        let start = LogPosition::start_of(frame.index);
+        let table = hub.site.topics();
+        let routes = hub.router.routes_at(frame.index);
         let is_public =
             |tp: TopicPartition| !table.by_id(tp.topic).is_some_and(|it| it.is_internal());
         let batches = frame.batches.iter().map(|(_, batch)| batch.bytes().len());
@@ -228,7 +237,8 @@ impl<'a> Walk<'a> {
     }
 
     fn add(&mut self, number: usize, at: LogPosition, record: &MqttRecord) {
-        let (share, session) = (&mut self.shares[number], self.requests[number].session);
+        let share = &mut self.shares[number];
+        let session = self.requests[number].session;
         let last = share.found.back().and_then(|last| last.position);
         // Two filters of a session may match.
         if at.frame > share.until || last == Some(at) {

@@ -25,7 +25,8 @@ impl Dispatcher {
         frames: &mut FrameReader,
         spool: &SpoolWatch,
     ) -> bool {
-        let (end, mut after) = (spool.end(), hub.spool.dispatched());
+        let end = spool.end();
+        let mut after = hub.spool.dispatched();
         loop {
             after = after.max(hub.spool.logged());
             let read = read_up_to(hub, after, end.parcel).await;

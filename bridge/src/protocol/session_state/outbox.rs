@@ -271,7 +271,8 @@ impl Outbox {
             Some(attempt) => self.begin_attempt(attempt),
             None => (self.next_pkid(), false),
         };
-        (sent.number, sent.pkid) = (self.numbered, pkid);
+        sent.number = self.numbered;
+        sent.pkid = pkid;
         self.in_flight += 1;
         self.queue.push_back(sent);
         Sending::Now { pkid, is_resend }
@@ -358,7 +359,8 @@ impl Outbox {
         match (stage, qos) {
             (Stage::Parked, QoS::ExactlyOnce) => {
                 let other = &mut self.queue[other];
-                (other.stage, other.position) = (Stage::Released, None);
+                other.stage = Stage::Released;
+                other.position = None;
                 self.in_flight += 1;
                 Sending::After(other.pkid)
             }
@@ -557,7 +559,8 @@ impl Outbox {
 
     /// Marks the messages in flight to be sent again on the next connection.
     pub(super) fn park(&mut self) {
-        (self.in_flight, self.is_behind) = (0, true);
+        self.in_flight = 0;
+        self.is_behind = true;
         // Retained messages are looked up again, and messages without a position are resent by
         // their source.
         let is_resent_here = |sent: &Sent| match sent.position {

@@ -82,7 +82,8 @@ impl SessionStore {
 
     /// Whether the log can be trusted to have the subscriptions of all gateways.
     pub(super) fn knows_all_members(&self) -> bool {
-        let (members, own) = (self.site.members(), self.site.store_id());
+        let members = self.site.members();
+        let own = self.site.store_id();
         let is_in_contact = |id: &u64| *id == own || self.site.silent_for(*id) < SILENT_MAX;
         self.claims.has_epochs() && self.has_leader() && members.list.keys().all(is_in_contact)
     }
@@ -91,7 +92,10 @@ impl SessionStore {
     /// otherwise.
     async fn watch(&self, group: &Group, stored: &StoredGroup) {
         let own = self.site.store_id();
-        let Some(_turn) = group.turn.try_lock().filter(|_| stored.gateway != own) else {
+        if stored.gateway == own {
+            return;
+        }
+        let Some(_turn) = group.turn.try_lock() else {
             return;
         };
         if stored
@@ -167,7 +171,8 @@ impl SessionStore {
         let logged_since = stored.oldest_member.map(|(since, _)| since);
         let since = logged_since.into_iter().chain(here_since).min();
         let fresh = since.map(|since| Checkpoint::new(since + 1, std::iter::empty()));
-        let (name, changes) = (client_id(filter), stored.replace(fresh.as_ref()));
+        let name = client_id(filter);
+        let changes = stored.replace(fresh.as_ref());
         self.commit_changes(vec![(string(&name), changes)]).await?;
 
         let (cause, (first, last)) = match lock(&self.last_leaves).remove(filter) {

@@ -71,7 +71,8 @@ impl Backpressure {
             .take_if(|pause| now >= pause.since + PAUSE_MAX)
             .is_some()
         {
-            (self.is_stalled, self.debt_until) = (true, now + STALL_DEBT);
+            self.is_stalled = true;
+            self.debt_until = now + STALL_DEBT;
         }
         if self.is_stalled || self.debt_until > now + DEBT_MAX {
             return None;
@@ -101,7 +102,8 @@ impl Backpressure {
 impl Mailbox {
     /// The pause that a publisher has to make after it found the mailbox backed up, if any.
     pub(crate) fn pause_publishers(&self) -> Option<PauseEnd> {
-        let (mut contents, now) = (self.lock(), Instant::now());
+        let mut contents = self.lock();
+        let now = Instant::now();
         if contents.live_bytes() <= CROWDED_BYTES {
             return None;
         }
@@ -149,7 +151,8 @@ mod tests {
     /// Seconds that publishers wait in ten minutes for a subscriber whose pauses are this long.
     fn waited_s(length: Duration) -> u64 {
         let start = Instant::now();
-        let (mut backpressure, mut now) = (Backpressure::new(start), start);
+        let mut backpressure = Backpressure::new(start);
+        let mut now = start;
         let mut waited = Duration::ZERO;
         while now < start + Duration::from_secs(600) {
             let relief = backpressure.pause(now);

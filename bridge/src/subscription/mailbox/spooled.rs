@@ -259,7 +259,8 @@ mod tests {
 
     #[test]
     fn a_carried_over_cursor_covers_only_the_old_subscriptions() {
-        let (first, second) = (noted(&[17, 18]), noted(&[17, 18, 19]));
+        let first = noted(&[17, 18]);
+        let second = noted(&[17, 18, 19]);
         take(&first).done();
         take(&first).done();
         let mut spooled = first.take_cursor().unwrap();

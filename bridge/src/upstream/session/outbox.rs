@@ -90,7 +90,8 @@ impl Outbox {
                 .remove(&local.id)
                 .unwrap_or_else(|| Topic::new(self.counter));
             let priority_changed = topic.is_high_priority != local.is_high_priority;
-            (topic.name, topic.is_high_priority) = (local.name, local.is_high_priority);
+            topic.name = local.name;
+            topic.is_high_priority = local.is_high_priority;
             self.topics.insert(local.id, topic);
             if priority_changed {
                 self.touch_topic(local.id);
@@ -216,8 +217,8 @@ impl Outbox {
 
     fn pause(&mut self, tp: TopicPartition, last_error: String, now: Ms) {
         if let Some(partition) = partition_in(&mut self.topics, tp) {
-            (partition.last_error, partition.paused_until) =
-                (Some(last_error), Some(now + PAUSE_MS));
+            partition.last_error = Some(last_error);
+            partition.paused_until = Some(now + PAUSE_MS);
             self.timers.insert((now + PAUSE_MS, tp));
         }
     }
@@ -313,7 +314,10 @@ impl Outbox {
 
     /// Records that the broker has acknowledged a message, which ends one topic's `search`.
     pub(super) fn handle_pass(&mut self, message: &Outgoing, now: Ms) {
-        let probe_source = message.source.filter(|_| message.suspicion.is_probe);
+        let probe_source = match message.suspicion.is_probe {
+            true => message.source,
+            false => None,
+        };
         let Some(topic) = probe_source
             .map(|(tp, _)| tp.topic)
             .or_else(|| self.suspecting.pop_first())
@@ -384,15 +388,21 @@ impl Outbox {
         let Some(topic) = self.topics.get_mut(&tp.topic).filter(|it| it.is_holding()) else {
             return;
         };
-        let (retry_at, bytes) = (topic.retry_at, topic.waiting_bytes());
+        // The decision can queue or drop messages and can set a timer, so compare with the state
+        // before it.
+        let retry_at = topic.retry_at;
+        let bytes = topic.waiting_bytes();
         let has_changed = topic.decide(now);
         self.waiting_bytes = self.waiting_bytes + topic.waiting_bytes() - bytes;
         if topic.waiting_bytes() > bytes {
             // A search has queued its newest message, and no other event may follow.
             self.timers.insert((now, tp));
         }
-        let timer = topic.retry_at.filter(|at| Some(*at) != retry_at);
-        self.timers.extend(timer.map(|at| (at, tp)));
+        if topic.retry_at != retry_at
+            && let Some(at) = topic.retry_at
+        {
+            self.timers.insert((at, tp));
+        }
         if has_changed {
             match topic.awaits_any_pass() {
                 true => self.suspecting.insert(tp.topic),
@@ -401,7 +411,7 @@ impl Outbox {
             // On a retry, send the suspect first. A message that passed before it would not count
             // as evidence against it.
             let is_retried = retry_at.is_some() && topic.retry_at.is_none();
-            if let Some(partition) = topic.partition_of_suspect().filter(|_| is_retried) {
+            if is_retried && let Some(partition) = topic.partition_of_suspect() {
                 self.put_first(TopicPartition { partition, ..tp }, now);
             }
             self.touch_topic(tp.topic);
@@ -414,10 +424,11 @@ impl Outbox {
         let open = topic.filter(|topic| topic.is_open());
         let partition = open.and_then(|topic| topic.partitions.get(&tp.partition));
         for (priority, is_high_priority) in [true, false].into_iter().enumerate() {
-            let member = partition
-                .filter(|_| open.is_some_and(|topic| topic.is_high_priority == is_high_priority));
-            self.readable[priority].set(tp, member.is_some_and(Partition::wants_read));
-            self.sendable[priority].set(tp, member.is_some_and(Partition::has_waiting));
+            let belongs = open.is_some_and(|topic| topic.is_high_priority == is_high_priority);
+            let wants_read = partition.is_some_and(Partition::wants_read);
+            let has_waiting = partition.is_some_and(Partition::has_waiting);
+            self.readable[priority].set(tp, belongs && wants_read);
+            self.sendable[priority].set(tp, belongs && has_waiting);
         }
         let unparked = topic.filter(|topic| topic.retry_at.is_none());
         let unparked = unparked.and_then(|topic| topic.partitions.get(&tp.partition));
@@ -437,10 +448,12 @@ impl Outbox {
                 let Some(partition) = partition_in(&mut self.topics, tp) else {
                     continue;
                 };
-                (self.reads, self.counter) = (self.reads + 1, self.counter + 1);
+                self.reads += 1;
+                self.counter += 1;
                 partition.reading = Some(self.counter);
-                let (number, position, end) =
-                    (self.counter, partition.position.clone(), partition.end);
+                let number = self.counter;
+                let position = partition.position.clone();
+                let end = partition.end;
                 return Some(ReadRequest {
                     tp,
                     number,

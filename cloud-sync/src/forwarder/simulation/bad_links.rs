@@ -22,8 +22,12 @@ impl World {
     /// The shell's timeout behind a buffer, where no bytes are seen to move. It counts from the
     /// answer before.
     pub(super) fn time_out(&mut self, id: RequestId, transit_ms: Ms) {
-        let RequestId { link, life, number } = id;
-        if self.links.get(&link) != Some(&life) || !self.in_flight[&link].contains(&number) {
+        let RequestId {
+            link,
+            connection,
+            number,
+        } = id;
+        if self.links.get(&link) != Some(&connection) || !self.in_flight[&link].contains(&number) {
             return;
         }
         let due_at = self.core.links[&link].answered_at + SILENCE_MS + transit_ms;
@@ -32,7 +36,11 @@ impl World {
         }
         self.busy_until.remove(&link);
         let stage = Stage::Request;
-        self.handle(Event::Lost { link, life, stage });
+        self.handle(Event::Lost {
+            link,
+            connection,
+            stage,
+        });
     }
 
     /// Ends all connections. Requests that need longer than `delivers_ms` never arrive.
@@ -42,9 +50,13 @@ impl World {
             .retain(|(at, _), event| *at < until || !matches!(event, Event::Arrives(..)));
         self.uplink_free_at = self.uplink_free_at.min(until);
         self.busy_until.clear();
-        for (link, life) in self.links.clone() {
+        for (link, connection) in self.links.clone() {
             let stage = Stage::Broken;
-            self.handle(Event::Lost { link, life, stage });
+            self.handle(Event::Lost {
+                link,
+                connection,
+                stage,
+            });
         }
     }
 

@@ -101,17 +101,24 @@ impl World {
             .links
             .iter()
             .filter(|(l, _)| which(l))
-            .map(|(l, life)| (*l, *life))
+            .map(|(l, connection)| (*l, *connection))
             .collect();
-        for (link, life) in broken {
-            self.delay_requests(life);
+        for (link, connection) in broken {
+            self.delay_requests(connection);
             let wait = self.latency();
             let stage = if self.chance.one_in(2) {
                 Stage::Broken
             } else {
                 Stage::Request
             };
-            self.later(wait, Event::Lost { link, life, stage });
+            self.later(
+                wait,
+                Event::Lost {
+                    link,
+                    connection,
+                    stage,
+                },
+            );
         }
     }
 

@@ -32,7 +32,7 @@ pub(super) struct Site {
     /// The card may turn read-only among the faults.
     pub has_bad_card: bool,
     /// Any output may be followed by a death or a takeover, while faults go on.
-    pub is_mortal: bool,
+    pub may_crash: bool,
     /// A leader that does not know yet that it is deposed.
     pub deposed: Option<Forwarder>,
     /// The offsets that were reported as perhaps twice, and all causes.
@@ -88,11 +88,16 @@ impl World {
     }
 
     pub(super) fn inquire(&mut self, inquiry: Inquiry) {
-        let (link, number) = (inquiry.link, inquiry.number);
-        if let Some(life) = self.links.get(&link).copied() {
+        let link = inquiry.link;
+        let number = inquiry.number;
+        if let Some(connection) = self.links.get(&link).copied() {
             let wait = self.latency();
             let wait = self.behind_others(link, wait);
-            let id = RequestId { link, life, number };
+            let id = RequestId {
+                link,
+                connection,
+                number,
+            };
             self.site_later(wait, SiteEvent::Inquires(id, inquiry));
         }
     }
@@ -130,8 +135,8 @@ impl World {
     }
 
     /// Deaths come right after outputs, because the moments between two steps are the bad ones.
-    pub(super) fn tempt_fate(&mut self) {
-        if self.site.is_mortal && self.now < FAULTS_UNTIL && self.chance.one_in(100) {
+    pub(super) fn draw_crash(&mut self) {
+        if self.site.may_crash && self.now < FAULTS_UNTIL && self.chance.one_in(100) {
             let wait = self.chance.below(100);
             self.site_later(wait, SiteEvent::Death);
         }
@@ -144,7 +149,7 @@ impl World {
                 self.core.handle_planned(write.number, written);
             }
             SiteEvent::Inquires(id, inquiry) => self.answer_inquiry(id, &inquiry),
-            SiteEvent::Finds(id, findings) if self.links.get(&id.link) == Some(&id.life) => {
+            SiteEvent::Finds(id, findings) if self.links.get(&id.link) == Some(&id.connection) => {
                 self.core
                     .handle_findings(id.link, id.number, findings, self.now);
             }
@@ -160,10 +165,19 @@ impl World {
     }
 
     fn answer_inquiry(&mut self, id: RequestId, inquiry: &Inquiry) {
-        let RequestId { link, life, .. } = id;
+        let RequestId {
+            link, connection, ..
+        } = id;
         if self.central.hung.contains(&link.node) {
             let stage = Stage::Request;
-            self.later(SILENCE_MS, Event::Lost { link, life, stage });
+            self.later(
+                SILENCE_MS,
+                Event::Lost {
+                    link,
+                    connection,
+                    stage,
+                },
+            );
         } else if self.central.serves(link.node) && !self.link_is_cut {
             let findings = self.central.inquire(inquiry, self.now);
             let wait = self.latency();
@@ -202,11 +216,13 @@ impl World {
             }
             _ => None,
         });
-        if let Some(write) = pending.filter(|_| self.chance.one_in(2)) {
+        if let Some(write) = pending
+            && self.chance.one_in(2)
+        {
             let _ = self.commit_plans(&write);
         }
-        for life in std::mem::take(&mut self.links).into_values() {
-            self.delay_requests(life);
+        for connection in std::mem::take(&mut self.links).into_values() {
+            self.delay_requests(connection);
         }
         self.keep_unchecked();
         self.incarnation += 1;
@@ -222,8 +238,8 @@ impl World {
     }
 
     /// The requests of a connection that has ended may be held up, and overtaken by the next one's.
-    pub(super) fn delay_requests(&mut self, life: u64) {
-        if !self.site.is_mortal || self.chance.one_in(2) {
+    pub(super) fn delay_requests(&mut self, connection: u64) {
+        if !self.site.may_crash || self.chance.one_in(2) {
             return;
         }
         let most = if self.chance.one_in(2) {
@@ -232,7 +248,8 @@ impl World {
             LATE_MS_MAX
         };
         let until = self.now + self.chance.below(most);
-        let is_of_it = |event: &Event| matches!(event, Event::Arrives(id, _) if id.life == life);
+        let is_of_it =
+            |event: &Event| matches!(event, Event::Arrives(id, _) if id.connection == connection);
         let late: Vec<_> = self
             .queue
             .extract_if(.., |_, event| is_of_it(event))
@@ -243,9 +260,12 @@ impl World {
     }
 
     fn act_as_deposed(&mut self, until: Ms) {
-        let Some(mut old) = self.site.deposed.take().filter(|_| self.now < until) else {
+        let Some(mut old) = self.site.deposed.take() else {
             return;
         };
+        if self.now >= until {
+            return;
+        }
         for _ in 0..8 {
             if let Some(output) = old.poll_output(self.now) {
                 self.serve_deposed(&mut old, output);

@@ -28,11 +28,11 @@ use crate::{
 /// How long an answer is waited for.
 pub(super) const SILENCE_MS: Ms = 30_000;
 
-/// A Produce request: its link, the life of the connection that carries it, and its number.
+/// A Produce request: its link, the number of the connection that carries it, and its own number.
 #[derive(Clone, Copy)]
 pub(super) struct RequestId {
     pub link: LinkId,
-    pub life: u64,
+    pub connection: u64,
     pub number: u64,
 }
 
@@ -45,12 +45,12 @@ pub(super) enum Event {
     /// It could not be made, or is gone.
     Lost {
         link: LinkId,
-        life: u64,
+        connection: u64,
         stage: Stage,
     },
     Connected {
         link: LinkId,
-        life: u64,
+        connection: u64,
     },
     Control {
         incarnation: u64,
@@ -96,9 +96,9 @@ pub(super) struct World {
     /// The order in which brokers are asked, as in `control.rs`, and the connection there is.
     pub turns: BrokerOrder,
     pub asks: Option<Address>,
-    /// Live connections and a number that tells one life from the next; with what is unanswered.
+    /// The number of each open connection, and the requests that are not answered yet.
     pub links: BTreeMap<LinkId, u64>,
-    pub lives: u64,
+    pub last_connection: u64,
     /// Connections tried, and queries that found nobody.
     pub dials: u64,
     pub queries: u64,
@@ -171,7 +171,7 @@ impl World {
         central.denies_reading = chance.one_in(10);
         central.lacks_describe = chance.one_in(10);
         world.site.has_bad_card = chance.one_in(10);
-        world.site.is_mortal = true;
+        world.site.may_crash = true;
         if chance.one_in(2) {
             world.site_later(0, SiteEvent::Sweep);
         }
@@ -242,7 +242,7 @@ impl World {
             turns,
             asks: None,
             links: BTreeMap::new(),
-            lives: 0,
+            last_connection: 0,
             dials: 0,
             queries: 0,
             in_flight: BTreeMap::new(),
@@ -330,20 +330,24 @@ impl World {
         self.core.handle_clock(self.wall_ms(), true, self.now);
         self.break_rule();
         while let Some(output) = self.core.poll_output(self.now) {
-            self.tempt_fate();
+            self.draw_crash();
             let wait = self.latency();
             let incarnation = self.incarnation;
             match output {
                 Output::Connect { link, .. } => {
                     self.dials += 1;
-                    self.lives += 1;
-                    let life = self.lives;
-                    self.links.insert(link, life);
+                    self.last_connection += 1;
+                    let connection = self.last_connection;
+                    self.links.insert(link, connection);
                     self.in_flight.insert(link, BTreeSet::new());
-                    let lost = |stage| Event::Lost { link, life, stage };
+                    let lost = |stage| Event::Lost {
+                        link,
+                        connection,
+                        stage,
+                    };
                     let (wait, event) = match self.link_is_cut {
                         false if self.central.serves(link.node) => {
-                            (wait, Event::Connected { link, life })
+                            (wait, Event::Connected { link, connection })
                         }
                         false if self.central.hung.contains(&link.node) => {
                             (SILENCE_MS, lost(Stage::Protocol))
@@ -407,7 +411,7 @@ impl World {
             parts,
             transit_ms,
         } = request;
-        let Some(life) = self.links.get(&link).copied() else {
+        let Some(connection) = self.links.get(&link).copied() else {
             return;
         };
         let unanswered = self.in_flight.get_mut(&link).unwrap();
@@ -418,7 +422,11 @@ impl World {
         );
         let wait = self.latency() + self.carry(&parts);
         let wait = self.behind_others(link, wait);
-        let id = RequestId { link, life, number };
+        let id = RequestId {
+            link,
+            connection,
+            number,
+        };
         self.later(wait, Event::Arrives(id, parts));
         if self.is_buffered {
             self.later(SILENCE_MS + transit_ms, Event::Timeout(id, transit_ms));
@@ -462,14 +470,26 @@ impl World {
 
     pub(super) fn handle(&mut self, event: Event) {
         let now = self.now;
-        let alive = |links: &BTreeMap<LinkId, u64>, link: &LinkId, life: &u64| {
-            links.get(link) == Some(life)
+        let alive = |links: &BTreeMap<LinkId, u64>, link: &LinkId, connection: &u64| {
+            links.get(link) == Some(connection)
         };
         match event {
-            Event::Arrives(id @ RequestId { link, life, .. }, parts) => {
+            Event::Arrives(
+                id @ RequestId {
+                    link, connection, ..
+                },
+                parts,
+            ) => {
                 if self.central.hung.contains(&link.node) {
                     let stage = Stage::Request;
-                    return self.later(SILENCE_MS, Event::Lost { link, life, stage });
+                    return self.later(
+                        SILENCE_MS,
+                        Event::Lost {
+                            link,
+                            connection,
+                            stage,
+                        },
+                    );
                 }
                 if self.central.down.contains(&link.node) || self.link_is_cut {
                     return;
@@ -478,9 +498,14 @@ impl World {
                 let wait = self.latency();
                 self.later(wait, Event::Answer(id, answers));
             }
-            Event::Answer(id @ RequestId { link, life, number }, answers)
-                if alive(&self.links, &link, &life) =>
-            {
+            Event::Answer(
+                id @ RequestId {
+                    link,
+                    connection,
+                    number,
+                },
+                answers,
+            ) if alive(&self.links, &link, &connection) => {
                 // Answers of one connection come in order: earlier ones first, whatever the wait.
                 let unanswered = self.in_flight.get_mut(&link).unwrap();
                 if unanswered.first() != Some(&number) {
@@ -491,10 +516,14 @@ impl World {
                 self.core
                     .handle_produce_response(link, number, &answers, throttle_ms, now);
             }
-            Event::Connected { link, life } if alive(&self.links, &link, &life) => {
+            Event::Connected { link, connection } if alive(&self.links, &link, &connection) => {
                 self.core.handle_connected(link, now);
             }
-            Event::Lost { link, life, stage } if alive(&self.links, &link, &life) => {
+            Event::Lost {
+                link,
+                connection,
+                stage,
+            } if alive(&self.links, &link, &connection) => {
                 self.links.remove(&link);
                 let error = ConnectError::new(stage, &format!("b{}:9092", link.node), "gone");
                 self.core.handle_disconnected(link, Some(error), now);

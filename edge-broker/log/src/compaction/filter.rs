@@ -72,11 +72,13 @@ impl Filter {
         self.covered = self.known_fraction();
         if self.is_rewriting_due() {
             self.dead.clear();
-            (self.covered, self.tombstones_stay) = (0.0, false);
+            self.covered = 0.0;
+            self.tombstones_stay = false;
         }
         self.shares.extend(self.map.left_out());
         self.map.begin(self.shares.pop()?);
-        (self.to, self.markers) = (to, Markers::default());
+        self.to = to;
+        self.markers = Markers::default();
         Some(self)
     }
 
@@ -147,8 +149,9 @@ impl Filter {
         Ok(())
     }
 
-    /// How many of a batch's records are dead. Batches come in the order of their offsets.
-    pub fn count_dead(
+    /// Marks the dead records of a batch, and returns their number. If any record stays, `emptied`
+    /// learns of it. Batches come in the order of their offsets.
+    pub fn mark_dead(
         &mut self,
         partition: TopicPartition,
         limits: &CompactTo,

@@ -80,7 +80,7 @@ impl Pass {
                     filter.ages.note(partition, batch, index);
                     filter.note(partition, limits, batch).map(|()| 0)
                 }
-                _ => filter.count_dead(partition, limits, batch, emptied),
+                _ => filter.mark_dead(partition, limits, batch, emptied),
             };
             dead_bytes += share_of(batch, dead.as_ref().map_or(0, |dead| *dead));
             // A batch that cannot be read stays. It may hold records that a tombstone still hides.

@@ -138,7 +138,9 @@ impl<D: Disk> Store<D> {
     fn persist_run(&mut self, run: &[Entry]) -> Result<(), PersistError> {
         let bytes: u64 = run.iter().map(|entry| entry.data.len() as u64).sum();
         let refusal = self.space.refuses(bytes + self.journaled_bytes());
-        if let Some(cause) = refusal.filter(|_| self.is_limit_enforced) {
+        if self.is_limit_enforced
+            && let Some(cause) = refusal
+        {
             return Err(PersistError::Full { cause });
         }
         let first_error = match self.write_run(run, false) {
@@ -309,7 +311,8 @@ impl<D: Disk> Store<D> {
 
     /// Gives each entry its write sequence, and hands that to `put` with the values.
     fn encode_run(&mut self, run: &[Entry], put: &mut Put<'_>) -> Result<Vec<Staged>, DiskError> {
-        let (store_id, secret) = (self.identity.current().store_id, self.shared.secret);
+        let store_id = self.identity.current().store_id;
+        let secret = self.shared.secret;
         let mut staged = Vec::with_capacity(run.len());
         let mut previous = self.durable.sequence;
         for entry in run {
@@ -343,7 +346,10 @@ impl<D: Disk> Store<D> {
 
     /// Adds a synced run to the catalog, and advances the durable mark past it.
     fn commit_run(&mut self, run: &[Entry], staged: &[Staged]) {
-        let Some(active) = self.active.as_mut().filter(|_| !run.is_empty()) else {
+        if run.is_empty() {
+            return;
+        }
+        let Some(active) = self.active.as_mut() else {
             return;
         };
         let mut catalog = self.shared.catalog_mut();

@@ -123,7 +123,9 @@ impl<T> Appender<T> {
         let mut proposal = replica.empty_proposal(number, now.mono_ms);
         proposal.notes.extend(self.take_clock_note(now, replica));
         proposal.notes.extend(self.take_notes(replica));
-        let (mut senders, mut bytes, mut last_append) = (Vec::new(), 0, 0);
+        let mut senders = Vec::new();
+        let mut bytes = 0;
+        let mut last_append = 0;
         // Nobody waits for relaxed appends, so they need not be spooled at once.
         let since_ms = self.pending.strict_since_ms.unwrap_or(now.mono_ms);
         if self.pending.strict_since_ms.is_some() {

@@ -198,7 +198,8 @@ fn outcome(
     let items = request.items.iter().map(|item| (item.partition, 1));
     let batches = request.batches.iter();
     let batches = batches.map(|(tp, batch)| (*tp, batch.next_offset() - batch.base_offset()));
-    let (mut assigned, mut rejected) = (Vec::with_capacity(request.items.len()), Vec::new());
+    let mut assigned = Vec::with_capacity(request.items.len());
+    let mut rejected = Vec::new();
     let mut left_out = left_out.iter().peekable();
     for (number, (partition, records)) in items.chain(batches).enumerate() {
         let part = left_out.next_if(|part| part.item == Some(number as u32));

@@ -135,7 +135,8 @@ impl<T> Leader<T> {
         proposal: &Proposal,
         replica: &Replica,
     ) -> Vec<LeftOut> {
-        let (by, mut left_out) = (proposal.store_id, Vec::new());
+        let by = proposal.store_id;
+        let mut left_out = Vec::new();
         self.apply_notes(by, &proposal.notes, &mut draft.fences, replica);
         for (number, request) in (0..).zip(&proposal.requests) {
             match self.leave_out(by, request, draft, replica) {
