@@ -41,7 +41,7 @@ const ARROWS: &[(&str, &str)] = &[
         "alarm-codes door durable edge-site host kafka-wire routes settings uplink",
     ),
     ("host", "door edge-site settings"),
-    ("users", "bridge door edge-site"),
+    ("users", "door edge-site"),
     (
         "membership",
         "cloud-sync door edge-log edge-site host kafka-wire peers settings",

@@ -31,7 +31,7 @@ impl Central {
         };
         let config = Config::load(&args).unwrap();
         let (site, _) = Site::open(folder.path(), SiteConfig::default()).unwrap();
-        let users = Users::start(&site, &config.bridge.mqtt).await;
+        let users = Users::start(&site, &config.account_settings()).await;
         Central {
             kafka: kafka_door::start(
                 kafka_config(&config, &site, &users).unwrap(),

@@ -39,7 +39,7 @@ impl Config {
             problems: self.tolerated.clone(),
         };
         let faults = self.faults(&mut findings.warnings);
-        let mut doubts = users::doubts(&self.bridge.mqtt);
+        let mut doubts = users::doubts(&self.account_settings());
         doubts.extend(self.unnamed_archive());
         doubts.extend(self.files_left_behind().iter().map(ToString::to_string));
         findings.warnings.extend(doubts.iter().map(without_path));
@@ -138,7 +138,7 @@ impl Config {
                 faults.push((self.key_of_uplink(uplink.name(), file.key), file.message));
             }
         }
-        faults.extend(users::check_files(&self.bridge.mqtt));
+        faults.extend(users::check_files(&self.account_settings()));
         faults
     }
 

@@ -9,6 +9,7 @@
 //! ```
 //! Only this folder knows TOML.
 
+mod accounts;
 mod across;
 mod changes;
 mod check;

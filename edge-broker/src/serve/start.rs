@@ -100,7 +100,8 @@ async fn start_on_log(
     }
     let membership = Membership::start(data, &config.site, central, store, &site).await;
     let membership = parts.add(Stage::Links, membership);
-    let users = parts.add(Stage::Admin, Users::start(&site, &config.bridge.mqtt).await);
+    let users = Users::start(&site, &config.account_settings()).await;
+    let users = parts.add(Stage::Admin, users);
     let listed = users.clone();
     let file_users = move || listed.of_files().into_iter().map(|it| it.name).collect();
     membership.list_file_users_by(Box::new(file_users));

@@ -107,9 +107,9 @@ impl Gateway {
         store.selections = Some(selections(new, TrialPhase::Off));
         // Keep the running referee setting until the next restart.
         store.referee ^= changes_referee;
-        let mqtt = &new.bridge.mqtt;
+        let changes_mqtt = new.bridge.mqtt != old.bridge.mqtt;
         Ok(Prepared {
-            users: (*mqtt != old.bridge.mqtt).then(|| PreparedUsers::read(mqtt)),
+            users: changes_mqtt.then(|| PreparedUsers::read(&new.account_settings())),
             admin: admin.ok(),
             bridge,
             kafka,

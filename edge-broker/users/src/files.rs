@@ -8,16 +8,16 @@
 mod file;
 mod normal_form;
 
-use bridge::{ListenerConfig, MqttConfig};
 use door::accounts::{self, Accounts};
 use door::mosquitto::AccessFile;
 use door::rights::Realm;
 
 use self::file::{Contents, File, Passwords};
+use crate::settings::{Listener, Paths, Settings};
 
 /// All password and ACL files. A file that several listeners name is read only once.
 pub(super) struct Files {
-    pub(super) mqtt: MqttConfig,
+    pub(super) settings: Settings,
     passwords: Vec<File<Passwords>>,
     access: Vec<File<AccessFile>>,
 }
@@ -35,20 +35,20 @@ pub struct FileUser {
 
 /// Reads the files as a gateway does at start-up. Returns the setting and error message for each
 /// file that would raise an alarm.
-pub fn check_files(mqtt: &MqttConfig) -> Vec<(String, String)> {
-    let mut files = Files::of(mqtt);
+pub fn check_files(settings: &Settings) -> Vec<(String, String)> {
+    let mut files = Files::of(settings);
     files.read_changed();
     files.problems()
 }
 
 /// Returns warnings about entries that are valid but probably not what their author meant.
-pub fn doubts(mqtt: &MqttConfig) -> Vec<String> {
-    let mut files = Files::of(mqtt);
+pub fn doubts(settings: &Settings) -> Vec<String> {
+    let mut files = Files::of(settings);
     files.read_changed();
     let passwords = files.passwords.iter().flat_map(|file| &file.doubts);
     let access = files.access.iter().flat_map(|file| &file.doubts);
     let line_warnings = passwords.chain(access).cloned();
-    let listeners = mqtt.listener.iter().enumerate();
+    let listeners = settings.listeners.iter().enumerate();
     let unproved = listeners.filter(|(_, listener)| files.cannot_authenticate_at(listener));
     let unproved = unproved.map(|(at, _)| {
         format!(
@@ -61,22 +61,22 @@ pub fn doubts(mqtt: &MqttConfig) -> Vec<String> {
 }
 
 impl Files {
-    pub(super) fn of(mqtt: &MqttConfig) -> Files {
+    pub(super) fn of(settings: &Settings) -> Files {
         let mut files = Files {
-            mqtt: mqtt.clone(),
+            settings: settings.clone(),
             passwords: Vec::new(),
             access: Vec::new(),
         };
-        files.add("mqtt", [&mqtt.password_file, &mqtt.acl_file]);
-        for (at, listener) in mqtt.listener.iter().enumerate() {
-            files.add(&format!("mqtt.listener[{at}]"), mqtt.files_of(listener));
+        files.add("mqtt", &settings.files);
+        for (at, listener) in settings.listeners.iter().enumerate() {
+            files.add(&format!("mqtt.listener[{at}]"), &listener.files);
         }
         files
     }
 
-    fn add(&mut self, section: &str, [passwords, access]: [&str; 2]) {
-        add(&mut self.passwords, section, passwords);
-        add(&mut self.access, section, access);
+    fn add(&mut self, section: &str, paths: &Paths) {
+        add(&mut self.passwords, section, &paths.passwords);
+        add(&mut self.access, section, &paths.access);
     }
 
     /// Whether the configuration names any file.
@@ -101,9 +101,9 @@ impl Files {
     pub(super) fn users(&self) -> Vec<FileUser> {
         let mut users = Vec::new();
         for file in &self.passwords {
-            let mut listeners = self.mqtt.listener.iter();
-            let listener = listeners.find(|one| self.mqtt.files_of(one)[0] == file.path);
-            let realm = listener.map_or_else(Realm::default, |one| self.mqtt.realm_of(one));
+            let mut listeners = self.settings.listeners.iter();
+            let listener = listeners.find(|one| one.files.passwords == file.path);
+            let realm = listener.map_or_else(Realm::default, |one| one.realm);
             let names = file.contents.iter().flat_map(|users| users.keys());
             users.extend(names.map(|name| FileUser {
                 name: name.clone(),
@@ -136,17 +136,12 @@ impl Files {
 
     /// Updates `accounts` with the contents of the files.
     pub(super) fn publish(&self, accounts: &Accounts) {
-        let mqtt = &self.mqtt;
-        let common = self.contents([&mqtt.password_file, &mqtt.acl_file]);
-        let realm = |listener| {
-            (
-                mqtt.realm_of(listener),
-                self.contents(mqtt.files_of(listener)),
-            )
-        };
-        let realms = mqtt.listener.iter().map(realm).collect();
+        let settings = &self.settings;
+        let common = self.contents(&settings.files);
+        let realm = |listener: &Listener| (listener.realm, self.contents(&listener.files));
+        let realms = settings.listeners.iter().map(realm).collect();
         accounts.update(|tables| {
-            tables.slashes_in_names = mqtt.acl_slashes_in_names;
+            tables.slashes_in_names = settings.slashes_in_names;
             tables.set_files(common, realms);
         });
     }
@@ -160,8 +155,9 @@ impl Files {
 
     /// Returns the contents of a password file and an ACL file. One that has never been read
     /// successfully counts as empty.
-    fn contents(&self, [passwords, access]: [&str; 2]) -> accounts::Files {
-        let (passwords, access) = (find(&self.passwords, passwords), find(&self.access, access));
+    fn contents(&self, paths: &Paths) -> accounts::Files {
+        let passwords = find(&self.passwords, &paths.passwords);
+        let access = find(&self.access, &paths.access);
         let mut files = accounts::Files::default();
         files.passwords = passwords.map(|file| file.contents.clone().unwrap_or_default());
         files.access = access.map(|file| file.contents.clone().unwrap_or_default());
@@ -172,13 +168,11 @@ impl Files {
 
     /// Whether the listener's ACL file has per-user rules, although the listener has no password
     /// file or client CA to authenticate those users.
-    fn cannot_authenticate_at(&self, listener: &ListenerConfig) -> bool {
-        let [passwords, access] = self.mqtt.files_of(listener);
-        let rules = find(&self.access, access).and_then(|file| file.contents.as_ref());
-        let authenticates = !passwords.is_empty() || !listener.client_ca_file.is_empty();
-        rules.is_some_and(|rules| !rules.users.is_empty())
-            && !authenticates
-            && !listener.trust_user_names
+    fn cannot_authenticate_at(&self, listener: &Listener) -> bool {
+        let paths = &listener.files;
+        let rules = find(&self.access, &paths.access).and_then(|file| file.contents.as_ref());
+        let has_names = !paths.passwords.is_empty() || listener.has_names_without_passwords;
+        rules.is_some_and(|rules| !rules.users.is_empty()) && !has_names
     }
 }
 

@@ -12,11 +12,11 @@
 //! of the site still reads every account.
 
 mod files;
+mod settings;
 mod table;
 
 use std::sync::{Arc, Mutex};
 
-use bridge::{MqttConfig, NotPermitted};
 use door::accounts::{Accounts, Group, User};
 use door::quota::{Quota, QuotaChange};
 use door::{background, lock};
@@ -24,6 +24,7 @@ use edge_site::{ReadError, Site};
 
 use files::Files;
 pub use files::{FileUser, check_files, doubts};
+pub use settings::{Listener, Paths, Settings};
 pub use table::Table;
 
 /// The topic of the log that holds users and their password verifiers.
@@ -56,8 +57,8 @@ pub struct PreparedUsers(Files);
 
 impl PreparedUsers {
     /// Reads the files. Blocks.
-    pub fn read(mqtt: &MqttConfig) -> PreparedUsers {
-        let mut files = Files::of(mqtt);
+    pub fn read(settings: &Settings) -> PreparedUsers {
+        let mut files = Files::of(settings);
         files.read_changed();
         PreparedUsers(files)
     }
@@ -73,8 +74,8 @@ fn deny_all_group() -> Group {
 
 impl Users {
     /// Reads all users before any door opens, and follows their changes from then on.
-    pub async fn start(site: &Site, mqtt: &MqttConfig) -> Arc<Users> {
-        let users = Users::open(site, mqtt).await;
+    pub async fn start(site: &Site, settings: &Settings) -> Arc<Users> {
+        let users = Users::open(site, settings).await;
         let follower = site.spawn("accounts", users.clone().follow());
         *lock(&users.follower) = Some(follower);
         users
@@ -85,14 +86,14 @@ impl Users {
         lock(&self.follower).take();
     }
 
-    async fn open(site: &Site, mqtt: &MqttConfig) -> Arc<Users> {
+    async fn open(site: &Site, settings: &Settings) -> Arc<Users> {
         let users = Arc::new(Users {
-            accounts: Arc::new(Accounts::new(mqtt.not_permitted == NotPermitted::Ignore)),
+            accounts: Arc::new(Accounts::new(settings.are_denials_silent)),
             users: Table::new(site.clone(), USERS).with_stand_in(User::tombstone),
             groups: Table::new(site.clone(), GROUPS).with_stand_in(deny_all_group),
             quotas: Table::new(site.clone(), QUOTAS),
             changing_quota: smol::lock::Mutex::new(()),
-            files: Mutex::new(Files::of(mqtt)),
+            files: Mutex::new(Files::of(settings)),
             refreshing: smol::lock::Mutex::new(()),
             follower: Mutex::default(),
         });
@@ -173,8 +174,7 @@ impl Users {
         let mut files = lock(&self.files);
         new.inherit_from(&files);
         new.publish(&self.accounts);
-        let are_silent = new.mqtt.not_permitted == NotPermitted::Ignore;
-        self.accounts.set_silent(are_silent);
+        self.accounts.set_silent(new.settings.are_denials_silent);
         *files = new;
     }
 

@@ -24,8 +24,8 @@ fn is_in(users: &Users) -> bool {
 #[test]
 fn a_user_that_another_gateway_adds_or_removes_is_known_here_soon() {
     let (site, _) = Site::open_on(MemDisk::new(7), SiteConfig::default()).unwrap();
-    let mqtt = MqttConfig::default();
-    let users = smol::block_on(Users::open(&site, &mqtt));
+    let settings = Settings::default();
+    let users = smol::block_on(Users::open(&site, &settings));
     let _following = smol::spawn(users.clone().follow());
     let other: Table<User> = Table::new(site.clone(), USERS);
     let mut user = User::default();
@@ -40,7 +40,7 @@ fn a_user_that_another_gateway_adds_or_removes_is_known_here_soon() {
     smol::block_on(other.set("press-7", &user)).unwrap();
     until(true);
     // One that starts later knows it before its doors open.
-    assert!(is_in(&smol::block_on(Users::open(&site, &mqtt))));
+    assert!(is_in(&smol::block_on(Users::open(&site, &settings))));
     smol::block_on(other.remove("press-7")).unwrap();
     until(false);
     smol::block_on(site.stop());

@@ -17,10 +17,19 @@ impl Stand {
     fn new(passwords: &str, access: &str) -> Stand {
         let folder = tempfile::tempdir().unwrap();
         let path = |name: &str| folder.path().join(name).display().to_string();
-        let files = Files::of(&MqttConfig {
-            password_file: path("passwords"),
-            acl_file: path("access"),
-            ..MqttConfig::default()
+        let paths = Paths {
+            passwords: path("passwords"),
+            access: path("access"),
+        };
+        let listener = Listener {
+            files: paths.clone(),
+            realm: Realm::default(),
+            has_names_without_passwords: false,
+        };
+        let files = Files::of(&Settings {
+            files: paths,
+            listeners: vec![listener],
+            ..Settings::default()
         });
         let mut stand = Stand {
             folder,
@@ -107,27 +116,4 @@ fn nobody_has_rights_by_a_file_that_is_not_there() {
     (0..2).for_each(|_| stand.look());
     assert_eq!(stand.anna(), (true, true));
     assert_eq!(Stand::new("", READS_A).anna(), (false, false));
-}
-
-#[test]
-fn a_listener_has_its_own_file_or_that_of_all_or_none() {
-    let listener = |acl_file: &str| ListenerConfig {
-        acl_file: acl_file.to_owned(),
-        ..ListenerConfig::default()
-    };
-    let mqtt = MqttConfig {
-        acl_file: "/missing/all".to_owned(),
-        listener: ["", "/missing/all", "none", "/missing/own", "/missing/own"]
-            .map(listener)
-            .into(),
-        ..MqttConfig::default()
-    };
-    let keys: Vec<String> = check_files(&mqtt).into_iter().map(|it| it.0).collect();
-    assert_eq!(keys, ["mqtt.acl_file", "mqtt.listener[3].acl_file"]);
-    let accounts = Accounts::new(true);
-    Files::of(&mqtt).read(&accounts);
-    for (at, listener) in mqtt.listener.iter().enumerate() {
-        let rights = accounts.rights_at(mqtt.realm_of(listener), "anna", "c");
-        assert_eq!([rights.reads_all(), rights.are_silent()], [at == 2; 2]);
-    }
 }
