@@ -191,6 +191,9 @@ fn servers(addresses: &[String]) -> Value {
 }
 
 #[cfg(test)]
+mod local_keys;
+
+#[cfg(test)]
 mod tests {
     use super::*;
     use crate::cli::ServeArgs;

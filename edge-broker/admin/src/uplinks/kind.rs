@@ -1,8 +1,17 @@
 //! The traits through which a gateway uses each kind of uplink.
 //!
-//! A new kind implements these traits in a sibling module. It must also be added in four places:
-//! [`Target`](super::Target), [`uplink::Protocol`], [`edge_site::CursorKind`], and the main
-//! binary's table of configuration sections.
+//! A new kind implements these traits in a sibling module. It must also be added in these places:
+//!
+//! | Place | What it needs |
+//! |---|---|
+//! | [`Target`](super::Target) | A variant with its settings. |
+//! | [`uplink::Protocol`] | A variant, and its cursor's kind. |
+//! | [`edge_site::CursorKind`] | A variant at the end, and the format level that it needs. |
+//! | `edge-broker/src/config/schema.rs` | Its sections, and the key that names its server. |
+//! | `edge-broker/src/config/digests.rs` | The keys that the gateways of a site compare. |
+//! | `edge-broker/src/config/changes.rs` | How a reload hides a secret in its address. |
+//! | `edge-broker/uplink/src/error.rs` | The hints for a connection that fails. |
+//! | `edge-broker/admin/src/status/uplink_alarms.rs` | The remedies in its alarms. |
 
 use std::sync::Arc;
 
