@@ -191,6 +191,21 @@ pub fn seed() -> u64 {
     seed
 }
 
+/// The seeds of a simulation that always has `count` of them, unless `EDGE_SEED` names a single
+/// one, or `EDGE_SIM_SEEDS` another number.
+pub fn seeds_of(count: u64) -> std::ops::Range<u64> {
+    if std::env::var_os("EDGE_SEED").is_some() {
+        let seed = seed();
+        return seed..seed + 1;
+    }
+    0..setting("EDGE_SIM_SEEDS", count)
+}
+
+/// Like [`seeds_of`], but for a long simulation, of whose seeds only `EDGE_SIM_PERCENT` are run.
+pub fn seeds(count: u64) -> std::ops::Range<u64> {
+    seeds_of((count * setting("EDGE_SIM_PERCENT", 5)).div_ceil(100))
+}
+
 /// Lets this process open as many files as the system allows. Many systems begin with 1,024.
 pub fn raise_file_limit() {
     let mut limit = getrlimit(Resource::Nofile);

@@ -8,7 +8,7 @@
 //! In every seed, each record is at central once and in order, unless it was reported as perhaps
 //! twice for a cause that this world has. A mark never passes a record that is neither there nor
 //! put aside, one refused topic holds up no other, memory stays bounded, and once faults end
-//! everything arrives. `EDGE_SIM_SEEDS` sets the number of seeds, and `EDGE_SIM_SEED` repeats one.
+//! everything arrives. `EDGE_SIM_SEEDS` sets the number of seeds, and `EDGE_SEED` repeats one.
 
 mod bad_links;
 mod central;
@@ -142,10 +142,7 @@ fn try_seed(mut world: World) -> Result<World, String> {
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
-    let share = SEEDS * number("EDGE_SIM_PERCENT").unwrap_or(5) / 100;
-    let all = 0..number("EDGE_SIM_SEEDS").unwrap_or(share);
-    number("EDGE_SIM_SEED").map_or(all, |seed| seed..seed + 1)
+    test_support::seeds(SEEDS)
 }
 
 #[test]

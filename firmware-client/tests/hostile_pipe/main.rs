@@ -1,8 +1,8 @@
 //! Client and gateway over a line that loses, doubles, cuts, damages and replays bytes, while both
 //! ends restart: every message is in the log exactly once, and in order.
 //!
-//! A failure names its seed. `SEED=17 cargo test -p firmware-client --test hostile_pipe` runs it
-//! alone, `FROM=10000 SEEDS=50000 LIVES=1000` runs others.
+//! A failure names its seed. `EDGE_SEED=17 cargo test -p firmware-client --test hostile_pipe` runs
+//! it alone, `FROM=10000 SEEDS=50000 LIVES=1000` runs others.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
@@ -22,7 +22,7 @@ fn number_of(variable: &str) -> Option<u64> {
 
 /// The seeds to run: as many as `variable` says, or else `count`.
 fn seeds(variable: &str, count: u64) -> std::ops::Range<u64> {
-    match number_of("SEED") {
+    match number_of("EDGE_SEED") {
         Some(seed) => seed..seed + 1,
         None => {
             let from = number_of("FROM").unwrap_or(0);

@@ -1,7 +1,7 @@
 //! A seeded simulation of the session, with cuts, silent cuts, outages, crashes and poison.
 //! `bad_links` adds slow and flapping links, busy and replaced brokers, and retained messages.
 //!
-//! `EDGE_SIM_SEEDS` sets the number of seeds, and `EDGE_SIM_SEED` repeats one.
+//! `EDGE_SIM_SEEDS` sets the number of seeds, and `EDGE_SEED` repeats one.
 
 mod bad_links;
 mod broker;
@@ -163,18 +163,8 @@ fn a_busy_server_costs_no_message() {
 }
 
 pub(super) fn for_each_seed(simulate: fn(u64)) {
-    let number = |name| {
-        std::env::var(name)
-            .ok()
-            .map(|text| text.parse::<u64>().unwrap())
-    };
-    let seeds = number("EDGE_SIM_SEED").map_or(0..number("EDGE_SIM_SEEDS").unwrap_or(48), |one| {
-        one..one + 1
-    });
+    let seeds = test_support::seeds_of(48);
     let fails = |seed: &u64| std::panic::catch_unwind(|| simulate(*seed)).is_err();
     let failed: Vec<_> = seeds.filter(fails).take(8).collect();
-    assert!(
-        failed.is_empty(),
-        "repeat one of {failed:?} with EDGE_SIM_SEED"
-    );
+    assert!(failed.is_empty(), "repeat one of {failed:?} with EDGE_SEED");
 }

@@ -60,9 +60,12 @@ impl Busy {
     }
 }
 
-/// The seeds of a simulation.
+/// The seeds of a simulation. `EDGE_SEED` names a single one.
 pub(crate) fn seeds() -> std::ops::Range<u64> {
     let number = |name| Some(std::env::var(name).ok()?.parse::<u64>().unwrap());
+    if let Some(seed) = number("EDGE_SEED") {
+        return seed..seed + 1;
+    }
     let share = 2000 * number("EDGE_SIM_PERCENT").unwrap_or(5) / 100;
     0..number("EDGE_SIM_SEEDS").unwrap_or(share)
 }

@@ -17,7 +17,7 @@
 //!
 //! ```text
 //! EDGE_SIM_SEEDS=100000 cargo test --release -p edge-site --test simulation
-//! EDGE_SIM_SEED=4711 cargo test -p edge-site --test simulation one
+//! EDGE_SEED=4711 cargo test -p edge-site --test simulation one
 //! ```
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr)]
 
@@ -56,7 +56,7 @@ fn run_seeds(name: &str, old: &[u64], count: u64, scenario: fn(u64) -> Seen) {
             .ok()
             .and_then(|text| text.parse::<u64>().ok())
     };
-    let seeds: Vec<u64> = match read("EDGE_SIM_SEED") {
+    let seeds: Vec<u64> = match read("EDGE_SEED") {
         Some(seed) => vec![seed],
         None => {
             let share = (count * read("EDGE_SIM_PERCENT").unwrap_or(5)).div_ceil(100);
@@ -79,7 +79,7 @@ fn run_seeds(name: &str, old: &[u64], count: u64, scenario: fn(u64) -> Seen) {
     for result in results {
         match result {
             Ok(part) => seen.add(&part),
-            Err(seed) => panic!("{name}: seed {seed} failed; run it with EDGE_SIM_SEED={seed}"),
+            Err(seed) => panic!("{name}: seed {seed} failed; run it with EDGE_SEED={seed}"),
         }
     }
     println!(

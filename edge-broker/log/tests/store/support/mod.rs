@@ -199,9 +199,13 @@ pub fn mostly_dead(disk: &MemDisk) -> (Store<MemDisk>, StoreConfig) {
     (store, config)
 }
 
-/// The seeds of a simulation: `EDGE_LOG_SEED` may name the first, and `EDGE_LOG_SEEDS` how many.
+/// The seeds of a simulation. `EDGE_SEED` names a single one. Otherwise `EDGE_LOG_SEED` may name
+/// the first, and `EDGE_LOG_SEEDS` how many there are.
 pub fn seeds(count: u64) -> Range<u64> {
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
+    if let Some(seed) = number("EDGE_SEED") {
+        return seed..seed + 1;
+    }
     let first = number("EDGE_LOG_SEED").unwrap_or(0);
     let share = (count * number("EDGE_SIM_PERCENT").unwrap_or(5)).div_ceil(100);
     first..first + number("EDGE_LOG_SEEDS").unwrap_or(share)

@@ -345,7 +345,7 @@ fn each_record_is_there_once() {
     assert_eq!(doubts, 0);
     println!(
         "proved sinks: {objects} objects over {} seeds, each record once",
-        seeds().end
+        seeds().count()
     );
 }
 
@@ -399,7 +399,7 @@ fn records_whose_dates_are_corrected_after_their_plan_get_another_name() {
 
 #[test]
 fn a_busy_server_gets_each_record_once() {
-    for seed in 0..seeds().end / 10 {
+    for seed in seeds().take(seeds().count().div_ceil(10)) {
         let mut world = World::new(seed);
         (world.faults, world.busy) = (0, Busy::random(&mut world.rng));
         (0..4).for_each(|_| world.append(40));

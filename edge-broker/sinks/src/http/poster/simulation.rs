@@ -316,7 +316,7 @@ fn a_lasting_refusal_costs_less_than_50_mb_a_day() {
 
 #[test]
 fn a_busy_server_costs_no_message() {
-    for seed in 0..seeds().end / 10 {
+    for seed in seeds().take(seeds().count().div_ceil(10)) {
         let mut world = World::new(seed);
         (world.busy, world.has_errors) = (Busy::random(&mut world.rng), seed % 4 > 0);
         if seed % 4 == 1 {
