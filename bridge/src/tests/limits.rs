@@ -89,8 +89,10 @@ fn time_to_refuse_the_evicted() -> Duration {
     let refused: Vec<Client> = (0..8)
         .map(|n| door.socket_with(&connect_v4(&format!("dev{n}"), 60)))
         .collect();
-    std::thread::sleep(Duration::from_millis(600));
-    assert!(door.bridge.stats().pre_auth >= 1);
+    soon("all are accepted, and some wait for their refusal", || {
+        let stats = door.bridge.stats();
+        stats.connections == 8 && stats.pre_auth >= 1
+    });
     let begun = Instant::now();
     for mut evicted in refused.into_iter().take(5) {
         evicted.expect(&[0x20, 2, 0, 5]);

@@ -111,7 +111,9 @@ fn a_subscriber_whose_window_is_full_gets_the_last_state_last() {
         switch.publish("light", payload);
     }
     let first = slow.packet();
-    thread::sleep(Duration::from_millis(50));
+    let subscriptions = &door.bridge.hub.subscriptions;
+    let is_dispatched = || subscriptions.next_frame() > door.site.committed_index();
+    soon("the others wait in the mailbox", is_dispatched);
     switch.throw(0x30, "light", "4");
     switch.expect_alive();
     assert_eq!(slow.take_message(&first).2, "1");

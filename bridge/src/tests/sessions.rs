@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::backpressure::soon;
 use super::client::{Client, Door, connect, connect_v5, frame, publish, subscribe, text};
 
 impl Door {
@@ -210,7 +211,7 @@ fn a_session_ends_when_its_client_is_away_for_too_long() {
     let (hmi, was_there) = door.returning_v5("hmi", false, 1);
     assert!(was_there);
     hmi.leave();
-    std::thread::sleep(Duration::from_millis(2500));
+    soon("the session ends", || door.bridge.stats().sessions == 0);
     assert!(!door.returning_v5("hmi", false, 1).1);
 }
 
