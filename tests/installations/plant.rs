@@ -35,7 +35,7 @@ enum Fault {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Role {
     LeaderWithAddress,
-    LeaderWithoutAddress,
+    LeaderOnly,
     FollowerWithAddress,
 }
 
@@ -147,7 +147,7 @@ impl Plant {
     /// Gives the last gateway a role, by the order of the two and by moving the address.
     fn cast(&mut self, role: Role) {
         let is_to_lead = role != Role::FollowerWithAddress;
-        let is_to_have_address = role != Role::LeaderWithoutAddress;
+        let is_to_have_address = role != Role::LeaderOnly;
         // The lead can move by itself while the clients follow the address.
         for _ in 0..5 {
             self.hosts.iter().for_each(Host::wait_for_partner);
@@ -276,7 +276,7 @@ fn a_gateway_grows_into_a_pair_that_outlasts_hanging_cards_and_a_death() {
     let faults = [Fault::HangingCard, Fault::HangingCard, Fault::Death];
     let mut roles = [
         Role::LeaderWithAddress,
-        Role::LeaderWithoutAddress,
+        Role::LeaderOnly,
         Role::FollowerWithAddress,
     ];
     // With the same seed as the order, each fault would always get the same role.
