@@ -547,6 +547,9 @@ mod tests {
         let sessions = &door.bridge.hub.sessions;
         let is_away = || lock(&sessions.known)[&b"hmi"[..]].away.is_some();
         crate::tests::backpressure::soon("the client is away", is_away);
+        // A message that is noted during the count would make it begin again.
+        let is_noted = || sessions.subscriptions.next_frame() > door.site.committed_index();
+        crate::tests::backpressure::soon("the message is in the backlog", is_noted);
         let paused = smol::block_on(sessions.unread.pass.lock());
         let mailbox = lock(&sessions.known)[&b"hmi"[..]].mailbox.clone();
         mailbox.restore(Backlog::unknown(1, door.site.committed_index()));

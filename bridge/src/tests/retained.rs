@@ -345,6 +345,9 @@ fn retained_messages_come_though_live_ones_wait() {
             _ if client.take_message(&packet).1 == "kept/1" => break,
             _ => live += 1,
         }
+        // Live messages go on while another thread reads the retained one. The client slows down,
+        // so that this thread has over ten seconds for it.
+        std::thread::sleep(std::time::Duration::from_millis(10 * live));
     }
     assert!(live < 50, "{live} live ones came first");
 }
