@@ -4,6 +4,7 @@
 //! catch-up and the store of sessions are its shells: they hold the locks, read the log, and write
 //! the ledger. `docs/architecture.md` describes the path of a message and lists the invariants.
 
+pub(crate) mod acknowledged;
 pub(crate) mod backlog;
 pub(crate) mod last_spooled;
 pub(crate) mod log_cursor;

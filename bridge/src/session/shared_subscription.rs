@@ -22,10 +22,11 @@ use super::{SessionEntry, SessionStore, string};
 use crate::codec::packet::{RetainHandling, SubscribeFilter};
 use crate::codec::topic::shared;
 use crate::poll::until;
+use crate::position::acknowledged::Checkpoint;
 use crate::position::backlog::Backlog;
 use crate::position::mark::Recorded;
 use crate::protocol::{GROUP_QOS, Subscription};
-use crate::subscription::shared::{Checkpoint, Group, client_id, filter_of};
+use crate::subscription::shared::{Group, client_id, filter_of};
 
 /// How often a gateway with connected members checks whether another still serves their group.
 const CLAIM_INTERVAL: Duration = Duration::from_secs(1);

@@ -16,7 +16,6 @@
 //! message waits for an offline one (see `unreadable`). It is dropped only if no member at all may
 //! read it.
 
-mod acknowledged;
 mod unreadable;
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -30,12 +29,11 @@ use door::rights::{Action, Resource, Rights};
 use edge_site::Held;
 use edge_site::LogPosition;
 
-use self::acknowledged::Acknowledged;
-pub(crate) use self::acknowledged::Checkpoint;
 use self::unreadable::Unreadable;
 use crate::codec::packet::QoS;
 use crate::message::{Attempt, Delivery, Lease};
 use crate::position::RETAINED_FRAME;
+use crate::position::acknowledged::{Acknowledged, Checkpoint};
 use crate::position::progress::Progress;
 use crate::protocol::{GROUP_WINDOW, Subscription};
 use crate::router::Router;

@@ -15,9 +15,10 @@ use edge_site::{AckLevel, AppendRequest, LossCause, Refused};
 
 use super::stored::StoredGroup;
 use super::{SILENT_MAX, subscription};
+use crate::position::acknowledged::Checkpoint;
 use crate::position::backlog::Backlog;
 use crate::session::{SessionStore, string};
-use crate::subscription::shared::{Checkpoint, Group, client_id};
+use crate::subscription::shared::{Group, client_id};
 
 /// The last member's gateway ends an abandoned group after this many checks, and the leader after
 /// twice as many. Until then, a member that is not in the log, as with version 0.5, can still claim

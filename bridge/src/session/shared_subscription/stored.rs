@@ -8,7 +8,7 @@ use std::ops::Bound;
 
 use edge_site::state::{ClientChange, ClientSession, State};
 
-use crate::subscription::shared::Checkpoint;
+use crate::position::acknowledged::Checkpoint;
 
 /// A group as recorded in the log.
 pub(super) struct StoredGroup {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use edge_site::LogPosition;
 
-use crate::position::progress::Progress;
+use super::progress::Progress;
 
 /// The maximum number of positions in a checkpoint. Finished messages beyond them may be
 /// redelivered.
@@ -45,7 +45,7 @@ impl Checkpoint {
 }
 
 #[derive(Default)]
-pub(super) struct Acknowledged {
+pub(crate) struct Acknowledged {
     /// The group has finished the messages before this position, except the open ones.
     next: Option<LogPosition>,
     open: BTreeMap<LogPosition, Open>,
@@ -61,7 +61,7 @@ struct Open {
 
 impl Acknowledged {
     /// Records that a message was read from the log. Returns whether it must be distributed.
-    pub(super) fn handle_read(&mut self, at: LogPosition) -> bool {
+    pub(crate) fn handle_read(&mut self, at: LogPosition) -> bool {
         // The log is read in order, so an earlier open message that was not loaded has been removed
         // from the log.
         while let Some((&gone, open)) = self.open.range(..at).next_back()
@@ -78,7 +78,7 @@ impl Acknowledged {
         open.is_some_and(|open| !std::mem::replace(&mut open.is_loaded, true))
     }
 
-    pub(super) fn handle_finished(&mut self, at: LogPosition) {
+    pub(crate) fn handle_finished(&mut self, at: LogPosition) {
         self.open.remove(&at);
         if self.open.is_empty() {
             // An emptied tree would hold on to its root.
@@ -87,7 +87,7 @@ impl Acknowledged {
     }
 
     /// Records that a session was sent a message under this packet id, and has not acknowledged it.
-    pub(super) fn handle_unanswered(&mut self, at: LogPosition, session: u64, pkid: u16) {
+    pub(crate) fn handle_unanswered(&mut self, at: LogPosition, session: u64, pkid: u16) {
         if let Some(Open { receivers, .. }) = self.open.get_mut(&at) {
             receivers.retain(|(other, _)| *other != session);
             receivers.truncate(RECEIVERS_MAX - 1);
@@ -96,14 +96,14 @@ impl Acknowledged {
     }
 
     /// The packet id under which a session was sent a message before.
-    pub(super) fn packet_id(&self, at: LogPosition, session: u64) -> Option<u16> {
+    pub(crate) fn packet_id(&self, at: LogPosition, session: u64) -> Option<u16> {
         let mut receivers = self.open.get(&at)?.receivers.iter();
         receivers.find_map(|(other, pkid)| (*other == session).then_some(*pkid))
     }
 
     /// Marks the open messages as no longer in memory. Returns their frames, which must be read
     /// again.
-    pub(super) fn unload(&mut self) -> Vec<u64> {
+    pub(crate) fn unload(&mut self) -> Vec<u64> {
         let unload = |(at, open): (&LogPosition, &mut Open)| {
             std::mem::take(&mut open.is_loaded).then_some(at.frame)
         };
@@ -111,17 +111,17 @@ impl Acknowledged {
     }
 
     /// Returns which messages must still be read from the log.
-    pub(super) fn progress(&self) -> Progress {
+    pub(crate) fn progress(&self) -> Progress {
         let unloaded = self.open.iter().filter(|(_, open)| !open.is_loaded);
         Progress::new(self.next, unloaded.map(|(at, _)| *at).collect())
     }
 
-    pub(super) fn checkpoint(&self, frame: u64) -> Checkpoint {
+    pub(crate) fn checkpoint(&self, frame: u64) -> Checkpoint {
         Checkpoint::new(frame, self.open.keys().copied().chain(self.next))
     }
 
     /// Adds the messages that are finished according to a checkpoint.
-    pub(super) fn merge(&mut self, other: &Checkpoint) {
+    pub(crate) fn merge(&mut self, other: &Checkpoint) {
         self.open.retain(|at, _| other.is_unfinished(at));
         if let Some((next, open)) = other.positions.split_last() {
             for at in open.iter().filter(|at| Some(**at) >= self.next) {
