@@ -15,7 +15,7 @@ jobs:
           - tests/run arm pi
           - tests/run simulation-long
           - tests/run lan-long
-          - tests/run peers-long rabbitmq seaweedfs
+          - tests/run interop-long rabbitmq seaweedfs
           - tests/run kafka-long device-long operations-long
           - tests/run crash-long year-long
           - tests/run plant fleet

@@ -1,5 +1,5 @@
 //! The MQTT bridge as clients see it, with a second gateway upstream. `clouds` has the hosted
-//! services, and `tests/peers/bridge.rs` has the same cases with Mosquitto.
+//! services, and `tests/interop/bridge.rs` has the same cases with Mosquitto.
 
 mod acks;
 mod clouds;

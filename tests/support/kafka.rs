@@ -1,7 +1,7 @@
 //! A real Apache Kafka in its own process (KRaft), more brokers for it, and kcat to read it back.
 //!
 //! `tests/run` fetches the jars from Maven Central. Leaves to the tests what should be in it. Used
-//! by the group `peers` and by the benchmarks.
+//! by the group `interop` and by the benchmarks.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -161,4 +161,4 @@ pub(super) fn install(options: &Options) -> io::Result<PathBuf> {
     Ok(libs)
 }
 
-const POM: &str = include_str!("../../peers/kafka.xml");
+const POM: &str = include_str!("../../interop/kafka.xml");

@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- The jars that Streams and Connect need beside those of tests/peers/kafka.xml. -->
+  <!-- The jars that Streams and Connect need beside those of tests/interop/kafka.xml. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>t</groupId><artifactId>kafka-programs</artifactId><version>1</version>
   <packaging>pom</packaging>

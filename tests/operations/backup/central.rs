@@ -1,4 +1,4 @@
-//! A restored gateway and its central. The group `peers` plays the same with Apache Kafka.
+//! A restored gateway and its central. The group `interop` plays the same with Apache Kafka.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,5 +1,5 @@
 //! Certificates that must be refused, chains, and files as editors and tools leave them.
-//! `tests/peers/certificates.rs` has those of OpenSSL, with real clients and servers.
+//! `tests/interop/certificates.rs` has those of OpenSSL, with real clients and servers.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,5 +1,5 @@
 //! An uplink over `ws://` at servers that answer in unusual or wrong ways.
-//! `tests/peers/websocket.rs` has Mosquitto, TLS and a proxy.
+//! `tests/interop/websocket.rs` has Mosquitto, TLS and a proxy.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;

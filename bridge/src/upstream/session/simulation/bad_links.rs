@@ -183,7 +183,7 @@ fn drain(world: &mut World) {
 }
 
 /// Both sides retain the same, except that a value stays here if MQTT cannot tell why the broker
-/// lacks it. `tests/peers/bridge/unseen.rs` shows the two cases with Mosquitto.
+/// lacks it. `tests/interop/bridge/unseen.rs` shows the two cases with Mosquitto.
 fn check_retained(world: &World) {
     let [mut here, there] = world.retained_on_both_sides();
     for message in &world.retained {

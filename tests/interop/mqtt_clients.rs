@@ -146,7 +146,10 @@ fn mosquitto_as_a_bridge_sends_and_gets_each_message_once() {
 #[test]
 fn paho_works_in_both_versions() {
     let gateway = Gateway::fresh();
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/peers/paho_client.py");
+    let script = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../tests/interop/paho_client.py"
+    );
     let mut said = Vec::new();
     for version in ["3.1.1", "5"] {
         let mut python = Command::new(tools::python());
@@ -162,7 +165,10 @@ fn paho_sees_presence_and_stays_connected_while_it_is_throttled() {
     let settings = format!("[mqtt]\n{PRESENCE}presence_delay_s = 0");
     let gateway = Setup::fresh().config(&settings).start();
     let password = gateway.add_user("anna", "--messages-per-s 20");
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/peers/paho_fleet.py");
+    let script = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../tests/interop/paho_fleet.py"
+    );
     let port = gateway.mqtt().port().to_string();
     tools::stdout_of(Command::new(tools::python()).args([script, &port, &password]));
     let log = gateway.log("mqtt").into_iter();

@@ -215,7 +215,7 @@ fn long_tokens_expire_and_the_proxy_restarts_for_an_hour() {
 fn the_signature_for_msk_is_that_of_the_signer_of_aws() {
     let script = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../tests/peers/tokens/aws_signer.py"
+        "/../tests/interop/tokens/aws_signer.py"
     );
     for [region, id, secret, session] in [
         ["eu-west-1", "MADEUPKEYID", "made/up+secret=", ""],

@@ -1,6 +1,6 @@
 //! Programs that others wrote against ours: MQTT clients at the listener, Apache Kafka as central.
 //!
-//! Needs mosquitto, its clients, kcat, Java, Kafka's jars and paho-mqtt: `tests/run peers` brings
+//! Needs mosquitto, its clients, kcat, Java, Kafka's jars and paho-mqtt: `tests/run interop` brings
 //! them. Plain `cargo test` does not run this. `EDGE_OUTAGE_S=60` keeps Kafka away for a minute.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]

@@ -12,7 +12,7 @@ use test_support::{assert_contains, assert_contains_all, picture, scratch, tools
 
 use super::{ALL, Curl, LISTENER, mosquitto, response, send, setup};
 
-const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/peers/http");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/interop/http");
 const CHUNKED: &str = "HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n";
 
 #[track_caller]

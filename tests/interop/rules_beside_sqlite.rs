@@ -171,7 +171,7 @@ fn drawn_rules_give_the_rows_of_sqlite() {
     let mut python = Command::new(tools::python());
     python.arg(concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../tests/peers/sqlite.py"
+        "/../tests/interop/sqlite.py"
     ));
     let job = json!({"rows": rows, "queries": queries}).to_string();
     let expected: Vec<Vec<Vec<Value>>> =
