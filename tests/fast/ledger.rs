@@ -317,3 +317,30 @@ fn a_site_with_an_older_gateway_keeps_the_count_under_a_cause_that_it_reads() {
     gateway.stop();
     expect_ledger(&older.start(), &[("queue_limit", 3)]);
 }
+
+#[test]
+fn a_message_in_flight_that_the_limit_has_dropped_never_follows_a_newer_one() {
+    let limited = Setup::fresh().config("[mqtt]\nsession_messages_max = 5\n");
+    let gateway = limited.start();
+    let mut hello = kept_for("hmi", 3600);
+    // The Receive Maximum is 1, so that the client is still behind when it leaves the second time.
+    hello.properties.extend([0x21, 0, 1]);
+    let mut hmi = gateway.subscriber(&hello, "valve", 1);
+    let mut sensor = gateway.connect(&Hello::v5("sensor"));
+    sensor.publish_acked("valve", &[0]);
+    hmi.wait(Packet::is_publish);
+    leave(&gateway, hmi, "hmi");
+    for number in 1..10 {
+        sensor.publish_acked("valve", &[number]);
+    }
+    expect_ledger(&gateway, &[("queue_limit", 5)]);
+
+    let mut hmi = gateway.connect(&hello);
+    hmi.expect_message("valve", &[5], false);
+    hmi.wait(Packet::is_publish);
+    leave(&gateway, hmi, "hmi");
+    let mut hmi = gateway.connect(&hello);
+    for number in 6..10 {
+        hmi.expect_message("valve", &[number], false);
+    }
+}

@@ -401,12 +401,29 @@ impl Outbox {
         }
         // Retained messages come in the order of their topics, so they do not move `next`.
         if !is_retained(position) {
+            if self.is_behind {
+                self.forget_parked_before(position);
+            }
             if Some(position) < self.next {
                 return false;
             }
             self.next = Some(position_after(position));
         }
         !self.received.contains(&position)
+    }
+
+    /// Gives up the parked messages before this one, which a limit or retention has dropped. If the
+    /// session went back to them after the next disconnect, they would follow newer messages.
+    fn forget_parked_before(&mut self, position: LogPosition) {
+        self.queue.retain_mut(|sent| {
+            let is_earlier = sent.position_in_log().is_some_and(|at| at < position);
+            if sent.stage != Stage::Parked || !is_earlier {
+                return true;
+            }
+            // The client may have received a QoS 2 message, so its packet id stays reserved.
+            sent.position = None;
+            sent.qos == QoS::ExactlyOnce
+        });
     }
 
     /// The next packet id that no message in flight has.
