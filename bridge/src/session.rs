@@ -336,6 +336,7 @@ impl SessionStore {
         if let Some(known) = lock(&self.known).get_mut(&client_id) {
             known.away = Some(self.hold_away(session, since_ms));
         }
+        self.detach(mailbox);
         self.site
             .note_client(&string(&client_id), ClientChange::Left);
     }

@@ -85,6 +85,7 @@ async fn distribute_here(hub: &Arc<Hub>, group: &Arc<Group>) {
     let passed = catch_up.as_ref().map_or(0, CatchUp::passed);
     let dispatching = || hub.subscriptions.dispatching();
     group.mailbox.leave(frames, passed, dispatching);
+    hub.sessions.detach(&group.mailbox);
 }
 
 /// Periodically checks whether any member may read the messages that were set aside as unreadable.

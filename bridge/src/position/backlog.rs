@@ -22,6 +22,7 @@ pub(crate) struct Backlog {
     /// Spans that begin at or before this frame have inexact message counts.
     uncounted_to: u64,
     /// The span that ends at this frame is being recounted, so it must not be merged with the next.
+    /// The value is 0 while no recount is open.
     sealed_to: u64,
 }
 
@@ -71,10 +72,9 @@ impl Head {
         exact.map(|span| span.messages).sum()
     }
 
-    /// The first frame of the spans without exact counts.
-    pub(crate) fn first_uncounted(&self) -> Option<u64> {
-        let first = self.spans.first()?.from;
-        (first <= self.uncounted_to).then_some(first)
+    /// The first frame of the first span.
+    pub(crate) fn first(&self) -> Option<u64> {
+        self.spans.first().map(|span| span.from)
     }
 
     /// Returns only the spans without exact counts.
@@ -187,16 +187,20 @@ impl Backlog {
         spans.map(move |span| (span.from, span.to.min(frame)))
     }
 
-    /// Records that all messages up to and including `frame` have been delivered.
-    pub(crate) fn pass(&mut self, frame: u64) {
+    /// Records that all messages up to and including `frame` have been delivered. Returns whether
+    /// that completes a span.
+    pub(crate) fn pass(&mut self, frame: u64) -> bool {
+        let mut completes_span = false;
         while let Some(first) = self.spans.front_mut().filter(|first| first.from <= frame) {
             if first.to > frame {
                 first.from = frame + 1;
                 self.uncounted_to = self.uncounted_to.max(frame + 1);
-                return;
+                break;
             }
             self.pop();
+            completes_span = true;
         }
+        completes_span
     }
 
     fn pop(&mut self) -> Option<Span> {
@@ -270,6 +274,28 @@ impl Backlog {
         self.first().is_none_or(|first| first > self.uncounted_to)
     }
 
+    /// Spans that begin at or before this frame have no exact count.
+    pub(crate) fn uncounted_to(&self) -> u64 {
+        self.uncounted_to
+    }
+
+    /// Records that the counts of the spans up to this frame may be too high.
+    pub(crate) fn mark_uncounted(&mut self, to: u64) {
+        self.uncounted_to = self.uncounted_to.max(to);
+    }
+
+    /// Whether a snapshot was taken, and the result of its recount is still to replace its spans.
+    pub(crate) fn has_open_recount(&self) -> bool {
+        self.sealed_to > 0
+    }
+
+    /// Lets an open recount end without replacing its spans. It will still count the messages that
+    /// they have lost, so no later recount may compare them with the log again.
+    pub(crate) fn interrupt_recount(&mut self) {
+        let sealed_to = std::mem::take(&mut self.sealed_to);
+        self.mark_uncounted(sealed_to);
+    }
+
     /// Takes a snapshot for a recount. It has the spans that begin at or before `to`, and all spans
     /// without an exact count.
     pub(crate) fn head(&mut self, to: u64) -> Head {
@@ -283,8 +309,8 @@ impl Backlog {
         }
     }
 
-    /// Replaces the spans of `head` with `found`, the result of their recount. Does nothing and
-    /// returns false if those spans have changed in the meantime.
+    /// Replaces the spans of `head` with `found`, the result of their recount. Keeps them and
+    /// returns false if they have changed in the meantime.
     pub(crate) fn replace_head(&mut self, head: &Head, found: Backlog) -> bool {
         let Some(last) = head.spans.last() else {
             return true;
@@ -300,6 +326,7 @@ impl Backlog {
             let newer = std::mem::replace(self, found).spans.into_iter().skip(count);
             newer.for_each(|span| self.append(span));
         }
+        self.sealed_to = 0;
         is_same
     }
 

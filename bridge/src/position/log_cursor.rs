@@ -38,6 +38,9 @@ pub(crate) struct LogCursor {
     pub(crate) counted_removal: u64,
     /// The last frame that the session had fully read when it last had to catch up from the log.
     read_to: u64,
+    /// Up to this frame, the log may have more messages for the session than its backlog counts.
+    /// The client has had some of them, or nobody has counted them.
+    inexact_to: u64,
 }
 
 /// How far a session that catches up has read.
@@ -48,6 +51,8 @@ pub(crate) struct Reading {
     pub(crate) passed: u64,
     /// The number of messages that were read since a span of the backlog was last completed.
     pub(crate) messages: u64,
+    /// Whether the count of the span that is being read cannot be compared with `messages`.
+    is_inexact: bool,
 }
 
 impl Reading {
@@ -56,6 +61,7 @@ impl Reading {
             from,
             passed: from.frame.saturating_sub(1),
             messages: 0,
+            is_inexact: false,
         }
     }
 }
@@ -96,6 +102,7 @@ impl LogCursor {
             is_away: false,
             counted_removal: 0,
             read_to: 0,
+            inexact_to: 0,
         }
     }
 
@@ -127,6 +134,13 @@ impl LogCursor {
         self.backlog.drop_oldest(limits)
     }
 
+    /// Records that the client is connected again, and will read its backlog.
+    pub(crate) fn handle_connect(&mut self) {
+        self.is_away = false;
+        self.backlog.interrupt_recount();
+        self.inexact_to = self.inexact_to.max(self.backlog.uncounted_to());
+    }
+
     /// Switches to noting frames when the client disconnects.
     ///
     /// `frames` has one entry for each message that was queued, read or sent, and that the client
@@ -138,12 +152,24 @@ impl LogCursor {
         passed: u64,
         dispatching: u64,
     ) {
-        if let DeliveryState::Behind { from } = self.state {
-            // Nobody has noted which of the frames since then have messages for the session.
-            self.backlog = Backlog::unknown(from.frame.max(passed + 1), dispatching);
-        }
-        self.backlog.pass(passed);
         frames.sort_unstable();
+        let sent_to = match self.state {
+            DeliveryState::Live { .. } => dispatching,
+            DeliveryState::Behind { from } => {
+                // Nobody has noted which of the frames since then have messages for the session.
+                self.backlog = Backlog::unknown(from.frame.max(passed + 1), dispatching);
+                dispatching
+            }
+            DeliveryState::Noted => {
+                // The frames that were read last stay in the backlog, because nobody has checked
+                // yet whether they lacked a message.
+                if self.backlog.first().is_some_and(|first| first <= passed) {
+                    self.backlog.mark_uncounted(passed);
+                }
+                passed.max(frames.last().copied().unwrap_or(0))
+            }
+        };
+        self.inexact_to = self.inexact_to.max(sent_to);
         self.backlog.add(frames.into_iter());
         self.state = DeliveryState::Noted;
         self.in_flight = None;
@@ -191,13 +217,17 @@ impl LogCursor {
         let Some(first) = self.backlog.first() else {
             return NextRead::Live;
         };
+        reading.is_inexact |= first <= self.inexact_to;
         let waited = self.backlog.messages();
-        self.backlog.pass(reading.passed);
-        let expected = waited - self.backlog.messages();
         // The log reports a removal only to a reader that passes its last frame, which a sparse
         // backlog skips. So the messages of each span are compared with its count.
-        if expected > 0 && std::mem::take(&mut reading.messages) < expected {
-            return NextRead::CheckRemovals { from: first };
+        if self.backlog.pass(reading.passed) {
+            let expected = waited - self.backlog.messages();
+            let read = std::mem::take(&mut reading.messages);
+            let is_inexact = std::mem::take(&mut reading.is_inexact);
+            if is_inexact || read < expected {
+                return NextRead::CheckRemovals { from: first };
+            }
         }
         match self.backlog.first() {
             None => NextRead::Live,

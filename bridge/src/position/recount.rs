@@ -1,49 +1,92 @@
 //! Compares the front of a backlog with what the log still has. The difference was removed.
 
-use edge_site::LogPosition;
+use std::collections::BTreeSet;
+
+use edge_site::{LogPosition, TopicId};
 
 use super::backlog::{Backlog, Head, SPANS_MAX};
+use super::log_cursor::{Abandoned, LogCursor};
 use super::progress::Progress;
-
-/// The state of the topic in which a message was found.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TopicState {
-    Exists,
-    /// The topic was deleted by one of the removals that this count covers.
-    NewlyDeleted,
-    /// The topic was deleted earlier, so its messages have been counted.
-    Deleted,
-}
+use super::removals::{Removals, Uncounted};
 
 /// A count of the messages for one session in some frames.
 pub(crate) struct Recount {
     /// The frames to read, taken from the front of the session's backlog.
     pub(crate) head: Head,
     /// The messages that the log has and the client lacks.
-    pub(crate) found: Backlog,
+    found: Backlog,
     progress: Progress,
     /// Whether the session is the group of a shared subscription.
     is_group: bool,
+    /// The removals that this count covers.
+    removals: Uncounted,
+    /// The last removal that was counted for the session before this count.
+    counted_before: u64,
     /// A copy of `head`, without the messages that the log was found to have.
     missing: Head,
     /// The number of messages of newly deleted topics found in spans without an exact count.
     deleted: u64,
 }
 
+/// What a finished count adds to the ledger.
+pub(crate) struct Missed {
+    /// The number of messages that the session will not get.
+    pub(crate) messages: u64,
+    /// The topics that lost records in the frames of the count.
+    pub(crate) topics: BTreeSet<TopicId>,
+    /// Whether those topics lost an unknown number of further messages.
+    pub(crate) has_gap: bool,
+}
+
 impl Recount {
-    pub(crate) fn new(head: Head, progress: Progress, is_group: bool) -> Recount {
+    /// Begins to count what these removals took from a backlog, and to count its spans that have no
+    /// exact count. Returns `None` if the client is connected, and so notices gaps as it reads.
+    pub(crate) fn begin(
+        cursor: &mut LogCursor,
+        removals: Uncounted,
+        progress: Progress,
+        is_group: bool,
+    ) -> Option<Recount> {
+        if !cursor.is_away {
+            return None;
+        }
+        cursor.backlog.interrupt_recount();
+        let head = cursor.backlog.head(removals.to);
+        head.first()?;
+        let counted_before = std::mem::replace(&mut cursor.counted_removal, removals.removal);
+        Some(Recount {
+            counted_before,
+            ..Recount::new(head, removals, progress, is_group)
+        })
+    }
+
+    /// Begins to count the messages of an ended session in the frames that nobody has counted.
+    pub(crate) fn of_abandoned(
+        abandoned: Abandoned,
+        removals: Uncounted,
+        mut progress: Progress,
+        is_group: bool,
+    ) -> Recount {
+        progress.next = progress.next.max(Some(abandoned.from));
+        Recount::new(abandoned.uncounted, removals, progress, is_group)
+    }
+
+    fn new(head: Head, removals: Uncounted, progress: Progress, is_group: bool) -> Recount {
         Recount {
             missing: head.clone(),
             head,
             found: Backlog::default(),
             progress,
             is_group,
+            removals,
+            counted_before: 0,
             deleted: 0,
         }
     }
 
-    /// Records that the log has a message for the session at this position.
-    pub(crate) fn handle_message(&mut self, position: LogPosition, bytes: u64, topic: TopicState) {
+    /// Records that the log has a message for the session at this position. `is_deleted` says that
+    /// its topic no longer exists.
+    pub(crate) fn handle_message(&mut self, position: LogPosition, bytes: u64, is_deleted: bool) {
         let frame = position.frame;
         let Some(was_counted) = self.head.is_counted_at(frame) else {
             return;
@@ -51,25 +94,55 @@ impl Recount {
         if !self.progress.lacks(position) {
             // A group's backlog can count a message that was finished late or at another gateway.
             // In a longer span, a finished message could hide the removal of an older, open one.
-            if self.is_group && topic == TopicState::Exists && self.head.is_whole_span(frame) {
+            if self.is_group && !is_deleted && self.head.is_whole_span(frame) {
                 self.missing.subtract(frame);
             }
-        } else if topic == TopicState::Exists {
+        } else if !is_deleted {
             self.found.note(frame, bytes, SPANS_MAX);
             self.missing.subtract(frame);
-        } else if topic == TopicState::NewlyDeleted && !was_counted {
-            // In a span with a count, it stays among the missing messages.
+        } else if !was_counted && self.removals.topics.contains(&position.partition.topic) {
+            // In a span with a count, it stays among the missing messages. The messages of a topic
+            // that was deleted before these removals have been counted.
             self.deleted += 1;
         }
     }
 
-    /// The number of messages that the backlog had and the log no longer has.
-    pub(crate) fn removed(&self) -> u64 {
-        self.missing.counted() + self.deleted
+    /// Corrects the backlog, and returns what it has lost. Returns `None` if the backlog has changed
+    /// since the count began, so that it has to be counted again.
+    pub(crate) fn finish(self, cursor: &mut LogCursor, removals: &Removals) -> Option<Missed> {
+        let missed = self.missed(self.missing.counted() + self.deleted, removals);
+        // A client that has returned meanwhile reads on, so its backlog cannot be counted again.
+        let is_final = !cursor.backlog.has_open_recount();
+        if is_final || cursor.backlog.replace_head(&self.head, self.found) {
+            return Some(missed);
+        }
+        cursor.counted_removal = self.counted_before;
+        None
     }
 
-    /// The number of messages that the client lacks, for a session that has ended.
-    pub(crate) fn unread(&self) -> u64 {
-        self.found.messages() + self.deleted
+    /// Ends a count whose session has ended or moved meanwhile. Its subscriptions may have been gone
+    /// while the log was read, so the number of missing messages is unknown.
+    pub(crate) fn finish_as_gap(&self, removals: &Removals) -> Missed {
+        Missed {
+            has_gap: true,
+            ..self.missed(0, removals)
+        }
+    }
+
+    /// Ends a count that [`Recount::of_abandoned`] began, with the messages that the client lacks.
+    pub(crate) fn finish_abandoned(&self, removals: &Removals) -> Missed {
+        self.missed(self.found.messages() + self.deleted, removals)
+    }
+
+    fn missed(&self, messages: u64, removals: &Removals) -> Missed {
+        let first = self.head.first().unwrap_or(u64::MAX);
+        // Records that were removed while the log was being read are missing from this count, too.
+        let mut topics = removals.after(self.removals.removal, first);
+        topics.extend(&self.removals.topics);
+        Missed {
+            messages,
+            topics,
+            has_gap: self.head.is_counted_at(first) == Some(false),
+        }
     }
 }

@@ -20,6 +20,15 @@ struct InTopic {
     to: u64,
 }
 
+/// The removals that may have taken messages of one session, and that nobody has counted for it.
+pub(crate) struct Uncounted {
+    pub(crate) topics: BTreeSet<TopicId>,
+    /// The last frame that they may have affected.
+    pub(crate) to: u64,
+    /// The number of the last removal that was known at the time.
+    pub(crate) removal: u64,
+}
+
 impl Removals {
     /// Records one removal, which took records of each of these topics up to a frame.
     pub(crate) fn handle_removal(&mut self, removed: &HashMap<TopicId, u64>) {
@@ -29,11 +38,6 @@ impl Removals {
             in_topic.last = self.last;
             in_topic.to = in_topic.to.max(*to);
         }
-    }
-
-    /// The number of the last removal, or 0 if there was none.
-    pub(crate) fn last(&self) -> u64 {
-        self.last
     }
 
     /// The number of the last removal from a topic, or 0 if there was none.
@@ -46,6 +50,17 @@ impl Removals {
         let all = self.topics.iter();
         let removed = all.filter(|(_, it)| it.last > removal && it.to >= frame);
         removed.map(|(topic, _)| *topic).collect()
+    }
+
+    /// Like [`Removals::after`], but with all that a count of those removals needs.
+    pub(crate) fn uncounted(&self, counted_removal: u64, frame: u64) -> Uncounted {
+        let topics = self.after(counted_removal, frame);
+        let to = topics.iter().map(|topic| self.topics[topic].to).max();
+        Uncounted {
+            topics,
+            to: to.unwrap_or(0),
+            removal: self.last,
+        }
     }
 
     /// The number of topics that are remembered.

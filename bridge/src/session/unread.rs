@@ -12,7 +12,7 @@
 //! A backlog without an exact count, such as that of an adopted session, cannot be compared. Each
 //! removal that overlaps it is counted as a gap of unknown size.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -26,8 +26,8 @@ use smol::channel::{Receiver, Sender, bounded};
 use super::SessionStore;
 use crate::message::name;
 use crate::position::progress::Progress;
-use crate::position::recount::{Recount, TopicState};
-use crate::position::removals::Removals;
+use crate::position::recount::{Missed, Recount};
+use crate::position::removals::{Removals, Uncounted};
 use crate::protocol::Session;
 use crate::router::DecodedBatch;
 use crate::subscription::mailbox::Mailbox;
@@ -57,17 +57,10 @@ struct Pending {
     watch: Box<dyn FnMut() -> HashMap<TopicId, u64> + Send>,
     removals: Removals,
     /// Backlogs to count again, by the number of their session.
-    due: HashMap<u64, Due>,
+    due: HashMap<u64, Arc<Mailbox>>,
     /// Counts whose range of frames is final, because the session has ended or its client has
     /// reconnected.
     ready: Vec<Count>,
-}
-
-/// An offline session's backlog that may have lost messages of `topics` up to frame `to`.
-struct Due {
-    mailbox: Arc<Mailbox>,
-    to: u64,
-    topics: BTreeSet<TopicId>,
 }
 
 /// A count that waits for the log to be read.
@@ -76,17 +69,13 @@ struct Count {
     recount: Recount,
     purpose: Purpose,
     filters: Vec<Bytes>,
-    /// The topics whose removals this count covers.
-    topics: BTreeSet<TopicId>,
-    /// The number of the last removal before the count began.
-    removal: u64,
 }
 
 enum Purpose {
     /// The session has ended. Its subscriptions stay until the count is done.
     Ended(LossCause),
-    /// Records were removed, up to this frame.
-    Recount(u64),
+    /// Records were removed, or the backlog has no exact count.
+    Recount,
 }
 
 impl Unread {
@@ -114,32 +103,6 @@ impl Unread {
         // If the channel is full, a wake-up is already pending.
         let _ = self.wakeup.0.try_send(());
         None
-    }
-}
-
-impl Pending {
-    fn due(&mut self, mailbox: &Arc<Mailbox>) -> &mut Due {
-        self.due.entry(mailbox.id).or_insert_with(|| Due {
-            mailbox: mailbox.clone(),
-            to: 0,
-            topics: BTreeSet::new(),
-        })
-    }
-
-    /// Takes a session's pending recount, together with the number of the last removal.
-    fn take_due(&mut self, session: u64) -> Option<(Due, u64)> {
-        let mut due = self.due.remove(&session)?;
-        if let Some((first, false)) = due.mailbox.offline_backlog() {
-            due.topics.extend(self.uncounted(&due.mailbox, first));
-        }
-        Some((due, self.removals.last()))
-    }
-
-    /// The topics that lost records from `frame` on, in removals not yet counted for this session.
-    /// Some removals may predate the session's move to this gateway.
-    fn uncounted(&self, mailbox: &Mailbox, frame: u64) -> BTreeSet<TopicId> {
-        let counted = mailbox.lock().log.counted_removal;
-        self.removals.after(counted, frame)
     }
 }
 
@@ -192,7 +155,7 @@ impl SessionStore {
         mailbox: &Arc<Mailbox>,
         filters: impl Iterator<Item = &'f Bytes>,
         held: u64,
-        mut progress: Progress,
+        progress: Progress,
         cause: LossCause,
     ) -> Option<u64> {
         // Include all committed frames, since messages are acknowledged before they are dispatched.
@@ -200,38 +163,29 @@ impl SessionStore {
         let abandoned = mailbox.abandon(|| self.subscriptions.dispatching().max(committed))?;
         let counted = abandoned.counted + held;
         self.count_ended(mailbox, cause, counted);
-        let head = abandoned.uncounted;
-        let Some((first, _)) = head.ranges().next() else {
+        let Some(first) = abandoned.uncounted.first() else {
             self.subscriptions.leave(mailbox.id, filters);
             return Some(counted);
         };
-        let filters: Vec<Bytes> = filters.cloned().collect();
         self.poll_removals();
-        let pending = lock(&self.unread.pending);
-        let topics = pending.uncounted(mailbox, first);
-        let removal = pending.removals.last();
-        drop(pending);
-        self.count_gaps(&filters, &topics);
-        progress.next = progress.next.max(Some(abandoned.from));
+        let removals = mailbox.uncounted(&lock(&self.unread.pending).removals, first);
         self.count_later(Count {
             mailbox: mailbox.clone(),
-            recount: Recount::new(head, progress, is_group(mailbox)),
+            recount: Recount::of_abandoned(abandoned, removals, progress, mailbox.is_group()),
             purpose: Purpose::Ended(cause),
-            filters,
-            topics,
-            removal,
+            filters: filters.cloned().collect(),
         });
         Some(counted)
     }
 
     /// Counts gaps of unknown size for the messages that these filters matched before the removals.
-    fn count_gaps(&self, filters: &[Bytes], topics: &BTreeSet<TopicId>) {
+    fn count_gaps(&self, filters: &[Bytes], missed: &Missed) {
         let first = |&topic| TopicPartition {
             topic,
             partition: 0,
         };
-        let gone: Vec<_> = topics.iter().map(first).collect();
-        if !gone.is_empty() {
+        let gone: Vec<_> = missed.topics.iter().map(first).collect();
+        if missed.has_gap && !gone.is_empty() {
             self.router.count_gap(filters.iter(), &gone);
         }
     }
@@ -267,13 +221,22 @@ impl SessionStore {
     /// now, because the backlog shrinks as the client reads.
     pub(crate) fn attach(&self, mailbox: &Arc<Mailbox>, session: Option<&Session>) {
         self.poll_removals();
-        let due = lock(&self.unread.pending).take_due(mailbox.id);
-        if let Some((due, removal)) = due.filter(|(due, _)| !due.topics.is_empty())
-            && let Some(count) = self.begin_recount(due, removal, session)
+        let removals = mailbox.uncounted_in_backlog(&lock(&self.unread.pending).removals);
+        if let Some(removals) = removals
+            && let Some(count) = self.begin_recount(mailbox, removals, session)
         {
             self.count_later(count);
         }
         mailbox.attach();
+    }
+
+    /// Handles the departure of a session's client or a group's last member. Records may have been
+    /// removed that it had not come to yet, so their count becomes due.
+    pub(crate) fn detach(&self, mailbox: &Arc<Mailbox>) {
+        let mut pending = lock(&self.unread.pending);
+        if mailbox.uncounted_in_backlog(&pending.removals).is_some() {
+            pending.due.insert(mailbox.id, mailbox.clone());
+        }
     }
 
     /// Whether the messages that a session lost by the last removal in a topic are counted.
@@ -288,7 +251,10 @@ impl SessionStore {
     pub(crate) fn uncounted_removals(&self, mailbox: &Mailbox, frame: u64) -> Vec<(TopicId, u64)> {
         self.poll_removals();
         let pending = lock(&self.unread.pending);
-        let topics = pending.uncounted(mailbox, frame).into_iter();
+        let topics = mailbox
+            .uncounted(&pending.removals, frame)
+            .topics
+            .into_iter();
         topics
             .map(|it| (it, pending.removals.last_of(it)))
             .collect()
@@ -297,25 +263,28 @@ impl SessionStore {
     /// Schedules a recount of the backlogs that new removals may have affected.
     fn poll_removals(&self) {
         let mut pending = lock(&self.unread.pending);
-        let changed = (pending.watch)();
+        let mut changed = (pending.watch)();
         if changed.is_empty() {
             return;
         }
+        // A deletion names no last frame, but later frames have no records of its topic.
+        let committed = self.site.committed_index();
+        for to in changed.values_mut() {
+            *to = committed.min(*to);
+        }
         let table = self.site.topics();
-        if pending.removals.topic_count() > table.iter().count() + DELETED_TOPICS_MAX {
+        let topics_max = table.iter().count() + DELETED_TOPICS_MAX;
+        if pending.removals.topic_count() > topics_max && pending.due.is_empty() {
             pending
                 .removals
                 .forget_deleted(|id| table.by_id(id).is_some());
         }
         pending.removals.handle_removal(&changed);
         for one in lock(&self.known).values() {
-            let Some((first, _)) = one.mailbox.offline_backlog() else {
-                continue;
-            };
-            for (topic, to) in changed.iter().filter(|(_, to)| **to >= first) {
-                let due = pending.due(&one.mailbox);
-                due.to = due.to.max(*to);
-                due.topics.insert(*topic);
+            if let Some((first, _)) = one.mailbox.offline_backlog()
+                && changed.values().any(|to| *to >= first)
+            {
+                pending.due.insert(one.mailbox.id, one.mailbox.clone());
             }
         }
     }
@@ -325,34 +294,34 @@ impl SessionStore {
         let mut pending = lock(&self.unread.pending);
         for one in lock(&self.known).values() {
             if let Some((_, false)) = one.mailbox.offline_backlog() {
-                pending.due(&one.mailbox);
+                pending.due.insert(one.mailbox.id, one.mailbox.clone());
             }
         }
     }
 
-    /// Starts recounting the affected part of a backlog. `session` is `None` for a group.
-    fn begin_recount(&self, due: Due, removal: u64, session: Option<&Session>) -> Option<Count> {
-        let mailbox = &due.mailbox;
-        let (_, is_counted) = mailbox.offline_backlog()?;
-        let head = mailbox.begin_recount(due.to, removal)?;
-        let group = self.group_named(&mailbox.client_id);
-        let group_filter = group.as_ref().map(|group| group.topic_filter());
-        let filters = session.into_iter().flat_map(Session::filters).cloned();
-        let filters: Vec<Bytes> = filters.chain(group_filter).collect();
-        if !is_counted {
-            self.count_gaps(&filters, &due.topics);
-        }
-        let session_progress = session.map(|session| session.outbox.progress());
-        let progress = session_progress
-            .or_else(|| Some(group?.progress()))
-            .unwrap_or_default();
+    /// Starts recounting the affected part of a backlog. `session` is `None` for a group. Nothing
+    /// begins while a connection has the session, because `attach` and `detach` see to its counts.
+    fn begin_recount(
+        &self,
+        mailbox: &Arc<Mailbox>,
+        removals: Uncounted,
+        session: Option<&Session>,
+    ) -> Option<Count> {
+        let (filters, progress) = match session {
+            Some(session) => (
+                session.filters().cloned().collect(),
+                session.outbox.progress(),
+            ),
+            None => {
+                let group = self.group_named(&mailbox.client_id)?;
+                (vec![group.topic_filter()], group.progress())
+            }
+        };
         Some(Count {
             mailbox: mailbox.clone(),
-            recount: Recount::new(head, progress, is_group(mailbox)),
-            purpose: Purpose::Recount(due.to),
+            recount: mailbox.begin_recount(removals, progress)?,
+            purpose: Purpose::Recount,
             filters,
-            topics: due.topics,
-            removal,
         })
     }
 
@@ -384,10 +353,14 @@ impl SessionStore {
     }
 
     fn take_due(&self, session: u64) -> Option<Count> {
-        let (due, removal) = lock(&self.unread.pending).take_due(session)?;
+        let mut pending = lock(&self.unread.pending);
+        let mailbox = pending.due.remove(&session)?;
+        let (first, _) = mailbox.offline_backlog()?;
+        let removals = mailbox.uncounted(&pending.removals, first);
+        drop(pending);
         let known = lock(&self.known);
-        let away = known.get(&due.mailbox.client_id)?.away.as_ref();
-        self.begin_recount(due, removal, away.map(|away| &away.session))
+        let away = known.get(&mailbox.client_id)?.away.as_ref();
+        self.begin_recount(&mailbox, removals, away.map(|away| &away.session))
     }
 
     async fn count_all(&self, mut counts: Vec<Count>) {
@@ -425,7 +398,7 @@ impl SessionStore {
                     Ok(Some(frame)) => self.count_frame(&frame, &mut by_session),
                     Ok(None) => return Ok(()),
                     // The loss shows up as a difference, or is recorded as a gap when the count
-                    // begins or ends.
+                    // ends.
                     Err(FrameReadError::Gone { .. }) => {}
                     Err(error) => return Err(error),
                 }
@@ -453,15 +426,8 @@ impl SessionStore {
                 let subscriptions = &self.subscriptions;
                 for receiver in subscriptions.receivers_of_record(frame.index, &record, only) {
                     for count in counts.get_mut(&receiver.mailbox.id).into_iter().flatten() {
-                        let topic = match is_deleted {
-                            false => TopicState::Exists,
-                            true if count.topics.contains(&first.partition.topic) => {
-                                TopicState::NewlyDeleted
-                            }
-                            true => TopicState::Deleted,
-                        };
                         let bytes = record.delivery_bytes() as u64;
-                        count.recount.handle_message(position, bytes, topic);
+                        count.recount.handle_message(position, bytes, is_deleted);
                     }
                 }
             }
@@ -470,35 +436,26 @@ impl SessionStore {
 
     async fn finish(&self, count: Count) {
         let mailbox = &count.mailbox;
-        // Records removed while the log was being read are missing from this count too.
         self.poll_removals();
-        if let Some(first) = count.recount.head.first_uncounted() {
-            let removed = lock(&self.unread.pending)
-                .removals
-                .after(count.removal, first);
-            self.count_gaps(&count.filters, &removed);
+        if let Purpose::Ended(cause) = count.purpose {
+            let missed = count
+                .recount
+                .finish_abandoned(&lock(&self.unread.pending).removals);
+            self.count_gaps(&count.filters, &missed);
+            self.count_ended(mailbox, cause, missed.messages);
+            self.subscriptions.leave(mailbox.id, count.filters.iter());
+            return;
         }
-        let mut topics = count.topics;
-        let to = match count.purpose {
-            Purpose::Ended(cause) => {
-                self.count_ended(mailbox, cause, count.recount.unread());
-                self.subscriptions.leave(mailbox.id, count.filters.iter());
-                return;
-            }
-            Purpose::Recount(to) => to,
-        };
-        let later = (lock(&self.unread.pending).due.get(&mailbox.id)).map(|it| it.topics.clone());
-        topics.extend(later.unwrap_or_default());
-        let missing = count.recount.removed();
-        if !mailbox.finish_recount(&count.recount.head, count.recount.found) {
+        let missed = mailbox.finish_recount(count.recount, &lock(&self.unread.pending).removals);
+        let Some(missed) = missed else {
             let mut pending = lock(&self.unread.pending);
-            let retry = pending.due(mailbox);
-            retry.to = retry.to.max(to);
-            return retry.topics.extend(topics);
-        }
-        if missing > 0 {
-            self.count_removed(mailbox, topics.into_iter().collect(), missing)
-                .await;
+            pending.due.insert(mailbox.id, mailbox.clone());
+            return;
+        };
+        self.count_gaps(&count.filters, &missed);
+        if missed.messages > 0 {
+            let topics = missed.topics.into_iter().collect();
+            self.count_removed(mailbox, topics, missed.messages).await;
         }
     }
 
@@ -519,11 +476,6 @@ impl SessionStore {
             log::warn!("client {name} will not get {count} messages: {description}");
         }
     }
-}
-
-/// Whether this is the mailbox of a shared subscription's group.
-fn is_group(mailbox: &Mailbox) -> bool {
-    filter_of(&mailbox.client_id).is_some()
 }
 
 /// The id of a client, or the filter of a group, formatted for log messages.

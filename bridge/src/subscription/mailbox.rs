@@ -458,7 +458,7 @@ impl Mailbox {
     /// Records that the client is connected again.
     pub(crate) fn attach(&self) {
         let mut contents = self.lock();
-        contents.log.is_away = false;
+        contents.log.handle_connect();
         if let Some(spooled) = &mut contents.spool {
             spooled.rewind();
         }

@@ -1,8 +1,11 @@
 //! Reports the undelivered messages of a mailbox, so that dropped messages can be counted.
 
 use super::Mailbox;
-use crate::position::backlog::{Backlog, Head};
 use crate::position::log_cursor::Abandoned;
+use crate::position::progress::Progress;
+use crate::position::recount::{Missed, Recount};
+use crate::position::removals::{Removals, Uncounted};
+use crate::subscription::shared::filter_of;
 
 impl Mailbox {
     /// Closes the mailbox and returns its undelivered messages, or `None` if it was already closed.
@@ -25,6 +28,11 @@ impl Mailbox {
         self.lock().log.is_away
     }
 
+    /// Whether this is the mailbox of a shared subscription's group.
+    pub(crate) fn is_group(&self) -> bool {
+        filter_of(&self.client_id).is_some()
+    }
+
     /// Returns the first frame of an offline client's backlog, and whether the backlog's count is
     /// exact.
     pub(crate) fn offline_backlog(&self) -> Option<(u64, bool)> {
@@ -38,28 +46,39 @@ impl Mailbox {
         ))
     }
 
-    /// Returns the backlog up to frame `to`, to be recounted after the removal of records numbered
-    /// `removal`. Returns `None` if the mailbox is closed, or if the client is connected and so
-    /// notices gaps as it reads.
-    pub(crate) fn begin_recount(&self, to: u64, removal: u64) -> Option<Head> {
-        let mut contents = self.lock();
-        if !contents.log.is_away || contents.is_closed {
-            return None;
-        }
-        contents.log.counted_removal = removal;
-        Some(contents.log.backlog.head(to))
+    /// The removals from `frame` on that are not counted for this session. Some of them may predate
+    /// its move to this gateway.
+    pub(crate) fn uncounted(&self, removals: &Removals, frame: u64) -> Uncounted {
+        removals.uncounted(self.lock().log.counted_removal, frame)
     }
 
-    /// Applies the result of a recount. Returns false if the result is outdated.
-    pub(crate) fn finish_recount(&self, head: &Head, found: Backlog) -> bool {
+    /// The removals that are not counted for this session, if its client is offline and they reach
+    /// its backlog.
+    pub(crate) fn uncounted_in_backlog(&self, removals: &Removals) -> Option<Uncounted> {
+        let (first, _) = self.offline_backlog()?;
+        let uncounted = self.uncounted(removals, first);
+        (!uncounted.topics.is_empty()).then_some(uncounted)
+    }
+
+    /// Begins a recount of the backlog. Returns `None` if the mailbox is closed, or if the client is
+    /// connected.
+    pub(crate) fn begin_recount(&self, removals: Uncounted, progress: Progress) -> Option<Recount> {
         let mut contents = self.lock();
-        if contents.is_closed || !contents.log.is_away {
-            // An ended session has its whole backlog counted anyway, and a reconnected client reads
-            // it.
-            return !contents.is_closed;
+        if contents.is_closed {
+            return None;
         }
-        let is_replaced = contents.log.backlog.replace_head(head, found);
+        Recount::begin(&mut contents.log, removals, progress, self.is_group())
+    }
+
+    /// Applies the result of a recount, and returns what the backlog has lost. Returns `None` if the
+    /// result is outdated.
+    pub(crate) fn finish_recount(&self, recount: Recount, removals: &Removals) -> Option<Missed> {
+        let mut contents = self.lock();
+        if contents.is_closed {
+            return Some(recount.finish_as_gap(removals));
+        }
+        let missed = recount.finish(&mut contents.log, removals);
         contents.count_backlog();
-        is_replaced
+        missed
     }
 }
