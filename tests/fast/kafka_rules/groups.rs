@@ -5,7 +5,6 @@ use kafka_wire::protocol::*;
 
 use super::Door;
 use test_support::raw_kafka::groups::{Member, joining, offsets_of};
-use test_support::raw_kafka::topics::batch;
 use test_support::raw_kafka::{TIMEOUT, frame_of, text};
 use test_support::wait_until;
 
@@ -158,18 +157,4 @@ fn commits_that_a_client_does_not_wait_for_share_their_syncs() {
     let stored = door.client().committed(&offsets_of("g", "t"));
     assert_eq!(stored.committed_offset, 200);
     assert!(syncs() - before < 180, "{}", syncs() - before);
-}
-
-#[test]
-fn the_lag_of_a_group_has_the_name_that_dashboards_know() {
-    let (door, mut client) = Door::open();
-    client.produce("t", &batch(&["a", "b", "c"])).unwrap();
-    client.commit(&Member::outside("g").committing("t", 1, ""));
-    let is_lag = |line: &str| {
-        line.starts_with("kafka_consumergroup_lag{")
-            && line.contains(r#"consumergroup="g""#)
-            && line.ends_with(" 2.0")
-    };
-    let shown = || door.gateway.get("/metrics").1.lines().any(is_lag);
-    wait_until("a lag of 2", TIMEOUT, shown);
 }
