@@ -10,3 +10,5 @@ pub(crate) mod admission;
 pub(crate) mod catch_up;
 pub(crate) mod dispatcher;
 pub(crate) mod shared;
+#[cfg(test)]
+mod simulation;

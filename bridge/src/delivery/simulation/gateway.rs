@@ -1,0 +1,552 @@
+//! Imitates the dispatcher and the store of sessions, and tells the oracle what happens.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use edge_site::{Gauge, TopicId};
+use fastrand::Rng;
+
+use super::connection::{Connection, Hub, InFlight, Sent};
+use super::counts::Counts;
+use super::log::{Log, Message, Record};
+use super::oracle::Oracle;
+use crate::codec::packet::QoS;
+use crate::message::Delivery;
+use crate::payloads::Payloads;
+use crate::position::backlog::{Backlog, BacklogLimits, SPANS_MAX};
+use crate::position::last_spooled::LastMessages;
+use crate::position::mark::{MarkUpdate, Recorded, first_frame};
+use crate::position::spool_cursor::{DroppedCopy, Since};
+use crate::position::spooled_ranges::SpooledRanges;
+use crate::subscription::mailbox::{Contents, Mailbox, Source};
+use crate::subscription::shared;
+
+const MEMORY_BYTES: usize = 32 << 20;
+
+/// What stays the same for a client during a run.
+#[derive(Clone, Copy)]
+pub(super) struct Settings {
+    pub(super) is_group: bool,
+    /// One bit for each MQTT topic that it subscribes to.
+    pub(super) mqtt_topics: u8,
+    pub(super) window: usize,
+    pub(super) messages_max: u64,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Subscription {
+    mqtt_topics: u8,
+    /// It began after this frame.
+    since: u64,
+}
+
+impl Subscription {
+    pub(super) fn wants(&self, message: Message) -> bool {
+        self.mqtt_topics & (1 << message.mqtt_topic) != 0
+    }
+
+    pub(super) fn matches(&self, record: &Record) -> bool {
+        self.wants(record.message) && record.position.frame > self.since
+    }
+}
+
+pub(super) struct Session {
+    /// The index of its reader in the oracle.
+    pub(super) reader: usize,
+    pub(super) settings: Settings,
+    pub(super) subscription: Subscription,
+    pub(super) mailbox: Rc<Mailbox>,
+    pub(super) sent: Sent,
+    connection: Option<Connection>,
+    /// The messages that were in flight at a disconnect, until a connection catches up.
+    unanswered: Vec<InFlight>,
+    /// Its position as last decided, and as the log has it.
+    position: Recorded,
+    stored_position: Recorded,
+    floor: u64,
+}
+
+/// How much of the memory for clients is free.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Memory {
+    Plenty,
+    /// Backlogs merge their spans.
+    Short,
+    /// Some messages fit into no queue, so that their sessions fall behind.
+    Changing,
+}
+
+#[derive(Default)]
+pub(super) struct Dispatcher {
+    /// The last frame that it has dispatched.
+    pub(super) frame: u64,
+    /// The last proposal that it has dispatched from the log, and the last from the spool.
+    pub(super) logged: u64,
+    spooled: u64,
+    numbers: SpooledRanges,
+    last: LastMessages,
+}
+
+impl Dispatcher {
+    /// The proposal of a record if that was dispatched from the spool, or else 0.
+    fn spooled_as(&self, record: &Record) -> u64 {
+        match record.proposal <= self.spooled && self.numbers.contains(record.proposal) {
+            true => record.proposal,
+            false => 0,
+        }
+    }
+
+    /// Whether a session has had this record from the spool, and does not need it again.
+    pub(super) fn is_repeat(&self, contents: &Contents, record: &Record) -> bool {
+        let proposal = self.spooled_as(record);
+        let topic = [record.message.mqtt_topic];
+        contents.has_received(proposal, &topic) && !self.last.is_redelivered(&topic, proposal)
+    }
+}
+
+pub(super) struct Gateway {
+    pub(super) log: Log,
+    pub(super) oracle: Oracle,
+    pub(super) dispatcher: Dispatcher,
+    pub(super) memory: Memory,
+    sessions: Vec<Session>,
+    counts: Counts,
+    /// The mark as last decided, and as the log has it.
+    mark: u64,
+    stored_mark: u64,
+    payloads: Arc<Payloads>,
+}
+
+impl Gateway {
+    pub(super) fn new(settings: &[Settings]) -> Gateway {
+        let mut gateway = Gateway {
+            log: Log::default(),
+            oracle: Oracle::default(),
+            dispatcher: Dispatcher::default(),
+            memory: Memory::Plenty,
+            sessions: Vec::new(),
+            counts: Counts::default(),
+            mark: 0,
+            stored_mark: 0,
+            payloads: Payloads::new(&Arc::new(Gauge::new(MEMORY_BYTES))),
+        };
+        for settings in settings {
+            let session = gateway.new_session(*settings);
+            gateway.sessions.push(session);
+        }
+        gateway
+    }
+
+    /// Creates the session of a client that has just subscribed.
+    fn new_session(&mut self, settings: Settings) -> Session {
+        let subscription = Subscription {
+            mqtt_topics: settings.mqtt_topics,
+            since: self.dispatcher.frame,
+        };
+        Session {
+            reader: self.oracle.add(subscription, settings.is_group),
+            settings,
+            subscription,
+            mailbox: self.new_mailbox(settings),
+            sent: Sent::new(settings.is_group),
+            connection: Some(Connection::default()),
+            unanswered: Vec::new(),
+            position: Recorded::Mark,
+            stored_position: Recorded::Mark,
+            floor: 0,
+        }
+    }
+
+    fn new_mailbox(&self, settings: Settings) -> Rc<Mailbox> {
+        let client_id = match settings.is_group {
+            true => shared::client_id(b"$share/workers/#"),
+            false => Bytes::from_static(b"client"),
+        };
+        Rc::new(Mailbox::new(0, client_id, self.payloads.clone()))
+    }
+
+    /// Dispatches the next committed frame. Returns false if there is none.
+    pub(super) fn dispatch_frame(&mut self, rng: &mut Rng) -> bool {
+        if self.dispatcher.frame == self.log.committed {
+            return false;
+        }
+        let dispatcher = &mut self.dispatcher;
+        dispatcher.frame += 1;
+        let records: Vec<Record> = self.log.read(dispatcher.frame, dispatcher.frame).collect();
+        let was_ahead = dispatcher.spooled > dispatcher.logged;
+        for record in &records {
+            if was_ahead && dispatcher.spooled_as(record) == 0 {
+                let topic = [record.message.mqtt_topic];
+                dispatcher.last.handle_overtaking(&topic, dispatcher.logged);
+            }
+        }
+        for record in &records {
+            self.deliver(record, rng);
+        }
+        let dispatcher = &mut self.dispatcher;
+        dispatcher.logged = self.log.last_proposal_in(dispatcher.frame);
+        if was_ahead && dispatcher.spooled <= dispatcher.logged {
+            dispatcher.last.handle_all_logged(dispatcher.logged);
+        }
+        true
+    }
+
+    fn deliver(&mut self, record: &Record, rng: &mut Rng) {
+        let used_bytes = match self.memory {
+            Memory::Plenty => 0,
+            Memory::Short => MEMORY_BYTES / 2,
+            Memory::Changing => [0, MEMORY_BYTES][rng.usize(..2)],
+        };
+        self.payloads.doors().add(used_bytes);
+        for session in &self.sessions {
+            if !session.subscription.matches(record) {
+                continue;
+            }
+            let limits = BacklogLimits {
+                messages_max: session.settings.messages_max,
+                bytes_max: u64::MAX,
+            };
+            let mailbox = &session.mailbox;
+            match mailbox.note([(record.position, 1)].into_iter(), &limits) {
+                Some(0) => {}
+                Some(dropped) => {
+                    let (first_left, _) = mailbox.offline_backlog().unwrap();
+                    let reader = &mut self.oracle.0[session.reader];
+                    reader.handle_dropped(dropped, first_left);
+                    if self.counts.readers().any(|it| it == session.reader) {
+                        // The count that is under way may cover them, too.
+                        let older = self.log.records.iter();
+                        let older = older.take_while(|it| it.position.frame < first_left);
+                        older.for_each(|it| reader.allow_surplus(it.message));
+                    }
+                }
+                None => {
+                    let delivery = Delivery {
+                        qos: QoS::AtLeastOnce,
+                        position: Some(record.position),
+                        ..Delivery::default()
+                    };
+                    let source = Source::Log(record.position);
+                    let _ = mailbox.push_all([(source, delivery)].into_iter());
+                }
+            }
+        }
+        self.payloads.doors().sub(used_bytes);
+    }
+
+    /// Dispatches all committed frames, and then the next proposal of the spool.
+    pub(super) fn dispatch_spool(&mut self, rng: &mut Rng) {
+        if !self.log.has_spooled() && !self.log.is_cut_off {
+            return;
+        }
+        while self.dispatch_frame(rng) {}
+        let dispatcher = &mut self.dispatcher;
+        let after = dispatcher.spooled.max(dispatcher.logged);
+        let Some((number, messages)) = self.log.spool.iter().find(|it| it.0 > after) else {
+            return;
+        };
+        dispatcher.spooled = *number;
+        dispatcher.numbers.push(*number);
+        for message in messages {
+            let topic = [message.mqtt_topic];
+            (dispatcher.last).handle_spooled(&topic, *number, false, dispatcher.logged);
+            for session in &self.sessions {
+                if session.subscription.wants(*message) {
+                    session.mailbox.note_spooled(*number);
+                }
+            }
+        }
+    }
+
+    pub(super) fn connect(&mut self, index: usize) {
+        if self.sessions[index].connection.is_some() {
+            return;
+        }
+        self.counts.poll_removals(&self.sessions);
+        let session = &mut self.sessions[index];
+        self.counts.attach(session);
+        session.connection = Some(Connection::default());
+    }
+
+    pub(super) fn disconnect(&mut self, index: usize) {
+        let session = &mut self.sessions[index];
+        let Some(connection) = session.connection.take() else {
+            return;
+        };
+        if session.settings.is_group {
+            session.unanswered.clear();
+        }
+        let in_flight = connection.close(session, self.dispatcher.frame);
+        session.unanswered.extend(in_flight);
+        for position in session.unanswered.iter().filter_map(|it| it.position) {
+            let record = self.log.record_at(position);
+            self.oracle.0[session.reader].handle_unanswered(&record, &self.log);
+        }
+        self.counts.detach(index, session);
+    }
+
+    pub(super) fn send(&mut self, index: usize) {
+        let Some(mut connection) = self.sessions[index].connection.take() else {
+            return;
+        };
+        self.counts.poll_removals(&self.sessions);
+        let session = &mut self.sessions[index];
+        let mut hub = Hub {
+            log: &self.log,
+            dispatcher: &self.dispatcher,
+            removals: &self.counts.removals,
+            reader: &mut self.oracle.0[session.reader],
+        };
+        connection.step(session, &mut hub);
+        session.connection = Some(connection);
+        if session.mailbox.lock().log.is_live() {
+            session.unanswered.clear();
+        }
+    }
+
+    pub(super) fn acknowledge(&mut self, index: usize, rng: &mut Rng) {
+        let session = &mut self.sessions[index];
+        let Some(mut connection) = session.connection.take() else {
+            return;
+        };
+        // A client acknowledges in order, but the workers of a group do not.
+        let at = match session.settings.is_group {
+            true => rng.usize(..connection.in_flight.len().max(1)),
+            false => 0,
+        };
+        if let Some(in_flight) = connection.in_flight.remove(at) {
+            session.sent.acknowledge(&in_flight);
+            self.oracle.0[session.reader].handle_received(in_flight.message);
+            session.mailbox.lock().log.in_flight = connection.cursor(session);
+        }
+        session.connection = Some(connection);
+    }
+
+    pub(super) fn acknowledge_late(&mut self, index: usize) {
+        let session = &mut self.sessions[index];
+        if !session.settings.is_group || session.connection.is_some() {
+            return;
+        }
+        if let Some(in_flight) = session.unanswered.pop() {
+            session.sent.acknowledge(&in_flight);
+            self.oracle.0[session.reader].handle_received(in_flight.message);
+        }
+    }
+
+    /// Replaces the session of an offline client by a new one.
+    pub(super) fn clean_start(&mut self, index: usize, rng: &mut Rng) {
+        // Messages that are still in a spool are not counted for a session that ends.
+        if self.sessions[index].connection.is_some()
+            || self.log.is_cut_off
+            || self.log.has_spooled()
+        {
+            return;
+        }
+        while self.dispatch_frame(rng) {}
+        self.counts.poll_removals(&self.sessions);
+        let session = &self.sessions[index];
+        let counted = self.counts.abandon(session, self.log.committed);
+        self.oracle.0[session.reader].handle_ended(counted, self.log.committed);
+        self.sessions[index] = self.new_session(session.settings);
+    }
+
+    pub(super) fn remove(&mut self, topic: TopicId, to: u64) {
+        let removed = self.log.remove(topic, to);
+        let Some(last) = removed.last() else { return };
+        self.counts.handle_removal(topic, last.position.frame);
+        for reader in self.counts.readers() {
+            // A count that is under way misses them, even if the client has had them meanwhile.
+            for record in &removed {
+                self.oracle.0[reader].allow_surplus(record.message);
+            }
+        }
+    }
+
+    /// Takes one step of the counts. Returns false if none is due.
+    pub(super) fn count(&mut self, looks_for_uncounted: bool) -> bool {
+        if looks_for_uncounted {
+            self.counts.schedule_uncounted(&self.sessions);
+        }
+        (self.counts).step(&self.sessions, &self.log, &mut self.oracle)
+    }
+
+    pub(super) fn note_positions(&mut self) {
+        let mut update = MarkUpdate::begin(self.mark, self.dispatcher.frame + 1).unwrap();
+        for session in &mut self.sessions {
+            session.position = update.handle_session(session.mailbox.first_frame(), session.floor);
+        }
+        assert!(update.mark() >= self.mark, "the mark moves back");
+        self.mark = update.mark();
+        if !self.log.is_cut_off {
+            self.stored_mark = self.mark;
+            for session in &mut self.sessions {
+                session.stored_position = session.position;
+            }
+        }
+    }
+
+    /// Drops the copy of an offline client's session, which the leader has taken over, and loads it.
+    pub(super) fn reload(&mut self, index: usize) {
+        let session = &mut self.sessions[index];
+        if session.connection.is_some() || session.settings.is_group {
+            return;
+        }
+        let next_frame = self.dispatcher.frame + 1;
+        let filter = Bytes::from_static(b"#");
+        let since = Since {
+            frame: session.subscription.since,
+            proposal: 0,
+        };
+        let copy = DroppedCopy {
+            position: session.mailbox.first_frame().unwrap_or(next_frame),
+            filters: HashMap::from([(filter.clone(), since)]),
+        };
+        session.mailbox.close();
+        let mut spooled = session.mailbox.take_cursor();
+        let mut known_position = None;
+        if let Some(spooled) = &mut spooled {
+            known_position = copy.resume(&mut spooled.cursor, &[(filter, since.frame)]);
+        }
+        session.floor = session.stored_position.own().unwrap_or(self.stored_mark);
+        session.stored_position = Recorded::Own(session.floor);
+        self.load(index, known_position.unwrap_or(0));
+        if let Some(spooled) = spooled {
+            self.sessions[index].mailbox.continue_cursor(*spooled);
+        }
+    }
+
+    /// Loads a session from the log. Its client is known to have the frames before `known_position`.
+    fn load(&mut self, index: usize, known_position: u64) {
+        let mailbox = self.new_mailbox(self.sessions[index].settings);
+        let session = &mut self.sessions[index];
+        let since = std::iter::once(session.subscription.since);
+        let first = first_frame(session.stored_position.own(), self.mark, since);
+        let first = first.max(known_position);
+        mailbox.restore(Backlog::default());
+        mailbox.add_unscanned_proposals(self.dispatcher.logged + 1, self.dispatcher.spooled);
+        mailbox.prepend_unscanned(first, || self.dispatcher.frame);
+        session.mailbox = mailbox;
+        session.sent = Sent::new(session.settings.is_group);
+        session.connection = None;
+        session.unanswered.clear();
+        session.position = session.stored_position;
+        // The new copy does not know which of these were delivered or counted.
+        for record in &self.log.records {
+            if record.position.frame >= first {
+                self.oracle.0[session.reader].allow_surplus(record.message);
+            }
+        }
+    }
+
+    /// Stops the gateway in order, and starts it.
+    pub(super) fn restart(&mut self, rng: &mut Rng) {
+        for index in 0..self.sessions.len() {
+            self.disconnect(index);
+        }
+        while self.count(false) {}
+        self.mark = self.mark.max(self.dispatcher.frame);
+        self.note_positions();
+        self.start(self.log.committed, rng);
+    }
+
+    /// Cuts the power. After a blackout of the whole site, the gateway is alone at first, and does
+    /// not know that its last frames were committed.
+    pub(super) fn crash(&mut self, rng: &mut Rng) {
+        self.counts.poll_removals(&self.sessions);
+        let mut uncounted: Vec<usize> = self.counts.readers().collect();
+        for session in &self.sessions {
+            let first = session.mailbox.first_frame().unwrap_or(u64::MAX);
+            let removals = session.mailbox.uncounted(&self.counts.removals, first);
+            if !removals.topics.is_empty() {
+                uncounted.push(session.reader);
+            }
+        }
+        for reader in uncounted {
+            self.oracle.0[reader].handle_lost_count(&self.log);
+        }
+        if rng.bool() {
+            self.log.cut_off();
+            self.start(self.dispatcher.frame, rng);
+        } else {
+            self.start(self.log.committed, rng);
+        }
+    }
+
+    fn start(&mut self, committed: u64, rng: &mut Rng) {
+        self.log.handle_start(committed);
+        self.dispatcher = Dispatcher {
+            frame: committed,
+            logged: self.log.last_proposal_in(committed),
+            ..Dispatcher::default()
+        };
+        self.counts = Counts::default();
+        self.mark = self.stored_mark;
+        for index in 0..self.sessions.len() {
+            self.load(index, 0);
+            let session = &mut self.sessions[index];
+            session.floor = session.stored_position.own().unwrap_or(0);
+            // A client can connect before the scan at the start has found its messages.
+            if rng.bool() {
+                let mut found = Backlog::default();
+                for record in self.log.read(0, committed) {
+                    if session.subscription.matches(&record) {
+                        found.note(record.position.frame, 1, SPANS_MAX);
+                    }
+                }
+                session.mailbox.refine(committed, found);
+            }
+        }
+    }
+
+    /// Ends all faults, and lets the clients take whatever waits for them.
+    pub(super) fn settle(&mut self, rng: &mut Rng) {
+        self.log.heal();
+        while self.log.commit_spooled() {}
+        while self.dispatch_frame(rng) {}
+        for index in 0..self.sessions.len() {
+            self.connect(index);
+            let mut steps = 0;
+            while !self.sessions[index].is_idle() {
+                self.send(index);
+                self.acknowledge(index, rng);
+                steps += 1;
+                assert!(steps < 1000, "session {index} is stuck: {self}");
+            }
+        }
+        while self.count(true) {}
+    }
+}
+
+impl Session {
+    fn is_idle(&self) -> bool {
+        let contents = self.mailbox.lock();
+        let is_waiting = contents.queued() > 0 || contents.first_spooled().is_some();
+        let is_sending = self.connection.as_ref().is_some_and(Connection::is_sending);
+        contents.log.is_live() && !is_waiting && !is_sending
+    }
+}
+
+impl fmt::Display for Gateway {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Dispatcher { frame, logged, .. } = self.dispatcher;
+        let committed = self.log.committed;
+        write!(f, "frame {frame} of {committed}, proposal {logged}")?;
+        for session in &self.sessions {
+            let contents = session.mailbox.lock();
+            let log = &contents.log;
+            let spans: Vec<_> = log.backlog.spans_until(u64::MAX).collect();
+            let state = match session.connection {
+                None => "away",
+                Some(_) if log.is_live() => "live",
+                Some(_) => "behind",
+            };
+            let messages = log.backlog.messages();
+            write!(f, " | reader {} is {state}", session.reader)?;
+            write!(f, ", {messages} in {spans:?}")?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,200 @@
+//! Judges a run by plain lists: the log, what each client has received, and what was counted.
+//!
+//! It knows nothing of positions or backlogs. Its only excuses are those of `docs/guarantees.md`,
+//! and of "Limits of the counts" in `docs/ledger.md`.
+
+use std::collections::BTreeSet;
+
+use edge_site::TopicId;
+
+use super::gateway::Subscription;
+use super::log::{Log, MQTT_TOPICS, Message, Record};
+
+/// One reader for each session that has ever existed.
+#[derive(Default)]
+pub(super) struct Oracle(pub(super) Vec<Reader>);
+
+/// What is known about one session from outside.
+pub(super) struct Reader {
+    subscription: Subscription,
+    /// The members of a group finish their messages in any order.
+    is_group: bool,
+    /// The last frame of a session that has ended.
+    ended_at: Option<u64>,
+    /// The session's limit has dropped messages before this frame.
+    dropped_before: u64,
+    /// The messages that the client has acknowledged, in their order.
+    received: Vec<Message>,
+    /// What the ledger has for records that left the log, and what it has for other causes.
+    counted_removed: u64,
+    counted_otherwise: u64,
+    /// The ids of messages that a gap stands for, or whose count a crash may have lost.
+    uncountable: BTreeSet<usize>,
+    /// The id of a message stands here once for each time that it may be counted too often.
+    surplus: Vec<usize>,
+}
+
+impl Oracle {
+    /// Adds the reader for a new session, and returns its index.
+    pub(super) fn add(&mut self, subscription: Subscription, is_group: bool) -> usize {
+        self.0.push(Reader {
+            subscription,
+            is_group,
+            ended_at: None,
+            dropped_before: 0,
+            received: Vec::new(),
+            counted_removed: 0,
+            counted_otherwise: 0,
+            uncountable: BTreeSet::new(),
+            surplus: Vec::new(),
+        });
+        self.0.len() - 1
+    }
+
+    /// Panics unless all is accounted for. No message may wait any more.
+    pub(super) fn check(&self, log: &Log) {
+        for (index, reader) in self.0.iter().enumerate() {
+            let records = log.records.iter().filter(|it| reader.is_owed(it));
+            let owed: Vec<Record> = records.copied().collect();
+            reader.check_losses(index, &owed);
+            reader.check_counts(index, &owed);
+            if !reader.is_group && reader.ended_at.is_none() {
+                reader.check_states(index, &owed);
+            }
+        }
+    }
+}
+
+impl Reader {
+    pub(super) fn handle_received(&mut self, message: Message) {
+        self.received.push(message);
+    }
+
+    pub(super) fn handle_removed(&mut self, count: u64) {
+        self.counted_removed += count;
+    }
+
+    /// Records that the session's limit has dropped messages, and has left those from a frame on.
+    pub(super) fn handle_dropped(&mut self, count: u64, first_left: u64) {
+        self.counted_otherwise += count;
+        self.dropped_before = self.dropped_before.max(first_left);
+    }
+
+    /// Records messages that waited for the session when it ended after this frame.
+    pub(super) fn handle_ended(&mut self, count: u64, last_frame: u64) {
+        self.counted_otherwise += count;
+        self.ended_at.get_or_insert(last_frame);
+    }
+
+    /// Records a gap, which stands for whatever the topic has lost so far.
+    pub(super) fn handle_gap(&mut self, topic: TopicId, log: &Log) {
+        for record in &log.records {
+            if record.is_removed && record.position.partition.topic == topic {
+                self.uncountable.insert(record.message.id);
+            }
+        }
+    }
+
+    /// Records that a crash came before the session's losses were counted.
+    pub(super) fn handle_lost_count(&mut self, log: &Log) {
+        for record in &log.records {
+            if record.is_removed || self.ended_at.is_some() {
+                self.uncountable.insert(record.message.id);
+            }
+        }
+    }
+
+    /// Allows a message to be counted once more than it is lost.
+    pub(super) fn allow_surplus(&mut self, message: Message) {
+        self.surplus.push(message.id);
+    }
+
+    /// Records a disconnect while a message is in flight. The session goes back to it, and so can
+    /// come upon later messages that its limit had dropped.
+    pub(super) fn handle_unanswered(&mut self, record: &Record, log: &Log) {
+        self.allow_surplus(record.message);
+        for later in &log.records {
+            if (record.position.frame..self.dropped_before).contains(&later.position.frame) {
+                self.allow_surplus(later.message);
+            }
+        }
+    }
+
+    fn is_owed(&self, record: &Record) -> bool {
+        let is_in_time = self.ended_at.is_none_or(|end| record.position.frame <= end);
+        is_in_time && self.subscription.matches(record)
+    }
+
+    /// Whether anything has happened that may keep a message from the client.
+    fn may_miss(&self, record: &Record) -> bool {
+        record.is_removed || record.position.frame < self.dropped_before || self.ended_at.is_some()
+    }
+
+    fn lacks(&self, record: &Record) -> bool {
+        !self.received.contains(&record.message)
+    }
+
+    /// Whether a job that the group has finished can hide the removal of this one.
+    fn may_be_hidden(&self, record: &Record, owed: &[Record]) -> bool {
+        let is_beside = |other: &Record| {
+            let own = record.position;
+            let at = other.position;
+            at.frame == own.frame && at.partition != own.partition && !self.lacks(other)
+        };
+        self.is_group && record.is_removed && owed.iter().any(is_beside)
+    }
+
+    fn check_losses(&self, index: usize, owed: &[Record]) {
+        let mut to_count = Vec::new();
+        for record in owed.iter().filter(|record| self.lacks(record)) {
+            assert!(self.may_miss(record), "reader {index} lacks {record:?}");
+            if !self.uncountable.contains(&record.message.id) && !self.may_be_hidden(record, owed) {
+                to_count.push(record.position.frame);
+            }
+        }
+        let counted = self.counted_removed + self.counted_otherwise;
+        assert!(
+            to_count.len() as u64 <= counted,
+            "reader {index} has lost messages of the frames {to_count:?}, but {counted} are counted"
+        );
+    }
+
+    fn check_counts(&self, index: usize, owed: &[Record]) {
+        let mut removed_max = 0;
+        let mut all_max = 0;
+        for record in owed.iter().filter(|record| self.may_miss(record)) {
+            let surplus = self.surplus.iter().filter(|id| **id == record.message.id);
+            let times_max = u64::from(self.lacks(record)) + surplus.count() as u64;
+            all_max += times_max;
+            if record.is_removed {
+                removed_max += times_max;
+            }
+        }
+        let removed = self.counted_removed;
+        let all = removed + self.counted_otherwise;
+        assert!(
+            removed <= removed_max,
+            "reader {index}: {removed} messages count as removed, but at most {removed_max} were"
+        );
+        assert!(
+            all <= all_max,
+            "reader {index}: {all} messages are counted, but at most {all_max} are lost"
+        );
+    }
+
+    fn check_states(&self, index: usize, owed: &[Record]) {
+        for mqtt_topic in 0..MQTT_TOPICS {
+            let newest = owed.iter().rfind(|it| it.message.mqtt_topic == mqtt_topic);
+            let last = self.received.iter().rfind(|it| it.mqtt_topic == mqtt_topic);
+            if let Some(newest) = newest
+                && !self.may_miss(newest)
+            {
+                assert_eq!(
+                    last,
+                    Some(&newest.message),
+                    "reader {index} has an old state"
+                );
+            }
+        }
+    }
+}
