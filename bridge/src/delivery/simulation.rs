@@ -89,7 +89,8 @@ fn draw_events(rng: &mut Rng) -> Vec<Event> {
             kinds.push(kind);
         }
     }
-    // Short memory merges spans, and in a merged span a job that was finished late counts as removed.
+    // Short memory merges spans, and in a merged span a job that was finished late counts as
+    // removed.
     let left_out = [Event::ChangeMemory, Event::AcknowledgeLate][rng.usize(..2)];
     kinds.retain(|(event, _)| *event != left_out);
     let mut events = Vec::new();

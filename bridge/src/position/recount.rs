@@ -107,8 +107,8 @@ impl Recount {
         }
     }
 
-    /// Corrects the backlog, and returns what it has lost. Returns `None` if the backlog has changed
-    /// since the count began, so that it has to be counted again.
+    /// Corrects the backlog, and returns what it has lost. Returns `None` if the backlog has
+    /// changed since the count began, so that it has to be counted again.
     pub(crate) fn finish(self, cursor: &mut LogCursor, removals: &Removals) -> Option<Missed> {
         let missed = self.missed(self.missing.counted() + self.deleted, removals);
         // A client that has returned meanwhile reads on, so its backlog cannot be counted again.
@@ -120,8 +120,8 @@ impl Recount {
         None
     }
 
-    /// Ends a count whose session has ended or moved meanwhile. Its subscriptions may have been gone
-    /// while the log was read, so the number of missing messages is unknown.
+    /// Ends a count whose session has ended or moved meanwhile. Its subscriptions may have been
+    /// gone while the log was read, so the number of missing messages is unknown.
     pub(crate) fn finish_as_gap(&self, removals: &Removals) -> Missed {
         Missed {
             has_gap: true,

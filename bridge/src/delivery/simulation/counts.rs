@@ -1,5 +1,5 @@
-//! Imitates the task that counts what sessions lose (`session/unread.rs`). Beginning a count, reading
-//! the log and finishing it are separate steps.
+//! Imitates the task that counts what sessions lose (`session/unread.rs`). Beginning a count,
+//! reading the log and finishing it are separate steps.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::rc::Rc;

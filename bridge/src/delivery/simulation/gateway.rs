@@ -388,7 +388,8 @@ impl Gateway {
         }
     }
 
-    /// Drops the copy of an offline client's session, which the leader has taken over, and loads it.
+    /// Drops the copy of an offline client's session, which the leader has taken over, and loads
+    /// it.
     pub(super) fn reload(&mut self, index: usize) {
         let session = &mut self.sessions[index];
         if session.connection.is_some() || session.settings.is_group {
@@ -418,7 +419,8 @@ impl Gateway {
         }
     }
 
-    /// Loads a session from the log. Its client is known to have the frames before `known_position`.
+    /// Loads a session from the log. Its client is known to have the frames before
+    /// `known_position`.
     fn load(&mut self, index: usize, known_position: u64) {
         let mailbox = self.new_mailbox(self.sessions[index].settings);
         let session = &mut self.sessions[index];

@@ -6,8 +6,8 @@ use edge_site::{LogPosition, TopicId, TopicPartition};
 
 /// The number of MQTT topics. Each has a state, which its newest message sets.
 pub(super) const MQTT_TOPICS: u8 = 4;
-/// The topics of the log. With these ids and at most `MESSAGES_MAX` offsets, no two messages get the
-/// same packet id. The outbox has its own tests for that.
+/// The topics of the log. With these ids and at most `MESSAGES_MAX` offsets, no two messages get
+/// the same packet id. The outbox has its own tests for that.
 pub(super) const TOPICS: [TopicId; 2] = [TopicId::from_u128(97), TopicId::from_u128(2 * 97)];
 const MESSAGES_MAX: usize = 96;
 

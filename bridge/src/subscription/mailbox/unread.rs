@@ -60,8 +60,8 @@ impl Mailbox {
         (!uncounted.topics.is_empty()).then_some(uncounted)
     }
 
-    /// Begins a recount of the backlog. Returns `None` if the mailbox is closed, or if the client is
-    /// connected.
+    /// Begins a recount of the backlog. Returns `None` if the mailbox is closed, or if the client
+    /// is connected.
     pub(crate) fn begin_recount(&self, removals: Uncounted, progress: Progress) -> Option<Recount> {
         let mut contents = self.lock();
         if contents.is_closed {
@@ -70,8 +70,8 @@ impl Mailbox {
         Recount::begin(&mut contents.log, removals, progress, self.is_group())
     }
 
-    /// Applies the result of a recount, and returns what the backlog has lost. Returns `None` if the
-    /// result is outdated.
+    /// Applies the result of a recount, and returns what the backlog has lost. Returns `None` if
+    /// the result is outdated.
     pub(crate) fn finish_recount(&self, recount: Recount, removals: &Removals) -> Option<Missed> {
         let mut contents = self.lock();
         if contents.is_closed {
