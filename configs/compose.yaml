@@ -23,7 +23,7 @@ services:
     container_name: edge-broker
     read_only: true
     environment:
-      EDGE_BROKER_KAFKA__LISTENER__ADVERTISED: "${GATEWAY_HOST:+${GATEWAY_HOST}:9092}"
+      EDGE_BROKER_KAFKA__LISTENER__ADVERTISED: "${GATEWAY_HOST:+${GATEWAY_HOST:-}:9092}"
       # A browser may ask for the dashboard by this name.
       EDGE_BROKER_ADMIN__HOSTS: "${GATEWAY_HOST:-localhost}"
     networks:
