@@ -36,6 +36,9 @@ pub(crate) struct LogCursor {
     pub(crate) is_away: bool,
     /// The number of the last removal of records from the log that the backlog's counts reflect.
     pub(crate) counted_removal: u64,
+    /// Changes whenever a group ceases to be served or watched here. The group keeps its cursor,
+    /// but a count that began earlier cannot find its messages any more.
+    pub(crate) epoch: u32,
     /// The last frame that the session had fully read when it last had to catch up from the log.
     read_to: u64,
     /// Up to this frame, the log may have more messages for the session than its backlog counts.
@@ -101,6 +104,7 @@ impl LogCursor {
             in_flight: None,
             is_away: false,
             counted_removal: 0,
+            epoch: 0,
             read_to: 0,
             inexact_to: 0,
         }
@@ -115,6 +119,11 @@ impl LogCursor {
         self.state = DeliveryState::Noted;
         self.backlog = backlog;
         self.is_away = true;
+    }
+
+    /// Records that the dispatcher is about to stop delivering to this group.
+    pub(crate) fn handle_stop_serving(&mut self) {
+        self.epoch = self.epoch.wrapping_add(1);
     }
 
     /// Puts the frames `from..=to`, which nobody has scanned, in front of the backlog.

@@ -22,6 +22,8 @@ pub(crate) struct Recount {
     removals: Uncounted,
     /// The last removal that was counted for the session before this count.
     counted_before: u64,
+    /// The epoch of the session's cursor when this count began.
+    epoch: u32,
     /// A copy of `head`, without the messages that the log was found to have.
     missing: Head,
     /// The number of messages of newly deleted topics found in spans without an exact count.
@@ -56,6 +58,7 @@ impl Recount {
         let counted_before = std::mem::replace(&mut cursor.counted_removal, removals.removal);
         Some(Recount {
             counted_before,
+            epoch: cursor.epoch,
             ..Recount::new(head, removals, progress, is_group)
         })
     }
@@ -80,6 +83,7 @@ impl Recount {
             is_group,
             removals,
             counted_before: 0,
+            epoch: 0,
             deleted: 0,
         }
     }
@@ -110,6 +114,9 @@ impl Recount {
     /// Corrects the backlog, and returns what it has lost. Returns `None` if the backlog has
     /// changed since the count began, so that it has to be counted again.
     pub(crate) fn finish(self, cursor: &mut LogCursor, removals: &Removals) -> Option<Missed> {
+        if self.epoch != cursor.epoch {
+            return Some(self.finish_as_gap(removals));
+        }
         let missed = self.missed(self.missing.counted() + self.deleted, removals);
         // A client that has returned meanwhile reads on, so its backlog cannot be counted again.
         let is_final = !cursor.backlog.has_open_recount();

@@ -95,7 +95,7 @@ impl SessionStore {
 
     /// Sets a group's backlog to all messages after a checkpoint. If the group was already watched
     /// from that checkpoint, its backlog is complete and counted, and stays as it is.
-    fn load_backlog(&self, group: &Group, checkpoint: &Checkpoint) {
+    pub(super) fn load_backlog(&self, group: &Group, checkpoint: &Checkpoint) {
         if lock(&group.watched).take().as_ref() == Some(checkpoint) {
             return;
         }
@@ -118,15 +118,18 @@ impl SessionStore {
 
     /// Stops delivering messages to a group at this gateway.
     fn stop_serving(&self, group: &Group) {
-        let filter = subscription(&group.filter).filter.filter;
-        let filters = [&filter].into_iter();
-        self.subscriptions.leave(group.mailbox.id, filters);
         let mut known = lock(&self.known);
         let mailbox = &group.mailbox;
         // A new group may have the same name by now.
         if (known.get(&mailbox.client_id)).is_some_and(|one| one.mailbox.id == mailbox.id) {
             known.remove(&mailbox.client_id);
         }
+        drop(known);
+        // A count needs the subscription. None can begin now, and those that have begun must learn
+        // of its end before they miss a message.
+        mailbox.lock().log.handle_stop_serving();
+        let filter = subscription(&group.filter).filter.filter;
+        self.subscriptions.leave(mailbox.id, [&filter].into_iter());
     }
 
     /// Waits until this gateway serves the group. Returns false if no member is connected here any

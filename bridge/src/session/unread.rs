@@ -486,9 +486,18 @@ fn name_of(mailbox: &Mailbox) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::position::acknowledged::Checkpoint;
     use crate::position::backlog::Backlog;
+    use crate::tests::backpressure::soon;
     use crate::tests::client::Door;
     use crate::tests::delivery::ledger;
+
+    /// Lets the log report once that the topic `mqtt` has lost records up to a frame.
+    fn report_removal(door: &Door, to: u64) {
+        let mut removed = HashMap::from([(door.site.topics().get("mqtt").unwrap().id, to)]);
+        let pending = &door.bridge.hub.sessions.unread.pending;
+        lock(pending).watch = Box::new(move || std::mem::take(&mut removed));
+    }
 
     #[test]
     fn a_removal_during_the_first_count_of_a_backlog_is_a_gap() {
@@ -498,20 +507,41 @@ mod tests {
         device.publish("a", "waits");
         let sessions = &door.bridge.hub.sessions;
         let is_away = || lock(&sessions.known)[&b"hmi"[..]].away.is_some();
-        crate::tests::backpressure::soon("the client is away", is_away);
+        soon("the client is away", is_away);
         // A message that is noted during the count would make it begin again.
         let is_noted = || sessions.subscriptions.next_frame() > door.site.committed_index();
-        crate::tests::backpressure::soon("the message is in the backlog", is_noted);
+        soon("the message is in the backlog", is_noted);
         let paused = smol::block_on(sessions.unread.pass.lock());
         let mailbox = lock(&sessions.known)[&b"hmi"[..]].mailbox.clone();
         mailbox.restore(Backlog::unknown(1, door.site.committed_index()));
         sessions.schedule_uncounted();
         let count = sessions.take_due(mailbox.id).unwrap();
-        let mut removed = HashMap::from([(door.site.topics().get("mqtt").unwrap().id, 1)]);
-        lock(&sessions.unread.pending).watch = Box::new(move || std::mem::take(&mut removed));
+        report_removal(&door, 1);
         smol::block_on(sessions.count_all(vec![count]));
         drop(paused);
         let lines = ledger(&door, &mut device, 1);
+        assert_eq!(lines, [(LossCause::SubscriberGap, "mqtt".to_owned(), 1)]);
+    }
+
+    #[test]
+    fn a_job_that_another_gateway_finishes_during_a_count_is_not_counted_as_removed() {
+        let door = Door::open();
+        door.subscribe_and_leave("worker", "$share/workers/jobs", 1);
+        let sessions = &door.bridge.hub.sessions;
+        let group = sessions.group(&Bytes::from_static(b"$share/workers/jobs"));
+        soon("the group has no member", || group.mailbox.is_away());
+        let mut planner = door.client("planner");
+        planner.publish("jobs", "paint");
+        soon("the job waits", || group.mailbox.waiting() == 1);
+        let paused = smol::block_on(sessions.unread.pass.lock());
+        let committed = door.site.committed_index();
+        report_removal(&door, committed);
+        sessions.poll_removals();
+        let count = sessions.take_due(group.mailbox.id).unwrap();
+        sessions.load_backlog(&group, &Checkpoint::new(committed + 1, std::iter::empty()));
+        smol::block_on(sessions.count_all(vec![count]));
+        drop(paused);
+        let lines = ledger(&door, &mut planner, 1);
         assert_eq!(lines, [(LossCause::SubscriberGap, "mqtt".to_owned(), 1)]);
     }
 }
