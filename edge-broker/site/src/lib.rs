@@ -39,6 +39,8 @@ pub use model::append::{
 };
 pub use model::clock::{ClockTrust, Mend, Mends, mended_ms};
 pub use model::committed_frame::{CommittedFrame, LogPosition, Unpacked};
+#[doc(hidden)]
+pub use model::conditions::ConditionJudge;
 pub use model::config::{MemorySettings, SiteConfig, StorageSettings, TopicsSettings};
 pub use model::control::Level;
 pub use model::cursor::{

@@ -15,6 +15,7 @@ pub(crate) mod clock_steps;
 pub(crate) mod collect;
 pub mod commits;
 pub mod committed_frame;
+pub(crate) mod conditions;
 pub mod config;
 pub mod control;
 pub mod coordinated;

@@ -9,6 +9,7 @@ use edge_log::{Recovery, TopicPartition};
 
 use super::CoreConfig;
 use crate::model::age::Moment;
+use crate::model::conditions::ConditionJudge;
 use crate::model::cursor::{CENTRAL, CursorConfig};
 use crate::model::resend::{Selection, Selections};
 use crate::model::{
@@ -27,6 +28,8 @@ pub struct Replica {
     pub has_own_central: bool,
     /// Whether another member has `central`, or `None` while that is unknown.
     pub peer_has_central: Option<bool>,
+    /// Judges the conditions of records, once a door has started.
+    pub judge: Option<Arc<dyn ConditionJudge>>,
     pub store_id: u64,
     /// The id that this store had before it lost data.
     pub previous_id: Option<u64>,
@@ -56,6 +59,7 @@ impl Replica {
         let mut replica = Replica {
             has_own_central: config.site.forwarding,
             peer_has_central: None,
+            judge: None,
             config,
             cursors,
             store_id: recovery.store_id,

@@ -104,6 +104,8 @@ pub(crate) enum Event {
     Config(Arc<crate::model::SiteConfig>),
     /// Whether another member has the uplink `central`.
     PeerCentral(Option<bool>),
+    /// Who judges the conditions of records from now on.
+    Judge(Arc<dyn crate::model::conditions::ConditionJudge>),
     /// A command needs the newest format level. The answer says whether it is being raised.
     LevelNeeded(Sender<bool>),
     /// The gateway is going to stop.

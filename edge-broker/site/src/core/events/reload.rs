@@ -1,6 +1,9 @@
 //! Applies new settings to a running core.
 
+use std::sync::Arc;
+
 use crate::core::{Output, SiteCore};
+use crate::model::conditions::ConditionJudge;
 use crate::model::{Now, SiteConfig};
 
 impl<T> SiteCore<T> {
@@ -18,6 +21,11 @@ impl<T> SiteCore<T> {
         if let Some(leader) = &mut self.leader {
             leader.declare_cursors(&self.replica);
         }
+    }
+
+    /// Sets who judges the conditions of records.
+    pub(crate) fn handle_judge(&mut self, judge: Arc<dyn ConditionJudge>) {
+        self.replica.judge = Some(judge);
     }
 
     /// Records whether another member has the uplink `central` configured.

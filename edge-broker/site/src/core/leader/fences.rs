@@ -5,6 +5,7 @@
 //! a claim, or a step of a QoS 2 exchange, without the session     the request is refused
 //! a QoS 2 record or a will, without the session                   the record is left out
 //! a QoS 2 record whose packet id is not released yet              it is a repeat
+//! a will that the door judges outdated (`conditions`)             the record is left out
 //! ```
 //! A QoS 1 record is never omitted, because it may have been acknowledged from a spool. The rules
 //! are the same as in the replicated state (`clients::epochs`), but are applied to copies of the
@@ -15,6 +16,7 @@ use std::collections::BTreeMap;
 use super::Leader;
 use crate::core::Replica;
 use crate::model::collect::CollectTree;
+use crate::model::conditions::condition_in;
 use crate::model::{AppendRequest, ClientChange, Clients, Control, RETAINED, Refused, Why};
 
 /// The sessions that frames in flight have changed, each with the index of the last such frame.
@@ -130,6 +132,10 @@ impl<T> Leader<T> {
         let Control::Client { client, changes } = entry else {
             return None;
         };
+        if let Some(condition) = condition_in(client) {
+            let judge = replica.judge.as_ref()?;
+            return judge.leaves_out(condition).then_some(Why::Fenced);
+        }
         let clients = self.excerpt(client, frame, replica);
         match *changes.first()? {
             ClientChange::Fence { unless_away } => {
@@ -177,7 +183,9 @@ impl<T> Leader<T> {
         frame: &mut FrameFences,
         replica: &Replica,
     ) {
-        if let Control::Client { client, changes } = entry {
+        if let Control::Client { client, changes } = entry
+            && condition_in(client).is_none()
+        {
             let index = frame.index;
             let clients = self.excerpt(client, frame, replica);
             clients.change_in_epoch(by, client, changes.clone(), index);

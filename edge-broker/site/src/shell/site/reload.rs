@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::Site;
 use super::start::check_uplinks;
+use crate::model::conditions::ConditionJudge;
 use crate::model::{OpenError, SiteConfig};
 use crate::shell::inbox::Event;
 use crate::shell::jobs::Job;
@@ -35,6 +36,13 @@ impl Site {
     #[doc(hidden)]
     pub fn set_peer_central(&self, has_central: Option<bool>) {
         self.shared().inbox.post(Event::PeerCentral(has_central));
+    }
+
+    /// Sets who judges the conditions of records while this gateway leads. The site keeps the judge
+    /// until it stops, so the judge must not hold the site.
+    #[doc(hidden)]
+    pub fn set_condition_judge(&self, judge: Arc<dyn ConditionJudge>) {
+        self.shared().inbox.post(Event::Judge(judge));
     }
 
     /// The settings as they are now, with what [`reload`](Site::reload) has changed.
