@@ -300,6 +300,7 @@ async fn run_housekeeping(hub: Arc<Hub>) {
             door::spawn(send_due_will(hub.clone(), client_id, will)).detach();
         }
         cluster::send_deferred_wills(&hub);
+        publish::discarded::correct_subscribers(&hub);
     }
 }
 

@@ -371,6 +371,8 @@ impl<S: Transport> PendingConnection<S> {
             true => hub.wills.note_added(&client_id),
             false => hub.wills.keep(&client_id, connect.will.as_ref()).await,
         }
+        let (judge, will) = (&hub.wills.judge, connect.will.as_ref());
+        judge.note_connected(&client_id, will, found.mailbox.id);
         hub.clients.welcome(&registered, &found.mailbox);
         drop(accepted.locked);
         let mut opened = found.opened;

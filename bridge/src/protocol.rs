@@ -170,7 +170,9 @@ impl Protocol {
 
     /// Takes the will. Later calls return `None`.
     pub(crate) fn take_will(&mut self) -> Option<Will> {
-        self.session.take_will()
+        let mut will = self.session.take_will()?;
+        will.heard_ms = Some(self.last_packet_ms);
+        Some(will)
     }
 
     /// Frees the state that only future packets and messages would need.

@@ -5,6 +5,7 @@
 //! ```
 
 mod batch;
+pub(crate) mod discarded;
 pub(crate) mod large;
 pub(crate) mod numbered;
 pub(crate) mod presence;
@@ -19,7 +20,7 @@ use door::rights::{Action, Resource};
 use door::{wall_ms, within};
 use edge_site::core::FRAME_BYTES_MAX;
 use edge_site::{
-    AckLevel, AppendRequest, Appended, Items, LossCause, Refused, Ticket, Topic, TopicError,
+    AckLevel, AppendRequest, Appended, Change, Items, LossCause, Refused, Ticket, Topic, TopicError,
 };
 
 use crate::codec::packet::{Publish, QoS, Will};
@@ -28,34 +29,40 @@ use crate::hub::Hub;
 use crate::message::{AsRecord, name};
 use crate::order::OrderGuard;
 use crate::protocol::{RIGHTS, TOPIC_LEVELS_MAX};
-use crate::retained::level_of;
+use crate::retained::{Digest, level_of};
 use crate::router::cause_of;
 
 /// The approximate extra size of a retained record compared with the message's own record.
 const RETAINED_HEADERS_BYTES: usize = 64;
 
-/// Publishes the will of a disconnected client if its user currently has the right to, and then
-/// deletes the stored will. This also applies after a restart and to the wills of another gateway.
+/// Publishes the will of a disconnected client if its user currently has the right to and no birth
+/// has outdated it, and then deletes the stored will. This also applies after a restart and to the
+/// wills of another gateway.
 pub(crate) async fn send_will(hub: &Arc<Hub>, will: Will, client_id: &Bytes) {
     // The will of a connection whose claim is still open may be newer than all that the log knows.
     let unless_away = hub.sessions.claims.claim_of(client_id).is_some();
-    send_will_to(hub, will, client_id, Audience::OfWill { unless_away }).await;
+    send_fenced_will(hub, will, client_id, unless_away).await;
 }
 
 /// Like `send_will`, but for a will that was deferred. Its session may be at another gateway by
 /// now.
 pub(crate) async fn send_deferred_will(hub: &Arc<Hub>, will: Will, client_id: &Bytes) {
-    send_will_to(hub, will, client_id, Audience::OfWill { unless_away: true }).await;
+    send_fenced_will(hub, will, client_id, true).await;
 }
 
-async fn send_will_to(hub: &Arc<Hub>, will: Will, client_id: &Bytes, audience: Audience<'_>) {
+async fn send_fenced_will(hub: &Arc<Hub>, will: Will, client_id: &Bytes, unless_away: bool) {
     let (accounts, id) = (&hub.accounts, String::from_utf8_lossy(client_id));
     let topic = &will.publish.topic;
     let owner = will.owner.as_ref();
-    if accounts.allows(owner, &id, Action::Write, Resource::Topic(topic)) {
-        publish(hub, will.publish, client_id, audience).await;
-    } else {
+    if !accounts.allows(owner, &id, Action::Write, Resource::Topic(topic)) {
         withhold(hub, &will.publish, client_id);
+    } else if !hub.wills.judge.cancels(client_id, &will) {
+        let condition = hub.wills.condition(client_id, &will, &hub.retained);
+        let audience = Audience::OfWill {
+            unless_away,
+            condition: condition.as_deref(),
+        };
+        publish(hub, will.publish, client_id, audience).await;
     }
     hub.wills.keep(client_id, None).await;
 }
@@ -114,8 +121,13 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
             return count_lost_will(hub, &publish, client_id, LossCause::QueueLimit, &what);
         }
     };
-    // A fence keeps out the will of a client that has connected to another gateway since.
-    if let Some(error) = error.filter(|error| *error != TopicError::Refused(Refused::Fenced)) {
+    // The leader keeps out the will of a client that has connected to another gateway since.
+    if error == Some(TopicError::Refused(Refused::Fenced)) {
+        if is_qos_0 && publish.retain {
+            let payload = Digest::of(&publish.payload);
+            hub.retained.index().note_discarded(&publish.topic, payload);
+        }
+    } else if let Some(error) = error {
         let cause = match &error {
             TopicError::Refused(refused) => cause_of(refused),
             _ => LossCause::QueueLimit,
@@ -164,6 +176,8 @@ pub(crate) enum Audience<'a> {
     /// `unless_away`, the will is suppressed only while the client is still connected there.
     OfWill {
         unless_away: bool,
+        /// Lets the leader leave the will out if its client has returned under another id.
+        condition: Option<&'a str>,
     },
     /// All subscribers, for a message from an uplink. The remote broker discards the message once
     /// it is acknowledged, so it must reach at least the disk, whatever its route says.
@@ -200,9 +214,14 @@ pub(crate) async fn submit(
     };
     let bytes = record.bytes();
     let mut request = AppendRequest::records(Vec::new(), level);
-    if let Audience::OfWill { unless_away } = audience {
+    if let Audience::OfWill {
+        unless_away,
+        condition,
+    } = audience
+    {
         let fence = hub.sessions.claims.fence(0, client_id, unless_away);
-        request.changes.extend(fence);
+        let condition = condition.map(|condition| Change::condition(0, condition));
+        request.changes.extend(fence.into_iter().chain(condition));
     }
     let records = 1 + usize::from(publish.retain);
     request.items = Items::with_capacity(records, records * (bytes + RETAINED_HEADERS_BYTES));

@@ -39,7 +39,7 @@ use edge_site::{
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 use smol::channel::{Receiver, Sender};
 
-pub(crate) use self::index::{Found, Moment, PageLimits, Source};
+pub(crate) use self::index::{Digest, Found, Moment, PageLimits, Source};
 use self::index::{PresenceRecord, RetainedIndex, Stamp};
 pub(crate) use self::listing::PAGE;
 pub use self::listing::{RetainedContent, RetainedInfo};
@@ -129,7 +129,8 @@ impl Retained {
 
     /// Applies a committed frame to the index. It is called in log order, before the frame is
     /// delivered. `proposal` is the number of this gateway's proposal in the frame, or 0 for none.
-    pub(crate) fn follow(&self, frame: &CommittedFrame, proposal: u64) {
+    /// Returns the frame's retained records, except those older than their topic's message.
+    pub(crate) fn follow(&self, frame: &CommittedFrame, proposal: u64) -> Vec<Found> {
         let set_back = self.site.set_back();
         if let Some(site_ms) = set_back.monotonic_ms(frame.index, frame.site_time_ms) {
             self.note_site_time(site_ms, false);
@@ -137,7 +138,7 @@ impl Retained {
         let log = self.topic().map(|topic| topic.id);
         let batches = frame.batches.iter();
         let batches = batches.filter(|(partition, _)| Some(partition.topic) == log);
-        let found: Vec<_> = batches
+        let mut found: Vec<_> = batches
             .flat_map(|(_, batch)| decode_records(batch))
             .collect();
         let mut index = self.index();
@@ -151,12 +152,14 @@ impl Retained {
             self.charge(&index);
             self.notify_presence(&index);
         }
+        found.retain(|one| !index.superseded.contains(&one.topic[..]));
         let reached = index.frame;
         drop(index);
         let mut awaited = lock(&self.awaited);
         while let Some(first) = awaited.first_entry().filter(|it| *it.key() <= reached) {
             first.remove();
         }
+        found
     }
 
     fn notify_presence(&self, index: &RetainedIndex) {
@@ -249,6 +252,8 @@ fn decode_records(batch: &RecordBatch) -> Vec<Found> {
             is_exactly_once: message.is_some_and(|message| message.is_exactly_once),
             stored_ms: record.timestamp_ms,
             expiry_s,
+            sender: records.bytes().slice_ref(client.unwrap_or_default()),
+            payload: records.bytes().slice_ref(record.value.unwrap_or_default()),
             payload_bytes: record.value.map_or(0, <[u8]>::len) as u32,
             topic: records.bytes().slice_ref(record.key?),
         })

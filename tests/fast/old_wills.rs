@@ -1,4 +1,4 @@
-//! Wills that a failed gateway has left behind, and clients that return under new ids.
+//! Wills that are published late, and clients that have returned under new ids by then.
 
 use std::time::Duration;
 
@@ -19,6 +19,11 @@ fn patient(mut hello: Hello) -> Hello {
 
 fn node_red(id: &str) -> Hello {
     patient(Hello::v3(id)).will("status/flows", "down", 1, true)
+}
+
+/// Its will differs from that of each other start.
+fn started(id: &str, topic: &str, qos: u8) -> Hello {
+    patient(Hello::v3(id)).will(topic, &format!("down since {id}"), qos, true)
 }
 
 /// Its session lasts for a day, and its will waits for an hour.
@@ -53,6 +58,12 @@ fn wills(gateway: &Gateway, topic: &str) -> usize {
 fn await_will(gateway: &Gateway, topic: &str) {
     wait_until(topic, AGREED, || wills(gateway, topic) > 0);
     std::thread::sleep(Duration::from_millis(500));
+}
+
+#[track_caller]
+fn assert_up(gateway: &Gateway, topic: &str) {
+    let mut reader = gateway.subscriber(&Hello::v3("reader"), topic, 1);
+    reader.expect_message(topic, b"up", true);
 }
 
 fn cancelled(gateway: &Gateway) -> Option<u64> {
@@ -194,4 +205,126 @@ fn after_a_power_cut_of_the_site_the_new_id_may_come_to_another_gateway() {
     }
     await_will(&second, "status/witness");
     assert_eq!(wills(&second, "status/flows"), 0);
+}
+
+#[test]
+fn a_will_with_a_start_time_does_not_overwrite_the_next_start_after_a_power_cut() {
+    needs_uptime!();
+    let machine = Machine::new();
+    let gateway = machine.setup.start();
+    let _before = (
+        witness(&gateway),
+        announce(&gateway, &started("monday", "status/flows", 1)),
+    );
+    let gateway = machine.cut_power(gateway);
+    let _flows = announce(&gateway, &started("tuesday", "status/flows", 1));
+    machine.clocks.pass(GRACE);
+    await_will(&gateway, "status/witness");
+    assert_up(&gateway, "status/flows");
+    assert_eq!(cancelled(&gateway), Some(1));
+}
+
+#[test]
+fn half_open_connections_and_delayed_wills_do_not_overwrite_a_later_birth() {
+    needs_uptime!();
+    let machine = Machine::new();
+    let gateway = machine.setup.start();
+    let half_open = |id, topic, qos| {
+        let mut hello = started(id, topic, qos);
+        hello.keep_alive_s = 60;
+        announce(&gateway, &hello)
+    };
+    drop(announce(&gateway, &delayed("pump-1", "status/pump")));
+    drop(announce(&gateway, &delayed("witness", "status/witness")));
+    let _silent = [
+        half_open("red-1", "status/flows", 1),
+        half_open("", "status/script", 0),
+    ];
+    let _back = [
+        announce(&gateway, &delayed("pump-2", "status/pump")),
+        announce(&gateway, &started("red-2", "status/flows", 1)),
+        announce(&gateway, &started("", "status/script", 0)),
+    ];
+    let mut panel = gateway.subscriber(&patient(Hello::v3("panel")), "status/+", 1);
+    for _ in 0..4 {
+        assert_eq!(panel.receive().1, b"up");
+    }
+    wait_until("the delays begin", AGREED, || {
+        gateway.status()["devices"]["sessions_away"] == 2
+    });
+    machine.clocks.pass(HOUR + GRACE);
+    panel.expect_message("status/witness", b"down", false);
+    wait_until("the cancellations", AGREED, || {
+        cancelled(&gateway) == Some(3)
+    });
+    for topic in ["status/pump", "status/flows", "status/script"] {
+        assert_up(&gateway, topic);
+    }
+}
+
+#[test]
+fn a_will_is_sent_unless_all_signs_say_that_its_client_is_back() {
+    let dir = scratch();
+    let gateway = Gateway::start(dir.path());
+    let password = gateway.add_user("anna", "--publish #");
+    let device = |topic: &str| patient(Hello::v3("")).will(topic, "down", 1, true);
+    let mut others = Vec::new();
+    let mut dying = Vec::new();
+
+    dying.push(announce(&gateway, &device("heard-later")));
+    others.push(announce(&gateway, &device("heard-later")));
+    std::thread::sleep(Duration::from_millis(5));
+    assert!(dying[0].is_alive());
+
+    dying.push(announce(&gateway, &device("other-user")));
+    let of_anna = device("other-user").login("anna", &password);
+    others.push(announce(&gateway, &of_anna));
+
+    dying.push(announce(&gateway, &device("has-left")));
+    announce(&gateway, &device("has-left")).leave();
+
+    dying.push(announce(&gateway, &device("no-birth")));
+    others.push(gateway.connect(&device("no-birth")));
+
+    dying.push(announce(&gateway, &device("no-will")));
+    let mut stranger = gateway.connect(&device("elsewhere"));
+    stranger.retain_acked("no-will", b"up");
+
+    let unretained = patient(Hello::v3("")).will("unretained", "down", 1, false);
+    dying.push(announce(&gateway, &unretained));
+    others.push(announce(&gateway, &unretained));
+
+    drop(dying);
+    for topic in "heard-later other-user has-left no-birth no-will unretained".split(' ') {
+        wait_until(topic, AGREED, || wills(&gateway, topic) == 1);
+    }
+    assert_eq!(cancelled(&gateway), Some(0));
+}
+
+#[test]
+fn a_birth_at_another_gateway_outdates_the_wills_of_a_dead_connection_and_a_failed_gateway() {
+    let network = Network::new();
+    let [first, second, third] = [1, 2, 3].map(|at| network.start(at, "[mqtt]\nwill_after_s = 5"));
+    found([&first, &second, &third]);
+    all_may_fail(&first, 3);
+    let _before = (
+        witness(&third),
+        announce(&third, &started("monday", "status/flows", 1)),
+    );
+    let mut panel = third.subscriber(&Hello::v3("panel"), "status/script", 1);
+    let dead = announce(&third, &started("", "status/script", 0));
+    panel.expect_message("status/script", b"up", false);
+    // The gateways agree on the time only to within a commit.
+    std::thread::sleep(Duration::from_millis(500));
+    let _script = announce(&second, &started("", "status/script", 0));
+    panel.expect_message("status/script", b"up", false);
+    drop(dead);
+    wait_until("the cancellation", AGREED, || cancelled(&third) == Some(1));
+    assert_up(&third, "status/script");
+
+    third.kill9();
+    std::thread::sleep(Duration::from_millis(500));
+    let _flows = announce(&second, &started("tuesday", "status/flows", 1));
+    await_will(&first, "status/witness");
+    assert_up(&first, "status/flows");
 }

@@ -16,6 +16,7 @@ mod islands;
 mod ledger;
 mod links;
 mod moving_address;
+mod old_wills;
 mod plant;
 mod power_cuts;
 mod referees;

@@ -280,6 +280,9 @@ pub struct Will {
     /// The user who set the will, known once the client is logged in. Missing from wills stored by
     /// version 0.2.
     pub owner: Option<door::accounts::Identity>,
+    /// When its connection was last heard, in milliseconds since this gateway started. It is known
+    /// once that connection has ended, and is `None` if that was before the start.
+    pub heard_ms: Option<u64>,
 }
 
 /// PUBLISH, in both directions.

@@ -527,6 +527,9 @@ impl Batch {
         let in_line = || OrderGuard::new(&hub.sequencer.order, hub.monitor.now_ms());
         let number = self.sent.in_line.get_or_insert_with(in_line).number();
         hub.sequencer.begin_retained(publish, client_id, number);
+        // The leader may have to judge an old will by this birth, so it must learn of it soon.
+        let is_birth = hub.wills.judge.note_published(client_id, publish);
+        self.is_awaited |= is_birth && self.request.relaxed && hub.sessions.are_shared();
         self.sent.retained = Some(partition.topic);
         let items = &mut self.request.items;
         items.push(*partition, wall_ms, record.parts());

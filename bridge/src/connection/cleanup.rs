@@ -76,6 +76,7 @@ impl<S> Connection<S> {
         let registered = self.registered.take()?;
         self.give_up_appends();
         let client_id = self.protocol.client_id().clone();
+        self.hub.wills.judge.note_left(&client_id, self.mailbox.id);
         // After a normal DISCONNECT there is no will. Wills are sent even when the gateway shuts
         // down, because the clients may be gone by the time it restarts.
         let will = self.protocol.take_will();

@@ -128,7 +128,8 @@ impl Dispatcher {
                 (hub.subscriptions
                     .start_stored(&hub.site, &hub.retained, frame.index))
                 .await;
-                hub.retained.follow(&frame, proposal);
+                let values = hub.retained.follow(&frame, proposal);
+                hub.wills.follow(&frame, &values, &hub.retained);
                 self.dispatch(hub, &frame, proposal).await;
                 if !needs_records(hub) {
                     frames.skip_pieces();

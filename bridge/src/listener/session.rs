@@ -119,7 +119,11 @@ impl<S: Transport> PendingConnection<S> {
         expiry_s: u32,
     ) -> Result<Option<(ClientLock<'h>, Claimed)>, NoSlot> {
         let (connect, client_id) = (&admitted.connect, &admitted.client_id);
-        if !hub.sessions.are_shared() || connect.client_id.is_empty() && expiry_s == 0 {
+        // A retained will needs a claim under any id. Only that shows whether another gateway has
+        // overwritten the client's status while this one was cut off.
+        let has_status = connect.will.as_ref().is_some_and(|it| it.publish.retain);
+        let is_unknown = connect.client_id.is_empty() && expiry_s == 0 && !has_status;
+        if !hub.sessions.are_shared() || is_unknown {
             return Ok(None);
         }
         let locked = hub.sessions.claims.lock(client_id).await;

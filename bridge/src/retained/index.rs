@@ -27,6 +27,7 @@ use edge_site::TopicId;
 use edge_site::heap::{block_bytes, tree_bytes};
 use edge_site::state::RetainedBy;
 
+pub(crate) use self::spooled::Digest;
 use self::spooled::Spooled;
 pub(crate) use self::stamp::Stamp;
 use crate::message::Message;
@@ -80,6 +81,9 @@ pub(crate) struct RetainedIndex {
     entries: BTreeMap<Box<[u8]>, Entry>,
     /// The newest records that are only in the spool. Each of their topics has an entry.
     spooled: BTreeMap<Box<[u8]>, Spooled>,
+    /// The topics whose subscribers here may have ended on a message that the leader has discarded,
+    /// each with that message's payload. They are taken once a second.
+    discarded: BTreeMap<Box<[u8]>, Digest>,
     /// Memory of the entries.
     pub(super) bytes: usize,
     /// No message expires before this time. `None` means that no message has an expiry.
@@ -167,6 +171,9 @@ pub(crate) struct Found {
     pub(crate) is_exactly_once: bool,
     pub(crate) stored_ms: i64,
     pub(crate) expiry_s: Option<u32>,
+    /// The client id of the publisher. It is empty if the record clears its topic.
+    pub(crate) sender: Bytes,
+    pub(crate) payload: Bytes,
     pub(crate) payload_bytes: u32,
     pub(crate) stamp: Stamp,
     pub(crate) presence: Option<Box<PresenceRecord>>,

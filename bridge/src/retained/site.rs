@@ -35,8 +35,13 @@ impl Retained {
         }
     }
 
+    /// The site time, less the time since this gateway started.
+    pub(crate) fn site_offset_ms(&self) -> i64 {
+        self.site_offset_ms.load(Ordering::Relaxed)
+    }
+
     fn site_ms(&self) -> i64 {
-        self.site_offset_ms.load(Ordering::Relaxed) + self.monitor.now_ms() as i64
+        self.site_offset_ms() + self.monitor.now_ms() as i64
     }
 
     /// The stamp of a message that is published now, if every gateway of a site reads stamps. It

@@ -7,6 +7,7 @@
 //! Otherwise a device that died in the power cut would stay "online" for ever, because only its
 //! will corrects its retained status. Clients reconnect gradually after a power cut, so they get a
 //! grace period. A client that returns under a new client id cancels its old will (see `returns`).
+//! However late a retained will is, it does not overwrite the status of such a client (`births`).
 //!
 //! In a site of several gateways, each is responsible for the wills of its own clients, and the
 //! record names that gateway. If it fails, `cluster` fetches its wills from this module.
@@ -14,8 +15,10 @@
 //! A will is checked against the rights of its user when it is sent. So the sender in its record is
 //! the client id, a NUL and the [`Identity`] of the client. Version 0.2 does not read the sender.
 
+mod births;
 mod cancel;
 mod deferred;
+mod judge;
 mod returns;
 
 use std::collections::{HashMap, HashSet};
@@ -29,6 +32,7 @@ use edge_site::{
     AckLevel, AppendRequest, Held, OnDamage, RecordView, Site, Topic, TopicError, TopicPartition,
 };
 
+use self::judge::Judge;
 use self::returns::Returns;
 use crate::codec::packet::{Publish, PublishProperties, Will};
 use crate::message::{AsRecord, MqttRecord};
@@ -58,6 +62,7 @@ pub(crate) struct Wills {
     site: Site,
     monitor: Arc<Monitor>,
     claims: Arc<Claims>,
+    pub(crate) judge: Arc<Judge>,
     /// The wall clock at the start.
     started_ms: i64,
     /// The end offset of `_wills` at startup.
@@ -94,7 +99,10 @@ struct Snapshot {
 
 impl Wills {
     pub(crate) fn new(site: Site, monitor: Arc<Monitor>, claims: Arc<Claims>) -> Wills {
+        let judge = Arc::new(Judge::new(&site, monitor.clone()));
+        site.set_condition_judge(judge.clone());
         Wills {
+            judge,
             site,
             monitor,
             claims,
@@ -197,6 +205,8 @@ impl Wills {
         let is_alone = self.site.members().list.len() <= 1;
         if !is_reload {
             self.startup_offset.store(self.end(), Ordering::Relaxed);
+            let site_ms = self.site.ask(|state| state.monotonic_time_ms()).await;
+            self.judge.note_start(site_ms.unwrap_or_default());
         }
         let mut ours = self.read(self.startup_offset.load(Ordering::Relaxed)).await;
         ours.wills.retain(|client_id, logged| {
@@ -238,8 +248,10 @@ impl Wills {
         self.await_returns(&theirs);
         self.find_returns(theirs.failed_at, i64::MAX, sessions)
             .await;
+        let heard_ms = Some(self.last_contact_ms(gateway));
         let wills = theirs.wills.into_iter();
-        wills.map(|(id, logged)| (id, logged.will)).collect()
+        let wills = wills.map(|(id, Logged { will, .. })| (id, Will { heard_ms, ..will }));
+        wills.collect()
     }
 
     fn partition(&self) -> Option<TopicPartition> {
@@ -373,6 +385,7 @@ fn from_publish(mut publish: Publish, owner: Option<Identity>) -> (Will, u64) {
             delay_s,
             publish,
             owner,
+            heard_ms: None,
         },
         gateway,
     )
@@ -393,6 +406,7 @@ mod tests {
             let is_empty = properties == PublishProperties::default();
             let will = Will {
                 delay_s: 30,
+                heard_ms: None,
                 owner: Identity::parse("password:anna"),
                 publish: Publish {
                     topic: "state".into(),

@@ -1,7 +1,20 @@
 //! Indexes the retained messages that are only in the spool. Each one shadows its topic's logged
 //! record until it reaches the log itself.
 
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
 use super::{Found, Logged, Moment, RetainedIndex, Source, Stamp, bytes_of};
+
+/// The hash of a payload.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Digest(u64);
+
+impl Digest {
+    pub(crate) fn of(payload: &[u8]) -> Digest {
+        Digest(BuildHasherDefault::<DefaultHasher>::new().hash_one(payload))
+    }
+}
 
 /// The newest record of a topic in the spool.
 pub(super) struct Spooled {
@@ -10,6 +23,7 @@ pub(super) struct Spooled {
     /// False if the record clears its topic.
     is_message: bool,
     stamp: Stamp,
+    payload: Digest,
 }
 
 impl Spooled {
@@ -38,6 +52,7 @@ impl RetainedIndex {
                 since: ahead.map_or(now, |ahead| ahead.since),
                 is_message: found.is_message,
                 stamp: found.stamp,
+                payload: Digest::of(&found.payload),
             };
             let topic = found.topic[..].into();
             if self.spooled.insert(topic, spooled).is_none() {
@@ -72,8 +87,21 @@ impl RetainedIndex {
             .spooled
             .iter()
             .filter(|(_, one)| one.proposal <= proposal);
-        let topics: Vec<_> = discarded.map(|(topic, _)| topic.clone()).collect();
-        topics.iter().for_each(|topic| self.remove_spooled(topic));
+        let discarded = discarded.map(|(topic, one)| (topic.clone(), one.payload));
+        for (topic, payload) in discarded.collect::<Vec<_>>() {
+            self.remove_spooled(&topic);
+            self.note_discarded(&topic, payload);
+        }
+    }
+
+    /// Records that the leader has discarded a retained message that subscribers here have got.
+    pub(crate) fn note_discarded(&mut self, topic: &[u8], payload: Digest) {
+        self.discarded.insert(topic.into(), payload);
+    }
+
+    /// Takes the topics of the messages that were discarded since the last call.
+    pub(crate) fn take_discarded(&mut self) -> BTreeMap<Box<[u8]>, Digest> {
+        std::mem::take(&mut self.discarded)
     }
 
     pub(crate) fn has_spooled(&self) -> bool {

@@ -182,10 +182,15 @@ impl Wills {
         }
     }
 
+    /// When another gateway was last heard from, in milliseconds since this one started.
+    pub(super) fn last_contact_ms(&self, gateway: u64) -> u64 {
+        let silent_ms = self.site.silent_for(gateway).as_millis() as u64;
+        self.monitor.now_ms().saturating_sub(silent_ms)
+    }
+
     /// The end offset of `_wills` when another gateway was last heard from.
     pub(super) fn end_at_last_contact(&self, gateway: u64) -> i64 {
-        let silent_ms = self.site.silent_for(gateway).as_millis() as u64;
-        let heard_ms = self.monitor.now_ms().saturating_sub(silent_ms);
+        let heard_ms = self.last_contact_ms(gateway);
         let ends = &lock(&self.progress).ends;
         let earlier = ends.partition_point(|(at_ms, _)| *at_ms <= heard_ms);
         let sample = ends.get(earlier.saturating_sub(1));

@@ -148,6 +148,7 @@ mod tests {
     fn will(user: &str, payload: &'static str) -> Will {
         Will {
             delay_s: 0,
+            heard_ms: None,
             owner: Identity::parse(&format!("password:{user}")),
             publish: Publish {
                 topic: "state".into(),

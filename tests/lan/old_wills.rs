@@ -1,0 +1,159 @@
+//! Wills around a pulled cable, whose clients return under new ids on the other side of it.
+
+use std::collections::BTreeMap;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use crate::plant::Plant;
+use test_support::gateways::{AGREED, all_may_fail, leads};
+use test_support::lan::Lan;
+use test_support::mqtt::{Client, Hello, Packet};
+use test_support::{proved, wait_until};
+
+/// No leader takes over the sessions of the other gateway within a test.
+const SETTINGS: &str = "[mqtt]\nwill_after_s = 600\n";
+
+/// Longer than the gateways' estimates of the site time differ.
+const LATER: Duration = Duration::from_millis(500);
+
+/// Connects from the gateway's own machine, which its cable does not affect.
+fn connect(plant: &Plant, place: u8, mut hello: Hello) -> Client {
+    hello.keep_alive_s = 0;
+    let connect = || Client::connect(Lan::door(place), &hello);
+    plant.lan.run_at(place, connect)
+}
+
+/// Connects a client with a retained will, and publishes its birth at the same QoS.
+fn announce(plant: &Plant, place: u8, (id, topic, qos): (&str, &str, u8)) -> Client {
+    let mut client = connect(
+        plant,
+        place,
+        Hello::v3(id).will(topic, "offline", qos, true),
+    );
+    client.publish(topic, b"online", qos, true);
+    client.publish_acked("readings", b"1");
+    client
+}
+
+/// A subscriber that remembers the messages of each topic.
+struct Panel {
+    client: Client,
+    got: BTreeMap<String, Vec<String>>,
+}
+
+impl Panel {
+    fn at(plant: &Plant, place: u8) -> Panel {
+        let mut client = connect(plant, place, Hello::v3(""));
+        client.subscribe(&[("status/#", 1)]);
+        let got = BTreeMap::new();
+        Panel { client, got }
+    }
+
+    fn read(&mut self) {
+        let pause = Duration::from_millis(100);
+        while let Ok(packet) = self.client.try_wait(pause, Packet::is_publish) {
+            if let Packet::Publish {
+                topic,
+                payload,
+                qos,
+                id,
+                ..
+            } = packet
+            {
+                (qos == 1).then(|| self.client.ack(0x40, id));
+                let payload = String::from_utf8_lossy(&payload).into_owned();
+                self.got.entry(topic).or_default().push(payload);
+            }
+        }
+    }
+
+    #[track_caller]
+    fn ends_on(&mut self, topic: &str, payload: &str) {
+        let begun = Instant::now();
+        loop {
+            self.read();
+            let last = self.got.get(topic).and_then(|all| all.last());
+            if last.is_some_and(|last| last == payload) {
+                return;
+            }
+            assert!(begun.elapsed() < AGREED / 2, "{topic}: {:?}", self.got);
+        }
+    }
+}
+
+/// A pair, the place of its leader, and the other place.
+fn pair() -> (Plant, u8, u8) {
+    let plant = Plant::new(2, SETTINGS);
+    plant.running().for_each(|(_, one)| all_may_fail(one, 2));
+    let leader = plant.leader();
+    (plant, leader, 3 - leader)
+}
+
+#[test]
+fn a_spooled_will_does_not_overwrite_a_birth_at_the_partner() {
+    let (plant, cut, partner) = pair();
+    let (mut near, mut far) = (Panel::at(&plant, cut), Panel::at(&plant, partner));
+    let old = [
+        ("red-1", "status/early", 1),
+        ("red-2", "status/late", 1),
+        ("", "status/qos0", 0),
+        ("plug", "status/fixed", 0),
+        ("twin-1", "status/twins", 1),
+    ];
+    let new = [
+        ("red-3", "status/early", 1),
+        ("red-4", "status/late", 1),
+        ("", "status/qos0", 0),
+        ("plug", "status/fixed", 0),
+        ("twin-2", "status/twins", 1),
+    ];
+    let [early, late, qos_0, fixed, mut twin] = old.map(|one| announce(&plant, cut, one));
+    plant.lan.set_plugged(cut, false);
+    drop(early);
+    near.ends_on("status/early", "offline");
+    wait_until("the failover", AGREED, || leads(plant.gateway(partner)));
+    let _back = new.map(|one| announce(&plant, partner, one));
+    sleep(LATER);
+    // This one outlives the other's connect, so it is another device.
+    assert!(twin.is_alive());
+    drop((late, qos_0, fixed, twin));
+    old.iter().for_each(|one| near.ends_on(one.1, "offline"));
+
+    plant.lan.set_plugged(cut, true);
+    far.ends_on("status/twins", "offline");
+    plant.wait_until_whole();
+    let mut newcomers = [cut, partner].map(|place| Panel::at(&plant, place));
+    for (_, topic, _) in &new[..4] {
+        near.ends_on(topic, "online");
+        far.read();
+        assert!(!far.got[*topic].contains(&"offline".into()), "{topic}");
+        newcomers
+            .iter_mut()
+            .for_each(|one| one.ends_on(topic, "online"));
+    }
+    near.ends_on("status/twins", "offline");
+    let status = plant.gateway(partner).status();
+    assert_eq!(status["devices"]["wills_cancelled"], 3);
+    proved!("a will from a spool does not overwrite the status of a client with a new id");
+}
+
+#[test]
+fn a_client_without_an_id_at_a_cut_off_gateway_is_made_to_announce_itself_again() {
+    let (plant, leader, cut) = pair();
+    let script = ("", "status/script", 1);
+    let mut far = Panel::at(&plant, leader);
+    let dead = announce(&plant, leader, script);
+    plant.lan.set_plugged(cut, false);
+    let mut stranded = announce(&plant, cut, script);
+    sleep(LATER);
+    drop(dead);
+    far.ends_on(script.1, "offline");
+
+    plant.lan.set_plugged(cut, true);
+    stranded.until_closed(AGREED).unwrap();
+    let _back = announce(&plant, cut, script);
+    for place in [cut, leader] {
+        Panel::at(&plant, place).ends_on(script.1, "online");
+    }
+    far.ends_on(script.1, "online");
+}
