@@ -4,7 +4,8 @@
 //! [`site`] is a site within one process. [`mqtt`] and [`raw_kafka`] are clients of our own,
 //! [`load`] knows what was acknowledged, and [`crowd`] has clients with sessions. [`shim`],
 //! [`recording`] and [`image`] make power cuts, [`clock`] another time, [`relay`] a bad link, and
-//! [`lan`] a network that can be cut. The tests of the doors use this package, so it needs no door.
+//! [`lan`] a network that can be cut. [`control`] judges commands and states. The tests of the
+//! doors use this package, so it needs no door.
 
 #![allow(missing_docs, clippy::unwrap_used, clippy::print_stdout)]
 
@@ -12,6 +13,7 @@ pub mod bridged;
 pub mod burst;
 pub mod clock;
 pub mod commands;
+pub mod control;
 pub mod crowd;
 pub mod gateway;
 pub mod gateways;
