@@ -7,7 +7,8 @@
 //! The gateways are real processes on machines whose clocks the test moves. They have each kind of
 //! uplink, commands, rules and presence, and serve persistent sessions and consumer groups. After
 //! each event the clients do a round of their work, and the oracle judges it. The workers of a
-//! shared subscription have their own oracle in [`queue`], and the rules that publish in [`oven`].
+//! shared subscription have their own oracle in [`queue`], the rules that publish in [`oven`],
+//! and commands, retained states and wills in [`test_support::control`].
 //!
 //! All settings are the defaults, except `mqtt.presence_delay_s`, which is 0, and
 //! `storage.bytes_max` and `storage.slice_bytes`: they are small, so that a backlog spans several
@@ -21,6 +22,7 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+mod cable;
 mod central;
 mod clients;
 mod kafka;

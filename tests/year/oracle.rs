@@ -8,10 +8,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
 use serde_json::Value;
+use test_support::control::{ACKS_STORED_MS, Moment};
 
-use crate::streams::{Reader, Stream};
+use crate::streams::{CONTROL, Reader, Stream};
 
 const MINUTE_MS: i64 = 60_000;
 const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
@@ -25,10 +27,7 @@ const EARLY_MS_MAX: i64 = 2000;
 /// A busy machine may take so long to carry a message that had not expired yet.
 const LATE_MS_MAX: i64 = 2 * MINUTE_MS;
 
-/// A session's acknowledgements reach the log within so much real time, also on a busy machine.
-pub const ACKS_STORED_MS: i64 = 5000;
-
-/// The same holds for an uplink's progress, and for the count of a drop.
+/// An uplink's progress and the count of a drop reach the log as soon as acknowledgements do.
 const PROGRESS_STORED_MS: i64 = ACKS_STORED_MS;
 
 /// A moment by three clocks that no gateway sees.
@@ -577,7 +576,9 @@ impl Line {
         let mut sums = BTreeMap::new();
         let entries = status["ledger"]["entries"].as_array().unwrap().iter();
         // Nobody reads the history of presence, and a full log may take it.
-        for entry in entries.filter(|entry| entry["topic"] != "presence") {
+        // `control` has its own oracle, which allows no loss to a subscriber that stays.
+        let is_judged = |it: &&Value| it["topic"] != "presence" && it["topic"] != CONTROL;
+        for entry in entries.filter(is_judged) {
             let text = |field: &str| entry[field].as_str().unwrap_or_default().to_owned();
             let sum = sums.entry(["cause", "uplink", "topic"].map(text));
             *sum.or_default() += entry["count"].as_u64().unwrap() as usize;
@@ -593,11 +594,30 @@ impl Line {
 }
 
 impl Time {
+    /// The moment at which so much real time has passed besides this skipped time.
+    pub fn after(self, real: Duration) -> Time {
+        let real_ms = real.as_millis() as i64;
+        Time {
+            true_ms: self.true_ms + real_ms,
+            ran_ms: self.ran_ms + real_ms,
+            real_ms,
+        }
+    }
+
     fn earlier_by(self, ms: i64) -> Time {
         Time {
             true_ms: self.true_ms - ms,
             ran_ms: self.ran_ms - ms,
             ..self
+        }
+    }
+}
+
+impl From<Time> for Moment {
+    fn from(time: Time) -> Moment {
+        Moment {
+            true_ms: time.true_ms,
+            real_ms: time.real_ms,
         }
     }
 }

@@ -9,10 +9,10 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
+use test_support::control::ACKS_STORED_MS;
 use test_support::mqtt::{Client, Hello, Packet, SOON, publish, subscribe};
 
 use crate::clients::{connect, persistent};
-use crate::oracle::ACKS_STORED_MS;
 use crate::streams::{number_in, payload};
 
 pub const TOPIC: &str = "jobs";

@@ -1,7 +1,8 @@
 //! The events of a year, drawn from a seed. Pure: the world carries them out.
 //!
 //! Every year has each incident twice: once while the uplinks work, and once in an outage. It
-//! also has each trouble of links and servers once, and twice the gateways' files differ for weeks.
+//! also has each trouble of links and servers once, and each way in which a gateway misses
+//! commands. Twice the gateways' files differ for weeks.
 
 use fastrand::Rng;
 
@@ -39,6 +40,11 @@ pub enum Event {
     Stop(Whom),
     /// All gateways that do not run are started, after a boot where the power was cut.
     Start,
+    /// The gateway that does not run misses commands and pictures. Then it starts, and clients
+    /// come to it at once.
+    ReturnFarBehind(Port),
+    /// The cable of this gateway is out for longer than a keep-alive, and clients change sides.
+    CableOut(Whom),
     /// The gateway that does not run gets a new card, in a machine that has been up for so many
     /// days. A single gateway is restored from a backup, and a member of a site is replaced.
     NewCard(u32),
@@ -74,6 +80,14 @@ pub enum First {
     /// The one that acknowledged the last messages.
     Same,
     Other,
+}
+
+/// The switch port of a gateway that returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Port {
+    Forwards,
+    /// The gateway reaches its site only after clients have subscribed.
+    ForwardsLate,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,6 +151,9 @@ pub fn year(seed: u64) -> Vec<Event> {
     for trouble in [SlowLinks, FlappingLinks, BusyServer, NewServer] {
         episodes.insert(rng.usize(..=episodes.len()), vec![trouble]);
     }
+    for absence in absences(rng) {
+        episodes.insert(rng.usize(..=episodes.len()), absence);
+    }
     episodes.concat()
 }
 
@@ -155,6 +172,17 @@ fn in_outage(rng: &mut Rng, mut incident: Vec<Event>) -> Vec<Event> {
 fn blackout(rng: &mut Rng, first: First) -> Vec<Event> {
     let whom = pick(rng, [Whom::Leader, Whom::Follower]);
     vec![Blackout(whom), hours_to_weeks(rng), PowerReturns(first)]
+}
+
+/// The ways in which a gateway misses commands. The last hour brings the wills that are late.
+fn absences(rng: &mut Rng) -> [Vec<Event>; 3] {
+    let [stopped, rebooted, cut_off] = [(); 3].map(|()| pick(rng, [Whom::Leader, Whom::Follower]));
+    let [at_once, late] = [Port::Forwards, Port::ForwardsLate].map(ReturnFarBehind);
+    [
+        vec![Stop(stopped), at_once, Hours(1)],
+        vec![PowerCut(rebooted), late, Hours(1)],
+        vec![CableOut(cut_off), Hours(1)],
+    ]
 }
 
 /// A gateway whose file lacks an uplink takes over, and leads for longer than the retention.

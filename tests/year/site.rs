@@ -15,7 +15,9 @@ use test_support::presence::PRESENCE;
 use test_support::process::Process;
 use test_support::secret_file;
 
-use crate::streams::Reader;
+use crate::cable::Cable;
+use crate::streams::{CONTROL, Reader};
+use crate::{meter, oven, queue};
 
 /// `storage.bytes_max` of one gateway. The others have up to four times as much.
 pub const LOG_BYTES_MAX: usize = 24 << 20;
@@ -57,7 +59,7 @@ pub struct RefereeMachine {
 }
 
 pub struct Machine {
-    name: String,
+    pub name: String,
     host: String,
     data: PathBuf,
     file: PathBuf,
@@ -65,6 +67,7 @@ pub struct Machine {
     /// The uplink that is left out when its file is written.
     pub missing_uplink: Option<Reader>,
     pub clocks: Clocks,
+    pub cable: Cable,
     pub has_power: bool,
     gateway: Option<Gateway>,
     /// The output of the gateways that have ended.
@@ -101,6 +104,9 @@ impl Site {
                 log_bytes_max: limits[number - 1],
                 missing_uplink: None,
                 clocks: clocks(&name, number),
+                cable: Cable {
+                    marker: folder.join(format!("{name}.unplugged")),
+                },
                 has_power: true,
                 gateway: None,
                 said: Vec::new(),
@@ -143,6 +149,18 @@ impl Site {
         let leads = |it: &Machine| it.runs() && names.iter().all(|name| *name == it.name);
         let place = self.machines.iter().position(leads);
         place.ok_or_else(|| format!("the gateways name these leaders: {names:?}"))
+    }
+
+    /// Whether a gateway other than this one leads.
+    pub fn goes_on_without(&self, absent: usize) -> Result<(), String> {
+        let absent = &self.machines[absent].name;
+        let leads = |it: &Value| it["is_self"] == true && it["leads"] == true;
+        for machine in self.running().filter(|it| it.name != *absent) {
+            if machine.members()?.iter().any(leads) {
+                return Ok(());
+            }
+        }
+        Err(format!("no gateway leads in place of {absent}"))
     }
 
     /// Whether the site would survive the failure of any one gateway.
@@ -290,6 +308,7 @@ impl Site {
                  [[route]]\nfilter = 'notices/#'\ntopic = 'notices'\n\
                  [[route]]\nfilter = 'raw/#'\ntopic = 'raw'\nforward = false\n\
                  [[route]]\nfilter = 'presence/#'\ntopic = 'presence'\nforward = false\n\
+                 [[route]]\nfilter = '{CONTROL}/#'\ntopic = '{CONTROL}'\nforward = false\n\
                  [[rule]]\nname = 'changes'\nfrom = 'raw'\nto = 'changes'\n{keys}\n\
                  deadband = {{ 'payload.value' = 0.5 }}\n"
             );
@@ -298,11 +317,8 @@ impl Site {
                     text += section;
                 }
             }
-            fs::write(
-                &machine.file,
-                text + crate::meter::CONFIG + crate::queue::CONFIG + crate::oven::CONFIG,
-            )
-            .unwrap();
+            text.extend([meter::CONFIG, queue::CONFIG, oven::CONFIG]);
+            fs::write(&machine.file, text).unwrap();
         }
     }
 }
@@ -333,7 +349,8 @@ impl Machine {
         if !std::mem::replace(&mut self.has_power, true) {
             self.clocks.reboot_after(Duration::ZERO);
         }
-        let setup = Setup::on(&self.data).file(&self.file).clock(&self.clocks);
+        let setup = Setup::on(&self.data).file(&self.file);
+        let setup = self.cable.attach(setup).clock(&self.clocks);
         // The package starts it so.
         self.gateway = Some(setup.args(&["--last-good"]).start());
     }

@@ -1,5 +1,8 @@
 //! The traffic of the year: the kinds of messages, and who reads each of them.
 
+/// The topic of the clients of [`test_support::control`], and the first level of their MQTT topics.
+pub const CONTROL: &str = "control";
+
 /// A kind of messages. Each has a topic of its own, by which the ledger names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stream {

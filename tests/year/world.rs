@@ -4,6 +4,7 @@
 //! seconds of that time. A failure prints the seed, the events so far, and each gateway's log.
 
 mod blackout;
+mod switching;
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -14,6 +15,7 @@ use fastrand::Rng;
 use rustix::process::Signal;
 use tempfile::TempDir;
 use test_support::clock::{DAY, HOUR};
+use test_support::control::{Account, Control};
 use test_support::process::Process;
 use test_support::raw_kafka::topics::{creating, new_topic};
 use test_support::{presence, reserved_address, scratch_in_memory};
@@ -27,7 +29,7 @@ use crate::oven::Oven;
 use crate::queue::Queue;
 use crate::schedule::{Event, Uplinks, Whom};
 use crate::site::{LOG_BYTES_MAX, Machine, Settings, Shape, Site};
-use crate::streams::{Reader, Stream};
+use crate::streams::{CONTROL, Reader, Stream};
 
 /// How long the site may take for anything, in real time.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -62,6 +64,7 @@ pub struct World {
     meter: Meter,
     oven: Oven,
     queue: Queue,
+    control: Control,
     /// The first one comes in every round, and the other one now and then.
     sessions: [Session; 2],
     /// The last one comes now and then.
@@ -90,9 +93,15 @@ impl World {
             servers: central.links.each_ref().map(|link| link.address),
             is_varied: false,
         };
+        let site = Site::found(shape, folder.path(), settings, &mut rng);
+        let account = Account {
+            root: CONTROL,
+            login: None,
+        };
         let mut world = World {
             title: format!("{shape:?} with EDGE_SEED={seed}"),
-            site: Site::found(shape, folder.path(), settings, &mut rng),
+            control: Control::new(site.machines[0].mqtt(), account),
+            site,
             rng,
             central,
             oracle: Oracle::new(LOG_BYTES_MAX, shape as usize),
@@ -130,8 +139,10 @@ impl World {
         let (now, real_s) = (self.now(), self.began.elapsed().as_secs_f64());
         self.history
             .push(format!("{real_s:5.1} s, {now}: {event:?}"));
+        self.control.judge.begin_event(self.history.len());
         if let Event::PowerCut(_) | Event::Blackout(_) | Event::Stop(_) = event {
             self.queue.note_restart();
+            self.control.note_fault();
         }
         self.apply(event);
         if let Event::WrongDate(..) | Event::RightDate = event {
@@ -179,12 +190,18 @@ impl World {
         for machine in self.site.running() {
             machine.gateway().assert_no_panic();
         }
+        let violations = self.control.judge.violations().len();
+        assert!(
+            violations == 0,
+            "{violations} commands or states were wrong"
+        );
         let (events, figures) = (self.history.len() - 1, self.oracle.summary());
         format!(
-            "{}: {events} events until {}, {figures}, {oven}, {}",
+            "{}: {events} events until {}, {figures}, {oven}, {}, {} valve commands",
             self.title,
             self.now(),
-            self.queue.summary()
+            self.queue.summary(),
+            self.control.judge.commands()
         )
     }
 
@@ -216,6 +233,8 @@ impl World {
                 let resting = self.site.machines.iter_mut().filter(|it| !it.runs());
                 resting.for_each(Machine::start);
             }
+            Event::ReturnFarBehind(port) => self.return_far_behind(port),
+            Event::CableOut(whom) => self.pull_cable(whom),
             Event::NewCard(uptime_days) => self.site.change_card(DAY * uptime_days),
             Event::Reload => self.vary_settings("reload"),
             Event::KeptTrial => {
@@ -248,12 +267,7 @@ impl World {
     }
 
     fn now(&self) -> Time {
-        let real_ms = self.began.elapsed().as_millis() as i64;
-        Time {
-            true_ms: self.skipped.true_ms + real_ms,
-            ran_ms: self.skipped.ran_ms + real_ms,
-            real_ms,
-        }
+        self.skipped.after(self.began.elapsed())
     }
 
     /// Makes attempts until one succeeds.
@@ -470,6 +484,7 @@ impl World {
     /// The work of the clients after each event. It does not wait for the uplinks.
     fn round(&mut self, has_visitors: bool) {
         self.oracle.weigh_log(self.now());
+        self.connect_control();
         // This one may come before the site has a leader again.
         self.publish(Stream::Telemetry, None);
         let mut kafka = Connection::to(self.any_machine().kafka());
@@ -487,6 +502,7 @@ impl World {
         self.send_everything();
         self.read_on_site(has_visitors);
         self.work_shift(false);
+        self.switch();
         self.audit();
     }
 
@@ -678,6 +694,9 @@ impl Drop for World {
             let (last_words, history) = (last_words.join("\n\n"), self.history.join("\n"));
             let title = &self.title;
             println!("{last_words}\n\nThe year of {title} failed after these events:\n{history}");
+            for violation in self.control.judge.violations() {
+                println!("{title}, at {violation}");
+            }
         }
     }
 }

@@ -37,7 +37,9 @@ impl World {
         let before_referee = self.rng.usize(..count);
         for step in 0..count {
             self.site.machines[(first + step) % count].start();
+            self.connect_control();
             self.publish_and_read(address);
+            self.await_connections();
             if let Some(referee) = &mut self.site.referee
                 && step == before_referee
             {
