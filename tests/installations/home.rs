@@ -4,10 +4,12 @@
 //! devices ◀──▶ gateway ──relay──▶ InfluxDB
 //!                 ▲──────relay──▶ Mosquitto ◀──▶ phone
 //! ```
-//! [`setup`] follows the guide, [`devices`] publish all the time, and [`house`] has the faults and
-//! the judgement. Each run has a network of its own, where the usual ports are free.
+//! [`setup`] follows the guide, [`devices`] publish all the time, [`flows`] come and go with their
+//! commands and states, and [`house`] has the faults and the judgement. Each run has a network of
+//! its own, where the usual ports are free.
 
 mod devices;
+mod flows;
 mod house;
 mod setup;
 
@@ -55,10 +57,11 @@ fn a_home_goes_through_each_fault_once() {
         Fault::EditedRule,
         Fault::PowerCut,
         Fault::Outage,
+        Fault::CableOut,
         Fault::Firmware { boards: 6 },
         Fault::NewCard,
     ]);
-    proved!("the guide of Home works as printed, and {readings} readings outlive five faults");
+    proved!("the guide of Home works as printed, and {readings} readings outlive six faults");
 }
 
 #[test]
@@ -70,6 +73,7 @@ fn homes_go_through_their_faults_in_drawn_orders() {
         Fault::PowerCut,
         Fault::Outage,
         Fault::PowerCutInOutage,
+        Fault::CableOut,
         Fault::Firmware { boards: 50 },
         Fault::NewCard,
     ];
@@ -83,5 +87,5 @@ fn homes_go_through_their_faults_in_drawn_orders() {
             thread.spawn_scoped(scope, run).unwrap();
         }
     });
-    proved!("{count} homes lose nothing in drawn orders of seven faults");
+    proved!("{count} homes lose nothing in drawn orders of eight faults");
 }

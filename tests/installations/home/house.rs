@@ -14,6 +14,7 @@ use test_support::relay::Relay;
 use test_support::{assert_contains, picture, wait_until};
 
 use super::devices::Devices;
+use super::flows::Flows;
 use super::setup::{Installation, PLACE};
 use crate::owner::{self, Guarantee, sees};
 
@@ -38,6 +39,8 @@ pub enum Fault {
     Outage,
     PowerCutInOutage,
     PowerCut,
+    /// Some clients are cut off for longer than their keep-alive.
+    CableOut,
     EditedRule,
     Firmware {
         boards: usize,
@@ -50,6 +53,7 @@ type Messages = BTreeMap<String, Vec<String>>;
 
 pub struct House {
     devices: Arc<Mutex<Devices>>,
+    flows: Flows,
     phone: Process,
     /// The commands that people and rules had reason to give.
     commands: Messages,
@@ -67,6 +71,7 @@ impl House {
         let logins = installation.set_up_gateway();
         let phone = installation.watch_on_phone();
         let mut house = House {
+            flows: Flows::new(&logins),
             devices: Devices::start(logins),
             phone,
             commands: Messages::new(),
@@ -80,6 +85,7 @@ impl House {
         note(&mut house.commands, HEATING, "ON");
         house.expect_command(FAN, "ON");
         house.cool_oven();
+        house.flows.judge(&house.installation.clocks);
         house.judge();
         house
     }
@@ -92,11 +98,14 @@ impl House {
             Fault::Outage => self.outage(false),
             Fault::PowerCutInOutage => self.outage(true),
             Fault::PowerCut => self.cut_power(),
+            Fault::CableOut => self.flows.pull_cable(&self.installation.clocks),
             Fault::EditedRule => self.edit_rule(),
             Fault::Firmware { boards } => self.send_firmware(boards),
             Fault::NewCard => self.move_to_new_card(),
         }
+        // An evening outlasts the two minutes for which the wills wait after a start.
         self.spend_evening();
+        self.flows.judge(&self.installation.clocks);
         self.judge();
     }
 
@@ -198,12 +207,14 @@ impl House {
 
     fn cut_power(&mut self) {
         self.devices().expect_stop = true;
+        self.flows.note_fault();
         // The cut is to fall into any part of a round.
         std::thread::sleep(Duration::from_millis(fastrand::u64(..300)));
         self.installation.gateway.gateway = None;
         self.installation.clocks.reboot_after(HOUR);
         self.installation.gateway.start();
         self.devices().connect();
+        self.flows.judge(&self.installation.clocks);
         self.await_rounds(2);
     }
 
@@ -252,11 +263,13 @@ impl House {
 
     fn move_to_new_card(&mut self) {
         self.devices().expect_stop = true;
+        self.flows.note_fault();
         self.installation.gateway.follow("edge-broker backup");
         self.installation.clocks.reboot_after(HOUR);
         self.installation.insert_new_card();
         self.installation.gateway.follow("edge-broker restore");
         self.devices().connect();
+        self.flows.judge(&self.installation.clocks);
         self.await_rounds(2);
     }
 
