@@ -14,14 +14,16 @@ mod signatures;
 
 use rustdoc::Libraries;
 
-/// The commits of the versions 0.2.0 to 0.6.0.
+/// The commits of the versions 0.2.0 to 0.7.0.
 ///
 /// The last one does not stand for those before it: a type that has become a struct of settings
 /// since, or a stored enum, may grow against the last release but not against an earlier one.
-const RELEASED: [&str; 5] = ["03b1873", "73b519c", "665590da", "68e5f4f5", "2cf190c8"];
+const RELEASED: [&str; 6] = [
+    "03b1873", "73b519c", "665590da", "68e5f4f5", "2cf190c8", "686cd9ac",
+];
 
 /// The public items that users need and that the last release lacks. Each has to stay for good.
-const ADDITIONS: &[&str] = &["bridge::MqttConfig::withhold_copies"];
+const ADDITIONS: &[&str] = &[];
 
 #[test]
 fn no_library_breaks_its_users_or_grows_unnoticed() {
