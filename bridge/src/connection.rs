@@ -23,6 +23,7 @@ mod close;
 mod logs;
 mod memory;
 mod outbound;
+mod precedence;
 mod rate_limit;
 mod reload;
 mod retained;
@@ -47,6 +48,7 @@ use self::backpressure::Permits;
 use self::batcher::{Batch, Batcher, Sent};
 use self::blocked::{Blocked, BlockedAppend, is_delivery_ack};
 pub(crate) use self::memory::footprint;
+use self::precedence::Precedence;
 use self::rate_limit::RateLimits;
 pub(crate) use self::reload::{ListenerPolicy, Origin};
 use self::retained::RetainedStream;
@@ -119,6 +121,8 @@ pub(crate) struct Connection<S> {
     retained: RetainedStream,
     /// Live messages delivered since the last retained one.
     live_in_a_row: u32,
+    /// Set while retained messages wait for older ones, or go ahead of later ones.
+    precedence: Option<Box<Precedence>>,
     rate_limits: Option<Box<RateLimits>>,
     /// The quota throttle, which is created when the client first publishes under a quota.
     throttle: Option<Box<Throttle>>,
@@ -211,6 +215,7 @@ impl<S: Transport> Connection<S> {
             spool: None,
             retained: RetainedStream::default(),
             live_in_a_row: 0,
+            precedence: None,
             rate_limits: None,
             throttle: None,
             takeover: None,

@@ -53,6 +53,7 @@ mod quotas;
 mod reconnects;
 mod refusals;
 mod restarts;
+mod returning;
 mod rights;
 mod rollback;
 mod rule_payloads;

@@ -61,3 +61,29 @@ fn a_subscriber_ends_on_the_last_message_of_the_log() {
     let rest = until_end(&mut Client::resume(second.mqtt(), &kept).0);
     assert!(rest.last().is_none_or(|it| it == "closed"), "{rest:?}");
 }
+
+#[test]
+fn a_retained_state_follows_the_spooled_messages_that_wait_for_a_session() {
+    let network = Network::new();
+    let (first, second) = network.pair("");
+    let kept = Hello::v3("panel").persistent();
+    second.subscriber(&kept, "line/#", 1).leave();
+    let mut device = second.connect(&Hello::v3("device"));
+    device.retain_acked("creates/the/topics", b"x");
+    first.kill9();
+    second.kill9();
+
+    let second = network.start(2, "");
+    let mut device = second.connect(&Hello::v3("device"));
+    for _ in 0..300 {
+        device.publish("line/count", b"1", 1, false);
+    }
+    device.retain_acked("line/state", b"Offline");
+    let mut witness = subscriber(&second, "witness", "line/state");
+    device.publish("line/state", b"Online", 0, true);
+    while witness.receive().1 != b"Online" {}
+    let mut panel = second.subscriber(&kept, "line/#", 1);
+    (0..300).for_each(|_| panel.expect_message("line/count", b"1", false));
+    panel.expect_message("line/state", b"Offline", false);
+    panel.expect_message("line/state", b"Online", true);
+}

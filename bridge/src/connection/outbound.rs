@@ -42,11 +42,17 @@ impl<S: Transport> Connection<S> {
                 hub.sys.greet(&self.mailbox, subscription);
             }
             if subscription.wants_retained() {
-                let client_id = self.protocol.client_id();
-                self.retained.add(subscription, client_id, moment);
-                self.protocol.begin_retained(subscription, moment.frame);
+                self.send_retained(subscription, moment);
             }
         }
+    }
+
+    /// Queues the messages that were retained at `moment` and match a subscription.
+    pub(super) fn send_retained(&mut self, subscription: &Subscription, moment: Moment) {
+        let client_id = self.protocol.client_id();
+        self.retained.add(subscription, client_id, moment);
+        self.protocol.begin_retained(subscription, moment.frame);
+        self.send_older_first(subscription, moment.frame);
     }
 
     /// Resumes a session by rejoining its shared subscriptions and queueing the retained messages
@@ -63,6 +69,9 @@ impl<S: Transport> Connection<S> {
                 false => Moment::after(*since),
             };
             self.retained.add(subscription, &session.client_id, moment);
+        }
+        if let Some(last) = session.wants_retained.iter().map(|one| one.1).max() {
+            self.resume_precedence(last);
         }
     }
 
@@ -171,6 +180,7 @@ impl<S: Transport> Connection<S> {
             if !contents.is_repeat(&mail, &self.hub.spool) {
                 self.deliver_live_one(mail);
             }
+            self.note_dequeued(contents);
             progress = true;
         }
         contents.count_queue();
@@ -188,10 +198,11 @@ impl<S: Transport> Connection<S> {
         found.into_iter().chain(self.protocol.cursor()).min()
     }
 
-    /// Whether a live message may be sent next. Waiting retained messages get a fair share of the
-    /// in-flight window and the transmit buffer.
+    /// Whether a live message may be sent next. Unless one kind has precedence, waiting retained
+    /// messages get a fair share of the in-flight window and the transmit buffer.
     fn is_live_turn(&self) -> bool {
-        self.live_in_a_row < LIVE_IN_A_ROW_MAX || !self.may_send_retained()
+        let has_share = self.live_in_a_row < LIVE_IN_A_ROW_MAX || !self.may_send_retained();
+        has_share && !self.has_retained_first()
     }
 
     fn deliver_live_one(&mut self, mail: Delivery) {
@@ -201,7 +212,7 @@ impl<S: Transport> Connection<S> {
 
     pub(super) fn may_send_retained(&self) -> bool {
         let next = self.retained.next_qos();
-        next.is_some_and(|qos| self.protocol.can_send(qos)) && !self.retained.is_empty()
+        next.is_some_and(|qos| self.protocol.can_send(qos)) && !self.has_older_first()
     }
 
     fn deliver(&mut self, mut mail: Delivery) {
@@ -300,7 +311,7 @@ impl<S: Transport> Connection<S> {
             let filters = || session.filters();
             match catch_up.poll_next(hub, &self.mailbox, cursor, may_want, filters, cx) {
                 Poll::Pending => break,
-                Poll::Ready(CatchUpStep::Delivery(mail)) => self.deliver_live_one(mail),
+                Poll::Ready(CatchUpStep::Delivery(mail)) => self.deliver_found(mail),
                 Poll::Ready(CatchUpStep::Live) => {
                     self.catch_up = None;
                     self.protocol.handle_caught_up();
@@ -325,6 +336,16 @@ impl<S: Transport> Connection<S> {
             progress = true;
         }
         progress
+    }
+
+    /// Delivers a message of the catch-up, unless retained messages may have to come before it.
+    fn deliver_found(&mut self, mail: Delivery) {
+        if self.note_found(&mail)
+            && let Some(catch_up) = &mut self.catch_up
+        {
+            return catch_up.put_back(mail);
+        }
+        self.deliver_live_one(mail);
     }
 
     /// Advances the spool reader by one step, and delivers the messages it has found.
@@ -353,6 +374,7 @@ impl<S: Transport> Connection<S> {
     }
 
     pub(super) fn poll_retained(&mut self, cx: &mut Context) -> bool {
+        self.lock_and_check_older();
         let held_back = !self.is_live_turn();
         for _ in 0..RETAINED_IN_A_ROW_MAX {
             if !self.may_send_retained() {
@@ -360,16 +382,20 @@ impl<S: Transport> Connection<S> {
             }
             self.live_in_a_row = 0;
             match self.retained.poll_next(&self.hub, self.mailbox.id, cx) {
-                // Live messages continue while the retained one is being read.
-                Poll::Pending => return held_back,
-                Poll::Ready(Some(mail)) => self.deliver(mail),
+                // Live messages may continue while the retained one is being read.
+                Poll::Pending => return held_back && self.is_live_turn(),
+                Poll::Ready(Some(mail)) => {
+                    self.note_retained_sent();
+                    self.deliver(mail);
+                }
                 Poll::Ready(None) => {}
             }
         }
         if self.retained.is_empty() {
+            self.precedence = None;
             self.note_retained();
         }
-        held_back || self.may_send_retained()
+        (held_back && self.is_live_turn()) || self.may_send_retained()
     }
 }
 

@@ -87,6 +87,12 @@ impl RetainedStream {
         self.current.is_none() && self.subscriptions.is_empty()
     }
 
+    /// Whether the stream waits for the dispatcher or for memory, which can take long.
+    pub(crate) fn is_stalled(&self) -> bool {
+        let awaits_dispatcher = self.reading.is_some() && self.wanted.is_empty();
+        awaits_dispatcher || self.admission.is_waiting()
+    }
+
     /// The maximum QoS of the next message, or `None` if no lookup is pending.
     pub(crate) fn next_qos(&self) -> Option<QoS> {
         let next = self.current.as_ref();

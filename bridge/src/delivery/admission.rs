@@ -64,6 +64,11 @@ impl Admission {
         Poll::Ready(())
     }
 
+    /// Whether a message waits for memory.
+    pub(crate) fn is_waiting(&self) -> bool {
+        matches!(self.0.as_deref(), Some(State::Waiting { .. }))
+    }
+
     /// Gives up the reservation, because its message is no longer wanted or no longer there.
     pub(crate) fn cancel(&mut self) {
         self.0 = None;

@@ -273,6 +273,12 @@ impl CatchUp {
         self.found.push_back(delivery);
     }
 
+    /// Takes back the delivery that was returned last, so that it is returned again.
+    pub(crate) fn put_back(&mut self, delivery: Delivery) {
+        self.found_bytes += delivery.own_bytes();
+        self.found.push_front(delivery);
+    }
+
     fn take_found(&mut self) -> Option<Delivery> {
         let delivery = self.found.pop_front()?;
         self.found_bytes -= delivery.own_bytes();

@@ -33,6 +33,8 @@ pub(crate) struct SpoolReader {
     ahead: Proposals,
     read_to: u64,
     current: Option<Current>,
+    /// The number of the proposal that was taken last.
+    taken: u64,
     /// Deliveries from the current proposal that have not been returned yet.
     found: VecDeque<Delivery>,
     pause: Option<smol::Timer>,
@@ -52,6 +54,11 @@ impl SpoolReader {
     /// Whether a reader is in the middle of a proposal, so that nothing else may be delivered.
     pub(crate) fn is_delivering(slot: Option<&SpoolReader>) -> bool {
         slot.is_some_and(|reader| reader.current.is_some() || !reader.found.is_empty())
+    }
+
+    /// The number of the proposal that the reader is in the middle of.
+    pub(crate) fn proposal(&self) -> Option<u64> {
+        SpoolReader::is_delivering(Some(self)).then_some(self.taken)
     }
 
     /// Keeps a reader in the slot for as long as the spool has something for its session.
@@ -156,6 +163,7 @@ impl SpoolReader {
         } else if !has_all_frames {
             self.pause = Some(smol::Timer::after(DISPATCH_POLL));
         } else if let Some(proposal) = self.ahead.pop_front_if(|first| first.number == number) {
+            self.taken = number;
             self.current = Some(Current::new(
                 proposal,
                 contents.take_spooled(number, logged),

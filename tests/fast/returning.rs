@@ -1,0 +1,76 @@
+//! A persistent subscriber returns to waiting messages, and to retained ones that it lacks.
+
+use test_support::gateway::Gateway;
+use test_support::mqtt::{Client, Hello, Packet};
+
+const STATE: &str = "line/1/state";
+const COUNT: &str = "line/1/count";
+
+fn panel() -> Hello {
+    Hello::v3("panel").persistent()
+}
+
+/// Publishes the numbers below `count` at QoS 1, fifty at a time.
+fn publish_counts(device: &mut Client, topic: &str, count: usize) {
+    for first in (0..count).step_by(50) {
+        let numbers = first..count.min(first + 50);
+        for number in numbers.clone() {
+            device.publish(topic, number.to_string().as_bytes(), 1, false);
+        }
+        numbers.for_each(|_| assert_eq!(device.puback().1, 0));
+    }
+}
+
+/// Lets 1,000 counts and `Offline` wait for the panel, while `Online` is retained at QoS 0.
+fn gateway_with_a_missed_state() -> (Gateway, Client) {
+    let gateway = Gateway::fresh();
+    gateway.subscriber(&panel(), "line/#", 1).leave();
+    let mut device = gateway.connect(&Hello::v3("device"));
+    publish_counts(&mut device, COUNT, 1000);
+    device.retain_acked(STATE, b"Offline");
+    let mut witness = gateway.subscriber(&Hello::v3("witness"), STATE, 0);
+    device.publish(STATE, b"Online", 0, true);
+    while witness.receive().1 != b"Online" {}
+    (gateway, device)
+}
+
+/// The next payload, which is acknowledged.
+fn next_payload(client: &mut Client) -> String {
+    String::from_utf8(client.receive().1).unwrap()
+}
+
+fn expect_counts_and_both_states(client: &mut Client) {
+    for number in 0..1000 {
+        assert_eq!(next_payload(client), number.to_string());
+    }
+    client.expect_message(STATE, b"Offline", false);
+    client.expect_message(STATE, b"Online", true);
+}
+
+#[test]
+fn a_retained_state_comes_between_the_backlog_and_later_messages() {
+    for filter in ["line/#", "line/+/state"] {
+        let (gateway, mut device) = gateway_with_a_missed_state();
+        let mut client = gateway.subscriber(&panel(), filter, 1);
+        // The panel stays behind, so a state that waited for an idle moment would come last.
+        device.publish(STATE, b"Busy", 0, false);
+        publish_counts(&mut device, COUNT, 300);
+        expect_counts_and_both_states(&mut client);
+        client.expect_message(STATE, b"Busy", false);
+        for number in 0..300 {
+            assert_eq!(next_payload(&mut client), number.to_string());
+        }
+    }
+}
+
+#[test]
+fn a_retained_state_follows_the_backlog_also_in_a_later_connection() {
+    let (gateway, mut device) = gateway_with_a_missed_state();
+    let mut client = gateway.subscriber(&panel(), "line/#", 1);
+    client.wait(Packet::is_publish);
+    client.leave();
+    device.publish_acked(STATE, b"Busy");
+    let mut client = gateway.connect(&panel());
+    expect_counts_and_both_states(&mut client);
+    client.expect_message(STATE, b"Busy", false);
+}
