@@ -41,7 +41,8 @@ pub(crate) use self::quota::MEMORY_BYTES_MAX;
 use self::quota::Quota;
 use self::refusals::Refusals;
 pub(crate) use self::session_state::{
-    GROUP_QOS, GROUP_WINDOW, Mark, Receipt, Sending, Session, Subscription, text_bytes, will_bytes,
+    GROUP_QOS, GROUP_WINDOW, Mark, Receipt, RetainedRest, Sending, Session, Subscription,
+    WantedRetained, text_bytes, will_bytes,
 };
 use crate::codec::encode_for;
 use crate::codec::packet::{Limit, Packet, Publish, QoS, Reason, Reply, Version, Violation, Will};

@@ -1,5 +1,7 @@
 //! A persistent subscriber returns to waiting messages, and to retained ones that it lacks.
 
+use std::collections::BTreeSet;
+
 use test_support::gateway::Gateway;
 use test_support::mqtt::{Client, Hello, Packet};
 
@@ -73,4 +75,48 @@ fn a_retained_state_follows_the_backlog_also_in_a_later_connection() {
     let mut client = gateway.connect(&panel());
     expect_counts_and_both_states(&mut client);
     client.expect_message(STATE, b"Busy", false);
+}
+
+fn gateway_with_retained(count: usize) -> Gateway {
+    let gateway = Gateway::fresh();
+    let mut device = gateway.connect(&Hello::v3("device"));
+    // The order of the log differs from that of the topics.
+    for number in (0..count).rev() {
+        device.publish(&format!("set/{}/{number}", number % 2), b"on", 1, true);
+    }
+    (0..count).for_each(|_| assert_eq!(device.puback().1, 0));
+    gateway
+}
+
+/// Acknowledges so many messages and leaves. Returns their topics.
+fn take_and_leave(mut client: Client, count: usize) -> Vec<String> {
+    let topics = (0..count).map(|_| client.receive().0).collect();
+    client.leave();
+    topics
+}
+
+#[test]
+fn retained_messages_go_on_where_the_last_connection_ended() {
+    // The second case has several pages, and more messages than the window.
+    for (count, each) in [(20, 5), (1500, 150)] {
+        let gateway = gateway_with_retained(count);
+        let mut client = gateway.connect(&panel());
+        client.subscribe(&[("set/0/+", 1), ("set/1/+", 1)]);
+        let mut topics = BTreeSet::new();
+        for _ in 0..count / each {
+            topics.extend(take_and_leave(client, each));
+            client = gateway.connect(&panel());
+        }
+        assert_eq!(topics.len(), count);
+        gateway.publish_each(&Hello::v3("device"), "set/0/end", ["end".to_owned()]);
+        client.expect_message("set/0/end", b"end", false);
+    }
+}
+
+#[test]
+fn a_client_that_subscribes_in_each_short_connection_gets_all_retained_messages() {
+    let gateway = gateway_with_retained(20);
+    let visit = |_| take_and_leave(gateway.subscriber(&panel(), "set/#", 1), 5);
+    let topics: BTreeSet<_> = (0..4).flat_map(visit).collect();
+    assert_eq!(topics.len(), 20);
 }

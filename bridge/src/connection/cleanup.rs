@@ -109,14 +109,16 @@ impl<S> Connection<S> {
             frames,
             passed: catch_up.map_or(0, |catch_up| catch_up.passed()),
         };
-        (self.retained, self.spool) = Default::default();
+        self.spool = None;
         for subscription in &self.protocol.session().shared {
             let filter = &subscription.filter.filter;
             crate::delivery::shared::leave(&self.hub, filter, self.mailbox.id);
         }
+        let mut session = self.protocol.take_session();
+        std::mem::take(&mut self.retained).park(&mut session);
         Some(Box::new(PersistentSession {
             pending_acks: self.protocol.take_pending_acks(),
-            session: self.protocol.take_session(),
+            session,
             mailbox: self.mailbox.clone(),
             taken,
         }))

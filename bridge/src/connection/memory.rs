@@ -19,7 +19,8 @@
 //! | QoS 2 packet ids that await its PUBREL | 65,535 | as stored state |
 //!
 //! 1. Acknowledgements can grow the buffer up to `TRANSMIT_BYTES_MAX` and one message.
-//! 2. The first message of a read is held even if it is larger than that.
+//! 2. The first message of a read is held even if it is larger than that. A persistent session
+//!    also holds the topics of up to two windows of messages that were sent.
 //! 3. An entry with a long MQTT topic or key is not cached, and is held only while it is in use.
 //!
 //! The parts marked "yes" count towards the doors' buffers. As those fill up, first clients wait,

@@ -6,13 +6,14 @@ use std::task::{Context, Poll};
 use edge_site::LossCause;
 use edge_site::state::ClientChange;
 
+use super::retained::RetainedStream;
 use super::{Connection, Polled, Transport};
 use crate::codec::packet::{Limit, Reason, Version};
 use crate::codec::text::is_accepted;
 use crate::delivery::catch_up::{CatchUp, CatchUpStep, SpoolReader};
 use crate::delivery::shared;
 use crate::message::{Delivery, Message, name};
-use crate::protocol::{Close, Subscription, TooLarge};
+use crate::protocol::{Close, Subscription, TooLarge, WantedRetained};
 use crate::retained::Moment;
 use crate::session::clients::Signal;
 use crate::subscription::mailbox::Contents;
@@ -58,26 +59,26 @@ impl<S: Transport> Connection<S> {
     /// Resumes a session by rejoining its shared subscriptions and queueing the retained messages
     /// that the client has not received yet.
     pub(super) fn resume(&mut self) {
+        let rests = self.protocol.take_retained_rests();
         let session = self.protocol.session();
         for subscription in &session.shared {
             shared::join(&self.hub, &self.mailbox, subscription, &self.protocol);
         }
-        for (subscription, since) in &session.wants_retained {
-            let moment = match self.hub.spool.is_ahead() {
-                // It is unknown which spooled messages were already retained at that point.
-                true => Moment::before_next(*since),
-                false => Moment::after(*since),
-            };
-            self.retained.add(subscription, &session.client_id, moment);
-        }
-        if let Some(last) = session.wants_retained.iter().map(|one| one.1).max() {
+        let moment_of = |since| match self.hub.spool.is_ahead() {
+            // It is unknown which spooled messages were already retained at that point.
+            true => Moment::before_next(since),
+            false => Moment::after(since),
+        };
+        self.retained = RetainedStream::resume(session, rests, moment_of);
+        if let Some(last) = session.wants_retained.iter().map(|one| one.since).max() {
             self.resume_precedence(last);
         }
     }
 
     /// Records in the log that the client has its retained messages.
     fn note_retained(&mut self) {
-        for (subscription, _) in self.protocol.take_retained_done() {
+        for WantedRetained { subscription, .. } in self.protocol.take_retained_done() {
+            self.retained.forget_sent();
             let client = String::from_utf8_lossy(self.protocol.client_id());
             let filter = String::from_utf8_lossy(&subscription.filter.filter).into_owned();
             let change = ClientChange::HasRetained(filter);
@@ -385,6 +386,7 @@ impl<S: Transport> Connection<S> {
                 // Live messages may continue while the retained one is being read.
                 Poll::Pending => return held_back && self.is_live_turn(),
                 Poll::Ready(Some(mail)) => {
+                    self.retained.note_sent(&mail, self.protocol.session());
                     self.note_retained_sent();
                     self.deliver(mail);
                 }

@@ -4,6 +4,8 @@
 //! nothing holds only one page of topics and the result of one read. A filter that matches nothing
 //! scans the whole index, so the scan yields periodically to other connections.
 
+mod rest;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
@@ -14,6 +16,7 @@ use bytes::Bytes;
 use edge_site::{LogPosition, ReadError, RecordBatch, TopicId, TopicPartition};
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 
+use self::rest::Sent;
 use crate::codec::packet::QoS;
 use crate::delivery::admission::Admission;
 use crate::hub::Hub;
@@ -36,6 +39,8 @@ enum Read {
 pub(crate) struct RetainedStream {
     /// The pending lookups, keyed by filter so that there is at most one per subscription.
     subscriptions: BTreeMap<Bytes, Lookup>,
+    /// The lookups that an earlier connection began, which come first.
+    resumed: VecDeque<Lookup>,
     current: Option<Lookup>,
     /// The undelivered entries of the current lookup's page.
     wanted: VecDeque<Wanted>,
@@ -46,6 +51,8 @@ pub(crate) struct RetainedStream {
     /// A read for the first entry in `wanted`, or a wait for the dispatcher to catch up.
     reading: Option<Reading>,
     admission: Admission,
+    /// The messages that the client of a persistent session may not have acknowledged yet.
+    sent: Sent,
 }
 
 /// A subscription whose retained messages are not all found yet.
@@ -58,6 +65,8 @@ struct Lookup {
     after: Option<Bytes>,
     /// Whether the current page is the last.
     is_last: bool,
+    /// The topics that an earlier connection found and did not deliver. They are the first page.
+    found: Vec<(Bytes, Option<i64>)>,
 }
 
 /// A retained message that is still to be delivered.
@@ -84,7 +93,11 @@ const MESSAGES_BYTES_MAX: usize = 256 << 10;
 
 impl RetainedStream {
     pub(crate) fn is_empty(&self) -> bool {
-        self.current.is_none() && self.subscriptions.is_empty()
+        self.current.is_none() && !self.has_more_lookups()
+    }
+
+    fn has_more_lookups(&self) -> bool {
+        !self.resumed.is_empty() || !self.subscriptions.is_empty()
     }
 
     /// Whether the stream waits for the dispatcher or for memory, which can take long.
@@ -95,7 +108,7 @@ impl RetainedStream {
 
     /// The maximum QoS of the next message, or `None` if no lookup is pending.
     pub(crate) fn next_qos(&self) -> Option<QoS> {
-        let next = self.current.as_ref();
+        let next = self.current.as_ref().or(self.resumed.front());
         let next = next.or_else(|| self.subscriptions.values().next());
         next.map(|lookup| lookup.subscription.filter.qos)
     }
@@ -109,6 +122,7 @@ impl RetainedStream {
             moment,
             after: None,
             is_last: false,
+            found: Vec::new(),
         };
         self.subscriptions.insert(filter, lookup);
     }
@@ -116,11 +130,13 @@ impl RetainedStream {
     /// Forgets the retained messages of a subscription.
     pub(crate) fn remove(&mut self, filter: &Bytes) {
         self.subscriptions.remove(filter);
-        let current = self.current.as_ref();
-        if current.is_some_and(|lookup| lookup.subscription.filter.filter == *filter) {
-            let subscriptions = std::mem::take(&mut self.subscriptions);
+        let is_removed = |lookup: &Lookup| lookup.subscription.filter.filter == *filter;
+        self.resumed.retain(|lookup| !is_removed(lookup));
+        if self.current.as_ref().is_some_and(is_removed) {
             *self = RetainedStream {
-                subscriptions,
+                subscriptions: std::mem::take(&mut self.subscriptions),
+                resumed: std::mem::take(&mut self.resumed),
+                sent: std::mem::take(&mut self.sent),
                 ..Default::default()
             };
         }
@@ -131,7 +147,9 @@ impl RetainedStream {
         let reading = self.reading.as_ref().map_or(0, |_| READ_BYTES_MAX);
         let lookups = self.subscriptions.len() * size_of::<(Bytes, Lookup)>();
         let wanted = self.wanted.len() * size_of::<Wanted>();
-        lookups + wanted + self.topic_bytes + self.message_bytes + reading
+        let resumed: usize = self.resumed.iter().map(Lookup::held_bytes).sum();
+        let rest = resumed + self.sent.held_bytes();
+        lookups + wanted + self.topic_bytes + self.message_bytes + reading + rest
     }
 
     /// Returns the next retained message, or `None` if there are no more.
@@ -166,20 +184,24 @@ impl RetainedStream {
                 }
             } else {
                 // An emptied map keeps a node of more than a kilobyte.
-                *self = RetainedStream::default();
+                *self = RetainedStream {
+                    sent: std::mem::take(&mut self.sent),
+                    ..Default::default()
+                };
                 return Poll::Ready(None);
             }
         }
     }
 
     fn is_on_last_page(&self) -> bool {
-        self.subscriptions.is_empty() && self.current.as_ref().is_some_and(|lookup| lookup.is_last)
+        !self.has_more_lookups() && self.current.as_ref().is_some_and(|lookup| lookup.is_last)
     }
 
     /// Looks up the next page, or starts waiting for the dispatcher if the index lags. Returns
     /// false if there are no more pages.
     fn next_page(&mut self, hub: &Hub, session: u64) -> bool {
-        let current = self.current.take().filter(|lookup| !lookup.is_last);
+        let current = self.current.take().filter(Lookup::has_pages);
+        let current = current.or_else(|| self.resumed.pop_front());
         let next = || self.subscriptions.pop_first().map(|(_, lookup)| lookup);
         let Some(mut lookup) = current.or_else(next) else {
             return false;
@@ -193,12 +215,9 @@ impl RetainedStream {
         } else {
             let start = hub.subscriptions.start_of(session, &lookup.subscription);
             lookup.moment = start.map_or(lookup.moment, |start| start.min(lookup.moment));
-            let (index, filter) = (hub.retained.index(), &lookup.subscription.filter.filter);
-            let page = index.page(filter, lookup.moment, lookup.after.as_ref(), &PAGE);
-            lookup.is_last = page.rest_after.is_none();
-            lookup.after = page.rest_after;
-            self.topic_bytes = page.topic_bytes;
-            self.wanted = page.found.into_iter().map(Wanted::new).collect();
+            let found = lookup.next_page(hub);
+            self.topic_bytes = found.iter().map(|(topic, _)| topic.len()).sum();
+            self.wanted = found.into_iter().map(Wanted::new).collect();
             let by_offset = |wanted: &Wanted| wanted.offset.unwrap_or(i64::MAX);
             self.wanted.make_contiguous().sort_by_key(by_offset);
         }
@@ -319,6 +338,30 @@ impl RetainedStream {
 }
 
 impl Lookup {
+    fn has_pages(&self) -> bool {
+        !self.is_last || !self.found.is_empty()
+    }
+
+    /// Returns the topics of the next page, each with the offset of its message.
+    fn next_page(&mut self, hub: &Hub) -> Vec<(Bytes, Option<i64>)> {
+        if !self.found.is_empty() {
+            return std::mem::take(&mut self.found);
+        }
+        let (index, filter) = (hub.retained.index(), &self.subscription.filter.filter);
+        let page = index.page(filter, self.moment, self.after.as_ref(), &PAGE);
+        self.is_last = page.rest_after.is_none();
+        self.after = page.rest_after;
+        page.found
+    }
+
+    fn held_bytes(&self) -> usize {
+        let topics = self
+            .found
+            .iter()
+            .map(|(topic, _)| size_of::<Wanted>() + topic.len());
+        size_of::<Lookup>() + topics.sum::<usize>()
+    }
+
     /// Builds the delivery, or returns `None` if No Local excludes the client's own message.
     fn delivery(&self, message: Arc<Message>, position: Option<LogPosition>) -> Option<Delivery> {
         let filter = &self.subscription.filter;

@@ -14,7 +14,7 @@ use edge_site::state::{ClientChange, RetainedBy, Subscribed};
 use super::{Close, Protocol, Step};
 use crate::codec::packet::{QoS, Reason, Reply, SubscribeFilter};
 use crate::message::Outcome;
-use crate::protocol::{Mark, Receipt, Subscription};
+use crate::protocol::{Mark, Receipt, RetainedRest, Subscription, WantedRetained};
 
 /// An acknowledgement that waits for its session change to be stored.
 #[derive(Debug, PartialEq, Eq)]
@@ -254,13 +254,18 @@ impl Protocol {
     pub(crate) fn begin_retained(&mut self, subscription: &Subscription, since: u64) {
         if self.is_persistent() {
             let wanting = &mut self.session.wants_retained;
-            wanting.retain(|(one, _)| one.filter.filter != subscription.filter.filter);
-            wanting.push((subscription.clone(), since));
+            wanting.retain(|one| one.subscription.filter.filter != subscription.filter.filter);
+            wanting.push(WantedRetained::new(subscription.clone(), since));
         }
     }
 
+    /// Takes what the last connection has left of the retained messages.
+    pub(crate) fn take_retained_rests(&mut self) -> Vec<RetainedRest> {
+        std::mem::take(&mut self.session.retained_rests)
+    }
+
     /// Once no retained message is in flight, takes the subscriptions that were waiting for theirs.
-    pub(crate) fn take_retained_done(&mut self) -> Vec<(Subscription, u64)> {
+    pub(crate) fn take_retained_done(&mut self) -> Vec<WantedRetained> {
         if self.session.wants_retained.is_empty() || self.session.outbox.has_retained_in_flight() {
             return Vec::new();
         }

@@ -21,6 +21,7 @@
 
 mod memory;
 mod outbox;
+mod retained;
 
 use std::collections::{HashMap, HashSet};
 
@@ -32,6 +33,7 @@ use edge_site::{LogPosition, LossCause};
 
 pub(crate) use self::memory::{text_bytes, will_bytes};
 pub(crate) use self::outbox::{Outbox, Receipt, Sending};
+pub(crate) use self::retained::{RetainedRest, WantedRetained};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter, Will};
 use crate::message::Message;
 
@@ -110,9 +112,11 @@ pub(crate) struct Session {
     pub(crate) marks: HashMap<u16, Mark>,
     /// Messages on their way to the client.
     pub(crate) outbox: Outbox,
-    /// The subscriptions whose retained messages have not all been delivered, each with the frame
-    /// after which it was made. Only persistent sessions track this.
-    pub(crate) wants_retained: Vec<(Subscription, u64)>,
+    /// The subscriptions whose retained messages have not all been delivered. Only persistent
+    /// sessions track this.
+    pub(crate) wants_retained: Vec<WantedRetained>,
+    /// What the last connection has left of those messages, in the order of their delivery.
+    pub(crate) retained_rests: Vec<RetainedRest>,
 }
 
 /// Up to this many filters, checking each one is faster than searching the subscription tree.
@@ -271,7 +275,7 @@ impl Session {
             }
             self.shared.retain(|one| one.filter.filter != *filter);
             self.wants_retained
-                .retain(|(one, _)| one.filter.filter != *filter);
+                .retain(|one| one.subscription.filter.filter != *filter);
         }
         was_there
     }

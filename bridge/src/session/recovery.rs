@@ -22,7 +22,7 @@ use super::{Basis, Fetched, SessionEntry, SessionStore};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};
 use crate::position::backlog::{Backlog, SPANS_MAX};
 use crate::position::mark::{Recorded, first_frame};
-use crate::protocol::{Mark, Session, Subscription};
+use crate::protocol::{Mark, Session, Subscription, WantedRetained};
 use crate::router::DecodedBatch;
 use crate::subscription::mailbox::Mailbox;
 use crate::subscription::shared;
@@ -227,7 +227,7 @@ impl SessionStore {
             return session.share(&subscription);
         }
         self.subscriptions.restore(mailbox, &subscription, since);
-        let wants_retained = retained_at.map(|frame| (subscription, frame));
+        let wants_retained = retained_at.map(|frame| WantedRetained::new(subscription, frame));
         session.wants_retained.extend(wants_retained);
     }
 

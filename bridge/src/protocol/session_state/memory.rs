@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use edge_site::heap::{block_bytes, table_bytes};
 
-use super::{Mark, Session, Subscription};
+use super::{Mark, RetainedRest, Session, Subscription, WantedRetained};
 use crate::codec::packet::Will;
 
 /// The estimated memory of a new filter in the session and the subscription tree. Like the
@@ -21,11 +21,13 @@ impl Session {
     /// The heap memory of the session.
     pub(crate) fn heap_bytes(&self) -> usize {
         let lists = block_bytes(self.shared.capacity() * size_of::<Subscription>())
-            + block_bytes(self.wants_retained.capacity() * size_of::<(Subscription, u64)>());
+            + block_bytes(self.wants_retained.capacity() * size_of::<WantedRetained>())
+            + block_bytes(self.retained_rests.capacity() * size_of::<RetainedRest>());
+        let rests = self.retained_rests.iter().map(RetainedRest::heap_bytes);
         let tables = table_bytes::<Bytes>(self.filters.capacity())
             + table_bytes::<(u16, Mark)>(self.marks.capacity());
         let texts = text_bytes(&self.client_id) + self.will_bytes + self.subscription_bytes;
-        lists + tables + texts + self.outbox.held_bytes()
+        lists + rests.sum::<usize>() + tables + texts + self.outbox.held_bytes()
     }
 
     /// Estimates the memory that subscribing to a filter needs, which is 0 if the session already

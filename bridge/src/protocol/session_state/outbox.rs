@@ -633,6 +633,19 @@ impl Outbox {
         queue.any(|sent| retained(sent) && sent.stage != Stage::Parked)
     }
 
+    /// Whether the message at this position is in flight on this connection.
+    pub(crate) fn is_in_flight(&self, position: LogPosition) -> bool {
+        let mut queue = self.queue.iter();
+        queue.any(|sent| sent.position == Some(position) && sent.stage.is_in_flight())
+    }
+
+    /// The offsets of the retained messages that the client has not acknowledged.
+    pub(crate) fn open_retained(&self) -> BTreeSet<i64> {
+        let positions = self.queue.iter().filter_map(|sent| sent.position);
+        let retained = positions.filter(|at| is_retained(*at));
+        retained.map(|at| at.offset).collect()
+    }
+
     /// Drops the duplicate tracking for retained messages, once none can be offered again.
     pub(crate) fn forget_retained(&mut self) {
         self.received.retain(|at| !is_retained(*at));
