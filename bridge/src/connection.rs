@@ -30,6 +30,7 @@ mod retained;
 mod takeover;
 mod throttle;
 mod timers;
+mod unsubscribe;
 
 use std::collections::VecDeque;
 use std::io;
@@ -65,6 +66,7 @@ use crate::publish::large::is_large;
 use crate::publish::unstored;
 use crate::queue::push_sparingly;
 use crate::retained::refuse_together;
+use crate::session::EndedFilters;
 use crate::session::clients::{ConnectionDetails, Registered};
 use crate::subscription::mailbox::{Mailbox, PUSH_BYTES_MAX};
 
@@ -123,6 +125,8 @@ pub(crate) struct Connection<S> {
     live_in_a_row: u32,
     /// Set while retained messages wait for older ones, or go ahead of later ones.
     precedence: Option<Box<Precedence>>,
+    /// The filters that the client gave up while messages were under way to it.
+    ended: Option<Box<EndedFilters>>,
     rate_limits: Option<Box<RateLimits>>,
     /// The quota throttle, which is created when the client first publishes under a quota.
     throttle: Option<Box<Throttle>>,
@@ -216,6 +220,7 @@ impl<S: Transport> Connection<S> {
             retained: RetainedStream::default(),
             live_in_a_row: 0,
             precedence: None,
+            ended: None,
             rate_limits: None,
             throttle: None,
             takeover: None,
@@ -478,16 +483,7 @@ impl<S: Transport> Connection<S> {
     fn apply_subscription_step(&mut self, step: Step) {
         match step {
             Step::Subscribe(granted) => self.subscribe(&granted),
-            Step::Unsubscribe(filters) => {
-                let subscriptions = &self.hub.subscriptions;
-                subscriptions.remove(self.mailbox.id, filters.iter());
-                self.catch_up.iter_mut().for_each(|it| it.forget_share());
-                let sessions = &self.hub.sessions;
-                sessions.leave_groups(self.mailbox.id, filters.iter());
-                filters
-                    .iter()
-                    .for_each(|filter| self.retained.remove(filter));
-            }
+            Step::Unsubscribe(filters) => self.end_subscriptions(&filters),
             other => debug_assert!(false, "{other:?} is not about subscriptions"),
         }
     }

@@ -41,6 +41,7 @@ pub(crate) use self::claims::{Claims, ClientLock};
 pub(crate) use self::handover::Fetched;
 pub use self::listing::{SessionInfo, SessionState};
 pub(crate) use self::replica::{Basis, Logged, OpenClaim, View};
+pub(crate) use self::unread::EndedFilters;
 use crate::codec::packet::Will;
 use crate::config::MqttConfig;
 use crate::message::{name, string};

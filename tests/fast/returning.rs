@@ -1,9 +1,9 @@
-//! A persistent subscriber returns to waiting messages, and to retained ones that it lacks.
+//! A persistent subscriber returns: its backlog, its retained messages, and a change of filters.
 
 use std::collections::BTreeSet;
 
 use test_support::gateway::Gateway;
-use test_support::mqtt::{Client, Hello, Packet};
+use test_support::mqtt::{Client, Hello, Packet, SOON, frame, string};
 
 const STATE: &str = "line/1/state";
 const COUNT: &str = "line/1/count";
@@ -119,4 +119,61 @@ fn a_client_that_subscribes_in_each_short_connection_gets_all_retained_messages(
     let visit = |_| take_and_leave(gateway.subscriber(&panel(), "set/#", 1), 5);
     let topics: BTreeSet<_> = (0..4).flat_map(visit).collect();
     assert_eq!(topics.len(), 20);
+}
+
+fn unsubscribe(filter: &str) -> Vec<u8> {
+    frame(0xa2, &[&[0x7f, 0][..], &string(filter)].concat())
+}
+
+/// Lets 1,000 counts wait for the panel under `line/+/count`, among messages for nobody.
+fn gateway_with_waiting_counts() -> (Gateway, Client) {
+    let gateway = Gateway::fresh();
+    let mut client = gateway.connect(&panel());
+    client.subscribe(&[("line/+/count", 1), ("line/2/#", 1), ("end", 1)]);
+    client.leave();
+    let mut device = gateway.connect(&Hello::v3("device"));
+    device.publish_acked(STATE, b"older than any subscription to it");
+    publish_counts(&mut device, COUNT, 1000);
+    // A filter that stays matches these, too.
+    publish_counts(&mut device, "line/2/count", 10);
+    (gateway, device)
+}
+
+/// The number of messages on `COUNT` that arrive before the ten of the other line.
+fn counts_received(client: &mut Client, device: &mut Client) -> u64 {
+    device.publish_acked("end", b"");
+    let topics = std::iter::repeat_with(|| client.receive().0);
+    let topics: Vec<_> = topics.take_while(|topic| topic != "end").collect();
+    let (counts, others) = topics.split_at(topics.len() - 10);
+    assert_eq!(others, ["line/2/count"; 10]);
+    assert!(counts.iter().all(|topic| topic == COUNT), "{counts:?}");
+    counts.len() as u64
+}
+
+#[test]
+fn messages_that_wait_for_a_filter_which_is_given_up_arrive_or_are_counted() {
+    for (new_filter, acknowledges) in [("line/#", true), ("line/#", false), ("other", true)] {
+        let (gateway, mut device) = gateway_with_waiting_counts();
+        let mut client = gateway.subscriber(&panel(), new_filter, 1);
+        client.send(&unsubscribe("line/+/count"));
+        client.wait(|packet| matches!(packet, Packet::Unsuback { .. }));
+        if !acknowledges {
+            client.leave();
+            client = gateway.connect(&panel());
+        }
+        let received = counts_received(&mut client, &mut device);
+        assert!(received < 1000);
+        gateway.expect_counted("unsubscribed", 1000 - received);
+    }
+}
+
+#[test]
+fn messages_are_counted_when_a_client_leaves_right_behind_its_unsubscribe() {
+    let (gateway, mut device) = gateway_with_waiting_counts();
+    let mut client = gateway.connect(&panel());
+    client.send(&[unsubscribe("line/+/count"), vec![0xe0, 0]].concat());
+    client.until_closed(SOON).unwrap();
+    let mut client = gateway.connect(&panel());
+    assert_eq!(counts_received(&mut client, &mut device), 0);
+    gateway.expect_counted("unsubscribed", 1000);
 }

@@ -19,8 +19,8 @@ use crate::message::{Outcome, name};
 use crate::protocol::{Mark, PendingAck, Session};
 use crate::publish::send_will;
 use crate::retained::refuse_together;
-use crate::session::Undelivered;
 use crate::session::clients::Registered;
+use crate::session::{EndedFilters, Undelivered};
 use crate::subscription::mailbox::Mailbox;
 
 /// The work that remains after a connection has ended.
@@ -39,6 +39,8 @@ struct PersistentSession {
     session: Session,
     mailbox: Arc<Mailbox>,
     taken: Undelivered,
+    /// The filters that the client gave up before their last messages had arrived.
+    ended: Vec<EndedFilters>,
     /// The acknowledgements that were never sent, each with the number of the append it waited for.
     pending_acks: Vec<(u64, PendingAck)>,
 }
@@ -121,6 +123,7 @@ impl<S> Connection<S> {
             session,
             mailbox: self.mailbox.clone(),
             taken,
+            ended: self.ended.take().map(|it| *it).into_iter().collect(),
         }))
     }
 
@@ -180,9 +183,17 @@ impl Cleanup {
                 session,
                 mailbox,
                 taken,
+                ended,
                 ..
             } = *persistent;
+            let with_progress = |ended| (ended, session.outbox.progress());
+            let counts: Vec<_> = ended.into_iter().map(with_progress).collect();
             self.hub.sessions.keep(session, &mailbox, &taken);
+            // Only now does the backlog have the frames of the messages that were under way.
+            let sessions = &self.hub.sessions;
+            for (ended, progress) in counts {
+                sessions.count_unsubscribed(&mailbox, &ended, progress);
+            }
         } else {
             self.hub.sessions.note_gone(&self.client_id);
         }
@@ -282,7 +293,8 @@ impl PersistentSession {
                 }
             }
             PendingAck::UnsubAck(_, _, removed) if is_stored => {
-                hub.subscriptions.remove(mailbox.id, removed.iter());
+                let ended = EndedFilters::remove(&hub.subscriptions, mailbox.id, &removed);
+                self.ended.push(ended);
                 hub.sessions.leave_groups(mailbox.id, removed.iter());
             }
             PendingAck::UnsubAck(_, _, removed) => {

@@ -11,6 +11,7 @@
 //! | its reads from the log or the spool | `PIECE_BYTES_MAX`, and one read or frame | yes |
 //! | retained messages on their way to it | a page of topics, and `MESSAGES_BYTES_MAX` (2) | yes |
 //! | large payloads in any of these | as above | once for all clients, by `payloads` |
+//! | filters that it gave up | `ENDED_FILTERS_MAX` filters | yes |
 //! | its topic aliases | `TOPIC_ALIAS_MAX` topics | yes |
 //! | cached routes of its MQTT topics | `CACHED_TOPICS_MAX` entries (3) | yes |
 //! | the connection itself, TLS and WebSocket | `footprint` | as a connection |
@@ -37,6 +38,7 @@ use edge_site::heap::block_bytes;
 
 use super::{Connection, InFlightAppend, READ_BYTES, Transport};
 use crate::delivery::catch_up::{CatchUp, SpoolReader};
+use crate::session::EndedFilters;
 use crate::session::clients::Footprint;
 use crate::subscription::mailbox::Mailbox;
 
@@ -94,6 +96,7 @@ impl<S: Transport> Connection<S> {
             + self.catch_up.as_deref().map_or(0, CatchUp::held_bytes)
             + self.spool.as_deref().map_or(0, SpoolReader::held_bytes)
             + self.retained.held_bytes()
+            + self.ended.as_deref().map_or(0, EndedFilters::held_bytes)
             + protocol.alias_bytes()
             + self.batcher.heap_bytes()
     }

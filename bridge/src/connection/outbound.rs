@@ -307,9 +307,13 @@ impl<S: Transport> Connection<S> {
         {
             let cursor = self.protocol.cursor();
             let session = self.protocol.session();
-            let may_want = |topic: &[u8]| session.may_want(topic);
+            // The session already lacks a filter whose UNSUBSCRIBE waits for the log. Its messages
+            // are delivered until then, because only later ones are counted.
+            let lacks_filter = self.protocol.is_unsubscribing();
+            let may_want = |topic: &[u8]| lacks_filter || session.may_want(topic);
             let hub = &self.hub;
-            let filters = || session.filters();
+            let filters_max = if lacks_filter { 0 } else { usize::MAX };
+            let filters = || session.filters().take(filters_max);
             match catch_up.poll_next(hub, &self.mailbox, cursor, may_want, filters, cx) {
                 Poll::Pending => break,
                 Poll::Ready(CatchUpStep::Delivery(mail)) => self.deliver_found(mail),

@@ -11,6 +11,7 @@
 //! If nothing waits, or nothing that the new filter can match, neither kind has precedence, and
 //! retained and live messages take turns.
 
+use bytes::Bytes;
 use door::filters_overlap;
 
 use super::{Connection, Transport};
@@ -75,11 +76,12 @@ impl<S: Transport> Connection<S> {
         }
     }
 
-    /// Whether another subscription of the session may have brought messages that this one matches.
+    /// Whether an earlier subscription may have brought messages that this one matches.
     fn may_match_waiting(&self, subscription: &Subscription) -> bool {
         let own = &subscription.filter.filter;
         let mut filters = self.protocol.session().filters();
-        !subscription.is_new || filters.any(|other| other != own && filters_overlap(other, own))
+        let overlaps = |other: &Bytes| other != own && filters_overlap(other, own);
+        !subscription.is_new || self.ended.is_some() || filters.any(overlaps)
     }
 
     /// Whether the session has yet to get messages from the spool's proposals up to `last`.

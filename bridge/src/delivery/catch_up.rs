@@ -373,11 +373,7 @@ impl CatchUp {
         cx: &mut Context,
     ) -> Poll<Result<Arc<CommittedFrame>, FrameReadError>> {
         if self.reader.is_none() && self.reading.is_none() {
-            let from = self
-                .read
-                .from
-                .max(LogPosition::start_of(self.read.passed + 1));
-            self.reader = Some(reader_at(hub, from, SPARSE_BYTES));
+            self.reader = Some(reader_at(hub, self.unread_from(), SPARSE_BYTES));
         }
         if let Some(reader) = &mut self.reader
             && let Some(frame) = reader.try_next()
@@ -435,6 +431,12 @@ impl CatchUp {
         }
         let mail = contents.next_qos(Some(self.read.passed));
         mail.map(|_| CatchUpStep::MailFirst)
+    }
+
+    /// The first position that has not been searched.
+    pub(crate) fn unread_from(&self) -> LogPosition {
+        let next_frame = LogPosition::start_of(self.read.passed + 1);
+        self.read.from.max(next_frame)
     }
 
     /// The last frame that has been searched completely.

@@ -253,13 +253,17 @@ impl LogCursor {
         self.state = DeliveryState::Live { from };
     }
 
-    /// The first frame that the session still has to read itself.
-    fn first_unread(&self) -> Option<u64> {
+    /// The position from which the session still has to read the log itself.
+    pub(crate) fn unread_from(&self) -> Option<LogPosition> {
         match self.state {
             DeliveryState::Live { .. } => None,
-            DeliveryState::Behind { from } => Some(from.frame),
-            DeliveryState::Noted => self.backlog.first(),
+            DeliveryState::Behind { from } => Some(from),
+            DeliveryState::Noted => self.backlog.first().map(LogPosition::start_of),
         }
+    }
+
+    fn first_unread(&self) -> Option<u64> {
+        self.unread_from().map(|from| from.frame)
     }
 
     /// The oldest frame with a message that the client lacks. `queued` is that of the queue.
@@ -277,6 +281,30 @@ impl LogCursor {
         }
         let before_unread = self.first_unread().map(|frame| frame.saturating_sub(1));
         read.or(before_unread).unwrap_or(u64::MAX)
+    }
+
+    /// Records that the session has given up a filter, and returns the unread frames in `from..=to`
+    /// that may have had messages for it.
+    pub(crate) fn handle_unsubscribe(&mut self, from: u64, to: u64) -> Abandoned {
+        let mut unread = Backlog::default();
+        match self.state {
+            DeliveryState::Live { .. } => {}
+            DeliveryState::Behind { from: behind } => {
+                unread = Backlog::unknown(from.max(behind.frame), to);
+            }
+            DeliveryState::Noted => {
+                for (first, last) in self.backlog.spans_until(to) {
+                    unread.extend(Backlog::unknown(first.max(from), last));
+                }
+                // The counts of these spans include the messages of the filter.
+                self.backlog.mark_uncounted(unread.uncounted_to());
+            }
+        }
+        Abandoned {
+            counted: 0,
+            uncounted: unread.head(u64::MAX),
+            from: LogPosition::start_of(0),
+        }
     }
 
     /// Gives up the messages of a session that ends. `queued` is the number of those in its queue,

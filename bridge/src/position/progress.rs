@@ -28,6 +28,19 @@ impl Progress {
         lacks && self.counted.binary_search(&position).is_err()
     }
 
+    /// A position before which the client lacks nothing.
+    pub(crate) fn first_lacking(&self) -> LogPosition {
+        let next = self.next.unwrap_or(LogPosition::start_of(0));
+        self.unacknowledged.iter().copied().fold(next, Ord::min)
+    }
+
+    /// Treats the messages before this position as delivered.
+    pub(crate) fn ignoring_before(mut self, position: LogPosition) -> Progress {
+        self.next = self.next.max(Some(position));
+        self.unacknowledged.retain(|at| *at >= position);
+        self
+    }
+
     /// Counts the messages in flight, so that a later pass over the log leaves them out.
     pub(crate) fn count_in_flight(&mut self) -> u64 {
         self.counted = std::mem::take(&mut self.unacknowledged);

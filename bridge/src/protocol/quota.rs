@@ -82,6 +82,12 @@ impl Protocol {
             && pending.any(|it| matches!(it, PendingAck::SubAck(..) | PendingAck::UnsubAck(..)))
     }
 
+    /// Whether an UNSUBSCRIBE waits for the log.
+    pub(crate) fn is_unsubscribing(&self) -> bool {
+        let mut pending = self.pending_acks.iter().map(|(_, pending)| pending);
+        self.pending_bytes() > 0 && pending.any(|it| matches!(it, PendingAck::UnsubAck(..)))
+    }
+
     /// Whether the pending changes use so much memory that the client must wait until they are
     /// stored.
     pub(crate) fn exceeds_pending_bytes(&self) -> bool {

@@ -1,9 +1,10 @@
 //! Counts the acknowledged messages that sessions will never get.
 //!
-//! A session holds positions in the log, not messages. So it loses messages in two ways:
+//! A session holds positions in the log, not messages. So it loses messages in three ways:
 //!
 //! ```text
 //! the session ends          its backlog is counted; frames that nobody counted are read first
+//! it gives up a filter      its unread frames are searched for the messages of that filter
 //! records leave the log     the backlog is counted again, and the difference was dropped
 //! ```
 //! One task reads the log for all sessions together, and only frames that their backlogs name. A
@@ -11,6 +12,8 @@
 //!
 //! A backlog without an exact count, such as that of an adopted session, cannot be compared. Each
 //! removal that overlaps it is counted as a gap of unknown size.
+
+mod unsubscribed;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -23,8 +26,9 @@ use edge_site::{
 };
 use smol::channel::{Receiver, Sender, bounded};
 
+pub(crate) use self::unsubscribed::EndedFilters;
 use super::SessionStore;
-use crate::message::name;
+use crate::message::{MqttRecord, name};
 use crate::position::progress::Progress;
 use crate::position::recount::{Missed, Recount};
 use crate::position::removals::{Removals, Uncounted};
@@ -76,6 +80,20 @@ enum Purpose {
     Ended(LossCause),
     /// Records were removed, or the backlog has no exact count.
     Recount,
+    /// This session has given up filters, which the count's own mailbox has until it is done. Only
+    /// messages before the position count.
+    Unsubscribed { session: u64, before: LogPosition },
+}
+
+impl Purpose {
+    /// The cause of the loss, if the count's subscriptions end with it.
+    fn cause_of_end(&self) -> Option<LossCause> {
+        match self {
+            Purpose::Ended(cause) => Some(*cause),
+            Purpose::Recount => None,
+            Purpose::Unsubscribed { .. } => Some(LossCause::Unsubscribed),
+        }
+    }
 }
 
 impl Unread {
@@ -211,7 +229,7 @@ impl SessionStore {
     /// Records a gap of unknown size in the ledger, when the log cannot be read for a count.
     fn give_up_count(&self, count: &Count) {
         self.router.dropped(LossCause::SubscriberGap, None, 1);
-        if let Purpose::Ended(_) = count.purpose {
+        if count.purpose.cause_of_end().is_some() {
             self.subscriptions
                 .leave(count.mailbox.id, count.filters.iter());
         }
@@ -426,18 +444,31 @@ impl SessionStore {
                 let subscriptions = &self.subscriptions;
                 for receiver in subscriptions.receivers_of_record(frame.index, &record, only) {
                     for count in counts.get_mut(&receiver.mailbox.id).into_iter().flatten() {
-                        let bytes = record.delivery_bytes() as u64;
-                        count.recount.handle_message(position, bytes, is_deleted);
+                        if self.is_for(&count.purpose, position, &record) {
+                            let bytes = record.delivery_bytes() as u64;
+                            count.recount.handle_message(position, bytes, is_deleted);
+                        }
                     }
                 }
             }
         }
     }
 
+    /// Whether a message that matches a count's subscriptions belongs to it. After an UNSUBSCRIBE,
+    /// another subscription of the session may still bring the message.
+    fn is_for(&self, purpose: &Purpose, position: LogPosition, record: &MqttRecord) -> bool {
+        let Purpose::Unsubscribed { session, before } = *purpose else {
+            return true;
+        };
+        let subscriptions = &self.subscriptions;
+        let others = subscriptions.receivers_of_record(position.frame, record, Some(session));
+        position < before && others.is_empty()
+    }
+
     async fn finish(&self, count: Count) {
         let mailbox = &count.mailbox;
         self.poll_removals();
-        if let Purpose::Ended(cause) = count.purpose {
+        if let Some(cause) = count.purpose.cause_of_end() {
             let missed = count
                 .recount
                 .finish_abandoned(&lock(&self.unread.pending).removals);

@@ -1,0 +1,68 @@
+//! Ends subscriptions, and has the messages counted that the client misses because of that.
+//!
+//! ```text
+//! acknowledged   sent or queued                    still in the log       UNSUBSCRIBE
+//!                arrive, or are counted when       are counted at once
+//!                the connection ends
+//! ```
+//! A session holds positions and not messages. Once a filter is gone, nothing tells the messages
+//! that waited for it from others, so they are not read from the log any more.
+
+use bytes::Bytes;
+use edge_site::LogPosition;
+
+use super::{Connection, Transport};
+use crate::delivery::catch_up::CatchUp;
+use crate::session::EndedFilters;
+
+/// A connection remembers at most this many ended filters whose messages are under way.
+const ENDED_FILTERS_MAX: usize = 256;
+
+impl<S: Transport> Connection<S> {
+    /// Removes subscriptions whose end has been acknowledged to the client.
+    pub(super) fn end_subscriptions(&mut self, filters: &[Bytes]) {
+        let (hub, id) = (self.hub.clone(), self.mailbox.id);
+        let mut ended = EndedFilters::remove(&hub.subscriptions, id, filters);
+        hub.sessions.leave_groups(id, filters.iter());
+        filters.iter().for_each(|it| self.retained.remove(it));
+        self.catch_up.iter_mut().for_each(|it| it.forget_share());
+        if ended.filters.is_empty() {
+            return;
+        }
+        let contents = self.mailbox.lock();
+        let has_queued = contents.queued() > 0;
+        let unread = contents.log.unread_from();
+        drop(contents);
+        if let Some(unread) = self
+            .catch_up
+            .as_deref()
+            .map(CatchUp::unread_from)
+            .or(unread)
+        {
+            let progress = self.protocol.session().outbox.progress();
+            let progress = progress.ignoring_before(unread);
+            hub.sessions
+                .count_unsubscribed(&self.mailbox, &ended, progress);
+            ended.before = ended.before.min(unread);
+        }
+        let has_taken = self.catch_up.is_some() || self.protocol.cursor().is_some();
+        if has_queued || has_taken || self.spool.is_some() {
+            self.remember_ended(ended);
+        }
+    }
+
+    /// Keeps filters whose messages are under way, in case the connection ends before they arrive.
+    fn remember_ended(&mut self, ended: EndedFilters) {
+        let unfinished = [self.mailbox.first_frame(), self.protocol.cursor()];
+        let unfinished = unfinished.into_iter().flatten().min().unwrap_or(u64::MAX);
+        let first = LogPosition::start_of(unfinished);
+        self.ended.take_if(|earlier| earlier.before <= first);
+        let all = self.ended.get_or_insert_with(|| {
+            let (filters, before) = (Vec::new(), ended.before);
+            Box::new(EndedFilters { filters, before })
+        });
+        all.before = all.before.max(ended.before);
+        let room = ENDED_FILTERS_MAX - all.filters.len();
+        all.filters.extend(ended.filters.into_iter().take(room));
+    }
+}
