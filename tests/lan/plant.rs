@@ -131,6 +131,7 @@ impl Plant {
         let gateway = setup
             .config(&self.config().replace("{place}", &place.to_string()))
             .listeners("[[mqtt.listener]]\naddress = \":1883\"\nallow_anonymous = \"yes\"")
+            .args(&["--admin", "localhost:9883"])
             .shim(&shim)
             .clock(self.clock(place))
             .under(&self.lan.at(place))

@@ -85,6 +85,17 @@ impl Lan {
         self.ip(SWITCH, &format!("link set port{place} {state}"));
     }
 
+    /// Stops or resumes forwarding at the switch port of a place. Its link stays up, as it does
+    /// while spanning tree listens on a port.
+    pub fn set_forwarding(&self, place: u8, forwards: bool) {
+        let bridge = if forwards {
+            "master switch"
+        } else {
+            "nomaster"
+        };
+        self.ip(SWITCH, &format!("link set port{place} {bridge}"));
+    }
+
     /// Bytes that passed the cable of a place so far, both ways, with the headers of Ethernet.
     pub fn passed(&self, place: u8) -> u64 {
         let read = || std::fs::read_to_string("/proc/thread-self/net/dev");

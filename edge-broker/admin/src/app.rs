@@ -144,8 +144,9 @@ impl App {
         Ok(())
     }
 
-    /// The readiness check. Fails unless messages can be stored.
-    pub(crate) async fn ready(&self) -> Result<(), String> {
+    /// The readiness check. Fails unless messages can be stored. With `asks_caught_up`, it also
+    /// fails unless this gateway has a leader and has caught up with it.
+    pub(crate) async fn ready(&self, asks_caught_up: bool) -> Result<(), String> {
         self.health()?;
         let status = self.site.status().await;
         let (up_s, links) = (
@@ -155,13 +156,16 @@ impl App {
         if let Some(exclusion) = members::exclusion(&members::of(&status), up_s, &links) {
             return Err(exclusion.text().to_owned());
         }
-        if members::takes_messages(&status) {
-            return Ok(());
+        if !members::takes_messages(&status) {
+            return Err(members::blocking_alarm(&status).map_or_else(
+                || "the gateway cannot store messages yet".to_owned(),
+                |alarm| alarm.message.clone(),
+            ));
         }
-        Err(members::blocking_alarm(&status).map_or_else(
-            || "the gateway cannot store messages yet".to_owned(),
-            |alarm| alarm.message.clone(),
-        ))
+        if asks_caught_up {
+            members::check_caught_up(&status)?;
+        }
+        Ok(())
     }
 
     /// Waits for the first write after startup, before which `status` reports that messages cannot

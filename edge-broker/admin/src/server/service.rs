@@ -138,7 +138,7 @@ async fn route(
     let board = &state.dashboard;
     match (door, name) {
         (_, "/health") => Ok(probe_response(health(app).await)),
-        (_, "/ready") => Ok(probe_response(app.ready().await)),
+        (_, "/ready") => Ok(probe_response(app.ready(asks_caught_up(&request)).await)),
         (_, "/metrics") => Ok(metrics(app).await),
         (_, path::STATUS) => {
             let report = app.report().await;
@@ -163,6 +163,13 @@ async fn route(
         }
         _ => dispatch::command(app, name, request).await,
     }
+}
+
+/// Whether a request is for `/ready?caught_up`. It is not a path of its own, because versions up to
+/// 0.7 ignore the query, and so the same `keepalived.conf` works with them.
+fn asks_caught_up(request: &Request<Incoming>) -> bool {
+    let query = request.uri().query().unwrap_or_default();
+    query.split('&').any(|word| word == "caught_up")
 }
 
 fn check_read_method(method: &Method, name: &str) -> Result<(), Refused> {

@@ -14,6 +14,9 @@ const AWAY_MS: u64 = 60_000;
 /// A gateway counts as running if there was contact with it within this time.
 const RECENT_CONTACT_MS: u64 = 2000;
 
+/// A follower under load is always a few entries behind its leader, and still counts as caught up.
+const BEHIND_ENTRIES_MAX: u64 = 16;
+
 /// Lists all members. The list is empty if this gateway has never been in a site with others.
 pub fn of(site: &SiteStatus) -> Vec<Member> {
     let newest = site.members.iter().map(|one| one.applied_index).max();
@@ -33,9 +36,12 @@ pub fn of(site: &SiteStatus) -> Vec<Member> {
     site.members.iter().map(member).collect()
 }
 
+fn runs(one: &MemberStatus) -> bool {
+    one.silent_ms.is_some_and(|ms| ms < RECENT_CONTACT_MS)
+}
+
 /// Whether the other gateways could continue automatically if `one` failed now.
 fn may_fail(one: &MemberStatus, site: &SiteStatus) -> bool {
-    let runs = |one: &MemberStatus| one.silent_ms.is_some_and(|ms| ms < RECENT_CONTACT_MS);
     let voters = site.members.iter().filter(|one| one.votes);
     let survivors = voters
         .clone()
@@ -51,6 +57,31 @@ fn may_fail(one: &MemberStatus, site: &SiteStatus) -> bool {
 pub fn takes_messages(site: &SiteStatus) -> bool {
     let can_spool = site.members.len() > 1 && !site.read_only && site.fatal.is_none();
     site.ready || (can_spool && blocking_alarm(site).is_none())
+}
+
+/// Fails unless this gateway leads, or hears a leader, has nearly all of its log, and votes. A
+/// spool that is still entering the log does not count, because every outage leaves one at the
+/// gateway that has the clients.
+pub fn check_caught_up(site: &SiteStatus) -> Result<(), String> {
+    if !is_led_by_others(site) {
+        return Ok(());
+    }
+    let mut others = site.members.iter().filter(|one| !one.is_self);
+    // A gateway without a vote never campaigns, so Raft keeps naming a leader that has gone silent.
+    let Some(leader) = others.find(|one| one.leads && runs(one)) else {
+        return Err("this gateway has no leader".to_owned());
+    };
+    let behind = leader.applied_index.saturating_sub(site.committed_index);
+    let name = &leader.name;
+    if behind > BEHIND_ENTRIES_MAX {
+        return Err(format!("this gateway is {behind} entries behind {name}"));
+    }
+    // A firewall can block only one direction. The leader of a pair is then still heard, and has
+    // taken this gateway's vote.
+    if !site.members.iter().any(|one| one.is_self && one.votes) {
+        return Err(format!("{name} leads without this gateway's vote"));
+    }
+    Ok(())
 }
 
 /// The alarm that explains why this gateway cannot store messages, if one is raised.
@@ -250,6 +281,41 @@ mod tests {
         assert_eq!(may_fail(&members), [true; 3]);
         members[1].silent_ms = None;
         assert_eq!(may_fail(&members), [false, true, false]);
+    }
+
+    #[test]
+    fn a_follower_has_caught_up_while_it_hears_its_leader_and_lacks_little() {
+        let check = |silent_ms, applied_index, votes| {
+            let leader = MemberStatus {
+                name: "gw2".into(),
+                leads: true,
+                silent_ms,
+                applied_index,
+                ..MemberStatus::default()
+            };
+            let own = MemberStatus {
+                is_self: true,
+                spools: true,
+                votes,
+                ..MemberStatus::default()
+            };
+            check_caught_up(&SiteStatus {
+                members: vec![own, leader],
+                committed_index: 100,
+                ..SiteStatus::default()
+            })
+        };
+        assert_eq!(check(Some(300), 90, true), Ok(()));
+        assert_eq!(check(Some(300), 110, true), Ok(()));
+        let behind = "this gateway is 400 entries behind gw2";
+        assert_eq!(check(Some(300), 500, true), Err(behind.into()));
+        for silent_ms in [None, Some(5000)] {
+            let leaderless = "this gateway has no leader";
+            assert_eq!(check(silent_ms, 100, true), Err(leaderless.into()));
+        }
+        let unheard = "gw2 leads without this gateway's vote";
+        assert_eq!(check(Some(300), 100, false), Err(unheard.into()));
+        assert_eq!(check_caught_up(&SiteStatus::default()), Ok(()));
     }
 
     #[test]
