@@ -262,7 +262,7 @@ fn goes_on_alone<T>(
     let mut clients = Clients::connect(address);
     fault();
     let alarm = raises(gateway, "site.spooling");
-    assert!(alarm["message"].as_str().unwrap().contains("QoS 2, Kafka"));
+    assert_contains(alarm["message"].as_str().unwrap(), "rules, QoS 2, Kafka");
     let status = gateway.status().to_string();
     assert_contains(&status, "Devices can still publish, except");
     clients.are_served();

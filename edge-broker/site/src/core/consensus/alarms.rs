@@ -10,9 +10,9 @@ use crate::model::Now;
 
 /// The text of the spooling alarm. Keep its list in sync with `docs/replication.md`.
 const SPOOLING: &str = "this gateway cannot reach the site's log, so it serves its own clients \
-    from its spool, and new messages are on this disk only. These wait for the site: QoS 2, Kafka \
-    producers and groups, routes with ack = \"site\" or \"central\", changes of users and topics, \
-    and shared subscriptions that another gateway serves";
+    from its spool, and new messages are on this disk only. These wait for the site: rules, \
+    QoS 2, Kafka producers and groups, routes with ack = \"site\" or \"central\", changes of users \
+    and topics, and shared subscriptions that another gateway serves";
 
 impl Consensus {
     /// Raises or clears the alarms about a single copy, spooling and the referee.
