@@ -151,3 +151,65 @@ fn copies_with_error_headers_are_always_withheld_and_plain_ones_by_the_key() {
         assert_eq!(lines.len(), 1, "{words}");
     }
 }
+
+/// The error headers of records in `alarms.oven` that lack `mqtt.topic`, and whether they name that
+/// topic as the original. `HERE` stands for it.
+const FAILED: [(&str, bool); 14] = [
+    ("kafka_dlt-original-topic=orders", false),
+    ("kafka_exception-fqcn=HERE", false),
+    ("__connect.errors.topic=orders", false),
+    // These have failed once more in their retry topic, and were written to it again.
+    ("kafka_original-topic=a kafka_original-topic=HERE", false),
+    (
+        "delayed-retry-topic=HERE delayed-retry-topic=a delayed-retry-count=2",
+        false,
+    ),
+    ("kafka_dlt-original-topic=HERE", true),
+    ("kafka_original-topic=HERE kafka_original-topic=a", true),
+    ("x-original-topic=HERE x-exception-fqcn=E", true),
+    ("__connect.errors.topic=HERE", true),
+    ("__streams.errors.topic=HERE", true),
+    ("dead-letter-reason=E dead-letter-topic=HERE", true),
+    (
+        "delayed-retry-topic=a delayed-retry-topic=HERE delayed-retry-count=2",
+        true,
+    ),
+    ("dead-letter-reason=E dead-letter-topic=orders", false),
+    ("", true),
+];
+
+#[test]
+fn a_dead_letter_without_mqtt_topic_is_published_by_its_route_only_in_its_original_topic() {
+    let upstream = Gateway::fresh();
+    let settings = format!("{OUT}{ROUTES}");
+    let mut bridged = Bridged::start(Upstream::at(upstream.mqtt(), "5"), &settings);
+    let (gateway, away) = (&bridged.gateway, Hello::v3("away").persistent());
+    gateway.subscriber(&away, "plant/+/alarm", 1).disconnect();
+    let mut live = Subscriber::new(gateway.mqtt(), &["plant/+/alarm"]);
+    let mut kafka = gateway.kafka();
+    kafka.create("alarms.oven", 1, &[]);
+    let mut published = Vec::new();
+    for (number, (headers, is_published)) in FAILED.into_iter().enumerate() {
+        let mut record = record(number.to_string());
+        for header in headers.split_whitespace() {
+            let (key, value) = header.split_once('=').unwrap();
+            record.headers.push(Header {
+                key: key.into(),
+                value: Some(value.replace("HERE", "alarms.oven").into()),
+            });
+        }
+        let batch = batch_of(Compression::None, &[record]);
+        kafka.produce("alarms.oven", &batch).unwrap();
+        published.extend(is_published.then_some(number));
+    }
+    let messages = |topic| Vec::from_iter(published.iter().map(|it| format!("{topic} {it}")));
+    assert_eq!(live.take(published.len()), messages("plant/oven/alarm"));
+    let mut back = gateway.connect(&away);
+    for number in &published {
+        assert_eq!(back.receive().1, number.to_string().as_bytes());
+    }
+    let there = bridged.there.take(published.len());
+    assert_eq!(there, messages("north/plant/oven/alarm"));
+    assert_eq!(gateway.values("alarms.oven").len(), FAILED.len());
+    gateway.wait_for_line("to alarms.oven: they have error headers", SOON);
+}

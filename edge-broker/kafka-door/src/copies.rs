@@ -9,9 +9,9 @@ use edge_site::{Site, Topic, TopicId};
 use routes::{CopyKind, Routes};
 
 /// The remedy for a consumer that may not write its retry or its dead letter.
-pub const REFUSAL_REMEDY: &str = "if this is a consumer's retry or dead letter, let it remove the \
-    header mqtt.topic, or set mqtt.withhold_copies = true and allow the MQTT topic: edge-broker \
-    user set NAME --add --publish FILTER";
+pub const REFUSAL_REMEDY: &str = "if this is a consumer's retry or dead letter, set \
+    mqtt.withhold_copies = true and allow the MQTT topic: edge-broker user set NAME --add \
+    --publish FILTER";
 
 /// The lines that were logged. There are at most five for each topic that exists.
 #[derive(Default)]

@@ -1,11 +1,12 @@
 //! Recognises the copies that Kafka consumers make of MQTT messages.
 //!
 //! Retry topics, dead-letter topics and the outputs of stream jobs keep the headers of their input.
-//! By its `mqtt.topic`, each such record would be published again, and would repeat a command.
+//! By its `mqtt.topic`, each such record would be published again, and would repeat a command. So
+//! would a retry or a dead letter without that header, if a route leads to its topic.
 
 use bytes::Bytes;
 use edge_site::RecordView;
-use edge_site::headers::{CLIENT_ID, SOURCE};
+use edge_site::headers::{CLIENT_ID, SOURCE, TOPIC};
 
 use crate::Routes;
 use crate::record::mqtt_topic;
@@ -25,6 +26,33 @@ const ERROR_HEADERS: [&[u8]; 9] = [
     b"__connect.errors.",
     b"__streams.errors.",
 ];
+
+/// The error headers that name the topic in which a record has failed. A record that fails again
+/// can get a further one, which Spring, Kafka Connect and Kafka Streams put behind the others.
+const APPENDED_TOPIC_HEADERS: [&[u8]; 5] = [
+    b"kafka_dlt-original-topic",
+    b"kafka_original-topic",
+    b"x-original-topic",
+    b"__connect.errors.topic",
+    b"__streams.errors.topic",
+];
+/// The same headers of SmallRye, which puts a further one before the earlier ones.
+const PREPENDED_TOPIC_HEADERS: [&[u8]; 2] = [b"dead-letter-topic", b"delayed-retry-topic"];
+
+/// The topic in which a retry or a dead letter has failed first, if its error headers name it.
+fn original_topic<'r>(record: &RecordView<'r>) -> Option<&'r str> {
+    let mut original = None;
+    for (name, value) in record.headers() {
+        if APPENDED_TOPIC_HEADERS.contains(&name) {
+            original = value;
+            break;
+        }
+        if PREPENDED_TOPIC_HEADERS.contains(&name) {
+            original = value;
+        }
+    }
+    str::from_utf8(original?).ok()
+}
 
 /// The kind of a message's copy in a topic that the routes do not lead its MQTT topic to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -69,7 +97,7 @@ impl Routes {
     #[doc(hidden)]
     pub fn copy_kind(&self, topic: &str, record: &RecordView<'_>) -> Option<CopyKind> {
         let kind = CopyKind::by_headers(record)?;
-        self.leads_elsewhere(topic, record).then_some(kind)
+        self.belongs_elsewhere(topic, record, kind).then_some(kind)
     }
 
     /// Whether copies of this kind are kept from subscribers, devices and bridges.
@@ -84,8 +112,30 @@ impl Routes {
 
     /// Whether a Kafka client's record in `topic` is a copy that is withheld.
     pub(crate) fn withholds_copy(&self, topic: &str, record: &RecordView<'_>) -> bool {
-        CopyKind::by_headers(record).is_some_and(|kind| self.withholds_kind(kind))
-            && self.leads_elsewhere(topic, record)
+        CopyKind::by_headers(record).is_some_and(|kind| {
+            self.withholds_kind(kind) && self.belongs_elsewhere(topic, record, kind)
+        })
+    }
+
+    /// The MQTT topic that a retry or a dead letter without `mqtt.topic` had by the route of its
+    /// original topic. The record claims it itself, so it may only be used to deny access.
+    pub(crate) fn original_mqtt_topic(&self, record: &RecordView<'_>) -> Option<Box<[u8]>> {
+        if record.header(TOPIC).is_some() {
+            return None;
+        }
+        let routes = self.reverse(original_topic(record)?);
+        routes.of_key(record.key).map(Box::from)
+    }
+
+    /// Whether a record with the headers of a copy has an MQTT topic, and is not in the topic of
+    /// its original.
+    fn belongs_elsewhere(&self, topic: &str, record: &RecordView<'_>, kind: CopyKind) -> bool {
+        if record.header(TOPIC).is_some() {
+            return self.leads_elsewhere(topic, record);
+        }
+        kind == CopyKind::Failed
+            && original_topic(record) != Some(topic)
+            && self.reverse(topic).of_key(record.key).is_some()
     }
 
     /// Whether the message in a record's headers belongs in another topic. Its own client id

@@ -13,7 +13,8 @@
 //! already read by a rule.
 //!
 //! A consumer's copy of a message may be withheld from subscribers and bridges (`copies`). It keeps
-//! its MQTT topic for all other readers.
+//! its MQTT topic for all other readers. A dead letter without `mqtt.topic` is also guarded by the
+//! MQTT topic that it had in its original topic.
 //!
 //! The output row of a window has the origin `Uplink` only if all its messages came through
 //! uplinks.
@@ -75,6 +76,8 @@ pub struct View<'r> {
     kind: Kind,
     topic: Option<Cow<'r, [u8]>>,
     is_withheld_copy: bool,
+    /// See [`Routes::original_mqtt_topic`].
+    original_topic: Option<Box<[u8]>>,
 }
 
 impl Routes {
@@ -101,11 +104,13 @@ impl Viewer<'_> {
                 is_withheld_copy: topic.is_some()
                     && self.routes.withholds_copy(self.topic, &record),
                 topic: topic.or_else(|| dollar_topic(&record)),
+                original_topic: self.routes.original_mqtt_topic(&record),
             };
         }
         let mut view = View::of_own(record);
         if view.kind == Kind::Copied {
             view.is_withheld_copy = self.routes.withholds_copy(self.topic, &record);
+            view.original_topic = self.routes.original_mqtt_topic(&record);
             view.topic = view
                 .topic
                 .or_else(|| self.by_route(&record).map(Cow::Owned));
@@ -115,7 +120,7 @@ impl Viewer<'_> {
 
     fn by_route(&self, record: &RecordView<'_>) -> Option<Vec<u8>> {
         let topics = self.routes.mqtt_topics(self.topic);
-        topics.of(record).map(Cow::into_owned)
+        topics.including_copies(record).map(Cow::into_owned)
     }
 
     /// Whether any record of its batch can be withheld.
@@ -150,6 +155,7 @@ impl<'r> View<'r> {
             kind,
             topic,
             is_withheld_copy: false,
+            original_topic: None,
         }
     }
 
@@ -275,7 +281,8 @@ impl<'r> View<'r> {
     pub fn covered_by(&self) -> impl Iterator<Item = &[u8]> {
         let view: &View<'_> = self;
         let own = view.topic().or_else(|| view.record.header(TOPIC));
-        own.into_iter().chain(view.input_topics())
+        let original = view.original_topic.as_deref();
+        own.into_iter().chain(original).chain(view.input_topics())
     }
 
     /// Whether a user may read the record. `may_read` checks the user's rights. `may_read_topic` is

@@ -215,13 +215,37 @@ fn a_dead_letter_needs_the_right_to_its_mqtt_topic_and_the_log_says_how_to_go_on
     };
     let headers = ["mqtt.topic", "mqtt.client_id", "kafka_dlt-original-topic"];
     assert!(!writes(&headers));
-    for remedy in [
-        "remove the header mqtt.topic",
-        "user set NAME --add --publish FILTER",
-    ] {
-        gateway.wait_for_line(remedy, SOON);
-    }
-    assert!(writes(&headers[1..]));
+    let remedy = "dead letter, set mqtt.withhold_copies = true and allow the MQTT topic: \
+                  edge-broker user set NAME --add --publish FILTER";
+    gateway.wait_for_line(remedy, SOON);
     gateway.command("user set app --add --publish hall/#");
     assert!(writes(&headers));
+}
+
+/// A dead letter from the topic `original` that has a key, but no header `mqtt.topic`.
+fn letter_from(original: &'static str, key: &str) -> Record {
+    let mut letter = naming(key, &[]);
+    letter.headers.push(Header {
+        key: "__connect.errors.topic".into(),
+        value: Some(original.into()),
+    });
+    letter
+}
+
+#[test]
+fn denials_cover_a_dead_letter_without_mqtt_topic_by_its_route_and_by_that_of_its_original() {
+    let gateway = Gateway::fresh();
+    let mut writer = gateway.kafka();
+    writer.create("letters", 1, &[]);
+    let mut client = User::add(&gateway, "anna", NO_RECIPES).kafka(&gateway, "c");
+    for key in [RECIPE, "plant/1/temp"] {
+        assert!(produces(&mut writer, "letters", letter_from("mqtt", key)));
+    }
+    let got = fetch(&mut client, "letters").unwrap();
+    assert_eq!(
+        Vec::from_iter(got.into_iter().flat_map(|one| one.key)),
+        ["plant/1/temp"]
+    );
+    assert!(!produces(&mut client, "mqtt", letter_from("other", RECIPE)));
+    gateway.wait_for_line("if this is a consumer's retry or dead letter", SOON);
 }

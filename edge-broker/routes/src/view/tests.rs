@@ -148,3 +148,17 @@ fn a_dead_letter_keeps_its_mqtt_topic_and_stays_withheld_after_a_join() {
         });
     }
 }
+
+#[test]
+fn a_dead_letter_without_an_mqtt_topic_stays_withheld_and_guarded_after_a_join() {
+    let all = [
+        ("edge-origin", "kafka"),
+        ("kafka_dlt-original-topic", "orders"),
+    ];
+    for (is_of_client, first) in [(true, 1), (false, 0)] {
+        viewed(is_of_client, headers(&all[first..]), |letter| {
+            assert!(!letter.is_for_bridges() && !letter.is_for_subscribers());
+            assert!(is_denied(letter, "by/#") && !is_denied(letter, "other/#"));
+        });
+    }
+}
