@@ -1,6 +1,7 @@
 //! Remembers which records came into the log from a spool, and may thus be behind newer ones.
 //!
-//! Only the leader that wrote them knows this, and only in memory. Its rules read them at once.
+//! Only the leader that wrote them knows this, and only in memory. Its rules and its MQTT uplinks
+//! ask for it.
 
 use std::collections::VecDeque;
 use std::ops::Range;

@@ -450,8 +450,9 @@ impl SiteThread {
                 continue;
             };
             let cursors = self.shared.own_cursors.read();
-            let mut rules = cursors.iter().filter(|it| it.kind == CursorKind::Rule);
-            if rules.any(|it| it.takes(&topic.name, &topic.config)) {
+            let judges_age = |kind| matches!(kind, CursorKind::Rule | CursorKind::Mqtt);
+            let mut readers = cursors.iter().filter(|it| judges_age(it.kind));
+            if readers.any(|it| it.takes(&topic.name, &topic.config)) {
                 self.shared.spooled_ranges.write().add(tp, range);
             }
         }
