@@ -87,6 +87,7 @@ const CORES: &[&str] = &[
     "bridge/src/protocol",
     "bridge/src/retained/index",
     "bridge/src/session/replica",
+    "bridge/src/upstream/arrivals",
     "bridge/src/upstream/iot_hub",
     "bridge/src/upstream/limits",
     "bridge/src/upstream/mapping",

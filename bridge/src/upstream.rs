@@ -12,6 +12,7 @@
 //! The *out lines* and *in lines* are the entries of the uplink's `out` and `in` settings.
 
 mod address;
+mod arrivals;
 mod check;
 mod config;
 mod dial;

@@ -2,6 +2,7 @@
 //! services, and `tests/interop/bridge.rs` has the same cases with Mosquitto.
 
 mod acks;
+mod age;
 mod clouds;
 mod links;
 mod sas;

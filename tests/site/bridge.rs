@@ -2,11 +2,14 @@
 
 use std::ops::Range;
 
-use test_support::bridged::{IN, OUT, Subscriber, Upstream, numbered, publish_numbers};
+use test_support::bridged::{IN, OUT, Subscriber, Upstream, numbered, publish_numbers, publisher};
+use test_support::clock::HOUR;
 use test_support::commands::command;
 use test_support::gateway::{Gateway, on_terminal};
-use test_support::gateways::{AGREED, Network, all_may_fail, found, has, invite, leads};
-use test_support::{assert_contains, wait_until};
+use test_support::gateways::{
+    AGREED, Network, all_may_fail, both_vote, by_role, found, has, invite, leads,
+};
+use test_support::{assert_contains, needs_uptime, wait_until};
 
 /// Sends messages in, and then out through a gateway that does not lead. Each gateway delivers
 /// each message once. The outgoing ones follow the PUBACKs of the incoming ones on the link.
@@ -135,4 +138,34 @@ fn a_join_says_that_subscribers_will_miss_what_the_newcomer_has_received() {
         &second.command("tail mqtt --from-beginning -e"),
         "plant/goal",
     );
+}
+
+#[test]
+fn the_time_in_a_spool_adds_to_the_age_of_a_command_but_a_wrong_date_does_not() {
+    needs_uptime!();
+    let (network, upstream) = (Network::new(), Gateway::fresh());
+    let (relay, uplink) = Upstream::at(upstream.mqtt(), "5").relay();
+    relay.take_down();
+    let settings = format!("{uplink}{OUT}age_s_max = 600\n");
+    let [(first, leader), (second, follower)] = by_role(network.pair(&settings));
+    let mut there = Subscriber::new(upstream.mqtt(), &["north/plant/set"]);
+    let clocks = network.machines.clocks(second);
+    clocks.step(-3 * HOUR.as_millis() as i64);
+
+    leader.kill9();
+    publisher(follower.mqtt()).publish_acked("plant/set", b"old");
+    clocks.pass(HOUR);
+    publisher(follower.mqtt()).publish_acked("plant/set", b"spooled");
+    follower.kill9();
+    let leader = network.start(first, &settings);
+    relay.bring_up();
+    publisher(leader.mqtt()).publish_acked("plant/set", b"alone");
+    assert_eq!(there.receive(), "north/plant/set alone");
+    let follower = network.start(second, &settings);
+    assert_eq!(there.receive(), "north/plant/set spooled");
+    leader.expect_counted("expired", 1);
+
+    both_vote(&leader);
+    publisher(follower.mqtt()).publish_acked("plant/set", b"live");
+    assert_eq!(there.receive(), "north/plant/set live");
 }

@@ -139,6 +139,9 @@ settings::settings! {
              wildcard matched, {2} the second; {mqtt_topic}; {site}; {client}";
         qos: u8 = 1, Int(0, 1),
             "1 = at least once | 0 = messages that are in flight when the link fails are lost";
+        age_s_max: u64 = 0, Int(0, 2_592_000),
+            "for commands: an older message is counted as expired and not sent, except the newest \
+             retained one of its topic; 0 = no limit";
         content_type: String = String::new(), Text,
             "for messages that name none, as \"application/json\"; needs MQTT 5 or azure-iot-hub";
         content_encoding: String = String::new(), Text,

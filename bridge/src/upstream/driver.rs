@@ -4,6 +4,7 @@
 //! Dialling, reading the log and storing messages run as separate tasks, which report back with an
 //! [`Event`]. Only a few of these run at a time, except for writes of dead letters.
 
+mod age;
 mod freshness;
 mod intake;
 mod reader;
@@ -122,6 +123,9 @@ impl Driver {
         // The tasks of an earlier term may have left results behind.
         while shared.events.1.try_recv().is_ok() {}
         shared.meter.resume(shared.cursor.link());
+        if let Some(ages) = &shared.ages {
+            ages.begin_term();
+        }
         *lock(&shared.session) = Some(Session::new(
             settings,
             checkpoint,
@@ -184,7 +188,7 @@ impl Driver {
             self.handle(event);
         }
         let (outputs, deadline) = shared.with_session(|session, now| {
-            self.scan(session);
+            self.scan(session, now);
             let is_polling = self
                 .socket
                 .as_mut()
@@ -235,8 +239,16 @@ impl Driver {
     }
 
     /// Passes changes of topics and partition offsets to the session.
-    fn scan(&mut self, session: &mut Session) {
+    fn scan(&mut self, session: &mut Session, now: Ms) {
         let changes = self.watch.take();
+        if let Some(ages) = &self.shared.ages {
+            if changes.topics.is_some() {
+                ages.handle_topics(&self.shared.hub.site);
+            }
+            for (tp, marks) in &changes.partitions {
+                ages.handle_end(*tp, marks.committed_end, now);
+            }
+        }
         if let Some(table) = changes.topics {
             let forwarded = table.iter().filter(|topic| self.shared.cursor.takes(topic));
             let local = forwarded.map(|topic| LocalTopic {

@@ -34,6 +34,8 @@ pub(super) struct Line {
     template: Option<TopicTemplate>,
     content: Content,
     pub(super) qos: QoS,
+    /// For an `out` line: the greatest age of the messages that it sends, if it has one.
+    pub(super) age_ms_max: Option<u64>,
     /// For an `in` line: the first `out` line whose messages the broker could echo back through it.
     pub(super) echoes: Option<usize>,
     /// For an `in` line: the group with which it shares its subscription.
@@ -100,6 +102,7 @@ impl Line {
             template,
             content: Content::of(config),
             qos,
+            age_ms_max: (config.age_s_max > 0).then(|| config.age_s_max.saturating_mul(1000)),
             echoes: None,
             group: None,
         }
@@ -113,6 +116,7 @@ impl Line {
             template: None,
             content: Content::default(),
             qos: QoS::from_bits(config.qos.min(1)).unwrap_or_default(),
+            age_ms_max: None,
             echoes: None,
             group: group.map(|group| with_site(group, site)),
         }

@@ -163,6 +163,12 @@ fn uplink_digest_input(uplink: &UplinkConfig) -> Value {
     {
         values["bad_message_statuses"] = json!(BTreeSet::from_iter(&it.http.bad_message_statuses));
     }
+    // Left out while it is 0, for the same reason.
+    if let Some(Value::Array(lines)) = values.get_mut("out") {
+        for line in lines.iter_mut().filter_map(Value::as_object_mut) {
+            line.retain(|key, value| key != "age_s_max" || *value != 0);
+        }
+    }
     // `start` applies only when a cursor is created, so it is not compared.
     let cursor = uplink.cursor();
     json!([servers, values, cursor.topics, cursor.hold])
@@ -235,6 +241,18 @@ mod tests {
         }
     }
 
+    /// Otherwise a site would report differing files while its gateways are updated one by one.
+    #[test]
+    fn an_out_line_without_an_age_has_the_digest_of_version_0_7() {
+        let file = UPLINK.replace('%', "mqtt = 'mqtt://h'\n[[uplink.out]]\nfilter = 'a'");
+        let input = uplink_digest_input(&config(&file).uplinks[0]);
+        let line = json!({
+            "filter": "a", "local_prefix": "", "remote_prefix": "", "remote_topic": "",
+            "qos": 1, "content_type": "", "content_encoding": "",
+        });
+        assert_eq!(input[1]["out"], json!([line]));
+    }
+
     #[test]
     fn servers_mappings_and_the_order_of_routes_count() {
         let [a, b] = ["a/#", "+/b"].map(|it| format!("[[route]]\nfilter = '{it}'\n"));
@@ -250,6 +268,7 @@ mod tests {
             ("[mqtt]\nwithhold_copies = %", "true", "false"),
             (&*bridge("[[uplink.in]]\nfilter = '%'"), "a", "b"),
             (&*bridge("[[uplink.out]]\nfilter = '%'"), "a", "b"),
+            (&*bridge("[[uplink.out]]\nage_s_max = %"), "0", "10"),
             (&*bridge("topics = ['%']"), "a", "b"),
             (RULE, "payload.a = 'x y'", "payload.a = 'xy'"),
         ] {

@@ -13,6 +13,7 @@ use edge_site::{
 };
 use routes::{Kind, Origin, RETAINED_OUTPUTS, View};
 
+use super::age::{self, Place};
 use super::{Shared, freshness};
 use crate::hub::Hub;
 use crate::message::{Delivery, Message, MqttRecord, name};
@@ -85,7 +86,9 @@ fn unpack(
             }
             match record {
                 Ok(record) => {
-                    let outgoing = to_send(shared, viewer.view(record), tp, offset);
+                    let batch = Some(batch);
+                    let place = Place { tp, offset, batch };
+                    let outgoing = to_send_in_time(shared, viewer.view(record), &place);
                     bytes += outgoing.as_ref().map_or(0, Outgoing::bytes);
                     read.messages.extend(outgoing);
                 }
@@ -96,14 +99,24 @@ fn unpack(
     read.ending_at(position)
 }
 
-/// Converts a record into a message for the broker, or returns `None` if the uplink does not send
-/// it.
-pub(super) fn to_send(
+/// Like [`to_send`], but the message is subject to the `age_s_max` of its line.
+pub(super) fn to_send_in_time(
     shared: &Shared,
     view: View<'_>,
-    tp: TopicPartition,
-    offset: i64,
+    place: &Place<'_>,
 ) -> Option<Outgoing> {
+    let too_old_at = age::too_old_at(shared, &view, place);
+    let mut outgoing = to_send(shared, view, place.tp, place.offset)?;
+    // Without `retention`, any retained message may be the newest of its topic.
+    if !outgoing.publish.retain || outgoing.retention.is_some() {
+        outgoing.too_old_at = too_old_at;
+    }
+    Some(outgoing)
+}
+
+/// Converts a record into a message for the broker, or returns `None` if the uplink does not send
+/// it.
+fn to_send(shared: &Shared, view: View<'_>, tp: TopicPartition, offset: i64) -> Option<Outgoing> {
     let is_published = view.kind() == Kind::Published;
     let message = matching_message(shared, view)?;
     // A rule's output inherits the retain flag of its input, but is not itself retained locally.

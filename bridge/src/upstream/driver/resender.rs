@@ -8,6 +8,7 @@ use kafka_wire::BatchBuilder;
 use routes::{Kind, View};
 use uplink::resend::{Answer, Chunk, Gate, Outcome, Resender, Stored};
 
+use super::age::Place;
 use super::{Event, Shared, freshness, reader};
 use crate::message::MqttRecord;
 
@@ -49,8 +50,10 @@ async fn send(shared: &Shared, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
     let tp = chunk.topic.partition(chunk.partition);
     let mut messages = Vec::new();
     for (position, stored) in (0..).zip(&chunk.records) {
+        let (offset, batch) = (stored.offset, stored.batch.as_ref());
+        let place = Place { tp, offset, batch };
         view(shared, &chunk.topic, stored, &mut |view| {
-            if let Some(mut message) = reader::to_send(shared, view, tp, stored.offset) {
+            if let Some(mut message) = reader::to_send_in_time(shared, view, &place) {
                 message.offset = position;
                 messages.push(message);
             }

@@ -12,6 +12,7 @@ use smol::channel::{Receiver, Sender, bounded};
 use uplink::resend::Gate;
 use uplink::{Failure, Guard, LinkStatus, Meter, Ms, Report, Stage};
 
+use super::age::Ages;
 use super::freshness::Values;
 use super::{Event, STOP_TIMEOUT};
 use crate::hub::Hub;
@@ -40,6 +41,7 @@ pub(in crate::upstream) struct Shared {
     pub(super) dead_letter_lock: smol::lock::Mutex<()>,
     /// Keeps new records from overtaking older ones that are being resent.
     pub(super) gate: Gate,
+    pub(super) ages: Option<Ages>,
     /// A cache of the current retained values.
     pub(super) values: Mutex<Values>,
     pub(super) replayed: Mutex<Replayed>,
@@ -63,6 +65,7 @@ impl Shared {
         meter.resume(cursor.link());
         Shared {
             endpoints: Endpoint::all(&settings, &meter),
+            ages: Ages::new(&hub.site, &settings.mapping),
             settings: Arc::new(settings),
             hub,
             cursor,

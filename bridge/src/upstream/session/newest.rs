@@ -14,7 +14,7 @@ use bytes::Bytes;
 use uplink::Ms;
 
 use super::clearings::{Clearing, Clearings};
-use super::types::{Arrival, Freshness, Incoming, Outgoing, hash};
+use super::types::{Arrival, Freshness, Incoming, Outgoing, Retention, hash};
 use crate::codec::packet::{Publish, QoS};
 use crate::message::ENTRY_BYTES;
 
@@ -46,6 +46,11 @@ impl Freshness {
 
 /// The frame and the offset of a message. A higher rank is a newer value.
 type Rank = (u64, i64);
+
+fn rank(message: &Outgoing, retention: &Retention) -> Rank {
+    let offset = message.source.map_or(i64::MAX, |_| message.offset);
+    (retention.frame, offset)
+}
 
 #[derive(Default)]
 struct Entry {
@@ -134,6 +139,14 @@ impl Newest {
         }
     }
 
+    /// Whether a message sets or clears a retained value, and no newer one has been read.
+    pub(super) fn is_newest(&mut self, message: &Outgoing) -> bool {
+        let Some(retention) = &message.retention else {
+            return false;
+        };
+        rank(message, retention) >= self.entry(&retention.topic).read
+    }
+
     /// Decides whether a message may be sent as retained. `pause_ms` is the minimum interval
     /// between retained messages of a topic. If it is set, only the newest message keeps its flag.
     pub(super) fn retain_flag(
@@ -146,10 +159,7 @@ impl Newest {
             return RetainFlag::Set;
         };
         let entry = self.entry(&retention.topic);
-        let rank = (
-            retention.frame,
-            message.source.map_or(i64::MAX, |_| message.offset),
-        );
+        let rank = rank(message, retention);
         if rank < entry.sent || pause_ms.is_some() && rank < entry.read {
             return RetainFlag::Outdated;
         }

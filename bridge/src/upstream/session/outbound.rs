@@ -118,6 +118,10 @@ impl Session {
 
     /// Sends or settles a message. Returns it if it has to wait.
     fn send(&mut self, mut message: Outgoing, now: Ms) -> Option<Outgoing> {
+        if message.too_old_at.is_some_and(|at| at <= now) && !self.newest.is_newest(&message) {
+            self.settle(message, Outcome::Expired, now);
+            return None;
+        }
         let Some(connection) = &mut self.connection else {
             return Some(message);
         };
@@ -127,7 +131,13 @@ impl Session {
             .retained_pause_ms()
             .or(self.rate.is_throttled.then_some(0));
         match self.newest.retain_flag(&message, pause_ms, now) {
-            _ if !connection.granted.retain => message.unretain(),
+            _ if !connection.granted.retain => {
+                // Without its flag, the message could no longer be recognised as the newest.
+                if message.too_old_at.is_some() && self.newest.is_newest(&message) {
+                    message.too_old_at = None;
+                }
+                message.unretain();
+            }
             RetainFlag::Set => {}
             RetainFlag::Outdated if message.chunk != 0 => {
                 if !self.resend.handle_outdated(&mut message) {

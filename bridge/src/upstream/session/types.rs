@@ -87,6 +87,9 @@ pub(in crate::upstream) struct Outgoing {
     pub(in crate::upstream) publish: Publish,
     pub(in crate::upstream) offset: i64,
     pub(in crate::upstream) expires_at: Option<Ms>,
+    /// When the message exceeds the `age_s_max` of its line. Unlike its expiry, this does not
+    /// concern the broker, and spares the newest retained message of a topic.
+    pub(in crate::upstream) too_old_at: Option<Ms>,
     pub(in crate::upstream) retention: Option<Box<Retention>>,
     /// The number of the resend chunk that the message belongs to, or 0 if there is none.
     pub(super) chunk: u64,
