@@ -181,3 +181,36 @@ fn a_limit_on_payloads_holds_closely_and_is_explained() {
         );
     }
 }
+
+#[test]
+fn a_line_whose_messages_mosquitto_did_not_queue_gets_a_warning_with_the_key_for_commands() {
+    let dir = scratch();
+    let file = dir.path().join("mosquitto.conf");
+    for (options, is_queued) in [
+        ("topic W/# out 0", false),
+        ("topic W/#", false),
+        ("topic W/# both 1\ncleansession true", false),
+        ("topic W/# out 1\nlocal_cleansession true", false),
+        ("topic W/# out 1", true),
+        ("topic W/# in 0", true),
+        ("topic W/# out 0\nqueue_qos0_messages true", true),
+        (
+            "topic W/# out 1\ncleansession true\nlocal_cleansession false",
+            true,
+        ),
+    ] {
+        fs::write(&file, format!("connection up\naddress a\n{options}\n")).unwrap();
+        let mut command = program();
+        command.args(["import", "mosquitto"]).arg(&file);
+        let output = command.output().unwrap();
+        let [made, warnings] =
+            [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+        assert_eq!(warnings.contains("age_s_max"), !is_queued, "{options}");
+        assert_eq!(made.contains("age_s_max = 10"), !is_queued, "{options}");
+        assert!(!made.contains("\nage_s_max"), "{made}");
+        if !is_queued {
+            let (_, needs_you) = made.split_once("need you").unwrap();
+            assert_contains_all(needs_you, &["mosquitto.conf:3: topic W/#", "age_s_max"]);
+        }
+    }
+}

@@ -57,7 +57,14 @@ fn import_config(common: &Common, file: &Path, secrets: &Path) -> Result<ExitCod
     imported.passwords.iter().try_for_each(save)?;
     let closed = "listeners that would grant more than Mosquitto did are closed";
     let off = "bridges that cannot be taken over as they are have their uplinks off";
-    for (what, count) in [(closed, imported.closed), (off, imported.bridges_off)] {
+    let late = "lines that send old messages after an outage, unlike in Mosquitto, and need \
+                age_s_max if they carry commands";
+    let warnings = [
+        (closed, imported.closed),
+        (off, imported.bridges_off),
+        (late, imported.unqueued_lines),
+    ];
+    for (what, count) in warnings {
         if count > 0 {
             // Warn on stderr, because stdout is usually redirected to a file.
             tell(&format!(

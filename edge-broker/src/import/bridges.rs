@@ -45,6 +45,8 @@ pub fn take(draft: &mut Draft, lines: &[Line], machine: &Machine) {
     for line in strays {
         draft.report_unsupported(line, remarks::STRAY);
     }
+    let queue_qos0 = lines.iter().rfind(|line| line.key == "queue_qos0_messages");
+    let queues_qos0 = queue_qos0.and_then(Line::flag) == Some(true);
     // The name `central` is reserved for the `[central]` section.
     let mut names = vec!["central".to_owned()];
     for block in &blocks {
@@ -64,6 +66,10 @@ pub fn take(draft: &mut Draft, lines: &[Line], machine: &Machine) {
             bridge.keys.add("relay", "true".into(), None);
         }
         bridge.finish();
+        for topic in block.unqueued_outs(queues_qos0) {
+            draft.report_unsupported(topic.line, remarks::UNQUEUED);
+            draft.unqueued_lines += 1;
+        }
         names.push(name);
     }
     if !blocks.is_empty() {

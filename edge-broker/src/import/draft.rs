@@ -94,6 +94,8 @@ pub struct Draft {
     pub kafka: Option<Section>,
     /// One uplink for each bridge.
     pub uplinks: Vec<Uplink>,
+    /// The number of outgoing lines whose messages Mosquitto did not queue.
+    pub unqueued_lines: usize,
     /// The passwords that the uplinks need.
     pub passwords: Vec<Password>,
     /// Lines that need the operator's attention, each with advice.

@@ -53,6 +53,9 @@ pub struct Imported {
     /// The number of bridges whose uplinks are commented out.
     #[serde(rename = "uplinks_off")]
     pub bridges_off: usize,
+    /// The number of outgoing lines whose messages Mosquitto did not queue. `need_you` names them.
+    #[serde(skip)]
+    pub unqueued_lines: usize,
     /// The password files that the configuration refers to. The caller must write them.
     #[serde(rename = "password_files")]
     pub passwords: Vec<Password>,
@@ -88,6 +91,7 @@ pub fn mosquitto(file: &Path, folders: &Folders<'_>) -> io::Result<Imported> {
         text: draft.text(&head),
         closed: draft.listeners.iter().filter(|one| one.is_closed).count(),
         bridges_off: draft.uplinks.iter().filter(|one| one.is_off).count(),
+        unqueued_lines: draft.unqueued_lines,
         passwords: draft.passwords,
         differences: draft.differences,
         need_you: draft.missing,

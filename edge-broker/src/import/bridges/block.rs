@@ -151,6 +151,16 @@ impl<'l> Block<'l> {
         topics
     }
 
+    /// The outgoing topics whose messages Mosquitto drops while the bridge is down. `queues_qos0`
+    /// is its option `queue_qos0_messages`.
+    pub fn unqueued_outs(&self, queues_qos0: bool) -> Vec<&Topic<'l>> {
+        let flag = |name| self.line(name).and_then(Line::flag);
+        let is_clean = flag("local_cleansession").or(flag("cleansession")) == Some(true);
+        let mut topics = self.outs();
+        topics.retain(|topic| is_clean || topic.qos == 0 && !queues_qos0);
+        topics
+    }
+
     /// Whether the bridge subscribes to topics that it also publishes.
     pub fn has_echoes(&self) -> bool {
         overlap(&self.outs(), &self.ins(), Topic::remote_filter)

@@ -112,6 +112,13 @@ pub const BACKLOG: &str = "\
 While an uplink is down, its messages wait in the log, also those at QoS 0, whatever cleansession
 and max_queued_messages say. Remove `qos = 0` from a line that must lose nothing in flight.";
 
+/// The remark about an outgoing line whose messages Mosquitto did not queue.
+pub const UNQUEUED: &str = "\
+Mosquitto dropped the messages of this line while the bridge was down. The uplink sends them
+afterwards, however old they are. That suits readings. If the line carries commands, add this
+key to its [[uplink.out]], with the seconds by which a command may be late:
+    age_s_max = 10";
+
 /// The note on client ids, shown whenever there is a bridge.
 pub const CLIENT_ID: &str = "\
 An uplink has the client id of its bridge, so that the session at the other broker goes on. Stop
