@@ -75,7 +75,7 @@ fn a_retained_state_follows_the_spooled_messages_that_wait_for_a_session() {
 
     let second = network.start(2, "");
     let mut device = second.connect(&Hello::v3("device"));
-    for _ in 0..300 {
+    for _ in 0..2000 {
         device.publish("line/count", b"1", 1, false);
     }
     device.retain_acked("line/state", b"Offline");
@@ -83,7 +83,7 @@ fn a_retained_state_follows_the_spooled_messages_that_wait_for_a_session() {
     device.publish("line/state", b"Online", 0, true);
     while witness.receive().1 != b"Online" {}
     let mut panel = second.subscriber(&kept, "line/#", 1);
-    (0..300).for_each(|_| panel.expect_message("line/count", b"1", false));
+    (0..2000).for_each(|_| panel.expect_message("line/count", b"1", false));
     panel.expect_message("line/state", b"Offline", false);
     panel.expect_message("line/state", b"Online", true);
 }
