@@ -28,6 +28,7 @@ pub(crate) mod copy;
 mod disk;
 mod events;
 pub(crate) mod fetch_session;
+pub(crate) mod lag;
 mod leader;
 mod messages;
 mod metrics;

@@ -81,7 +81,7 @@ pub use shell::site::{
     Site, SpoolWatch, SpooledParcel,
 };
 #[doc(hidden)]
-pub use shell::site::{OnDamage, PartitionReader, Piece};
+pub use shell::site::{OnDamage, PartitionReader, Piece, RoundTrip};
 #[doc(hidden)]
 pub use shell::site_thread::DateSource;
 pub use shell::ticket::Ticket;

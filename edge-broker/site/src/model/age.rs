@@ -182,6 +182,11 @@ impl Ages {
         self.age_ms(index, self.at)
     }
 
+    /// The greatest true age of a frame whose age is given as `age_ms`.
+    pub(crate) fn most_ms(age_ms: u64) -> u64 {
+        age_ms + SPACING_MS + 2 * period_ms(age_ms)
+    }
+
     /// The age of a frame at a moment. The result can be slightly too low, but never too high.
     pub fn age_ms(&self, index: u64, at: Moment) -> u64 {
         if index > self.index {

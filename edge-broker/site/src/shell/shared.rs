@@ -9,6 +9,7 @@ use edge_log::{Checkpoint, TopicId, TopicPartition};
 use rustc_hash::FxHashMap;
 
 use crate::core::compacted_keys::CompactedFill;
+use crate::core::lag::Lag;
 use crate::core::{Lack, PeerMessage};
 use crate::model::clock_steps::ClockSteps;
 use crate::model::commits::CommitLag;
@@ -86,6 +87,9 @@ pub(crate) struct Shared {
     pub members_changed: Notify,
     pub lead: Mutex<Lead>,
     pub lead_changed: Notify,
+    pub lag: Mutex<Lag>,
+    /// Notified when [`Lag::missed_after`] changes.
+    pub lag_changed: Notify,
     pub spool_end: Mutex<SpoolEnd>,
     pub spool_changed: Notify,
     /// The last move of each session that this gateway had or has.
@@ -158,6 +162,8 @@ impl Shared {
             members_changed: Notify::default(),
             lead: Mutex::default(),
             lead_changed: Notify::default(),
+            lag: Mutex::default(),
+            lag_changed: Notify::default(),
             spool_end: Mutex::default(),
             spool_changed: Notify::default(),
             moves: Mutex::default(),
@@ -209,6 +215,17 @@ impl Shared {
         if std::mem::replace(&mut *published, lead) != lead {
             drop(published);
             self.lead_changed.wake_all();
+        }
+    }
+
+    /// Changes what is known of missed frames, and notifies the watchers if that concerns them.
+    pub fn change_lag(&self, change: impl FnOnce(&mut Lag)) {
+        let mut lag = self.lag.lock();
+        let before = lag.missed_after();
+        change(&mut lag);
+        if lag.missed_after() != before {
+            drop(lag);
+            self.lag_changed.wake_all();
         }
     }
 

@@ -10,6 +10,7 @@ mod clients;
 mod contiguous_read;
 mod cursor;
 mod dates;
+mod missed;
 mod partition_reader;
 mod peers;
 mod provisional;
@@ -31,6 +32,7 @@ use smol::future::FutureExt;
 
 pub use self::ack_wait::Goal;
 pub use self::cursor::{Cursor, CursorChanges, CursorWatch};
+pub use self::missed::RoundTrip;
 pub use self::partition_reader::{OnDamage, PartitionReader, Piece};
 pub use self::peers::{LeadWatch, MembersWatch, SessionsWatch};
 pub use self::spool_reader::{SpoolWatch, SpooledParcel};

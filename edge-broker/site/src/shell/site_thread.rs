@@ -90,6 +90,7 @@ impl SiteThread {
         let now = read_clocks();
         self.check_clock(now);
         self.core.start(now);
+        self.check_lag(now);
         self.apply_outputs();
         self.publish_status(now);
     }
@@ -109,6 +110,7 @@ impl SiteThread {
                 drained,
                 deadline.is_some_and(|at| at <= Instant::now()),
             );
+            self.check_lag(now);
             self.apply_outputs();
             self.answer_uplinks(now);
             for (name, error) in self.core.take_refused_topics() {
@@ -199,6 +201,17 @@ impl SiteThread {
         let mut clock_steps = self.shared.clock_steps.lock();
         clock_steps.handle_time(read_clocks_with_sleep());
         clock_steps.handle_trust(trust);
+    }
+
+    /// Notes whether the frames that are published next may have been missed.
+    fn check_lag(&self, now: Now) {
+        let (core, shared) = (&self.core, &self.shared);
+        shared.change_lag(|lag| {
+            if core.state().members.list.len() > 1 {
+                lag.handle_time(now.mono_ms, || shared.recent().committed());
+            }
+            lag.handle_progress(core.site_progress(now), core.state().applied_index);
+        });
     }
 
     fn handle_event(&mut self, now: Now, event: Event) {
