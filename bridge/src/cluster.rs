@@ -11,12 +11,14 @@
 //! ```
 //! `claim` runs on the gateway that a client connects to. `reconcile` compares the sessions in
 //! memory with the log, and is the only place where a session is dropped because it has moved.
+//! `missed` calls it before the dispatcher delivers what this gateway has missed.
 
 mod absence;
 mod claim;
+mod missed;
 mod reconcile;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,21 +48,25 @@ const SYNC_POLL: Duration = Duration::from_millis(10);
 pub(crate) async fn follow(hub: Arc<Hub>) {
     let mut moves = hub.site.watch_sessions();
     loop {
-        for (client, movement) in moves.next().await {
-            let client_id = Bytes::from(client);
-            let was_awaited = hub.sessions.wake_handover_waiter(&client_id);
-            match (movement, filter_of(&client_id)) {
-                (SessionMove::Taken | SessionMove::Adopted, Some(filter)) => {
-                    let group = lock(&hub.sessions.groups).get(filter).cloned();
-                    group.into_iter().for_each(|group| group.lose());
-                }
-                (_, Some(_)) => {}
-                (SessionMove::Given, _) if was_awaited => {}
-                (SessionMove::Wanted { by, ends }, _) => {
-                    door::spawn(close_and_hand_over(hub.clone(), client_id, by, ends)).detach();
-                }
-                _ => hub.sessions.claims.invalidate(&client_id),
+        handle_moves(&hub, moves.next().await);
+    }
+}
+
+fn handle_moves(hub: &Arc<Hub>, moves: BTreeMap<String, SessionMove>) {
+    for (client, movement) in moves {
+        let client_id = Bytes::from(client);
+        let was_awaited = hub.sessions.wake_handover_waiter(&client_id);
+        match (movement, filter_of(&client_id)) {
+            (SessionMove::Taken | SessionMove::Adopted, Some(filter)) => {
+                let group = lock(&hub.sessions.groups).get(filter).cloned();
+                group.into_iter().for_each(|group| group.lose());
             }
+            (_, Some(_)) => {}
+            (SessionMove::Given, _) if was_awaited => {}
+            (SessionMove::Wanted { by, ends }, _) => {
+                door::spawn(close_and_hand_over(hub.clone(), client_id, by, ends)).detach();
+            }
+            _ => hub.sessions.claims.invalidate(&client_id),
         }
     }
 }
@@ -167,8 +173,7 @@ async fn close(hub: &Hub, client_id: &Bytes, signal: Signal) -> bool {
     true
 }
 
-/// Reads a session from the log and waits for the dispatcher to catch up. A dispatcher that lagged
-/// behind the session's position would repeat messages that another gateway has delivered.
+/// Reads a session from the log, and waits for the dispatcher to come as far as it may.
 async fn fetch(hub: &Hub, client_id: &Bytes) -> Option<Fetched> {
     let fetched = hub.sessions.fetch(client_id).await?;
     await_dispatcher(hub).await;
@@ -176,7 +181,7 @@ async fn fetch(hub: &Hub, client_id: &Bytes) -> Option<Fetched> {
 }
 
 async fn await_dispatcher(hub: &Hub) {
-    let committed = Moment::after(hub.site.committed_index());
+    let committed = Moment::after(hub.site.deliverable_index());
     within(CLOSE_TIMEOUT, hub.retained.caught_up(committed)).await;
 }
 

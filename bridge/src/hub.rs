@@ -88,7 +88,7 @@ impl Hub {
         let connections_max = config.mqtt.connections_max;
         let clients = Clients::new(site.clone(), monitor.clone(), connections_max);
         let spool = Arc::new(Spool::new(site.clone()));
-        let subscriptions = Subscriptions::new(router.clone(), spool.clone(), site.memory().kept());
+        let subscriptions = Subscriptions::new(site.clone(), router.clone(), spool.clone());
         let subscriptions = Arc::new(subscriptions);
         let bytes_max = config.mqtt.retained_index_bytes_max;
         let retained = Retained::new(site.clone(), monitor.clone(), spool.clone(), bytes_max);

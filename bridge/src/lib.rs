@@ -171,6 +171,7 @@ async fn restore(hub: &Arc<Hub>) -> (Task<()>, u64) {
     // The dispatcher gets all frames from here on, even those committed while the index loads.
     let frames = hub.site.frames(None).read_committed();
     let committed = frames.next_index().saturating_sub(1);
+    hub.site.pass_missed(committed);
     hub.spool.note_logged(hub.spool.committed().await);
     let awaiting_retained = hub.sessions.load(committed).await;
     hub.wills.load(false).await;
@@ -293,6 +294,7 @@ async fn run_housekeeping(hub: Arc<Hub>) {
         hub.router.report_shed().await;
         hub.expiry.watch(&hub.monitor);
         hub.relay.release();
+        hub.subscriptions.forget_settled();
         cluster::detect_failed_gateways(&hub, &mut detector);
         let mut wills = hub.wills.take_due(&hub.sessions).await;
         wills.extend(hub.sessions.tick());

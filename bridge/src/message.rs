@@ -76,6 +76,9 @@ pub(crate) struct Delivery {
     pub(crate) message: Arc<Message>,
     pub(crate) qos: QoS,
     pub(crate) retain: bool,
+    /// Whether the message is sent even if the client has had it from the spool, because an older
+    /// one of its topic has come from the log since.
+    pub(crate) is_redelivered: bool,
     pub(crate) subscription_ids: Vec<u32>,
     /// The position of the record in the log, or `None` for a live message. The position of a
     /// retained message has no frame.

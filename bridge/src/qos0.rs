@@ -175,9 +175,9 @@ impl Sequencer {
         }
     }
 
-    /// Whether some committed frames have not been dispatched yet.
+    /// Whether the dispatcher is about to deliver some committed frames.
     fn is_delivery_behind(&self) -> bool {
-        self.delivered.load(Ordering::Acquire) < self.site.committed_index()
+        self.delivered.load(Ordering::Acquire) < self.site.deliverable_index()
     }
 
     fn proceed_or_hold(&self, topic: Bytes, next: Next<Sender<OrderGuard>>) -> Option<PauseEnd> {

@@ -210,9 +210,16 @@ impl Retained {
         let _ = reached.recv().await;
     }
 
-    /// The current moment. A subscription made now gets every message visible so far as retained.
+    /// The current moment for a lookup. It lies before the frames that this gateway has missed, for
+    /// as long as the dispatcher stands still there.
     pub(crate) fn now(&self) -> Moment {
-        self.index().now(self.site.committed_index())
+        self.index().now(self.site.deliverable_index())
+    }
+
+    /// Waits until the index has every frame that is committed now, even a missed one.
+    pub(crate) async fn await_committed(&self) {
+        self.caught_up(Moment::after(self.site.committed_index()))
+            .await;
     }
 
     /// Makes a retained QoS 0 message visible before it is stored. Subscriptions made before the

@@ -284,6 +284,7 @@ impl SessionStore {
     fn release(&self, mailbox: &Mailbox, session: &Session) {
         let position = self.resume_frame(mailbox);
         mailbox.close();
+        self.subscriptions.keep_starts(&mailbox.client_id, position);
         self.leave_groups_for(None, mailbox.id, session.filters());
         let filters = self.subscriptions.leave(mailbox.id, session.filters());
         self.keep_cursor(mailbox, &filters, position);

@@ -111,6 +111,11 @@ impl Spool {
         (1..=self.dispatched()).contains(&number) && lock(&self.recent).numbers.contains(number)
     }
 
+    /// Whether any of the proposals `from..=to` was dispatched from the spool.
+    pub(crate) fn has_dispatched_any(&self, from: u64, to: u64) -> bool {
+        lock(&self.recent).numbers.contains_any(from, to)
+    }
+
     /// The last proposal that the log has at this moment. Its frame may not be dispatched yet.
     pub(crate) async fn committed(&self) -> u64 {
         let own = self.site.store_id();
@@ -140,17 +145,20 @@ impl Spool {
         recent.charge();
     }
 
-    /// Records that the log is about to deliver a message ahead of those in the spool.
-    pub(crate) fn note_overtaking(&self, topic: &[u8]) {
+    /// Records that a frame is about to deliver a message ahead of those in the spool.
+    pub(crate) fn note_overtaking(&self, topic: &[u8], frame: u64) {
         lock(&self.recent)
             .last
-            .handle_overtaking(topic, self.logged());
+            .handle_overtaking(topic, frame, self.logged());
     }
 
-    /// Whether this proposal's message is redelivered from the log to subscribers that had it from
-    /// the spool.
-    pub(crate) fn is_redelivered(&self, topic: &[u8], proposal: u64) -> bool {
-        lock(&self.recent).last.is_redelivered(topic, proposal)
+    /// See [`LastMessages::overtaken_in`]. The proposal 0 means that the message was not spooled.
+    #[inline]
+    pub(crate) fn overtaken_in(&self, topic: &[u8], proposal: u64) -> Option<u64> {
+        if proposal == 0 {
+            return None;
+        }
+        lock(&self.recent).last.overtaken_in(topic, proposal)
     }
 
     /// Whether the topic's last spooled message has QoS 0 and has not reached the log yet.

@@ -7,6 +7,8 @@
 
 mod listing;
 pub(crate) mod mailbox;
+mod missed;
+mod recent;
 pub(crate) mod shared;
 mod starting;
 pub(crate) mod sys;
@@ -18,10 +20,12 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use bytes::Bytes;
 use door::Trie;
 use edge_site::heap::slot_bytes;
-use edge_site::{Gauge, Held, LogPosition};
+use edge_site::{Held, LogPosition, Site};
 
 pub use self::listing::SubscriptionInfo;
 use self::mailbox::{Mailbox, PauseEnd, PushOutcome, Source};
+pub(crate) use self::missed::StaleRetained;
+use self::recent::RecentSubscriptions;
 use self::starting::Starting;
 use crate::codec::packet::QoS;
 use crate::codec::topic::check_name;
@@ -34,6 +38,7 @@ use crate::spool::Spool;
 
 /// All subscriptions.
 pub(crate) struct Subscriptions {
+    site: Site,
     router: Arc<Router>,
     spool: Arc<Spool>,
     tree: RwLock<Tree>,
@@ -53,6 +58,7 @@ struct Tree {
     mailboxes: HashMap<u64, Arc<Mailbox>>,
     /// New subscriptions whose frame the dispatcher has not passed yet, by session id and filter.
     starting: BTreeMap<(u64, Bytes), Starting>,
+    recent: RecentSubscriptions,
     /// The tree's charge against the memory budget.
     held: Held,
 }
@@ -61,7 +67,8 @@ impl Tree {
     /// Updates the tree's charge against the memory budget after a change.
     fn charge(&mut self) {
         let mailboxes = self.mailboxes.len() * slot_bytes::<(u64, Arc<Mailbox>)>();
-        self.held.set(self.subscribers.held_bytes() + mailboxes);
+        let subscriptions = self.subscribers.held_bytes() + self.recent.held_bytes();
+        self.held.set(subscriptions + mailboxes);
     }
 }
 
@@ -76,17 +83,29 @@ struct Subscriber {
     since: Moment,
     /// The counterpart of `since` for this gateway's proposals, which may enter the log much later.
     since_proposal: u64,
+    /// Whether the log has a later start for the subscription than its client was promised.
+    is_stored_late: bool,
+}
+
+impl Subscriber {
+    /// Whether the messages of a frame are for this subscription of a session.
+    #[inline]
+    fn wants_frame(&self, frame: u64, mailbox: &Mailbox) -> bool {
+        self.since.frame < frame && !mailbox.floor.covers(frame, self.is_stored_late)
+    }
 }
 
 impl Subscriptions {
-    pub(crate) fn new(router: Arc<Router>, spool: Arc<Spool>, gauge: &Arc<Gauge>) -> Subscriptions {
+    pub(crate) fn new(site: Site, router: Arc<Router>, spool: Arc<Spool>) -> Subscriptions {
         let tree = Tree {
             subscribers: Trie::default(),
             mailboxes: HashMap::new(),
             starting: BTreeMap::new(),
-            held: Held::of(gauge),
+            recent: RecentSubscriptions::default(),
+            held: Held::of(site.memory().kept()),
         };
         Subscriptions {
+            site,
             router,
             spool,
             tree: RwLock::new(tree),
@@ -104,6 +123,11 @@ impl Subscriptions {
     /// The frame that the dispatcher is at.
     pub(crate) fn dispatching(&self) -> u64 {
         self.dispatching.load(Ordering::SeqCst)
+    }
+
+    /// The last proposal that was dispatched from the spool.
+    pub(crate) fn last_spooled(&self) -> u64 {
+        self.spool.dispatched()
     }
 
     /// Records that all messages of this frame are in the mailboxes.
@@ -131,16 +155,38 @@ impl Subscriptions {
         // later frame with an outdated set of wanted topics.
         self.version.fetch_add(1, Ordering::Release);
         // Take the moment under the lock, so that any later QoS 0 message finds the subscription.
-        let now = retained.now_with_proposal();
-        self.insert(&mut tree, mailbox, subscription, now);
-        now.0
+        let (now, proposal) = retained.now_with_proposal();
+        // The index of retained messages stands still before the frames that were missed.
+        let retained_at = self.site.deliverable_index().min(now.frame);
+        let start = Since {
+            frame: now.frame,
+            proposal,
+        };
+        self.note_recent(&mut tree, mailbox, subscription, (start, retained_at));
+        self.insert(&mut tree, mailbox, subscription, (now, proposal));
+        now.at_frame(retained_at)
     }
 
     /// Adds a subscription of a restored session. It receives the messages of the frames after
     /// `since`.
     pub(crate) fn restore(&self, mailbox: &Arc<Mailbox>, subscription: &Subscription, since: u64) {
+        let since = Since {
+            frame: since,
+            proposal: 0,
+        };
+        self.restore_after(mailbox, subscription, since);
+    }
+
+    /// Like `restore`, for a subscription that does not get all of the spool either.
+    pub(crate) fn restore_after(
+        &self,
+        mailbox: &Arc<Mailbox>,
+        subscription: &Subscription,
+        since: Since,
+    ) {
         let mut tree = self.tree_mut();
-        self.insert(&mut tree, mailbox, subscription, (Moment::after(since), 0));
+        let start = (Moment::after(since.frame), since.proposal);
+        self.insert(&mut tree, mailbox, subscription, start);
         mailbox.add_unscanned_proposals(self.spool.logged() + 1, self.spool.dispatched());
     }
 
@@ -161,6 +207,7 @@ impl Subscriptions {
             starting.is_acknowledged = true;
         }
         let replaced = tree.subscribers.remove(&filter.filter, mailbox.id);
+        let is_stored_late = replaced.as_ref().is_some_and(|one| one.is_stored_late);
         let (since, since_proposal) = replaced.map_or(now, |one| (one.since, one.since_proposal));
         let subscriber = Subscriber {
             qos: filter.qos,
@@ -169,6 +216,7 @@ impl Subscriptions {
             subscription_id: subscription.subscription_id,
             since,
             since_proposal,
+            is_stored_late,
         };
         let entry = tree.mailboxes.entry(mailbox.id);
         entry.or_insert_with(|| mailbox.clone());
@@ -188,6 +236,12 @@ impl Subscriptions {
         let remove = |filter: &'a Bytes| {
             tree.starting.remove(&(session, filter.clone()));
             let removed = tree.subscribers.remove(filter, session)?;
+            if !tree.recent.is_empty()
+                && let Some(mailbox) = tree.mailboxes.get(&session)
+            {
+                let key = (mailbox.client_id.clone(), filter.clone());
+                tree.recent.handle_unsubscribed(&key, session);
+            }
             let frame = removed.since.frame;
             let proposal = removed.since_proposal;
             Some((filter, Since { frame, proposal }))
@@ -247,7 +301,8 @@ impl Subscriptions {
         moment: Moment,
         make: impl FnOnce() -> Arc<Message>,
     ) -> Option<PauseEnd> {
-        let receivers = self.receivers(topic, client_id, None, |s| !s.since.includes(moment));
+        let wants = |one: &Subscriber, _: &Mailbox| (!one.since.includes(moment)).then_some(false);
+        let receivers = self.receivers(topic, client_id, None, wants);
         if receivers.is_empty() {
             return None;
         }
@@ -262,7 +317,7 @@ impl Subscriptions {
         client_id: &[u8],
         messages: impl Iterator<Item = Arc<Message>>,
     ) -> Option<PauseEnd> {
-        let receivers = self.receivers(topic, client_id, None, |_| true);
+        let receivers = self.receivers(topic, client_id, None, |_, _| Some(false));
         if receivers.is_empty() {
             return None;
         }
@@ -343,11 +398,13 @@ impl Subscriptions {
         if std::str::from_utf8(&record.topic).is_err() || check_name(&record.topic).is_err() {
             return Vec::new();
         }
-        let is_earlier = |one: &Subscriber| {
-            (1..=one.since_proposal).contains(&record.proposal)
-                && !self.spool.is_redelivered(&record.topic, record.proposal)
+        let overtaken_in = self.spool.overtaken_in(&record.topic, record.proposal);
+        let wants = |one: &Subscriber, mailbox: &Mailbox| {
+            let is_redelivered = overtaken_in.is_some_and(|at| one.wants_frame(at, mailbox));
+            let is_earlier = (1..=one.since_proposal).contains(&record.proposal);
+            let is_wanted = one.wants_frame(frame, mailbox) && (!is_earlier || is_redelivered);
+            is_wanted.then_some(is_redelivered)
         };
-        let wants = |one: &Subscriber| one.since.frame < frame && !is_earlier(one);
         let mut all = self.receivers(&record.topic, record.client_id, only, wants);
         if record.only_for.is_some() {
             all.retain(|one| record.is_for(&one.mailbox.client_id));
@@ -356,21 +413,22 @@ impl Subscriptions {
     }
 
     /// Finds the sessions that receive a message. Each appears once, with its overlapping
-    /// subscriptions merged.
+    /// subscriptions merged. `wants` returns `None` for a subscription that does not get the
+    /// message, and otherwise [`Delivery::is_redelivered`].
     fn receivers(
         &self,
         topic: &[u8],
         client_id: &[u8],
         only: Option<u64>,
-        wants: impl Fn(&Subscriber) -> bool,
+        wants: impl Fn(&Subscriber, &Mailbox) -> Option<bool>,
     ) -> Vec<Receiver> {
         let mut all: Vec<Receiver> = Vec::new();
         let tree = self.tree();
         let add = |session, subscriber: &Subscriber| {
-            if !wants(subscriber) {
-                return;
-            }
             let Some(mailbox) = tree.mailboxes.get(&session) else {
+                return;
+            };
+            let Some(is_redelivered) = wants(subscriber, mailbox) else {
                 return;
             };
             if subscriber.no_local && mailbox.client_id == client_id {
@@ -380,6 +438,7 @@ impl Subscriptions {
                 mailbox: mailbox.clone(),
                 qos: subscriber.qos,
                 retain_as_published: subscriber.retain_as_published,
+                is_redelivered,
                 subscription_ids: subscriber.subscription_id.into_iter().collect(),
             });
         };
@@ -400,6 +459,7 @@ pub(crate) struct Receiver {
     pub(crate) mailbox: Arc<Mailbox>,
     qos: QoS,
     retain_as_published: bool,
+    is_redelivered: bool,
     subscription_ids: Vec<u32>,
 }
 
@@ -412,6 +472,7 @@ impl Receiver {
             message: message.clone(),
             qos: self.qos.min(message.publish.qos),
             retain: self.retain_as_published && message.publish.retain,
+            is_redelivered: self.is_redelivered,
             subscription_ids: match self.subscription_ids.is_empty() {
                 true => Vec::new(),
                 false => self.subscription_ids.clone(),
@@ -431,6 +492,7 @@ fn merge_overlapping(all: &mut Vec<Receiver>) {
         }
         kept.qos = kept.qos.max(next.qos);
         kept.retain_as_published |= next.retain_as_published;
+        kept.is_redelivered |= next.is_redelivered;
         kept.subscription_ids.append(&mut next.subscription_ids);
         true
     });

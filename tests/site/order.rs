@@ -1,5 +1,6 @@
 //! After a cut, a subscriber ends on the message of each MQTT topic that is last in the log.
 
+use rustix::process::Signal;
 use test_support::gateway::Gateway;
 use test_support::gateways::{AGREED, Network};
 use test_support::mqtt::{Client, Hello};
@@ -19,7 +20,13 @@ fn subscriber(gateway: &Gateway, id: &str, filter: &str) -> Client {
 fn a_subscriber_ends_on_the_last_message_of_the_log() {
     let network = Network::new();
     let (first, second) = network.pair("");
-    second.stop();
+    first.kill9();
+    let kept = Hello::v3("archive").persistent();
+    let mut archive = second.subscriber(&kept, "plant/#", 1);
+    let mut panel = subscriber(&second, "panel", "plant/#");
+    // The gateways never run at the same time, so each takes messages that the other lacks.
+    second.signal(Signal::STOP);
+    let first = network.start(1, "");
     let mut device = first.connect(&Hello::v3("device"));
     device.publish("plant/lamp", b"on", 0, true);
     device.retain_acked("plant/valve", b"open");
@@ -28,10 +35,7 @@ fn a_subscriber_ends_on_the_last_message_of_the_log() {
     });
     first.kill9();
 
-    let second = network.start(2, "");
-    let kept = Hello::v3("archive").persistent();
-    let mut archive = second.subscriber(&kept, "plant/#", 1);
-    let mut panel = subscriber(&second, "panel", "plant/#");
+    second.signal(Signal::CONT);
     let mut device = second.connect(&Hello::v3("moved"));
     device.publish("plant/lamp", b"off", 0, true);
     for reader in [&mut panel, &mut archive] {
@@ -56,10 +60,9 @@ fn a_subscriber_ends_on_the_last_message_of_the_log() {
         .connect(&Hello::v3("last"))
         .publish_acked("plant/valve", b"end");
     assert_eq!(until_end(&mut panel), ["open", "closed"]);
-    assert_eq!(until_end(&mut late), ["open", "closed"]);
-    // The log may have the session's subscription only behind `open`.
+    assert_eq!(until_end(&mut late), [""; 0]);
     let rest = until_end(&mut Client::resume(second.mqtt(), &kept).0);
-    assert!(rest.last().is_none_or(|it| it == "closed"), "{rest:?}");
+    assert_eq!(rest, ["open", "closed"]);
 }
 
 #[test]

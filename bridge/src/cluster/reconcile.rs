@@ -17,8 +17,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use edge_site::state::ClientChange;
+use smol::future::or;
 
-use super::{await_dispatcher, close, reload};
+use super::{await_dispatcher, close, missed, reload};
 use crate::hub::Hub;
 use crate::session::clients::Signal;
 use crate::session::{Basis, Logged, View};
@@ -28,7 +29,7 @@ const RETRY: Duration = Duration::from_millis(100);
 /// How long to wait for a closing connection to release its session.
 const RELEASE_WAIT: Duration = Duration::from_millis(50);
 /// The number of clients that are checked concurrently.
-const CHECKED_AT_ONCE: usize = 1024;
+pub(super) const CHECKED_AT_ONCE: usize = 1024;
 
 /// Checks all sessions after startup, and then each one that is invalidated. Never returns.
 pub(crate) async fn reconcile(hub: Arc<Hub>) {
@@ -43,8 +44,15 @@ pub(crate) async fn reconcile(hub: Arc<Hub>) {
         claims.note_in_sync();
     }
     loop {
-        let round = claims.next_round().await;
-        await_log(&hub).await;
+        or(claims.await_unchecked(), hub.site.missed_changed(None)).await;
+        let round = claims.last_invalidation();
+        if hub.site.missed_after().is_none() {
+            await_log(&hub).await;
+        }
+        // The gateway can also have been cut off during that wait.
+        if let Some(after) = hub.site.missed_after() {
+            missed::catch_up(&hub, after).await;
+        }
         check_all(&hub, &claims.invalidated_by(round), round).await;
     }
 }
@@ -111,7 +119,7 @@ async fn check(hub: Arc<Hub>, client_id: Bytes, round: u64) {
 }
 
 /// Replaces the copy of a session that is missing or out of date.
-async fn replace(hub: &Hub, client_id: &Bytes, view: &View) {
+pub(super) async fn replace(hub: &Hub, client_id: &Bytes, view: &View) {
     let sessions = &hub.sessions;
     let has_moved_on = view.claim.is_none() && view.foreign().is_some_and(|one| !one.is_away);
     let signal = match has_moved_on {

@@ -278,8 +278,12 @@ impl PersistentSession {
         let (session, mailbox) = (&mut self.session, &self.mailbox);
         match pending {
             PendingAck::SubAck(_, _, granted) if is_stored => {
-                let since = hub.site.committed_index();
                 for one in granted {
+                    // It begins now, like a subscription that is acknowledged.
+                    let since = match one.is_shared() {
+                        true => hub.sessions.group(&one.filter.filter).start().after,
+                        false => hub.subscriptions.add(mailbox, &one, &hub.retained).frame,
+                    };
                     let retained_at = one.wants_retained().then_some(since);
                     let sessions = &hub.sessions;
                     sessions.add_subscription(mailbox, session, one, since, retained_at);

@@ -56,6 +56,17 @@ impl<S: Transport> Connection<S> {
         self.send_older_first(subscription, moment.frame);
     }
 
+    /// Queues the retained values that have changed in frames which this gateway had missed when
+    /// the client subscribed.
+    fn refresh_retained(&mut self) {
+        for stale in self.hub.subscriptions.take_stale_retained(&self.mailbox) {
+            let (subscription, frame) = (&stale.subscription, stale.moment.frame);
+            self.retained.add_changes(&stale, self.protocol.client_id());
+            self.protocol.begin_retained(subscription, frame);
+            self.send_older_first(subscription, frame);
+        }
+    }
+
     /// Resumes a session by rejoining its shared subscriptions and queueing the retained messages
     /// that the client has not received yet.
     pub(super) fn resume(&mut self) {
@@ -145,6 +156,11 @@ impl<S: Transport> Connection<S> {
         let mailbox = self.mailbox.clone();
         let mut contents = mailbox.lock();
         contents.register(cx);
+        if mailbox.take_stale_retained() {
+            drop(contents);
+            self.refresh_retained();
+            return Ok(true);
+        }
         SpoolReader::keep_in(&mut self.spool, || contents.first_spooled().is_some());
         let is_in_proposal = SpoolReader::is_delivering(self.spool.as_deref());
         let mut progress = !is_in_proposal && self.deliver_queued(&mut contents);
@@ -178,7 +194,7 @@ impl<S: Transport> Connection<S> {
             && self.protocol.can_send(qos)
             && let Some(mail) = contents.pop_uncounted()
         {
-            if !contents.is_repeat(&mail, &self.hub.spool) {
+            if !contents.is_repeat(&mail) {
                 self.deliver_live_one(mail);
             }
             self.note_dequeued(contents);

@@ -24,6 +24,7 @@ use crate::message::{Delivery, Message, MqttRecord};
 use crate::position::RETAINED_FRAME;
 use crate::protocol::Subscription;
 use crate::retained::{Moment, PageLimits, Source};
+use crate::subscription::StaleRetained;
 
 type Reading = Pin<Box<dyn Future<Output = Read> + Send>>;
 
@@ -61,6 +62,9 @@ struct Lookup {
     client_id: Bytes,
     /// When the subscription was made.
     moment: Moment,
+    /// If the client has the values as of an earlier frame, only those that missed frames have set
+    /// or cleared since then are sent.
+    known_at: Option<u64>,
     /// The topic after which the next page starts.
     after: Option<Bytes>,
     /// Whether the current page is the last.
@@ -120,11 +124,22 @@ impl RetainedStream {
             subscription: subscription.clone(),
             client_id: client_id.clone(),
             moment,
+            known_at: None,
             after: None,
             is_last: false,
             found: Vec::new(),
         };
         self.subscriptions.insert(filter, lookup);
+    }
+
+    /// Adds the retained messages of a subscription that missed frames have set or cleared.
+    pub(crate) fn add_changes(&mut self, stale: &StaleRetained, client_id: &Bytes) {
+        let filter = &stale.subscription.filter.filter;
+        let has_none = self.subscriptions.contains_key(filter);
+        self.add(&stale.subscription, client_id, stale.moment);
+        if let Some(lookup) = self.subscriptions.get_mut(filter).filter(|_| !has_none) {
+            lookup.known_at = Some(stale.known_at);
+        }
     }
 
     /// Forgets the retained messages of a subscription.
@@ -230,7 +245,7 @@ impl RetainedStream {
     /// older state.
     fn take_first(&mut self, hub: &Hub, session: u64) -> Option<Delivery> {
         let (lookup, first) = (self.current.as_ref()?, self.wanted.front_mut()?);
-        let location = hub.retained.index().find(&first.topic, lookup.moment);
+        let location = lookup.find(hub, &first.topic);
         let message = match (location, first.message.clone()) {
             (Some(_), Some(message)) | (Some(Source::Memory(message)), None) => Some(message),
             (Some(Source::Logged(offset)), None) => {
@@ -273,7 +288,7 @@ impl RetainedStream {
         let (Some(lookup), Some(first)) = (&self.current, self.wanted.front()) else {
             return;
         };
-        let location = hub.retained.index().find(&first.topic, lookup.moment);
+        let location = lookup.find(hub, &first.topic);
         if first.message.is_some() || location != first.offset.map(Source::Logged) {
             return;
         }
@@ -291,7 +306,7 @@ impl RetainedStream {
         let (Some(lookup), Some(first)) = (&self.current, self.wanted.front_mut()) else {
             return;
         };
-        let location = hub.retained.index().find(&first.topic, lookup.moment);
+        let location = lookup.find(hub, &first.topic);
         if let Some(message) = message {
             self.message_bytes += message.bytes();
             (first.message, first.offset) = (Some(message), None);
@@ -338,6 +353,15 @@ impl RetainedStream {
 }
 
 impl Lookup {
+    /// Returns where the message is that the client gets for a topic, if it gets one.
+    fn find(&self, hub: &Hub, topic: &[u8]) -> Option<Source> {
+        let index = hub.retained.index();
+        match self.known_at {
+            None => index.find(topic, self.moment),
+            Some(frame) => index.find_change(topic, (frame, self.moment)),
+        }
+    }
+
     fn has_pages(&self) -> bool {
         !self.is_last || !self.found.is_empty()
     }
@@ -348,7 +372,11 @@ impl Lookup {
             return std::mem::take(&mut self.found);
         }
         let (index, filter) = (hub.retained.index(), &self.subscription.filter.filter);
-        let page = index.page(filter, self.moment, self.after.as_ref(), &PAGE);
+        let after = self.after.as_ref();
+        let page = match self.known_at {
+            None => index.page(filter, self.moment, after, &PAGE),
+            Some(frame) => index.page_of_changes(filter, (frame, self.moment), after, &PAGE),
+        };
         self.is_last = page.rest_after.is_none();
         self.after = page.rest_after;
         page.found

@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -36,6 +37,7 @@ use crate::message::Delivery;
 use crate::position::log_cursor::{DeliveryState, NextRead, Reading};
 use crate::read_ahead::Share;
 use crate::router::DecodedBatch;
+use crate::session::OpenClaim;
 use crate::subscription::mailbox::Mailbox;
 
 type Read = (FrameReader, Result<Arc<CommittedFrame>, FrameReadError>);
@@ -56,7 +58,9 @@ pub(crate) struct CatchUp {
     found: VecDeque<Delivery>,
     found_bytes: usize,
     admission: Admission,
-    /// The delay before retrying after a read error.
+    /// Whether the session's position is as certain as it can be, so that `found` may be returned.
+    may_deliver: bool,
+    /// The delay before retrying after a read error, or before the claim is checked again.
     pause: Option<smol::Timer>,
     /// The last removal of each topic that was reported as a gap.
     gaps: BTreeMap<TopicId, u64>,
@@ -80,6 +84,9 @@ const UNSHARED_FRAMES: u64 = 16;
 
 /// The delay between attempts to read a failing store.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// How often a session checks whether its claim is confirmed.
+const CLAIM_POLL: Duration = Duration::from_millis(50);
 
 /// The next step of a session that catches up.
 pub(crate) enum CatchUpStep {
@@ -107,6 +114,11 @@ fn piece_bytes_max(mailbox: &Mailbox) -> usize {
     }
 }
 
+/// If a frame may not be delivered yet, returns the last one that may.
+fn missed_before(hub: &Hub, frame: &CommittedFrame) -> Option<u64> {
+    hub.site.missed_after().filter(|after| *after < frame.index)
+}
+
 /// Counts a message whose topic was deleted before the session had it.
 fn count_deleted(hub: &Hub, partition: TopicPartition) {
     hub.router
@@ -125,6 +137,7 @@ impl CatchUp {
             found: VecDeque::new(),
             found_bytes: 0,
             admission: Admission::default(),
+            may_deliver: false,
             pause: None,
             gaps: BTreeMap::new(),
         }
@@ -148,6 +161,9 @@ impl CatchUp {
         cx: &mut Context,
     ) -> Poll<CatchUpStep> {
         loop {
+            if !self.may_deliver && !self.found.is_empty() {
+                std::task::ready!(self.poll_claim(hub, mailbox, cx));
+            }
             if let Some(delivery) = self.take_found() {
                 return Poll::Ready(CatchUpStep::Delivery(delivery));
             }
@@ -164,6 +180,10 @@ impl CatchUp {
                 continue;
             }
             match std::task::ready!(self.poll_frame(hub, cx)) {
+                Ok(frame) if let Some(after) = missed_before(hub, &frame) => {
+                    // The dispatcher delivers this frame, when it may.
+                    (self.read.passed, self.reader) = (after.max(self.read.passed), None);
+                }
                 Ok(frame) => self.take_piece(hub, mailbox, &may_want, &frame),
                 Err(FrameReadError::Gone { partitions }) => {
                     let mut removals = hub.sessions.uncounted_removals(mailbox, 0);
@@ -176,6 +196,21 @@ impl CatchUp {
                 }
             }
         }
+    }
+
+    /// Waits while a leader is about to decide on the session's claim. The client may have had its
+    /// backlog at another gateway. Without a leader, it gets what this gateway's log has for it.
+    fn poll_claim(&mut self, hub: &Hub, mailbox: &Mailbox, cx: &mut Context) -> Poll<()> {
+        while let Some(claim) = hub.sessions.claims.claim_of(&mailbox.client_id) {
+            if claim == OpenClaim::Refused || !hub.sessions.has_leader() {
+                mailbox.has_read_unconfirmed.store(true, Ordering::Relaxed);
+                break;
+            }
+            (self.pause).get_or_insert_with(|| smol::Timer::after(CLAIM_POLL));
+            std::task::ready!(self.poll_pause(cx));
+        }
+        self.may_deliver = true;
+        Poll::Ready(())
     }
 
     /// Returns the step for those of these removals that were not reported yet.
@@ -245,7 +280,7 @@ impl CatchUp {
         while let Some((at, delivery)) = share.pop_until(frame) {
             let topic = at.partition.topic;
             self.read.messages += u64::from(at.frame == frame);
-            if at.frame < frame || mailbox.lock().is_repeat(&delivery, &hub.spool) {
+            if at.frame < frame || mailbox.lock().is_repeat(&delivery) {
                 // The backlog does not have that frame, or the client has had the message.
             } else if table.by_id(topic).is_some() {
                 self.add_found(delivery);
@@ -318,7 +353,7 @@ impl CatchUp {
                 }
                 self.read.messages += u64::from(delivery.is_some());
                 match delivery {
-                    Some(delivery) if mailbox.lock().is_repeat(&delivery, &hub.spool) => {}
+                    Some(delivery) if mailbox.lock().is_repeat(&delivery) => {}
                     Some(_) if is_deleted => count_deleted(hub, first.partition),
                     Some(delivery) => self.add_found(delivery),
                     None => {}

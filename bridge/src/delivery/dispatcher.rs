@@ -8,9 +8,11 @@
 //! The records of a transaction come with the frame that commits it, in pieces.
 //!
 //! While nobody leads the site there are no new frames. Messages at QoS 1 are then acknowledged
-//! from the spool, and dispatched from there (`spool`).
+//! from the spool, and dispatched from there (`spool`). That goes on while the gateway copies the
+//! frames that it has missed, because they wait until it is known who gets them (`missed`).
 
 mod interest;
+mod missed;
 mod spool;
 
 use std::borrow::Cow;
@@ -60,7 +62,8 @@ pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader, caught_up: Arc<S
             spool.grown().await;
             None
         };
-        is_running = match or(grown, async { Some(frames.next().await) }).await {
+        let next = async { Some(dispatcher.next(&hub, &mut frames).await) };
+        is_running = match or(grown, next).await {
             Some(read) => dispatcher.handle(&hub, read, &mut frames).await,
             None => dispatcher.follow_spool(&hub, &mut frames, &spool).await,
         };
@@ -111,6 +114,8 @@ struct Dispatcher {
     versions: (u64, u64),
     /// Other gateways write to the log, too. Their routes may differ, if only between two reloads.
     has_peers: bool,
+    /// The first missed frame, which has been read and may not be delivered yet.
+    missed: Option<Arc<CommittedFrame>>,
 }
 
 impl Dispatcher {

@@ -187,7 +187,7 @@ fn take_mail(
         // that just left the queue.
         let frame = mail.position.map(|position| position.frame);
         contents.log.in_flight = contents.log.in_flight.or(frame);
-        let is_repeat = contents.is_repeat(&mail, &hub.spool);
+        let is_repeat = contents.is_repeat(&mail);
         drop(contents);
         if !is_repeat {
             group.give_unless_finished(&mail);

@@ -7,9 +7,9 @@
 //! subscriber   closed    open   closed
 //! ```
 //! Subscribers skip the messages in the log that they already received from the spool. If a topic
-//! was overtaken, its last spooled message is delivered again, so that subscribers end on the same
-//! message as the log. A QoS 0 message must not be repeated, so the overtaking message is skipped
-//! instead if it also has QoS 0.
+//! was overtaken, those who got the overtaking message get the last spooled one again, so that they
+//! end on the same message as the log. A QoS 0 message must not be repeated, so the overtaking
+//! message is skipped instead if it also has QoS 0.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;
@@ -32,7 +32,8 @@ pub(crate) struct LastMessages {
 struct Last {
     proposal: u64,
     is_qos_0: bool,
-    is_overtaken: bool,
+    /// The last frame that has overtaken it, or 0 for none.
+    overtaken_in: u64,
 }
 
 impl LastMessages {
@@ -59,36 +60,39 @@ impl LastMessages {
         let last = Last {
             proposal,
             is_qos_0,
-            is_overtaken: false,
+            overtaken_in: 0,
         };
         self.topics.insert(key, last);
     }
 
-    /// Records that the log delivers a message that did not come through this spool.
-    pub(crate) fn handle_overtaking(&mut self, topic: &[u8], logged: u64) {
+    /// Records that a frame delivers a message that did not come through this spool.
+    pub(crate) fn handle_overtaking(&mut self, topic: &[u8], frame: u64, logged: u64) {
         let last = self.topics.get_mut(&self.key(topic));
         match (last, self.full_from) {
-            (Some(last), _) => last.is_overtaken |= last.proposal > logged,
+            (Some(last), _) if last.proposal > logged => last.overtaken_in = frame,
             (None, Some(from)) => self.repeated = from..u64::MAX,
-            (None, None) => {}
+            _ => {}
         }
     }
 
     /// Records that the log has all of the spool. The overtaken topics stay, for sessions that read
     /// it later.
     pub(crate) fn handle_all_logged(&mut self, logged: u64) {
-        self.topics.retain(|_, last| last.is_overtaken);
+        self.topics.retain(|_, last| last.overtaken_in > 0);
         self.topics.shrink_to_fit();
         self.full_from = None;
         self.repeated.end = self.repeated.end.min(logged + 1);
     }
 
-    /// Whether this proposal's message is redelivered from the log to subscribers that had it from
-    /// the spool.
-    pub(crate) fn is_redelivered(&self, topic: &[u8], proposal: u64) -> bool {
-        let last = self.topics.get(&self.key(topic));
-        let is_due = |last: &Last| last.proposal == proposal && last.is_overtaken && !last.is_qos_0;
-        last.is_some_and(is_due) || self.repeated.contains(&proposal)
+    /// If this proposal's message is to be redelivered from the log, returns the last frame that
+    /// has overtaken it. `u64::MAX` means that the frame is not known.
+    pub(crate) fn overtaken_in(&self, topic: &[u8], proposal: u64) -> Option<u64> {
+        if self.repeated.contains(&proposal) {
+            return Some(u64::MAX);
+        }
+        let last = self.topics.get(&self.key(topic))?;
+        let is_due = last.proposal == proposal && last.overtaken_in > 0 && !last.is_qos_0;
+        is_due.then_some(last.overtaken_in)
     }
 
     /// Whether the topic's last spooled message is not in the log yet and has QoS 0, so that it
@@ -116,10 +120,11 @@ mod tests {
         let mut all = LastMessages::default();
         all.handle_spooled(b"a", 17, false, 16);
         all.handle_spooled(b"b", 18, false, 16);
-        all.handle_overtaking(b"a", 17);
-        all.handle_overtaking(b"b", 17);
+        all.handle_overtaking(b"a", 120, 17);
+        all.handle_overtaking(b"b", 121, 17);
         all.handle_all_logged(18);
-        assert!(!all.is_redelivered(b"a", 17) && all.is_redelivered(b"b", 18));
+        assert_eq!(all.overtaken_in(b"a", 17), None);
+        assert_eq!(all.overtaken_in(b"b", 18), Some(121));
     }
 
     #[test]
@@ -129,10 +134,10 @@ mod tests {
         for proposal in 1..=full + 2 {
             all.handle_spooled(&proposal.to_le_bytes(), proposal, false, 0);
         }
-        assert!(all.held_bytes() < 1 << 20 && !all.is_redelivered(b"a", full + 1));
-        all.handle_overtaking(b"a", 0);
+        assert!(all.held_bytes() < 1100 << 10 && all.overtaken_in(b"a", full + 1).is_none());
+        all.handle_overtaking(b"a", 120, 0);
         all.handle_all_logged(full + 2);
-        let again = [0, 1, 2, 3].map(|more| all.is_redelivered(b"a", full + more));
+        let again = [0, 1, 2, 3].map(|more| all.overtaken_in(b"a", full + more).is_some());
         assert_eq!((again, all.held_bytes()), ([false, true, true, false], 0));
     }
 }

@@ -30,7 +30,12 @@ impl SpooledRanges {
     }
 
     pub(crate) fn contains(&self, number: u64) -> bool {
-        let at = self.0.partition_point(|range| range.end <= number);
-        self.0.get(at).is_some_and(|range| range.contains(&number))
+        self.contains_any(number, number)
+    }
+
+    /// Whether any of the numbers `from..=to` is there.
+    pub(crate) fn contains_any(&self, from: u64, to: u64) -> bool {
+        let at = self.0.partition_point(|range| range.end <= from);
+        self.0.get(at).is_some_and(|range| range.start <= to)
     }
 }

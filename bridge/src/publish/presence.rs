@@ -129,7 +129,7 @@ fn follow_log(hub: &Hub) {
 
 /// Settles the presence table, once all writes so far are committed or left out.
 async fn settle(hub: &Hub) {
-    hub.retained.caught_up(hub.retained.now()).await;
+    hub.retained.await_committed().await;
     follow_log(hub);
     hub.presence.table().handle_settled();
 }

@@ -208,8 +208,14 @@ impl Relay {
     pub(crate) fn release(&self) {
         let mut waiting = lock(&self.waiting);
         let (delivered, now_ms) = (waiting.delivered, self.monitor.now_ms());
+        if waiting.queue.is_empty() {
+            return;
+        }
+        // A gateway that copies what it has missed is about to deliver the older messages.
+        let is_copying = self.site.missed_after().is_some() && self.site.has_leader();
         let is_due = |one: &Relayed| {
-            one.after_frame <= delivered || now_ms >= one.since_ms.saturating_add(ORDER_TIMEOUT_MS)
+            let is_overdue = now_ms >= one.since_ms.saturating_add(ORDER_TIMEOUT_MS);
+            one.after_frame <= delivered || is_overdue && !is_copying
         };
         if !waiting.queue.iter().any(is_due) {
             return;

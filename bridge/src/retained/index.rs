@@ -14,6 +14,7 @@
 //! reappear. In a site, cleared topics are remembered for longer, because such a message may still
 //! be in a spool.
 
+mod changes;
 mod search;
 mod spooled;
 mod stamp;
@@ -57,6 +58,11 @@ impl Moment {
             frame,
             live: u64::MAX,
         }
+    }
+
+    /// This moment, moved to another frame.
+    pub(crate) const fn at_frame(self, frame: u64) -> Moment {
+        Moment { frame, ..self }
     }
 
     /// Whether a message that became visible at `since` counts as retained for a subscription that
@@ -509,12 +515,22 @@ impl RetainedIndex {
         after: Option<&Bytes>,
         limits: &PageLimits,
     ) -> Page {
+        self.page_by(filter, after, limits, |topic, entry| {
+            entry.source(self.spooled.get(topic), moment, self.append)
+        })
+    }
+
+    fn page_by(
+        &self,
+        filter: &[u8],
+        after: Option<&Bytes>,
+        limits: &PageLimits,
+        source_of: impl Fn(&[u8], &Entry) -> Option<Source>,
+    ) -> Page {
         let from = search::candidates(&self.entries, filter, after.map(|topic| &topic[..]));
         let mut page = Page::default();
         for (scanned, (topic, entry, matches)) in (1..).zip(from) {
-            if matches
-                && let Some(source) = entry.source(self.spooled.get(topic), moment, self.append)
-            {
+            if matches && let Some(source) = source_of(topic, entry) {
                 page.topic_bytes += topic.len();
                 page.found
                     .push((Bytes::copy_from_slice(topic), source.offset()));

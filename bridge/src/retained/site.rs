@@ -130,7 +130,7 @@ impl Retained {
             && async { self.site.append(request).await?.await }
                 .await
                 .is_ok();
-        self.caught_up(self.now()).await;
+        self.await_committed().await;
         is_stored
     }
 

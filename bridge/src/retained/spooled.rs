@@ -67,7 +67,7 @@ impl Retained {
     pub(super) async fn forget_discarded(&self) {
         if self.index().has_spooled() {
             let proposal = self.spool.committed().await;
-            self.caught_up(self.now()).await;
+            self.await_committed().await;
             let mut index = self.index();
             index.forget_spooled(proposal);
             self.charge(&index);

@@ -73,6 +73,9 @@ impl SessionStore {
     pub(crate) fn set_basis(&self, client_id: &Bytes, basis: Basis) {
         if let Some(one) = lock(&self.known).get_mut(client_id) {
             one.basis = basis;
+            if matches!(basis, Basis::Held(_)) {
+                (one.mailbox.has_read_unconfirmed).store(false, Ordering::Relaxed);
+            }
         }
     }
 
@@ -113,6 +116,16 @@ impl SessionStore {
         all.extend(lock(&self.known).keys().cloned());
         all.retain(|client_id| filter_of(client_id).is_none());
         all
+    }
+
+    /// The clients whose copies may be outdated, and must not get missed frames if they are.
+    pub(crate) fn doubtful_clients(&self) -> Vec<Bytes> {
+        let mut clients = self.claims.invalidated_by(u64::MAX);
+        let known = lock(&self.known);
+        let is_untouched =
+            |one: &SessionEntry| !one.mailbox.has_read_unconfirmed.load(Ordering::Relaxed);
+        clients.retain(|client_id| known.get(client_id).is_some_and(is_untouched));
+        clients
     }
 
     /// Submits changes of sessions, and waits until the log has them. Without changes, waits for

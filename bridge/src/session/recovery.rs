@@ -25,7 +25,7 @@ use crate::position::mark::{Recorded, first_frame};
 use crate::protocol::{Mark, Session, Subscription, WantedRetained};
 use crate::router::DecodedBatch;
 use crate::subscription::mailbox::Mailbox;
-use crate::subscription::shared;
+use crate::subscription::shared::{self, GroupStart};
 
 /// A client id, its session from the log, and the log state that the session was read from.
 type Stored = (String, Fetched, Basis);
@@ -57,7 +57,7 @@ impl SessionStore {
         self.mark.store(mark, Ordering::Relaxed);
         for (filter, (since, position)) in groups {
             let filter = Bytes::copy_from_slice(filter.as_bytes());
-            let group = self.add_group(&filter, Some(since), position);
+            let group = self.add_group(&filter, GroupStart::after(since), position);
             let from = first_frame(position, mark, std::iter::once(since));
             group.mailbox.restore(Backlog::unknown(from, committed));
         }
@@ -176,6 +176,12 @@ impl SessionStore {
         // Start a backlog first, so that it records every frame dispatched once a subscription
         // exists.
         mailbox.restore(Backlog::default());
+        // Only in a site can a session come with a position that is ahead of this gateway's mark.
+        let floor = match self.are_shared() {
+            true => persistent.place.unwrap_or(0),
+            false => 0,
+        };
+        mailbox.floor.set(floor);
         let mut session = Session::new(client_id.clone(), persistent.expiry_s);
         for (filter, subscribed) in &persistent.subscriptions {
             let one = subscription(filter, subscribed);
@@ -191,17 +197,16 @@ impl SessionStore {
             .outbox
             .expect_repeats_until(self.sent_until(persistent));
         let dispatching = || self.subscriptions.dispatching().max(committed);
-        let first = self
+        let mut first = self
             .first_frame(persistent)
             .max(known_position.unwrap_or(0));
+        for filter in session.filters() {
+            let start = self.subscriptions.restore_start(&mailbox, filter);
+            first = start.map_or(first, |after| first.min(after + 1));
+        }
         mailbox.prepend_unscanned(first, dispatching);
         session.shrink();
         let since_ms = self.monitor.now_ms() as i64 - *away_ms as i64;
-        // Only in a site can a session come with a position that is ahead of this gateway's mark.
-        let floor = match self.are_shared() {
-            true => persistent.place.unwrap_or(0),
-            false => 0,
-        };
         SessionEntry {
             away: Some(self.hold_away(session, since_ms)),
             floor,
@@ -223,7 +228,7 @@ impl SessionStore {
         let filter = &subscription.filter.filter;
         session.subscribe(filter);
         if subscription.is_shared() {
-            self.group(filter).add_session(mailbox.id);
+            self.restored_group(filter).add_session(mailbox.id);
             return session.share(&subscription);
         }
         self.subscriptions.restore(mailbox, &subscription, since);

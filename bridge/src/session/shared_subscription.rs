@@ -6,10 +6,11 @@
 //! checkpoint. A gateway *watches* a released group by keeping its backlog without serving it.
 
 mod idle;
+mod missed;
 mod stored;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use door::lock;
@@ -25,8 +26,9 @@ use crate::poll::until;
 use crate::position::acknowledged::Checkpoint;
 use crate::position::backlog::Backlog;
 use crate::position::mark::Recorded;
+use crate::position::spool_cursor::Since;
 use crate::protocol::{GROUP_QOS, Subscription};
-use crate::subscription::shared::{Group, client_id, filter_of};
+use crate::subscription::shared::{Group, GroupStart, client_id, filter_of};
 
 /// How often a gateway with connected members checks whether another still serves their group.
 const CLAIM_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,10 +54,23 @@ fn subscription(filter: &Bytes) -> Subscription {
 }
 
 impl SessionStore {
-    /// Returns the group of a shared filter, creating it if necessary.
+    /// Returns the group of a shared filter that a client subscribes to, creating it if necessary.
     pub(crate) fn group(&self, filter: &Bytes) -> Arc<Group> {
+        let (frame, proposal) = (
+            self.site.committed_index(),
+            self.subscriptions.last_spooled(),
+        );
+        self.group_from(filter, GroupStart::new(frame, proposal, Instant::now()))
+    }
+
+    /// Like `group`, for a subscription that is loaded from the log.
+    pub(super) fn restored_group(&self, filter: &Bytes) -> Arc<Group> {
+        self.group_from(filter, GroupStart::after(self.site.deliverable_index()))
+    }
+
+    fn group_from(&self, filter: &Bytes, start: GroupStart) -> Arc<Group> {
         let existing = lock(&self.groups).get(filter).cloned();
-        existing.unwrap_or_else(|| self.add_group(filter, None, None))
+        existing.unwrap_or_else(|| self.add_group(filter, start, None))
     }
 
     /// The group whose session has this name.
@@ -64,33 +79,31 @@ impl SessionStore {
         lock(&self.groups).get(filter).cloned()
     }
 
-    /// Creates a group. For a group restored at startup, `since` is the frame after which its
-    /// messages begin, and `position` is its position from the log.
+    /// Creates a group. For a group restored at startup, `position` is its position from the log.
     pub(super) fn add_group(
         &self,
         filter: &Bytes,
-        since: Option<u64>,
+        start: GroupStart,
         position: Option<u64>,
     ) -> Arc<Group> {
         let client_id = client_id(filter);
-        let start_after = since.unwrap_or_else(|| self.site.committed_index());
-        let group = self.new_group(filter, start_after);
+        let group = self.new_group(filter, start);
         self.continue_cursor(&group.mailbox, &ClientSession::default());
         lock(&self.groups).insert(filter.clone(), group.clone());
         if self.are_shared() {
             return group;
         }
-        self.serve(&group, start_after, Recorded::from_stored(position));
+        self.serve(&group, (start.after, 0), Recorded::from_stored(position));
         // This session stores only the group's position. Its filter is derived from its members.
         let set_expiry = ClientChange::Kept(u32::MAX);
         self.site.note_client(&string(&client_id), set_expiry);
         group
     }
 
-    fn new_group(&self, filter: &Bytes, start_after: u64) -> Arc<Group> {
+    fn new_group(&self, filter: &Bytes, start: GroupStart) -> Arc<Group> {
         let mailbox = self.mailbox(&client_id(filter));
         let held = self.hold_group(filter);
-        Group::new(filter, mailbox, start_after, self.router.clone(), held)
+        Group::new(filter, mailbox, start, self.router.clone(), held)
     }
 
     /// Sets a group's backlog to all messages after a checkpoint. If the group was already watched
@@ -99,20 +112,36 @@ impl SessionStore {
         if lock(&group.watched).take().as_ref() == Some(checkpoint) {
             return;
         }
-        self.stop_serving(group);
         group.merge(checkpoint);
-        group.mailbox.restore(Backlog::default());
-        let start_after = checkpoint.frame.saturating_sub(1);
-        self.serve(group, start_after, Recorded::Unknown);
-        (group.mailbox).prepend_unscanned(start_after + 1, || self.subscriptions.dispatching());
+        group.note_stored();
+        self.load_after(group, checkpoint.frame.saturating_sub(1));
     }
 
-    /// Starts delivering the messages of frames after `start_after` to the group at this gateway.
-    fn serve(&self, group: &Group, start_after: u64, position: Recorded) {
-        let subscription = subscription(&group.filter);
-        self.subscriptions
-            .restore(&group.mailbox, &subscription, start_after);
-        let known = SessionEntry::new(group.mailbox.clone(), position);
+    /// Sets the backlog of a group that the log has no position for.
+    fn load_new(&self, group: &Group) {
+        lock(&group.watched).take();
+        group.note_served_as_new();
+        self.load_after(group, group.start().after);
+    }
+
+    fn load_after(&self, group: &Group, frame: u64) {
+        self.stop_serving(group);
+        group.mailbox.restore(Backlog::default());
+        // The dispatcher may still be at earlier frames, which this gateway has missed.
+        group.mailbox.floor.set(frame + 1);
+        let proposal = group.start().after_proposal;
+        self.serve(group, (frame, proposal), Recorded::Unknown);
+        (group.mailbox).prepend_unscanned(frame + 1, || self.subscriptions.dispatching());
+    }
+
+    /// Starts delivering to the group at this gateway, after a frame and a spooled proposal.
+    fn serve(&self, group: &Group, (frame, proposal): (u64, u64), position: Recorded) {
+        let (subscription, since) = (subscription(&group.filter), Since { frame, proposal });
+        (self.subscriptions).restore_after(&group.mailbox, &subscription, since);
+        let known = SessionEntry {
+            floor: group.mailbox.floor.position(),
+            ..SessionEntry::new(group.mailbox.clone(), position)
+        };
         lock(&self.known).insert(group.mailbox.client_id.clone(), known);
     }
 
@@ -142,8 +171,10 @@ impl SessionStore {
                 && let Some(checkpoint) = self.claim_once(group).await
             {
                 group.begin();
-                let new = || Checkpoint::new(group.start_after + 1, std::iter::empty());
-                self.load_backlog(group, &checkpoint.unwrap_or_else(new));
+                match checkpoint {
+                    Some(checkpoint) => self.load_backlog(group, &checkpoint),
+                    None => self.load_new(group),
+                }
                 if let Some(known) = lock(&self.known).get_mut(&group.mailbox.client_id) {
                     // The log ignored the position updates while the group was only watched.
                     known.position = Recorded::Unknown;
@@ -170,26 +201,37 @@ impl SessionStore {
         }
     }
 
-    /// Claims a group while there is no leader. If another gateway does the same, the later claim
-    /// in the log wins, and the group may get messages twice.
+    /// Claims a group while there is no leader. The claim is void if another gateway has claimed
+    /// the group meanwhile, and the group may then get messages twice.
     async fn claim_without_leader(&self, group: &Group) -> Option<Option<Checkpoint>> {
-        let stored = self.stored_group(group).await.ok()?;
-        let is_foreign = |one: &StoredGroup| ![0, self.site.store_id()].contains(&one.gateway);
-        if stored.as_ref().is_some_and(is_foreign) {
+        let Some(stored) = self.stored_group(group).await.ok()? else {
+            // The group is claimed when the gateway has caught up, if it was cut off (`missed`).
+            return self.site.missed_after().map(|_| None);
+        };
+        if ![0, self.site.store_id()].contains(&stored.gateway) {
             return None;
         }
         let name = string(&group.mailbox.client_id);
-        self.submit_changes(name, vec![ClientChange::Kept(u32::MAX)])
-            .await
-            .ok()?;
-        Some(stored.map(|stored| stored.checkpoint))
+        let claim = self.claim_unless_claimed(stored.seen);
+        self.submit_changes(name, claim).await.ok()?;
+        Some(Some(stored.checkpoint))
+    }
+
+    /// The changes that claim a group, unless another gateway has done so after the frame `seen`.
+    fn claim_unless_claimed(&self, seen: u64) -> Vec<ClientChange> {
+        let claim = ClientChange::Kept(u32::MAX);
+        match self.claims.has_epochs() {
+            true => vec![ClientChange::Unclaimed { seen }, claim],
+            false => vec![claim],
+        }
     }
 
     async fn claim_in_log(&self, group: &Group) -> Option<Option<Checkpoint>> {
         let name = string(&group.mailbox.client_id);
-        let since = Some(group.start_after);
         // This gateway may have just released the group, so wait until the log reflects that.
         self.commit_changes(Vec::new()).await.ok()?;
+        self.await_start(group).await;
+        let since = Some(group.start().after);
         loop {
             let claim = match self.stored_group(group).await.ok()? {
                 None => ClientChange::Kept(u32::MAX),
@@ -240,7 +282,8 @@ impl SessionStore {
         if !self.are_shared() {
             return;
         }
-        let checkpoint = group.checkpoint(self.resume_frame(&group.mailbox));
+        let floor = group.mailbox.floor.position();
+        let checkpoint = group.checkpoint(self.resume_frame(&group.mailbox).max(floor));
         let free = stored::release(self.site.store_id(), &checkpoint);
         match group.is_lost() || group.counts().0 == 0 {
             true => self.stop_serving(group),
@@ -250,6 +293,15 @@ impl SessionStore {
         if let Err(error) = self.submit_changes(name, free).await {
             log::debug!("a group is given back when its gateway starts: {error}");
         }
+    }
+
+    /// Drops the copy of a group that has no member at this gateway. It may have members at others.
+    /// Its distributor stops by itself.
+    fn drop_group(&self, group: &Group) {
+        lock(&self.groups).remove(&group.filter);
+        self.stop_watching(group);
+        group.expect_skipped();
+        self.keep_cursor(&group.mailbox, &[], 0);
     }
 
     /// Unsubscribes a session from the groups of these filters.
@@ -271,17 +323,17 @@ impl SessionStore {
             let Some(group) = group.filter(|group| group.remove_session(session)) else {
                 continue;
             };
-            lock(&self.groups).remove(filter);
             if self.are_shared() {
-                if let Some(cause) = cause {
-                    self.note_last_leave(&group, cause);
+                match cause {
+                    Some(cause) => self.note_last_leave(&group, cause),
+                    // The session is loaded again, and only this copy of the group has its start.
+                    None if self.has_open_start(&group) => continue,
+                    None => {}
                 }
-                self.stop_watching(&group);
-                self.keep_cursor(&group.mailbox, &[], 0);
-                // The group may have members at other gateways. The local distributor stops by
-                // itself.
+                self.drop_group(&group);
                 continue;
             }
+            lock(&self.groups).remove(filter);
             self.discard_group(&group, cause.unwrap_or(LossCause::Unsubscribed));
             lock(&self.known).remove(&group.mailbox.client_id);
             let name = string(&group.mailbox.client_id);

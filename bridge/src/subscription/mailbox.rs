@@ -24,6 +24,7 @@
 //! the spool are always noted rather than queued (see `spooled`).
 
 mod backpressure;
+mod floor;
 mod metrics;
 mod spooled;
 mod unread;
@@ -38,6 +39,7 @@ use edge_site::{Gauge, LogPosition};
 
 use self::backpressure::Backpressure;
 pub(crate) use self::backpressure::PauseEnd;
+use self::floor::Floor;
 use self::metrics::ClientMetrics;
 pub(crate) use self::spooled::{InFlight, Spooled};
 use crate::codec::packet::QoS;
@@ -45,7 +47,6 @@ use crate::message::{Delivery, Message};
 use crate::payloads::{Payloads, Shortage};
 use crate::position::backlog::{Backlog, BacklogLimits, SPANS_MAX, SPANS_MIN};
 use crate::position::log_cursor::{DeliveryState, LogCursor, NextRead, Reading};
-use crate::spool::Spool;
 
 /// How a message comes into a mailbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +79,12 @@ pub(crate) struct Mailbox {
     contents: Mutex<Contents>,
     /// Whether the mailbox notes frames instead of queueing messages. Readable without the lock.
     is_noting: AtomicBool,
+    pub(crate) floor: Floor,
+    /// Whether the client has had messages from the log while its claim was open. They may be old,
+    /// so it has to get the later ones as well.
+    pub(crate) has_read_unconfirmed: AtomicBool,
+    /// Whether missed frames may have changed retained values that the client has.
+    has_stale_retained: AtomicBool,
     /// The bytes that the session's connection holds outside the mailbox.
     external_bytes: AtomicUsize,
     /// The client's metrics, which its connection updates.
@@ -187,6 +194,9 @@ impl Mailbox {
             client_id,
             contents: Mutex::new(contents),
             is_noting: AtomicBool::new(false),
+            floor: Floor::default(),
+            has_read_unconfirmed: AtomicBool::new(false),
+            has_stale_retained: AtomicBool::new(false),
             external_bytes: AtomicUsize::new(0),
             metrics: ClientMetrics::default(),
             all_bytes,
@@ -358,6 +368,19 @@ impl Mailbox {
         let mut contents = self.lock();
         contents.is_closed = true;
         while contents.pop().is_some() {}
+    }
+
+    /// Tells the owner to ask for the subscriptions whose retained values may be outdated.
+    pub(super) fn note_stale_retained(&self) {
+        self.has_stale_retained.store(true, Ordering::Release);
+        let waker = self.lock().waker.take();
+        wake(waker);
+    }
+
+    /// Whether `note_stale_retained` was called since the last time.
+    pub(crate) fn take_stale_retained(&self) -> bool {
+        let flag = &self.has_stale_retained;
+        flag.load(Ordering::Relaxed) && flag.swap(false, Ordering::AcqRel)
     }
 
     /// Whether the mailbox notes frames instead of queueing messages.
@@ -657,11 +680,11 @@ impl Contents {
 
     /// Whether the client has already received this message from the spool and does not need it
     /// again.
-    pub(crate) fn is_repeat(&self, delivery: &Delivery, spool: &Spool) -> bool {
+    pub(crate) fn is_repeat(&self, delivery: &Delivery) -> bool {
         let message = &delivery.message;
         delivery.position.is_some()
             && self.has_received(message.proposal, &message.publish.topic)
-            && !spool.is_redelivered(&message.publish.topic, message.proposal)
+            && !delivery.is_redelivered
     }
 
     fn is_crowded(&self) -> bool {

@@ -16,6 +16,7 @@
 //! message waits for an offline one (see `unreadable`). It is dropped only if no member at all may
 //! read it.
 
+mod start;
 mod unreadable;
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -29,6 +30,7 @@ use door::rights::{Action, Resource, Rights};
 use edge_site::Held;
 use edge_site::LogPosition;
 
+pub(crate) use self::start::GroupStart;
 use self::unreadable::Unreadable;
 use crate::codec::packet::QoS;
 use crate::message::{Attempt, Delivery, Lease};
@@ -46,8 +48,7 @@ pub(crate) type Groups = Mutex<HashMap<Bytes, Arc<Group>>>;
 pub(crate) struct Group {
     pub(crate) filter: Bytes,
     pub(crate) mailbox: Arc<Mailbox>,
-    /// If the log stores no position for the group, delivery starts after this frame.
-    pub(crate) start_after: u64,
+    start: Mutex<GroupStart>,
     /// Held by the distributing task until another gateway may take over.
     pub(crate) turn: smol::lock::Mutex<()>,
     /// While no gateway serves the group, the checkpoint after which the mailbox may note messages.
@@ -106,14 +107,14 @@ impl Group {
     pub(crate) fn new(
         filter: &Bytes,
         mailbox: Arc<Mailbox>,
-        start_after: u64,
+        start: GroupStart,
         router: Arc<Router>,
         held: Held,
     ) -> Arc<Group> {
         Arc::new(Group {
             filter: filter.clone(),
             mailbox,
-            start_after,
+            start: Mutex::new(start),
             turn: smol::lock::Mutex::new(()),
             watched: Mutex::default(),
             members: Mutex::default(),

@@ -85,6 +85,7 @@ impl RetainedStream {
             subscription: rest.subscription,
             client_id: client_id.clone(),
             moment: moment_of(rest.since),
+            known_at: None,
             is_last: rest.after.is_none(),
             after: rest.after,
             found: rest.found,

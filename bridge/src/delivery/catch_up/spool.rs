@@ -145,7 +145,9 @@ impl SpoolReader {
     /// Takes the next proposal, or begins to read it.
     fn poll_proposal(&mut self, hub: &Hub, mailbox: &Mailbox) -> Poll<()> {
         // Check this first, so that `logged` covers every proposal that the spool has dropped.
-        let has_all_frames = hub.subscriptions.next_frame() > hub.site.committed_index();
+        let next_frame = hub.subscriptions.next_frame();
+        let has_all_frames = next_frame > hub.site.committed_index();
+        let is_log_first = !has_all_frames && next_frame <= hub.site.deliverable_index();
         let logged = hub.spool.logged();
         let mut contents = mailbox.lock();
         let first = contents.first_spooled();
@@ -160,7 +162,7 @@ impl SpoolReader {
         self.ahead.retain(|proposal| proposal.number >= number);
         if number > self.read_to {
             self.read(hub, number);
-        } else if !has_all_frames {
+        } else if is_log_first {
             self.pause = Some(smol::Timer::after(DISPATCH_POLL));
         } else if let Some(proposal) = self.ahead.pop_front_if(|first| first.number == number) {
             self.taken = number;
@@ -169,11 +171,13 @@ impl SpoolReader {
                 contents.take_spooled(number, logged),
             ));
         } else {
-            contents.pass_spooled(
-                self.ahead
-                    .front()
-                    .map_or(self.read_to, |one| one.number - 1),
-            );
+            let next = self.ahead.front();
+            let absent_to = next.map_or(self.read_to, |one| one.number - 1);
+            // A proposal that has left the spool may be in a frame behind missed ones.
+            match !has_all_frames && hub.spool.has_dispatched_any(number, absent_to) {
+                true => self.pause = Some(smol::Timer::after(DISPATCH_POLL)),
+                false => contents.pass_spooled(absent_to),
+            }
         }
         Poll::Ready(())
     }

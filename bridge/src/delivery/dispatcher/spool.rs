@@ -48,9 +48,9 @@ impl Dispatcher {
         true
     }
 
-    /// Delivers all frames that are committed. Returns false if the site stops.
+    /// Delivers all frames that are committed, up to missed ones. Returns false if the site stops.
     async fn drain(&mut self, hub: &Hub, frames: &mut FrameReader) -> bool {
-        while let Some(read) = frames.next_committed().await.transpose() {
+        while let Some(read) = self.next_committed(hub, frames).await.transpose() {
             if !self.handle(hub, read, frames).await {
                 return false;
             }
@@ -117,7 +117,7 @@ pub(super) fn note_overtaking(hub: &Hub, frame: &CommittedFrame, proposal: u64) 
             .messages(is_foreign)
         {
             if !record.is_deliverable_from_spool() {
-                hub.spool.note_overtaking(&record.topic);
+                hub.spool.note_overtaking(&record.topic, frame.index);
             }
         }
     }

@@ -103,7 +103,8 @@ impl Dispatcher {
     pub(super) fn is_repeat(&self, contents: &Contents, record: &Record) -> bool {
         let proposal = self.spooled_as(record);
         let topic = [record.message.mqtt_topic];
-        contents.has_received(proposal, &topic) && !self.last.is_redelivered(&topic, proposal)
+        contents.has_received(proposal, &topic)
+            && self.last.overtaken_in(&topic, proposal).is_none()
     }
 }
 
@@ -180,7 +181,9 @@ impl Gateway {
         for record in &records {
             if was_ahead && dispatcher.spooled_as(record) == 0 {
                 let topic = [record.message.mqtt_topic];
-                dispatcher.last.handle_overtaking(&topic, dispatcher.logged);
+                dispatcher
+                    .last
+                    .handle_overtaking(&topic, dispatcher.frame, dispatcher.logged);
             }
         }
         for record in &records {

@@ -18,7 +18,7 @@ use super::{SILENT_MAX, subscription};
 use crate::position::acknowledged::Checkpoint;
 use crate::position::backlog::Backlog;
 use crate::session::{SessionStore, string};
-use crate::subscription::shared::{Group, client_id};
+use crate::subscription::shared::{Group, GroupStart, client_id};
 
 /// The last member's gateway ends an abandoned group after this many checks, and the leader after
 /// twice as many. Until then, a member that is not in the log, as with version 0.5, can still claim
@@ -44,6 +44,7 @@ impl SessionStore {
         loop {
             door::tick::next().await;
             if self.are_shared() {
+                self.drop_groups_without_members();
                 abandoned = self.check_groups(&abandoned).await;
             }
         }
@@ -57,7 +58,7 @@ impl SessionStore {
         for (filter, stored) in self.site.ask(StoredGroup::all).await.unwrap_or_default() {
             let filter = Bytes::from(filter);
             let group = lock(&self.groups).get(&filter).cloned();
-            let here_since = group.as_ref().map(|group| group.start_after);
+            let here_since = group.as_ref().map(|group| group.start().after);
             if stored.is_abandoned(here_since) && self.knows_all_members() {
                 let checks = before.get(&filter).map_or(1, |checks| checks + 1);
                 let is_due = match lock(&self.last_leaves).contains_key(&filter) {
@@ -181,10 +182,10 @@ impl SessionStore {
             None => (LossCause::SessionExpired, (0, since.unwrap_or(stored.seen))),
         };
         let first = first.max(stored.checkpoint.frame);
-        let ended = self.new_group(filter, first.saturating_sub(1));
+        let ended = self.new_group(filter, GroupStart::after(first.saturating_sub(1)));
         ended.merge(&stored.checkpoint);
         ended.mailbox.restore(Backlog::unknown(first, last));
-        (self.subscriptions).restore(&ended.mailbox, &subscription(filter), ended.start_after);
+        (self.subscriptions).restore(&ended.mailbox, &subscription(filter), ended.start().after);
         self.discard_group(&ended, cause);
         Ok(())
     }

@@ -8,6 +8,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use bytes::Bytes;
+
 use super::{Contents, Mailbox, Waiting, wake};
 use crate::message::Lease;
 use crate::position::spool_cursor::SpoolCursor;
@@ -75,6 +77,16 @@ impl Mailbox {
     pub(crate) fn add_unscanned_proposals(&self, from: u64, to: u64) {
         if from <= to {
             self.change_spooled(|spooled| spooled.cursor.add_unscanned(from, to));
+        }
+    }
+
+    /// Records that the proposals up to `proposal` were skipped for a filter, and not received.
+    pub(crate) fn expect_spooled(&self, filter: Bytes, proposal: u64) {
+        let mut contents = self.lock();
+        let spooled = contents.spool.as_mut().filter(|_| proposal > 0);
+        if let Some(spooled) = spooled.filter(|it| it.cursor.has_taken_any()) {
+            let skipped = std::iter::once((filter, Some(proposal)));
+            spooled.cursor.carry_over(skipped);
         }
     }
 
@@ -179,7 +191,6 @@ impl Contents {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use edge_site::{Gauge, LogPosition};
 
     use super::*;
