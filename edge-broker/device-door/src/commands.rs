@@ -11,6 +11,7 @@
 
 mod drops;
 mod mailboxes;
+mod missed;
 mod resume;
 mod retained;
 
@@ -29,7 +30,8 @@ use routes::Kind;
 use smol::channel::{Receiver, Sender, bounded};
 
 pub use self::mailboxes::Command;
-use self::mailboxes::{Mailboxes, Message};
+use self::mailboxes::{Mailboxes, Message, Starts};
+use self::missed::Unsettled;
 use self::retained::PendingTopics;
 pub use self::retained::Retained;
 
@@ -38,6 +40,9 @@ const RECORD_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How many bytes of the log are read at a time for a single device.
 const READ_BYTES: usize = 64 << 10;
+
+/// How often a withheld command is looked at again.
+const WITHHELD_POLL: Duration = Duration::from_millis(100);
 
 /// Command delivery for all devices that have subscriptions.
 pub struct Commands {
@@ -48,6 +53,10 @@ pub struct Commands {
     retained: Mutex<HashMap<String, PendingTopics>>,
     /// Signals that the first device has subscribed.
     first: (Sender<()>, Receiver<()>),
+    /// The devices that have connected while the gateway may have lacked frames, by name.
+    unsettled: Mutex<HashMap<String, Unsettled>>,
+    /// Signals that `unsettled` has a new device.
+    deferred: (Sender<()>, Receiver<()>),
 }
 
 /// The next message for a device.
@@ -72,6 +81,13 @@ fn client(name: &str) -> String {
     format!("device/{name}")
 }
 
+/// The request that stores the session of a device, or ends it.
+fn request_to_store(name: &str, session: Option<Session>) -> AppendRequest {
+    let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
+    request.changes = vec![Change::session(client(name), session)];
+    request
+}
+
 impl Commands {
     /// Restores the stored sessions of devices.
     pub async fn open(site: Site, bridge: Arc<Bridge>) -> Arc<Commands> {
@@ -85,7 +101,7 @@ impl Commands {
         mailboxes.started_after = site.open_report().last_index;
         for (client, session, position) in sessions.iter() {
             if let Some(name) = client.strip_prefix("device/") {
-                mailboxes.open(name, session.clone(), position);
+                mailboxes.open(name, session.clone(), position, Vec::new());
             }
         }
         Arc::new(Commands {
@@ -94,11 +110,17 @@ impl Commands {
             mailboxes: Mutex::new(mailboxes),
             retained: Mutex::default(),
             first: bounded(1),
+            unsettled: Mutex::default(),
+            deferred: bounded(1),
         })
     }
 
     /// Puts committed messages into the mailboxes until the site stops.
     pub async fn follow(self: Arc<Self>) {
+        smol::future::or(self.follow_subscribed(), self.settle_deferred()).await;
+    }
+
+    async fn follow_subscribed(&self) {
         let is_empty = lock(&self.mailboxes).is_empty();
         if is_empty {
             let _ = self.first.1.recv().await;
@@ -200,13 +222,14 @@ impl Commands {
     /// Subscribes a device to these filters, for new messages and those already queued for it.
     ///
     /// `received` is the last command that the device remembers executing. A new subscription is
-    /// stored before this function returns.
+    /// stored before this function returns, unless the gateway may lack frames (`missed`).
     pub async fn subscribe(
         &self,
         name: &str,
         filters: &[String],
         received: u32,
     ) -> Result<(), Refused> {
+        self.defer_if_missed(name, received);
         self.resume(name, received).await?;
         self.set_filters(name, filters, received, LossCause::Unsubscribed)
             .await
@@ -232,8 +255,9 @@ impl Commands {
             lock(&self.mailboxes).close(name);
             return Ok(());
         }
-        let now = || LogPosition::start_of(self.site.committed_index() + 1);
-        let from = first_pending.unwrap_or_else(now);
+        let now = self.site.deliverable_index();
+        let from = first_pending.unwrap_or(LogPosition::start_of(now + 1));
+        let starts = lock(&self.mailboxes).starts_of(name, filters, now);
         let session = Session {
             filters: filters.to_vec(),
             place: Some(from),
@@ -241,17 +265,17 @@ impl Commands {
         };
         self.store(name, Some(session.clone())).await?;
         self.site.count_dropped(cause, None, unwanted);
-        self.open_mailbox(name, session, from);
+        self.open_mailbox(name, session, from, starts);
         Ok(())
     }
 
-    fn open_mailbox(&self, name: &str, session: Session, from: LogPosition) {
+    fn open_mailbox(&self, name: &str, session: Session, from: LogPosition, starts: Starts) {
         let mut mailboxes = lock(&self.mailboxes);
         if mailboxes.is_empty() {
             // There were no subscribers, so earlier frames need no scan.
             mailboxes.scanned_to = mailboxes.scanned_to.max(from.frame);
         }
-        mailboxes.open(name, session, from);
+        mailboxes.open(name, session, from, starts);
         // If the channel is full, a signal is already pending.
         let _ = self.first.0.try_send(());
     }
@@ -265,8 +289,10 @@ impl Commands {
     }
 
     async fn store(&self, name: &str, session: Option<Session>) -> Result<(), Refused> {
-        let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
-        request.changes = vec![Change::session(client(name), session)];
+        if self.is_deferred(name) {
+            return Ok(());
+        }
+        let request = request_to_store(name, session);
         self.site.append(request).await?.await.map(drop)
     }
 
@@ -275,6 +301,9 @@ impl Commands {
     pub async fn next(&self, name: &str) -> Delivery {
         loop {
             match self.mailbox_state(name) {
+                MailboxState::Command(command) if self.is_withheld(name, &command) => {
+                    smol::Timer::after(WITHHELD_POLL).await;
+                }
                 MailboxState::Command(command) if self.has_expired(&command) => {
                     self.expire(name, command).await
                 }
@@ -282,6 +311,7 @@ impl Commands {
                     if let Some(mailbox) = lock(&self.mailboxes).of(name) {
                         mailbox.offered_frame = command.position.frame;
                     }
+                    self.note_offered(name);
                     return Delivery::Queued(command);
                 }
                 MailboxState::Empty(wakeup) => match Box::pin(self.next_retained(name)).await {
@@ -412,7 +442,7 @@ impl Commands {
             return Ok(());
         };
         let session = Session {
-            place: Some(command.next_position()),
+            place: current.place.max(Some(command.next_position())),
             done: command.id,
             ..current
         };

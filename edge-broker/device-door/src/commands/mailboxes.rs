@@ -63,6 +63,10 @@ pub struct Message<'r> {
     expiry: Option<(i64, u32)>,
 }
 
+/// The filters that were added to a session while older messages waited for it, each with the last
+/// frame that it does not get.
+pub type Starts = Vec<(String, u64)>;
+
 /// All mailboxes.
 pub struct Mailboxes {
     by_id: HashMap<u64, Mailbox>,
@@ -85,6 +89,7 @@ pub struct Mailboxes {
 pub struct Mailbox {
     pub name: String,
     pub session: Session,
+    starts: Starts,
     pub waiting: VecDeque<Command>,
     /// The position at which to resume reading the log, if some pending commands are not in memory.
     pub resume_from: Option<LogPosition>,
@@ -141,7 +146,7 @@ impl Mailboxes {
     }
 
     /// Opens the mailbox of a device, replacing any earlier one.
-    pub fn open(&mut self, name: &str, session: Session, from: LogPosition) {
+    pub fn open(&mut self, name: &str, session: Session, from: LogPosition, starts: Starts) {
         let previous = self.close(name);
         self.next_id += 1;
         for filter in &session.filters {
@@ -154,6 +159,7 @@ impl Mailboxes {
                 place: position,
                 ..session
             },
+            starts,
             waiting: VecDeque::new(),
             resume_from: (from.frame < self.first_unscanned()).then_some(from),
             has_gap: false,
@@ -167,6 +173,18 @@ impl Mailboxes {
         };
         self.by_id.insert(self.next_id, mailbox);
         self.ids.insert(name.to_owned(), self.next_id);
+    }
+
+    /// Returns the starts for a device that has these filters from the frame after `now` on.
+    pub fn starts_of(&mut self, name: &str, filters: &[String], now: u64) -> Starts {
+        let Some(mailbox) = self.of(name) else {
+            return Starts::new();
+        };
+        let mut starts = mailbox.starts.clone();
+        starts.retain(|(filter, _)| filters.contains(filter));
+        let is_new = |filter: &&String| !mailbox.session.filters.contains(filter);
+        starts.extend(filters.iter().filter(is_new).map(|it| (it.clone(), now)));
+        starts
     }
 
     /// Closes the mailbox of a device, if it has one.
@@ -251,6 +269,9 @@ impl Mailboxes {
             mailbox.session = session;
             (mailbox.has_gap, mailbox.is_ahead) = (false, false);
             self.free([command]);
+        } else {
+            // The mailbox was replaced while the device had the command, whose id is now used up.
+            mailbox.session.done = mailbox.session.done.max(session.done);
         }
     }
 
@@ -376,6 +397,18 @@ impl Mailbox {
         is_done
     }
 
+    /// Whether a filter that matches a message was there when the message was stored.
+    fn has_started(&self, position: LogPosition, message: &Message) -> bool {
+        let is_later = |filter: &String| {
+            let mut starts = self.starts.iter();
+            starts.any(|(late, after)| late == filter && position.frame <= *after)
+        };
+        let topic = message.topic.as_bytes();
+        let mut filters = self.session.filters.iter();
+        self.starts.is_empty()
+            || filters.any(|it| !is_later(it) && door::filter_matches(it.as_bytes(), topic))
+    }
+
     /// Whether the device should get this message. It does not get its own messages, those before
     /// its position, duplicates from overlapping filters, or those too large for a protocol frame.
     fn wants(
@@ -390,7 +423,7 @@ impl Mailbox {
             .back()
             .is_some_and(|last| position <= last.position);
         let is_own = message.sender == Some(self.name.as_bytes());
-        let is_wanted = !is_old && !is_queued && !is_own;
+        let is_wanted = !is_old && !is_queued && !is_own && self.has_started(position, message);
         let is_too_large = message.payload.len() > PAYLOAD_BYTES_MAX;
         if is_wanted && is_too_large && self.too_large_at < Some(position) {
             too_large.push(position.partition.topic);

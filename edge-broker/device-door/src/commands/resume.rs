@@ -1,11 +1,20 @@
 //! Brings the stored session of a returning device in line with the commands that it has executed.
 
 use door::lock;
-use edge_site::Refused;
 use edge_site::state::Session;
+use edge_site::{LogPosition, Refused};
 
 use super::mailboxes::History;
 use super::{Commands, MailboxState, client};
+
+/// The session of a device as the log has it.
+pub(super) struct StoredSession {
+    pub(super) session: Session,
+    /// The first position at which a command may wait.
+    pub(super) position: LogPosition,
+    gateway: u64,
+    jumped_at: Option<u64>,
+}
 
 impl Commands {
     /// Skips the waiting commands that a device has already executed. `received` is the id of its
@@ -29,33 +38,41 @@ impl Commands {
 
     /// Takes over the session of a device that has executed commands at another gateway.
     pub(super) async fn take_over_session(&self, name: &str) -> History {
-        let client = client(name);
-        let found = self.site.ask(move |state| {
-            let gateway = state.sessions.gateway_of(&client);
-            let mut all = state.sessions.iter();
-            let found = all.find(|(id, ..)| *id == client);
-            let jumped_at = state.sessions.jumped_at(&client);
-            found.map(|(_, session, position)| (gateway, session.clone(), position, jumped_at))
-        });
-        let Ok(Some((gateway, session, position, jumped_at))) = found.await else {
+        let Some(stored) = self.stored_session(name).await else {
             return History::Shared;
         };
-        let is_ours = gateway == 0 || gateway == self.site.store_id();
+        let is_ours = stored.gateway == 0 || stored.gateway == self.site.store_id();
         if !is_ours {
             let session = Session {
-                place: Some(position),
-                ..session
+                place: Some(stored.position),
+                ..stored.session
             };
             // From here on, this gateway owns the session.
             if self.store(name, Some(session.clone())).await.is_ok() {
-                self.open_mailbox(name, session, position);
+                self.open_mailbox(name, session, stored.position, Vec::new());
             }
         }
-        match jumped_at {
+        match stored.jumped_at {
             Some(last_frame) => History::Jumped(last_frame),
             None if is_ours && self.site.members().list.len() <= 1 => History::Alone,
             None => History::Shared,
         }
+    }
+
+    /// Reads the session of a device from the log.
+    pub(super) async fn stored_session(&self, name: &str) -> Option<StoredSession> {
+        let client = client(name);
+        let found = self.site.ask(move |state| {
+            let mut all = state.sessions.iter();
+            let (_, session, position) = all.find(|(id, ..)| *id == client)?;
+            Some(StoredSession {
+                session: session.clone(),
+                position,
+                gateway: state.sessions.gateway_of(&client),
+                jumped_at: state.sessions.jumped_at(&client),
+            })
+        });
+        found.await.ok().flatten()
     }
 
     /// Finishes skipping, and stores the session. Otherwise the device would seem to be ahead again

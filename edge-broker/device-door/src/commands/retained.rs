@@ -61,6 +61,11 @@ impl Commands {
         lock(&self.retained).insert(name.to_owned(), pending);
     }
 
+    /// Whether a device has asked for retained messages when it last connected.
+    pub(super) fn wants_retained(&self, name: &str) -> bool {
+        lock(&self.retained).contains_key(name)
+    }
+
     /// Notes that a device needs no retained messages.
     pub fn forget_retained(&self, name: &str) {
         lock(&self.retained).remove(name);

@@ -47,7 +47,7 @@ fn session(filters: &[&str], done: u32) -> Session {
 fn boxes(done: u32) -> Mailboxes {
     let mut boxes = Mailboxes::from(0, &Arc::new(Gauge::new(0)));
     let session = session(&[SET, "dev/a/#"], done);
-    boxes.open("a", session, LogPosition::start_of(1));
+    boxes.open("a", session, LogPosition::start_of(1), Vec::new());
     boxes
 }
 
@@ -55,6 +55,18 @@ fn waiting(boxes: &mut Mailboxes) -> Vec<String> {
     let waiting = boxes.of("a").unwrap().waiting.iter();
     let texts = waiting.map(|command| String::from_utf8(command.payload.clone()).unwrap());
     texts.collect()
+}
+
+#[test]
+fn a_new_filter_gets_nothing_from_before_it_while_older_commands_wait() {
+    let mut boxes = boxes(0);
+    let session = session(&[SET, "all"], 0);
+    let starts = boxes.starts_of("a", &session.filters, 2);
+    boxes.open("a", session, LogPosition::start_of(1), starts);
+    put(&mut boxes, 1, &messages(SET, "b", 1..2));
+    put(&mut boxes, 2, &messages("all", "b", 2..3));
+    put(&mut boxes, 3, &messages("all", "b", 3..4));
+    assert_eq!(waiting(&mut boxes), ["1", "3"]);
 }
 
 #[test]
@@ -131,7 +143,12 @@ fn what_finds_no_room_is_read_again() {
 fn a_command_that_was_carried_out_is_not_given_to_a_device_with_other_filters() {
     let mut boxes = boxes(5);
     boxes.resume("a", 6, History::Shared);
-    boxes.open("a", session(&[SET, "all"], 6), LogPosition::start_of(1));
+    boxes.open(
+        "a",
+        session(&[SET, "all"], 6),
+        LogPosition::start_of(1),
+        Vec::new(),
+    );
     put(&mut boxes, 1, &messages(SET, "b", 6..8));
     assert_eq!(waiting(&mut boxes), ["7"]);
 }
@@ -141,7 +158,12 @@ fn what_waits_for_many_devices_takes_no_more_memory_than_is_set() {
     let mut boxes = Mailboxes::from(0, &Arc::new(Gauge::new(0)));
     let names: Vec<String> = (0..BYTES_MAX / 1000).map(|n| n.to_string()).collect();
     for name in &names {
-        boxes.open(name, session(&["all"], 0), LogPosition::start_of(1));
+        boxes.open(
+            name,
+            session(&["all"], 0),
+            LogPosition::start_of(1),
+            Vec::new(),
+        );
     }
     let record = Record {
         value: Some(vec![0; 2000].into()),
@@ -191,7 +213,7 @@ fn a_mailbox_that_opens_between_the_pieces_of_a_frame_reads_that_frame_by_itself
     put(&mut boxes, 5, &messages(SET, "job", 0..2));
     boxes.note_scanned(5, true);
     let (session, from) = boxes.known("a").unwrap();
-    boxes.open("a", session, from);
+    boxes.open("a", session, from, Vec::new());
     put(&mut boxes, 5, &messages(SET, "job", 2..4));
     assert_eq!(
         boxes.of("a").unwrap().first(),
