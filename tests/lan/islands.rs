@@ -10,10 +10,11 @@ use std::time::Duration;
 use kafka_wire::protocol::ErrorCode;
 
 use crate::plant::Plant;
+use crate::reader::Reader;
 use test_support::gateway::Gateway;
 use test_support::gateways::{AGREED, Network, all_may_fail, both_vote, raises, sees_lead};
 use test_support::lan::Lan;
-use test_support::mqtt::{Client, End, Hello, Packet};
+use test_support::mqtt::{Client, End, Hello};
 use test_support::raw_kafka::groups::Member;
 use test_support::raw_kafka::topics::{batch, producing};
 use test_support::{assert_contains, eventually, proved, scratch, wait_until};
@@ -25,81 +26,6 @@ const SETTINGS: &str = "[mqtt]\nwill_after_s = 2\n\
 
 /// Something that has not happened after this time waits.
 const WAITS: Duration = Duration::from_secs(2);
-
-/// A subscriber at QoS 1 that connects again when the gateway closes its connection.
-struct Reader {
-    address: SocketAddr,
-    hello: Hello,
-    filter: &'static str,
-    client: Option<Client>,
-}
-
-impl Reader {
-    fn new(address: SocketAddr, hello: Hello, filter: &'static str) -> Reader {
-        let mut reader = Reader {
-            address,
-            hello,
-            filter,
-            client: None,
-        };
-        reader.client();
-        reader
-    }
-
-    fn client(&mut self) -> &mut Client {
-        self.client.get_or_insert_with(|| {
-            let (mut client, is_present) = eventually("a CONNACK", AGREED, || {
-                Client::try_resume(self.address, &self.hello).ok()
-            });
-            if !is_present {
-                assert_eq!(client.subscribe(&[(self.filter, 1)]), [1]);
-            }
-            client
-        })
-    }
-
-    /// Disconnects, once the gateway has its acknowledgements.
-    fn leave(&mut self) {
-        assert!(self.client().is_alive());
-        self.client.take().unwrap().disconnect();
-    }
-
-    /// The payload of the next message; that of a retained one begins with `retained`.
-    fn next(&mut self, time: Duration) -> Option<String> {
-        loop {
-            match self.client().next(time) {
-                Ok(Packet::Publish {
-                    payload,
-                    qos,
-                    retain,
-                    id,
-                    ..
-                }) => {
-                    (qos == 1).then(|| self.client().ack(0x40, id));
-                    let mark = if retain { "retained " } else { "" };
-                    return Some(format!("{mark}{}", String::from_utf8_lossy(&payload)));
-                }
-                Ok(_) => {}
-                Err(End::Closed) => self.client = None,
-                Err(End::Silent) => return None,
-            }
-        }
-    }
-
-    #[track_caller]
-    fn gets(&mut self, payloads: &[&str]) {
-        for payload in payloads {
-            let got = self.next(AGREED / 4);
-            assert_eq!(got.as_deref(), Some(*payload), "at {}", self.hello.id);
-        }
-    }
-
-    #[track_caller]
-    fn gets_nothing(&mut self) {
-        let got = self.next(Duration::from_millis(200));
-        assert_eq!(got, None, "at {}", self.hello.id);
-    }
-}
 
 /// The clients of one gateway.
 struct Clients {

@@ -191,6 +191,18 @@ impl Lan {
         tools::stdout_of(self.command(place, "nft").arg(rules));
     }
 
+    /// Limits what the other gateways can send to a place, in kilobytes a second.
+    pub fn throttle(&self, place: u8, rate: Option<u32>) {
+        let rules = match rate {
+            None => "flush ruleset".to_owned(),
+            Some(rate) => format!(
+                "add table ip slow; add chain ip slow in {{ type filter hook input priority 0; }}; \
+                 add rule ip slow in ip protocol udp limit rate over {rate} kbytes/second drop"
+            ),
+        };
+        tools::stdout_of(self.command(place, "nft").arg(rules));
+    }
+
     /// Gives a gateway one more address, and tells everybody (gratuitous ARP).
     pub fn take_address(&self, place: u8, address: Ipv4Addr) {
         self.ip(place, &format!("address add {address}/24 dev eth0"));
