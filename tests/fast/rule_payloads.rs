@@ -12,6 +12,7 @@ use test_support::{assert_contains, assert_contains_all, reserved_address, wait_
 
 const TIME: Duration = Duration::from_secs(60);
 const MANUAL: &str = include_str!("../../docs/rules.md");
+const REFERENCE: &str = include_str!("../../docs/rules-reference.md");
 const RAW: &str = "[[route]]\nfilter = 'plant/#'\ntopic = 'raw'\nforward = false\n";
 
 /// A rule that reads `raw`, and writes to the topic of its name.
@@ -336,7 +337,7 @@ fn senders_whose_clocks_differ_get_a_warning_with_a_remedy_that_works() {
 
 #[test]
 fn the_filter_of_the_manual_drops_offline_and_keeps_numbers() {
-    let mut examples = MANUAL.split('`');
+    let mut examples = REFERENCE.split('`');
     let filter = examples.find(|it| it.starts_with("where") && it.contains("'Offline'"));
     let keys = format!("plain_text = true\n{}", filter.unwrap());
     assert_writes(&keys, &[&["+21.5", "Offline", "+ON", "+0"]]);
