@@ -220,6 +220,24 @@ pub(crate) async fn announce(hub: Arc<Hub>) {
     }
 }
 
+/// Waits until the site has epochs, and notes that. Otherwise only the next claim would, and the
+/// wills of the clients that are connected already would not be fenced until then.
+pub(crate) async fn await_epochs(hub: Arc<Hub>) {
+    let mut members = hub.site.watch_members();
+    while !hub.sessions.are_shared() {
+        members.changed().await;
+    }
+    while !hub
+        .site
+        .ask(|state| state.has_epochs())
+        .await
+        .unwrap_or_default()
+    {
+        door::tick::next().await;
+    }
+    hub.sessions.claims.note_epochs();
+}
+
 /// Creates the topics for retained messages and wills ahead of time, because topic creation needs a
 /// leader. If this fails, each topic is created with its first message.
 pub(crate) async fn create_topics(hub: Arc<Hub>) {

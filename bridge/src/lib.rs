@@ -231,6 +231,7 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
         hub.spawn("check of shared subscriptions", check_groups),
         hub.spawn("watch over wills", sample_end_offsets),
         hub.spawn("founding of a site", cluster::announce(clone_hub())),
+        hub.spawn("wait for epochs", cluster::await_epochs(clone_hub())),
     ]
 }
 

@@ -16,6 +16,7 @@ mod devices;
 mod drift;
 mod fleet;
 mod follower;
+mod founding;
 mod hanging_disk;
 mod join_duplicates;
 mod joining;

@@ -31,7 +31,7 @@ pub(crate) struct Claims {
     locked: Mutex<HashMap<Bytes, Arc<door::Signal>>>,
     /// Whether the log has everything that this gateway submitted before it restarted.
     is_in_sync: AtomicBool,
-    /// The most recent value of `has_epochs` in a [`View`](super::View).
+    /// Whether the site is known to have epochs.
     pub(super) has_epochs: AtomicBool,
     /// When the site was last seen with a leader. Initially this is the gateway's start time.
     pub(super) leader_seen_ms: AtomicU64,
@@ -163,6 +163,11 @@ impl Claims {
     /// Whether the leader checks the epochs of records.
     pub(crate) fn has_epochs(&self) -> bool {
         self.has_epochs.load(Ordering::Relaxed)
+    }
+
+    /// Records that the leader checks the epochs of records from now on.
+    pub(crate) fn note_epochs(&self) {
+        self.has_epochs.store(true, Ordering::Relaxed);
     }
 
     /// Returns the change that makes the leader discard record `item` if the client has moved to
