@@ -81,6 +81,32 @@ fn only_the_partner_is_ready_while_the_disk_of_the_leader_hangs() {
 }
 
 #[test]
+fn a_reading_that_waited_for_a_hanging_disk_does_not_undo_a_newer_one() {
+    const RULE: &str = "[[rule]]\nname = 'last'\nfrom = 'mqtt'\nwhere = \"topic = 'oven'\"\n\
+                        publish = \"'last'\"\nretain = true\nexpiry_s = 0\n";
+    let plant = Plant::new(1);
+    let referee = plant.network.referee();
+    let settings = format!("referee = '{}'\n{RULE}", referee.address);
+    let [first, second] = plant.network.site(|number| plant.start(number, &settings));
+    all_may_fail(&second, 2);
+    let mut panel = second.subscriber(&Hello::v3("panel"), "last", 1);
+    let mut left = first.connect(&Hello::v3("left"));
+    let mut moved = second.connect(&Hello::v3("moved"));
+    let mut id = 0;
+    plant.hang(&first, || {
+        id = left.publish("oven", b"70", 1, false);
+        // A proposal counts as late only after some seconds.
+        std::thread::sleep(Duration::from_secs(4));
+        moved.publish_acked("oven", b"85");
+        panel.expect_message("last", b"85", false);
+    });
+    assert_eq!(left.reason_of(id, AGREED).unwrap(), 0);
+    all_may_fail(&first, 2);
+    left.publish_acked("oven", b"86");
+    panel.expect_message("last", b"86", false);
+}
+
+#[test]
 fn a_worker_at_the_partner_gets_the_jobs_while_the_disk_of_its_groups_gateway_hangs() {
     const QUEUE: &str = "$share/workers/jobs";
     let plant = Plant::new(1);

@@ -33,6 +33,10 @@ use super::{Disk, FRAME_BYTES_MAX, Outbox, Replica};
 use crate::model::proposal::BOOT_SHIFT;
 use crate::model::{Now, Proposal, Recent};
 
+/// A proposal that has waited this long is submitted like one from the spool, because newer
+/// messages may have overtaken it. That happens while the disk hangs, and with it the spool.
+const LATE_MS: u64 = 3000;
+
 /// Holds this gateway's appends and notes (control entries) until they are committed.
 pub struct Appender<T> {
     /// The total number of appends received.
@@ -128,6 +132,7 @@ impl<T> Appender<T> {
         let mut last_append = 0;
         // Nobody waits for relaxed appends, so they need not be spooled at once.
         let since_ms = self.pending.strict_since_ms.unwrap_or(now.mono_ms);
+        let arrived_ms = since_ms.min(self.pending.relaxed_since_ms.unwrap_or(since_ms));
         if self.pending.strict_since_ms.is_some() {
             self.linger.note_proposal(
                 now.mono_ms,
@@ -155,6 +160,7 @@ impl<T> Appender<T> {
             bytes,
             last_append,
             since_ms,
+            arrived_ms,
             no_frame: None,
         });
         compress_bytes == 0
@@ -165,7 +171,8 @@ impl<T> Appender<T> {
     pub fn next_proposal(&mut self, now: Now, out: &mut Outbox<T>) -> Option<(u64, Arc<Proposal>)> {
         match self.uncommitted.next() {
             Next::Proposal(after, own)
-                if own.proposal.number <= self.uncommitted.last_spooled() =>
+                if own.proposal.number <= self.uncommitted.last_spooled()
+                    || now.mono_ms >= own.arrived_ms + LATE_MS =>
             {
                 let mut proposal = Proposal::clone(&own.proposal);
                 proposal.left_spool_ms = Some(now.wall_ms);

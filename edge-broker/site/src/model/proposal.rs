@@ -43,8 +43,9 @@ pub(crate) struct Proposal {
     pub notes: Vec<Control>,
     /// The requests, in order of arrival.
     pub requests: Vec<AppendRequest>,
-    /// If the proposal has waited in the spool, the gateway's wall clock when it was submitted. It
-    /// travels in place of the site time, which is otherwise 0 and which older versions ignore.
+    /// If the proposal has waited in the spool or for a disk that hung, the gateway's wall clock
+    /// when it was submitted. It travels in place of the site time, which is otherwise 0 and which
+    /// older versions ignore.
     pub left_spool_ms: Option<i64>,
 }
 

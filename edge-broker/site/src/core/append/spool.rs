@@ -264,6 +264,7 @@ fn from_spool<T>(now: Now, data: Bytes) -> Result<OwnProposal<T>, ApplyError> {
         senders: Vec::new(),
         last_append: 0,
         since_ms: now.mono_ms,
+        arrived_ms: now.mono_ms,
         no_frame: None,
     })
 }

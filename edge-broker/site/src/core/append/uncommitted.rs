@@ -29,6 +29,8 @@ pub(super) struct OwnProposal<T> {
     /// The number of the proposal's last append.
     pub(super) last_append: u64,
     pub(super) since_ms: u64,
+    /// When its oldest request arrived. Unlike `since_ms`, this also counts relaxed requests.
+    pub(super) arrived_ms: u64,
     /// Set if the proposal needs no frame. It is then complete once the log is applied up to this
     /// index.
     pub(super) no_frame: Option<(u64, Vec<LeftOut>)>,
