@@ -145,10 +145,11 @@ impl Control {
     pub fn change_states(&mut self, address: SocketAddr) -> Result<(), String> {
         let mut operator = self.operator(address)?;
         let (root, last, next) = (self.account.root, self.changes, self.changes + 1);
+        // The last one always changes something, so a subscriber that shows it has all three.
         for (topic, payload) in [
-            (format!("{root}/setpoint"), next.to_string()),
             (format!("{root}/orders/{next}"), "open".to_owned()),
             (format!("{root}/orders/{last}"), String::new()),
+            (format!("{root}/setpoint"), next.to_string()),
         ] {
             operator.publish(&topic, payload.as_bytes(), 1, true);
             is_in_log(&mut operator)?;
