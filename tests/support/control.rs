@@ -194,6 +194,13 @@ impl Control {
         self.sessions.iter_mut().for_each(|it| it.seen.note_fault());
     }
 
+    /// The gateway at this address has no leader, and serves its sessions from its own log.
+    pub fn note_no_leader(&mut self, address: SocketAddr) {
+        for session in self.sessions.iter_mut().filter(|it| it.address == address) {
+            session.seen.note_no_leader();
+        }
+    }
+
     fn operator(&self, address: SocketAddr) -> Result<Client, String> {
         let mut operator = Client::dial(address).map_err(|error| format!("{address}: {error}"))?;
         match operator.greet(&self.account.sign(Hello::v5("operator"))) {

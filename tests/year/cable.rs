@@ -24,6 +24,10 @@ impl Cable {
         setup.env("EDGE_CABLE_OUT", self.marker.to_str().unwrap())
     }
 
+    pub fn is_out(&self) -> bool {
+        self.marker.exists()
+    }
+
     pub fn pull(&self) {
         fs::write(&self.marker, "").unwrap();
     }

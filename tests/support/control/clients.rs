@@ -146,6 +146,7 @@ impl Subscriber {
                     topic,
                     payload,
                     qos,
+                    retain,
                     id,
                     ..
                 }) => {
@@ -153,7 +154,7 @@ impl Subscriber {
                     if topic == self.commands {
                         judge.got(&mut self.seen, payload.parse().expect("a number"), now);
                     } else {
-                        self.seen.got_state(&topic, &payload);
+                        self.seen.got_state(&topic, &payload, retain, now);
                     }
                     if qos == 1 {
                         client.ack(0x40, id);

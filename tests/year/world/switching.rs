@@ -123,6 +123,9 @@ impl World {
     fn come_to(&mut self, gateway: usize, partner: SocketAddr) {
         let machine = &self.site.machines[gateway];
         self.control.move_valve(machine.mqtt());
+        if machine.cable.is_out() {
+            self.control.note_no_leader(machine.mqtt());
+        }
         self.control.add_newcomers(&machine.name, machine.mqtt());
         self.await_connections();
         self.command(partner, 1);
