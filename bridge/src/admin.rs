@@ -202,9 +202,14 @@ impl Bridge {
         let Concerned { clients, sessions } = concerned;
         match forget {
             true => {
-                log::info!("{pattern:?}: {clients} clients and {sessions} sessions end by command")
+                log::info!(
+                    "a command has ended {clients} connections and {sessions} sessions that match \
+                     {pattern:?}"
+                )
             }
-            false => log::info!("{pattern:?}: {clients} clients are sent away by command"),
+            false => {
+                log::info!("a command has disconnected {clients} clients that match {pattern:?}")
+            }
         }
         let is_match = |client_id: &[u8]| stands_for(pattern, client_id);
         let leaving = hub.clients.kick(is_match, forget);

@@ -301,7 +301,8 @@ async fn take_over_from(hub: Arc<Hub>, gone: u64) {
     if !adopted.is_empty() || !wills.is_empty() {
         let gateway = edge_site::node_id(gone);
         log::warn!(
-            "gateway {gateway} is gone: this one has {} sessions of its clients now, and {} wills",
+            "gateway {gateway} is gone, so this gateway has taken over {} sessions and {} wills of \
+             its clients",
             adopted.len(),
             wills.len()
         );

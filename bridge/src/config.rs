@@ -50,105 +50,129 @@ settings::settings! {
     /// The `[mqtt]` section.
     pub struct MqttConfig {
         connections_max: usize = 10_000, Int(1, 1_000_000),
-            "most clients connected at the same time";
+            "The number of clients that may be connected at the same time.";
         pre_auth_max: usize = 1000, Int(1, 100_000),
-            "connections of one listener without a CONNECT yet; the next ones wait, and silent \
-             ones make room";
+            "The number of connections to one listener that have not sent their CONNECT yet. At \
+             this limit, new connections wait, and silent ones are closed to make room.";
         connect_timeout_s: u64 = 5, Int(1, 300),
-            "a new connection must send its CONNECT within this time, and be done with TLS before";
+            "A new connection must finish its TLS handshake and send its CONNECT within this time.";
         connects_per_s_max: u64 = 100, Int(0, 1_000_000),
-            "new connections from one address in a second, and fifty times as many at once: a \
-             whole plant may come back from a power cut; 0 = no limit. Programs on this machine \
-             have none";
+            "The number of connections that one address may open in a second. A burst of fifty \
+             times as many is allowed, so that a whole plant can reconnect after a power cut. 0 \
+             means no limit. Programs on this machine are never limited.";
         connections_per_address_max: usize = 0, Int(0, 1_000_000),
-            "open connections of one address; 0 = no limit: all clients behind one router share \
-             its address. Programs on this machine have none";
+            "The number of connections that one address may have open. Note that all clients \
+             behind a router share its address. 0 means no limit. Programs on this machine are \
+             never limited.";
         #[serde(with = "settings::size")]
         packet_bytes_max: usize = 2_000_000, Bytes(KIB, 8_000_000),
-            "largest packet; MQTT 5 clients are told";
+            "The largest packet that a client may send. MQTT 5 clients get this value as Maximum \
+             Packet Size.";
         in_flight_max: u16 = 64, Int(1, 65_535),
-            "unacknowledged messages of one client; MQTT 5 clients are told";
+            "The number of messages that a client may send before it has to wait for an \
+             acknowledgement. MQTT 5 clients get this value as Receive Maximum.";
         #[serde(with = "settings::size")]
         subscription_bytes_max: usize = 256 << 10, Bytes(KIB, 64 * MIB),
-            "memory for the filters that one client subscribes to";
+            "The memory that the subscriptions of one client may take.";
         subscriptions_max: usize = 0, Int(0, 1_000_000),
-            "filters that one client may subscribe to; 0 = only subscription_bytes_max counts";
+            "The number of filters that one client may subscribe to. With 0, only \
+             subscription_bytes_max limits them.";
         topic_levels_max: usize = 64, Int(1, 1024),
-            "levels of a topic or filter; a/b/c has three";
+            "The number of levels that an MQTT topic or a filter may have. For example, a/b/c has \
+             three.";
         #[serde(with = "settings::size")]
         retained_index_bytes_max: usize = 64 << 20, Bytes(64 * KIB, 256 * MIB),
-            "memory for the names of topics with a retained message; when it is full, one more is \
-             refused (MQTT 5), or delivered but not kept";
+            "The memory for the names of the MQTT topics that have a retained message. When it is \
+             full, a retained message on a further topic is refused if it comes from an MQTT 5 \
+             client. From other clients, it is delivered but not retained.";
         messages_per_s_max: u64 = 0, Int(0, 10_000_000),
-            "messages that one client may send in a second, beyond that its socket waits; 0 = no \
-             limit";
+            "The number of messages that one client may send in a second. A faster client is \
+             slowed down, because the gateway pauses reading from it. 0 means no limit.";
         bytes_per_s_max: u64 = 0, Int(0, 10_000_000_000),
-            "the same in bytes";
+            "The number of bytes that one client may send in a second. A faster client is slowed \
+             down. 0 means no limit.";
         keep_alive_s_max: u16 = u16::MAX, Int(1, 65_535),
-            "longest keep-alive; MQTT 5 clients that want a longer one, or none, are told this";
+            "The longest keep-alive interval. An MQTT 5 client that asks for a longer one, or for \
+             none, is told to use this one.";
         session_expiry_s_max: u32 = 604_800, Int(0, 4_294_967_295),
-            "a session is kept so long without its client, those of MQTT 3.1.1 always; 0 = none is \
-             kept";
+            "The longest time that a persistent session is kept after its client has disconnected. \
+             MQTT 3.1.1 sessions are always kept for this long. With 0, no session is kept.";
         sessions_max: usize = 100_000, Int(1, 10_000_000),
-            "sessions that are kept; one more ends the one whose client is away the longest";
+            "The number of sessions that are kept. To make room for a new one, the gateway ends \
+             the session whose client has been offline the longest.";
         session_messages_max: u64 = 1_000_000, Int(1, 1_000_000_000),
-            "messages that wait for an offline client; then the oldest go. They are in the log \
-             only once, however many clients they wait for";
+            "The number of messages that may wait for one offline client. Above it, the client \
+             loses the oldest ones. A message is stored only once, however many clients it waits \
+             for.";
         #[serde(with = "settings::size")]
         session_bytes_max: usize = 1 << 30, Bytes(64 * KIB, 2 * GIB - 1),
-            "the same in bytes";
+            "The total size of the messages that may wait for one offline client. Above it, the \
+             client loses the oldest ones.";
         sys_interval_s: u64 = 10, Int(0, 86_400),
-            "the figures under $SYS/broker/ come so often, by the names that Mosquitto gives them; \
-             0 = off";
+            "How often the statistics under $SYS/broker/ are published. They have the same names \
+             as in Mosquitto. 0 turns them off.";
         hold_s_max: u64 = 60, Int(1, 3600),
-            "MQTT 3.1.1 cannot say \"not now\": while there is no room, a message waits at most \
-             this long for its PUBACK. The connection is closed then, or as soon as there is \
-             space, so that the client sends it again. A will waits as long";
+            "MQTT 3.1.1 has no way to refuse a message, so the gateway withholds the PUBACK while \
+             the log is full. After this time, or as soon as there is room again, it closes the \
+             connection, which makes the client send the message again. A will also waits this \
+             long for room.";
         will_after_s: u64 = 30, Int(1, 86_400),
-            "another gateway of the site that gives no sign of life for so long is gone: the one \
-             that leads sends the wills of its clients, but for those that came back elsewhere";
+            "If a gateway of the site has been silent for this long, the leader publishes the \
+             wills of that gateway's clients. It leaves out the clients that have reconnected to \
+             another gateway.";
         presence_topic: String = String::new(), Text,
-            "a retained message there says of each client whether it is online, as \
-             \"presence/{client}\"; {site} may stand in it, too; \"\" = off";
+            "The MQTT topic on which the gateway retains, for each client, whether it is online. \
+             An example is \"presence/{client}\", and {site} may be used too. If it is empty, \
+             presence is off.";
         presence_delay_s: u64 = 5, Int(0, 86_400),
-            "a client that is back within this time causes no message";
+            "A client that reconnects within this time is not reported as offline.";
         presence_clients: Vec<String> = vec!["*".into()], Texts,
-            "ids of the clients that have presence; * = any characters. Those that the gateway \
-             assigned have none";
+            "The ids of the clients whose presence is published, where * matches any characters. A \
+             client whose id was assigned by the gateway is never included.";
         presence_keep_s: u64 = 604_800, Int(1, 4_294_967_295),
-            "the message of a client that is offline is cleared after this time";
+            "The presence message of a client is cleared once the client has been offline for this \
+             long.";
         presence_offline_max: usize = 10_000, Int(1, 1_000_000),
-            "offline clients of this gateway that keep their messages; then the oldest is cleared";
+            "The number of this gateway's offline clients whose presence messages are kept. Above \
+             it, the oldest message is cleared.";
         password_file: String = String::new(), Text,
-            "users in a file of mosquitto_passwd, beside those of edge-broker user; \"\" = none";
+            "The path of a password file made by mosquitto_passwd. Its users can log in, as well \
+             as those created with edge-broker user. If it is empty, no file is read.";
         acl_file: String = String::new(), Text,
-            "rights in an acl_file of Mosquitto; who has none there, and none by edge-broker user, \
-             may do nothing; \"\" = none";
+            "The path of an ACL file in Mosquitto's format. With such a file, a client may do only \
+             what the file or edge-broker user allows it. If it is empty, no file is read.";
         acl_slashes_in_names: bool = false, Bool,
-            "a user name or client id with / in a pattern of an acl_file: false = it is granted \
-             nothing, as by Mosquitto 2.1 | true = it stands for several levels, as in 2.0";
+            "How the patterns of an ACL file treat a user name or client id that contains a slash. \
+             With false, they grant it nothing, as in Mosquitto 2.1. With true, the name stands \
+             for several topic levels, as in Mosquitto 2.0.";
         #[serde(with = "settings::text")]
         not_permitted: NotPermitted = NotPermitted::Refuse, Choice(NotPermitted::NAMES),
-            "what a client may not do: refuse = it is told, in MQTT 3.1.1 by the end of its \
-             connection | ignore = as Mosquitto: its messages are acknowledged and dropped, its \
-             subscriptions are granted and bring nothing";
+            "What happens when a client does something that it has no right to do. With \
+             \"refuse\", the client gets an error, which in MQTT 3.1.1 can mean that it is \
+             disconnected. With \"ignore\", the gateway behaves like Mosquitto: it acknowledges \
+             the message and drops it, or grants the subscription and delivers nothing.";
         bind_sessions_to_users: bool = false, Bool,
-            "a persistent session belongs to its user: true = another user with the same client \
-             id is refused | false = it takes the session, and what the first one loses is counted";
+            "What happens when a user connects with the client id of another user's persistent \
+             session. With true, the connection is refused. With false, the new user takes over \
+             the session, and the messages that the first user loses are counted.";
         puback_properties: bool = false, Bool,
-            "the edge-… properties in an MQTT 5 PUBACK say where the message is: false = for \
-             clients that ask for problem information | true = for all that do not decline it";
+            "An MQTT 5 PUBACK can carry edge-… properties that say where the message is stored. \
+             With false, only clients that set Request Problem Information to 1 get them. With \
+             true, clients that leave that property out get them too.";
         refuse_control_characters: bool = false, Bool,
-            "a message with control characters or noncharacters in its topic: false = it is stored \
-             and forwarded, but withheld from MQTT subscribers | true = it is refused, as by \
-             Mosquitto, also for such characters in its properties";
+            "What happens to a message whose MQTT topic contains control characters or Unicode \
+             noncharacters. With false, it is stored and forwarded, but not delivered to MQTT \
+             subscribers. With true, it is refused, as in Mosquitto, and so is a message with such \
+             characters in its properties.";
         withhold_misrouted: bool = false, Bool,
-            "a record of a Kafka client whose header mqtt.topic is routed to another topic here, \
-             such as the output of a stream job: false = it is an MQTT message | true = it is \
-             counted, and withheld from subscribers, devices and the MQTT bridge";
+            "A Kafka client's record is misrouted if the routes would put the MQTT topic in its \
+             header mqtt.topic into a different topic. The output of a stream job often is. With \
+             false, such a record is delivered like any MQTT message. With true, it is counted, \
+             but not delivered to subscribers, devices or the MQTT bridge.";
         withhold_copies: bool = false, Bool,
-            "true = withhold such a record if it is a consumer's copy of a message, with \
-             mqtt.client_id and without edge-src; leave it off at a gateway that is central";
+            "With true, a misrouted record (see withhold_misrouted) is withheld if it is a Kafka \
+             consumer's copy of an MQTT message. Such a copy has the header mqtt.client_id, but \
+             not edge-src. Leave this off at a gateway that is central for other gateways.";
         ..
         /// The `[[mqtt.listener]]` sections.
         listener: Vec<ListenerConfig> = vec![ListenerConfig::default()];
@@ -159,34 +183,40 @@ settings::listener! {
     /// One `[[mqtt.listener]]` section.
     pub struct ListenerConfig {
         address: String = "localhost:1883".into(), Address,
-            "localhost = this machine only; \":1883\" = every address it has; customary are :8883 \
-             with TLS, :9001 with websocket, :8884 with both";
+            "The address to listen on. \"localhost:1883\" accepts only clients on this machine, \
+             and \":1883\" listens on all of its addresses. The usual ports are 8883 for TLS, 9001 \
+             for WebSocket, and 8884 for WebSocket with TLS.";
         socket: String = String::new(), Text,
-            r#"path of a Unix socket, which then takes the place of the address; "" = none"#;
+            "The path of a Unix socket to listen on instead of address. If it is empty, address is \
+             used.";
         socket_mode: String = "0660".into(), Text,
-            "mode of its file: 0660 = for programs of the gateway's user and group, 0666 = for all \
-             on this machine";
+            "The permissions of the Unix socket. \"0660\" admits programs that run as the \
+             gateway's user or group, and \"0666\" admits all programs on this machine.";
         websocket: bool = false, Bool,
-            "speak MQTT over WebSocket, as browsers do";
+            "With true, this listener speaks MQTT over WebSocket, which browsers need.";
         http: bool = false, Bool,
-            "speak HTTP instead: /publish/TOPIC and /retained/TOPIC";
+            "With true, this listener speaks HTTP instead of MQTT, and serves /publish/TOPIC and \
+             /retained/TOPIC.";
         cert_file: String = String::new(), Text,
-            "certificate of this gateway (PEM); \"\" = no TLS. edge-broker certificate makes one. \
-             A new file counts without a restart";
+            "The PEM file with this gateway's certificate, which edge-broker certificate can make. \
+             If it is empty, the listener does not use TLS. A renewed file is picked up without a \
+             restart.";
     } with TLS of "mqtt.listener" {
         #[serde(with = "settings::text")]
         allow_anonymous: Anonymous = Anonymous::Loopback, Choice(Anonymous::NAMES),
-            "clients without a user name may connect: loopback = from this machine | yes = from \
-             everywhere | no = not at all";
+            "From where clients may connect without a user name. \"loopback\" means only from this \
+             machine, \"yes\" from anywhere, and \"no\" from nowhere.";
         password_file: String = String::new(), Text,
-            "the users of this listener, in the place of mqtt.password_file; \"\" = that file, \
-             \"none\" = no file";
+            "A password file that this listener uses instead of mqtt.password_file. If it is \
+             empty, mqtt.password_file applies. With \"none\", the listener uses no file.";
         acl_file: String = String::new(), Text,
-            "the rights at this listener, in the place of mqtt.acl_file; \"\" = that file, \
-             \"none\" = no file";
+            "An ACL file that this listener uses instead of mqtt.acl_file. If it is empty, \
+             mqtt.acl_file applies. With \"none\", the listener uses no file.";
         trust_user_names: bool = false, Bool,
-            "true = where allow_anonymous lets a client in, it has the rights in the acl_file of \
-             any name that it gives and that is no user's, as in Mosquitto without passwords";
+            "With true, a client that allow_anonymous admits may give a user name without a \
+             password, and gets the rights that the ACL file has for that name. Mosquitto does the \
+             same when it has no password file. The name of an existing user cannot be claimed in \
+             this way.";
     }
 }
 

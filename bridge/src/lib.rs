@@ -263,7 +263,7 @@ async fn prepare_topics(hub: Arc<Hub>, before: Option<Arc<Routes>>) {
             prepared = hub.router.prepare_topic(name, before.as_deref()).await;
         }
         if let Err(error) = prepared {
-            log::warn!("topic {name} of a route is not there yet: {error}");
+            log::warn!("topic {name}, which a route needs, does not exist yet: {error}");
         }
     }
 }

@@ -345,7 +345,8 @@ impl<S: Transport> PendingConnection<S> {
         if self.hub.monitor.should_log(client_id, "taken") {
             let name = name(client_id);
             log::warn!(
-                "client {name}: {identity} takes the session of {owner}; {KEY} refuses that"
+                "client {name}: {identity} has taken over the session of {owner}; to prevent this, \
+                 set {KEY} = true"
             );
         }
         let rights = config

@@ -93,7 +93,7 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
         if hub.monitor.should_log(client_id, "will") {
             let (name, limit) = (name(client_id), TOPIC_LEVELS_MAX);
             log::warn!(
-                "the will of client {name} is refused, its topic has too many levels: {levels}, \
+                "the will of client {name} is refused, because its topic has {levels} levels and \
                  {limit} is {levels_max}"
             );
         }

@@ -234,7 +234,7 @@ impl Retained {
 /// The records of a batch of `_retained`.
 fn decode_records(batch: &RecordBatch) -> Vec<Found> {
     let Ok(records) = batch.decompress(DECOMPRESSED_BYTES_MAX) else {
-        log::error!("a batch of retained messages cannot be decoded, it is left out");
+        log::error!("a batch of retained messages cannot be decoded, so it is left out");
         return Vec::new();
     };
     let found = records.views().flatten().filter_map(|record| {

@@ -167,7 +167,7 @@ impl Router {
             .map(|(name, to)| format!("{name}={to}"))
             .collect();
         log::info!(
-            "topic {name} has {} from now on: its route says so",
+            "topic {name} has {} from now on, because its route sets that",
             changed.join(" ")
         );
         self.site.alter_topic(name, None, &settings).await
@@ -198,7 +198,9 @@ impl Router {
         }
         self.note_fallback(routes, mqtt_topic, error);
         if self.monitor.should_log(topic.as_bytes(), "fallback") {
-            log::warn!("topic {topic} cannot be created, messages go to the last route: {error}");
+            log::warn!(
+                "topic {topic} cannot be created, so its messages go to the last route: {error}"
+            );
         }
         Some(builtin)
     }

@@ -298,7 +298,10 @@ impl SessionStore {
         if !matches!(stored, Some(Ok(_))) && self.monitor.should_log(client_id, "session end") {
             let why = stored.and_then(Result::err).unwrap_or(Refused::Unknown);
             let name = name(client_id);
-            log::warn!("client {name}: after a restart its old session may be back: {why}");
+            log::warn!(
+                "the old session of client {name} may come back after a restart of the gateway: \
+                 {why}"
+            );
         }
     }
 
@@ -404,8 +407,8 @@ impl SessionStore {
         if self.monitor.should_log(&mailbox.client_id, "session full") {
             let name = name(&mailbox.client_id);
             log::warn!(
-                "client {name} is away, and more waits for it than mqtt.session_messages_max or \
-                 mqtt.session_bytes_max allow: the oldest messages go"
+                "client {name} is offline and loses its oldest messages, because more are waiting \
+                 than mqtt.session_messages_max or mqtt.session_bytes_max allows"
             );
         }
     }

@@ -304,7 +304,10 @@ async fn resume(
         return Ok(position);
     }
     let topic = &partition.topic;
-    log::warn!("central has another command at {topic}@{offset} than before; reading all again");
+    log::warn!(
+        "the command at {topic}@{offset} at central is not the one that was there before, so the \
+         gateway reads the whole topic again"
+    );
     Ok(ReadPosition::default())
 }
 
@@ -325,7 +328,10 @@ async fn poll(
                 fetch::offset(leader, partition, FIRST).await?,
             );
             if next > 0 {
-                log::warn!("central has no command at {topic}@{next}; going on at {first}");
+                log::warn!(
+                    "central has no command at {topic}@{next}, so the gateway continues at offset \
+                     {first}"
+                );
             }
             *position = ReadPosition {
                 next: first,

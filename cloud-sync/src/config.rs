@@ -25,83 +25,103 @@ settings::settings! {
     /// Settings for connecting to central and forwarding records to it.
     pub struct CentralConfig {
         bootstrap: Vec<String> = Vec::new(), Addresses,
-            r#"["kafka-1.example.com:9093"]; empty = nothing is forwarded"#;
+            "The bootstrap servers of the cluster, such as [\"kafka-1.example.com:9093\"]. If the \
+             list is empty, nothing is forwarded to central.";
         topic: String = "{topic}".into(), Text,
-            "name of a topic there; {topic} = name here, {site} = site.name";
+            "The name that a forwarded topic has in the cluster. {topic} stands for its name at \
+             the gateway, and {site} for site.name.";
         include: Vec<String> = Vec::new(), Texts,
-            "topics that Kafka clients create here stay here, but for those of routes and these; \
-             * = any characters. A topic's own edge.forward wins";
+            "Topics that Kafka clients create are forwarded only if they match one of these \
+             patterns, or if a route writes to them. In a pattern, * matches any characters. A \
+             topic's own setting edge.forward overrides this.";
         exclude: Vec<String> = ["_*", "*-changelog", "*-repartition"].map(Into::into).into(), Texts,
-            "topics of Kafka clients that stay here, whatever include says";
+            "Topics that Kafka clients create are not forwarded if they match one of these \
+             patterns, even if they also match include.";
         #[serde(with = "settings::text")]
         guarantee: Delivery = Delivery::ExactlyOnce, Choice(Delivery::NAMES),
-            "exactly-once = each batch is written down here before it is sent | at-least-once = \
-             no wait for that, and a crash may repeat the newest messages";
+            "With \"exactly-once\", the gateway records each batch on its own disk before it sends \
+             it. \"at-least-once\" saves that wait, but the newest messages may be sent twice \
+             after a crash.";
         #[serde(with = "settings::size")]
         read_back_bytes_max: u64 = 4 << 20, Bytes(0, 1024 * MIB),
-            "most bytes read back from a partition there to find batches that got no answer";
+            "When a batch got no answer, the gateway reads the partition in the cluster to see \
+             whether it arrived. This is the most that it reads from one partition.";
         create_topics: bool = true, Bool,
-            "create missing topics there, with as many partitions as here";
+            "With true, topics that are missing in the cluster are created there, with as many \
+             partitions as they have at the gateway.";
         #[serde(with = "settings::text")]
         on_rejected: OnRejected = OnRejected::DeadLetter, Choice(OnRejected::NAMES),
-            "one message that central refuses: dead-letter = kept here in _dead_letter, the others \
-             go on | park = its topic waits";
+            "What happens when the cluster rejects a single message. With \"dead-letter\", it is \
+             kept in the gateway's topic _dead_letter, and later messages are sent. With \"park\", \
+             its whole topic waits.";
         park_after_s: u64 = 60, Int(1, 86_400),
-            "a partition without leader or replicas there for so long is parked, but none while \
-             most topics lack them";
+            "A partition is parked, which sets it aside for later tries, when it has lacked a \
+             leader or replicas in the cluster for this long. Nothing is parked while most topics \
+             have that problem.";
         linger_ms: u64 = 500, Int(0, 600_000),
-            "messages are collected this long before they are sent: more saves bytes on the link; \
-             0 = at once";
+            "How long messages are collected before they are sent together. A longer time saves \
+             bytes on the link. With 0, they are sent at once.";
         linger_ms_high: u64 = 20, Int(0, 600_000),
-            r#"the same for topics with priority = "high""#;
+            "How long the messages of topics with priority = \"high\" are collected before they \
+             are sent.";
         #[serde(with = "settings::text")]
         compression: Compression = Compression::Zstd,
             Choice(&["none", "gzip", "snappy", "lz4", "zstd"]),
-            "of the batches that are sent: none | gzip | snappy | lz4 | zstd";
+            "How batches are compressed for sending: \"none\", \"gzip\", \"snappy\", \"lz4\" or \
+             \"zstd\".";
         #[serde(with = "settings::size")]
         request_bytes_max: u64 = 512 << 10, Bytes(16 * KIB, 8 * MIB),
-            "largest request to one of its brokers";
+            "The largest request that is sent to a broker of the cluster.";
         in_flight_max: u32 = 5, Int(1, 5),
-            "requests to one broker that wait for an answer";
+            "The number of requests to one broker that may be unanswered at the same time.";
         #[serde(with = "settings::size")]
         message_bytes_max: u64 = 0, Bytes(0, 1024 * MIB),
-            "a larger message counts as refused without being sent, for a server that closes the \
-             connection instead; 0 = no limit but the topic's";
+            "A message above this size is not sent, and is treated as if the cluster had rejected \
+             it. Set it for a server that closes the connection instead of rejecting a large \
+             message. With 0, only the topic's own limit applies.";
         acks_timeout_s: u64 = 15, Int(1, 600),
-            "how long a broker may wait for its replicas before it answers";
+            "How long a broker may wait for its replicas before it answers.";
         #[serde(with = "settings::size")]
         bytes_per_s_max: u64 = 0, Bytes(0, TIB),
-            "most bytes sent in a second; 0 = no limit";
+            "The number of bytes that may be sent in a second. 0 means no limit.";
         #[serde(with = "settings::number")]
         link_gb_per_month_max: f64 = 0.0, Number(0.0, 1_000_000.0),
-            "sent and received; more only raises an alarm; 0 = no alarm";
+            "An alarm is raised when this uplink sends and receives more than this many gigabytes \
+             in a month. Sending does not stop. 0 turns the alarm off.";
         backlog_age_s_max: u64 = 300, Int(0, 31_536_000),
-            "messages that wait longer although the server answers raise an alarm; 0 = no alarm";
+            "An alarm is raised when messages have waited longer than this although the server is \
+             answering. 0 turns the alarm off.";
         drain_jitter_s: u64 = 5, Int(0, 3600),
-            "longest random wait after an outage: 200 gateways then do not come at once";
+            "After an outage, the gateway waits for a random time up to this long before it sends \
+             its backlog. This keeps the gateways of a large fleet from all starting at once.";
         retry_ms_min: u64 = 250, Int(10, 60_000),
-            "wait after the first failure";
+            "How long the uplink waits after a first failure before it tries again.";
         retry_ms_max: u64 = 30_000, Int(10, 3_600_000),
-            "longest wait between tries; a sixth of it while nobody answers";
+            "The wait between tries grows up to this time. While the server does not answer at \
+             all, it grows only to a sixth of this time.";
         source_headers: bool = false, Bool,
-            "headers of each message: edge-id, and edge-src = site/topic/partition/offset";
+            "With true, each forwarded message gets two more headers. edge-id is its unique id, \
+             and edge-src gives its origin as site/topic/partition/offset.";
         status_topic: String = "edge-status".into(), Text,
-            "compacted topic there in which each gateway reports itself, for edge-broker fleet; \
-             \"\" = no reports";
+            "The compacted topic in the cluster to which each gateway writes its status, for \
+             edge-broker fleet. If it is empty, no status is written.";
         status_interval_s: u64 = 300, Int(1, 86_400),
-            "a gateway reports this often, and when its alarms change";
+            "How often a gateway writes its status. It also writes it whenever its alarms change.";
         idle_s_max: u64 = 0, Int(0, 86_400),
-            "a connection that was idle for so long is not used again, for a network that drops \
-             such connections in silence; 0 = no limit";
+            "A connection that has been idle for this long is not used again. Set it if your \
+             network silently drops idle connections. 0 means no limit.";
         #[serde(with = "settings::text")]
         profile: Profile = Profile::None, Choice(Profile::NAMES),
-            "azure-event-hubs = other defaults, which suit that service; \"\" = any other cluster";
+            "With \"azure-event-hubs\", other keys get defaults that suit that service. Leave it \
+             empty for any other cluster.";
         proxy: String = String::new(), Text,
-            "\"http://proxy.example.com:3128\" or \"socks5://…\", with USER@ before the host for a \
-             login; \"\" = none, whatever the environment says",
+            "The proxy to connect through, such as \"http://proxy.example.com:3128\" or \
+             \"socks5://…\". To log in, put USER@ before the host. If it is empty, no proxy is \
+             used, even if an environment variable names one.",
             holds Address;
         proxy_password_file: String = String::new(), Text,
-            "file with the password at the proxy; only its owner may read it (chmod 600)";
+            "The file that contains the password for the proxy. The file must be readable only by \
+             its owner (chmod 600).";
         ..
         /// Encryption.
         tls: TlsConfig = TlsConfig::default();
@@ -153,16 +173,18 @@ settings::choice! {
 uplink::tls_settings! {
     /// `[central.tls]`.
     pub struct TlsConfig {
-        enabled: bool = false, Bool, "connect with TLS";
+        enabled: bool = false, Bool,
+            "With true, the gateway connects to the cluster with TLS.";
     } with files {
         server_name: String = String::new(), Text,
-            r#"name in the certificate of central; "" = the host's name"#;
+            "The name that the certificates of the brokers must have. If it is empty, the host \
+             name of each broker is expected.";
         pinned_cert_file: String = String::new(), Text,
-            "in the place of ca_file: the certificates (PEM) of the brokers themselves. Only their \
-             keys count, and no authority, name or date";
+            "A PEM file with the brokers' own certificates, to use instead of ca_file. Only their \
+             public keys are compared, and the issuer, name and dates are not checked.";
         legacy_certificates: bool = false, Bool,
-            "with ca_file: also accept a certificate of X.509 version 1, and one that has the \
-             broker's name only as its common name";
+            "With true, the broker's certificate may be of X.509 version 1, or may have the \
+             broker's name only as its common name. This needs ca_file.";
     }
 }
 

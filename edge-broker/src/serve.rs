@@ -150,7 +150,7 @@ async fn handle_events(
             Event::Signal(Request::Stop) | Event::Command(None) => break,
             Event::Signal(Request::Reload) => drop(reloader.handle(ReloadRequest::Apply).await),
             Event::Signal(Request::Nothing(name)) => {
-                log::warn!("{name} means nothing here: going on");
+                log::warn!("the signal {name} has no meaning for the gateway, and is ignored");
             }
             Event::Command(Some((request, reply))) => {
                 drop(reply.try_send(reloader.handle(request).await))
@@ -179,7 +179,8 @@ async fn stop(app: &App, parts: Parts, restarts: bool) {
     std::thread::spawn(move || {
         std::thread::sleep(STOP_MAX);
         log::error!(
-            "stopping took over {} s: ending at once, no acknowledged message is lost",
+            "stopping took over {} s, so the gateway exits at once; no acknowledged message is \
+             lost",
             STOP_MAX.as_secs()
         );
         if restarts {

@@ -332,8 +332,8 @@ impl<S> Drop for Connection<S> {
     fn drop(&mut self) {
         if let Some(cleanup) = self.leave() {
             log::error!(
-                "the connection of client {} ended by an error of the gateway, the line about a \
-                 panic says where; what was not acknowledged has to be sent again",
+                "the connection of client {} ended by an error of the gateway, which the log line \
+                 about a panic describes; the client must send its unacknowledged messages again",
                 name(&cleanup.client_id)
             );
             door::spawn(cleanup.settle()).detach();

@@ -342,15 +342,18 @@ impl<S: Transport> Connection<S> {
                     let filters = self.protocol.session().filters();
                     if self.hub.router.count_gap(filters, &partitions) {
                         log::warn!(
-                            "client {}: messages are gone by retention, it was too slow; \
-                             raise retention or speed it up",
+                            "client {} reads too slowly, so retention has deleted messages before \
+                             it got them; raise the topic's retention, or make the client faster",
                             self.name()
                         );
                     }
                 }
                 Poll::Ready(CatchUpStep::Failed(what)) => {
                     if self.should_log("behind") {
-                        log::warn!("client {}: cannot catch up: {what}", self.name());
+                        log::warn!(
+                            "client {} cannot catch up with its stored messages: {what}",
+                            self.name()
+                        );
                     }
                 }
             }

@@ -71,7 +71,7 @@ impl<S> Connection<S> {
             let client_id = self.protocol.sender();
             if self.hub.monitor.should_log(client_id, "pace") {
                 let name = crate::message::name(client_id);
-                log::warn!("client {name} has to wait, it sends more than {key} allows");
+                log::warn!("client {name} has to wait, because it sends more than {key} allows");
             }
         }
     }

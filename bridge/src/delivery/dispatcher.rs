@@ -97,7 +97,9 @@ fn finish_frame(hub: &Hub, frame: &CommittedFrame, proposal: u64) {
 
 /// Counts that records left the log before they were dispatched.
 fn count_gap(hub: &Hub, partitions: &[TopicPartition]) {
-    log::warn!("live delivery was too slow: retention removed messages first");
+    log::warn!(
+        "retention has deleted messages before they could be delivered to connected subscribers"
+    );
     let mut filters = Vec::new();
     hub.subscriptions.any_filter(|filter| {
         filters.push(Bytes::copy_from_slice(filter));

@@ -126,8 +126,9 @@ impl Retained {
             .count_dropped(LossCause::TooLarge, Some(topic.id), 1);
         if self.monitor.should_log(client_id, "retained too large") {
             log::warn!(
-                "client {}: a retained message is delivered, but not kept, and the one before it \
-                 is cleared: it takes {bytes} bytes, max.message.bytes of _retained is {bytes_max}",
+                "client {}: a retained message is delivered, but not kept, because it takes \
+                 {bytes} bytes and max.message.bytes of _retained is {bytes_max}; the previous \
+                 retained message is cleared",
                 name(client_id)
             );
         }

@@ -41,8 +41,8 @@ impl Retained {
         while self.expire() {}
         for Range { start, end } in &self.index().missing {
             log::error!(
-                "retained messages cannot be read, they are missing until they can: \
-                 _retained@{start}..{end}"
+                "the retained messages at _retained@{start}..{end} cannot be read, and are missing \
+                 until the disk returns them"
             );
         }
     }

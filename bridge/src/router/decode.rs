@@ -86,7 +86,8 @@ impl<'b> DecodedBatch<'b> {
         self.unpacked.records().filter_map(move |(offset, record)| {
             let record = record.inspect_err(|error| {
                 log::error!(
-                    "a committed batch cannot be decoded, it is not delivered over MQTT: {error}"
+                    "a committed batch cannot be decoded, so it is not delivered over MQTT: \
+                     {error}"
                 );
             });
             let found = self.message(record.ok()?)?;

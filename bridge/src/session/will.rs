@@ -128,7 +128,9 @@ impl Wills {
         if let Err(error) = self.store(client_id, will).await
             && self.monitor.should_log(b"", "wills")
         {
-            log::warn!("wills of clients are lost if the power is cut now: {error}");
+            log::warn!(
+                "the wills of clients are not stored, so a power cut now would lose them: {error}"
+            );
         }
     }
 

@@ -15,87 +15,107 @@ settings::settings! {
     /// The MQTT keys of one `[[uplink]]` section.
     pub struct UpstreamConfig {
         mqtt: Vec<String> = Vec::new(), Texts,
-            "the broker, as \"mqtts://broker.example.com:8883\", or \"wss://…/mqtt\" for a \
-             WebSocket; mqtt:// and ws:// have no TLS; the addresses of a list are tried in turn",
+            "The URL of the other broker, such as \"mqtts://broker.example.com:8883\", or \
+             \"wss://…/mqtt\" for WebSocket. The schemes mqtt:// and ws:// do not use TLS. If you \
+             give a list of URLs, they are tried in turn.",
             holds Address;
         #[serde(with = "settings::text")]
         profile: Profile = Profile::None, Choice(Profile::NAMES),
-            "aws-iot | azure-iot-hub | azure-event-grid = the limits of that service are the \
-             defaults of the keys below; \"\" = any other broker";
+            "With \"aws-iot\", \"azure-iot-hub\" or \"azure-event-grid\", the keys below default \
+             to the limits of that service. Leave it empty for any other broker.";
         client_id: String = "{site}".into(), Text,
-            "client id at the broker, which no other site may use; {site} = site.name";
+            "The client id at the other broker. No other site may use the same one. {site} stands \
+             for site.name.";
         #[serde(with = "settings::some_text")]
         version: Option<MqttVersion> = None, Choice(MqttVersion::NAMES),
-            "auto = MQTT 5 if the broker speaks it, else 3.1.1 | 5 | 3.1.1, in which a broker may \
-             acknowledge a message and drop it", unset "\"auto\"";
+            "The version of MQTT: \"5\", \"3.1.1\" or \"auto\", which uses 5 if the broker speaks \
+             it. With 3.1.1, a broker may acknowledge a message and still drop \
+             it.", unset "\"auto\"";
         user: String = String::new(), Text,
-            "user name at the broker; \"\" = none, or the one that an Azure profile derives from \
-             client_id",
+            "The user name at the other broker. If it is empty, none is sent, except that the \
+             Azure profiles derive one from client_id.",
             holds User;
         password_file: String = String::new(), Text,
-            "file with the password; only its owner may read it (chmod 600)";
+            "The file that contains the password. The file must be readable only by its owner \
+             (chmod 600).";
         sas_key_file: String = String::new(), Text,
-            "for azure-iot-hub: file with the device's key or connection string (chmod 600); a SAS \
-             token is made from it for each connection";
+            "For the profile \"azure-iot-hub\", the file with the device's key or connection \
+             string. The gateway makes a SAS token from it for each connection. The file must be \
+             readable only by its owner (chmod 600).";
         keep_alive_s: u16 = 60, Int(1, 65_535),
-            "an idle connection is tested this often; a dead one is given up after as long again, \
-             and after 30 s at most";
+            "How often an idle connection is tested. The connection is given up if no answer comes \
+             within the same time, or within 30 seconds if that is shorter.";
         clean_session: bool = false, Bool,
-            "false = the broker keeps messages for the in lines while the link is down | true = it \
-             keeps nothing. Outgoing messages wait in the log either way";
+            "With false, the other broker keeps incoming messages for this uplink while the link \
+             is down. With true, it keeps nothing. Outgoing messages wait in the gateway's log in \
+             both cases.";
         session_expiry_s: Option<u32> = None, Int(1, 4_294_967_295),
-            "an MQTT 5 broker is asked to keep the session this long", unset "604800";
+            "How long an MQTT 5 broker is asked to keep the session while the link is \
+             down.", unset "604800";
         try_private: Option<bool> = None, Bool,
-            "with in lines and MQTT 3.1.1, connect as a bridge, as Mosquitto does: the broker then \
-             sends no echoes and keeps the retain flag. If it refuses, plain 3.1.1 is used",
+            "With true, an MQTT 3.1.1 uplink that has uplink.in sections announces itself as a \
+             bridge, as Mosquitto does. The broker then keeps the retain flag, and does not send \
+             the uplink's own messages back. If the broker refuses this, the uplink connects as an \
+             ordinary client.",
             unset "true";
         in_flight_max: Option<u16> = None, Int(1, 10_000),
-            "messages that wait for their PUBACK; an MQTT 5 broker may allow fewer. Left out, it \
-             is 20 with MQTT 3.1.1", unset "100";
+            "The number of messages that may be waiting for their PUBACK. An MQTT 5 broker may \
+             allow fewer. If you leave this key out, MQTT 3.1.1 uses 20.", unset "100";
         messages_per_s_max: Option<u64> = None, Int(0, 10_000_000),
-            "most messages sent in a second; 0 = no limit", unset "0";
+            "The number of messages that may be sent in a second. 0 means no limit.", unset "0";
         #[serde(with = "settings::size")]
         bytes_per_s_max: Option<u64> = None, BytesAuto(0, TIB),
-            "most bytes sent in a second; 0 = no limit; auto = as the profile says, else no limit";
+            "The number of bytes that may be sent in a second. 0 means no limit. \"auto\" takes \
+             the limit of the profile, if there is one.";
         #[serde(with = "settings::size")]
         packet_bytes_max: Option<u64> = None, BytesAuto(0, 256 * MIB),
-            "a larger message becomes a dead letter and is not sent; 0 = only the limit that an \
-             MQTT 5 broker announces; auto = as the profile says, else 0";
+            "A message above this size is not sent, and becomes a dead letter. With 0, only the \
+             limit that an MQTT 5 broker announces applies. \"auto\" takes the limit of the \
+             profile, or 0 if there is none.";
         topic_levels_max: Option<u16> = None, Int(0, 65_535),
-            "the same for the levels of its topic at the broker; a/b/c has three; 0 = no limit",
+            "A message becomes a dead letter if its MQTT topic at the other broker would have more \
+             levels than this. For example, a/b/c has three. 0 means no limit.",
             unset "0";
         topic_bytes_max: Option<u16> = None, Int(0, 65_535),
-            "the same for the length of that topic; 0 = no limit", unset "0";
+            "A message becomes a dead letter if its MQTT topic at the other broker would be longer \
+             than this. 0 means no limit.", unset "0";
         retain: Option<bool> = None, Bool,
-            "false = messages are sent without their retain flag, for a broker that refuses it",
+            "With false, messages are sent without their retain flag. Use that for a broker that \
+             refuses retained messages.",
             unset "true";
         relay: bool = false, Bool,
-            "also send the messages that other MQTT uplinks brought in; a message never goes back \
-             by the uplink that brought it";
+            "With true, this uplink also sends the messages that other MQTT uplinks have brought \
+             in. A message is never sent back over the uplink that brought it.";
         state_topic: String = String::new(), Text,
-            "topic with a retained 1 while the uplink is connected and 0 while it is not, both \
-             here and at the broker; may contain {site}; \"\" = none";
+            "An MQTT topic that has a retained 1 while the uplink is connected, and 0 while it is \
+             not. It is published both here and at the other broker, and may contain {site}. If it \
+             is empty, no state is published.";
         state_local_only: Option<bool> = None, Bool,
-            "true = state_topic is published only here, for a broker that refuses wills",
+            "With true, state_topic is published only at the gateway. Use that for a broker that \
+             refuses wills.",
             unset "false";
         status_topic: String = String::new(), Text,
-            "topic at the broker with a retained report of this site for edge-broker fleet, as in \
-             \"edge-status/{site}\"; \"\" = no reports";
+            "The MQTT topic at the other broker on which this site retains its status for \
+             edge-broker fleet, such as \"edge-status/{site}\". If it is empty, no status is sent.";
         status_interval_s: u64 = 300, Int(1, 86_400),
-            "the site reports this often, and when its alarms change";
+            "How often the site sends its status. It also sends it whenever its alarms change.";
         #[serde(with = "settings::number")]
         link_gb_per_month_max: f64 = 0.0, Number(0.0, 1_000_000.0),
-            "sent and received; more only raises an alarm; 0 = no alarm";
+            "An alarm is raised when this uplink sends and receives more than this many gigabytes \
+             in a month. Sending does not stop. 0 turns the alarm off.";
         retry_ms_min: u64 = 250, Int(10, 60_000),
-            "wait after the first failure";
+            "How long the uplink waits after a first failure before it tries again.";
         retry_ms_max: u64 = 30_000, Int(10, 3_600_000),
-            "longest wait between tries; a sixth of it while nobody answers";
+            "The wait between tries grows up to this time. While the server does not answer at \
+             all, it grows only to a sixth of this time.";
         proxy: String = String::new(), Text,
-            "\"http://proxy.example.com:3128\" or \"socks5://…\", with USER@ before the host for a \
-             login; \"\" = none, whatever the environment says",
+            "The proxy to connect through, such as \"http://proxy.example.com:3128\" or \
+             \"socks5://…\". To log in, put USER@ before the host. If it is empty, no proxy is \
+             used, even if an environment variable names one.",
             holds Address;
         proxy_password_file: String = String::new(), Text,
-            "file with the password at the proxy; only its owner may read it (chmod 600)";
+            "The file that contains the password for the proxy. The file must be readable only by \
+             its owner (chmod 600).";
         ..
         /// `[uplink.tls]`.
         tls: UpstreamTls = UpstreamTls::default();
@@ -112,15 +132,17 @@ uplink::tls_settings! {
     /// `[uplink.tls]` of an MQTT uplink. It applies to the addresses with `mqtts://` or `wss://`.
     pub struct UpstreamTls with files {
         server_name: String = String::new(), Text,
-            r#"name in the certificate of the broker; "" = the host's name"#;
+            "The name that the broker's certificate must have. If it is empty, the host name in \
+             the URL is expected.";
         alpn: String = String::new(), Text,
-            "protocol to ask for by ALPN; \"\" = none, or x-amzn-mqtt-ca for aws-iot on port 443";
+            "The protocol to ask for with ALPN. If it is empty, none is asked for, except that the \
+             profile \"aws-iot\" asks for x-amzn-mqtt-ca on port 443.";
         pinned_cert_file: String = String::new(), Text,
-            "in the place of ca_file: the certificates (PEM) of the brokers themselves. Only their \
-             keys count, and no authority, name or date";
+            "A PEM file with the brokers' own certificates, to use instead of ca_file. Only their \
+             public keys are compared, and the issuer, name and dates are not checked.";
         legacy_certificates: bool = false, Bool,
-            "with ca_file: also accept a certificate of X.509 version 1, and one that has the \
-             broker's name only as its common name";
+            "With true, the broker's certificate may be of X.509 version 1, or may have the \
+             broker's name only as its common name. This needs ca_file.";
     }
 }
 
@@ -128,25 +150,33 @@ settings::settings! {
     /// One `[[uplink.out]]` section: messages that go to the broker.
     pub struct OutConfig {
         filter: String = "#".into(), Text,
-            "messages whose topic here matches local_prefix + filter are sent; the first line that \
-             matches decides; \"\" = the one topic local_prefix";
+            "A message is sent if its MQTT topic at the gateway matches local_prefix followed by \
+             this filter. The first uplink.out section that matches is used. If the filter is \
+             empty, only the topic local_prefix itself matches.";
         local_prefix: String = String::new(), Text,
-            "is cut from the topic; may contain {site}";
+            "This prefix is removed from the MQTT topic before a message is sent. It may contain \
+             {site}.";
         remote_prefix: String = String::new(), Text,
-            "is put before the rest; may contain {site}";
+            "This prefix is added to the MQTT topic at the other broker. It may contain {site}.";
         remote_topic: String = String::new(), Text,
-            "instead of remote_prefix: the whole topic at the broker; {1} = what the first \
-             wildcard matched, {2} the second; {mqtt_topic}; {site}; {client}";
+            "The whole MQTT topic at the other broker, to use instead of remote_prefix. {1} stands \
+             for what the filter's first wildcard matched, and {2} for what the second matched. It \
+             may also contain {mqtt_topic}, {site} and {client}.";
         qos: u8 = 1, Int(0, 1),
-            "1 = at least once | 0 = messages that are in flight when the link fails are lost";
+            "The QoS at which messages are sent. With 1, they arrive at least once. With 0, those \
+             that are in flight when the link fails are lost.";
         age_s_max: u64 = 0, Int(0, 2_592_000),
-            "for commands: an older message is counted as expired and not sent, except the newest \
-             retained one of its topic; 0 = no limit";
+            "A message that is older than this is not sent, and is counted as expired. Use it for \
+             commands that must not arrive late. The newest retained message of an MQTT topic is \
+             always sent. 0 means no limit.";
         content_type: String = String::new(), Text,
-            "for messages that name none, as \"application/json\"; needs MQTT 5 or azure-iot-hub";
+            "The content type for messages that have none, such as \"application/json\". It needs \
+             MQTT 5 or the profile \"azure-iot-hub\".";
         content_encoding: String = String::new(), Text,
-            "for azure-iot-hub, whose routes read a payload only with both: utf-8 | utf-16 | \
-             utf-32; \"\" = only what the message says";
+            "For the profile \"azure-iot-hub\", the encoding of the payload: \"utf-8\", \"utf-16\" \
+             or \"utf-32\". The hub's routes can read a payload only if it has both a content type \
+             and an encoding. If it is empty, only an encoding that the message itself names is \
+             sent.";
     }
 }
 
@@ -154,15 +184,18 @@ settings::settings! {
     /// One `[[uplink.in]]` section: messages that come from the broker.
     pub struct InConfig {
         filter: String = "#".into(), Text,
-            "the uplink subscribes to remote_prefix + filter; the first line that matches a \
-             message decides; \"\" = the one topic remote_prefix; $share/GROUP/ before either of \
-             the two = a shared subscription";
+            "The uplink subscribes to remote_prefix followed by this filter. The first uplink.in \
+             section that matches a message is used. If the filter is empty, it subscribes to the \
+             topic remote_prefix itself. For a shared subscription, begin remote_prefix or the \
+             filter with $share/GROUP/.";
         remote_prefix: String = String::new(), Text,
-            "is cut from the topic; may contain {site}";
+            "This prefix is removed from the MQTT topic of a message that comes in. It may contain \
+             {site}.";
         local_prefix: String = String::new(), Text,
-            "is put before the rest; may contain {site}";
+            "This prefix is added to the MQTT topic at the gateway. It may contain {site}.";
         qos: u8 = 1, Int(0, 1),
-            "1 = at least once | 0 = the broker need not keep messages while the link is down";
+            "The QoS of the subscription. With 1, messages arrive at least once. With 0, the \
+             broker need not keep messages while the link is down.";
     }
 }
 

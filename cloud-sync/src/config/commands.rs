@@ -8,13 +8,14 @@ settings::settings! {
     /// `[central.commands]`.
     pub struct CommandsConfig {
         allow: Vec<String> = Vec::new(), Texts,
-            "filters for the MQTT topics that central may publish to, as in [\"dev/+/set\"]; \
-             empty = no commands are fetched";
+            "Filters for the MQTT topics to which the cluster may send commands, such as \
+             [\"dev/+/set\"]. If the list is empty, no commands are fetched.";
         topic: String = "{site}.commands".into(), Text,
-            "the topic of this site's commands at central, with one partition; {site} = site.name";
+            "The topic in the cluster from which this site fetches its commands. It must have one \
+             partition. {site} stands for site.name.";
         expiry_s: u32 = 300, Int(1, 2_592_000),
-            "a command is not delivered later than this after its timestamp, unless it has the \
-             header mqtt.expiry_s";
+            "A command is no longer delivered once its timestamp is older than this. A command can \
+             set its own limit with the header mqtt.expiry_s.";
     }
 }
 

@@ -11,38 +11,50 @@ settings::settings! {
     pub struct SaslConfig {
         #[serde(with = "settings::text")]
         mechanism: Mechanism = Mechanism::None, Choice(Mechanism::NAMES),
-            "\"\" = no login | PLAIN | SCRAM-SHA-256 | SCRAM-SHA-512 | OAUTHBEARER, with one of \
-             token_url, aws_credentials_file, token_file and token_command";
-        user: String = String::new(), Text, "user name at central",
+            "How the gateway logs in: \"PLAIN\", \"SCRAM-SHA-256\", \"SCRAM-SHA-512\" or \
+             \"OAUTHBEARER\". The last one needs one of token_url, aws_credentials_file, \
+             token_file and token_command. If it is empty, the gateway does not log in.";
+        user: String = String::new(), Text,
+            "The user name with which the gateway logs in to the cluster.",
             holds User;
         password_file: String = String::new(), Text,
-            "file with the password; only its owner may read it (chmod 600)";
+            "The file that contains the password. The file must be readable only by its owner \
+             (chmod 600).";
         token_url: String = String::new(), Text,
-            "token endpoint of an OAuth server, which is asked with client_id and secret_file",
+            "The token endpoint of an OAuth server. The gateway asks it for a token, using \
+             client_id and secret_file.",
             holds Address;
         token_ca_file: String = String::new(), Text,
-            r#"certificates to trust for token_url (PEM); "" = those of the system"#;
-        client_id: String = String::new(), Text, "name of this gateway at the OAuth server";
+            "The PEM file with the certificate authorities to trust for token_url. If it is empty, \
+             those of the operating system are trusted.";
+        client_id: String = String::new(), Text,
+            "The client id of this gateway at the OAuth server.";
         secret_file: String = String::new(), Text,
-            "file with the client's secret; only its owner may read it (chmod 600)";
+            "The file that contains the OAuth client secret. The file must be readable only by its \
+             owner (chmod 600).";
         scope: String = String::new(), Text,
-            r#"scopes to ask for, with spaces between them; "" = the server's default"#;
+            "The OAuth scopes to ask for, separated by spaces. If it is empty, the server's \
+             default applies.";
         token_parameters: Vec<String> = Vec::new(), Texts,
-            r#"further parameters of the request to token_url, as in ["audience=kafka"]"#,
+            "Further parameters for the request to token_url, such as [\"audience=kafka\"].",
             holds Parameters;
         aws_credentials_file: String = String::new(), Text,
-            "for Amazon MSK with IAM: file with access keys, as ~/.aws/credentials (chmod 600)";
-        aws_profile: String = "default".into(), Text, "the section of that file";
+            "The file with the access keys for Amazon MSK with IAM, in the format of \
+             ~/.aws/credentials. The file must be readable only by its owner (chmod 600).";
+        aws_profile: String = "default".into(), Text,
+            "The profile to use from aws_credentials_file.";
         aws_region: String = String::new(), Text,
-            r#"region of the cluster; "" = the one in the name of its brokers"#;
+            "The AWS region of the cluster. If it is empty, it is taken from the host names of the \
+             brokers.";
         token_file: String = String::new(), Text,
-            "file with a token, which another program renews; it is read for each connection \
-             (chmod 600)";
+            "A file with a token that another program keeps renewing. It is read again for each \
+             connection. The file must be readable only by its owner (chmod 600).";
         token_command: Vec<String> = Vec::new(), Texts,
-            "program that prints a token, and its arguments; it is run without a shell",
+            "A program that prints a token, followed by its arguments. It is run without a shell.",
             holds Command;
         extensions: Vec<String> = Vec::new(), Texts,
-            r#"sent with the token, as in ["logicalCluster=lkc-1", "identityPoolId=pool-1"]"#,
+            "SASL extensions to send with the token, such as [\"logicalCluster=lkc-1\", \
+             \"identityPoolId=pool-1\"].",
             holds Parameters;
     }
 }

@@ -95,7 +95,10 @@ impl PathFiles {
         let text = socket.to_string_lossy();
         let written = fs::write(&self.inside, text.as_bytes());
         if let Err(error) = written.or_else(|_| self.outside.write(&text)) {
-            log::warn!("commands will not find the gateway, no folder takes a file: {error}");
+            log::warn!(
+                "commands will not find the gateway, because it cannot write a file to any folder: \
+                 {error}"
+            );
         }
     }
 
@@ -136,8 +139,8 @@ fn create_socket(data: &Path, setting: &str) -> Result<Option<(PathBuf, OwnedFd)
     });
     if made.is_none() {
         log::warn!(
-            "no folder takes the socket of the commands, so `edge-broker status` finds no gateway: \
-             {}: {error}",
+            "the socket for commands cannot be created in any folder, so `edge-broker status` will \
+             not find the gateway: {}: {error}",
             path.display()
         );
     }

@@ -32,17 +32,21 @@ settings::settings! {
     /// The keys that every `[[uplink]]` has.
     pub struct UplinkSettings {
         name: String = String::new(), Name,
-            "its progress is stored under this name, so a new name starts anew";
+            "The name of the uplink. Its progress is stored under this name, so a renamed uplink \
+             starts afresh.";
         topics: Vec<String> = vec!["*".into()], Texts,
-            "which of the forwarded topics it takes; * = any characters";
+            "Which of the forwarded topics this uplink sends. In a name, * matches any characters.";
         hold: bool = true, Bool,
-            "true = messages that it lacks are the last to go when space is short | false = they \
-             go as if it had them, and are counted in the ledger";
+            "With true, a full log deletes the messages that this uplink has not sent only as a \
+             last resort. With false, it may delete them as if they had been sent, and the ledger \
+             counts them.";
         #[serde(with = "settings::text")]
         start: CursorStart = CursorStart::Now, Choice(CursorStart::NAMES),
-            "where a new uplink begins: now | oldest = with the messages that are stored already";
+            "Where a new uplink begins to send. \"now\" takes only new messages, and \"oldest\" \
+             also takes those that are already stored.";
         backlog_age_s_max: u64 = 300, Int(0, 31_536_000),
-            "messages that wait longer although the server answers raise an alarm; 0 = no alarm";
+            "An alarm is raised when messages have waited longer than this although the server is \
+             answering. 0 turns the alarm off.";
     }
 }
 

@@ -123,7 +123,7 @@ impl Open {
         let name = &self.numbers.device;
         let current = door.registry.get(name).await;
         if current.is_ok_and(|current| current.is_none_or(|current| current != self.device)) {
-            log::info!("device {name} was revoked or changed: it is sent away");
+            log::info!("device {name} is disconnected, because it was revoked or changed");
             self.lease
                 .note_end(OfflineReason::Kicked, "it was revoked, or added anew");
             return Err(End::Evicted);
@@ -394,7 +394,9 @@ impl Client {
             self.note_refusal(name, "too many are connected: see device.connections_max");
         }
         if is_full && self.door.should_log(name, "full") {
-            log::warn!("device {name} has to wait: device.connections_max devices are connected");
+            log::warn!(
+                "device {name} has to wait, because the limit device.connections_max is reached"
+            );
         }
         let (_, device) = self.claimed.take().filter(|_| !is_full)?;
         let (line, now_ms) = (self.line.clone(), self.door.now_ms());
@@ -608,7 +610,9 @@ impl Client {
                 }
                 Err(CommandError::TooLarge) => {
                     let topic = &command.topic;
-                    log::warn!("a command on {topic} is too large for device {name}: left out");
+                    log::warn!(
+                        "a command on {topic} is too large for device {name}, so it is left out"
+                    );
                     count_as(LossCause::TooLarge);
                 }
                 Err(_) => {}

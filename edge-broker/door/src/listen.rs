@@ -189,7 +189,10 @@ pub async fn accept_when<L, S, P, R: Future<Output = ()>>(
             Ok((stream, peer)) => serve(stream, peer),
             Err(error) => {
                 // The usual cause is a lack of file descriptors, and only waiting helps.
-                log::error!("cannot accept connections, raise the limit of files: {error}");
+                log::error!(
+                    "cannot accept connections; raise the limit on open files with LimitNOFILE \
+                     (systemd) or ulimit -n: {error}"
+                );
                 smol::Timer::after(RETRY_DELAY).await;
             }
         }

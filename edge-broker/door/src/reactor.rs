@@ -49,7 +49,9 @@ const EXCEPTIONAL: EventFlags = EventFlags::RDHUP
 
 /// The reactor, or `None` if its thread or its epoll instance could not be created.
 static REACTOR: LazyLock<Option<Arc<Reactor>>> = LazyLock::new(|| {
-    let failed = |error: &io::Error| log::warn!("the doors get no thread of their own: {error}");
+    let failed = |error: &io::Error| {
+        log::warn!("no separate thread can be started for the listeners: {error}")
+    };
     Reactor::start().inspect_err(failed).ok()
 });
 

@@ -29,13 +29,16 @@ settings::settings! {
     /// `[log]`
     pub struct Log {
         level: String = "info".into(), Choice(LEVELS),
-            "off | error | warn | info | debug | trace";
+            "How much is logged: \"off\", \"error\", \"warn\", \"info\", \"debug\" or \"trace\".";
         modules: BTreeMap<String, String> = BTreeMap::new(), Levels,
-            r#"level of one part, such as { bridge = "debug" } for MQTT"#;
+            "Different levels for single parts of the program. For example, { bridge = \"debug\" } \
+             logs the details of MQTT.";
         format: String = "auto".into(), Choice(&["auto", "text", "json"]),
-            "auto = text, without the time under systemd | text | json";
+            "The format of log lines, \"text\" or \"json\". \"auto\" means text, but leaves out \
+             the time under systemd.";
         repeat_s: u64 = 60, Int(0, 86_400),
-            "the same warning at most once in this time; 0 = always";
+            "The same warning is logged at most once within this time. With 0, it is logged every \
+             time.";
     }
 }
 

@@ -70,7 +70,10 @@ impl ForwardRules {
             match altered.map(|now| now.config.forward) {
                 Ok(forward) if forward == topic.config.forward => {}
                 Ok(true) => log::info!("topic {name} goes to central from now on"),
-                Ok(false) => log::warn!("topic {name} stays here from now on: see central.include"),
+                Ok(false) => log::warn!(
+                    "topic {name} is no longer forwarded, as central.include and central.exclude \
+                     now say"
+                ),
                 Err(error) => log::warn!("topic {name} cannot follow central.include: {error}"),
             }
         }

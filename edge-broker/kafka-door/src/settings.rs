@@ -10,21 +10,25 @@ settings::settings! {
     /// `[kafka]`
     pub struct KafkaSettings {
         connections_max: usize = 4000, Int(1, 100_000),
-            "most connections at the same time; a client has two or three";
+            "The number of connections that may be open at the same time. A Kafka client usually \
+             has two or three.";
         login_timeout_s: u64 = 10, Int(1, 300),
-            "a connection that has to log in must be done with TLS and SASL within this time";
+            "A connection that has to log in must finish TLS and SASL within this time.";
         idle_s_max: u64 = 600, Int(1, 86_400),
-            "a connection without a request for so long is closed";
+            "A connection is closed when it has sent no request for this long.";
         member_timeout_s: u32 = 45, Int(6, 1800),
-            "a consumer with group.protocol=consumer loses its partitions after so long without a \
-             heartbeat; classic ones bring their own session.timeout.ms";
+            "A consumer with group.protocol=consumer loses its partitions when it has sent no \
+             heartbeat for this long. Consumers with the classic protocol set their own \
+             session.timeout.ms instead.";
         #[serde(with = "settings::size")]
         request_bytes_max: usize = 100 << 20, Bytes(64 * KIB, 100 * MIB),
-            "largest request; a topic has its own limit for each batch, max.message.bytes";
+            "The largest request that a client may send. Each batch in it must also fit the \
+             max.message.bytes of its topic.";
         #[serde(with = "settings::size")]
         in_flight_bytes_max: usize = 24 << 20, Bytes(8 * MIB, 1024 * MIB),
-            "memory for requests and answers of all clients, beside memory.bytes_max; when it is \
-             full, clients wait, and those that stall are closed";
+            "The memory for the requests and responses of all Kafka clients, in addition to \
+             memory.bytes_max. When it is full, clients have to wait, and stalled connections are \
+             closed.";
         ..
         /// The `[[kafka.listener]]` sections.
         listener: Vec<KafkaListener> = vec![KafkaListener::default()];
@@ -35,22 +39,26 @@ settings::listener! {
     /// One `[[kafka.listener]]` section.
     pub struct KafkaListener {
         address: String = "localhost:9092".into(), AddressOrOff,
-            "localhost = this machine only; \":9092\" = every address it has; \"\" = off";
+            "The address to listen on. \"localhost:9092\" accepts only clients on this machine, \
+             and \":9092\" listens on all of its addresses. If it is empty, the listener is off.";
         advertised: String = String::new(), AddressOrOff,
-            "host:port that clients are told to use, behind a router or in a container; \"\" = the \
-             address that each came to, or its name for it if the certificate has only that";
+            "The host:port that clients are told to connect to. Set it if the gateway is behind a \
+             router or in a container. If it is empty, each client is told the address that it \
+             connected to, or the host name that it used if the certificate covers only that name.";
         cert_file: String = String::new(), Text,
-            "certificate of this gateway (PEM); \"\" = no TLS. edge-broker certificate makes one";
+            "The PEM file with this gateway's certificate, which edge-broker certificate can make. \
+             If it is empty, the listener does not use TLS.";
     } with TLS of "kafka.listener" {
         #[serde(with = "settings::text")]
         allow_anonymous: Anonymous = Anonymous::Loopback, Choice(Anonymous::NAMES),
-            "clients without SASL or a certificate may connect: loopback = from this machine | yes \
-             = from everywhere | no = not at all";
+            "From where clients may connect without SASL or a certificate. \"loopback\" means only \
+             from this machine, \"yes\" from anywhere, and \"no\" from nowhere.";
         #[serde(with = "settings::text")]
         list_gateways: ListGateways = ListGateways::Auto, Choice(ListGateways::NAMES),
-            "other gateways of the site are listed as brokers to clients that need that for \
-             failover: auto = to clients in the gateways' own network, without TLS or advertised \
-             | yes = all clients of this listener can use all gateways | no";
+            "Whether the site's other gateways are listed as brokers, which some clients need for \
+             failover. \"auto\" lists them for clients in the gateways' own network, if this \
+             listener has neither TLS nor advertised. Use \"yes\" if all clients of this listener \
+             can reach all gateways. \"no\" never lists them.";
     }
 }
 

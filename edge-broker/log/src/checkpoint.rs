@@ -83,13 +83,13 @@ pub fn load<D: Disk>(disk: &D) -> Result<Loaded, DiskError> {
             Ok(bytes) => match bytes.and_then(|bytes| decode(&bytes.into())) {
                 Some(intact) => loaded.take(intact),
                 None => {
-                    log::error!("{name} is damaged and does not count");
+                    log::error!("the checkpoint {name} is damaged, so it is ignored");
                     damaged_names.push(name);
                     loaded.damaged += 1;
                 }
             },
             Err(error) => {
-                log::error!("{name} does not count: {error}");
+                log::error!("the checkpoint {name} is ignored: {error}");
                 loaded.damaged += 1;
             }
         }

@@ -116,7 +116,8 @@ impl SliceIndex {
             .is_some_and(|last| batch.base_offset < last.next_offset())
         {
             log::warn!(
-                "batch goes back and is not indexed; partition {} of {}, offset: {}",
+                "a batch in partition {} of {} is not indexed, because its offset {} is lower than \
+                 expected",
                 partition.partition,
                 partition.topic,
                 batch.base_offset

@@ -97,8 +97,8 @@ impl DiskSpace {
             Err(error) => {
                 let wait_ms = self.ballast_pause.failed(now_ms);
                 log::warn!(
-                    "cannot reserve space for the time when the disk is full; free some, next try \
-                     in {wait_ms} ms: {error}"
+                    "cannot reserve space for the time when the disk is full; free some space, and \
+                     the gateway tries again in {wait_ms} ms: {error}"
                 );
             }
         }

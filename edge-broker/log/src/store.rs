@@ -359,7 +359,7 @@ impl<D: Disk> Store<D> {
         };
         self.identity.write(&self.shared.disk, identity);
         if let Err(error) = self.sync_identity() {
-            log::error!("store is not marked as stopped in order: {error}");
+            log::error!("the log cannot be marked as cleanly stopped: {error}");
         }
     }
 }

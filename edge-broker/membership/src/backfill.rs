@@ -120,7 +120,7 @@ impl Membership {
         }
         if let Err(failure) = self.try_backfill(&before).await {
             log::error!(
-                "messages of before this gateway joined stay in {}: {}",
+                "the messages from before this gateway joined stay in {}: {}",
                 before.display(),
                 failure.message
             );
@@ -148,7 +148,9 @@ impl Membership {
             backfill.log.stop().await;
             let copied = spooled + copied?;
             if copied > 0 {
-                log::info!("{copied} messages of before it joined are in the site's log now");
+                log::info!(
+                    "{copied} messages from before this gateway joined are now in the site's log"
+                );
             }
         }
         let (before, data) = (before.to_owned(), self.data.clone());
@@ -247,7 +249,9 @@ impl Backfill {
         if total == 0 {
             return Ok(0);
         }
-        log::info!("{total} messages of before this gateway joined go to the site's log");
+        log::info!(
+            "{total} messages from before this gateway joined are being copied to the site's log"
+        );
         membership.count_duplicates(&self.log, &begins).await?;
         let mut copied = 0;
         for topic in self.log.topics().iter() {

@@ -382,7 +382,9 @@ impl Membership {
         });
         begun.await.map_err(Failure::io)?;
         if forget {
-            log::warn!("{own} messages that only this gateway has are dropped, as it was told");
+            log::warn!(
+                "{own} messages that only this gateway has are dropped, as the command asked"
+            );
         }
         report_step(steps, JoinStep::Restarting { own, forget }).await;
         // If the channel is full, a restart has been asked for already.

@@ -156,7 +156,8 @@ pub fn hear(site: &Site, lanes: &Lanes, transfers: &LogTransfers, event: &Event)
         Lane::Control | Lane::Raft | Lane::HandIn => match PeerMessage::decode(message) {
             Some(message) => site.hear(*peer, message),
             None => log::warn!(
-                "gateway {} says what this version does not know: update this gateway",
+                "gateway {} has sent a message that this version does not understand; update this \
+                 gateway",
                 edge_site::node_id(*peer)
             ),
         },

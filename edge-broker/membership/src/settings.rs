@@ -4,26 +4,33 @@ settings::settings! {
     /// `[site]`
     pub struct SiteSettings {
         name: String = String::new(), Name,
-            r#"shown in status, replaces {site}; a-z 0-9 -; "" = node id"#, needs restart;
+            "The name of this site, made of a-z, 0-9 and hyphens. It is shown by status, and \
+             replaces {site} in other keys. If it is empty, the node id is used.", needs restart;
         listen: String = ":4883".into(), Address,
-            "UDP address for the other gateways of the site; open as soon as there are others",
+            "The UDP address on which this gateway listens for the other gateways of its site. The \
+             port is opened as soon as the site has other gateways.",
             needs restart;
         addresses: Vec<String> = Vec::new(), Addresses,
-            "host:port by which they reach this gateway, where a router translates addresses; [] = \
-             the addresses of this machine", needs restart;
+            "The addresses, as host:port, at which the other gateways can reach this one. Set them \
+             if a router translates addresses. If the list is empty, the addresses of this machine \
+             are used.", needs restart;
         referee: String = "auto".into(), Text,
-            "says which one of two gateways goes on when they do not see each other: central | \
-             host:port of edge-broker referee | none = a person; auto = central where there is \
-             one, else none", needs restart;
+            "The referee decides which of two gateways continues when they cannot reach each \
+             other. It can be \"central\", or the host:port of a machine that runs edge-broker \
+             referee. With \"none\", a person decides. \"auto\" means \"central\" if that is \
+             configured, and \"none\" otherwise.", needs restart;
         spool_after_ms: u64 = 1000, Int(100, 60_000),
-            "a message that the site has not stored by then is kept on this gateway's own disk, \
-             acknowledged, and submitted later", needs restart;
+            "If the site has not stored a message within this time, this gateway writes it to the \
+             spool on its own disk and acknowledges it. The message is submitted to the site \
+             later.", needs restart;
         #[serde(with = "settings::size")]
         spool_bytes_max: Option<u64> = None, BytesAuto(4 << 20, 64 << 40),
-            "most that such messages may take; auto = a quarter of storage.bytes_max",
+            "The disk space that the messages in the spool may take. \"auto\" means a quarter of \
+             storage.bytes_max.",
             needs restart;
         copy_mbit_max: u64 = 0, Int(0, 100_000),
-            "megabits a second for copying the log when a gateway joins; 0 = no limit",
+            "The highest rate, in megabits a second, at which the log is copied to a gateway that \
+             joins the site. 0 means no limit.",
             needs restart;
     }
 }

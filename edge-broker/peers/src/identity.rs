@@ -93,7 +93,7 @@ impl Identity {
         }
         let identity = Identity::make(folder)?;
         log::info!(
-            "made a key, by which others will know this machine: {}",
+            "this gateway has created the key that identifies it to other gateways: {}",
             identity.key
         );
         Ok(identity)

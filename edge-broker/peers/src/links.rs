@@ -310,7 +310,7 @@ async fn hear_announcements(own: Arc<Shared>, members: Arc<Members>) {
 /// no longer includes it.
 async fn refuse_unknown(own: &Shared, caller: &Caller, revision: Revision) {
     let (key, ip) = (caller.key, caller.address.ip());
-    log::warn!("{ip} wants to link and is no member of this site, its key is {key}");
+    log::warn!("{ip} tried to connect with the key {key}, but is not a member of this site");
     let greeting = read_greeting(&caller.connection, UNKNOWN_PEER_TIMEOUT).await;
     let reason = match greeting
         .is_some_and(|greeting_bytes| greeting_bytes.starts_with(&own.site_id.to_be_bytes()))

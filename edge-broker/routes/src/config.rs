@@ -8,31 +8,37 @@ settings::settings! {
     /// One `[[route]]` section: which topic an MQTT topic goes to.
     pub struct RouteConfig {
         filter: String = "#".into(), Text,
-            "MQTT filter; # also matches topics that begin with $";
+            "The MQTT filter that selects the messages of this route. Here, # also matches MQTT \
+             topics that begin with $.";
         topic: String = "mqtt".into(), Text,
-            "name of the topic; {1} = what the first wildcard matched, {2} the second; {site}; \
-             {client} = client id";
+            "The topic in which the messages are stored. In its name, {1} stands for what the \
+             filter's first wildcard matched, {2} for what the second matched, {site} for the \
+             site's name, and {client} for the client id.";
         key: String = "{mqtt_topic}".into(), Text,
-            "key of the record, with the same {…} and {mqtt_topic}; messages of one key stay in \
-             order";
+            "The key of the stored record. Messages with the same key stay in order. It may \
+             contain the same placeholders as topic, and {mqtt_topic} for the whole MQTT topic.";
         #[serde(with = "settings::text")]
         ack: AckLevel = AckLevel::Disk, Choice(AckLevel::NAMES),
-            "when a message is acknowledged: memory = at once, unless it is retained | disk = on \
-             two disks while a site has them, else on one | site = on two, however long that \
-             takes | central = once Kafka has it";
+            "When a message is acknowledged. \"memory\" acknowledges it at once, unless it is \
+             retained. \"disk\" waits until it is on two disks, or on one if the site has no \
+             second one available. \"site\" waits for two disks, however long that takes. \
+             \"central\" waits until the central Kafka cluster has it.";
         store_qos0: bool = true, Bool,
-            "false = messages at QoS 0 only go to connected subscribers, and are neither stored \
-             nor retained; for cameras and audio";
+            "With false, QoS 0 messages only go to the subscribers that are connected, and are \
+             neither stored nor retained. This suits cameras and audio.";
         forward: Option<bool> = None, Bool,
-            "send the topic to central? This and the next two belong to the topic: set here, they \
-             are fixed; left out, edge-broker topic set changes them. Routes to one topic must \
-             agree", unset "true";
+            "Whether the topic is forwarded to central. The keys forward, priority and when_full \
+             are settings of the topic, so all routes to one topic must agree on them. If you set \
+             one here, it is fixed. If you leave it out, you can change it with edge-broker topic \
+             set.", unset "true";
         #[serde(with = "settings::some_text")]
         priority: Option<Priority> = None, Choice(Priority::NAMES),
-            "normal | high = sent to central before all others", unset "\"normal\"";
+            "The priority of the topic, \"normal\" or \"high\". Topics with \"high\" are sent to \
+             central before all others.", unset "\"normal\"";
         #[serde(with = "settings::some_text")]
         when_full: Option<TopicWhenFull> = None, Choice(TopicWhenFull::NAMES),
-            "inherit = as storage.when_full | drop-oldest | refuse", unset "\"inherit\"";
+            "What happens to this topic when the log is full: \"drop-oldest\" or \"refuse\". With \
+             \"inherit\", storage.when_full decides.", unset "\"inherit\"";
     }
 }
 

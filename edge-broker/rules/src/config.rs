@@ -17,56 +17,66 @@ settings::settings! {
     /// One `[[rule]]` section.
     pub struct RuleConfig {
         name: String = String::new(), Name,
-            "its progress is stored under this name, so a new name starts anew";
+            "The name of the rule. Its progress is stored under this name, so a renamed rule \
+             starts afresh.";
         from: String = String::new(), Text,
-            "the topic that it reads, usually one with forward = false";
-        to: String = String::new(), Text, "the topic that it writes; created if it is missing";
+            "The topic that the rule reads. This is usually a topic with forward = false.";
+        to: String = String::new(), Text,
+            "The topic to which the rule writes its output. It is created if it is missing.";
         publish: String = String::new(), Text,
-            "instead of to: SQL for the MQTT topic on which subscribers get the output, as in \
-             \"'alarm/' || topic\"";
+            "Use this instead of the key \"to\" if MQTT subscribers are to get the output. It is \
+             an SQL expression for the output's MQTT topic, such as \"'alarm/' || topic\".";
         payload: String = String::new(), Text,
-            "with publish, instead of select: SQL for a bare payload, as in \"payload.temp\" or \
-             \"'ON'\"";
-        retain: bool = false, Bool, "with publish: true = the output is retained";
+            "An SQL expression whose bare value becomes the payload, such as \"payload.temp\" or \
+             \"'ON'\". It needs publish, and is used instead of select.";
+        retain: bool = false, Bool,
+            "With true, the output is published as a retained message. This needs publish.";
         expiry_s: u64 = 60, Int(0, 2_592_000),
-            "with publish: older input publishes nothing; 0 = no limit, for alarms and states";
+            "A rule with publish ignores input that is older than this. 0 means no limit, which \
+             suits alarms and states.";
         silence_s: u64 = 0, Int(0, 604_800),
-            "with publish: a key that has no message for so long gets an output in which silent \
-             is true; 0 = never";
+            "When a key has had no message for this long, the rule publishes an extra output, for \
+             which the SQL value silent is true. This needs publish. 0 turns it off.";
         hold_s: u64 = 0, Int(0, 604_800),
-            "with publish and deadband: a change is published once it has lasted so long";
+            "A change is published only once it has lasted this long. This needs publish and \
+             deadband.";
         plain_text: bool = false, Bool,
-            "true = a payload that is not JSON, such as ON, is read as a text; false = it passes \
-             unchanged";
+            "With true, a payload that is not JSON, such as ON, is read as a string. With false, \
+             such a message passes through unchanged.";
         each: String = String::new(), Text,
-            "a list, as in \"payload.values\": each of its elements, at most 1000, counts as a \
-             message, and is named item";
+            "An SQL expression for a list, such as \"payload.values\". Each element of the list is \
+             then handled as a message of its own, and other expressions call it item. The list \
+             may have up to 1000 elements.";
         filter "where": String = String::new(), Text,
-            "SQL condition, as in \"payload.rpm > 0 AND topic LIKE 'plant/%'\"; \
-             \"\" = all messages";
+            "An SQL condition that a message must meet, such as \"payload.rpm > 0 AND topic LIKE \
+             'plant/%'\". If it is empty, the rule takes all messages.";
         select: String = String::new(), Text,
-            "fields of the output, as in \"payload.temp, payload.rpm / 60 AS hz\"; with window_s, \
-             as in \"avg(payload.temp) AS temp, count(*) AS n\"; \"\" = the message as it is";
+            "The fields of the output, such as \"payload.temp, payload.rpm / 60 AS hz\". With \
+             window_s, use aggregates, such as \"avg(payload.temp) AS temp, count(*) AS n\". If it \
+             is empty, the output is the message as it is.";
         key: String = String::new(), Text,
-            "SQL for the key of the output, of a deadband and of a window, as in \"payload.id\"; \
-             \"\" = the key of the input";
+            "An SQL expression for the key of the output, such as \"payload.id\". Each key has its \
+             own deadband or window. If it is empty, the key of the input is used.";
         mqtt_topic: String = String::new(), Text,
-            "SQL for the MQTT topic of the output, as in \"topic || '/mean'\"; \"\" = the MQTT \
-             topic of the input";
+            "An SQL expression for the MQTT topic of the output, such as \"topic || '/mean'\". If \
+             it is empty, the MQTT topic of the input is used.";
         deadband: Vec<String> = Vec::new(), Texts,
-            "as in { \"payload.temp\" = 0.5, \"payload.flow\" = \"5%\" }: a message is written \
-             only if a field or an expression differs by more than that from the last one that \
-             was written for its key";
+            "Fields or expressions, each with a threshold, such as { \"payload.temp\" = 0.5, \
+             \"payload.flow\" = \"5%\" }. A message is written only if one of them has changed by \
+             more than its threshold since the last message that was written for the same key.";
         heartbeat_s: u64 = 600, Int(0, 2_592_000),
-            "with deadband: a message is also written if the last one is so old; 0 = never";
+            "A deadband also lets an unchanged message through if the last one that it wrote for \
+             that key is this old. 0 turns that off.";
         window_s: u64 = 0, Int(0, 86_400),
-            "one message for each key and each period of this length; 0 = no windows";
+            "The rule sums up each period of this length in one message for each key. 0 turns \
+             windows off.";
         keys_max: usize = 10_000, Int(1, 1_000_000),
-            "keys that a deadband or the open windows remember; messages of further keys pass \
-             unchanged";
+            "The number of keys that a deadband or the open windows can remember. Messages with \
+             further keys pass through unchanged.";
         #[serde(with = "settings::text")]
         start: CursorStart = CursorStart::Now, Choice(CursorStart::NAMES),
-            "where a new rule begins: now | oldest = with the messages that are stored already";
+            "Where a new rule begins to read. \"now\" takes only new messages, and \"oldest\" also \
+             takes those that are already stored.";
     }
 }
 

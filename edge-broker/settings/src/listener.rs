@@ -15,30 +15,37 @@ macro_rules! listener {
             pub struct $name {
                 $($before)*
                 key_file: String = String::new(), Text,
-                    "its private key; only its owner may read the file (chmod 600)";
+                    "The file with the private key of cert_file. The file must be readable only by \
+                     its owner (chmod 600).";
                 client_ca_file: String = String::new(), Text,
-                    "clients with a certificate from these authorities (PEM) need no password; \
-                     \"\" = no client is asked for one";
+                    "The PEM file with the authorities that sign client certificates. A client \
+                     with such a certificate needs no password. If it is empty, clients are not \
+                     asked for a certificate.";
                 #[serde(with = "settings::text")]
                 client_certificate: ClientCertificate = ClientCertificate::Required,
                     Choice(ClientCertificate::NAMES),
-                    "required | optional = clients without a certificate may connect, too";
+                    "Whether clients must have a certificate when client_ca_file is set. With \
+                     \"required\", they must. With \"optional\", clients without one may connect \
+                     too.";
                 #[serde(with = "settings::text")]
                 client_identity: ClientIdentity = ClientIdentity::CommonName,
                     Choice(ClientIdentity::NAMES),
-                    "user name of a client: cn = the common name in its certificate | san = the \
-                     first DNS name, e-mail address or URI there";
+                    "Which part of a client's certificate becomes its user name. \"cn\" takes the \
+                     common name. \"san\" takes the first DNS name, e-mail address or URI among \
+                     the alternative names.";
                 legacy_certificates: bool = false, Bool,
-                    "also accept client certificates of X.509 version 1, as openssl x509 -req \
-                     makes them";
+                    "With true, client certificates of X.509 version 1 are accepted too. The \
+                     command openssl x509 -req makes such certificates.";
                 chain_file: String = String::new(), Text,
-                    "intermediate certificates (PEM) to send, if cert_file lacks them; \"\" = none";
+                    "A PEM file with intermediate certificates to send to clients. Leave it empty \
+                     if cert_file already contains them, or if there are none.";
                 #[serde(with = "settings::text")]
                 tls_version_min: TlsVersion = TlsVersion::Tls12, Choice(TlsVersion::NAMES),
-                    "oldest version of TLS that clients may use: 1.2 | 1.3";
+                    "The oldest version of TLS that clients may use: \"1.2\" or \"1.3\".";
                 tls_record_bytes_max: Option<usize> = None, Int(256, 16_384),
-                    "largest TLS record that is sent, for devices with small buffers. Left out, it \
-                     is what the client asks for, or else the most that TLS allows", unset "1024";
+                    "The largest TLS record that the gateway sends. Set it for devices with small \
+                     buffers. Without it, the gateway uses the size that the client asks for, or \
+                     else the largest that TLS allows.", unset "1024";
                 $($after)*
             }
         }

@@ -17,16 +17,19 @@ settings::settings! {
     pub struct LinkSettings {
         #[serde(with = "settings::size")]
         bytes_per_s_max: u64 = 0, Bytes(0, 1 << 40),
-            "most bytes sent in a second; 0 = no limit";
+            "The number of bytes that may be sent in a second. 0 means no limit.";
         #[serde(with = "settings::number")]
         link_gb_per_month_max: f64 = 0.0, Number(0.0, 1_000_000.0),
-            "sent and received; more only raises an alarm; 0 = no alarm";
+            "An alarm is raised when this uplink sends and receives more than this many gigabytes \
+             in a month. Sending does not stop. 0 turns the alarm off.";
         proxy: String = String::new(), Text,
-            "\"http://proxy.example.com:3128\" or \"socks5://…\", with USER@ before the host for a \
-             login; \"\" = none, whatever the environment says",
+            "The proxy to connect through, such as \"http://proxy.example.com:3128\" or \
+             \"socks5://…\". To log in, put USER@ before the host. If it is empty, no proxy is \
+             used, even if an environment variable names one.",
             holds Address;
         proxy_password_file: String = String::new(), Text,
-            "file with the password at the proxy; only its owner may read it (chmod 600)";
+            "The file that contains the password for the proxy. The file must be readable only by \
+             its owner (chmod 600).";
         ..
         /// `[uplink.tls]`.
         tls: TlsSettings = TlsSettings::default();
@@ -37,13 +40,14 @@ uplink::tls_settings! {
     /// The `[uplink.tls]` section of an S3 or HTTP uplink. It applies to an `https://` address.
     pub struct TlsSettings with files {
         server_name: String = String::new(), Text,
-            r#"name in the certificate of the server; "" = the host's name"#;
+            "The name that the server's certificate must have. If it is empty, the host name in \
+             the URL is expected.";
         pinned_cert_file: String = String::new(), Text,
-            "in the place of ca_file: the certificate (PEM) of the server itself. Only its key \
-             counts, and no authority, name or date";
+            "A PEM file with the server's own certificate, to use instead of ca_file. Only its \
+             public key is compared, and the issuer, name and dates are not checked.";
         legacy_certificates: bool = false, Bool,
-            "with ca_file: also accept a certificate of X.509 version 1, and one that has the \
-             server's name only as its common name";
+            "With true, the server's certificate may be of X.509 version 1, or may have the \
+             server's name only as its common name. This needs ca_file.";
     }
 }
 

@@ -30,7 +30,7 @@ pub struct Section {
     pub name: &'static str,
     /// Whether it may occur many times.
     pub repeated: bool,
-    /// A one-line description shown with the section header, or an empty string.
+    /// A description shown with the section header, or an empty string.
     pub about: &'static str,
     /// Whether a repeated section has no entries by default. Otherwise it has one, with default
     /// values.
@@ -54,23 +54,36 @@ pub const SECTIONS: Schema = &[
     section::<StorageSettings>("storage", ""),
     section::<TopicsSettings>(
         "topics",
-        "defaults of new topics; names and units as in Kafka",
+        "These are the defaults for new topics. Names and units are those of Kafka.",
     ),
     repeated::<RouteConfig>(
         "route",
-        "the first route that matches decides; else the topic is mqtt",
+        "A route says how MQTT messages are stored. The first one that matches is used. A message \
+         that matches none goes to the topic mqtt.",
     ),
     section::<MqttConfig>("mqtt", ""),
     repeated::<ListenerConfig>("mqtt.listener", ""),
     section::<DeviceSettings>("device", ""),
     repeated::<SerialSettings>("device.serial", ""),
-    section::<KafkaSettings>("kafka", "the listener for Kafka clients on the site"),
+    section::<KafkaSettings>(
+        "kafka",
+        "These keys apply to the Kafka clients that connect to the gateway.",
+    ),
     repeated::<KafkaListener>("kafka.listener", ""),
-    section::<CentralConfig>("central", "your Apache Kafka cluster"),
+    section::<CentralConfig>(
+        "central",
+        "Central is the Apache Kafka cluster to which the site forwards its topics.",
+    ),
     section::<TlsConfig>("central.tls", ""),
     section::<SaslConfig>("central.sasl", ""),
-    section::<CommandsConfig>("central.commands", "messages from central for devices"),
-    optional::<RuleConfig>("rule", "publishes alarms, or makes less of a topic"),
+    section::<CommandsConfig>(
+        "central.commands",
+        "Commands are messages that central sends to devices.",
+    ),
+    optional::<RuleConfig>(
+        "rule",
+        "A rule computes new messages from a topic, such as alarms or summaries.",
+    ),
     section::<AdminSettings>("admin", ""),
     section::<MemorySettings>("memory", ""),
     section::<Log>("log", ""),
@@ -80,15 +93,22 @@ pub const SECTIONS: Schema = &[
 pub const UPLINK: &str = "uplink";
 
 const MQTT_UPLINK: Schema = &[
-    section::<UplinkSettings>(UPLINK, "an uplink to an MQTT broker"),
+    section::<UplinkSettings>(UPLINK, "This uplink is a bridge to another MQTT broker."),
     section::<UpstreamConfig>(UPLINK, ""),
     section::<UpstreamTls>("uplink.tls", ""),
-    optional::<OutConfig>("uplink.out", "without any out or in, all is sent"),
-    optional::<InConfig>("uplink.in", ""),
+    optional::<OutConfig>(
+        "uplink.out",
+        "This section selects messages to send. An uplink that has no uplink.out and no uplink.in \
+         section sends everything.",
+    ),
+    optional::<InConfig>("uplink.in", "This section selects messages to receive."),
 ];
 
 const KAFKA_UPLINK: Schema = &[
-    section::<UplinkSettings>(UPLINK, "an uplink to a Kafka cluster, like [central]"),
+    section::<UplinkSettings>(
+        UPLINK,
+        "This uplink forwards to a Kafka cluster, as [central] does.",
+    ),
     section::<KafkaServers>(UPLINK, ""),
     Section {
         without: &["bootstrap", "include", "exclude", "backlog_age_s_max"],
@@ -100,7 +120,7 @@ const KAFKA_UPLINK: Schema = &[
 ];
 
 const S3_UPLINK: Schema = &[
-    section::<UplinkSettings>(UPLINK, "an archive in an S3 bucket"),
+    section::<UplinkSettings>(UPLINK, "This uplink writes an archive to an S3 bucket."),
     Section {
         without: &["folder", "folder_bytes_max"],
         ..section::<ArchiveSettings>(UPLINK, "")
@@ -110,7 +130,7 @@ const S3_UPLINK: Schema = &[
 ];
 
 const FOLDER_UPLINK: Schema = &[
-    section::<UplinkSettings>(UPLINK, "an archive in a folder"),
+    section::<UplinkSettings>(UPLINK, "This uplink writes an archive to a folder."),
     Section {
         without: &[
             "s3",
@@ -124,7 +144,10 @@ const FOLDER_UPLINK: Schema = &[
 ];
 
 const HTTP_UPLINK: Schema = &[
-    section::<UplinkSettings>(UPLINK, "an uplink to InfluxDB or to a webhook"),
+    section::<UplinkSettings>(
+        UPLINK,
+        "This uplink posts messages to InfluxDB or to a webhook.",
+    ),
     section::<HttpSettings>(UPLINK, ""),
     section::<LinkSettings>(UPLINK, ""),
     section::<TlsSettings>("uplink.tls", ""),
@@ -190,7 +213,8 @@ pub fn server_keys() -> [&'static str; UPLINKS.len()] {
 settings::settings! {
     /// The key of an `[[uplink]]` that takes the place of `central.bootstrap`.
     pub struct KafkaServers {
-        kafka: Vec<String> = Vec::new(), Addresses, r#"["kafka-1.example.com:9093"]"#;
+        kafka: Vec<String> = Vec::new(), Addresses,
+            "The bootstrap servers of the cluster, such as [\"kafka-1.example.com:9093\"].";
     }
 }
 

@@ -116,7 +116,10 @@ impl Note {
             return;
         }
         if let Err(error) = self.file.write(&text_of(status.store_id, &progress)) {
-            log::warn!("what the uplinks have is not noted, a restart sends it again: {error}");
+            log::warn!(
+                "the progress of the uplinks cannot be stored, so they will send some messages \
+                 again after a restart: {error}"
+            );
         }
     }
 }

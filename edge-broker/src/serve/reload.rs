@@ -88,7 +88,7 @@ impl Reloader {
         }
         if let Err(failure) = self.roll_back().await {
             log::error!(
-                "the trial cannot go back before a restart: {}",
+                "the settings from before the trial cannot be restored without a restart: {}",
                 failure.message
             );
             self.good_at = None;
@@ -289,7 +289,7 @@ impl Reloader {
         }
         let mut changes = before.changes_since(&running);
         changes.extend(notes::referee_change(&prepared));
-        log::warn!("the trial was not kept, so the gateway goes back");
+        log::warn!("the trial was not kept, so the gateway goes back to its earlier settings");
         Box::pin(self.switch(prepared, new, &changes)).await;
         Ok(())
     }

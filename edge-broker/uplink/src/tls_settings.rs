@@ -12,15 +12,18 @@ macro_rules! tls_settings {
             pub struct $name {
                 $($($first)*)?
                 ca_file: String = String::new(), Text,
-                    r#"certificates to trust (PEM); "" = those of the system"#;
+                    "The PEM file with the certificate authorities to trust. If it is empty, those \
+                     of the operating system are trusted.";
                 cert_file: String = String::new(), Text,
-                    "certificate of this gateway (PEM); needs key_file";
+                    "The PEM file with the client certificate that this gateway presents. It needs \
+                     key_file too.";
                 key_file: String = String::new(), Text,
-                    "its private key; only its owner may read the file (chmod 600)";
+                    "The file with the private key of cert_file. The file must be readable only by \
+                     its owner (chmod 600).";
                 $($own)*
                 #[serde(with = "settings::text")]
                 version_min: TlsVersion = TlsVersion::Tls12, Choice(TlsVersion::NAMES),
-                    "oldest version of TLS that is used: 1.2 | 1.3";
+                    "The oldest version of TLS that the gateway accepts: \"1.2\" or \"1.3\".";
             }
         }
 

@@ -114,7 +114,9 @@ impl Users {
         // Unreadable quotas must not lock anybody out.
         let quotas = self.quotas.all().await.unwrap_or_else(|error| {
             if current.is_unread {
-                log::error!("no quota holds until they can be read from the log: {error}");
+                log::error!(
+                    "no quota is enforced until the quotas can be read from the log: {error}"
+                );
             }
             current.quotas.clone()
         });

@@ -142,7 +142,7 @@ impl<V: Serialize + DeserializeOwned> Table<V> {
                 Some(Err(error)) => {
                     // The unreadable row may revoke rights, so the previous version must not stay
                     // in effect.
-                    log::warn!("{name} of {topic} cannot be read and does not count: {error}");
+                    log::warn!("{name} of {topic} cannot be read, so it is ignored: {error}");
                     match self.stand_in {
                         Some(stand_in) => rows.insert(name.to_owned(), Arc::new(stand_in())),
                         None => rows.remove(name),

@@ -128,7 +128,7 @@ fn what_a_user_loses_when_another_takes_its_client_id_is_counted_and_logged() {
         });
         gateway.expect_counted("session_taken", 3);
         gateway.wait_for_line(
-            r#"client hmi: user "a" takes the session of user "b""#,
+            r#"client hmi: user "a" has taken over the session of user "b""#,
             SOON,
         );
     }

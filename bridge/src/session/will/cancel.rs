@@ -148,7 +148,10 @@ impl Wills {
         if let Err(error) = self.site.append(request).await
             && self.monitor.should_log(b"", "wills")
         {
-            log::warn!("a cancelled will is back if the power is cut now: {error}");
+            log::warn!(
+                "the cancellation of a will is not stored, so a power cut now would bring the will \
+                 back: {error}"
+            );
         }
     }
 

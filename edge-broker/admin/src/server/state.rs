@@ -12,18 +12,22 @@ settings::settings! {
     /// The `[admin]` section of the configuration.
     pub struct AdminSettings {
         socket: String = "auto".into(), Text,
-            "for commands of the same user; auto = admin.sock in storage.dir", needs restart;
+            "The Unix socket through which commands such as edge-broker status reach the gateway, \
+             if the same user runs them. \"auto\" means admin.sock in storage.dir.", needs restart;
         http: String = "localhost:9883".into(), AddressOrOff,
-            r#"the dashboard, and /health /ready /metrics /status; "" = off"#;
+            "The address of the dashboard, which also serves /health, /ready, /metrics and \
+             /status. If it is empty, they are all off.";
         hosts: Vec<String> = Vec::new(), Texts,
-            "names under which it answers, besides addresses and the machine's own name; * = any \
-             characters";
+            "Further host names under which the dashboard answers, where * matches any characters. \
+             IP addresses and the machine's own name always work.";
         cert_file: String = String::new(), Text,
-            "a certificate (PEM) for HTTPS; without one, only this machine can log in";
-        key_file: String = String::new(), Text, "its private key (PEM)";
+            "The PEM file with a certificate for HTTPS. Without one, users can log in only from \
+             this machine.";
+        key_file: String = String::new(), Text,
+            "The PEM file with the private key of cert_file.";
         actions: bool = false, Bool,
-            "true = users with the right $admin/act may retry, kick, clear and publish from the \
-             dashboard";
+            "With true, users who have the right $admin/act can use the dashboard to retry topics, \
+             disconnect clients, clear retained messages and publish.";
     }
 }
 

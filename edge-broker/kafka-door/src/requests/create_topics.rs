@@ -196,7 +196,10 @@ fn settings(
 fn log_replication_factor(client: &Client, request: &CreatableTopic) {
     let (name, wanted, copies) = (&request.name, request.replication_factor, copies(client));
     if wanted > copies {
-        log::info!("topic {name} has a copy on each gateway: {copies}, and not {wanted}");
+        log::info!(
+            "topic {name} gets one replica on each gateway, which makes {copies} instead of the \
+             {wanted} that were asked for"
+        );
     }
 }
 

@@ -21,7 +21,7 @@ impl<D: Disk> Recovering<D> {
                 Ok(()) => return false,
                 Err(DiskError::ReadOnly) => return true,
                 Err(DiskError::Full) => drop(crate::space::give_up_ballast_file(&self.disk)),
-                Err(error) => log::error!("identity file is not synced: {error}"),
+                Err(error) => log::error!("the identity file cannot be synced to disk: {error}"),
             }
         }
         false

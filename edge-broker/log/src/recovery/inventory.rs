@@ -105,7 +105,7 @@ fn sync_names<D: Disk>(disk: &D, found: &[Piece]) -> Option<Vec<u64>> {
     match retry::attempt_io(disk, || disk.sync_names(&recent)) {
         Ok(()) => Some(others.iter().map(|piece| piece.number).collect()),
         Err(error) => {
-            log::error!("folders are not synced: {error}");
+            log::error!("the folders of the log cannot be synced to disk: {error}");
             None
         }
     }

@@ -157,7 +157,9 @@ impl<D: Disk> Recovering<D> {
                 });
             }
             Err(error) => {
-                log::error!("slices/{number} is damaged, its messages go to a new file: {error}");
+                log::error!(
+                    "slices/{number} is damaged, so its messages are copied to a new file: {error}"
+                );
                 self.copy(built, piece, file_bytes, &mut frames)?;
             }
         }

@@ -79,7 +79,10 @@ impl ReplayRange<'_> {
         {
             return Ok(None);
         }
-        log::error!("slices/{} is damaged, reading what is left", self.number);
+        log::error!(
+            "slices/{} is damaged, so the gateway reads what is left of it",
+            self.number
+        );
         let scanned = scan::scan_at_start(disk, self.number, secret)?;
         let kept = match &index {
             Some(index) => indexed_frames(index, &scanned),

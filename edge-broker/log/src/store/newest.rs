@@ -128,8 +128,8 @@ impl<D: Disk> Store<D> {
             self.stats.poisoned_slices += 1;
         }
         log::error!(
-            "a write to the log failed, so slices/{} gets no more; messages stored there are kept: \
-             {error}",
+            "a write to the log failed, so nothing more is written to slices/{}; messages stored \
+             there are kept: {error}",
             active.number
         );
         // Record how far the slice is valid. If the process restarts without a reboot, the page

@@ -136,7 +136,7 @@ fn count_too_large(site: &Site, to: &Topic, count: usize) {
     if count > 0 {
         site.count_dropped(LossCause::TooLarge, Some(to.id), count as u64);
         let name = &to.name;
-        log::error!("{count} messages are larger than topic {name} of the site takes");
+        log::error!("{count} messages are larger than the site's topic {name} allows");
     }
 }
 

@@ -193,7 +193,7 @@ impl Member {
                 before = received();
             } else if received() > before {
                 let ip = from.ip().to_canonical();
-                log::warn!("{ip} calls as {self}, and is refused: {DUPLICATE}");
+                log::warn!("{ip} claims to be {self}, and is refused: {DUPLICATE}");
                 call.close(0u32.into(), DUPLICATE.as_bytes());
                 return false;
             }
@@ -262,7 +262,7 @@ impl Member {
         match close_reason {
             None => log::warn!("no link to {self}: {why}"),
             Some(AskError::Refused(reason)) if reason != CROSSED => {
-                log::warn!("no link to {self}, it refuses: {reason}");
+                log::warn!("{self} refuses the link from this gateway: {reason}");
                 if let Some(refusal) = Refusal::read(&reason, *own.revision()) {
                     // If a refusal is already queued, this one is dropped and recurs with the next
                     // call.

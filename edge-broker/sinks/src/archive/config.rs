@@ -12,29 +12,39 @@ settings::settings! {
     /// The settings specific to an archive.
     pub struct ArchiveSettings {
         s3: String = String::new(), Text,
-            "the bucket and a prefix, as \"https://BUCKET.s3.eu-west-1.amazonaws.com/edge\" or \
-             \"https://nas:9000/BUCKET/edge\"",
+            "The URL of the bucket, followed by a prefix for the objects. Examples are \
+             \"https://BUCKET.s3.eu-west-1.amazonaws.com/edge\" and \
+             \"https://nas:9000/BUCKET/edge\".",
             holds Address;
         folder: String = String::new(), Text,
-            "the folder, as \"/mnt/usb/edge\"; edge-broker uplink init NAME prepares it";
+            "The folder of the archive, such as \"/mnt/usb/edge\". Prepare it with edge-broker \
+             uplink init NAME.";
         aws_credentials_file: String = String::new(), Text,
-            "file with the access keys (chmod 600), as aws configure or the console writes it";
+            "The file with the access keys, as aws configure or the AWS console writes it. The \
+             file must be readable only by its owner (chmod 600).";
         aws_profile: String = "default".into(), Text,
-            "the section of that file";
+            "The profile to use from aws_credentials_file.";
         aws_region: String = String::new(), Text,
-            "\"\" = the one in the host's name, else us-east-1";
+            "The region of the bucket. If it is empty, it is taken from the host name, or is \
+             us-east-1 if the host name has none.";
         bucket_in_host: String = "auto".into(), Choice(&["auto", "yes", "no"]),
-            "no = the path begins with the bucket | yes | auto = yes for BUCKET.s3.…";
+            "Where the URL names the bucket. With \"yes\", it is in the host name. With \"no\", it \
+             is the first part of the path. \"auto\" means \"yes\" if the host name has the form \
+             BUCKET.s3.…, and \"no\" otherwise.";
         interval_s: u64 = 900, Int(1, 86_400),
-            "no message waits longer for its object, also in a quiet topic";
+            "The longest time that a message waits before it is written to the archive, even if \
+             its topic has few messages.";
         #[serde(with = "settings::size")]
         object_bytes_max: usize = 8 << 20, Bytes(64 << 10, 16 << 20),
-            "the size of an object before compression; a larger message goes alone";
+            "The largest size of an object in the archive, before compression. A larger message \
+             gets an object of its own.";
         #[serde(with = "settings::size")]
         folder_bytes_max: u64 = 0, Bytes(0, 1 << 50),
-            "beyond this, the oldest objects of this site are deleted; 0 = none are";
+            "When this site's objects in the folder take more space than this, the oldest are \
+             deleted. With 0, nothing is deleted.";
         serve_reads: bool = false, Bool,
-            "true = Kafka consumers get messages from the archive that the log no longer has";
+            "With true, Kafka consumers can read messages from the archive after the log has \
+             deleted them.";
     }
 }
 

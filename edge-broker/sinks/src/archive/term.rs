@@ -70,7 +70,9 @@ async fn write(archive: &Archive, committed: &CommittedPlans) {
             }
             Action::Index(names) => {
                 let added = index.add(sink.label.name(), store.id(), &names).await;
-                let warn = |why: &String| log::warn!("the index of the archive waits: {why}");
+                let warn = |why: &String| {
+                    log::warn!("the index of the archive cannot be updated yet: {why}")
+                };
                 let is_stored = added.inspect_err(warn).is_ok();
                 writer.handle_indexed(&mut sink.schedule(), is_stored, sink.now());
             }

@@ -15,35 +15,42 @@ settings::settings! {
     /// The settings specific to an HTTP uplink.
     pub struct HttpSettings {
         http: String = String::new(), Text,
-            "the URL to post to, as \"https://influx.example.com/write?db=raw\"; its query, and a \
-             webhook's path, are never logged",
+            "The URL to which messages are posted, such as \
+             \"https://influx.example.com/write?db=raw\". Its query is never logged, and neither \
+             is the path of a webhook.",
             holds Address;
         #[serde(with = "settings::text")]
         format: Format = Format::Json, Choice(Format::NAMES),
-            "json = a list of messages | jsonl = one on each line | influx = InfluxDB's line \
-             protocol | raw = one payload in each request";
+            "The format of a request's body. \"json\" is a list of messages, \"jsonl\" has one \
+             message on each line, and \"influx\" is InfluxDB's line protocol. \"raw\" sends each \
+             payload in a request of its own.";
         headers_file: String = String::new(), Text,
-            "file with lines such as \"Authorization: Token …\"; only its owner may read it (chmod \
-             600)",
+            "A file with HTTP headers to send, one on each line, such as \"Authorization: Token \
+             …\". The file must be readable only by its owner (chmod 600).",
             holds SecretFile;
         allow_plaintext: bool = false, Bool,
-            "true = those headers may also go to another machine without TLS";
+            "With true, the headers in headers_file may be sent to another machine without TLS.";
         measurement: String = "{topic}".into(), Text,
-            "for influx: the measurement; {topic} = the topic of the log; {site}";
+            "The name of the measurement, for the format \"influx\". {topic} stands for the topic \
+             in which the message is stored, and {site} for site.name.";
         tags: Vec<String> = Vec::new(), Texts,
-            "for influx: levels of the MQTT topic from 1 on, as { machine = 2 }; the tags site and \
-             topic are always there";
+            "Tags whose values are levels of the MQTT topic, for the format \"influx\". For \
+             example, { machine = 2 } makes the second level the tag machine. The tags site and \
+             topic are always added.";
         linger_ms: u64 = 1000, Int(0, 3_600_000),
-            "a message waits this long for others to share its request";
+            "How long a message waits so that others can be sent in the same request.";
         #[serde(with = "settings::size")]
         request_bytes_max: usize = 512 << 10, Bytes(4 << 10, 8 << 20),
-            "the size of a request before compression; a larger message goes alone";
+            "The largest size of a request, before compression. A larger message gets a request of \
+             its own.";
         timeout_s: u64 = 30, Int(1, 3600),
-            "a request is given up when nothing has moved for so long";
+            "A request is given up when no data has been sent or received for this long.";
         compression: String = "auto".into(), Choice(&["auto", "gzip", "none"]),
-            "gzip | none | auto = gzip for influx only";
+            "How requests are compressed: \"gzip\" or \"none\". \"auto\" uses gzip only for the \
+             format \"influx\".";
         bad_message_statuses: Vec<u16> = Vec::new(), Numbers(400, 599),
-            "statuses that mean a bad message at this server, as 400, 409, 413 and 422 always do";
+            "Further HTTP status codes with which this server rejects a bad message. The codes \
+             400, 409, 413 and 422 are always understood in that way.";
     }
 }
 

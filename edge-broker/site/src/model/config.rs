@@ -25,58 +25,71 @@ settings::settings! {
     /// to the disk.
     pub struct StorageSettings {
         dir: PathBuf = "auto".into(), Text,
-            "folder of all data; auto = $STATE_DIRECTORY (systemd sets it), /var/lib/edge-broker \
-             for root, else ~/.local/state/edge-broker", needs restart;
+            "The folder that holds all data. \"auto\" means $STATE_DIRECTORY, which systemd sets. \
+             Without that variable, it means /var/lib/edge-broker for root, and \
+             ~/.local/state/edge-broker for other users.", needs restart;
         #[serde(with = "settings::size")]
         bytes_max: Option<u64> = None, BytesAuto(4 * MIB, 64 * TIB),
-            "most that the log may take; auto = 25 % of the filesystem, at most 8GiB";
+            "The disk space that the log may take. \"auto\" means 25 % of the filesystem, but at \
+             most 8GiB.";
         #[serde(with = "settings::size")]
         free_bytes_min: Option<u64> = None, BytesAuto(0, TIB),
-            "always left free for other programs; auto = 5 % of the filesystem, at most 512MiB",
+            "The disk space that the gateway always leaves free for other programs. \"auto\" means \
+             5 % of the filesystem, but at most 512MiB.",
             needs restart;
         #[serde(with = "settings::text")]
         when_full: WhenFull = WhenFull::DropOldest, Choice(WhenFull::NAMES),
-            "drop-oldest = delete the oldest messages and count them | refuse = take no new ones; \
-             a route may choose for its topic";
+            "What happens when the log is full. \"drop-oldest\" deletes the oldest messages and \
+             counts them. \"refuse\" accepts no new messages. A route can override this for its \
+             topic.";
         compacted_percent_max: u64 = 25, Int(1, 40),
-            "share of bytes_max for compacted topics and retained messages; beyond it their new \
-             keys are refused", needs restart;
+            "The percentage of bytes_max that compacted topics and retained messages may take. \
+             Above it, their messages are refused if they have a new key.", needs restart;
         #[serde(with = "settings::number")]
         wear_gb_per_day: Option<f64> = None, NumberAuto(0.0, 100_000.0),
-            "bytes that may be written to the disk in a day, to spare a card: writes wait up to \
-             commit_interval_ms_max once it is used up; 0 = no limit; auto = 20 on SD cards and \
-             eMMC, else 0";
+            "The gigabytes that may be written to the disk in a day, to make an SD card last \
+             longer. Once they are used up, messages wait for up to commit_interval_ms_max, so \
+             that more of them share a write. 0 means no limit. \"auto\" means 20 on SD cards and \
+             eMMC, and no limit on other disks.";
         commit_interval_ms_max: u64 = 50, Int(0, 60_000),
-            "the longest that a message waits to be written with others", needs restart;
+            "The longest time that a message waits so that it can be written to disk together with \
+             others.", needs restart;
         commit_interval_ms_relaxed: u64 = 1000, Int(0, 60_000),
-            "the same while only QoS 0 messages wait", needs restart;
+            "The longest time that messages wait to be written to disk if all of them have QoS \
+             0.", needs restart;
         #[serde(with = "settings::size")]
         commit_bytes_max: usize = 128 << 10, Bytes(KIB, MIB),
-            "as soon as this much waits, it is written", needs restart;
+            "Waiting messages are written to disk as soon as they add up to this \
+             size.", needs restart;
         #[serde(with = "settings::text")]
         compression: Compression = Compression::Lz4, Choice(&["none", "lz4", "zstd"]),
-            "of messages on disk: none | lz4 | zstd", needs restart;
+            "How messages are compressed on disk: \"none\", \"lz4\" or \"zstd\".", needs restart;
         #[serde(with = "settings::size")]
         queue_bytes_max: usize = 16 << 20, Bytes(2 * MIB, 1024 * MIB),
-            "received and not yet on disk; when it is full, clients wait", needs restart;
+            "The memory for messages that have been received but are not on disk yet. When it is \
+             full, clients have to wait.", needs restart;
         #[serde(with = "settings::size")]
         slice_bytes: u64 = StoreConfig::default().slice_bytes, Bytes(MIB, 64 * MIB),
-            "the log is cut into slices of this size: 1MiB to 64MiB", needs restart;
+            "The log is stored in segments, called slices, of this size. It can be from 1MiB to \
+             64MiB.", needs restart;
         slices_open_max: usize = StoreConfig::default().slices_open_max, Int(2, 64),
-            "older slices whose files stay open for readers", needs restart;
+            "The number of older slices whose files are kept open for readers.", needs restart;
         #[serde(with = "settings::size")]
         cache_bytes: u64 = StoreConfig::default().cache_bytes, Bytes(MIB, 64 * MIB),
-            "memory of the storage engine (sled) for the newest slice", needs restart;
+            "The memory that the storage engine, sled, may use to cache the newest \
+             slice.", needs restart;
         #[serde(with = "settings::size")]
         raft_window_bytes: u64 = StoreConfig::default().raft_window_bytes,
             Bytes(16 * MIB, 4096 * MIB),
-            "newest part of the log, kept unchanged for other gateways of the site; what all of \
-             them have is cleaned up twice a day", needs restart;
+            "This much of the newest part of the log is kept unchanged, so that other gateways of \
+             the site can catch up from it. Twice a day, the part that all gateways already have \
+             is cleaned up.", needs restart;
         #[serde(with = "settings::size")]
         raft_memory_bytes_max: usize = 8 << 20, Bytes(2 * MIB, 256 * MIB),
-            "newest part of the log that is also held in memory", needs restart;
+            "This much of the newest part of the log is also held in memory.", needs restart;
         allow_volatile: bool = false, Bool,
-            "true = no alarm if dir is only in memory, where a power cut loses every message";
+            "The gateway raises an alarm if dir is on a filesystem in memory, because a power cut \
+             would lose every message. Set this to true to turn that alarm off.";
     }
 }
 
@@ -84,26 +97,29 @@ settings::settings! {
     /// The `[topics]` section.
     pub struct TopicsSettings {
         partitions: u32 = 1, Int(1, PARTITIONS_MAX as i64),
-            "unless topic create says another number";
+            "The number of partitions of a new topic, unless edge-broker topic create is given \
+             another number.";
         auto_create: bool = true, Bool,
-            "the first message of a route creates its topic";
+            "With true, the topic of a route is created when its first message arrives.";
         count_max: usize = 1000, Int(1, 100_000),
-            "most topics there can be";
+            "The largest number of topics that may exist.";
         retention_ms "retention.ms": i64 = TopicConfig::default().retention_ms,
             Int(-1, 36_500 * DAY_MS),
-            "messages older than this go; only running time counts; at this default, unsent ones \
-             stay while there is room; -1 = no limit";
+            "Messages are deleted when they are older than this. Only the time in which the \
+             gateway is running counts. If you keep the default, messages that have not been \
+             forwarded yet stay for as long as there is room. -1 means no limit.";
         retention_bytes "retention.bytes": i64 = TopicConfig::default().retention_bytes,
             Int(-1, i64::MAX),
-            "most bytes of one partition; -1 = only storage.bytes_max counts";
+            "The number of bytes that each partition may keep. With -1, only storage.bytes_max \
+             limits it.";
         max_message_bytes "max.message.bytes": u32 = TopicConfig::default().max_message_bytes,
             Int(*MESSAGE_BYTES.start() as i64, *MESSAGE_BYTES.end() as i64),
-            "largest message, and largest batch of messages, in bytes";
+            "The largest size of a message, and of a batch of messages, in bytes.";
         #[serde(with = "settings::text")]
         cleanup_policy "cleanup.policy": CleanupPolicy = TopicConfig::default().cleanup_policy,
             Choice(CleanupPolicy::NAMES),
-            "delete = old messages go | compact = the newest message of each key stays | \
-             compact,delete = both";
+            "How a topic makes room. \"delete\" removes old messages. \"compact\" keeps the newest \
+             message of each key. \"compact,delete\" does both.";
     }
 }
 
@@ -112,9 +128,10 @@ settings::settings! {
     pub struct MemorySettings {
         #[serde(with = "size_or_auto")]
         bytes_max: u64 = MemorySettings::AUTO, BytesAuto(32 * MIB, TIB),
-            "for all buffers, connections, sessions, subscriptions and retained topics together; \
-             near its end publishers wait and new things are refused, with an alarm; auto = half \
-             of the least of the machine's memory, the control group's and ulimit -d",
+            "The memory for all buffers, connections, sessions, subscriptions and retained topics \
+             together. When it is nearly used up, publishers have to wait, requests that need more \
+             are refused, and an alarm is raised. \"auto\" means half of the machine's memory, or \
+             half of the limit of the control group or of ulimit -d if that is lower.",
             needs restart;
     }
 }

@@ -138,7 +138,7 @@ fn maintain<D: Disk>(store: &mut Store<D>, shared: &Shared) -> bool {
     let mut maintained = store.maintain();
     for (index, outcome) in maintained.checkpoints.drain(..) {
         if let Err(error) = &outcome {
-            log::warn!("checkpoint failed, tried again later: {error}");
+            log::warn!("a checkpoint has failed, and will be tried again later: {error}");
         }
         shared.inbox.post(Event::CheckpointSaved(index, outcome));
     }
@@ -178,7 +178,7 @@ fn execute<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job
                 // `ReadOnly` is not logged, because it recurs every second and an alarm already
                 // reports it.
                 Ok(_) | Err(PersistError::ReadOnly) => {}
-                Err(error) => log::warn!("commit failed, tried again: {error}"),
+                Err(error) => log::warn!("a commit has failed, and is tried again: {error}"),
             }
             shared.inbox.post(Event::Persisted(job.number, outcome, us));
         }

@@ -55,7 +55,10 @@ impl<D: Disk> Store<D> {
             }
             Outcome::Removed { number } => self.note_disposed(number),
             Outcome::Quarantined { number, name } => {
-                log::warn!("files put aside; edge-broker status says why and what to do: {name}");
+                log::warn!(
+                    "the files of a slice were put aside as {name}; edge-broker status says why, \
+                     and what to do"
+                );
                 self.note_disposed(number);
                 self.upkeep.report.quarantined.push(name);
             }

@@ -237,7 +237,9 @@ impl Site {
                 // The request came from a connection that has since been replaced.
                 Err(Refused::Fenced) => return Ok(0),
                 Err(refused) => {
-                    log::error!("{count} messages of before this gateway joined: {refused}");
+                    log::error!(
+                        "{count} messages from before this gateway joined are refused: {refused}"
+                    );
                     self.shed(LossCause::TopicDeleted, None, count).await;
                     return Ok(0);
                 }
