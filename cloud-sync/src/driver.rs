@@ -398,6 +398,11 @@ impl Driver {
                 let _ = reply.try_send(core.handle_retry(&topic, now));
             }
             Event::Resume => core.handle_resume(now),
+            Event::Flush => {
+                for (tp, marks) in self.cursor.watch().take().partitions {
+                    core.handle_flush(tp, marks.stable_end);
+                }
+            }
             Event::Skip(topic, bound) => core.handle_skip(&topic, bound, now),
             Event::Committed(_) | Event::Deposed | Event::Lead | Event::Stop { .. } => {}
         }

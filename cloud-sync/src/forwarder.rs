@@ -256,6 +256,17 @@ impl Forwarder {
             partition.stable_end = marks.stable_end;
             partition.committed_end = marks.committed_end;
             partition.start = marks.start;
+            partition.end_lingering_if_flushed();
+            self.dirty = true;
+        }
+    }
+
+    /// Ends the lingering of a partition's records before `end`, including those that
+    /// `handle_marks` has yet to report.
+    pub fn handle_flush(&mut self, tp: TopicPartition, end: i64) {
+        if let Some(partition) = self.partitions.get_mut(&tp) {
+            partition.flush_end = end;
+            partition.end_lingering_if_flushed();
             self.dirty = true;
         }
     }

@@ -186,6 +186,12 @@ impl CloudSync {
         let _ = self.events.try_send(Event::Resume);
     }
 
+    /// Sends the records that are in the log now, without waiting for `linger_ms`.
+    #[doc(hidden)]
+    pub async fn flush(&self) {
+        let _ = self.events.send(Event::Flush).await;
+    }
+
     /// Turns a topic's pending records into dead letters if central rejects them again.
     #[doc(hidden)]
     pub async fn skip(&self, topic: &str) {

@@ -190,3 +190,20 @@ fn a_dead_uplink_that_does_not_hold_stops_neither_devices_nor_other_uplinks() {
     assert_eq!(gateway.status()["ledger"]["entries"][1], Value::Null);
     assert_eq!(gateway.alarm("messages.dropped"), None);
 }
+
+#[test]
+fn a_flush_ends_the_lingering_of_an_uplink_to_kafka() {
+    let central = Gateway::fresh();
+    let address = central.kafka_address();
+    let keys = "linger_ms = 600_000\ndrain_jitter_s = 0";
+    let gateway = Setup::fresh()
+        .config(&format!("[central]\nbootstrap = ['{address}']\n{keys}\n"))
+        .start();
+    // The first messages of a new topic may be sent without lingering.
+    let values = ["1", "2", "3"];
+    for count in 1..=values.len() {
+        publish(&gateway, &values[count - 1..count]);
+        gateway.command("uplink flush central");
+        gets(&central, &values[..count]);
+    }
+}

@@ -81,6 +81,8 @@ pub(crate) struct Partition {
     pub refusal: Option<Refusal>,
     /// Whether the partition's records have lingered long enough.
     pub due: bool,
+    /// The records before this offset do not linger, because the operator has flushed them.
+    pub flush_end: i64,
     pub chunk_records_max: u32,
     /// The offsets to leave out because they have become dead letters.
     pub skip: Arc<BTreeSet<i64>>,
@@ -252,6 +254,7 @@ impl Partition {
             refusal: None,
             // A backlog found at the start has waited long enough.
             due: marks.stable_end > forwarded,
+            flush_end: 0,
             chunk_records_max: u32::MAX,
             skip: Arc::default(),
             letters: None,
@@ -391,6 +394,13 @@ impl Partition {
         let is_in_request =
             |held: &Held| matches!(held.sent, Sent::InFlight { request: r, .. } if r == request);
         self.held.iter().position(is_in_request)
+    }
+
+    /// Makes the partition due if it has unread records that were flushed.
+    pub fn end_lingering_if_flushed(&mut self) {
+        if self.read_pos < self.flush_end && self.unread() > 0 {
+            self.due = true;
+        }
     }
 
     /// Drops the chunks that are neither planned nor sent, to free memory while the partition

@@ -321,6 +321,9 @@ An archive collects messages for interval_s. This writes them now, as before you
 run a query. With any kind of uplink, it waits until the server has all that waited when it began,
 and shows why if that takes long. Ctrl-C ends only the wait.
 
+It also ends the linger_ms of an uplink to Kafka or to an HTTP server. In a site of several
+gateways, it does that only at the leader.
+
 Examples:
   edge-broker uplink flush lake
   timeout 5m edge-broker uplink flush usb && umount /mnt/usb";

@@ -114,6 +114,13 @@ impl Client for CloudSync {
         Box::pin(async { CloudSync::resume(self) })
     }
 
+    fn flush(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            CloudSync::flush(self).await;
+            Ok(())
+        })
+    }
+
     fn skip<'a>(&'a self, topic: &'a str, partition: u32, end: i64) -> BoxFuture<'a, ()> {
         Box::pin(self.skip_before(topic, partition, end))
     }
