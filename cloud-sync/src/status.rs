@@ -45,7 +45,7 @@ pub(crate) fn topic_failure(name: &str, message: String) -> Failure {
     Failure {
         stage: Stage::Refused,
         message,
-        hint: format!("it is tried again by itself, or now by: edge-broker central retry {name}"),
+        hint: format!("it is tried again by itself, or now by: edge-broker uplink retry {name}"),
         code: DEGRADED,
         tries: 0,
     }

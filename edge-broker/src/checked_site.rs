@@ -1,4 +1,4 @@
-//! Describes the site and topics for which `central check` and `doctor` test an uplink.
+//! Describes the site and topics for which `uplink check` and `doctor` test an uplink.
 
 use admin::api::{TopicInfo, path};
 use admin::check::CheckedSite;

@@ -107,13 +107,13 @@ pub enum Command {
     /// Add, list or revoke devices that run firmware-client.
     #[command(subcommand)]
     Device(DeviceCommand),
-    /// Test the uplinks, and handle what they have rejected.
+    /// Other names for uplink check, uplink retry and uplink letters.
     #[command(subcommand)]
     Central(CentralCommand),
     /// Check that forwarded messages arrived exactly once.
     #[command(after_help = delivery::VERIFY_HELP)]
     Verify(VerifyArgs),
-    /// List and manage the uplinks.
+    /// List, test and manage the uplinks.
     #[command(subcommand)]
     Uplink(UplinkCommand),
     /// List or test the rules that raise alarms, switch devices, or summarise messages.
@@ -443,13 +443,13 @@ pub struct MosquittoDbArgs {
     pub anyway: bool,
 }
 
-/// Commands about the central cluster.
+/// The subcommands of `uplink` that `central` has too.
 #[derive(Debug, Clone, Subcommand)]
 pub enum CentralCommand {
     /// Try every step to each uplink, and name the guarantee that results.
     #[command(after_help = delivery::CHECK_HELP)]
     Check(CheckArgs),
-    /// Retry forwarding a topic that was parked because central rejected it.
+    /// Retry forwarding a topic that was parked because an uplink's server rejected it.
     #[command(after_help = examples::CENTRAL_RETRY)]
     Retry {
         #[command(flatten)]
@@ -457,7 +457,7 @@ pub enum CentralCommand {
         /// Name of the topic on this gateway
         topic: String,
     },
-    /// Show the dead letters: individual messages that central rejected permanently.
+    /// Show the dead letters: individual messages that a server rejected permanently.
     Letters {
         #[command(flatten)]
         common: Common,
@@ -473,6 +473,8 @@ pub enum UplinkCommand {
     /// List the uplinks with their state and backlog.
     #[command(after_help = examples::UPLINK_LIST)]
     List(Common),
+    #[command(flatten)]
+    Shared(CentralCommand),
     /// Prepare the folder of an archive, on the disk that is mounted now.
     #[command(after_help = examples::UPLINK_INIT)]
     Init {

@@ -134,7 +134,7 @@ fn verify_finds_a_missing_and_a_doubled_record() {
     central.kill9();
     assert_contains_all(
         &ended(&gateway.run(&["verify"]), 69),
-        &["not compared", "central check"],
+        &["not compared", "uplink check"],
     );
 }
 

@@ -1,4 +1,4 @@
-//! The steps of `central check` for an MQTT uplink. The *in lines* and *out lines* are the entries
+//! The steps of `uplink check` for an MQTT uplink. The *in lines* and *out lines* are the entries
 //! of its `in` and `out` settings.
 //!
 //! A gateway may be running, and a broker disconnects a client when another one connects with the

@@ -1,4 +1,4 @@
-//! Connects to a broker and reads the credentials, both for the uplink and for `central check`.
+//! Connects to a broker and reads the credentials, both for the uplink and for `uplink check`.
 
 mod websocket;
 

@@ -111,7 +111,7 @@ fn invalid<T>(key: &str, reason: impl Into<String>) -> Result<T, ConfigError> {
 }
 
 impl SaslConfig {
-    /// Describes the login for `central check`, or returns `None` if there is no login.
+    /// Describes the login for `uplink check`, or returns `None` if there is no login.
     pub(crate) fn describe(&self) -> Option<String> {
         match self.mechanism {
             Mechanism::None => None,

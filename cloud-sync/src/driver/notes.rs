@@ -13,7 +13,7 @@ pub(super) fn log_note(label: &Label, note: &Note) {
             retry_in_ms,
         } => log::warn!(
             "{topic} is parked: {reason}; tried again in {} s, or now by: \
-             edge-broker central retry {topic}",
+             edge-broker uplink retry {topic}",
             retry_in_ms / 1000
         ),
         Note::Resumed { topic } => log::info!("{topic} is forwarded again"),

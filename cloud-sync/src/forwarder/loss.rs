@@ -119,7 +119,7 @@ impl Forwarder {
         );
         let hint = format!(
             "send them again with `edge-broker uplink resend {name} --missing`, or accept the loss \
-             with `edge-broker central retry {}`",
+             with `edge-broker uplink retry {}`",
             topic.local.name
         );
         Some(Alarm::new(AlarmCode::CentralLost, message, hint))

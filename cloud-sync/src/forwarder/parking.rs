@@ -3,7 +3,7 @@
 //! A **topic** is parked for problems that affect all of it, such as an invalid name, a missing
 //! right or a missing topic. A **partition** is parked for its own problems, such as a rejected
 //! record or a missing leader. Retries follow after 30 s, then 60 s, and so on up to 15 min, or
-//! longer if they cost much traffic. `central retry` retries immediately.
+//! longer if they cost much traffic. `uplink retry` retries immediately.
 //!
 //! Missing leaders and replicas may affect the whole cluster. For example, if two of three brokers
 //! are down, all 50 topics lack replicas. Parking would then protect nothing, and would delay all

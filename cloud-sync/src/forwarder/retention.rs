@@ -115,7 +115,7 @@ impl Topic {
         );
         let hint = format!(
             "raise retention.ms of {central} at central, or set its message.timestamp.type to \
-             LogAppendTime; then clear the alarm with: edge-broker central retry {}",
+             LogAppendTime; then clear the alarm with: edge-broker uplink retry {}",
             self.local.name
         );
         Some(Alarm::new(AlarmCode::CentralRetention, message, hint))

@@ -205,7 +205,7 @@ impl<'a> Remote<'a> {
 
     /// The command to suggest as a remedy.
     fn check_command(&self) -> String {
-        format!("edge-broker central check {}", self.label.name())
+        format!("edge-broker uplink check {}", self.label.name())
     }
 
     fn lacks_read(&self, topic: &str) -> Problem {

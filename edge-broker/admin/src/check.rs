@@ -1,4 +1,4 @@
-//! Implements `central check`: selects the uplinks and their topics, and runs the checks for each
+//! Implements `uplink check`: selects the uplinks and their topics, and runs the checks for each
 //! kind of uplink.
 //!
 //! The CLI uses this module for the uplinks in a configuration file, and a gateway for its running

@@ -120,7 +120,7 @@ fn may_be_set(spec: &TopicSpec) -> bool {
         && names.all(|name| name.starts_with("retention."))
 }
 
-/// Answers `central letters`.
+/// Answers `uplink letters`.
 pub async fn letters(app: &App, request: LettersRequest) -> Result<AboutLetters, Refused> {
     let site = app.site.status().await;
     let letters = dead_letters::unseen(app, &site).await.unwrap_or_default();

@@ -124,7 +124,7 @@ impl Verifier {
             return Err(Failure::refused(text)
                 .fix("to see what the server has not acknowledged yet: edge-broker status")
                 .fix(format!(
-                    "to try the connection: edge-broker central check {name}"
+                    "to try the connection: edge-broker uplink check {name}"
                 )));
         }
         let mut selection = Selection::default();

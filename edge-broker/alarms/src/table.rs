@@ -24,7 +24,7 @@ alarms! {
          below it.";
     CentralRetention = "central.retention", Warning, ShownWith("uplink"),
         "Messages were sent that are so old that Kafka may delete them at once.", "None.",
-        "Raise `retention.ms` there, and then run `edge-broker central retry TOPIC`.";
+        "Raise `retention.ms` there, and then run `edge-broker uplink retry TOPIC`.";
     CentralLost = "central.lost", Failure, ShownWith("uplink"),
         "A Kafka cluster lacks messages that it had acknowledged, or another cluster has taken \
          its place.",
@@ -75,7 +75,7 @@ alarms! {
         "Give all gateways of the site the same time service.";
     TopicParked = "topic.parked", Failure, ShownWith("uplink"),
         "An uplink's server rejects a topic or one of its partitions.", "None.",
-        "Fix the cause that `status` names, and then run `edge-broker central retry TOPIC`.";
+        "Fix the cause that `status` names, and then run `edge-broker uplink retry TOPIC`.";
     RouteFallback = "route.fallback", Failure, ShownWith("uplink"),
         "Messages went to the topic `mqtt`, because their route gave no usable topic. So they miss \
          an uplink, or leave the site despite `forward = false`.",
@@ -86,7 +86,7 @@ alarms! {
         "A server upstream rejected single messages for good, which are now in `_dead_letter`.",
         "None.",
         "Read them with `edge-broker tail _dead_letter`. Send them again with `edge-broker uplink \
-         resend NAME --dead-letters`, and clear the alarm with `edge-broker central letters \
+         resend NAME --dead-letters`, and clear the alarm with `edge-broker uplink letters \
          --seen`.";
     UplinkTaken = "uplink.taken", Warning, ShownWith("uplink"),
         "The broker of an MQTT uplink closes one connection after another, probably because a \

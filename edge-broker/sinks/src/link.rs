@@ -109,7 +109,7 @@ impl LinkSettings {
     }
 }
 
-/// Runs the steps of `central check` up to an open connection. The login step is omitted, because
+/// Runs the steps of `uplink check` up to an open connection. The login step is omitted, because
 /// credentials are only sent with the first request.
 pub(crate) async fn check_connection(client: &mut Client, url: &Url) -> Check {
     let mut check = Check::default();

@@ -1,10 +1,10 @@
-//! The commands that prove delivery: `central check` and `verify`.
+//! The commands that prove delivery: `uplink check` and `verify`.
 
 use clap::Args;
 
 use super::Common;
 
-/// `edge-broker central check --help`.
+/// `edge-broker uplink check --help`.
 pub const CHECK_HELP: &str = "\
 It tries the name, TCP, TLS and the login. For Kafka it goes on with every advertised broker, a
 producer id and each forwarded topic, and prints the commands that grant missing rights. It writes
@@ -14,10 +14,10 @@ The uplinks are those that serve would use with the same flags. If there are non
 the running gateway.
 
 Examples:
-  edge-broker central check                             # every uplink
-  edge-broker central check aws --config new.toml       # one uplink, before the file is in use
-  edge-broker central check --central kafka.example.com:9092
-  edge-broker central check --uplink mqtts://broker.example.com:8883";
+  edge-broker uplink check                              # every uplink
+  edge-broker uplink check aws --config new.toml        # one uplink, before the file is in use
+  edge-broker uplink check --central kafka.example.com:9092
+  edge-broker uplink check --uplink mqtts://broker.example.com:8883";
 
 /// `edge-broker verify --help`.
 pub const VERIFY_HELP: &str = "\
@@ -40,7 +40,7 @@ Examples:
   edge-broker verify mqtt --since 2d --uplink central
   edge-broker verify --adopt                            # after a restore, before the first start";
 
-/// Flags of `central check`.
+/// Flags of `uplink check`.
 #[derive(Debug, Clone, Args)]
 pub struct CheckArgs {
     #[command(flatten)]

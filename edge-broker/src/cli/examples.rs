@@ -294,10 +294,10 @@ Examples:
   edge-broker ledger --topic mqtt --since 7d
   edge-broker ledger --json                             # with times in ms, and the lost offsets";
 
-/// `edge-broker central retry --help`.
+/// `edge-broker uplink retry --help`.
 pub const CENTRAL_RETRY: &str = "\
 Example:
-  edge-broker central retry recipes";
+  edge-broker uplink retry recipes";
 
 /// `edge-broker uplink list --help`.
 pub const UPLINK_LIST: &str = "\

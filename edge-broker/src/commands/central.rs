@@ -1,4 +1,4 @@
-//! `central retry TOPIC` and `central letters`.
+//! `uplink retry TOPIC` and `uplink letters`.
 
 use std::process::ExitCode;
 
@@ -8,7 +8,7 @@ use host::units::{show_count, show_time};
 
 use crate::cli::{CentralCommand, Common};
 
-/// Runs a subcommand of `central`.
+/// Runs a subcommand that both `uplink` and `central` have.
 pub fn run(command: &CentralCommand) -> Result<ExitCode, Failure> {
     match command {
         CentralCommand::Check(args) => super::check::run(args),
@@ -44,7 +44,7 @@ fn letters(common: &Common, seen: bool) -> Result<ExitCode, Failure> {
 const NEXT_STEPS: &str = "
 look at them  edge-broker tail _dead_letter --from-beginning -e --json
 send again    edge-broker uplink resend NAME --dead-letters
-then          edge-broker central letters --seen
+then          edge-broker uplink letters --seen
 ";
 
 fn letters_text(about: &AboutLetters) -> String {
@@ -98,7 +98,7 @@ mod tests {
             "{text}"
         );
         assert!(text.contains("\nnewest  s/mqtt/0/17: INVALID_RECORD\n"));
-        assert!(text.ends_with("edge-broker central letters --seen\n"));
+        assert!(text.ends_with("edge-broker uplink letters --seen\n"));
         about.seen = true;
         assert!(letters_text(&about).ends_with("only new ones from now on\n"));
         about.letters.unseen = 0;

@@ -1,4 +1,4 @@
-//! `central check [NAME]`: finds the uplinks and the topics, and prints the steps of each check.
+//! `uplink check [NAME]`: finds the uplinks and the topics, and prints the steps of each check.
 
 use std::fmt::Write;
 use std::process::ExitCode;

@@ -39,10 +39,7 @@ pub fn run(args: &ResendArgs) -> Result<ExitCode, Failure> {
     let done = done?;
     if let Some(problem) = &done.problem {
         let text = format!("the messages cannot be counted: {problem}");
-        let fix = format!(
-            "try the connection: edge-broker central check {}",
-            args.name
-        );
+        let fix = format!("try the connection: edge-broker uplink check {}", args.name);
         return Err(Failure::new(Exit::UNAVAILABLE, text).fix(fix));
     }
     args.common.answer(&done, result)?;
@@ -142,7 +139,7 @@ fn result(done: &Resent) -> String {
         );
     }
     if done.mode == ResendMode::DeadLetters && done.sent > 0 && !done.dry_run {
-        text += "to clear the alarm: edge-broker central letters --seen\n";
+        text += "to clear the alarm: edge-broker uplink letters --seen\n";
     }
     text
 }

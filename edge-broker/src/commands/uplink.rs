@@ -25,6 +25,7 @@ pub fn run(command: &UplinkCommand) -> Result<ExitCode, Failure> {
             let report: Report = common.gateway()?.get(path::STATUS)?;
             common.answer(&report.uplinks, |uplinks| render_list(uplinks))
         }
+        UplinkCommand::Shared(command) => super::central::run(command),
         UplinkCommand::Init { common, name } => init(common, name),
         UplinkCommand::Flush { common, name } => {
             let done: Flushed = follow(common, path::FLUSH, name, false)?;
@@ -83,7 +84,7 @@ fn init(common: &Common, name: &str) -> Result<ExitCode, Failure> {
     let uplinks = choose(&config.uplinks, Some(name))?;
     let Some(archive) = uplinks[0].archive().filter(|it| it.is_folder) else {
         let text = format!("only an uplink with the key folder needs this: {name}");
-        return Err(Failure::refused(text).fix(format!("edge-broker central check {name}")));
+        return Err(Failure::refused(text).fix(format!("edge-broker uplink check {name}")));
     };
     let (folder, shown) = (
         Path::new(&archive.archive.folder),

@@ -148,7 +148,7 @@ seen here. If clients have them, set legacy_certificates = true in their listene
 /// The note for a bridge that uses a private CA.
 pub const LEGACY_BROKER_NOTE: &str = "\
 A broker whose certificate is X.509 version 1, or has only a common name, needs
-legacy_certificates = true in [uplink.tls]. `edge-broker central check` shows whether it does.";
+legacy_certificates = true in [uplink.tls]. `edge-broker uplink check` shows whether it does.";
 const ONLY_CAFILE: &str =
     "Only the authorities in cafile let clients in. Add those of this folder to that file.";
 const UNUSABLE: &str = "The gateway cannot use this file as it is:";

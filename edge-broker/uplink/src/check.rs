@@ -1,4 +1,4 @@
-//! The result of `central check` for one uplink: the steps that were tried, and the resulting
+//! The result of `uplink check` for one uplink: the steps that were tried, and the resulting
 //! delivery guarantee.
 //!
 //! These types only hold data. Each kind of uplink runs its own steps and fills them in.

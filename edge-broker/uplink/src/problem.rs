@@ -1,4 +1,4 @@
-//! The description of an uplink's problem, shared by alarms, `central check` and command errors.
+//! The description of an uplink's problem, shared by alarms, `uplink check` and command errors.
 
 use alarm_codes::AlarmCode;
 

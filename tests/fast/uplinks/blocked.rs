@@ -21,6 +21,11 @@ fn a_central_with_the_same_presence_topic_refuses_only_those_records() {
     gets(&central, &["1", "2"]);
     assert_eq!(gateway.log("_dead_letter").len(), 3);
     assert_contains(&gateway.command("central letters"), "mqtt.presence_topic");
+    for line in ["letters", "retry mqtt"] {
+        let answer = gateway.json(&format!("uplink {line}"));
+        assert_eq!(answer, gateway.json(&format!("central {line}")));
+    }
+    assert_eq!(gateway.json("uplink check central")["ok"], true);
 }
 
 #[test]

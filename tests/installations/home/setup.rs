@@ -91,7 +91,7 @@ impl Installation {
         let logins = Logins::printed_in(&self.gateway.follow("edge-broker init"));
         self.guide.replace("SENSOR_PASSWORD", logins.of("sensor"));
         self.guide.replace("WEATHER_PASSWORD", logins.of("weather"));
-        let mut said = self.gateway.follow("central check");
+        let mut said = self.gateway.follow("uplink check");
         said += &self.gateway.run("edge-broker check-config");
         assert!(!said.contains("warn"), "{said}");
         logins

@@ -238,7 +238,7 @@ fn stall_alarm(status: &CentralStatus) -> Option<Alarm> {
         .iter()
         .find(|topic| topic.state == TopicState::HeldUp)?;
     let (name, reason) = (&topic.topic, topic.reason.as_ref()?);
-    let hint = format!("it is tried again by itself, or now by: edge-broker central retry {name}");
+    let hint = format!("it is tried again by itself, or now by: edge-broker uplink retry {name}");
     Some(Alarm::new(
         AlarmCode::CentralDegraded,
         format!("topic {name}: {reason}"),

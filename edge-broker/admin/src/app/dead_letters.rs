@@ -1,7 +1,7 @@
 //! Counts the dead letters that have not been marked as seen.
 //!
 //! Dead letters are stored in `_dead_letter`, and `status` reports them until
-//! `central letters --seen` is run. The seen offset is stored in the site's log, so it survives a
+//! `uplink letters --seen` is run. The seen offset is stored in the site's log, so it survives a
 //! restart. It uses the topic's `forwarded` offset, which is otherwise unused because
 //! `_dead_letter` is never forwarded.
 

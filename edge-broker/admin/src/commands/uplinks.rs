@@ -85,7 +85,7 @@ pub async fn skip(app: &Arc<App>, request: SkipRequest) -> Result<Boxed<Skipped>
     let (uplink, mut ends) = backlog(app, &name).await?;
     if uplink.config.archive().is_some() {
         let text = format!("an archive has no dead letters, so it cannot skip messages: {name}");
-        return Err(Refused::conflict(text).fix(format!("edge-broker central check {name}")));
+        return Err(Refused::conflict(text).fix(format!("edge-broker uplink check {name}")));
     }
     if !app.site.lead().is_here {
         let fix = "run this at the leader, which edge-broker site status names";

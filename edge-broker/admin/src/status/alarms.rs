@@ -158,7 +158,7 @@ pub fn of_letters(report: &Report) -> Option<Alarm> {
         format!(
             "look at them: edge-broker tail _dead_letter --from-beginning -e --json; remove the \
              cause, and send them again: edge-broker uplink resend {name} --dead-letters; then: \
-             edge-broker central letters --seen"
+             edge-broker uplink letters --seen"
         ),
     ))
 }

@@ -199,7 +199,7 @@ fn of_parked(status: &CentralStatus, now_ms: i64) -> impl Iterator<Item = Alarm>
     parked.map(move |topic| {
         let (name, parked_ms) = (&topic.topic, topic.parked_ms.unwrap_or(0) as i64);
         let reason = topic.reason.as_deref().unwrap_or("central refuses it");
-        let fix = format!("remove the cause, then: edge-broker central retry {name}");
+        let fix = format!("remove the cause, then: edge-broker uplink retry {name}");
         let message = format!("{name}: {reason}");
         Alarm::new(AlarmCode::TopicParked, now_ms - parked_ms, message, fix).about(name)
     })

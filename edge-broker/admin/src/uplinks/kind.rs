@@ -66,7 +66,7 @@ pub(crate) trait Kind: Sync {
     /// used.
     fn check_files(&self, label: &Label) -> Vec<FileProblem>;
 
-    /// Tests each step of reaching the server, for `central check`. `site` lists only this uplink's
+    /// Tests each step of reaching the server, for `uplink check`. `site` lists only this uplink's
     /// topics.
     fn check<'a>(&'a self, name: &'a str, site: CheckedSite) -> BoxFuture<'a, Check>;
 

@@ -1,4 +1,4 @@
-//! Checks the uplinks, using the same steps as `central check`.
+//! Checks the uplinks, using the same steps as `uplink check`.
 //!
 //! An MQTT broker is contacted only if no gateway can be connected to it. Some brokers use the user
 //! name or the certificate as the client id, and would disconnect that gateway.
@@ -80,7 +80,7 @@ fn connected(uplink: &UplinkConfig, forward: &Forward) -> Line {
 }
 
 fn details_hint(name: &str, subject: &Subject) -> String {
-    let command = subject.command(&format!("central check {}", quoted(name)));
+    let command = subject.command(&format!("uplink check {}", quoted(name)));
     format!("see every step: {command}")
 }
 

@@ -1,4 +1,4 @@
-//! Implements the `central check` command for an archive. The check writes nothing.
+//! Implements the `uplink check` command for an archive. The check writes nothing.
 
 use std::sync::Arc;
 

@@ -297,7 +297,7 @@ fn is_about_content(status: u16, server_message: &str) -> bool {
         || status == 500 && server_message.contains("field type conflict")
 }
 
-/// Implements the `central check` command. InfluxDB is sent an empty write. A webhook might act on
+/// Implements the `uplink check` command. InfluxDB is sent an empty write. A webhook might act on
 /// any POST, so it is sent a HEAD, which proves less.
 pub fn check<'a>(config: &'a HttpConfig, name: &'a str) -> BoxFuture<'a, Check> {
     Box::pin(steps(config, name))

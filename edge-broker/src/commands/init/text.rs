@@ -63,7 +63,7 @@ pub fn configuration(args: &InitArgs, data: &Path) -> String {
     text += &format!("[admin]\nhttp = \":9883\"\n{tls}");
     if let Some(servers) = &args.central {
         let servers = Vec::from_iter(servers.split(',').map(|it| toml_string(it.trim())));
-        text += "\n# Forwarding to Kafka. To test it: edge-broker central check\n";
+        text += "\n# Forwarding to Kafka. To test it: edge-broker uplink check\n";
         text += &format!("[central]\nbootstrap = [{}]\n", servers.join(", "));
         text += SOURCE_HEADERS;
     }

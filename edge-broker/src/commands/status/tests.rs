@@ -152,7 +152,7 @@ fn in_trouble() -> Report {
                 "topic.parked",
                 NOW_MS - 4 * 86_400_000,
                 "recipes: central refuses Write on plant.recipes to edge-north",
-                "grant it, then: edge-broker central retry recipes",
+                "grant it, then: edge-broker uplink retry recipes",
             ),
         ],
         ledger: Ledger {
@@ -223,7 +223,7 @@ central.unreachable   since 09:41 UTC
   fix: check the uplink
 topic.parked   since 17 Nov
        recipes: central refuses Write on plant.recipes to edge-north
-  fix: grant it, then: edge-broker central retry recipes
+  fix: grant it, then: edge-broker uplink retry recipes
 lost 5   dropped 3
   3 of mqtt: QoS 0, shed under load   noticed 2026-11-21T12:53:00.000Z to 2026-11-21T12:53:00.000Z
   5 of mqtt: lost by the disk   noticed 2026-11-21T12:53:00.000Z to 2026-11-21T12:53:00.000Z
