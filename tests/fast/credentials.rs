@@ -96,6 +96,37 @@ fn a_certificate_that_ends_soon_is_an_alarm_and_a_metric_until_it_is_renewed() {
 }
 
 #[test]
+fn a_short_lived_certificate_is_an_alarm_only_in_the_last_quarter_of_its_life() {
+    let (dir, key) = (scratch(), KeyPair::generate().unwrap());
+    let key_file = private(dir.path().join("key"), &key.serialize_pem());
+    // Both certificates last 45 days, a quarter of which is 11.25 days.
+    let sections = |name: &str, days_left: u64| {
+        let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
+        params.not_after = date_time_ymd(1970, 1, 1) + Duration::from_secs(in_days(days_left));
+        params.not_before = params.not_after - 45 * DAY;
+        let pem = params.self_signed(&key).unwrap().pem();
+        let cert_file = private(dir.path().join(name), &pem);
+        let files = format!("cert_file = {cert_file:?}\nkey_file = {key_file:?}\n");
+        let address = reserved_address();
+        let listener = format!("[[mqtt.listener]]\naddress = '{address}'\n{files}");
+        let uplink = mqtt_uplink(name, &format!("[uplink.tls]\n{files}"));
+        (listener + &uplink, address.to_string())
+    };
+    let (early, _) = sections("early", 12);
+    let (late, late_address) = sections("late", 11);
+    let clock = Clocks::showing(&dir.path().join("clock"), wall_ms());
+    let plain = "[[mqtt.listener]]\naddress = '127.0.0.1:0'\n";
+    let setup = Setup::fresh().listeners(plain).config(&early).config(&late);
+    let gateway = setup.clock(&clock).start();
+    assert_eq!(named(&gateway, 1), ["uplink.late.tls.cert_file"]);
+    let status = gateway.status();
+    let alarms = status["alarms"].as_array().unwrap().iter();
+    let alarms = Vec::from_iter(alarms.filter(|it| it["code"] == "mqtt.certificate"));
+    assert_eq!(alarms.len(), 1, "{alarms:?}");
+    assert_contains(alarms[0]["message"].as_str().unwrap(), &late_address);
+}
+
+#[test]
 fn a_token_is_an_alarm_in_the_last_tenth_of_its_life() {
     let dir = scratch();
     let token = format!("SharedAccessSignature sr=hub&sig=c2ln&se={}", in_days(20));

@@ -6,16 +6,14 @@ import { age, bytes, count, counted, stamp, time } from './format.js'
 import { List, Source } from './list.js'
 import { badge, button, capital, empty, facts, prose, section, tabbed, table } from './parts.js'
 
-const MONTH_MS = 30 * 86_400_000
-
 const doors = new Source('view/doors')
 
 /** @param {Rows['view/doors']} door */
-function certificate({ tls, fault, certificate_end_s }) {
+function certificate({ tls, fault, certificate_end_s, certificate_notice_ms }) {
 	if (fault) return [badge('warn', 'Cannot be used'), ' ', fault]
 	if (!tls || !certificate_end_s) return h('span.muted', tls ? 'Yes' : 'No TLS')
 	const [left, day] = [-since(certificate_end_s * 1000), stamp(certificate_end_s * 1000).slice(0, 10)]
-	return left < 0 ? badge('bad', `Expired on ${day}`) : badge(left < MONTH_MS ? 'warn' : 'ok', `Valid until ${day}`)
+	return left < 0 ? badge('bad', `Expired on ${day}`) : badge(left < (certificate_notice_ms ?? 0) ? 'warn' : 'ok', `Valid until ${day}`)
 }
 
 function about() {

@@ -234,7 +234,7 @@ interface Rows {
   }
   'view/routes': { filter: string; topic: string; key: string; ack: string; store_qos0: boolean; priority: string | null }
   'view/consumers': { group: string; members: number; lag: number; topics: Record<string, number> }
-  'view/doors': { door: string; address: string; tls: boolean; certificate_end_s: number | null; fault: string | null }
+  'view/doors': { door: string; address: string; tls: boolean; certificate_end_s: number | null; certificate_notice_ms: number | null; fault: string | null }
   'view/users': {
     name: string
     groups: string[]

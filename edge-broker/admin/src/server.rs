@@ -188,7 +188,7 @@ impl Part for Admin {
         let active = self.state.active.get();
         if let Some(tls) = &active.tls {
             let url = format!("https://{}", active.settings.http);
-            let certificate = (url.as_str(), tls.fault(), tls.not_after());
+            let certificate = (url.as_str(), tls.fault(), tls.expiry());
             let alarm = alarms::of_certificate(certificate, &report.clock, report.time_ms);
             report.alarms.extend(alarm);
         }

@@ -103,8 +103,8 @@ alarms! {
         "The messages of that line do not come in.",
         "Grant the right at the broker, or change the line. It is tried again each minute.";
     UplinkCertificate = "uplink.certificate", Warning, FoundBy("certificate"),
-        "An uplink's client certificate or `ca_file` expires within 30 days, or a token in one \
-         of its files is in the last tenth of its life.",
+        "An uplink's client certificate or `ca_file` expires within 30 days and is in the last \
+         quarter of its life, or a token in one of its files is in the last tenth of its life.",
         "None. Once it has expired, messages wait.",
         "Save a new one in the file that the alarm names.";
     CentralPerhapsTwice = "central.perhaps_twice", Warning, ShownWith("uplink"),
@@ -195,7 +195,8 @@ alarms! {
         "The users and rights that were read last stay in force. After a restart there are none.",
         "Fix the line that the alarm names. The file is reloaded automatically.";
     MqttCertificate = "mqtt.certificate", Warning, FoundBy("certificate"),
-        "A listener's certificate expires within 30 days, or its files cannot be used.",
+        "A listener's certificate expires within 30 days and is in the last quarter of its life, \
+         or its files cannot be used.",
         "TLS clients cannot connect once it has expired.",
         "[Renew it](security.md#certificates).";
     DevicePort = "device.port", Failure, FoundBy("serial"),

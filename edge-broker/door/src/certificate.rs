@@ -54,10 +54,37 @@ pub fn host_names(certificate: &[u8]) -> Vec<String> {
 
 /// The certificate's expiry time, in seconds since 1970.
 pub fn not_after(certificate: &[u8]) -> Option<u64> {
-    let end = *elements(field(certificate, VALIDITY)?.value())?.get(1)?;
-    let since_1970 = match end.tag() {
-        Tag::UtcTime => end.decode_as::<UtcTime>().ok()?.to_unix_duration(),
-        _ => end.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),
+    validity_s(certificate, 1)
+}
+
+/// The longest time before its expiry at which a certificate raises an alarm.
+pub const NOTICE_MS_MAX: i64 = 30 * 86_400_000;
+
+/// When a certificate expires, and how long before that it is overdue for renewal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Expiry {
+    /// The expiry time, in milliseconds since 1970.
+    pub end_ms: i64,
+    /// How long before `end_ms` the alarm is raised.
+    pub notice_ms: i64,
+}
+
+/// Reads a certificate's expiry. The notice is at most a quarter of the certificate's life, because
+/// ACME clients renew when a third is left, and a renewal on time must cause no alarm.
+pub fn expiry(certificate: &[u8]) -> Option<Expiry> {
+    let to_ms = |seconds: u64| seconds.cast_signed().saturating_mul(1000);
+    let end_ms = to_ms(not_after(certificate)?);
+    let start_ms = validity_s(certificate, 0).map_or(0, to_ms);
+    let notice_ms = ((end_ms - start_ms) / 4).clamp(0, NOTICE_MS_MAX);
+    Some(Expiry { end_ms, notice_ms })
+}
+
+/// The start (index 0) or the end (index 1) of the validity, in seconds since 1970.
+fn validity_s(certificate: &[u8], index: usize) -> Option<u64> {
+    let time = *elements(field(certificate, VALIDITY)?.value())?.get(index)?;
+    let since_1970 = match time.tag() {
+        Tag::UtcTime => time.decode_as::<UtcTime>().ok()?.to_unix_duration(),
+        _ => time.decode_as::<GeneralizedTime>().ok()?.to_unix_duration(),
     };
     Some(since_1970.as_secs())
 }

@@ -61,6 +61,8 @@ pub use address::*;
 pub use admission::{Anonymous, ClientCertificate, ClientIdentity, TlsKeys};
 #[doc(hidden)]
 pub use broadcast::Broadcast;
+#[doc(hidden)]
+pub use certificate::{Expiry, NOTICE_MS_MAX, expiry};
 pub use certificate::{common_name, host_names, not_after};
 pub use escape::{Syntax, escape, escape_as, toml_string};
 pub use files::{Stamp, read_secret, replace_file, why_unreadable};

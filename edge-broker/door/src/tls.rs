@@ -27,7 +27,7 @@ use smol::lock::Semaphore;
 
 use self::files::Loaded;
 pub use self::files::TlsFiles;
-use crate::certificate::is_for_host;
+use crate::certificate::{Expiry, is_for_host};
 use crate::{Refused, Stamp, Stream, background};
 
 /// The most handshakes computed concurrently. Below this limit, there is one per core.
@@ -56,6 +56,7 @@ struct Newest {
     /// The last configuration that loaded successfully.
     config: Option<Arc<ServerConfig>>,
     not_after: Option<u64>,
+    expiry: Option<Expiry>,
     /// The names and addresses in the certificate.
     names: Vec<String>,
     /// The files' stamps, for detecting changes.
@@ -72,6 +73,7 @@ impl Tls {
         let newest = Mutex::new(Newest {
             config: None,
             not_after: None,
+            expiry: None,
             names: Vec::new(),
             stamps: Vec::new(),
             fault: None,
@@ -120,6 +122,12 @@ impl Tls {
     /// The end of the certificate's validity, in seconds since 1970.
     pub fn not_after(&self) -> Option<u64> {
         self.newest().not_after
+    }
+
+    /// When the certificate expires, and how long before that it raises an alarm.
+    #[doc(hidden)]
+    pub fn expiry(&self) -> Option<Expiry> {
+        self.newest().expiry
     }
 
     /// The host name that a client must use to reconnect, if the certificate covers that name but
@@ -198,7 +206,9 @@ impl Newest {
             log::info!("{section}: the new certificate is in use");
         }
         self.config = Some(Arc::new(loaded.config));
-        (self.not_after, self.names) = (loaded.not_after, loaded.names);
+        self.not_after = loaded.not_after;
+        self.expiry = loaded.expiry;
+        self.names = loaded.names;
         self.fault = None;
     }
 

@@ -5,13 +5,14 @@
 
 use std::time::UNIX_EPOCH;
 
+use door::Expiry;
 use serde_json::Value;
 use time::{Date, Month};
 
 use crate::token;
 
-/// How long before its expiry a certificate raises an alarm.
-pub const CERTIFICATE_NOTICE_MS: i64 = 30 * 86_400_000;
+/// The longest time before its expiry at which a certificate or a token raises an alarm.
+pub const CERTIFICATE_NOTICE_MS: i64 = door::NOTICE_MS_MAX;
 /// A token raises an alarm in the last tenth of its lifetime. A fixed period would not suit tokens
 /// that are renewed every few hours.
 const TOKEN_NOTICE_DIVISOR: i64 = 10;
@@ -33,28 +34,20 @@ pub struct Credential {
 impl Credential {
     /// Reads a certificate chain, which expires as soon as any of its certificates does.
     pub fn of_chain(key: &'static str, path: &str) -> Option<Credential> {
-        Some(Self::of_certificate(
-            key,
-            path,
-            expiries_s(key, path)?.min()?,
-        ))
+        Some(Self::of_certificate(key, path, expiries(key, path)?.min()?))
     }
 
     /// Reads a CA bundle, which expires once all of its certificates have.
     pub fn of_authorities(key: &'static str, path: &str) -> Option<Credential> {
-        Some(Self::of_certificate(
-            key,
-            path,
-            expiries_s(key, path)?.max()?,
-        ))
+        Some(Self::of_certificate(key, path, expiries(key, path)?.max()?))
     }
 
-    fn of_certificate(key: &'static str, path: &str, end_s: u64) -> Credential {
+    fn of_certificate(key: &'static str, path: &str, expiry: Expiry) -> Credential {
         Credential {
             key,
             path: path.to_owned(),
-            end_ms: end_s.cast_signed().saturating_mul(1000),
-            notice_ms: CERTIFICATE_NOTICE_MS,
+            end_ms: expiry.end_ms,
+            notice_ms: expiry.notice_ms,
         }
     }
 
@@ -75,9 +68,9 @@ impl Credential {
     }
 }
 
-fn expiries_s(key: &str, path: &str) -> Option<impl Iterator<Item = u64>> {
+fn expiries(key: &str, path: &str) -> Option<impl Iterator<Item = Expiry>> {
     let all = (!path.is_empty()).then(|| door::certificates(path, key))?;
-    Some(all.ok()?.into_iter().filter_map(|it| door::not_after(&it)))
+    Some(all.ok()?.into_iter().filter_map(|it| door::expiry(&it)))
 }
 
 /// Extracts the expiry time of a JSON Web Token, a shared access signature or temporary AWS

@@ -39,7 +39,7 @@ const AT_THE_PLANT: [Fault; 7] = [
     [
         "warn",
         "certificate",
-        "within 30 days",
+        "expires soon",
         "mqtt.certificate",
         "the certificate expires on",
     ],

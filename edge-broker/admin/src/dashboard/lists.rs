@@ -249,6 +249,7 @@ pub fn doors(app: &App, report: &Report, http_tls: Option<&Arc<Tls>>) -> Value {
             "address": address,
             "tls": tls.is_some(),
             "certificate_end_s": tls.and_then(|tls| tls.not_after()),
+            "certificate_notice_ms": tls.and_then(|tls| tls.expiry()).map(|it| it.notice_ms),
             "fault": tls.and_then(|tls| tls.fault()),
         })
     };

@@ -117,7 +117,7 @@ fn check_certificate(url: &str, tls: Option<&Arc<Tls>>, report: &mut Report) {
         end_ms: end_s.cast_signed().saturating_mul(1000),
     };
     report.certificates.extend(tls.not_after().map(entry));
-    let certificate = (url, tls.fault(), tls.not_after());
+    let certificate = (url, tls.fault(), tls.expiry());
     let alarm = alarms::of_certificate(certificate, &report.clock, report.time_ms);
     report.alarms.extend(alarm);
 }

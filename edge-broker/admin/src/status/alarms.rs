@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use alarm_codes::AlarmCode;
+use door::Expiry;
 use edge_site::{Memory, Pressure};
 use host::table::counted;
 use host::units::{show_bytes, show_count, show_day, show_time};
-use uplink::CERTIFICATE_NOTICE_MS;
 
 use crate::report::{Alarm, Clock, Report};
 
@@ -32,21 +32,19 @@ pub fn of_site(alarm: &edge_site::Alarm) -> Alarm {
     Alarm::new(alarm.code, alarm.since_ms, &*alarm.message, &*alarm.fix)
 }
 
-/// A listener's URL, any problem with its certificate files, and the certificate's expiry in Unix
-/// seconds.
-pub type Certificate<'d> = (&'d str, Option<String>, Option<u64>);
+/// A listener's URL, any problem with its certificate files, and the certificate's expiry.
+pub type Certificate<'d> = (&'d str, Option<String>, Option<Expiry>);
 
-/// The alarm for a certificate that cannot be used, or that expires within a month.
+/// The alarm for a certificate that cannot be used, or that expires soon.
 pub fn of_certificate(certificate: Certificate<'_>, clock: &Clock, now_ms: i64) -> Option<Alarm> {
-    let (url, fault, not_after) = certificate;
-    let end_ms = not_after.map_or(i64::MAX, |end_s| end_s.cast_signed().saturating_mul(1000));
+    let (url, fault, expiry) = certificate;
+    let overdue = expiry.filter(|it| clock.trusted && it.end_ms - it.notice_ms < now_ms);
     let message = match fault {
         Some(fault) => format!("{url}: {fault}"),
-        None if clock.trusted && end_ms < now_ms + CERTIFICATE_NOTICE_MS => {
-            let day = show_day(end_ms);
+        None => {
+            let day = show_day(overdue?.end_ms);
             format!("{url}: the certificate expires on {day}, and clients will then refuse it")
         }
-        None => return None,
     };
     let fix = "renew it: edge-broker certificate, or with the program that made it; no restart is \
                needed";
@@ -174,8 +172,11 @@ mod tests {
                 trusted,
                 ..Clock::default()
             };
-            let end_s = (days * 86_400).cast_unsigned();
-            let certificate = ("mqtts://[::]:8883", fault.map(String::from), Some(end_s));
+            let expiry = Expiry {
+                end_ms: days * 86_400_000,
+                notice_ms: door::NOTICE_MS_MAX,
+            };
+            let certificate = ("mqtts://[::]:8883", fault.map(String::from), Some(expiry));
             let now_ms = 1000 * 86_400_000;
             of_certificate(certificate, &clock, now_ms).map(|alarm| alarm.message)
         };

@@ -13,10 +13,6 @@ use crate::subject::{Listener, Settings, Subject};
 
 const CHECK: &str = "certificate";
 
-/// A certificate that expires within this time causes a warning. The gateway's alarm has the same
-/// threshold.
-const EXPIRY_WARNING_MS: i64 = 30 * 86_400_000;
-
 /// A certificate in use.
 #[derive(Default)]
 struct Certificate {
@@ -24,6 +20,8 @@ struct Certificate {
     key: String,
     path: String,
     expiry_ms: i64,
+    /// How long before its expiry the certificate causes a warning, and the gateway's alarm.
+    notice_ms: i64,
     names: Vec<String>,
     /// The listener that presents the certificate.
     listener: Option<Listener>,
@@ -59,10 +57,10 @@ fn expiry_matters(key: &str) -> bool {
 
 fn read(key: &str, path: &str, subject: &Subject, settings: &Settings) -> Option<Certificate> {
     let all = expiry_matters(key).then(|| door::certificates(path, key).ok())??;
-    let ends = all.iter().filter_map(|one| door::not_after(one));
+    let ends = all.iter().filter_map(|one| door::expiry(one));
     let section = key.strip_suffix(".cert_file");
     // A chain fails as soon as any of its certificates expires, and a CA bundle only when all have.
-    let end_s = if section.is_some() {
+    let expiry = if section.is_some() {
         ends.min()
     } else {
         ends.max()
@@ -75,7 +73,8 @@ fn read(key: &str, path: &str, subject: &Subject, settings: &Settings) -> Option
     Some(Certificate {
         key: key.to_owned(),
         path: path.to_owned(),
-        expiry_ms: end_s.cast_signed().saturating_mul(1000),
+        expiry_ms: expiry.end_ms,
+        notice_ms: expiry.notice_ms,
         names: door::host_names(all.first()?),
         listener: listener.filter(|_| !is_uplink_key(key)).cloned(),
         renewal: is_generated.then(|| subject.command(&format!("certificate --out {folder}"))),
@@ -90,7 +89,7 @@ fn judge(certificate: &Certificate, now_ms: i64, own_addresses: &[IpAddr]) -> Li
     );
     let (mut outcome, end) = match left_ms {
         ..0 => (Outcome::Fail, format!("expired on {day}")),
-        0..EXPIRY_WARNING_MS => (Outcome::Warn, format!("expires on {day}, within 30 days")),
+        _ if left_ms < certificate.notice_ms => (Outcome::Warn, format!("expires soon, on {day}")),
         _ => (Outcome::Ok, format!("is valid until {day}")),
     };
     let mut detail = format!("{key} {end}");
@@ -154,6 +153,7 @@ mod tests {
     fn line(days: i64, names: &str, address: &str, advertised: &str) -> Line {
         let certificate = Certificate {
             expiry_ms: days * 86_400_000,
+            notice_ms: door::NOTICE_MS_MAX,
             names: names.split_whitespace().map(String::from).collect(),
             listener: Some(Listener {
                 address: address.into(),

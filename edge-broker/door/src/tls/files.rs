@@ -6,7 +6,7 @@ use rustls::ServerConfig;
 use rustls::crypto::ring::Ticketer;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 
-use crate::certificate::{not_after, server_names};
+use crate::certificate::{Expiry, expiry, not_after, server_names};
 use crate::pki::{self, Identity, TlsVersion, Trust};
 use crate::{Stamp, certificates, ciphers};
 
@@ -42,6 +42,7 @@ pub struct TlsFiles {
 pub(super) struct Loaded {
     pub config: ServerConfig,
     pub not_after: Option<u64>,
+    pub expiry: Option<Expiry>,
     pub names: Vec<String>,
 }
 
@@ -79,6 +80,7 @@ impl TlsFiles {
         issuers.extend(trust.iter().flat_map(Trust::certificates).cloned());
         identity.complete(&issuers);
         let not_after = not_after(identity.certificate());
+        let expiry = expiry(identity.certificate());
         let names = server_names(identity.certificate(), true);
         let failed = || {
             vec![(
@@ -89,6 +91,7 @@ impl TlsFiles {
         Ok(Loaded {
             config: self.config(identity, trust).ok_or_else(failed)?,
             not_after,
+            expiry,
             names,
         })
     }
