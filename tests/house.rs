@@ -168,7 +168,7 @@ const BANNED_IN_CORES: [(&str, &str); 10] = [
     ("Uuid::new_v4", "take the id as an argument"),
 ];
 
-/// A dependency and the only place that names it (design: each behind one module).
+/// A dependency and the only place that names it.
 const ONLY_IN: [(&str, &str); 10] = [
     ("sqlparser::", "edge-broker/rules/src/expr/sql"),
     ("sled::", "edge-broker/log/src/sled_disk"),
