@@ -116,6 +116,12 @@ settings::settings! {
              the log is full. After this time, or as soon as there is room again, it closes the \
              connection, which makes the client send the message again. A will also waits this \
              long for room.";
+        #[serde(with = "settings::text")]
+        when_disk_fails: WhenDiskFails = WhenDiskFails::Wait, Choice(WhenDiskFails::NAMES),
+            "What a single gateway does while its disk is full, read-only or failing. With \
+             \"wait\", it acknowledges no message. With \"deliver\", it acknowledges QoS 1 \
+             messages and delivers them to the connected subscribers without storing them. Rules \
+             pause in both cases.";
         will_after_s: u64 = 30, Int(1, 86_400),
             "If a gateway of the site has been silent for this long, the leader publishes the \
              wills of that gateway's clients. It leaves out the clients that have reconnected to \
@@ -228,6 +234,17 @@ settings::choice! {
         Refuse = "refuse",
         /// The request is acknowledged but has no effect.
         Ignore = "ignore",
+    }
+}
+
+settings::choice! {
+    /// Treatment of QoS 1 messages and subscriptions while the disk takes nothing.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum WhenDiskFails {
+        /// Nothing is acknowledged until it is stored.
+        Wait = "wait",
+        /// They are acknowledged, and take effect from memory.
+        Deliver = "deliver",
     }
 }
 

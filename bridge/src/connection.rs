@@ -31,6 +31,7 @@ mod takeover;
 mod throttle;
 mod timers;
 mod unsubscribe;
+mod without_disk;
 
 use std::collections::VecDeque;
 use std::io;
@@ -519,9 +520,12 @@ impl<S: Transport> Connection<S> {
         if publish.qos == QoS::AtMostOnce {
             self.qos0_bytes += ENTRY_BYTES + publish.bytes();
         }
+        let skips_disk = hub.disk.is_skipped() && self.skips_disk(&publish);
         let mut turn = None;
         if publish.qos > QoS::AtMostOnce {
-            turn = hub.sequencer.turn_after(&publish.topic);
+            if !skips_disk {
+                turn = hub.sequencer.turn_after(&publish.topic);
+            }
         } else if publish.retain && !is_unstored {
             // A retained message is delivered when it enters the retained index.
         } else if hub.site.memory().pressure() >= Pressure::ShedQos0 {
@@ -535,6 +539,9 @@ impl<S: Transport> Connection<S> {
             return Ok(true);
         } else if let Some(relief) = hub.sequencer.deliver(&publish, client_id) {
             self.blocked.subscriber = Some(Box::pin(relief.wait()));
+        }
+        if skips_disk {
+            return self.take_without_disk(now_ms, &publish);
         }
         if turn.is_none()
             && !is_large(&publish)
@@ -633,10 +640,7 @@ impl<S: Transport> Connection<S> {
 
     fn poll_tickets(&mut self, cx: &mut Context, now_ms: u64) -> Polled {
         let mut progress = false;
-        while let Some(first) = self.in_flight.front_mut() {
-            let Poll::Ready(outcome) = Pin::new(&mut first.ticket).poll(cx) else {
-                break;
-            };
+        while let Poll::Ready(outcome) = self.poll_first_ticket(cx) {
             progress = true;
             if let Some(InFlightAppend { sent, .. }) = self.in_flight.pop_front() {
                 self.in_flight_bytes -= sent.bytes;
@@ -663,10 +667,16 @@ impl<S: Transport> Connection<S> {
         sent: &Sent,
         mut outcome: Outcome,
     ) -> Result<(), Close> {
+        let answered = match &outcome {
+            Err(refused) if refused.is_from_disk() => {
+                self.handle_disk_refusal(now_ms, sent, refused)
+            }
+            _ => Ok(()),
+        };
         self.settle_qos0(sent, &outcome);
         refuse_together(&mut outcome, sent.retained);
         let Some(append) = sent.append else {
-            return Ok(());
+            return answered;
         };
         self.answered_ms = now_ms;
         let first_refused = match &outcome {
@@ -685,11 +695,12 @@ impl<S: Transport> Connection<S> {
         let released = (before - self.protocol.in_line()) as u64;
         let counters = &self.hub.monitor.counters;
         if is_refused {
-            counters.refused.add(released);
+            let unstored = sent.spares.len() as u64;
+            counters.refused.add(released.saturating_sub(unstored));
         } else if released > 0 {
             counters.add_acked(released, sent.since.elapsed().as_micros() as u64);
         }
-        close.map_or(Ok(()), Err)
+        close.map_or(answered, Err)
     }
 }
 

@@ -13,6 +13,7 @@
 //! spool           messages that wait for the log, for subscribers at this gateway
 //! expiry          the clock by which messages expire
 //! sys             metrics as messages, under $SYS
+//! disk            whether the disk takes nothing
 //! monitor         counters, and throttling of log messages
 //! ```
 //!
@@ -29,6 +30,7 @@ use routes::{Routes, RuleTriggers};
 use smol::lock::Semaphore;
 
 use crate::config::BridgeConfig;
+use crate::disk::DiskState;
 use crate::message::expiry::Expiry;
 use crate::metrics::{BridgeStats, Monitor};
 use crate::presence::{Policy, Presence};
@@ -54,6 +56,7 @@ pub(crate) struct Hub {
     pub(crate) config: Live<BridgeConfig>,
     pub(crate) accounts: Arc<Accounts>,
     pub(crate) monitor: Arc<Monitor>,
+    pub(crate) disk: DiskState,
     pub(crate) expiry: Expiry,
     pub(crate) router: Arc<Router>,
     pub(crate) clients: Arc<Clients>,
@@ -118,6 +121,7 @@ impl Hub {
         let hub = Hub {
             presence: Arc::new(Presence::new(monitor.clone())),
             submit: Arc::new(Submit(site.clone())).into(),
+            disk: DiskState::new(site.clone(), &config.mqtt),
             site,
             accounts: config.accounts.clone(),
             config: Live::new(config),
@@ -161,6 +165,7 @@ impl Hub {
         self.clients.set_count_max(mqtt.connections_max);
         self.retained.set_bytes_max(mqtt.retained_index_bytes_max);
         self.sessions.limits.set(mqtt);
+        self.disk.configure(mqtt);
         self.set_presence(&config);
         self.config.set(config);
         self.clients.notify_changed();

@@ -20,6 +20,7 @@ mod codec;
 mod config;
 mod connection;
 mod delivery;
+mod disk;
 mod error;
 mod hub;
 mod listener;
@@ -56,7 +57,7 @@ use smol::channel::{Receiver, Sender};
 use smol::future::Boxed;
 
 pub use admin::{ClientOrder, Concerned, Listed, StoredMessage, TakenOver};
-pub use config::{BridgeConfig, ListenerConfig, MqttConfig, NotPermitted};
+pub use config::{BridgeConfig, ListenerConfig, MqttConfig, NotPermitted, WhenDiskFails};
 pub use door::Anonymous;
 pub use error::StartError;
 pub use listener::ClientDoor;
@@ -225,6 +226,14 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
         hub.spawn(
             "counting of waiting messages",
             scan_backlogs(clone_hub(), committed),
+        ),
+        hub.spawn(
+            "watch over the disk",
+            publish::without_disk::watch_disk(clone_hub()),
+        ),
+        hub.spawn(
+            "late writes of retained messages",
+            publish::without_disk::write_retained(clone_hub()),
         ),
         hub.spawn("moves of sessions", cluster::follow(clone_hub())),
         hub.spawn("check of sessions", cluster::reconcile(clone_hub())),
@@ -499,6 +508,13 @@ impl Bridge {
     /// Returns the limiting setting if the index of retained messages is full.
     pub fn retained_full_by(&self) -> Option<&'static str> {
         self.hub.retained.limiting_setting()
+    }
+
+    /// What the MQTT door does while the disk takes nothing, or `None` in a site, where it waits.
+    #[doc(hidden)]
+    pub fn when_disk_fails(&self) -> Option<WhenDiskFails> {
+        let is_single = !self.hub.sessions.are_shared();
+        is_single.then(|| self.hub.config.get().mqtt.when_disk_fails)
     }
 
     /// The payload that is retained for an MQTT topic.

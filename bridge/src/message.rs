@@ -403,6 +403,11 @@ impl<'r> MqttRecord<'r> {
         (view.kind() == Kind::Published).then(|| MqttRecord::of(view))?
     }
 
+    /// The timestamp of the record.
+    pub(crate) fn stored_ms(&self) -> i64 {
+        self.record.timestamp_ms
+    }
+
     /// Returns `None` if the record has no MQTT topic, or has a string that MQTT cannot encode and
     /// that would corrupt a subscriber's stream.
     pub(crate) fn of(view: View<'r>) -> Option<MqttRecord<'r>> {

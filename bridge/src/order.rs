@@ -20,7 +20,7 @@ mod held;
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 pub(crate) use self::frames::AppendFrames;
 pub(crate) use self::held::{Held, Next, Waiting};
@@ -35,6 +35,8 @@ pub(crate) struct TopicOrder {
     slots: Box<[SlotState]>,
     /// All appends up to this number are in the subscribers' mailboxes, or readable from the spool.
     delivered: AtomicU64,
+    /// How many [`AppendNumber`]s there have been.
+    handles: AtomicU64,
 }
 
 /// Messages at QoS 1 and 2 of a topic that are in flight.
@@ -65,6 +67,7 @@ impl Default for TopicOrder {
             hasher: RandomState::new(),
             slots: (0..SLOTS).map(|_| SlotState::default()).collect(),
             delivered: AtomicU64::new(0),
+            handles: AtomicU64::new(0),
         }
     }
 }
@@ -115,15 +118,72 @@ pub(crate) struct OrderGuard {
 
 /// A shared handle to the number of an append, which is unknown until the site accepts the append.
 #[derive(Clone, Debug)]
-pub(crate) struct AppendNumber(Arc<AtomicU64>);
+pub(crate) struct AppendNumber(Arc<SharedAppend>);
+
+#[derive(Debug)]
+struct SharedAppend {
+    number: AtomicU64,
+    order: u64,
+    is_unwritten: AtomicBool,
+    is_memory_only: bool,
+}
+
+/// Where the retained messages of an [`AppendNumber`] are kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Storage {
+    /// In the log.
+    Appended,
+    /// In memory until the disk takes them.
+    Unwritten,
+    /// In memory, because their route has `retain_in_memory`.
+    MemoryOnly,
+}
 
 impl AppendNumber {
     const UNKNOWN: u64 = u64::MAX;
     /// The append was abandoned or refused. This value sorts before all real numbers.
     const NONE: u64 = 0;
 
+    fn new(order: &TopicOrder, number: u64, storage: Storage) -> AppendNumber {
+        AppendNumber(Arc::new(SharedAppend {
+            number: AtomicU64::new(number),
+            order: order.handles.fetch_add(1, Ordering::Relaxed),
+            is_unwritten: AtomicBool::new(storage == Storage::Unwritten),
+            is_memory_only: storage == Storage::MemoryOnly,
+        }))
+    }
+
+    /// Gives a retained message that is in no append its place among those that are.
+    pub(crate) fn outside(order: &TopicOrder, storage: Storage) -> AppendNumber {
+        AppendNumber::new(order, AppendNumber::NONE, storage)
+    }
+
     fn get(&self) -> u64 {
-        self.0.load(Ordering::Acquire)
+        self.0.number.load(Ordering::Acquire)
+    }
+
+    /// A number that is higher for later publishes. Unlike that of the append, it is known at once
+    /// and outlasts a refusal.
+    pub(crate) fn order(&self) -> u64 {
+        self.0.order
+    }
+
+    pub(crate) fn storage(&self) -> Storage {
+        match self.0.is_unwritten.load(Ordering::Acquire) {
+            true => Storage::Unwritten,
+            false if self.0.is_memory_only => Storage::MemoryOnly,
+            false => Storage::Appended,
+        }
+    }
+
+    /// Records that the disk has refused the append.
+    pub(crate) fn set_unwritten(&self) {
+        self.0.is_unwritten.store(true, Ordering::Release);
+    }
+
+    /// Whether the append is no later than append `last`, and is not known to be refused.
+    pub(crate) fn is_stored_by(&self, last: u64) -> bool {
+        (1..=last).contains(&self.get())
     }
 
     /// Whether the append is no later than append `last`, or was abandoned or refused.
@@ -146,14 +206,19 @@ impl OrderGuard {
 
     /// Returns a handle to the number that the append will get.
     pub(crate) fn number(&mut self) -> AppendNumber {
-        let share = || AppendNumber(Arc::new(AtomicU64::new(*self.number.get_mut())));
+        let share = || AppendNumber::new(&self.order, *self.number.get_mut(), Storage::Appended);
         self.shared.get_or_insert_with(share).clone()
+    }
+
+    /// The handle that `number` has returned, if the append has a retained message.
+    pub(crate) fn shared_number(&self) -> Option<&AppendNumber> {
+        self.shared.as_ref()
     }
 
     fn set_number(&self, number: u64) {
         self.number.store(number, Ordering::Relaxed);
         if let Some(shared) = &self.shared {
-            shared.0.store(number, Ordering::Release);
+            shared.0.number.store(number, Ordering::Release);
         }
     }
 

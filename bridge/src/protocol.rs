@@ -91,7 +91,7 @@ pub(crate) struct Protocol {
     last_packet_ms: u64,
     /// Since when a refused MQTT 3 publish has been left unacknowledged for lack of capacity.
     held_since_ms: Option<u64>,
-    /// When to check whether the disk has space again for that publish.
+    /// When to check whether the disk has space again for that publish, or for a subscription.
     space_check_at_ms: Option<u64>,
     /// Whether a publish went unacknowledged. Later ones are then not acknowledged either, so that
     /// the client resends them in order.

@@ -11,6 +11,7 @@ pub(crate) mod numbered;
 pub(crate) mod presence;
 mod rule;
 pub(crate) mod unstored;
+pub(crate) mod without_disk;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,9 +28,9 @@ use crate::codec::packet::{Publish, QoS, Will};
 use crate::codec::topic::level_count;
 use crate::hub::Hub;
 use crate::message::{AsRecord, name};
-use crate::order::OrderGuard;
+use crate::order::{AppendNumber, OrderGuard, Storage};
 use crate::protocol::{RIGHTS, TOPIC_LEVELS_MAX};
-use crate::retained::{Digest, level_of};
+use crate::retained::{Digest, Retained, level_of};
 use crate::router::cause_of;
 
 /// The approximate extra size of a retained record compared with the message's own record.
@@ -106,14 +107,25 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
     if is_qos_0 && !publish.retain {
         hub.sequencer.deliver(&publish, client_id);
     }
+    if without_disk::applies(hub, &publish.topic, client_id) {
+        if !is_qos_0 || publish.retain {
+            without_disk::deliver(hub, &publish, client_id);
+        }
+        return without_disk::count(hub, &publish, client_id);
+    }
     let timeout_s = hub.config.get().mqtt.hold_s_max.max(1);
     let submit = submit(hub, &publish, client_id, audience, &mut is_indexed);
     let submitted = within(Duration::from_secs(timeout_s), submit).await;
     if is_qos_0 && publish.retain && !is_indexed {
-        hub.sequencer.deliver(&publish, client_id);
+        let by_disk = matches!(&submitted, Some(Err(error)) if is_from_disk(error));
+        without_disk::deliver_unappended(hub, &publish, client_id, by_disk);
     }
     let error = match submitted {
-        Some(Ok(submitted)) => submitted.stored().await.err(),
+        Some(Ok(submitted)) => store_will(hub, &publish, client_id, submitted).await.err(),
+        Some(Err(error)) if !is_qos_0 && goes_on(hub, &publish, client_id, &error) => {
+            without_disk::deliver(hub, &publish, client_id);
+            return without_disk::count(hub, &publish, client_id);
+        }
         Some(Err(error)) => Some(error),
         None => {
             hub.monitor.count_limit("mqtt.hold_s_max", 1);
@@ -134,6 +146,42 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
         };
         count_lost_will(hub, &publish, client_id, cause, &error.to_string());
     }
+}
+
+/// Waits until a will is stored, or has been delivered without the disk.
+async fn store_will(
+    hub: &Hub,
+    will: &Publish,
+    client_id: &Bytes,
+    submitted: Submitted,
+) -> Result<(), TopicError> {
+    if will.qos == QoS::AtMostOnce || !hub.disk.may_go_on() {
+        return submitted.stored().await.map(drop);
+    }
+    let stored_ms = submitted.stored_ms;
+    let place = AppendNumber::outside(&hub.sequencer.order, Storage::Unwritten);
+    let given_up = async {
+        without_disk::until_it_applies(hub, &will.topic, client_id).await;
+        Err(TopicError::Refused(Refused::ReadOnly))
+    };
+    match smol::future::or(submitted.stored(), given_up).await {
+        Err(error) if goes_on(hub, will, client_id, &error) => {
+            let retained = will.retain.then_some(place);
+            without_disk::deliver_refused(hub, will, client_id, stored_ms, retained);
+            Ok(())
+        }
+        outcome => outcome.map(drop),
+    }
+}
+
+/// Whether the disk is the cause of an error.
+pub(crate) fn is_from_disk(error: &TopicError) -> bool {
+    matches!(error, TopicError::Refused(refused) if refused.is_from_disk())
+}
+
+/// Whether a will goes on without the disk after this error.
+fn goes_on(hub: &Hub, will: &Publish, client_id: &Bytes, error: &TopicError) -> bool {
+    is_from_disk(error) && (hub.disk).may_skip_topic(&hub.router.routes(), &will.topic, client_id)
 }
 
 fn count_lost_will(hub: &Hub, will: &Publish, client_id: &Bytes, cause: LossCause, what: &str) {
@@ -253,6 +301,8 @@ pub(crate) async fn submit(
         topic: target.topic,
         partition: target.partition.partition,
         level,
+        stored_ms: now_ms,
+        retained: hub.retained.clone(),
         appends,
     })
 }
@@ -274,6 +324,9 @@ pub(crate) struct Submitted {
     partition: u32,
     /// The ack level that the message must reach before it is acknowledged.
     pub(crate) level: AckLevel,
+    /// The timestamp of the message's record.
+    stored_ms: i64,
+    retained: Arc<Retained>,
     /// The last append holds the message's record. A large retained record has its own append
     /// before it.
     appends: Vec<(Ticket, OrderGuard)>,
@@ -285,7 +338,10 @@ impl Submitted {
         let mut outcome = Err(Refused::Unknown);
         for (ticket, guard) in self.appends {
             outcome = ticket.await;
-            if outcome.is_err() {
+            if let Err(refused) = &outcome {
+                if let Some(append) = guard.shared_number().filter(|_| refused.is_from_disk()) {
+                    self.retained.keep_refused(append);
+                }
                 guard.refused();
                 break;
             }

@@ -17,7 +17,7 @@ use crate::codec::packet::{Publish, QoS};
 use crate::message::{Message, unpinned};
 use crate::metrics::Monitor;
 use crate::order::{
-    AppendNumber, Held, Next, ORDER_TIMEOUT_MS, OrderGuard, TopicOrder, TopicSlot, Waiting,
+    AppendNumber, Held, Next, ORDER_TIMEOUT_MS, OrderGuard, Storage, TopicOrder, TopicSlot, Waiting,
 };
 use crate::qos0::relay::Relay;
 use crate::retained::{Moment, Retained};
@@ -120,13 +120,26 @@ impl Sequencer {
         }
     }
 
-    fn deliver_in_turn(
+    /// Delivers a message from memory as soon as its topic's order allows. With `retained`, it
+    /// becomes the topic's retained message at that moment.
+    pub(crate) fn deliver_in_turn(
         &self,
         message: Arc<Message>,
         retained: Option<AppendNumber>,
     ) -> Option<PauseEnd> {
         let topic = message.publish.topic.clone();
         self.proceed_or_hold(topic, Next::Message { message, retained })
+    }
+
+    /// Like `deliver_in_turn`, for a message that those held for its topic are waiting for.
+    pub(crate) fn deliver_at_once(&self, message: Arc<Message>, retained: Option<AppendNumber>) {
+        let topic = message.publish.topic.clone();
+        self.proceed(Waiting {
+            slot: self.order.slot(&topic),
+            topic,
+            since_ms: 0,
+            next: Next::Message { message, retained },
+        });
     }
 
     /// Queues a QoS 1 or 2 publish after any held QoS 0 message of its topic. Returns a channel
@@ -176,7 +189,7 @@ impl Sequencer {
     }
 
     /// Whether the dispatcher is about to deliver some committed frames.
-    fn is_delivery_behind(&self) -> bool {
+    pub(crate) fn is_delivery_behind(&self) -> bool {
         self.delivered.load(Ordering::Acquire) < self.site.deliverable_index()
     }
 
@@ -209,13 +222,19 @@ impl Sequencer {
         match waiting.next {
             Next::Message { message, retained } => {
                 let last = self.order.last_append(waiting.slot);
-                self.relay
-                    .forward(&message.publish, &message.client_id, last);
+                match retained.as_ref().map(AppendNumber::storage) {
+                    None | Some(Storage::Appended) => {
+                        self.relay
+                            .forward(&message.publish, &message.client_id, last);
+                    }
+                    // Other gateways cannot get it from the log.
+                    Some(_) => self.relay.send(&message.publish, &message.client_id, last),
+                }
                 let make_visible = |append| self.retained.make_visible(&message, append);
                 let since = retained.map_or(Moment::MAX, make_visible);
                 let client_id = message.client_id.clone();
                 self.subscriptions
-                    .deliver_live(&waiting.topic, &client_id, since, || message)
+                    .deliver_live(&waiting.topic, &client_id, since, || at_qos_0(message))
             }
             Next::Unstored(it) => {
                 self.relay.send(
@@ -275,4 +294,12 @@ impl Sequencer {
         }
         self.count.store(held.len(), Ordering::Release);
     }
+}
+
+/// A message from memory cannot be sent again, so its subscribers get it at QoS 0.
+fn at_qos_0(mut message: Arc<Message>) -> Arc<Message> {
+    if message.publish.qos > QoS::AtMostOnce {
+        Arc::make_mut(&mut message).publish.qos = QoS::AtMostOnce;
+    }
+    message
 }

@@ -18,6 +18,7 @@
 //! client waits for it.
 
 mod capacity;
+mod in_memory;
 mod index;
 mod listing;
 mod lookup;
@@ -45,9 +46,8 @@ pub(crate) use self::listing::PAGE;
 pub use self::listing::{RetainedContent, RetainedInfo};
 pub(crate) use self::record::{RetainedRecord, level_of, refuse_together};
 use crate::message::expiry::Expiry;
-use crate::message::{Message, MqttRecord, STAMP};
+use crate::message::{MqttRecord, STAMP};
 use crate::metrics::Monitor;
-use crate::order::AppendNumber;
 use crate::spool::Spool;
 
 type Channel = (Sender<()>, Receiver<()>);
@@ -147,6 +147,8 @@ impl Retained {
         }
         found.iter().for_each(|one| index.apply(one, frame.index));
         index.log_spooled(proposal, &found);
+        let is_own = frame.last_append > 0 || frame.gateway == self.site.store_id();
+        index.settle_values(&found, is_own.then_some(frame.last_append));
         index.pass(frame.index, frame.last_append);
         if !found.is_empty() {
             self.charge(&index);
@@ -220,14 +222,6 @@ impl Retained {
     pub(crate) async fn await_committed(&self) {
         self.caught_up(Moment::after(self.site.committed_index()))
             .await;
-    }
-
-    /// Makes a retained QoS 0 message visible before it is stored. Subscriptions made before the
-    /// returned moment get it live, and later ones get it from the index.
-    pub(crate) fn make_visible(&self, message: &Arc<Message>, append: AppendNumber) -> Moment {
-        // Read the committed frame under the index lock, so that moments are monotonic.
-        let mut index = self.index();
-        index.make_visible(self.site.committed_index(), message, append)
     }
 }
 

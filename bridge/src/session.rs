@@ -239,14 +239,28 @@ impl SessionStore {
         self.attach(&mailbox, Some(&session));
         // The client has reconnected in time, so its delayed will is discarded.
         session.take_will();
+        // A client that is told of no session subscribes again. It also reuses its packet ids, so
+        // its unfinished QoS 2 messages come first.
+        let must_subscribe =
+            session.marks.is_empty() && std::mem::take(&mut session.lacks_subscriptions);
         let opened = Opened {
             session,
-            is_present: true,
+            is_present: !must_subscribe,
         };
         Found {
             opened,
             mailbox,
             will: None,
+        }
+    }
+
+    /// Ends a session in the log if the disk has refused all its subscriptions, so that its client
+    /// subscribes again after a restart, too.
+    pub(crate) fn note_if_void(&self, session: &Session) {
+        let is_empty = session.filters().len() == 0 && session.marks.is_empty();
+        if session.lacks_subscriptions && is_empty && !self.are_shared() {
+            let client = string(&session.client_id);
+            self.site.note_client(&client, ClientChange::Ended);
         }
     }
 

@@ -5,6 +5,7 @@
 //!
 //! Lock order: the subscriptions, then the index of retained messages or one mailbox.
 
+mod early;
 mod listing;
 pub(crate) mod mailbox;
 mod missed;
@@ -22,6 +23,7 @@ use door::Trie;
 use edge_site::heap::slot_bytes;
 use edge_site::{Held, LogPosition, Site};
 
+use self::early::DeliveredEarly;
 pub use self::listing::SubscriptionInfo;
 use self::mailbox::{Mailbox, PauseEnd, PushOutcome, Source};
 pub(crate) use self::missed::StaleRetained;
@@ -42,6 +44,7 @@ pub(crate) struct Subscriptions {
     router: Arc<Router>,
     spool: Arc<Spool>,
     tree: RwLock<Tree>,
+    pub(crate) delivered_early: DeliveredEarly,
     /// Incremented on every change, so that data derived from the subscriptions can be cached.
     version: AtomicU64,
     /// The frame that the live dispatcher is delivering. Sessions that are catching up compare
@@ -109,6 +112,7 @@ impl Subscriptions {
             router,
             spool,
             tree: RwLock::new(tree),
+            delivered_early: DeliveredEarly::default(),
             version: AtomicU64::new(0),
             dispatching: AtomicU64::new(0),
             dispatched: AtomicU64::new(0),
@@ -224,6 +228,22 @@ impl Subscriptions {
             .insert(&filter.filter, mailbox.id, subscriber);
         tree.charge();
         self.version.fetch_add(1, Ordering::Release);
+    }
+
+    /// Whether a session already has this subscription, with the same options.
+    pub(crate) fn has_same(&self, session: u64, subscription: &Subscription) -> bool {
+        if subscription.is_new || subscription.is_shared() {
+            return !subscription.is_new;
+        }
+        let (mut tree, filter) = (self.tree_mut(), &subscription.filter);
+        let Some(old) = tree.subscribers.remove(&filter.filter, session) else {
+            return false;
+        };
+        let is_same = (old.qos, old.no_local) == (filter.qos, filter.no_local)
+            && old.retain_as_published == filter.retain_as_published
+            && old.subscription_id == subscription.subscription_id;
+        tree.subscribers.insert(&filter.filter, session, old);
+        is_same
     }
 
     /// Removes subscriptions of a session. Returns each removed filter with its beginning.
@@ -396,6 +416,9 @@ impl Subscriptions {
     ) -> Vec<Receiver> {
         // A record written through another door may not have a valid MQTT topic.
         if std::str::from_utf8(&record.topic).is_err() || check_name(&record.topic).is_err() {
+            return Vec::new();
+        }
+        if self.delivered_early.has(frame, record) {
             return Vec::new();
         }
         let overtaken_in = self.spool.overtaken_in(&record.topic, record.proposal);

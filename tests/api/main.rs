@@ -23,7 +23,12 @@ const RELEASED: [&str; 6] = [
 ];
 
 /// The public items that users need and that the last release lacks. Each has to stay for good.
-const ADDITIONS: &[&str] = &["bridge::upstream::OutConfig::age_s_max"];
+const ADDITIONS: &[&str] = &[
+    "bridge::MqttConfig::when_disk_fails",
+    "bridge::RouteConfig::retain_in_memory",
+    "bridge::WhenDiskFails",
+    "bridge::upstream::OutConfig::age_s_max",
+];
 
 #[test]
 fn no_library_breaks_its_users_or_grows_unnoticed() {

@@ -67,3 +67,42 @@ fn a_burst_of_several_topics_arrives_whole_and_in_order() {
         .send(&packets.collect::<Vec<_>>());
     (0..200).for_each(|it| speaker.expect_message(topic(it), &[it], false));
 }
+
+#[test]
+fn a_snapshot_is_retained_in_memory_and_never_written() {
+    let dir = scratch();
+    let setup = Setup::on(dir.path()).config(&format!("{ROUTE}retain_in_memory = true\n"));
+    let gateway = setup.start();
+    let mut viewer = gateway.subscriber(&Hello::v3("viewer"), "plant/#", 1);
+    let mut camera = gateway.connect(&Hello::v3("camera"));
+    camera.retain_acked("plant/door", b"stored");
+    viewer.expect_message("plant/door", b"stored", false);
+    for (topic, payload) in [
+        ("plant/cleared", "one"),
+        ("plant/cleared", ""),
+        ("plant/door", "two"),
+        ("plant/door", "three"),
+    ] {
+        camera.publish(topic, payload.as_bytes(), 0, true);
+        viewer.expect_message(topic, payload.as_bytes(), false);
+    }
+    camera.publish_acked("flush", b"");
+    let mut late = gateway.subscriber(&Hello::v3("late"), "plant/#", 1);
+    late.expect_message("plant/door", b"three", true);
+    camera.publish("plant/yard", b"four", 0, true);
+    late.expect_message("plant/yard", b"four", false);
+    camera.retain_acked("plant/yard", b"stored");
+    let mut later = gateway.subscriber(&Hello::v3("later"), "plant/yard", 1);
+    later.expect_message("plant/yard", b"stored", true);
+    let mut written = gateway.values("mqtt");
+    written.extend(gateway.values("_retained"));
+    assert!(written.iter().all(|it| it == "stored" || it.is_empty()));
+
+    gateway.stop();
+    let gateway = setup.start();
+    let mut viewer = gateway.subscriber(&Hello::v3("viewer"), "plant/#", 1);
+    viewer.expect_message("plant/yard", b"stored", true);
+    let mut camera = gateway.connect(&Hello::v3("camera"));
+    camera.publish_acked("plant/end", b"end");
+    viewer.expect_message("plant/end", b"end", false);
+}

@@ -13,6 +13,7 @@ mod syscalls;
 mod volatile;
 mod watchdog;
 mod wear;
+mod without_disk;
 
 /// All is well again: the ledger knows of no lost message, and no alarm stands.
 fn lost_nothing(gateway: &test_support::gateway::Gateway) {

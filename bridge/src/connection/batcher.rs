@@ -15,6 +15,7 @@ use edge_site::{
 };
 use routes::RuleInput;
 
+use super::without_disk::Spare;
 use crate::codec::packet::{Publish, QoS};
 use crate::hub::Hub;
 use crate::message::AsRecord;
@@ -49,6 +50,10 @@ pub(super) struct Sent {
     pub(super) marks: Vec<(u16, usize)>,
     /// The records whose routes require an ack level above `disk`.
     pub(super) goal: Option<Box<Goal>>,
+    /// Copies of the QoS 1 publishes that go on if the disk refuses the append.
+    pub(super) spares: Vec<Spare>,
+    /// Whether it has something that may not go on without the disk.
+    pub(super) must_wait: bool,
     pub(super) since: Instant,
 }
 
@@ -62,6 +67,8 @@ impl Sent {
             in_line: None,
             marks: Vec::new(),
             goal: None,
+            spares: Vec::new(),
+            must_wait: false,
             since: Instant::now(),
         }
     }
@@ -303,6 +310,7 @@ impl Batcher {
             Some(retained) if bytes + retained_bytes > FRAME_BYTES_MAX => {
                 let batch = self.new_batch(class, retained_bytes);
                 apart = Some(*batch.sent.append.insert(protocol.open_append()));
+                batch.sent.must_wait = true;
                 batch.push_retained(hub, &client_id, publish, wall_ms, &retained);
                 (self.new_batch(class, bytes), None)
             }
@@ -310,6 +318,12 @@ impl Batcher {
         };
         if batch.request.relaxed {
             batch.offer_to_rules(hub, target, publish, &client_id);
+        }
+        if publish.qos > QoS::AtMostOnce {
+            let may_skip = publish.qos == QoS::AtLeastOnce
+                && apart.is_none()
+                && hub.disk.may_skip(target.ack, class.when_full);
+            batch.keep_spare(may_skip.then_some(publish), wall_ms);
         }
         batch.push(hub, protocol, cached, publish, apart);
         record.push_to(&mut batch.request.items, target.partition, wall_ms);
@@ -339,6 +353,7 @@ impl Batcher {
         };
         let client = String::from_utf8_lossy(protocol.client_id()).into_owned();
         let batch = self.batch(class, 0);
+        batch.sent.must_wait |= !is_subscription;
         let append = batch.number(protocol);
         let changes = changes.into_iter();
         let changes = changes.map(|change| Change::client(None, &client, change));
@@ -476,6 +491,19 @@ impl Batch {
             self.mark(protocol.session(), publish, queued.item);
         }
         protocol.handle_queued(publish.pkid, publish.qos, queued);
+    }
+
+    /// Keeps a copy of the publish whose record will be the next item. `None` stands for a publish
+    /// that may not go on without the disk.
+    fn keep_spare(&mut self, publish: Option<&Publish>, stored_ms: i64) {
+        match publish {
+            Some(publish) => self.sent.spares.push(Spare {
+                publish: publish.unpinned(),
+                item: self.request.items.len(),
+                stored_ms,
+            }),
+            None => self.sent.must_wait = true,
+        }
     }
 
     /// Asks the rules whether a QoS 0 message may wait for other traffic before it is committed.

@@ -18,6 +18,7 @@ use crate::message::Outcome;
 use crate::order::OrderGuard;
 use crate::protocol::Step;
 use crate::publish::large::ensure_target;
+use crate::publish::without_disk;
 use crate::router::{Target, cause_of};
 
 /// The reasons why the next publish cannot be accepted. Several can apply at once, for example when
@@ -162,7 +163,17 @@ impl<S: Transport> Connection<S> {
         let Some(mut waiting) = self.blocked.target.take() else {
             return Ok(false);
         };
-        let Poll::Ready(found) = waiting.found.as_mut().poll(cx) else {
+        let polled = waiting.found.as_mut().poll(cx);
+        if let Poll::Ready(Err(TopicError::Refused(refused))) = &polled {
+            without_disk::note_refusal(&self.hub, refused);
+        }
+        if self.hub.disk.is_skipped() {
+            self.poll_tickets(cx, now_ms)?;
+            if self.skips_disk(&waiting.publish) {
+                return self.take_without_disk(now_ms, &waiting.publish);
+            }
+        }
+        let Poll::Ready(found) = polled else {
             self.blocked.target = Some(waiting);
             return Ok(false);
         };
@@ -189,7 +200,8 @@ impl<S: Transport> Connection<S> {
         if publish.qos == QoS::AtMostOnce {
             let client_id = self.protocol.sender();
             if publish.retain {
-                self.hub.sequencer.deliver(publish, client_id);
+                let by_disk = refused.is_from_disk();
+                without_disk::deliver_unappended(&self.hub, publish, client_id, by_disk);
             }
             let router = &self.hub.router;
             router.lost_one(cause_of(refused), publish, client_id);

@@ -17,8 +17,8 @@ use crate::delivery::catch_up::CatchUp;
 use crate::hub::Hub;
 use crate::message::{Outcome, name};
 use crate::protocol::{Mark, PendingAck, Session};
-use crate::publish::send_will;
-use crate::retained::refuse_together;
+use crate::publish::{send_will, without_disk};
+use crate::retained::{Retained, refuse_together};
 use crate::session::clients::Registered;
 use crate::session::{EndedFilters, Undelivered};
 use crate::subscription::mailbox::Mailbox;
@@ -146,7 +146,8 @@ impl<S> Connection<S> {
             let client_id = self.protocol.client_id();
             // A retained message has not been delivered to subscribers yet either.
             if waiting.publish.retain {
-                self.hub.sequencer.deliver(&waiting.publish, client_id);
+                let by_disk = !self.hub.site.has_space();
+                without_disk::deliver_unappended(&self.hub, &waiting.publish, client_id, by_disk);
             }
             let cause = LossCause::QosZeroOverload;
             let router = &self.hub.router;
@@ -200,7 +201,7 @@ impl Cleanup {
         drop(self.registered);
         let outcomes = async {
             for append in self.in_flight {
-                let _ = append.outcome().await;
+                let _ = append.outcome(&self.hub.retained).await;
             }
         };
         door::within(OUTCOMES_TIMEOUT, outcomes).await;
@@ -225,7 +226,7 @@ impl Cleanup {
                 continue;
             }
             let marks = in_flight.sent.marks.clone();
-            let outcome = persistent.outcome_of(in_flight, until).await;
+            let outcome = persistent.outcome_of(&self.hub, in_flight, until).await;
             persistent.settle_marks(marks, &outcome);
             for (_, pending) in pending_acks {
                 persistent.settle(&self.hub, pending, outcome.is_ok());
@@ -252,12 +253,12 @@ impl PersistentSession {
     /// Waits for the outcome of an append. A fenced session gives up at `until`, so that a stalled
     /// log does not block the next connection. This is safe because the client resends whatever was
     /// not answered, and the leader detects duplicates.
-    async fn outcome_of(&self, append: InFlightAppend, until: Instant) -> Outcome {
+    async fn outcome_of(&self, hub: &Hub, append: InFlightAppend, until: Instant) -> Outcome {
         if !self.session.is_fenced {
-            return append.outcome().await;
+            return append.outcome(&hub.retained).await;
         }
         let left = until.saturating_duration_since(Instant::now());
-        let outcome = door::within(left, append.outcome()).await;
+        let outcome = door::within(left, append.outcome(&hub.retained)).await;
         outcome.unwrap_or(Err(Refused::Unknown))
     }
 
@@ -316,11 +317,16 @@ impl PersistentSession {
 
 impl InFlightAppend {
     /// Waits for the outcome of an append whose connection has ended.
-    async fn outcome(self) -> Outcome {
+    async fn outcome(self, retained: &Retained) -> Outcome {
         let mut outcome = self.ticket.await;
         if let Some(in_line) = self.sent.in_line
             && !outcome.as_ref().is_ok_and(|done| done.refused.is_empty())
         {
+            if let Some(append) = in_line.shared_number()
+                && outcome.as_ref().is_err_and(Refused::is_from_disk)
+            {
+                retained.keep_refused(append);
+            }
             in_line.refused();
         }
         refuse_together(&mut outcome, self.sent.retained);

@@ -12,7 +12,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-use edge_site::{Appended, Refused};
+use edge_site::{AckLevel, Appended, Refused};
 
 use super::timers::SPACE_CHECK_MS;
 use super::{Close, Protocol};
@@ -111,6 +111,30 @@ impl Protocol {
         refused: &Refused,
     ) -> Option<Close> {
         self.answer(now_ms, pkid, qos, answer_of(refused))
+    }
+
+    /// Queues the PUBACK for a publish that was delivered without being stored.
+    pub(crate) fn handle_unstored(&mut self, now_ms: u64, pkid: u16) -> Option<Close> {
+        let answer = unstored(self.wants_positions());
+        self.answer(now_ms, pkid, QoS::AtLeastOnce, answer)
+    }
+
+    /// Records that the publishes with these records of a failed append were delivered. `items` is
+    /// sorted. They are acknowledged with the outcome of the append.
+    pub(crate) fn handle_unstored_items(&mut self, append: u64, items: &[usize]) {
+        let mut count = 0;
+        for waiting in &mut self.acks.entries {
+            if let Stage::Queued(queued) = &waiting.stage
+                && queued.append == append
+                && items.binary_search(&queued.item).is_ok()
+            {
+                waiting.stage = Stage::Answered(unstored(queued.destination.is_some()));
+                count += 1;
+            }
+        }
+        if let Some(append) = self.acks.append(append) {
+            append.waiting -= count;
+        }
     }
 
     /// Records the outcome of an append, and acknowledges publishes up to the first undecided one.
@@ -366,6 +390,12 @@ impl AckQueue {
             self.first_append += 1;
         }
     }
+}
+
+/// The answer to a publish that was delivered without being stored.
+fn unstored(names_level: bool) -> Answer {
+    let level = || ("edge-ack".to_owned(), AckLevel::Memory.as_str().to_owned());
+    Answer::Done(names_level.then(level).into_iter().collect())
 }
 
 /// Maps a refusal to an answer. A full or poisoned store is temporary, whereas a record that is too

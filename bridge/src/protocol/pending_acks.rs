@@ -11,6 +11,7 @@
 use bytes::Bytes;
 use edge_site::state::{ClientChange, RetainedBy, Subscribed};
 
+use super::timers::SPACE_CHECK_MS;
 use super::{Close, Protocol, Step};
 use crate::codec::packet::{QoS, Reason, Reply, SubscribeFilter};
 use crate::message::Outcome;
@@ -44,6 +45,44 @@ fn subscribed(subscription: &Subscription) -> ClientChange {
         wants_retained: subscription.wants_retained().then(RetainedBy::default),
     };
     ClientChange::Subscribed(filter.into_owned(), subscribed)
+}
+
+fn unsubscribed(filter: &Bytes) -> ClientChange {
+    ClientChange::Unsubscribed(String::from_utf8_lossy(filter).into())
+}
+
+impl PendingAck {
+    /// The changes of a SUBSCRIBE or an UNSUBSCRIBE, without those that `is_same` finds needless.
+    pub(crate) fn changes_except(
+        &self,
+        is_same: impl Fn(&Subscription) -> bool,
+    ) -> Vec<ClientChange> {
+        match self {
+            PendingAck::SubAck(_, _, granted) => granted
+                .iter()
+                .filter(|it| !is_same(it))
+                .map(subscribed)
+                .collect(),
+            PendingAck::UnsubAck(_, _, removed) => removed.iter().map(unsubscribed).collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// The total length of the filters of a SUBSCRIBE or an UNSUBSCRIBE.
+    pub(crate) fn filter_bytes(&self) -> usize {
+        match self {
+            PendingAck::SubAck(_, _, granted) => {
+                granted.iter().map(|it| it.filter.filter.len()).sum()
+            }
+            PendingAck::UnsubAck(_, _, removed) => removed.iter().map(Bytes::len).sum(),
+            _ => 0,
+        }
+    }
+}
+
+fn not_stored() -> Close {
+    let what = "a change of its session cannot be stored now";
+    Close::gateway(Reason::QUOTA_EXCEEDED, what)
 }
 
 impl Protocol {
@@ -81,9 +120,8 @@ impl Protocol {
         reasons: Vec<Reason>,
         removed: Vec<Bytes>,
     ) -> Step {
-        let change = |one: &Bytes| ClientChange::Unsubscribed(String::from_utf8_lossy(one).into());
         let logged = removed.iter().filter(|one| self.is_logged(one));
-        let changes: Vec<_> = logged.map(change).collect();
+        let changes: Vec<_> = logged.map(unsubscribed).collect();
         if changes.is_empty() {
             self.reply(&Reply::UnsubAck(pkid, reasons));
             return Step::Unsubscribe(removed);
@@ -173,7 +211,52 @@ impl Protocol {
         close
     }
 
-    fn send_pending_ack(&mut self, pending: PendingAck) {
+    /// Takes the next SUBACK or UNSUBACK that waits for an append.
+    pub(crate) fn take_subscription_ack(&mut self, append: u64) -> Option<PendingAck> {
+        let at = self.pending_acks.iter().position(|(number, pending)| {
+            *number == append
+                && matches!(pending, PendingAck::SubAck(..) | PendingAck::UnsubAck(..))
+        })?;
+        self.pending_acks.remove(at).map(|(_, pending)| pending)
+    }
+
+    /// Refuses the new filters of a SUBSCRIBE that the disk has not taken, and grants those for
+    /// which `is_same` is true. Few clients try again by themselves, so the connection ends once
+    /// there is space, and the next one is told that it has no session.
+    pub(crate) fn refuse_for_disk(
+        &mut self,
+        now_ms: u64,
+        pending: PendingAck,
+        is_same: impl Fn(&Subscription) -> bool,
+    ) -> Result<(), Close> {
+        let PendingAck::SubAck(pkid, mut reasons, granted) = pending else {
+            return self.fail_pending_ack(pending).map_or(Ok(()), Err);
+        };
+        let (mut kept, mut removed, mut is_changed) = (Vec::new(), Vec::new(), false);
+        let of_granted = reasons.iter_mut().filter(|reason| !reason.is_error());
+        for (reason, subscription) in of_granted.zip(granted) {
+            let filter = subscription.filter.filter.clone();
+            if subscription.is_new || !self.session.has_filter(&filter) {
+                *reason = Reason::QUOTA_EXCEEDED;
+                self.session.unsubscribe(&filter);
+                removed.push(filter);
+            } else {
+                is_changed |= !is_same(&subscription);
+                kept.push(subscription);
+            }
+        }
+        self.ready.push(Step::Unsubscribe(removed));
+        self.session.lacks_subscriptions = true;
+        // The old subscription would go on delivering after a refusal of its new options.
+        if is_changed {
+            return Err(not_stored());
+        }
+        self.space_check_at_ms = Some(now_ms + SPACE_CHECK_MS);
+        self.send_pending_ack(PendingAck::SubAck(pkid, reasons, kept));
+        Ok(())
+    }
+
+    pub(crate) fn send_pending_ack(&mut self, pending: PendingAck) {
         match pending {
             PendingAck::SubAck(pkid, reasons, granted) => {
                 self.reply(&Reply::SubAck(pkid, reasons));
@@ -196,8 +279,7 @@ impl Protocol {
     /// the connection is closed, so that the client retries.
     fn fail_pending_ack(&mut self, pending: PendingAck) -> Option<Close> {
         let PendingAck::SubAck(pkid, mut reasons, granted) = pending else {
-            let what = "a change of its session cannot be stored now";
-            return Some(Close::gateway(Reason::QUOTA_EXCEEDED, what));
+            return Some(not_stored());
         };
         let is_new = |one: &&Subscription| one.is_new;
         for subscription in granted.iter().filter(is_new) {

@@ -99,6 +99,8 @@ pub(crate) struct Session {
     /// Whether the site's leader checks the session's QoS 2 messages and its will. The log may then
     /// have packet ids that `marks` lacks.
     pub(crate) is_fenced: bool,
+    /// Whether the disk has refused a subscription, so that the client has to subscribe again.
+    pub(crate) lacks_subscriptions: bool,
     will: Option<Will>,
     will_bytes: usize,
     filters: HashSet<Bytes>,
@@ -278,6 +280,10 @@ impl Session {
                 .retain(|one| one.subscription.filter.filter != *filter);
         }
         was_there
+    }
+
+    pub(crate) fn has_filter(&self, filter: &Bytes) -> bool {
+        self.filters.contains(filter)
     }
 
     /// Filters subscribed to.

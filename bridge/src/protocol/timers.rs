@@ -45,14 +45,14 @@ impl Protocol {
     }
 
     /// Ends a hold once the disk has space. An MQTT 3.1.1 client sends a publish again only when
-    /// it reconnects, so the connection is closed.
+    /// it reconnects, and most clients subscribe only then, so the connection is closed.
     pub(crate) fn handle_space(&mut self, now_ms: u64, has_space: bool) -> Option<Close> {
         let due_ms = self
             .space_check_at_ms
             .as_mut()
             .filter(|at| now_ms >= **at)?;
         *due_ms = now_ms + SPACE_CHECK_MS;
-        let what = "there is space again, and the client must reconnect to resend its messages";
+        let what = "there is space again, and the client must reconnect to repeat what was refused";
         has_space.then(|| Close::gateway(Reason::SERVER_BUSY, what))
     }
 

@@ -40,10 +40,20 @@ pub(crate) async fn ensure_target(
         target.topic = raise_limit(hub, target.topic, bytes).await?;
     }
     if publish.retain {
-        let bytes = AsRecord::retained(publish, client_id).bytes_upper_bound();
-        raise_limit(hub, hub.retained.create_topic().await?, bytes).await?;
+        raise_retained_limit(hub, publish, client_id).await?;
     }
     Ok(target)
+}
+
+/// Creates the topic of retained messages and raises its limit, as a message needs.
+pub(super) async fn raise_retained_limit(
+    hub: &Hub,
+    publish: &Publish,
+    client_id: &Bytes,
+) -> Result<(), TopicError> {
+    let bytes = AsRecord::retained(publish, client_id).bytes_upper_bound();
+    let log = hub.retained.create_topic().await?;
+    raise_limit(hub, log, bytes).await.map(drop)
 }
 
 /// Raises a topic's size limit to fit a record of `bytes`, if that is allowed. The change waits for

@@ -1,20 +1,24 @@
 //! Messages on a route with `store_qos0 = false`, which are delivered without entering the log.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use door::wall_ms;
 use edge_site::{AckLevel, AppendRequest};
 
 use crate::codec::packet::{Publish, QoS};
 use crate::hub::Hub;
-use crate::message::name;
-use crate::retained::Moment;
+use crate::message::{name, unpinned};
+use crate::order::{AppendNumber, Storage};
 use crate::subscription::mailbox::PauseEnd;
 
 /// Whether a message on such a route skips the log. An acknowledgement promises storage, and an
-/// empty retained message has to clear its topic, so both kinds are stored.
+/// empty retained message has to clear its topic, so both kinds are stored. A single gateway needs
+/// no record to clear a topic that is retained in memory.
 pub(crate) fn applies(hub: &Hub, publish: &Publish, client_id: &Bytes) -> bool {
     if publish.qos == QoS::AtMostOnce {
-        return !(publish.retain && publish.payload.is_empty());
+        let clears = publish.retain && publish.payload.is_empty();
+        return !clears || is_retained_in_memory(hub, publish) && !hub.sessions.are_shared();
     }
     if hub.monitor.should_log(client_id, "store_qos0") {
         let (client, topic) = (name(client_id), name(&publish.topic));
@@ -31,17 +35,33 @@ pub(crate) fn applies(hub: &Hub, publish: &Publish, client_id: &Bytes) -> bool {
 /// flag. Returns the pause for their publisher, if any.
 pub(crate) fn deliver(hub: &Hub, mut run: Vec<Publish>, client_id: &Bytes) -> Option<PauseEnd> {
     let first = run.first_mut()?;
-    if std::mem::take(&mut first.retain) {
+    let mut relief = None;
+    if first.retain {
         clear_retained(hub, &first.topic, client_id);
     }
+    if first.retain && is_retained_in_memory(hub, first) {
+        let message = Arc::new(unpinned(&run.remove(0), client_id, wall_ms()));
+        let place = AppendNumber::outside(&hub.sequencer.order, Storage::MemoryOnly);
+        relief = hub.sequencer.deliver_in_turn(message, Some(place));
+        hub.monitor.counters.unstored.add(1);
+    } else {
+        if std::mem::take(&mut first.retain) {
+            hub.retained
+                .clear_in_memory(&first.topic, &hub.sequencer.order);
+        }
+    }
     hub.monitor.counters.unstored.add(run.len() as u64);
-    hub.sequencer.deliver_unstored(&run, client_id)
+    hub.sequencer.deliver_unstored(&run, client_id).or(relief)
+}
+
+fn is_retained_in_memory(hub: &Hub, publish: &Publish) -> bool {
+    hub.router.routes().retains_in_memory(&publish.topic)
 }
 
 /// Clears an older retained message, which new subscribers would take for the current one.
 fn clear_retained(hub: &Hub, topic: &Bytes, client_id: &Bytes) {
-    let older = hub.retained.index().find(topic, Moment::MAX);
-    let Some(log) = older.and_then(|_| hub.retained.topic()) else {
+    let is_stored = hub.retained.index().is_stored(topic);
+    let Some(log) = is_stored.then(|| hub.retained.topic()).flatten() else {
         return;
     };
     let empty = Publish {

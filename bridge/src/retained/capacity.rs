@@ -50,7 +50,7 @@ impl Retained {
 
     /// Charges the index to the gateway's budget.
     pub(super) fn charge(&self, index: &RetainedIndex) {
-        lock(&self.held).set(index.bytes);
+        lock(&self.held).set(index.bytes + index.in_memory_bytes);
     }
 
     /// Changes `mqtt.retained_index_bytes_max`. The topics that are in the index stay.

@@ -15,6 +15,7 @@
 //! be in a spool.
 
 mod changes;
+mod in_memory;
 mod search;
 mod spooled;
 mod stamp;
@@ -28,6 +29,8 @@ use edge_site::TopicId;
 use edge_site::heap::{block_bytes, tree_bytes};
 use edge_site::state::RetainedBy;
 
+pub(crate) use self::in_memory::Allowance;
+use self::in_memory::InMemory;
 pub(crate) use self::spooled::Digest;
 use self::spooled::Spooled;
 pub(crate) use self::stamp::Stamp;
@@ -87,6 +90,10 @@ pub(crate) struct RetainedIndex {
     entries: BTreeMap<Box<[u8]>, Entry>,
     /// The newest records that are only in the spool. Each of their topics has an entry.
     spooled: BTreeMap<Box<[u8]>, Spooled>,
+    /// The newest values that are only in memory. Each of their topics has an entry.
+    in_memory: BTreeMap<Box<[u8]>, InMemory>,
+    /// The memory of those values.
+    pub(super) in_memory_bytes: usize,
     /// The topics whose subscribers here may have ended on a message that the leader has discarded,
     /// each with that message's payload. They are taken once a second.
     discarded: BTreeMap<Box<[u8]>, Digest>,
@@ -190,7 +197,7 @@ pub(crate) struct Found {
 pub(crate) enum Source {
     /// In the log, at this offset.
     Logged(i64),
-    /// In memory, because its record is not stored yet.
+    /// In memory, because the log does not have it.
     Memory(Arc<Message>),
     /// In the spool, in the proposal of this number.
     Spooled(u64),
@@ -314,8 +321,8 @@ impl RetainedIndex {
     fn forget(&mut self, is_gone: impl Fn(&Logged) -> bool) {
         self.entries.retain(|topic, entry| {
             let gone = entry.logged.take_if(|logged| is_gone(logged));
-            let is_spooled = self.spooled.contains_key(topic);
-            let stays = gone.is_none() || entry.ahead.is_some() || is_spooled;
+            let is_hidden = self.spooled.contains_key(topic) || self.in_memory.contains_key(topic);
+            let stays = gone.is_none() || entry.ahead.is_some() || is_hidden;
             self.bytes -= if stays { 0 } else { bytes_of(topic) };
             stays
         });
@@ -353,7 +360,9 @@ impl RetainedIndex {
                 return false;
             };
             let at_ms = expires_ms(corrected(logged.offset, logged.stored_ms), logged.expiry_s);
-            let is_busy = || busy.contains(&**topic) || self.spooled.contains_key(topic);
+            let is_hidden =
+                || self.spooled.contains_key(topic) || self.in_memory.contains_key(topic);
+            let is_busy = || busy.contains(&**topic) || is_hidden();
             let must_stay = || is_busy() || lacks_older(&self.missing, logged.offset);
             let is_removed = at_ms <= now_ms && bytes < bytes_max && !must_stay();
             match is_removed {
@@ -391,7 +400,7 @@ impl RetainedIndex {
     fn remove_if_empty(&mut self, topic: &[u8]) {
         let entry = self.entries.get(topic);
         let is_empty = entry.is_some_and(|entry| entry.logged.is_none() && entry.ahead.is_none());
-        if is_empty && !self.spooled.contains_key(topic) {
+        if is_empty && !self.spooled.contains_key(topic) && !self.in_memory.contains_key(topic) {
             self.entries.remove(topic);
             self.bytes -= bytes_of(topic);
         }
@@ -485,8 +494,7 @@ impl RetainedIndex {
         message: &Arc<Message>,
         append: AppendNumber,
     ) -> Moment {
-        self.live += 1;
-        let since = self.now(committed);
+        let since = self.next_moment(committed);
         // If the message was held back for long, its record may already have been applied.
         if !append.is_up_to(self.append) {
             self.entry(&message.publish.topic).ahead = Some(Box::new(Ahead {
@@ -496,6 +504,12 @@ impl RetainedIndex {
             }));
         }
         since
+    }
+
+    /// The moment at which a message from memory becomes visible now.
+    pub(crate) fn next_moment(&mut self, committed: u64) -> Moment {
+        self.live += 1;
+        self.now(committed)
     }
 
     /// The current moment, given the last committed frame.
@@ -516,7 +530,7 @@ impl RetainedIndex {
         limits: &PageLimits,
     ) -> Page {
         self.page_by(filter, after, limits, |topic, entry| {
-            entry.source(self.spooled.get(topic), moment, self.append)
+            self.source(topic, entry, moment)
         })
     }
 
@@ -546,8 +560,14 @@ impl RetainedIndex {
     /// Returns where a topic's retained message is now. `None` means that there is none, or that it
     /// is newer than `moment` and is delivered live.
     pub(crate) fn find(&self, topic: &[u8], moment: Moment) -> Option<Source> {
-        let entry = self.entries.get(topic)?;
-        entry.source(self.spooled.get(topic), moment, self.append)
+        self.source(topic, self.entries.get(topic)?, moment)
+    }
+
+    fn source(&self, topic: &[u8], entry: &Entry, moment: Moment) -> Option<Source> {
+        match self.in_memory.get(topic) {
+            Some(value) if entry.ahead(self.append).is_none() => value.source(moment),
+            _ => entry.source(self.spooled.get(topic), moment, self.append),
+        }
     }
 }
 

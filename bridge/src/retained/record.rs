@@ -19,8 +19,9 @@ use edge_site::{
 };
 
 use super::Retained;
+use super::index::Stamp;
 use crate::codec::packet::Publish;
-use crate::message::{AsRecord, STAMP, name};
+use crate::message::{AsRecord, Message, STAMP, name};
 
 /// Returns the ack level of a publish: the route's level, but at least `disk` with the retain flag.
 /// A client that subscribes after the acknowledgement then gets the retained message.
@@ -98,6 +99,20 @@ impl Retained {
             record: self.unstamped(topic, publish, client_id),
             presence_mark: None,
             stamp: self.stamp(&publish.topic).map(|stamp| stamp.to_string()),
+        }
+    }
+
+    /// The record of a message that is written late, with the stamp of its publish.
+    pub(super) fn late_record<'a>(
+        &self,
+        topic: &Topic,
+        message: &'a Message,
+        stamp: Option<Stamp>,
+    ) -> RetainedRecord<'a> {
+        RetainedRecord {
+            record: self.unstamped(topic, &message.publish, &message.client_id),
+            presence_mark: None,
+            stamp: stamp.map(|stamp| stamp.to_string()),
         }
     }
 

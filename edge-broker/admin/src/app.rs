@@ -287,6 +287,9 @@ async fn collect(app: &App) -> Report {
     let problems = lock(&app.files).problems.clone();
     uplink_alarms::add_files(&mut report.alarms, &problems, report.time_ms);
     add_site(app, &site, snapshot.rates, &mut report);
+    if let Some(choice) = app.bridge.when_disk_fails() {
+        alarms::name_disk_choice(&mut report.alarms, choice);
+    }
     let alarm_log = lock(&app.alarms);
     for alarm in &mut report.alarms {
         // Some alarms do not know when they began, so use the time at which they were first seen.

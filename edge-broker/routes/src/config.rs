@@ -26,6 +26,10 @@ settings::settings! {
         store_qos0: bool = true, Bool,
             "With false, QoS 0 messages only go to the subscribers that are connected, and are \
              neither stored nor retained. This suits cameras and audio.";
+        retain_in_memory: bool = false, Bool,
+            "With true, a message that store_qos0 = false keeps out of the log can still be \
+             retained. It stays in memory until the gateway restarts. This suits the snapshots of \
+             cameras.";
         forward: Option<bool> = None, Bool,
             "Whether the topic is forwarded to central. The keys forward, priority and when_full \
              are settings of the topic, so all routes to one topic must agree on them. If you set \

@@ -69,6 +69,7 @@ struct Route {
     key: Template,
     ack: AckLevel,
     store_qos0: bool,
+    retain_in_memory: bool,
 }
 
 /// The destination of one MQTT topic of one client.
@@ -175,9 +176,20 @@ impl Routes {
     /// Whether the route of an MQTT topic has `store_qos0 = false`.
     #[doc(hidden)]
     pub fn is_unstored(&self, mqtt_topic: &Bytes) -> bool {
+        self.route_of(mqtt_topic)
+            .is_some_and(|route| !route.store_qos0)
+    }
+
+    /// Whether the route of an MQTT topic has `retain_in_memory = true`.
+    #[doc(hidden)]
+    pub fn retains_in_memory(&self, mqtt_topic: &Bytes) -> bool {
+        self.route_of(mqtt_topic)
+            .is_some_and(|route| route.retain_in_memory)
+    }
+
+    fn route_of(&self, mqtt_topic: &Bytes) -> Option<&Route> {
         let mut routes = self.routes[self.first_candidate(mqtt_topic)..].iter();
-        let route = routes.find(|route| capture(&route.filter, mqtt_topic).is_some());
-        route.is_some_and(|route| !route.store_qos0)
+        routes.find(|route| capture(&route.filter, mqtt_topic).is_some())
     }
 
     /// The name of the site, which `{site}` stands for.
@@ -352,6 +364,10 @@ fn compile_one(at: usize, config: &RouteConfig) -> Result<Route, Vec<RouteError>
         let allowed = "must be an MQTT filter, wildcards + and # alone in their level, # last";
         return Err(vec![invalid("filter", allowed, &format!("{filter:?}"))]);
     }
+    if config.retain_in_memory && config.store_qos0 {
+        let allowed = "must be false unless the route has store_qos0 = false";
+        return Err(vec![invalid("retain_in_memory", allowed, "true")]);
+    }
     let template = |name: &str, text: &str| {
         Template::compile(text, filter).map_err(|allowed| invalid(name, &allowed, text))
     };
@@ -377,6 +393,7 @@ fn compile_one(at: usize, config: &RouteConfig) -> Result<Route, Vec<RouteError>
             key,
             ack,
             store_qos0: config.store_qos0,
+            retain_in_memory: config.retain_in_memory,
         }),
         (ack, topic, key) => {
             let invalid = [ack.err(), topic.err(), key.err()];

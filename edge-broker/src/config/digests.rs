@@ -69,7 +69,10 @@ impl Config {
         };
         add("site.referee", referee);
         add("[topics]", json!(self.topics));
-        add(ROUTES, json!(self.bridge.routes));
+        add(
+            ROUTES,
+            self.bridge.routes.iter().map(route_digest_input).collect(),
+        );
         add(
             "[[rule]]",
             self.rules.iter().map(rule_digest_input).collect(),
@@ -106,6 +109,15 @@ fn normal_form(value: Value) -> Value {
             .collect(),
         other => other,
     }
+}
+
+/// Leaves out `retain_in_memory` while it is off, so that a file without the key keeps its digests.
+fn route_digest_input(route: &bridge::RouteConfig) -> Value {
+    let mut value = json!(route);
+    if let Some(keys) = value.as_object_mut().filter(|_| !route.retain_in_memory) {
+        keys.retain(|key, _| key != "retain_in_memory");
+    }
+    value
 }
 
 /// Serialises a rule to a string, so that `normal_form` sorts the rules and their order does not

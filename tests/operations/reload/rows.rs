@@ -108,6 +108,7 @@ fn candidates(name: &str, value: &Value, plant: &Plant) -> Vec<Value> {
         ("level", _) => texts(&["warn"]),
         ("mechanism", _) => texts(&["SCRAM-SHA-256"]),
         ("not_permitted", _) => texts(&["ignore"]),
+        ("when_disk_fails", _) => texts(&["deliver"]),
         ("on_rejected", _) => texts(&["park"]),
         ("presence_topic", _) => texts(&["presence/{client}"]),
         ("priority", _) => texts(&["high"]),
@@ -145,6 +146,7 @@ fn make_way(name: &str, table: &mut Value, is_enabled: bool, secret: Value) {
                 [("publish", json!("topic")), ("payload", json!("1"))],
             );
         }
+        "retain_in_memory" => table["store_qos0"] = json!(false),
         "window_s" => table["select"] = json!("count(*) AS n"),
         "proxy" | "proxy_password_file" => {
             let needed = [

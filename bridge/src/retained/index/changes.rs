@@ -38,6 +38,7 @@ impl RetainedIndex {
             logged.since.live == 0 && (from + 1..=start.frame).contains(&logged.since.frame);
         let spooled = self.spooled.get(topic);
         let is_replaced = entry.ahead(self.append).is_some()
+            || self.in_memory.contains_key(topic)
             || spooled.is_some_and(|one| one.is_newer_than(Some(logged)));
         if !is_skipped || is_replaced {
             return None;

@@ -44,6 +44,7 @@ impl RetainedIndex {
         self.live += 1;
         let (now, last) = (self.now(committed), self.append);
         for found in found.iter().filter(|found| !found.is_exactly_once) {
+            self.forget_value(&found.topic);
             // A QoS 0 message keeps the moment at which it first became visible.
             let ahead = self.entry(&found.topic).ahead(last);
             let ahead = ahead.filter(|_| found.was_live || !found.is_message);

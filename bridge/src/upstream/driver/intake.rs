@@ -12,7 +12,7 @@ use crate::codec::packet::{Publish, QoS};
 use crate::codec::text::is_accepted;
 use crate::codec::topic::{check_name, level_count};
 use crate::message::{Message, name};
-use crate::publish::{Audience, Submitted, submit, unstored};
+use crate::publish::{Audience, Submitted, is_from_disk, submit, unstored, without_disk};
 use crate::router::cause_of;
 use crate::upstream::session::{Arrival, Incoming};
 
@@ -207,7 +207,8 @@ async fn deliver_and_submit(shared: &Shared, publish: &Publish) -> Result<Submit
     }
     let submitted = submit(hub, publish, sender, Audience::OfUplink, &mut is_indexed).await;
     if is_live && publish.retain && !is_indexed {
-        hub.sequencer.deliver(publish, sender);
+        let by_disk = submitted.as_ref().is_err_and(is_from_disk);
+        without_disk::deliver_unappended(hub, publish, sender, by_disk);
     }
     submitted
 }

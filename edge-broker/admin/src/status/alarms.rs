@@ -4,12 +4,36 @@ use std::path::Path;
 use std::time::Duration;
 
 use alarm_codes::AlarmCode;
+use bridge::WhenDiskFails;
 use door::Expiry;
 use edge_site::{Memory, Pressure};
 use host::table::counted;
 use host::units::{show_bytes, show_count, show_day, show_time};
 
 use crate::report::{Alarm, Clock, Report};
+
+/// Adds what `mqtt.when_disk_fails` does, or could do, to the alarms about the disk.
+pub fn name_disk_choice(alarms: &mut [Alarm], choice: WhenDiskFails) {
+    let advice = match choice {
+        WhenDiskFails::Wait => {
+            "with mqtt.when_disk_fails = \"deliver\", MQTT goes on while nothing can be stored"
+        }
+        WhenDiskFails::Deliver => {
+            "while nothing can be stored, mqtt.when_disk_fails lets MQTT go on from memory, and \
+             rules pause"
+        }
+    };
+    let codes = [
+        AlarmCode::StorageFull,
+        AlarmCode::StoragePoisoned,
+        AlarmCode::StorageReadOnly,
+    ];
+    for alarm in alarms {
+        if codes.iter().any(|code| code.as_str() == alarm.code) {
+            alarm.fix = format!("{}; {advice}", alarm.fix);
+        }
+    }
+}
 
 /// The alarm for a gateway that has joined a site, raised for as long as the folder of its former
 /// log exists.

@@ -41,7 +41,8 @@ const LOCAL: [(&str, &str); 6] = [
          connections_per_address_max packet_bytes_max in_flight_max subscription_bytes_max \
          subscriptions_max topic_levels_max retained_index_bytes_max messages_per_s_max \
          bytes_per_s_max keep_alive_s_max sessions_max session_messages_max session_bytes_max \
-         sys_interval_s hold_s_max presence_offline_max password_file acl_file puback_properties",
+         sys_interval_s hold_s_max presence_offline_max password_file acl_file puback_properties \
+         when_disk_fails",
     ),
     (
         "kafka",
