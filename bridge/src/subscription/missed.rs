@@ -47,13 +47,23 @@ impl Subscriptions {
         subscription: &Subscription,
         (start, retained_at): (Since, u64),
     ) {
-        if !subscription.is_new || self.site.members().list.len() < 2 {
+        let is_concerned = match subscription.is_new {
+            true => self.site.members().list.len() > 1,
+            false => subscription.wants_retained() && self.site.missed_after().is_some(),
+        };
+        if !is_concerned {
             return;
         }
         let retained_at = subscription.wants_retained().then_some(retained_at);
         let recent = Recent::new(mailbox.id, Instant::now(), start, retained_at);
-        let filter = subscription.filter.filter.clone();
-        (tree.recent).handle_subscribed((mailbox.client_id.clone(), filter), recent);
+        let key = (
+            mailbox.client_id.clone(),
+            subscription.filter.filter.clone(),
+        );
+        match subscription.is_new {
+            true => tree.recent.handle_subscribed(key, recent),
+            false => tree.recent.handle_resubscribed(key, recent),
+        }
     }
 
     /// Keeps the starts of a session whose copy is about to be dropped. Its client has the frames
@@ -94,9 +104,11 @@ impl Subscriptions {
     pub(crate) fn settle(&self, missed_by: impl Fn(Instant) -> Option<u64>) {
         let mut tree = self.tree_mut();
         for one in tree.recent.handle_caught_up(Instant::now(), missed_by) {
-            tree.change(one.session, &one.filter, |subscriber| {
-                subscriber.since.frame = subscriber.since.frame.max(one.after);
-            });
+            if let Some(after) = one.after {
+                tree.change(one.session, &one.filter, |subscriber| {
+                    subscriber.since.frame = subscriber.since.frame.max(after);
+                });
+            }
             if one.has_stale_retained
                 && let Some(mailbox) = tree.mailboxes.get(&one.session)
             {

@@ -42,6 +42,9 @@ pub(super) struct Recent {
     session: Option<u64>,
     made: Instant,
     start: Since,
+    /// False if the client has only repeated an older subscription. That keeps its own start, and
+    /// `start` says only as of which frame the client has to get the retained messages.
+    is_new: bool,
     /// The frame as of which the client has the retained messages, unless it wants none.
     retained_at: Option<u64>,
     /// When the gateway had caught up, so that `start` is final.
@@ -54,6 +57,7 @@ impl Recent {
             session: Some(session),
             made,
             start,
+            is_new: true,
             retained_at,
             settled: None,
         }
@@ -74,8 +78,8 @@ impl Recent {
 pub(super) struct Settled {
     pub(super) session: u64,
     pub(super) filter: Bytes,
-    /// The subscription gets the frames after this one.
-    pub(super) after: u64,
+    /// A new subscription gets the frames after this one.
+    pub(super) after: Option<u64>,
     pub(super) has_stale_retained: bool,
 }
 
@@ -103,6 +107,20 @@ impl RecentSubscriptions {
         let bytes = bytes_of(&key);
         if self.by_key.insert(key, recent).is_none() {
             self.key_bytes += bytes;
+        }
+    }
+
+    /// Records that a client has got its retained messages again, as of a frame that may be old. Its
+    /// session may be past the frames that change them.
+    pub(super) fn handle_resubscribed(&mut self, key: Key, mut recent: Recent) {
+        match self.by_key.get_mut(&key) {
+            Some(first) if first.is_new && first.settled.is_none() => {
+                first.retained_at = first.retained_at.or(recent.retained_at);
+            }
+            _ => {
+                recent.is_new = false;
+                self.handle_subscribed(key, recent);
+            }
         }
     }
 
@@ -134,7 +152,7 @@ impl RecentSubscriptions {
         }
         one.session = Some(session);
         Some(Restored {
-            start: (one.start.frame < stored_after).then_some(one.start),
+            start: (one.is_new && one.start.frame < stored_after).then_some(one.start),
             has_stale_retained: one.has_stale_retained(),
         })
     }
@@ -161,7 +179,7 @@ impl RecentSubscriptions {
             settled.extend(one.session.map(|session| Settled {
                 session,
                 filter: filter.clone(),
-                after: one.start.frame,
+                after: one.is_new.then_some(one.start.frame),
                 has_stale_retained: one.has_stale_retained(),
             }));
         }
@@ -247,6 +265,23 @@ mod tests {
         assert_eq!(all.take_stale_retained(&KEY.0), []);
         all.handle_tick(now + 2 * KEPT_FOR, true);
         assert!(all.is_empty());
+    }
+
+    #[test]
+    fn a_repeated_subscription_keeps_its_start_and_gets_the_changed_retained_values() {
+        let now = Instant::now();
+        let mut all = RecentSubscriptions::default();
+        let start = Since {
+            frame: 120,
+            proposal: 0,
+        };
+        all.handle_resubscribed(KEY, Recent::new(1, now, start, Some(120)));
+        let settled = all.handle_caught_up(now, |_| Some(122));
+        assert_eq!(
+            (settled[0].after, settled[0].has_stale_retained),
+            (None, true)
+        );
+        assert_eq!(all.take_stale_retained(&KEY.0), [(KEY.1, 120, 122)]);
     }
 
     #[test]
