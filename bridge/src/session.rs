@@ -21,6 +21,7 @@ mod listing;
 mod memory;
 mod owners;
 mod recovery;
+mod repeats;
 mod replica;
 mod shared_subscription;
 mod unread;
@@ -78,6 +79,7 @@ pub(crate) struct SessionStore {
     /// Dropped messages that can only be counted by reading the log.
     unread: unread::Unread,
     cursors: cursors::Cursors,
+    repeats: repeats::AllRepeats,
     /// The delayed wills of sessions that were ended since the last tick.
     evicted_wills: Mutex<Vec<DueWill>>,
 }
@@ -173,6 +175,7 @@ impl SessionStore {
             groups: Groups::default(),
             last_leaves: Mutex::default(),
             cursors: Mutex::default(),
+            repeats: Mutex::default(),
             evicted_wills: Mutex::default(),
             awaited: Mutex::default(),
             next_id: AtomicU64::new(1),
@@ -283,6 +286,7 @@ impl SessionStore {
     /// Ends a session and counts its queued messages as dropped. Returns how many are known so far.
     fn end(&self, mailbox: &Arc<Mailbox>, session: &Session, cause: LossCause) -> u64 {
         let queued = self.discard(mailbox, session, cause);
+        self.forget_repeats(&session.client_id);
         lock(&self.known).remove(&session.client_id);
         queued
     }
@@ -298,6 +302,7 @@ impl SessionStore {
     fn release(&self, mailbox: &Mailbox, session: &Session) {
         let position = self.resume_frame(mailbox);
         mailbox.close();
+        self.pass_repeats(mailbox, position);
         self.subscriptions.keep_starts(&mailbox.client_id, position);
         self.leave_groups_for(None, mailbox.id, session.filters());
         let filters = self.subscriptions.leave(mailbox.id, session.filters());
@@ -466,6 +471,7 @@ impl SessionStore {
             }
         }
         self.forget_old_cursors();
+        self.forget_old_repeats();
         wills
     }
 

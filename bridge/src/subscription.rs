@@ -91,10 +91,10 @@ struct Subscriber {
 }
 
 impl Subscriber {
-    /// Whether the messages of a frame are for this subscription of a session.
+    /// Whether a frame's messages of a topic are for this subscription of a session.
     #[inline]
-    fn wants_frame(&self, frame: u64, mailbox: &Mailbox) -> bool {
-        self.since.frame < frame && !mailbox.floor.covers(frame, self.is_stored_late)
+    fn wants_frame(&self, frame: u64, topic: &[u8], mailbox: &Mailbox) -> bool {
+        self.since.frame < frame && !mailbox.floor.covers(frame, topic, self.is_stored_late)
     }
 }
 
@@ -423,9 +423,10 @@ impl Subscriptions {
         }
         let overtaken_in = self.spool.overtaken_in(&record.topic, record.proposal);
         let wants = |one: &Subscriber, mailbox: &Mailbox| {
-            let is_redelivered = overtaken_in.is_some_and(|at| one.wants_frame(at, mailbox));
+            let wants_frame = |frame| one.wants_frame(frame, &record.topic, mailbox);
+            let is_redelivered = overtaken_in.is_some_and(wants_frame);
             let is_earlier = (1..=one.since_proposal).contains(&record.proposal);
-            let is_wanted = one.wants_frame(frame, mailbox) && (!is_earlier || is_redelivered);
+            let is_wanted = wants_frame(frame) && (!is_earlier || is_redelivered);
             is_wanted.then_some(is_redelivered)
         };
         let mut all = self.receivers(&record.topic, record.client_id, only, wants);

@@ -256,7 +256,7 @@ fn a_gateway_that_was_cut_off_sends_no_old_command() {
 }
 
 /// A heater whose session has "on" waiting in the log of gw2, which is stopped. At gw1 it gets that
-/// command and "off".
+/// command and three more, of which "off" is the last.
 fn switch_heater_meanwhile(plant: &mut Plant) -> Client {
     let mut sender = Client::connect(Lan::door(1), &Hello::v3("sender"));
     Reader::new(Lan::door(2), kept("heater"), "heat").leave();
@@ -264,8 +264,10 @@ fn switch_heater_meanwhile(plant: &mut Plant) -> Client {
     plant.wait_until_whole();
     plant.stop(2);
     let mut heater = Reader::new(Lan::door(1), kept("heater"), "heat");
-    sender.publish_acked("heat", b"off");
-    heater.gets(&["on", "off"]);
+    for command in ["low", "high", "off"] {
+        sender.publish_acked("heat", command.as_bytes());
+    }
+    heater.gets(&["on", "low", "high", "off"]);
     heater.leave();
     sender
 }
@@ -298,11 +300,10 @@ fn a_session_to_which_an_island_repeats_a_command_ends_on_the_newest() {
     Absence::LatePort.open_doors(&mut plant);
     let [mut heater] = connect_to_second([(kept("heater"), "heat")]);
     heater.gets(&["on"]);
-    let reading = spawn(move || until(&mut heater, "end"));
     Absence::LatePort.end(&plant);
-    plant.wait_until_whole();
+    assert_eq!(until(&mut heater, "off"), [""; 0]);
     sender.publish_acked("heat", b"end");
-    assert_eq!(reading.join().unwrap(), ["off"]);
+    heater.gets(&["end"]);
 }
 
 #[test]
@@ -325,4 +326,27 @@ fn a_connection_from_before_a_cut_gets_nothing_that_its_session_has_had_elsewher
     let packets = earlier.until_closed(AGREED).unwrap();
     assert_eq!(packets.iter().filter(|it| it.is_publish()).count(), 0);
     assert_eq!(until(&mut stayer, "old 20").len(), 19);
+}
+
+#[test]
+fn a_session_that_subscribes_again_while_its_gateway_is_behind_ends_on_the_retained_value() {
+    let mut plant = Plant::new(2, "");
+    plant.lan.entrance(CLIENTS)();
+    let mut sender = Client::connect(Lan::door(1), &Hello::v3("sender"));
+    sender.retain_acked("setpoint", b"19");
+    let mut screen = Reader::new(Lan::door(1), kept("screen"), "setpoint");
+    screen.gets(&["retained 19"]);
+    // The position of the session reaches the log.
+    sleep(Duration::from_secs(3));
+    plant.stop(2);
+    sender.retain_acked("setpoint", b"21");
+    screen.gets(&["21"]);
+    screen.leave();
+    sleep(Duration::from_secs(3));
+    Absence::LatePort.open_doors(&mut plant);
+    let [mut screen] = connect_to_second([(kept("screen"), "setpoint")]);
+    screen.client().subscribe(&[("setpoint", 1)]);
+    screen.gets(&["retained 19"]);
+    Absence::LatePort.end(&plant);
+    screen.gets(&["retained 21"]);
 }

@@ -29,6 +29,7 @@ pub(super) async fn catch_up(hub: &Arc<Hub>, after: u64) {
     if let Some(moves) = poll_once(hub.site.watch_sessions().next()).await {
         handle_moves(hub, moves);
     }
+    hub.sessions.find_newest_repeats(trip.committed).await;
     drop_outdated_copies(hub).await;
 
     let mut moments = hub.subscriptions.unsettled();

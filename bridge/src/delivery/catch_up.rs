@@ -20,7 +20,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -60,6 +59,8 @@ pub(crate) struct CatchUp {
     admission: Admission,
     /// Whether the session's position is as certain as it can be, so that `found` may be returned.
     may_deliver: bool,
+    /// Whether the session reads from a position that the site has not confirmed.
+    is_unconfirmed: bool,
     /// The delay before retrying after a read error, or before the claim is checked again.
     pause: Option<smol::Timer>,
     /// The last removal of each topic that was reported as a gap.
@@ -138,6 +139,7 @@ impl CatchUp {
             found_bytes: 0,
             admission: Admission::default(),
             may_deliver: false,
+            is_unconfirmed: false,
             pause: None,
             gaps: BTreeMap::new(),
         }
@@ -165,6 +167,9 @@ impl CatchUp {
                 std::task::ready!(self.poll_claim(hub, mailbox, cx));
             }
             if let Some(delivery) = self.take_found() {
+                if self.is_unconfirmed {
+                    self.note_if_unconfirmed(hub, mailbox, &delivery);
+                }
                 return Poll::Ready(CatchUpStep::Delivery(delivery));
             }
             if mailbox.lock().has_spooled_in_flight() {
@@ -202,8 +207,8 @@ impl CatchUp {
     /// backlog at another gateway. Without a leader, it gets what this gateway's log has for it.
     fn poll_claim(&mut self, hub: &Hub, mailbox: &Mailbox, cx: &mut Context) -> Poll<()> {
         while let Some(claim) = hub.sessions.claims.claim_of(&mailbox.client_id) {
-            if claim == OpenClaim::Refused || !hub.sessions.has_leader() {
-                mailbox.has_read_unconfirmed.store(true, Ordering::Relaxed);
+            if claim == OpenClaim::Refused || !hub.sessions.expects_leader() {
+                self.is_unconfirmed = true;
                 break;
             }
             (self.pause).get_or_insert_with(|| smol::Timer::after(CLAIM_POLL));
@@ -211,6 +216,14 @@ impl CatchUp {
         }
         self.may_deliver = true;
         Poll::Ready(())
+    }
+
+    #[cold]
+    fn note_if_unconfirmed(&mut self, hub: &Hub, mailbox: &Mailbox, delivery: &Delivery) {
+        self.is_unconfirmed = hub.sessions.claims.claim_of(&mailbox.client_id).is_some();
+        if self.is_unconfirmed {
+            hub.sessions.note_unconfirmed(mailbox, delivery);
+        }
     }
 
     /// Returns the step for those of these removals that were not reported yet.

@@ -42,6 +42,9 @@ const LARGE_BYTES: usize = 16 << 10;
 /// Nothing is relayed to a gateway that has been silent for longer, and no loss is counted.
 const SILENT_MAX: Duration = Duration::from_secs(1);
 
+/// A copy fills the link, so that heartbeats can be late. After this silence it has broken off.
+const COPY_SILENT_MAX: Duration = Duration::from_secs(5);
+
 /// Sends a message to the gateway with this store id. Returns false if the message was dropped.
 type Forwarder = dyn Fn(u64, Bytes) -> bool + Send + Sync;
 
@@ -204,6 +207,13 @@ impl Relay {
         self.release();
     }
 
+    /// Whether this gateway copies what it has missed, and so is about to deliver older messages.
+    fn is_copying(&self) -> bool {
+        let (members, own) = (self.site.members(), self.site.store_id());
+        let is_heard = |id: &u64| *id != own && self.site.silent_for(*id) < COPY_SILENT_MAX;
+        self.site.missed_after().is_some() && members.list.keys().any(is_heard)
+    }
+
     /// Delivers the waiting messages whose frame has been delivered, or that have timed out.
     pub(crate) fn release(&self) {
         let mut waiting = lock(&self.waiting);
@@ -211,8 +221,7 @@ impl Relay {
         if waiting.queue.is_empty() {
             return;
         }
-        // A gateway that copies what it has missed is about to deliver the older messages.
-        let is_copying = self.site.missed_after().is_some() && self.site.has_leader();
+        let is_copying = self.is_copying();
         let is_due = |one: &Relayed| {
             let is_overdue = now_ms >= one.since_ms.saturating_add(ORDER_TIMEOUT_MS);
             one.after_frame <= delivered || is_overdue && !is_copying

@@ -74,7 +74,7 @@ impl SessionStore {
         if let Some(one) = lock(&self.known).get_mut(client_id) {
             one.basis = basis;
             if matches!(basis, Basis::Held(_)) {
-                (one.mailbox.has_read_unconfirmed).store(false, Ordering::Relaxed);
+                (one.mailbox.needs_all_missed).store(false, Ordering::Relaxed);
             }
         }
     }
@@ -122,9 +122,9 @@ impl SessionStore {
     pub(crate) fn doubtful_clients(&self) -> Vec<Bytes> {
         let mut clients = self.claims.invalidated_by(u64::MAX);
         let known = lock(&self.known);
-        let is_untouched =
-            |one: &SessionEntry| !one.mailbox.has_read_unconfirmed.load(Ordering::Relaxed);
-        clients.retain(|client_id| known.get(client_id).is_some_and(is_untouched));
+        let may_be_dropped =
+            |one: &SessionEntry| !one.mailbox.needs_all_missed.load(Ordering::Relaxed);
+        clients.retain(|client_id| known.get(client_id).is_some_and(may_be_dropped));
         clients
     }
 

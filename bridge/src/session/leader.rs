@@ -29,10 +29,15 @@ impl SessionStore {
         has_leader
     }
 
+    /// Whether there is a leader, or there was one so recently that an election may be under way.
+    pub(crate) fn expects_leader(&self) -> bool {
+        let until_ms = self.claims.leader_seen_ms.load(Ordering::Relaxed) + ELECTION_MS;
+        self.has_leader() || self.monitor.now_ms() < until_ms
+    }
+
     /// Waits for the end of an election, unless the last leader has been gone for long.
     pub(crate) async fn await_leader(&self) {
-        let until_ms = self.claims.leader_seen_ms.load(Ordering::Relaxed) + ELECTION_MS;
-        while !self.has_leader() && self.monitor.now_ms() < until_ms {
+        while !self.has_leader() && self.expects_leader() {
             smol::Timer::after(POLL_INTERVAL).await;
         }
     }

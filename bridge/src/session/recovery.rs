@@ -200,6 +200,7 @@ impl SessionStore {
         let mut first = self
             .first_frame(persistent)
             .max(known_position.unwrap_or(0));
+        first = first.min(self.restore_repeats(&mailbox).unwrap_or(first));
         for filter in session.filters() {
             let start = self.subscriptions.restore_start(&mailbox, filter);
             first = start.map_or(first, |after| first.min(after + 1));

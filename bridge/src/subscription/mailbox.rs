@@ -80,9 +80,9 @@ pub(crate) struct Mailbox {
     /// Whether the mailbox notes frames instead of queueing messages. Readable without the lock.
     is_noting: AtomicBool,
     pub(crate) floor: Floor,
-    /// Whether the client has had messages from the log while its claim was open. They may be old,
-    /// so it has to get the later ones as well.
-    pub(crate) has_read_unconfirmed: AtomicBool,
+    /// Whether the client may have gone back to old messages on too many topics to remember them
+    /// (`session::repeats`).
+    pub(crate) needs_all_missed: AtomicBool,
     /// Whether missed frames may have changed retained values that the client has.
     has_stale_retained: AtomicBool,
     /// The bytes that the session's connection holds outside the mailbox.
@@ -195,7 +195,7 @@ impl Mailbox {
             contents: Mutex::new(contents),
             is_noting: AtomicBool::new(false),
             floor: Floor::default(),
-            has_read_unconfirmed: AtomicBool::new(false),
+            needs_all_missed: AtomicBool::new(false),
             has_stale_retained: AtomicBool::new(false),
             external_bytes: AtomicUsize::new(0),
             metrics: ClientMetrics::default(),
