@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use test_support::gateway::{Gateway, Setup};
+use test_support::gateway::{Gateway, Setup, program};
 use test_support::mqtt::{Client, Hello, SOON, publish};
 use test_support::{assert_contains, assert_contains_all, scratch, secret_file};
 
@@ -259,4 +259,38 @@ fn a_change_reaches_a_quiet_client_within_five_seconds() {
     // The will of a user that is locked or gone is worth nothing: this is the next message.
     watcher.publish_acked("state/watcher", b"here");
     assert_eq!(watcher.receive().0, "state/watcher");
+}
+
+#[test]
+fn line_ends_are_no_part_of_a_password_and_other_invisible_characters_get_a_warning() {
+    let dir = scratch();
+    let gateway = closed_to_strangers();
+    add(&gateway, "anna", "");
+    for (text, password, warning) in [
+        ("one horse\n\n", "one horse", ""),
+        ("two horses\r\n\r\n", "two horses", ""),
+        ("red horse \n", "red horse ", "ends with a space"),
+        ("old\u{a0}horse", "old\u{a0}horse", "U+00A0"),
+        ("anna\nbig horse\n", "anna\nbig horse", "more than one line"),
+    ] {
+        let file = secret_file(&dir.path().join("password"), text);
+        let file = file.to_str().unwrap();
+        let changed = gateway.run(&["user", "password", "anna", "--password-file", file]);
+        gateway.connect(&Hello::v5("anna").login("anna", password));
+
+        let config = dir.path().join("gateway.toml");
+        let uplink = "[[uplink]]\nname = 'hub'\nmqtt = 'mqtt://localhost:1'\nuser = 'anna'";
+        fs::write(&config, format!("{uplink}\npassword_file = '{file}'")).unwrap();
+        let checked = program().arg("check-config").arg(config).output().unwrap();
+        for out in [changed, checked] {
+            assert!(out.status.success(), "{out:?}");
+            let said = String::from_utf8([out.stdout, out.stderr].concat()).unwrap();
+            assert_eq!(
+                said.contains("used like that"),
+                !warning.is_empty(),
+                "{said}"
+            );
+            assert!(said.contains(warning) && !said.contains("horse"), "{said}");
+        }
+    }
 }

@@ -15,6 +15,7 @@ use host::table::{Table, counted};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 use crate::cli::{AddUserArgs, Common, SetUserArgs, UserCommand};
+use crate::config::invisible_in_password;
 
 /// Runs a `user` subcommand.
 pub fn run(command: &UserCommand) -> Result<ExitCode, Failure> {
@@ -155,9 +156,13 @@ fn password(file: Option<&str>) -> Result<Password, Failure> {
         Some("-") => read_stdin().map_err(|error| failed(error.to_string()))?,
         Some(file) => door::read_secret(file).map_err(failed)?,
     };
-    // Strip the trailing newline that editors add.
-    let text = text.strip_suffix('\n').unwrap_or(&text);
-    let text = text.strip_suffix('\r').unwrap_or(text);
+    // Editors add a byte order mark and line ends.
+    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    let text = text.trim_end_matches(['\n', '\r']);
+    if let Some(what) = invisible_in_password(text) {
+        let fix = "if that is a mistake, set it again with edge-broker user password";
+        super::tell(&format!("warning: {what}; {fix}\n"));
+    }
     match text.is_empty() {
         true => Err(failed("it is empty".to_owned())),
         false => Ok(Password::Chosen(text.to_owned())),

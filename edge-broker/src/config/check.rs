@@ -15,7 +15,7 @@ use settings::{Key, Kind};
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 use toml::{Spanned, Table, Value};
 
-pub use self::slips::decode;
+pub use self::slips::{decode, invisible_in_password};
 use super::schema::{self, SECTIONS, Schema, Section, UPLINK, UPLINKS, key_named, keys_in};
 
 /// An error in the configuration, with its location.

@@ -41,6 +41,7 @@ impl Config {
         let faults = self.faults(&mut findings.warnings);
         let mut doubts = users::doubts(&self.account_settings());
         doubts.extend(self.unnamed_archive());
+        doubts.extend(self.invisible_in_passwords());
         doubts.extend(self.files_left_behind().iter().map(ToString::to_string));
         findings.warnings.extend(doubts.iter().map(without_path));
         let named = self.named_files();
@@ -61,6 +62,19 @@ impl Config {
         findings.warnings.extend(unreadable);
         findings.problems.sort_by_key(|problem| problem.line);
         findings
+    }
+
+    /// Warns of each password of an uplink that has an invisible character. Blocks.
+    fn invisible_in_passwords(&self) -> Vec<String> {
+        let mut named = self.named_files();
+        // The password files of `[mqtt]` list users instead.
+        named.retain(|(key, _)| key.ends_with("password_file") && !key.starts_with("mqtt."));
+        let warning = |(key, path): (String, &str)| {
+            let text = door::read_secret(path).ok()?;
+            let what = super::invisible_in_password(text.trim_end_matches(['\n', '\r']))?;
+            Some(format!("{key}: {what}; if that is a mistake, edit {path}"))
+        };
+        named.into_iter().filter_map(warning).collect()
     }
 
     /// Returns the problems with files that this process cannot use, except for those that

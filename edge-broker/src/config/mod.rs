@@ -48,7 +48,7 @@ use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use crate::cli::ServeArgs;
-pub use check::Problem;
+pub use check::{Problem, invisible_in_password};
 pub use digests::TOPIC_SECTIONS;
 pub use moved::is_same_file;
 pub use paths::{

@@ -1,5 +1,5 @@
-//! Recognises common errors in a TOML file and suggests fixes. They come from editors, from copying
-//! off web pages and from habits of other formats. This module does no I/O.
+//! Recognises common errors in a TOML file or a password, and suggests fixes. They come from
+//! editors, from copying off web pages and from habits of other formats. This module does no I/O.
 
 /// Decodes a file as UTF-8. The error names the likely encoding.
 pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
@@ -16,12 +16,8 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
 /// Suggests a fix for a line of invalid TOML, if the cause is a common one.
 pub fn remedy(line: &str) -> Option<String> {
     let line = line.trim_ascii();
-    let is_invisible = |letter: &char| {
-        let has_no_width = matches!(letter, '\u{200b}' | '\u{2060}' | '\u{feff}');
-        has_no_width || letter.is_whitespace() && !letter.is_ascii()
-    };
     let code = line.split('#').next().unwrap_or_default();
-    if let Some(letter) = code.chars().find(is_invisible) {
+    if let Some(letter) = code.chars().find(|letter| is_invisible(*letter)) {
         let number = u32::from(letter);
         return Some(format!(
             "the line has the invisible character U+{number:04X}: retype it"
@@ -49,6 +45,27 @@ pub fn remedy(line: &str) -> Option<String> {
         () => return None,
     };
     Some(remedy.to_owned())
+}
+
+/// Describes the first character of a password that its owner cannot see in the file, if any.
+pub fn invisible_in_password(password: &str) -> Option<String> {
+    let is_hidden = |letter: &char| letter.is_control() || is_invisible(*letter);
+    let what = match password.chars().find(is_hidden) {
+        Some('\n' | '\r') => "has more than one line".to_owned(),
+        Some(letter) => format!("has the invisible character U+{:04X}", u32::from(letter)),
+        None if password.starts_with(' ') => "begins with a space".to_owned(),
+        None if password.ends_with(' ') => "ends with a space".to_owned(),
+        None => return None,
+    };
+    Some(format!("the password {what}, and is used like that"))
+}
+
+fn is_invisible(letter: char) -> bool {
+    let has_no_width = matches!(
+        letter,
+        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}' | '\u{feff}'
+    );
+    has_no_width || letter.is_whitespace() && !letter.is_ascii()
 }
 
 #[cfg(test)]
