@@ -177,3 +177,85 @@ fn its_file_names_the_site_upstream_and_withholds_copies() {
     let records = central.command("tail mqtt --from-beginning -e --json");
     assert_contains_all(&records, &["edge-src", "barn/mqtt/"]);
 }
+
+/// The output of `check-config --effective` for a text, and whether the text was accepted.
+fn check(folder: &Path, text: &str) -> (String, bool) {
+    fs::write(file(folder), text).unwrap();
+    let mut command = test_support::gateway::program();
+    command.args(["check-config", "--effective"]);
+    let out = command.arg(file(folder)).output().unwrap();
+    let said = String::from_utf8([out.stdout, out.stderr].concat()).unwrap();
+    (said, out.status.success())
+}
+
+/// The keys of a text outside its lists, each with the header of its section.
+fn keys_of(text: &str) -> Vec<(&str, &str)> {
+    let (mut section, mut keys) = ("", Vec::new());
+    for word in text.lines().filter_map(|line| line.split(' ').next()) {
+        if word.starts_with('[') {
+            section = word;
+        } else if word.starts_with(char::is_alphabetic) && !section.starts_with("[[") {
+            keys.push((section, word));
+        }
+    }
+    keys
+}
+
+#[test]
+fn each_example_of_the_manual_can_be_appended_to_its_file() {
+    let folder = scratch();
+    let folder = folder.path();
+    summary(&init(folder, "--name barn"));
+    let first = fs::read_to_string(file(folder)).unwrap();
+    let mut count = 0;
+    for page in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs")).unwrap() {
+        let page = fs::read_to_string(page.unwrap().path()).unwrap_or_default();
+        for block in page.split("```toml\n").skip(1) {
+            let example = block.split("```").next().unwrap();
+            let repeats = keys_of(example)
+                .iter()
+                .any(|it| keys_of(&first).contains(it));
+            let (said, is_accepted) = check(folder, &format!("{first}\n{example}"));
+            assert_eq!(said.contains("stands twice"), repeats, "{example}\n{said}");
+            // Some examples name files that are not here, or a port that `init` has taken.
+            let is_excused = said.contains("_file") || example.contains(":1883\"");
+            let is_excused = is_excused && !said.contains("not valid TOML");
+            assert!(is_accepted || repeats || is_excused, "{example}\n{said}");
+            count += usize::from(is_accepted);
+        }
+    }
+    assert!(count >= 20, "{count}");
+}
+
+#[test]
+fn a_section_may_stand_twice_and_a_key_may_not() {
+    let folder = scratch();
+    let folder = folder.path();
+    let text = "[mqtt]\nconnections_max = 77\n[[mqtt.listener]]\naddress = ':1'\n\
+                [site]\n[ \"mqtt\" ] # again\nkeep_alive_s_max = 88\n\
+                [mqtt]\n[[mqtt.listener]]\naddress = ':2'\n";
+    let (said, is_accepted) = check(folder, text);
+    assert!(is_accepted, "{said}");
+    let values = ["connections_max = 77", "_s_max = 88", "\":1\"", "\":2\""];
+    assert_contains_all(&said, &values);
+    for (more, words) in [
+        (
+            "[mqtt]\n'connections_max' = 77",
+            "mqtt.connections_max stands twice, in lines 2 and 12",
+        ),
+        (
+            "address = ':3'",
+            "mqtt.listener[1].address stands twice, in lines 10 and 11",
+        ),
+        (
+            "[mqtt.listener]\n[mqtt.listener]",
+            "mqtt.listener stands twice, in lines 3 and 11",
+        ),
+        ("[[site]]", "site stands twice, in lines 5 and 11"),
+        ("[mqtt]\nno_key = 1", ":12: unknown key mqtt.no_key"),
+        ("[mqtt]\nacl_file = \"", ":12: not valid TOML"),
+    ] {
+        let (said, is_accepted) = check(folder, &format!("{text}{more}\n"));
+        assert!(!is_accepted && said.contains(words), "{more}: {said}");
+    }
+}

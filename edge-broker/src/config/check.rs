@@ -3,6 +3,7 @@
 //! This module does no I/O. `schema` defines the keys, and `Config` converts the values to typed
 //! settings.
 
+mod repeats;
 mod slips;
 
 use std::collections::BTreeMap;
@@ -12,9 +13,10 @@ use door::escape;
 use host::nearest::nearest;
 use serde::{Deserialize, Serialize};
 use settings::{Key, Kind};
-use toml::de::{DeTable, DeValue, ValueDeserializer};
+use toml::de::{DeTable, DeValue, Deserializer, ValueDeserializer};
 use toml::{Spanned, Table, Value};
 
+use self::repeats::{Invalid, Repeat};
 pub use self::slips::{decode, invisible_in_password};
 use super::schema::{self, SECTIONS, Schema, Section, UPLINK, UPLINKS, key_named, keys_in};
 
@@ -125,15 +127,21 @@ pub fn check_with(text: &str, location: &str, server: Option<&'static str>) -> C
         problems: Vec::new(),
     };
     let mut given = Table::new();
-    match DeTable::parse(text) {
+    match repeats::parse(text) {
         Ok(document) => reader.table("", "", document.get_ref(), &mut given),
-        Err(error) => reader.syntax_error(&error),
+        Err(Invalid::Syntax(error)) => reader.syntax_error(&error),
+        Err(Invalid::Repeat(repeat)) => reader.repeat(&repeat),
     }
     Checked {
         values: with_defaults(SECTIONS, given),
         lines: reader.lines,
         problems: reader.problems,
     }
+}
+
+/// Parses `text` without validating its keys. Returns `None` if its syntax is wrong.
+pub fn unchecked(text: &str) -> Option<Table> {
+    Table::deserialize(Deserializer::from(repeats::parse(text).ok()?)).ok()
 }
 
 /// Fills in the missing keys of an uplink with the defaults for its kind.
@@ -362,6 +370,15 @@ impl Reader<'_> {
         let remedy = self.text.lines().nth(line - 1).and_then(slips::remedy);
         let problem = self.problem(line, "", format!("not valid TOML: {message}"));
         problem.allowed = remedy;
+    }
+
+    fn repeat(&mut self, repeat: &Repeat) {
+        let (first, second) = (self.line(repeat.first), self.line(repeat.second));
+        let message = format!(
+            "{} stands twice, in lines {first} and {second}",
+            repeat.path
+        );
+        self.problem(second, "", message).allowed = Some("keep one of them".into());
     }
 
     fn problem(&mut self, line: usize, key: &str, message: String) -> &mut Problem {

@@ -122,7 +122,7 @@ fn text<'t>(table: &'t Table, key: &str) -> Option<&'t str> {
 /// does not hide the lines after it.
 fn sections(text: &str) -> Vec<(String, Keys)> {
     // Serialising valid TOML again turns its inline tables into sections with headers.
-    let text = (text.parse::<Table>()).map_or_else(|_| text.to_owned(), |it| it.to_string());
+    let text = super::check::unchecked(text).map_or_else(|| text.to_owned(), |it| it.to_string());
     let mut sections = vec![(String::new(), Keys::new())];
     for line in text.split(['\n', '\r']).map(str::trim) {
         let bare = |part: &str| {
@@ -181,6 +181,18 @@ mod tests {
             after("':2'", "':2'\nacl_file = '/two'").listener[1].acl_file,
             "/two"
         );
+    }
+
+    #[test]
+    fn inline_listeners_count_in_a_text_that_repeats_a_section() {
+        let rejected = "[mqtt]\nno_key = 1\n[mqtt]\nlistener = [{ address = ':1' }]\n";
+        let texts = Texts {
+            file: GOOD.to_owned(),
+            rejected: Some(rejected.to_owned()),
+        };
+        let config = Config::from_texts(texts, &Source::BuiltIn, &ServeArgs::default());
+        let listeners = config.unwrap().bridge.mqtt.listener;
+        assert_eq!(listeners[0].allow_anonymous.as_str(), "loopback");
     }
 
     #[test]
