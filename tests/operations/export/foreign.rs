@@ -145,3 +145,70 @@ fn a_line_of_20_mb_is_answered_within_128_mib() {
         assert!(matches!(out.status.code(), Some(0 | 1)), "{out:?}");
     }
 }
+
+#[test]
+fn a_stray_quote_joins_no_rows() {
+    let (gateway, dir) = (Gateway::fresh(), scratch());
+    let table = |payloads: &[&str]| {
+        let rows = payloads.iter().map(|it| format!("2026-11-21,{it}\n"));
+        let text = format!("\"time\",\"value\"\n{}", String::from_iter(rows));
+        saved(dir.path(), "log.csv", text)
+    };
+    for (payloads, end) in [
+        (&["1", "\"belt stop", "3", "5\" pipe", "6"][..], "in line 5"),
+        (&["1", "\"belt\" stop"], "in line 3"),
+        (&["1", "\"a\" \"b\""], "in line 3"),
+        (&["1", "\"{\"on\":1}\""], "in line 3"),
+    ] {
+        let said = gateway.refusal(&["import", "messages", &table(payloads), "--topic", "t"]);
+        assert_contains_all(&said, &["line 3, cell 2: ", end]);
+    }
+    let file = table(&["5\" pipe", "\"a\" ", "\"b\"\"\nc\"", "x\"y\"z"]);
+    gateway.ask(&["import", "messages", &file, "--topic", "t"]);
+    let values = field_of_each(&gateway.ask(&["export", "t"]), "value");
+    assert_eq!(values, ["5\" pipe", "a ", "b\"\nc", "x\"y\"z"]);
+}
+
+#[test]
+fn any_json_value_is_stored_as_it_is_written() {
+    let (gateway, dir) = (Gateway::fresh(), scratch());
+    let values = [
+        "21.50",
+        "1e3",
+        "true",
+        "[1, 2]",
+        r#"{"b": 1.0,"a":"\u00e4"}"#,
+    ];
+    for (time, value) in [("time", "value"), ("timestamp", "payload")] {
+        let line = |it| format!("{{\"{time}\":\"2026-11-21\",\"key\":7,\"{value}\": {it} }}\n");
+        let file = saved(dir.path(), "log.jsonl", values.map(line).concat());
+        let out = gateway.run(&["import", "messages", &file, "--topic", value]);
+        assert!(!complaints(&out).contains("ignored"), "{out:?}");
+        let exported = gateway.ask(&["export", value]);
+        assert_eq!(field_of_each(&exported, "value"), values);
+        assert_eq!(field_of_each(&exported, "key"), ["7"; 5]);
+        assert_eq!(field_of_each(&exported, "timestamp_ms"), [DAY_MS; 5]);
+    }
+}
+
+#[test]
+fn a_qos_with_a_decimal_point_is_kept() {
+    let (gateway, dir) = (Gateway::fresh(), scratch());
+    let file = |qos: &str| {
+        let properties = r#""properties":{"message-expiry-interval":60.0,"content-type":null}"#;
+        let line = format!(r#"{{"tst":1,"topic":"a","qos":{qos},{properties},"payload":""}}"#);
+        saved(dir.path(), "log.jsonl", line)
+    };
+    gateway.ask(&["import", "messages", &file("0.0"), "--topic", "t"]);
+    let headers = json!([
+        ["mqtt.topic", "a"],
+        ["mqtt.qos", "0"],
+        ["mqtt.expiry_s", "60"]
+    ]);
+    assert_eq!(
+        field_of_each(&gateway.ask(&["export", "t"]), "headers"),
+        [headers]
+    );
+    let said = gateway.refusal(&["import", "messages", &file("3"), "--topic", "t"]);
+    assert_contains(&said, "line 1, qos: ");
+}

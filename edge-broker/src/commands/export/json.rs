@@ -1,7 +1,7 @@
 //! Parses a message from a line of JSON, with errors that name the invalid field. This module does
 //! no I/O.
 //!
-//! The line may come from `export`, an archive, `kcat -J` or `mosquitto_sub -F %j`.
+//! The line may come from `export`, an archive, `kcat -J`, `mosquitto_sub -F %j` or a logger.
 
 use std::borrow::Cow;
 
@@ -40,7 +40,7 @@ pub fn read(line: &[u8], unit: Option<TimeUnit>) -> Result<(Row, Vec<String>), M
     let is_foreign = fields.has("payload") && !fields.has("value");
     let row = if is_foreign && fields.has("tst") {
         parse_mosquitto_sub(&mut fields)?
-    } else if is_foreign && has_offset {
+    } else if is_foreign && has_offset && fields.has("ts") {
         parse_kcat(&mut fields, times)?
     } else {
         utf8(line)?;
@@ -70,6 +70,14 @@ impl<'t> Fields<'t> {
 
     fn has(&self, name: &str) -> bool {
         self.0.iter().any(|field| field.0 == name)
+    }
+
+    /// Returns `name`, unless the line has only its alias.
+    fn name_or(&self, name: &'static str, alias: &'static str) -> &'static str {
+        match self.has(alias) && !self.has(name) {
+            true => alias,
+            false => name,
+        }
     }
 
     /// Removes a field and returns its value. If the name is repeated, the last value wins.
@@ -129,17 +137,30 @@ fn parse_export(fields: &mut Fields<'_>, times: TimeParser) -> Result<Row, Mista
     if times.has_offset {
         fields.ignore(&["mqtt_topic"]);
     }
-    let timestamp_ms = match fields.has("time") && !fields.has("timestamp_ms") {
-        true => times.of_date("time", &fields.required("time")?.text())?,
+    let time = fields.name_or("time", "timestamp");
+    let value = fields.name_or("value", "payload");
+    let timestamp_ms = match fields.has(time) && !fields.has("timestamp_ms") {
+        true => times.of_date(time, &fields.required(time)?.text())?,
         false => times.of_number("timestamp_ms", &fields.required("timestamp_ms")?.text())?,
     };
     let record = Record {
         timestamp_ms,
-        key: decode("key", fields.or_null("key"), fields.is_hex("key")?)?.map(Into::into),
-        value: decode("value", fields.required("value")?, fields.is_hex("value")?)?.map(Into::into),
+        key: any_value("key", fields.or_null("key"), fields.is_hex("key")?)?.map(Into::into),
+        value: any_value(value, fields.required(value)?, fields.is_hex("value")?)?.map(Into::into),
         headers: headers(fields.or_null("headers"), fields.is_hex("headers")?)?,
     };
     fields.row(record)
+}
+
+/// Like [`decode`], but takes a number, a boolean, a list or another object as it is written.
+fn any_value(field: &str, value: Span<'_>, is_hex: bool) -> Result<Option<Vec<u8>>, Mistake> {
+    if is_hex || value.is_string() || value == Span::NULL || hex_digits(value).is_some() {
+        return decode(field, value, is_hex);
+    }
+    match value.as_written() {
+        text if text.len() > MESSAGE_BYTES_MAX => Err(Mistake::too_large(field)),
+        text => Ok(Some(text.to_vec())),
+    }
 }
 
 /// Decodes a key, value or header. `is_hex` means that the line's encoding field declares the
@@ -210,15 +231,22 @@ fn mqtt_payload(fields: &mut Fields<'_>) -> Result<Vec<u8>, Mistake> {
 fn mqtt_headers(fields: &mut Fields<'_>) -> Result<Vec<Header>, Mistake> {
     const FIELD: &str = "properties";
     let mut headers = Headers::default();
-    if let qos @ ("0" | "2") = &*fields.or_null("qos").text() {
-        headers.add("mqtt.qos".into(), Some(qos.into()))?;
+    let qos = fields.or_null("qos");
+    match parse_integer::<u8>(&qos.text()) {
+        Some(qos @ (0 | 2)) => headers.add("mqtt.qos".into(), Some(qos.to_string().into()))?,
+        Some(1) => {}
+        _ if qos == Span::NULL => {}
+        _ => return Err(wrong("qos", "it takes 0, 1 or 2", qos)),
     }
     for (name, value) in fields.or_null(FIELD).pairs() {
         let name = name.text();
         if let Some(&(_, header)) = PROPERTIES.iter().find(|known| known.0 == name) {
-            let value = match value.is_string() {
-                true => bytes(FIELD, value)?,
-                false => Some(value.text().as_bytes().to_vec()),
+            let value = match parse_integer::<u64>(&value.text()) {
+                _ if value.is_string() => bytes(FIELD, value)?,
+                Some(number) => Some(number.to_string().into()),
+                // A table that is saved as JSON has null where a message lacks the property.
+                None if value == Span::NULL => continue,
+                None => Some(value.text().as_bytes().to_vec()),
             };
             headers.add(header.into(), value)?;
         } else if name == "user-properties" {
@@ -334,8 +362,7 @@ fn text_or_hex(field: &str, value: Span<'_>) -> Result<Option<Vec<u8>>, Mistake>
     }
 }
 
-/// Decodes a string, null or `{"hex": …}`. Numbers and other objects are rejected, because their
-/// bytes would depend on the program that wrote the JSON.
+/// Decodes a string, null or `{"hex": …}`, and rejects anything else.
 fn bytes(field: &str, value: Span<'_>) -> Result<Option<Vec<u8>>, Mistake> {
     match hex_digits(value) {
         Some(digits) => decode_hex(field, digits, value).map(Some),

@@ -141,6 +141,48 @@ struct Parser {
     is_spaced: bool,
     /// In this row, the spaces after a separator are not part of the cell.
     skips_spaces: bool,
+    quotes: Quotes,
+    /// The number of the row's first cell that has text behind its closing quote.
+    broken_cell: Option<usize>,
+}
+
+/// The position in a cell, relative to its quotes. csv-core accepts text behind a closing quote, so
+/// one stray quote would silently join all rows up to the next one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Quotes {
+    Start,
+    Unquoted,
+    Open,
+    /// Behind a quote, which closes the cell unless another one follows at once.
+    Closing,
+    Closed,
+    Broken,
+}
+
+impl Quotes {
+    fn after(self, byte: u8, separator: u8) -> Quotes {
+        match (self, byte) {
+            (Quotes::Start | Quotes::Closing, b'"') => Quotes::Open,
+            (Quotes::Start | Quotes::Unquoted, _) => Quotes::Unquoted,
+            (Quotes::Open, b'"') => Quotes::Closing,
+            (Quotes::Open, _) => Quotes::Open,
+            (Quotes::Broken, _) => Quotes::Broken,
+            _ if byte == separator || byte.is_ascii_whitespace() => Quotes::Closed,
+            _ => Quotes::Broken,
+        }
+    }
+}
+
+impl Parser {
+    /// Follows the quotes in the bytes that were read for the cell with this number.
+    fn follow_quotes(&mut self, bytes: &[u8], cell: usize) {
+        for byte in bytes {
+            self.quotes = self.quotes.after(*byte, self.separator);
+        }
+        if self.quotes == Quotes::Broken {
+            self.broken_cell.get_or_insert(cell);
+        }
+    }
 }
 
 /// The rows of a file.
@@ -220,6 +262,8 @@ impl<R: BufRead> Rows<R> {
                 separator,
                 is_spaced,
                 skips_spaces: is_spaced,
+                quotes: Quotes::Start,
+                broken_cell: None,
             });
             let mut cells = vec![Vec::new()];
             self.lines.split(&mut parser, &mut cells)?;
@@ -323,12 +367,21 @@ impl<R: BufRead> Lines<R> {
     /// lines.
     fn cells(&mut self, parser: &mut Parser) -> Result<Vec<String>, Failure> {
         let (first, mut cells, mut bytes) = (self.number, vec![Vec::new()], 0);
-        while !self.split(parser, &mut cells)? {
+        parser.broken_cell = None;
+        while !self.split(parser, &mut cells)? && parser.broken_cell.is_none() {
             bytes += self.text.len();
             if !self.advance()? || bytes + self.text.len() > ROW_BYTES_MAX {
                 let text = "its quotes are never closed; is the file cut?";
                 return Err(Mistake::new(&format!("cell {}", cells.len()), text).at(first));
             }
+        }
+        if let Some(cell) = parser.broken_cell {
+            let text = format!(
+                "text follows its closing quote in line {}; if the quotes are data, double them \
+                 and put quotes around the whole cell",
+                self.number
+            );
+            return Err(Mistake::new(&format!("cell {cell}"), &text).at(first));
         }
         Ok(texts(cells))
     }
@@ -341,6 +394,10 @@ impl<R: BufRead> Lines<R> {
         let mut buffer = [0; 1024];
         while !line.is_empty() {
             let (result, read, written) = parser.reader.read_field(line, &mut buffer);
+            parser.follow_quotes(&line[..read], cells.len());
+            if matches!(result, ReadFieldResult::Field { .. }) {
+                parser.quotes = Quotes::Start;
+            }
             line = &line[read..];
             if let Some(cell) = cells.last_mut() {
                 append(cell, &buffer[..written]);

@@ -38,6 +38,10 @@ impl<'t> Span<'t> {
         self.0.starts_with(b"\"")
     }
 
+    pub fn as_written(self) -> &'t [u8] {
+        self.0
+    }
+
     /// Returns the items of a list, or the alternating names and values of an object.
     pub fn items(self) -> impl Iterator<Item = Span<'t>> {
         let mut rest = match self.0 {

@@ -137,7 +137,10 @@ fn a_mistake_is_named_by_its_line_and_field() {
             br#"{"timestamp_ms":1.5,"value":""}"#,
             "line 2, timestamp_ms: ",
         ),
-        (br#"{"timestamp_ms":1,"value":21.5}"#, "line 2, value: "),
+        (
+            br#"{"timestamp_ms":1,"value":{"hex":5}}"#,
+            "line 2, value: ",
+        ),
         (
             br#"{"timestamp_ms":1,"value":"","key":{"hex":"f"}}"#,
             "line 2, key: ",
