@@ -122,6 +122,7 @@ impl<'l> Access<'l> {
     fn check_scope(&mut self, listener: &'l Listener, general: &'l Listener) {
         self.close(listener.ambiguous.as_ref(), AMBIGUOUS);
         self.close(listener.ipv6_only(), IPV6_ONLY);
+        self.close(listener.interface(), INTERFACE);
         let settings = general.lines.iter();
         let settings = settings.filter(|line| line.key == "per_listener_settings");
         let mut settings = settings.skip_while(|line| line.flag() != Some(true));

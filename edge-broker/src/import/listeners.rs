@@ -1,5 +1,7 @@
 //! Translates a Mosquitto listener to a `[[mqtt.listener]]` section.
 
+use std::net::Ipv4Addr;
+
 use super::access::Access;
 use super::draft::{Section, quoted};
 use super::source::Line;
@@ -43,7 +45,7 @@ impl Listener {
         let mut section = Section::default();
         let (key, endpoint) = self.endpoint(is_local);
         section.add(key, quoted(&endpoint), self.endpoint_line());
-        if let Some(line) = self.line("protocol").filter(|l| l.word() == "websockets") {
+        if let Some(line) = self.websockets() {
             section.add("websocket", "true".into(), Some(line));
         }
         let ca_option = self.line("cafile").map_or("capath", |_| "cafile");
@@ -78,6 +80,27 @@ impl Listener {
         }
     }
 
+    /// Returns the line that binds the listener to an interface other than `lo`, if any. For
+    /// WebSocket, Mosquitto passes the host to libwebsockets, which takes a name for an interface.
+    pub fn interface(&self) -> Option<&Line> {
+        let host = self.port_and_host().1;
+        let is_ipv6 = host.matches(':').count() > 1;
+        let is_address = is_ipv6 || host.parse::<Ipv4Addr>().is_ok();
+        // The interface of a VLAN has a dot, too, as in `eth0.7`.
+        let last_label = host.rsplit_once('.').map(|(_, last)| last);
+        let is_domain = last_label.is_some_and(|last| last.parse::<u16>().is_err());
+        let is_local = self.is_socket() || ["localhost", "lo"].contains(&host);
+        if host.is_empty() || is_address || is_domain || is_local {
+            return None;
+        }
+        self.websockets()?;
+        self.line("listener").or(self.line("bind_address"))
+    }
+
+    fn websockets(&self) -> Option<&Line> {
+        self.line("protocol").filter(|l| l.word() == "websockets")
+    }
+
     fn port_and_host(&self) -> (&str, &str) {
         match self.line("listener") {
             Some(line) => (line.word(), line.second_word()),
@@ -93,7 +116,7 @@ impl Listener {
         let (port, host) = self.port_and_host();
         let host = match (host, self.line("socket_domain").map(Line::word)) {
             (path, _) if port == "0" => return ("socket", path.into()),
-            _ if is_local => "localhost".to_owned(),
+            _ if is_local || host == "lo" => "localhost".to_owned(),
             ("", Some("ipv4")) => "0.0.0.0".to_owned(),
             (host, _) if host.contains(':') && !host.starts_with('[') => format!("[{host}]"),
             (host, _) => host.to_owned(),

@@ -157,3 +157,28 @@ fn nothing_is_acknowledged_while_the_rights_cannot_be_read() {
     client.publish("a", b"1", 1, false);
     assert_eq!(client.until_closed(SOON), Ok(Vec::new()));
 }
+
+#[test]
+fn a_websocket_listener_on_an_interface_is_translated_or_reported() {
+    let dir = scratch();
+    let port = reserved_address().port();
+    let made = |host: &str| {
+        let text = format!("listener {port} {host}\nprotocol websockets\nallow_anonymous true\n");
+        import(dir.path(), &text)
+    };
+    for name in ["eth0", "eth0.7", "wlan0:1"] {
+        assert_contains_all(
+            &made(name),
+            &["# address = ", "an address of that interface"],
+        );
+    }
+    for host in ["10.0.0.1", "::1", "localhost", "gw7.example.com", ""] {
+        assert!(!made(host).contains("# address = "), "{host}");
+    }
+    let listeners = made("lo") + "\n[[mqtt.listener]]\naddress = '127.0.0.1:0'\n";
+    let gateway = Setup::on(&dir.path().join("data"))
+        .listeners(&listeners)
+        .start();
+    let address = gateway.listener("ws", 0);
+    assert!(address.ip().is_loopback() && address.port() == port);
+}
