@@ -31,6 +31,7 @@ mod first_screens;
 mod guesses;
 mod half_open;
 mod hostile;
+mod http_requests;
 mod idle;
 mod import;
 mod init;

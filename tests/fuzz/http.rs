@@ -40,18 +40,18 @@ fn check_head(bytes: &[u8]) {
     let head = String::from_utf8_lossy(&bytes[..parsed.head_bytes]).to_ascii_lowercase();
     assert!(!(head.contains("\ntransfer-encoding:") && head.contains("\ncontent-length:")));
     let mut names = Vec::from_iter(parsed.properties.iter().map(|(name, _)| name.clone()));
-    if parsed.is_only_url {
+    if !parsed.payload.is_empty() {
+        assert!(parsed.is_only_url);
         let payload: serde_json::Value = serde_json::from_str(&parsed.payload).unwrap();
         names.extend(payload.as_object().unwrap().keys().cloned());
         assert!(parsed.body != Body::Chunked && parsed.body.declared_bytes() == 0);
     } else {
-        assert!(parsed.payload.is_empty());
         assert!(!matches!(parsed.body, Body::Undeclared { .. }));
         assert!(!parsed.has_fields || parsed.body != Body::Length(0));
     }
     let has = |wanted| names.iter().any(|name| name == wanted);
     assert!(!has("retain"));
-    assert!(!has("ID") || !has("PASSWORD"));
+    assert!(!has("PASSWORD") && !parsed.topic.contains("PASSWORD="));
 }
 
 fn check_chunks(data: &[u8]) {

@@ -63,6 +63,14 @@ impl Decoder {
         self.expected == Expected::Nothing
     }
 
+    /// The bytes that the current chunk has announced, and that have not arrived yet.
+    pub(super) fn missing_bytes(&self) -> usize {
+        match self.expected {
+            Expected::Data(missing) => usize::try_from(missing).unwrap_or(usize::MAX),
+            _ => 0,
+        }
+    }
+
     fn handle_line_byte(&mut self, byte: u8) -> Result<(), &'static str> {
         self.line.push(byte);
         if self.expected == Expected::DataEnd && !b"\r\n".starts_with(&self.line) {

@@ -35,21 +35,28 @@ impl Query {
         Ok(query)
     }
 
-    /// Removes and returns the user name and the password, if the query has both.
+    /// Returns the login and removes its user name, if the query has both parts.
     pub(super) fn take_login(&mut self) -> Option<Login> {
         let user = self.value(USER)?.into();
         let password = self.value(PASSWORD)?.into();
-        self.remove_password();
         self.fields.retain(|(name, _)| name != USER);
         Some((user, password))
     }
 
-    /// Removes the password of a login that is not used. Its user name remains an ordinary field,
+    /// Removes the password. The user name of a login that is not used remains an ordinary field,
     /// which may be all that tells the stations behind one proxy apart.
     pub(super) fn remove_password(&mut self) {
-        if self.value(USER).is_some() {
-            self.fields.retain(|(name, _)| name != PASSWORD);
-        }
+        self.fields.retain(|(name, _)| name != PASSWORD);
+    }
+
+    /// Whether a password has become part of another field, as in `??PASSWORD=…` or
+    /// `ID=roof;PASSWORD=…`. A name such as `WIFI_PASSWORD` is an ordinary one.
+    pub(super) fn misplaces_password(&self) -> bool {
+        let mut others = self.fields.iter().filter(|(name, _)| name != PASSWORD);
+        others.any(|(name, value)| {
+            let before = name.strip_suffix(PASSWORD).unwrap_or_default();
+            before.ends_with(['?', ';', '&']) || has_password(name) || has_password(value)
+        })
     }
 
     /// Whether a field was probably meant to be the retain flag.
@@ -72,6 +79,11 @@ impl Query {
         let (_, value) = self.fields.iter().find(|(name, _)| name == wanted)?;
         Some(value)
     }
+}
+
+/// Whether a decoded part of a URL contains the password of a weather station.
+pub(super) fn has_password(text: &str) -> bool {
+    text.contains("PASSWORD=")
 }
 
 /// Converts a query value to JSON. Decimal numbers are copied verbatim, while serial numbers such

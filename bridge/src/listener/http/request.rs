@@ -5,7 +5,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use httparse::{EMPTY_HEADER, Status};
 
-use super::query::{Login, Query, decode};
+use super::query::{Login, Query, decode, has_password};
 
 /// Browsers send all cookies of the host along, so a head can be large.
 pub(super) const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -19,8 +19,8 @@ const USAGE: &str = "use GET or POST with /publish/TOPIC, or GET with /retained/
 const WEB_PAGE: &str = "a web page may have sent this, because it has an Origin header or a \
                         User-Agent that begins with Mozilla/: use a POST with a body and without \
                         Origin";
-const NO_QUESTION_MARK: &str = "the path contains ID and PASSWORD: end the path in the settings of \
-                                the weather station with a question mark";
+const NO_QUESTION_MARK: &str = "PASSWORD is part of the path or of another field: end the path in \
+                                the settings of the weather station with one question mark";
 const BAD_HOST: &str = "the URL in the request line needs a host without USER:PASSWORD@: log in \
                         with Basic authentication, or with ID and PASSWORD in the query";
 const NOT_RETAIN: &str = "a name in the query resembles retain: write retain=true, or rename it";
@@ -58,7 +58,7 @@ pub(super) struct Request {
     pub(super) payload: String,
     /// The fields of the query, if the body is the payload.
     pub(super) properties: Vec<(String, String)>,
-    /// Whether the query has anything but the retain flag.
+    /// Whether the query has anything but the retain flag and the login.
     pub(super) has_fields: bool,
     pub(super) login: Option<Login>,
     /// Whether the URL is the whole request. Any web page can make a browser send one of those.
@@ -118,9 +118,8 @@ impl Head<'_> {
             Err(what) if publishes => return Err((400, what)),
             Err(_) => Query::default(),
         };
-        let has_fields = !query.fields.is_empty();
         let has_body = matches!(body, Body::Chunked | Body::Length(1..));
-        let is_only_url = is_get || has_fields && !has_body;
+        let is_only_url = is_get || !query.fields.is_empty() && !has_body;
         // An image tag sends no Origin, but it may carry a login that the browser remembers.
         let is_browser = self
             .values("User-Agent")
@@ -131,18 +130,20 @@ impl Head<'_> {
         if !is_get && query.misspells_retain() {
             return Err((400, NOT_RETAIN));
         }
-        let mut login = self.login()?;
-        if login.is_some() || is_certified {
-            query.remove_password();
-        } else if is_get && path.contains("&PASSWORD=") {
+        let topic = decode(topic).map_err(|what| (400, what))?;
+        if has_password(&topic) || query.misplaces_password() {
             return Err((401, NO_QUESTION_MARK));
-        } else {
+        }
+        let mut login = self.login()?;
+        if login.is_none() && !is_certified {
             login = query.take_login().filter(|(user, _)| !user.is_empty());
         }
+        query.remove_password();
+        let has_fields = !query.fields.is_empty();
         let mut request = Request {
             head_bytes,
             body,
-            topic: decode(topic).map_err(|what| (400, what))?,
+            topic,
             payload: String::new(),
             properties: Vec::new(),
             has_fields,
@@ -153,7 +154,7 @@ impl Head<'_> {
             is_proxied: PROXY_HEADERS.into_iter().any(|name| self.has(name)),
             expects_continue: self.0.version == Some(1) && self.has("Expect"),
         };
-        match is_only_url {
+        match is_get || has_fields && !has_body {
             true => request.payload = query.to_json(),
             false => request.properties = query.fields,
         }

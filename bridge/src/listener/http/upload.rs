@@ -102,7 +102,8 @@ impl Upload<'_> {
             let decoded = decoder.decode(&std::mem::take(&mut self.received), &mut piece);
             decoded.map_err(Violation::malformed)?;
             let body_bytes = pieces_bytes + piece.len();
-            self.start.check(body_bytes)?;
+            let announced_bytes = body_bytes.saturating_add(decoder.missing_bytes());
+            self.start.check(announced_bytes)?;
             if piece.len() >= PIECE_BYTES || decoder.is_complete() {
                 piece.shrink_to_fit();
                 pieces.push(std::mem::take(&mut piece));
