@@ -158,3 +158,22 @@ fn a_message_goes_round_a_ring_of_gateways_once() {
         }
     }
 }
+
+#[test]
+fn the_prefix_of_basic_ingest_does_not_count_towards_the_length_of_a_topic() {
+    let hub = Gateway::fresh();
+    let uplink = format!(
+        "[[uplink]]\nname = 'aws'\nprofile = 'aws-iot'\nmqtt = 'mqtt://{}'\n\
+         out = [{{ filter = '#', remote_prefix = '$aws/rules/store/' }}]",
+        hub.mqtt()
+    );
+    let gateway = Setup::fresh().config(&uplink).start();
+    for bytes in [257, 256] {
+        gateway.command(&format!("publish --mqtt {} {bytes}", "x".repeat(bytes)));
+    }
+    let count = |name: &str| gateway.status()["uplinks"][0]["forward"][name].as_u64();
+    wait_until("one message is forwarded", TIMEOUT, || {
+        count("forwarded") == Some(1)
+    });
+    assert_eq!(gateway.values("_dead_letter"), ["257"]);
+}

@@ -76,7 +76,8 @@ fn settings_violation(settings: &Settings, topic: &[u8], bytes: usize) -> Option
         (max > 0 && actual as u64 > max).then(message)
     };
     let limits = &settings.limits;
-    let levels = (counted_levels(settings.config.profile, topic), "levels");
+    let topic = counted_part(settings.config.profile, topic);
+    let levels = (level_count(topic), "levels");
     let (size, length) = ((bytes, "bytes"), (topic.len(), "bytes"));
     let [levels_max, length_max] = [limits.topic_levels_max, limits.topic_bytes_max].map(u64::from);
     let size_max = limits.packet_bytes_max;
@@ -86,7 +87,10 @@ fn settings_violation(settings: &Settings, topic: &[u8], bytes: usize) -> Option
 }
 
 /// AWS does not count the prefix `$aws/rules/NAME/` of a message that goes straight to a rule.
-fn counted_levels(profile: Profile, topic: &[u8]) -> usize {
-    let is_for_rule = profile == Profile::AwsIot && topic.starts_with(b"$aws/rules/");
-    level_count(topic).saturating_sub(if is_for_rule { 3 } else { 0 })
+fn counted_part(profile: Profile, topic: &[u8]) -> &[u8] {
+    if profile != Profile::AwsIot || !topic.starts_with(b"$aws/rules/") {
+        return topic;
+    }
+    let mut parts = topic.splitn(4, |byte| *byte == b'/');
+    parts.nth(3).unwrap_or_default()
 }
