@@ -262,3 +262,18 @@ fn long_it_ends_within_20_s_whatever_hangs() {
         "doctor ends after {took:.1?} with a gateway, files and central that hang"
     );
 }
+
+#[test]
+fn a_webhook_that_knows_no_head_is_a_warning_until_it_has_taken_a_message() {
+    use test_support::http_server::{Response, serve};
+    let hook = serve(|request| Response::of(if request.method == "POST" { 200 } else { 404 }));
+    let dir = scratch();
+    let uplink = format!("[[uplink]]\nname = 'hook'\nhttp = 'http://{hook}/in'");
+    let gateway = Setup::on(dir.path()).config(&uplink).start();
+    Findings::of(dir.path(), &[]).line("warn", "uplink", "HEAD gets");
+    gateway.command("publish a/b 1");
+    wait_until("the message is delivered", SOON, || {
+        gateway.status()["uplinks"][0]["forward"]["forwarded"] == 1
+    });
+    Findings::of(dir.path(), &[]).line("ok", "uplink", "hook");
+}

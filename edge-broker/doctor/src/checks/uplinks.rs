@@ -29,7 +29,10 @@ pub fn check(
         let timeout = until.saturating_duration_since(Instant::now());
         let checking = Box::pin(check::check(uplink, &site));
         match smol::block_on(door::within(timeout, checking)) {
-            Some(checked) => judge(&checked, &details_hint(name, subject)),
+            Some(checked) => {
+                let has_delivered = subject.report().is_some_and(|it| has_delivered(name, it));
+                judge(&checked, has_delivered, &details_hint(name, subject))
+            }
             None => timed_out(uplink, subject),
         }
     });
@@ -70,6 +73,13 @@ fn forward<'r>(name: &str, report: &'r Report) -> Option<&'r Forward> {
     uplink.forward.as_ref()
 }
 
+/// Whether the uplink works and has delivered a message, here or at the gateway that runs it.
+fn has_delivered(name: &str, report: &Report) -> bool {
+    let uplink = report.uplinks.iter().find(|uplink| uplink.name == name);
+    let forward = uplink.and_then(|it| it.forward.as_ref().or(it.at_leader.as_ref()));
+    forward.is_some_and(|it| it.reachable && it.forwarded > 0)
+}
+
 fn connected(uplink: &UplinkConfig, forward: &Forward) -> Line {
     let (name, addresses) = (uplink.name(), uplink.addresses().join(", "));
     let waiting = show_count(forward.waiting);
@@ -105,10 +115,14 @@ pub fn timed_out(uplink: &UplinkConfig, subject: &Subject) -> Line {
 }
 
 /// Summarises the steps in one line, by reporting the first step with the worst outcome.
-fn judge(checked: &Checked, details_hint: &str) -> Line {
+fn judge(checked: &Checked, has_delivered: bool, details_hint: &str) -> Line {
     let name = &checked.name;
     // The step `topics` only reports that there is no topic to try yet.
     let steps = checked.check.steps.iter().filter(|it| it.name != "topics");
+    // The trial request of an HTTP uplink has no message, so a delivery proves more than it does.
+    let steps = steps.filter(|it| {
+        !(has_delivered && it.name == "request" && it.outcome == check::Outcome::Warning)
+    });
     let worst = steps.rev().max_by_key(|step| step.outcome);
     let Some(step) = worst.filter(|step| step.outcome != check::Outcome::Ok) else {
         let guarantee = checked.check.guarantee.as_deref().unwrap_or_default();
