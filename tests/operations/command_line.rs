@@ -450,3 +450,15 @@ fn man_shows_a_page_for_each_command_with_its_examples() {
         "edge-broker topic delete [OPTIONS] <NAME>",
     );
 }
+
+#[test]
+fn an_mqtt_topic_with_one_level_gets_the_command_that_reads_it() {
+    let gateway = Gateway::fresh();
+    gateway.command("publish --mqtt weather 21.5");
+    for (command, flags) in [("tail", " -e"), ("export", "")] {
+        let said = gateway.refusal(&[command, "weather"]);
+        assert_contains(&said, &format!("edge-broker {command} --mqtt 'weather/#'"));
+        let read = gateway.command(&format!("{command} --mqtt weather/#{flags}"));
+        assert_contains(&read, "21.5");
+    }
+}

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use smol::stream::{self, Stream};
 
 use super::Message;
-use crate::commands::{check_not_secret, no_such_topic};
+use crate::commands::{check_not_secret, no_topic_to_read};
 use crate::http::Refused;
 use crate::record::{Blob, write_line};
 
@@ -95,7 +95,7 @@ pub async fn chunks(
     if let Some(name) = &request.topic
         && site.topics().get(name).is_none()
     {
-        return Err(failure(no_such_topic(site, name)));
+        return Err(failure(no_topic_to_read(site, "export", name)));
     }
     let request = Arc::new(request);
     let shared = Arc::clone(&request);

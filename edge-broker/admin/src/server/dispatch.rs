@@ -147,7 +147,7 @@ async fn tail(app: &Arc<App>, query: Query) -> Result<Response<Body>, Refused> {
     let tail = Tail::open(app.site.clone(), app.bridge.routes_now(), query)
         .await
         .map_err(|error| match error {
-            TailError::UnknownTopic(name) => commands::unknown_topic(app, &name),
+            TailError::UnknownTopic(name) => commands::no_topic_to_read(&app.site, "tail", &name),
             TailError::UnknownPartition(number) => {
                 Refused::not_found(format!("no such partition: {number}"))
             }
