@@ -362,8 +362,8 @@ pub fn no_such_topic(site: &edge_site::Site, name: &str) -> Refused {
     }
 }
 
-/// Like `no_such_topic`, but for a command that also has `--mqtt`. An MQTT topic with one level looks
-/// like the name of a topic.
+/// Like `no_such_topic`, but for a command that also has `--mqtt`. An MQTT topic with one level
+/// looks like the name of a topic.
 pub fn no_topic_to_read(site: &edge_site::Site, command: &str, name: &str) -> Refused {
     let fix = format!("if it is an MQTT topic: edge-broker {command} --mqtt '{name}/#'");
     no_such_topic(site, name).fix(fix)

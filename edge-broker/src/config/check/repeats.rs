@@ -1,8 +1,8 @@
 //! Parses TOML in which a section may stand twice. This module does no I/O.
 //!
-//! TOML forbids that, but people append the examples of the manual to their file. The parser reports
-//! the second header, and then continues the first section, so that only its error has to be
-//! excused. A key that stands twice remains an error.
+//! TOML forbids that, but people append the examples of the manual to their file. The parser
+//! reports the second header, and then continues the first section, so that only its error has to
+//! be excused. A key that stands twice remains an error.
 
 use std::ops::Range;
 
