@@ -127,10 +127,16 @@ alarms! {
         "Messages that must be kept take 80 % of `storage.bytes_max`. These are messages that \
          an uplink lacks, and those of topics with `when_full = \"refuse\"`.",
         "None.", "Raise the limit, shorten the retention, or let the uplinks catch up.";
+    StorageShortage = "storage.shortage", Warning, ShownWith("room"),
+        "Other files have filled the disk of a single gateway, so it [reuses the \
+         space](operations.md#a-full-disk) of its oldest messages.",
+        "Messages that nobody waits for are deleted before their retention ends.",
+        "Delete other files on the disk.";
     StorageFull = "storage.full", Failure, FoundBy("room"),
         "There is no space left, so messages are refused, or dropped before an uplink has them.",
         "Messages for topics with `when_full = \"refuse\"` are blocked, and other topics lose \
-         their oldest messages. If other files fill the disk, all messages are blocked.",
+         their oldest messages. If other files fill the disk and no space can be reused, all \
+         messages are blocked.",
         "Free space on the disk, or act as for `storage.filling`.";
     StorageCompacted = "storage.compacted", Warning, ShownWith("room"),
         "Compacted topics and retained messages have used up [their \

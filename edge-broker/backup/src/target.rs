@@ -25,13 +25,14 @@ use crate::last;
 const IDENTITY: &str = "identity";
 const LOCK: &str = "lock";
 /// The entries that a gateway's first start creates, in addition to `RUNTIME_NAMES`.
-const FIRST_START: [&str; 8] = [
+const FIRST_START: [&str; 9] = [
     IDENTITY,
     "checkpoint",
     "slices",
     "compacted",
     "wear",
     "ballast",
+    "shortage",
     LAST_GOOD,
     last::FILE,
 ];

@@ -196,7 +196,8 @@ pub struct Usage {
     pub own_bytes_left: u64,
     /// Free on the filesystem.
     pub free_bytes: u64,
-    /// Whether the filesystem is below its minimum of free space, or has reported that it is full.
+    /// Whether the filesystem is below its minimum of free space, or has reported that it is full,
+    /// so that nothing can be appended.
     pub filesystem_full: bool,
     /// The ballast file is in place.
     pub ballast: bool,

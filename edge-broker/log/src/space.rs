@@ -11,8 +11,11 @@
 //! The ballast is a file that is deleted when the filesystem itself is full, and recreated once
 //! there is space.
 
+mod shortage;
+
+use self::shortage::Shortage;
 use crate::pause::Pause;
-use crate::{Disk, StoreConfig};
+use crate::{Disk, DiskError, StoreConfig};
 
 const BALLAST: &str = "ballast";
 
@@ -21,6 +24,8 @@ const BALLAST: &str = "ballast";
 pub struct DiskSpace {
     bytes_max: u64,
     reserve_bytes: u64,
+    slice_bytes: u64,
+    wanted_bytes: u64,
     free_bytes_min: u64,
     ballast_bytes: u64,
     /// Size of the ballast file. 0 means that there is none.
@@ -31,6 +36,7 @@ pub struct DiskSpace {
     free_bytes: u64,
     /// Set when the filesystem reports that it is full, until there is space again.
     full: bool,
+    shortage: Shortage,
 }
 
 impl DiskSpace {
@@ -39,6 +45,8 @@ impl DiskSpace {
         let mut space = DiskSpace {
             bytes_max: 0,
             reserve_bytes: 0,
+            slice_bytes: config.slice_bytes,
+            wanted_bytes: 0,
             free_bytes_min: config.free_bytes_min,
             ballast_bytes: config.ballast_bytes,
             ballast_file_bytes: disk.file_bytes(BALLAST),
@@ -46,6 +54,7 @@ impl DiskSpace {
             used_bytes: 0,
             free_bytes: 0,
             full: false,
+            shortage: Shortage::load(disk),
         };
         space.set_limit(config);
         if space.ballast_bytes == 0 && space.has_ballast() {
@@ -59,6 +68,54 @@ impl DiskSpace {
     pub fn set_limit(&mut self, config: &StoreConfig) {
         self.bytes_max = config.bytes_max;
         self.reserve_bytes = config.reserve_bytes();
+        self.wanted_bytes = config.wanted_bytes();
+    }
+
+    /// Sets whether appends may use the space that the store frees during a shortage.
+    pub fn allow_reuse(&mut self, may_reuse: bool) {
+        self.shortage.allow_reuse(may_reuse);
+        self.check_relief();
+        self.check_shortage();
+    }
+
+    /// The store's size at the start of the current shortage.
+    pub fn shortage_bytes(&self) -> Option<u64> {
+        self.shortage.start_bytes()
+    }
+
+    /// Whether the shortage's file is up to date.
+    pub fn is_shortage_saved(&self) -> bool {
+        self.shortage.is_saved()
+    }
+
+    /// Brings the shortage's file up to date.
+    pub fn save_shortage<D: Disk>(&mut self, disk: &D) -> Result<(), DiskError> {
+        self.shortage.save(disk)
+    }
+
+    /// Begins a shortage if the filesystem has nothing to spare.
+    fn check_shortage(&mut self) {
+        if self.full || self.spare_bytes() < FILE_BYTES_PER_BYTE {
+            self.shortage.begin(self.used_bytes);
+        }
+    }
+
+    /// Ends the shortage if other programs have made space. No job may be running, because the
+    /// space that it frees would count as theirs.
+    pub fn check_relief(&mut self) {
+        if !self.full {
+            let (used_bytes, spare_bytes) = (self.used_bytes, self.spare_bytes());
+            (self.shortage).end_if_relieved(used_bytes, spare_bytes, self.wanted_bytes);
+        }
+    }
+
+    /// The free space beyond what is left for other programs.
+    fn spare_bytes(&self) -> u64 {
+        self.free_bytes.saturating_sub(self.free_bytes_min)
+    }
+
+    fn reusable_bytes(&self) -> u64 {
+        (self.shortage).reusable_bytes(self.used_bytes, self.free_bytes, self.slice_bytes)
     }
 
     /// Removes the ballast once it is no longer configured.
@@ -75,13 +132,14 @@ impl DiskSpace {
     /// Reads the filesystem's free space, and recreates the ballast if twice its size is free.
     pub fn refresh<D: Disk>(&mut self, disk: &D) {
         self.free_bytes = disk.free_bytes();
-        let spare = self.free_bytes.saturating_sub(self.free_bytes_min);
+        let spare = self.spare_bytes();
         if self.ballast_bytes > 0 && !self.has_ballast() && spare > 2 * self.ballast_bytes {
             self.create_ballast(disk);
         }
         if self.full && spare > 2 * self.ballast_bytes {
             self.full = false;
         }
+        self.check_shortage();
     }
 
     fn create_ballast<D: Disk>(&mut self, disk: &D) {
@@ -113,12 +171,14 @@ impl DiskSpace {
     pub fn grow(&mut self, bytes: u64) {
         self.used_bytes += bytes;
         self.free_bytes = self.free_bytes.saturating_sub(bytes);
+        self.check_shortage();
     }
 
     /// Records that the filesystem is full, and deletes the ballast so that opening, checkpoints
     /// and retention can still work.
     pub fn give_up_ballast<D: Disk>(&mut self, disk: &D) {
         self.full = true;
+        self.check_shortage();
         if self.has_ballast() && disk.remove_file(BALLAST).is_ok() {
             log::warn!(
                 "the filesystem is full, free space on it (df -h); the gateway gave up its reserve \
@@ -137,11 +197,9 @@ impl DiskSpace {
 
     /// Bytes that may still be appended.
     pub fn append_bytes_left(&self) -> u64 {
-        if self.full {
-            return 0;
-        }
-        let spare = self.free_bytes.saturating_sub(self.free_bytes_min);
-        self.own_bytes_left().min(spare / FILE_BYTES_PER_BYTE)
+        let spare = if self.full { 0 } else { self.spare_bytes() };
+        let usable = spare.max(self.reusable_bytes());
+        self.own_bytes_left().min(usable / FILE_BYTES_PER_BYTE)
     }
 
     /// Like `append_bytes_left`, but by the store's own limit alone.
@@ -154,9 +212,15 @@ impl DiskSpace {
         self.used_bytes
     }
 
-    /// Whether the filesystem is below its minimum of free space, or has reported that it is full.
+    /// Whether the filesystem is below its minimum of free space, or has reported that it is full,
+    /// and the store has no space of its own to reuse.
     pub fn filesystem_full(&self) -> bool {
-        self.full || self.free_bytes <= self.free_bytes_min
+        (self.full || self.spare_bytes() == 0) && self.reusable_bytes() < FILE_BYTES_PER_BYTE
+    }
+
+    /// Whether the filesystem is full, or takes appends only because the store frees space.
+    pub fn is_filesystem_short(&self) -> bool {
+        self.filesystem_full() || self.shortage_bytes().is_some()
     }
 
     /// Whether the ballast file exists.
@@ -191,7 +255,7 @@ fn appendable_bytes(bytes_max: u64, taken_bytes: u64) -> u64 {
 pub const FILE_BYTES_PER_BYTE: u64 = 2;
 
 /// Gives the ballast up while the store is still opening.
-pub fn give_up_ballast_file<D: Disk>(disk: &D) -> Result<(), crate::DiskError> {
+pub fn give_up_ballast_file<D: Disk>(disk: &D) -> Result<(), DiskError> {
     log::warn!(
         "the filesystem is full, free space on it (df -h); the gateway gives up its reserve, so \
          that it can start"

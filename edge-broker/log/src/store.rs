@@ -274,6 +274,21 @@ impl<D: Disk> Store<D> {
         self.upkeep.check_again();
     }
 
+    /// Sets whether appends may use the space that the store itself frees while the filesystem is
+    /// below [`StoreConfig::free_bytes_min`]. This is only for a log that no other store has.
+    #[doc(hidden)]
+    pub fn allow_reuse(&mut self, may_reuse: bool) {
+        self.space.allow_reuse(may_reuse);
+        self.upkeep.check_again();
+    }
+
+    /// The store's size when the filesystem ran short of space, if it still is and reuse is
+    /// allowed.
+    #[doc(hidden)]
+    pub fn shortage_bytes(&self) -> Option<u64> {
+        self.space.shortage_bytes()
+    }
+
     /// The settings of this store with the smallest limit of the site.
     pub(crate) fn smallest_config(&self) -> StoreConfig {
         StoreConfig {
@@ -293,7 +308,9 @@ impl<D: Disk> Store<D> {
     /// Size of raft's window.
     pub(crate) fn window_bytes(&self) -> u64 {
         let wanted = self.config.raft_window_bytes.max(self.keep_bytes);
-        wanted.min(self.smallest_config().bytes_max / 4)
+        // In a shortage, the size at its start is the limit.
+        let bytes_max = self.shortage_bytes().unwrap_or(u64::MAX);
+        wanted.min(bytes_max.min(self.smallest_config().bytes_max) / 4)
     }
 
     /// Bytes that may still be appended, as in [`Usage`]; cheap.

@@ -116,6 +116,9 @@ impl<D: Disk> Store<D> {
             let what = "the end of the log is not copied yet";
             self.note_attempt(Kind::SaveTail, what, &saved, now_ms);
         }
+        if !self.read_only {
+            self.maintain_shortage(now_ms);
+        }
         let mut more = false;
         if self.upkeep.running.is_none()
             && let Some(job) = self.choose(now_ms)
@@ -144,6 +147,20 @@ impl<D: Disk> Store<D> {
             self.upkeep.checked_at_ms = now_ms;
             self.space.refresh(&self.shared.disk);
             self.check_journal();
+        }
+    }
+
+    /// Ends a shortage that is over, and saves its start or its end.
+    fn maintain_shortage(&mut self, now_ms: u64) {
+        if self.space.shortage_bytes().is_some() && self.upkeep.running.is_none() {
+            // A job may just have changed the free space.
+            self.space.refresh(&self.shared.disk);
+            self.space.check_relief();
+        }
+        if !self.space.is_shortage_saved() && self.upkeep.may(Kind::SaveFile, now_ms) {
+            let saved = self.space.save_shortage(&self.shared.disk);
+            let what = "the file shortage is not up to date";
+            self.note_attempt(Kind::SaveFile, what, &saved, now_ms);
         }
     }
 

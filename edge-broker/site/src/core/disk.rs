@@ -65,6 +65,8 @@ pub struct Disk {
     /// The bytes that cannot be deleted yet.
     pinned_bytes: u64,
     filesystem_full: bool,
+    /// The log's size when the filesystem ran short of space, while a single gateway reuses space.
+    shortage_bytes: Option<u64>,
     /// Whether the filesystem is read-only.
     read_only: bool,
     /// A description of the last loss that was found.

@@ -12,6 +12,7 @@
 //!               then topics that say refuse are refused
 //! filesystem    1. only; unforwarded data is never dropped for somebody else's files, neither when
 //!               it is full nor when it has less left than the store wants
+//! shortage      a single gateway first deletes what nobody needs, see `history`       no loss
 //! ```
 //! A full store deletes nothing from a compacted topic, even if central has it, because such a
 //! topic holds current state. A `compact,delete` topic expires only by its own settings.
@@ -31,12 +32,14 @@
 
 pub(crate) mod expiry;
 pub(crate) mod forecast;
+mod history;
 
 use std::collections::{BTreeMap, HashMap};
 
 use edge_log::{PartitionSpan, SliceInfo, TopicPartition, Usage};
 
 pub use self::expiry::Expired;
+use self::history::History;
 use crate::core::compaction;
 use crate::model::age::Moment;
 use crate::model::{
@@ -86,16 +89,18 @@ pub struct Plan {
 
 /// Decides what retention deletes in this situation.
 pub fn plan(situation: &Situation<'_>) -> Plan {
-    plan_for_slices(situation, 0, 0)
+    plan_for_slices(situation, 0, 0, None)
 }
 
 /// Like `plan`, for a store that closes slices before they reach `slice_bytes`. Such a slice
 /// expires only once it would have been full, so closing it early does not make an uplink lose
 /// records. `obsolete_bytes` are the stored records of compacted topics that newer ones replace.
+/// With `history_bytes_min`, records that nobody needs may be deleted until the log has that size.
 pub(crate) fn plan_for_slices(
     situation: &Situation<'_>,
     slice_bytes: u64,
     obsolete_bytes: u64,
+    history_bytes_min: Option<u64>,
 ) -> Plan {
     let mut planner = Planner {
         situation,
@@ -111,6 +116,10 @@ pub(crate) fn plan_for_slices(
     if lacking > 0 || usage.filesystem_full {
         planner.plan.urgent = true;
         planner.freed_bytes = planner.dead_bytes();
+        if let Some(bytes_min) = history_bytes_min {
+            planner.take_history(lacking, History::Delivered, bytes_min);
+            planner.take_history(lacking, History::All, bytes_min);
+        }
         planner.take(lacking, Reach::Delivered);
         // The shortfall against the store's own size limit. Only this justifies dropping
         // undelivered records.

@@ -72,7 +72,8 @@ pub(crate) enum Event {
     PlansWanted(PlansSpender, String),
     Persisted(u64, Result<Durable, PersistError>, u64),
     CheckpointSaved(u64, Result<(), PersistError>),
-    Report(Box<Usage>),
+    /// The store's usage, and its size at the start of a shortage if there is one.
+    Report(Box<Usage>, Option<u64>),
     Maintained(Box<Maintained>),
     Fetched(Vec<Entry>),
     /// A message from the gateway with this store id.

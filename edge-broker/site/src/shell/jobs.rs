@@ -44,6 +44,8 @@ pub(crate) enum Job {
     Limit(u64),
     /// The smallest `bytes_max` in the site has changed.
     SiteLimit(u64),
+    /// Sets whether the store may reuse its own space while the filesystem is short of it.
+    Reuse(bool),
     /// Imports another log, starting after the first index and reaching at least the second.
     Import(u64, u64, Sender<ImportJob>),
     /// Finishes a complete import by saving its checkpoint.

@@ -70,6 +70,8 @@ pub(crate) struct SiteThread {
     pub core: SiteCore<Waiter>,
     pub shared: Arc<Shared>,
     pub jobs: Arc<Jobs>,
+    /// Whether the store has been told that it may reuse space in a shortage.
+    pub may_reuse: bool,
     /// The uptime at the last clock check, and the wall time of the boot as computed then.
     pub last_clock_check: Option<(u64, i64)>,
     /// The requester of an accepted copy of the log, which waits for its import job.
@@ -231,7 +233,7 @@ impl SiteThread {
             Event::CheckpointSaved(index, outcome) => {
                 self.core.handle_checkpoint_saved(now, index, &outcome);
             }
-            Event::Report(usage) => self.handle_report(now, *usage),
+            Event::Report(usage, shortage_bytes) => self.handle_report(now, *usage, shortage_bytes),
             Event::Maintained(maintained) => self.core.handle_maintained(now, &maintained),
             Event::Referee(answer) => self.core.handle_referee(now, answer),
             Event::Promote => self.core.promote_by_hand(now),
@@ -282,7 +284,12 @@ impl SiteThread {
         }
     }
 
-    fn handle_report(&mut self, now: Now, usage: Usage) {
+    fn handle_report(&mut self, now: Now, usage: Usage, shortage_bytes: Option<u64>) {
+        if self.may_reuse != self.core.is_single() {
+            self.may_reuse = !self.may_reuse;
+            self.jobs.post(Job::Reuse(self.may_reuse));
+        }
+        self.core.handle_shortage(shortage_bytes);
         self.shared.recent().forget_before(usage.first_index);
         let limit_before = self.core.site_bytes_max();
         self.core.handle_disk_report(now, usage);

@@ -66,7 +66,7 @@ pub(crate) fn run<D: Disk>(
     let mut more = true;
     // Whether a job has run since the last maintenance.
     let mut needs_maintenance = false;
-    shared.inbox.post(Event::Report(Box::new(store.usage())));
+    post_report(&store, shared);
     loop {
         let left = |ms, since: Instant| Duration::from_millis(ms).saturating_sub(since.elapsed());
         let is_at_work = store.is_at_work() || spool.as_ref().is_some_and(Spool::is_at_work);
@@ -102,8 +102,13 @@ pub(crate) fn run<D: Disk>(
 fn report<D: Disk>(store: &Store<D>, reported_at: &mut Instant, shared: &Shared) {
     if reported_at.elapsed() >= Duration::from_millis(REPORT_MS) {
         *reported_at = Instant::now();
-        shared.inbox.post(Event::Report(Box::new(store.usage())));
+        post_report(store, shared);
     }
+}
+
+fn post_report<D: Disk>(store: &Store<D>, shared: &Shared) {
+    let report = Event::Report(Box::new(store.usage()), store.shortage_bytes());
+    shared.inbox.post(report);
 }
 
 /// Adds proposals to the spool, creating it on first use.
@@ -215,6 +220,7 @@ fn execute<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job
         }
         Job::KeepWhole(bytes) => store.keep_whole(bytes),
         Job::SiteLimit(bytes_max) => store.set_site_bytes_max(bytes_max),
+        Job::Reuse(may_reuse) => store.allow_reuse(may_reuse),
         Job::Limit(bytes_max) => store.set_bytes_max(bytes_max),
         Job::Import(committed_index, reach_index, requester) => {
             let import = store.import(committed_index);
@@ -227,7 +233,7 @@ fn execute<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job
         Job::EndImport(checkpoint, reply) => {
             let _ = reply.try_send(store.end_import(&checkpoint));
         }
-        Job::Report => shared.inbox.post(Event::Report(Box::new(store.usage()))),
+        Job::Report => post_report(store, shared),
         Job::Stop => {}
     }
 }

@@ -92,7 +92,7 @@ impl<D: Disk> Store<D> {
     /// ones when space runs short.
     pub(super) fn rewrite_mostly_dead(&mut self) -> Option<Job> {
         let used_percent = self.space.bytes_used() * 100 / self.smallest_config().bytes_max.max(1);
-        if used_percent < REWRITE_AT_PERCENT && !self.space.filesystem_full() {
+        if used_percent < REWRITE_AT_PERCENT && !self.space.is_filesystem_short() {
             return None;
         }
         let catalog = self.shared.catalog();

@@ -147,7 +147,7 @@ impl<D: Disk> Store<D> {
     fn group_to_sweep<'a>(&self, catalog: &'a Catalog, run: &Run) -> Vec<&'a SliceEntry> {
         let slice_bytes = self.config.slice_bytes;
         let refusal = self.space.refuses(FILE_BYTES_PER_BYTE * slice_bytes);
-        if refusal.is_some() || self.space.filesystem_full() {
+        if refusal.is_some() || self.space.is_filesystem_short() {
             return Vec::new();
         }
         let free = self.removable_numbers(catalog);

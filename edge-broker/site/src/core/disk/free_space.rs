@@ -89,6 +89,10 @@ impl Disk {
         let space_wait = &mut self.space_wait;
         space_wait.has_given_up = !may_free || now.mono_ms >= since_ms + WAIT_MS_MAX;
         space_wait.check_at_ms = (!space_wait.has_given_up).then_some(now.mono_ms + POLL_MS);
+        if self.shortage_bytes.is_some() {
+            // The store can reuse what retention frees, so appends wait as they do for a full log.
+            self.filesystem_full = space_wait.has_given_up && usage.filesystem_full;
+        }
     }
 
     /// Starts a checkpoint if a sealed slice is not covered by one, because retention may delete

@@ -14,11 +14,18 @@ pub const STORE_FULL_FIX: &str = "lower retention, let the uplinks catch up, or 
 pub const FILESYSTEM_FULL_FIX: &str =
     "free space on the filesystem (df -h), lower retention, or set storage.bytes_max to what fits";
 
+const SHORTAGE_FIX: &str = "delete other files on the filesystem (df -h)";
+
 /// The approximate time that another gateway needs to free deleted records and report its new
 /// usage.
 const FREEING_MS: u64 = 1000;
 
 impl Disk {
+    /// Notes the log's size at the start of the filesystem's shortage, before a usage report.
+    pub fn handle_shortage(&mut self, shortage_bytes: Option<u64>) {
+        self.shortage_bytes = shortage_bytes;
+    }
+
     /// Handles a usage report, and returns the plan of what retention may delete.
     pub fn handle_usage<T>(
         &mut self,
@@ -34,7 +41,11 @@ impl Disk {
         self.checkpoints.may_save = true;
         self.schedule_checkpoint(now);
         self.filesystem_full = self.usage.filesystem_full;
-        let wanted_bytes = replica.config.site.store.wanted_bytes();
+        let mut wanted_bytes = replica.config.site.store.wanted_bytes();
+        if let Some(shortage_bytes) = self.shortage_bytes {
+            // A small log must not lose much of its history only to have space in advance.
+            wanted_bytes = wanted_bytes.min(shortage_bytes / 32 + 1);
+        }
         let planned = self.plan(now, &self.usage, wanted_bytes, replica);
         self.full = planned.refuse;
         (self.harms, self.pinned_bytes) = (planned.harms, planned.kept_bytes);
@@ -52,7 +63,22 @@ impl Disk {
             waited: self.space_wait.has_waited(now),
         };
         let slice_bytes = replica.config.site.store.slice_bytes;
-        plan_for_slices(&situation, slice_bytes, self.obsolete_bytes())
+        let history_bytes_min = self.history_bytes_min(replica);
+        plan_for_slices(
+            &situation,
+            slice_bytes,
+            self.obsolete_bytes(),
+            history_bytes_min,
+        )
+    }
+
+    /// The size down to which a shortage may delete records that nobody needs. None are deleted
+    /// while the log lacks an uplink or a rule of the configuration, which may need them.
+    fn history_bytes_min(&self, replica: &Replica) -> Option<u64> {
+        let shortage_bytes = self.shortage_bytes?;
+        let configs = replica.declared_cursors();
+        let is_undeclared = configs.is_some_and(|it| replica.state.cursors().differ_from(&it));
+        (!is_undeclared).then_some(shortage_bytes.div_ceil(2))
     }
 
     /// Sets the smallest log size limit among the other members.
@@ -140,6 +166,7 @@ impl Disk {
     /// Raises and clears the alarms that follow from the usage.
     pub fn storage_alarms<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         self.alarm_full(now, replica, out);
+        self.alarm_shortage(now, out);
         let (pinned, bytes_max) = (self.pinned_bytes, self.site_bytes_max());
         if bytes_max > 0 && pinned >= bytes_max / 5 * 4 {
             let percent = pinned * 100 / bytes_max;
@@ -159,7 +186,10 @@ impl Disk {
 
     /// Updates the alarm for a full filesystem or a full store, which have different remedies.
     fn alarm_full<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
-        if self.filesystem_full {
+        // A log that is within its own limit does harm only because of the filesystem.
+        let is_within_limit = self.usage.own_bytes_left > self.usage.append_bytes_left;
+        let shortage_harms = self.shortage_bytes.is_some() && self.harms && is_within_limit;
+        if self.filesystem_full || shortage_harms {
             let text = format!(
                 "the filesystem is full: {} MB free, {} MB are reserved for other programs",
                 megabytes(self.usage.free_bytes),
@@ -176,6 +206,25 @@ impl Disk {
             out.raise(now, AlarmCode::StorageFull, text, STORE_FULL_FIX);
         } else {
             out.clear(AlarmCode::StorageFull);
+        }
+    }
+
+    /// Raises `storage.shortage` while the gateway stores messages only by deleting old ones.
+    fn alarm_shortage<T>(&self, now: Now, out: &mut Outbox<T>) {
+        let is_reusing = !self.filesystem_full && self.usage.append_bytes_left > 0;
+        let is_waiting = self.no_space() && !self.is_stuck();
+        match self.shortage_bytes {
+            Some(bytes) if is_reusing => {
+                let text = format!(
+                    "the filesystem is nearly full, so the log stays below {} MB, and its oldest \
+                     messages are deleted early",
+                    megabytes(bytes) + 1
+                );
+                out.raise(now, AlarmCode::StorageShortage, text, SHORTAGE_FIX);
+            }
+            // The alarm stays as it is until the wait for space has ended.
+            Some(_) if is_waiting => {}
+            _ => out.clear(AlarmCode::StorageShortage),
         }
     }
 

@@ -61,6 +61,18 @@ impl<T> SiteCore<T> {
         }
     }
 
+    /// Whether no other gateway has this log, so that its store may reuse space in a shortage.
+    pub(crate) fn is_single(&self) -> bool {
+        !self.consensus.has_peers() && self.replica.state.members.list.len() <= 1
+    }
+
+    /// Handles the store's size at the start of a shortage, which comes with each usage report.
+    pub(crate) fn handle_shortage(&mut self, shortage_bytes: Option<u64>) {
+        let is_single = self.is_single();
+        self.disk
+            .handle_shortage(shortage_bytes.filter(|_| is_single));
+    }
+
     /// Handles the store's usage report, which drives retention and the response to a full disk.
     pub fn handle_disk_report(&mut self, now: Now, usage: Usage) {
         let (leads, replica) = (self.leads(), &self.replica);

@@ -108,7 +108,8 @@ impl State {
         counts.map(|count| (count % INCARNATION_JUMP) as u64).sum()
     }
 
-    fn offsets_of_groups(&self, tp: TopicPartition) -> impl Iterator<Item = i64> {
+    /// The offsets that consumer groups have committed in a partition.
+    pub(crate) fn offsets_of_groups(&self, tp: TopicPartition) -> impl Iterator<Item = i64> {
         let groups = self.coordinated.groups.values();
         let offsets = groups.filter_map(move |group| Some(group.offsets.get(&tp)?.offset));
         offsets.filter(|offset| *offset >= 0)

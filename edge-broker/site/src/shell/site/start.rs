@@ -125,9 +125,11 @@ pub(super) fn replay<T>(core: &mut SiteCore<T>, reader: &dyn LogReader) -> Resul
 
 pub(super) fn spawn<D: Disk>(
     core: SiteCore<crate::shell::inbox::Waiter>,
-    (store, spool): (Store<D>, Option<Spool<D>>),
+    (mut store, spool): (Store<D>, Option<Spool<D>>),
     shared: &Arc<Shared>,
 ) -> Result<Vec<JoinHandle<()>>, OpenError> {
+    let may_reuse = core.is_single();
+    store.allow_reuse(may_reuse);
     let jobs = shared.jobs.clone();
     let storage_shared = shared.clone();
     let storage = thread("storage", shared, move || {
@@ -138,6 +140,7 @@ pub(super) fn spawn<D: Disk>(
         core,
         shared: shared.clone(),
         jobs: jobs.clone(),
+        may_reuse,
         last_clock_check: None,
         copy_requester: None,
         plans_wanted: Vec::new(),
