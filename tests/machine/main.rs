@@ -9,6 +9,7 @@ mod full_leader;
 mod light;
 mod other_user;
 mod read_only;
+mod shortage;
 mod syscalls;
 mod volatile;
 mod watchdog;

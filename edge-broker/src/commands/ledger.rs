@@ -26,6 +26,9 @@ struct Answer {
     degraded: bool,
     #[serde(flatten)]
     ledger: Ledger,
+    /// The advice for a disk that takes no more messages, if it is in that state now.
+    #[serde(skip)]
+    disk_remedy: Option<&'static str>,
 }
 
 /// The filters that select a part of the ledger.
@@ -47,6 +50,7 @@ pub fn run(args: &LedgerArgs) -> Result<ExitCode, Failure> {
     let answer = Answer {
         degraded: alarms.any(|alarm| alarm.code == AlarmCode::MessagesDropped),
         ledger: selection.of(&report.ledger),
+        disk_remedy: disk_remedy(&report),
     };
     if let Some(name) = selection.topic {
         warn_of_unknown(name, &report);
@@ -111,7 +115,11 @@ fn render(answer: &Answer, selection: &Selection<'_>) -> String {
     let mut text = format!("{}\n", table(entries));
     let causes = entries.iter().map(|entry| (&entry.cause, &entry.words));
     for (cause, description) in causes.collect::<BTreeMap<_, _>>() {
-        let _ = writeln!(text, "{cause}: {description}\n  {}", remedy(cause));
+        let advice = match answer.disk_remedy {
+            Some(advice) if cause == LossCause::StorageFull.as_str() => advice,
+            _ => remedy(cause),
+        };
+        let _ = writeln!(text, "{cause}: {description}\n  {advice}");
     }
     let began_earlier = |ms| entries.iter().any(|entry| entry.first_ms < ms);
     if selection.since_ms.is_some_and(began_earlier) {
@@ -142,13 +150,30 @@ pub(super) fn topic(entry: &LedgerEntry) -> String {
     }
 }
 
+/// Returns the advice for a disk that is full or cannot be written, where a larger log cannot help.
+fn disk_remedy(report: &Report) -> Option<&'static str> {
+    let is_raised = |code: AlarmCode| report.alarms.iter().any(|alarm| alarm.code == code);
+    // The free space is 0 of 0 bytes if it is unknown.
+    let is_full = report.disk.bytes > 0 && report.disk.free_bytes <= report.disk.free_bytes_min;
+    if is_raised(AlarmCode::StorageReadOnly) || is_raised(AlarmCode::StoragePoisoned) {
+        Some("The disk cannot be written. Repair or replace it, as edge-broker status says.")
+    } else if is_full || is_raised(AlarmCode::StorageShortage) {
+        Some("The filesystem is full. Delete other files; edge-broker doctor helps to find them.")
+    } else {
+        None
+    }
+}
+
 /// Returns advice on how to avoid drops with the given cause.
 fn remedy(cause: &str) -> &'static str {
     match cause {
         "retention" => {
             "Raise retention.ms or retention.bytes of the topic, or let the uplinks catch up."
         }
-        "storage_full" => "Raise storage.bytes_max, or set storage.when_full to refuse.",
+        "storage_full" => {
+            "If the filesystem was full or read-only, free space on it or replace the disk. If \
+             the log had reached storage.bytes_max, raise that, or set storage.when_full to refuse."
+        }
         "qos0_overload" => "Publish at QoS 1, or raise memory.bytes_max or the user's quota.",
         "queue_limit" => {
             "The log names the limit, such as mqtt.session_messages_max or mqtt.sessions_max."
@@ -226,7 +251,12 @@ mod tests {
             let selection = Selection { topic, since_ms };
             let (ledger, degraded) = (selection.of(&all), false);
             assert_eq!((ledger.lost, ledger.shed), sums);
-            let text = render(&Answer { degraded, ledger }, &selection);
+            let answer = Answer {
+                degraded,
+                ledger,
+                disk_remedy: None,
+            };
+            let text = render(&answer, &selection);
             assert_eq!(text.contains("before --since"), since_ms.is_some());
         }
     }
