@@ -4,6 +4,7 @@
 //! nothing holds only one page of topics and the result of one read. A filter that matches nothing
 //! scans the whole index, so the scan yields periodically to other connections.
 
+mod large;
 mod rest;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -30,7 +31,12 @@ type Reading = Pin<Box<dyn Future<Output = Read> + Send>>;
 
 /// The outcome of a read.
 enum Read {
-    Log(Result<Vec<RecordBatch>, ReadError>),
+    /// The dispatcher has caught up.
+    CaughtUp,
+    /// Batches of the log, and the admission that the read was given.
+    Log(Result<Vec<RecordBatch>, ReadError>, Admission),
+    /// The large message for the first topic in `wanted`, or `None` if it has to wait for memory.
+    Large(Option<Arc<Message>>, Admission),
     /// The number of a spooled proposal, and its message for the first topic in `wanted`.
     Spool(u64, Option<Arc<Message>>),
 }
@@ -179,7 +185,15 @@ impl RetainedStream {
                 let read = ready!(reading.as_mut().poll(cx));
                 self.reading = None;
                 match read {
-                    Read::Log(read) => {
+                    Read::CaughtUp => {}
+                    Read::Large(message, admission) => {
+                        self.admission = admission;
+                        if let Some(message) = message {
+                            self.fill_in_large(hub, message);
+                        }
+                    }
+                    Read::Log(read, admission) => {
+                        self.admission = admission;
                         self.fill_in(read.as_deref().unwrap_or_default());
                         self.skip_unreadable(hub, read.err());
                     }
@@ -225,7 +239,7 @@ impl RetainedStream {
             let (retained, moment) = (hub.retained.clone(), lookup.moment);
             self.reading = Some(Box::pin(async move {
                 retained.caught_up(moment).await;
-                Read::Log(Ok(Vec::new()))
+                Read::CaughtUp
             }));
         } else {
             let start = hub.subscriptions.start_of(session, &lookup.subscription);
@@ -250,9 +264,8 @@ impl RetainedStream {
             (Some(_), Some(message)) | (Some(Source::Memory(message)), None) => Some(message),
             (Some(Source::Logged(offset)), None) => {
                 first.offset = Some(offset);
-                let retained = hub.retained.clone();
-                let read = async move { Read::Log(retained.read(offset, READ_BYTES_MAX).await) };
-                self.reading = Some(Box::pin(hub.read_in_turn(read)));
+                let admission = std::mem::take(&mut self.admission);
+                self.reading = Some(large::read(hub, session, offset, admission));
                 return None;
             }
             (Some(Source::Spooled(proposal)), None) => {
@@ -298,6 +311,18 @@ impl RetainedStream {
             log::warn!("a retained message (_retained@{offset}) cannot be read: {why}");
         }
         self.pop();
+    }
+
+    /// Stores a large message in the first entry of `wanted`, or skips that entry if the message is
+    /// of another MQTT topic, because the offset is from a log topic that was deleted.
+    fn fill_in_large(&mut self, hub: &Hub, message: Arc<Message>) {
+        match self.wanted.front_mut() {
+            Some(first) if first.topic == message.publish.topic => {
+                self.message_bytes += message.bytes();
+                first.message = Some(message);
+            }
+            _ => self.skip_unreadable(hub, None),
+        }
     }
 
     /// Stores a message from the spool in the first entry of `wanted`, or skips that entry if the

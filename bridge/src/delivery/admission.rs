@@ -7,6 +7,7 @@
 //! large payloads and have stopped reading are disconnected.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use smol::Timer;
 
 use crate::hub::Hub;
 use crate::message::Delivery;
-use crate::payloads::{Reservation, Shortage};
+use crate::payloads::{Payloads, Reservation, Shortage};
 
 /// How often a waiting session checks whether its payload fits.
 const RETRY: Duration = Duration::from_millis(100);
@@ -32,6 +33,16 @@ impl Admission {
     /// Whether a message that was just read may stay in memory. If not, the caller drops it, and
     /// reads it again when `poll_ready` allows that.
     pub(crate) fn admit(&mut self, hub: &Hub, session: u64, delivery: &mut Delivery) -> bool {
+        self.admit_to(&hub.sessions.payloads, session, delivery)
+    }
+
+    /// Like `admit`, for a task that has no hub.
+    pub(crate) fn admit_to(
+        &mut self,
+        payloads: &Arc<Payloads>,
+        session: u64,
+        delivery: &mut Delivery,
+    ) -> bool {
         let before = self.0.take();
         if !delivery.has_large_payload() {
             return true;
@@ -40,7 +51,7 @@ impl Admission {
             Some(State::Reserved { .. }) => Shortage::Accept,
             _ => Shortage::Wait,
         };
-        if (hub.sessions.payloads).claim_copy(session, delivery, shortage) {
+        if payloads.claim_copy(session, delivery, shortage) {
             return true;
         }
         self.0 = Some(Box::new(State::Waiting {

@@ -4,8 +4,8 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use test_support::gateway::{Gateway, Setup};
-use test_support::mqtt::{Client, Hello, Packet, SOON, publish};
-use test_support::{picture, wait_until};
+use test_support::mqtt::{Client, Hello, Packet, SOON, publish, subscribe};
+use test_support::{picture, proved, wait_until};
 
 use super::CEILING;
 
@@ -98,6 +98,24 @@ fn a_firmware_from_the_log_reaches_slow_devices_that_return_or_subscribe_later()
     for device in &mut devices {
         expect_all(device, &firmware);
     }
+}
+
+#[test]
+fn a_retained_firmware_is_shared_by_fifty_slow_devices_that_subscribe_together() {
+    let gateway = with_budget("256MiB");
+    let firmware = picture(4_000_000);
+    let mut server = gateway.connect(&Hello::v3("server"));
+    server.retain_acked("firmware", &firmware);
+    let mut devices = Vec::from_iter((0..50).map(|number| gateway.connect(&hello(number))));
+    for device in &mut devices {
+        device.send(&subscribe(4, 1, &[("firmware", 1)]));
+    }
+    for device in &mut devices {
+        assert!(device.receive().1 == firmware);
+    }
+    let peak_bytes = gateway.peak_bytes();
+    assert!(peak_bytes <= 100_000_000, "{peak_bytes} bytes at the peak");
+    proved!("a retained firmware of 4 MB for 50 devices takes {peak_bytes} bytes at the peak");
 }
 
 #[test]
