@@ -1,6 +1,8 @@
 //! Finds the mistakes that a valid rule can have, and gives the corrected line for each. Does no
 //! I/O.
 
+mod bad_input;
+
 use door::toml_string;
 use routes::{RouteSummary, Routes};
 
@@ -47,15 +49,20 @@ impl RuleConfig {
         ];
         outputs.into_iter().find_map(|(key, text)| {
             let conditions = expr::conditions_before_else(text);
-            let mut tested = rule.shape.filter.as_ref().map_or(Vec::new(), fields);
+            let filter = rule.shape.filter.as_ref();
+            let mut tested = filter.map_or(Vec::new(), fields);
             for part in conditions.iter().flat_map(|it| it.expr.parts()) {
                 if matches!(part, Expr::Call(Function::IsNull | Function::Coalesce, _)) {
                     tested.extend(fields(part));
                 }
             }
             let (condition, field) = conditions.iter().find_map(|condition| {
+                let is_unguarded = |field: &&Path| {
+                    !tested.contains(field)
+                        || bad_input::reaches_else(filter, &conditions, &condition.expr, field)
+                };
                 let mut used = fields(&condition.expr).into_iter();
-                Some((condition, used.find(|it| !tested.contains(it))?))
+                Some((condition, used.find(is_unguarded)?))
             })?;
             let mut parts = texts(expr::conjuncts(&self.filter));
             parts.push(is_known(&condition.text));

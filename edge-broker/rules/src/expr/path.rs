@@ -66,6 +66,30 @@ impl Path {
         self.parts.iter().try_fold(self.root(row)?, step)
     }
 
+    /// Sets the field in a made-up payload, creating the objects and arrays around it. A field
+    /// with a very large index stays missing.
+    pub fn set(&self, mut json: &mut Json, value: Json) {
+        const INDEX_MAX: usize = 1000;
+        for part in &self.parts {
+            json = match part {
+                Part::Name(name) => {
+                    if !json.is_object() {
+                        *json = Json::Null;
+                    }
+                    &mut json[name]
+                }
+                Part::Index(index) if *index > INDEX_MAX => return,
+                Part::Index(index) => {
+                    let mut items = json.as_array().cloned().unwrap_or_default();
+                    items.resize(items.len().max(index + 1), Json::Null);
+                    *json = Json::Array(items);
+                    &mut json[*index]
+                }
+            };
+        }
+        *json = value;
+    }
+
     /// Formats the path as a user would write it in SQL.
     pub fn name(&self) -> String {
         let is_bare = |name: &str| {

@@ -51,11 +51,38 @@ fn an_else_needs_a_test_of_its_field() {
     assert_corrects_where(rule(either, heater, &[]), &corrected, "");
     for payload in [
         "CASE WHEN payload.t > 21 THEN 'OFF' WHEN payload.t < 20 THEN 'ON' END",
-        "CASE WHEN payload.t IS NULL THEN 'OFF' WHEN payload.t > 21 THEN 'OFF' ELSE 'ON' END",
-        "CASE WHEN coalesce(payload.t, 99) > 21 THEN 'OFF' ELSE 'ON' END",
+        "CASE WHEN (payload.t > 21) IS NULL THEN 'OFF' WHEN payload.t > 21 THEN 'OFF' ELSE 'ON' END",
+        "CASE WHEN coalesce(payload.t > 21, TRUE) THEN 'OFF' ELSE 'ON' END",
+        "CASE WHEN coalesce(payload.action, '') = 'single' THEN 'ON' ELSE 'OFF' END",
         "CASE WHEN topic = 'a' THEN 'OFF' ELSE payload.t END",
     ] {
         assert_eq!(remedies(&rule("", payload, &[]), &[]), [""; 0], "{payload}");
+    }
+}
+
+#[test]
+fn a_test_must_also_keep_a_text_from_the_else() {
+    let heater = "CASE WHEN payload.t > 21 THEN 'OFF' ELSE 'ON' END";
+    for weak in [
+        "payload.t IS NOT NULL",
+        "coalesce(payload.t, 'x') <> 'unknown'",
+        "(payload.t > 0 OR topic = 'a')",
+    ] {
+        let corrected = format!("{weak} AND (payload.t > 21) IS NOT NULL");
+        assert_corrects_where(rule(weak, heater, &[]), &corrected, "");
+    }
+    for payload in [
+        "CASE WHEN payload.t IS NULL THEN 'OFF' WHEN payload.t > 21 THEN 'OFF' ELSE 'ON' END",
+        "CASE WHEN coalesce(payload.t[1], 99) > 21 THEN 'OFF' ELSE 'ON' END",
+    ] {
+        assert_eq!(remedies(&rule("", payload, &[]), &[]).len(), 1, "{payload}");
+    }
+    for guard in [
+        "topic = 'a' AND payload.t BETWEEN -40 AND 80",
+        "payload.t > 22 OR payload.t < 20",
+        "payload.t > payload.least",
+    ] {
+        assert_eq!(remedies(&rule(guard, heater, &[]), &[]), [""; 0], "{guard}");
     }
 }
 
