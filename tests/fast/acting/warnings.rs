@@ -74,6 +74,32 @@ fn mistakes_get_a_warning_with_the_corrected_line_and_change_no_exit_code() {
 }
 
 #[test]
+fn a_test_for_null_does_not_silence_the_warning_about_else() {
+    let folder = scratch();
+    let file = folder.path().join("rules.toml");
+    let keys = format!(
+        "{}\nexpiry_s = 0\nwhere = 'payload.t IS NOT NULL'",
+        MISTAKES[0].0
+    );
+    std::fs::write(&file, rule("heater", "'out'", &keys)).unwrap();
+    let corrected = "payload.t IS NOT NULL AND (payload.t > 21) IS NOT NULL";
+    assert_contains(&check_config(&file).to_string(), corrected);
+}
+
+#[test]
+fn a_reload_that_removes_a_rule_says_how_to_forget_it() {
+    let folder = scratch();
+    let file = folder.path().join("rules.toml");
+    std::fs::write(&file, rule("echo", "'out'", "where = \"topic = 'in'\"")).unwrap();
+    let setup = Setup::fresh().args(&["--config", file.to_str().unwrap()]);
+    let gateway = setup.start();
+    send(&gateway, &["in 1"]);
+    std::fs::write(&file, "").unwrap();
+    let said = gateway.command("reload");
+    assert_contains_all(&said, &["DEGRADED", "edge-broker rule forget echo"]);
+}
+
+#[test]
 fn our_own_examples_get_no_warning() {
     let configs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../configs");
     for name in ["fan", "open-door", "watchdog", "paid-link"] {

@@ -53,9 +53,17 @@ pub(super) fn of(
     notes
 }
 
-/// Describes the timers that edited rules drop, and the warnings that are new.
+/// Describes the removed rules, the timers that edited rules drop, and the warnings that are new.
 fn rule_notes(old: &Config, new: &Config) -> Vec<String> {
     let mut notes = Vec::new();
+    for name in old.rules.iter().map(|it| &it.name) {
+        if new.rules.iter().all(|it| it.name != *name) {
+            notes.push(format!(
+                "messages are kept for the rule {name}, and the status is DEGRADED, until: \
+                 edge-broker rule forget {name}"
+            ));
+        }
+    }
     for rule in &new.rules {
         let earlier = old.rules.iter().find(|it| it.name == rule.name);
         notes.extend(earlier.and_then(|it| rule.note_on_timers(it)));
