@@ -36,7 +36,9 @@ fn has(gateway: &Gateway, numbers: impl Iterator<Item = u32>, when: &str) {
     load::check(&log, acked, &Default::default(), PAYLOAD_BYTES).insist(when);
 }
 
-const STORAGE: &str = "[storage]\nslice_bytes = \"1MiB\"\nslices_open_max = 2\n\
+/// With `refuse`, the gateway does not reuse the space of its history.
+const STORAGE: &str = "[storage]\nwhen_full = \"refuse\"\n\
+                       slice_bytes = \"1MiB\"\nslices_open_max = 2\n\
                        bytes_max = \"1GiB\"\nfree_bytes_min = \"2MiB\"\n\
                        compression = \"none\"\nwear_gb_per_day = 0\n";
 

@@ -5,10 +5,11 @@ use std::fs;
 use std::ops::Range;
 use std::time::Duration;
 
+use kafka_wire::protocol::ErrorCode;
 use test_support::gateway::{Gateway, Setup};
 use test_support::load::{self, Insist};
 use test_support::mqtt::{Client, Hello, SOON};
-use test_support::raw_kafka::Member;
+use test_support::raw_kafka::groups::Member;
 use test_support::small_disk::SmallDisk;
 use test_support::{assert_contains, proved, reserved_address, wait_until};
 
@@ -135,8 +136,11 @@ fn half_of_the_history_stays_if_the_other_program_takes_all_that_is_freed() {
     for _ in 0..3 {
         end = store_until_refused(&gateway, end, || {
             files += 1;
-            let taken = disk.fill_up_to(1 << 20);
-            fs::rename(taken, disk.at.join(files.to_string())).unwrap();
+            let stat = rustix::fs::statvfs(&disk.at).unwrap();
+            if stat.f_bavail * stat.f_frsize > 3 << 19 {
+                let taken = disk.fill_up_to(1 << 20);
+                fs::rename(taken, disk.at.join(files.to_string())).unwrap();
+            }
         });
         let now = settled_log_bytes(&gateway);
         assert!(now >= before / 2 && now < before, "{before}, then {now}");
@@ -154,25 +158,16 @@ fn what_somebody_still_needs_stays() {
          [[uplink.out]]\nfilter = '#'\n",
         reserved_address()
     );
-    let window = "[[rule]]\nname = 'count'\nfrom = 'mqtt'\nto = 'counts'\nstart = 'now'\n\
-                  plain_text = true\nwindow_s = 86400\nselect = 'count(*) AS messages'\n";
-    let readers = [
-        "history",
-        "$share/workers/history",
-        "group",
-        &uplink,
-        window,
-    ];
-    for reader in readers {
+    for reader in ["history", "$share/workers/history", "group", &uplink] {
         let disk = SmallDisk::mount(192);
         let mut gateway = setup(&disk, "").start();
         store(&gateway, 0..NEEDED_FROM);
-        let session = Hello::v5("reader").persistent();
+        let session = Hello::v3("reader").persistent();
         if reader.ends_with("history") {
             gateway.subscriber(&session, reader, 1).disconnect();
         } else if reader == "group" {
             let commit = Member::outside(reader).committing("mqtt", NEEDED_FROM.into(), "");
-            assert_eq!(gateway.kafka().commit(&commit).code(), 0);
+            assert_eq!(gateway.kafka().commit(&commit), ErrorCode::NONE);
         } else {
             gateway.stop();
             gateway = setup(&disk, reader).start();

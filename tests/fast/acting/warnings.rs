@@ -94,7 +94,7 @@ fn a_reload_that_removes_a_rule_says_how_to_forget_it() {
     let setup = Setup::fresh().args(&["--config", file.to_str().unwrap()]);
     let gateway = setup.start();
     send(&gateway, &["in 1"]);
-    std::fs::write(&file, "").unwrap();
+    std::fs::write(&file, "# No rules.").unwrap();
     let said = gateway.command("reload");
     assert_contains_all(&said, &["DEGRADED", "edge-broker rule forget echo"]);
 }
