@@ -13,12 +13,16 @@ mod flows;
 mod house;
 mod setup;
 
+use std::sync::Arc;
 use std::thread;
 
-use test_support::{needs_uptime, proved, seed, setting};
+use test_support::lan::Lan;
+use test_support::{assert_contains, needs_uptime, proved, seed, setting};
 
 use self::house::{Fault, House};
-use crate::guide::{assert_has_recipe, recipe};
+use self::setup::PLACE;
+use crate::guide::{Guide, assert_has_recipe, recipe};
+use crate::machine::Machine;
 use crate::owner::drawn;
 
 const FILE: &str = "examples/home/home.toml";
@@ -29,6 +33,17 @@ fn live_through(faults: &[Fault]) -> usize {
         house.live_through(*fault);
     }
     house.finish()
+}
+
+#[test]
+fn the_guide_also_works_after_getting_started() {
+    let lan = Lan::new(1);
+    lan.entrance(PLACE)();
+    let mut gateway = Machine::new(&Arc::new(Guide::read("home")), &[]);
+    gateway.run("edge-broker init --yes --name first; systemctl start edge-broker");
+    gateway.follow("edge-broker.toml.old");
+    gateway.follow("edge-broker init");
+    assert_contains(&gateway.run("edge-broker status"), "\nhome ");
 }
 
 #[test]
@@ -58,10 +73,12 @@ fn a_home_goes_through_each_fault_once() {
         Fault::PowerCut,
         Fault::Outage,
         Fault::CableOut,
+        Fault::FullCard,
+        Fault::ReadOnlyCard,
         Fault::Firmware { boards: 6 },
         Fault::NewCard,
     ]);
-    proved!("the guide of Home works as printed, and {readings} readings outlive six faults");
+    proved!("the guide of Home works as printed, and {readings} readings outlive eight faults");
 }
 
 #[test]
@@ -74,6 +91,8 @@ fn homes_go_through_their_faults_in_drawn_orders() {
         Fault::Outage,
         Fault::PowerCutInOutage,
         Fault::CableOut,
+        Fault::FullCard,
+        Fault::ReadOnlyCard,
         Fault::Firmware { boards: 50 },
         Fault::NewCard,
     ];
@@ -87,5 +106,5 @@ fn homes_go_through_their_faults_in_drawn_orders() {
             thread.spawn_scoped(scope, run).unwrap();
         }
     });
-    proved!("{count} homes lose nothing in drawn orders of eight faults");
+    proved!("{count} homes lose nothing in drawn orders of ten faults");
 }

@@ -1,6 +1,6 @@
 //! A small filesystem for one test: filled, turned read-only, unmounted at its end.
 //!
-//! Needs root. Used by the tests of this group that are about a disk.
+//! Needs root. Used by the tests that are about a disk.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -43,6 +43,11 @@ impl SmallDisk {
         }
     }
 
+    /// Whether it is in memory, because the machine has no loop devices.
+    pub fn is_in_memory(&self) -> bool {
+        !self.image.exists()
+    }
+
     /// Takes all room but so much.
     pub fn fill_up_to(&self, left_bytes: u64) -> PathBuf {
         let path = self.at.join("somebody-elses-file");
@@ -71,7 +76,7 @@ impl SmallDisk {
 
     /// As after a restart of the machine; one in memory stays as it is.
     pub fn mount_again(&self) {
-        if !self.image.exists() {
+        if self.is_in_memory() {
             return;
         }
         let (at, image) = (self.at.to_str().unwrap(), self.image.to_str().unwrap());

@@ -33,10 +33,13 @@ fn run_as_printed(heading: &str) -> (Machine, Gateway) {
     let received = subscriber.take(expected.len());
     let received = Vec::from_iter(received.iter().map(|it| it.trim_end_matches(" (retained)")));
     assert_eq!(received, expected);
-    let rule = &gateway.json("rule list")[0];
-    assert_eq!(rule["written"], expected.len());
-    assert_eq!(rule["skipped"], 0);
-    assert_eq!(rule["warnings"], json!([]));
+    let mut written = 0;
+    for rule in gateway.json("rule list").as_array().unwrap() {
+        written += rule["written"].as_u64().unwrap();
+        assert_eq!(rule["skipped"], 0);
+        assert_eq!(rule["warnings"], json!([]));
+    }
+    assert_eq!(written, expected.len() as u64);
     let said = gateway.said().join("\n");
     assert!(!said.contains("in the rule"), "{said}");
     (machine, gateway)
@@ -60,7 +63,7 @@ fn each_leak_closes_the_valve() {
 }
 
 #[test]
-fn the_motion_light_goes_off_by_itself() {
+fn the_motion_light_goes_off_only_after_the_motion_has_ended() {
     needs_uptime!();
     run_as_printed("A motion light");
 }

@@ -72,6 +72,8 @@ pub struct Devices {
     pub commands: BTreeMap<String, Vec<String>>,
     /// Whether the gateway is about to stop, so that a broken connection is no surprise.
     pub expect_stop: bool,
+    /// Whether the card takes nothing or is about to, so that no reading is expected to be stored.
+    pub is_card_faulty: bool,
     /// Why a connection broke although the gateway ran.
     pub complaint: Option<String>,
     pub rounds: u32,
@@ -89,6 +91,7 @@ impl Devices {
             unacknowledged: Vec::new(),
             commands: BTreeMap::new(),
             expect_stop: false,
+            is_card_faulty: false,
             complaint: None,
             rounds: 0,
             is_lamp_on: false,
@@ -181,6 +184,7 @@ impl Devices {
                 .oven
                 .publish("plant/oven/temp", reading.as_bytes(), 1, false);
             match to.oven.reason_of(id, TIMEOUT) {
+                Ok(0) if self.is_card_faulty => {}
                 Ok(0) => self.acknowledged.push(format!("plant/oven/temp {n}")),
                 other => return Err(format!("the oven got {other:?}")),
             }
@@ -209,7 +213,9 @@ impl Devices {
 
     fn send_at_qos0(&mut self, client: &mut Client, topic: &str, payload: &str) {
         client.publish(topic, payload.as_bytes(), 0, false);
-        self.unacknowledged.push(format!("{topic} {}", self.rounds));
+        if !self.is_card_faulty {
+            self.unacknowledged.push(format!("{topic} {}", self.rounds));
+        }
     }
 
     fn report_weather(&mut self) -> Result<(), String> {
@@ -220,6 +226,7 @@ impl Devices {
              &tempf={n}&humidity=81&windspeedmph=3.4&baromin=29.92&softwaretype=EasyWeatherV1.6.4"
         );
         match get(SocketAddr::from((Lan::address(PLACE), 8080)), &request) {
+            Ok((200 | 503, _)) if self.is_card_faulty => {}
             Ok((200, _)) => self.acknowledged.push(format!("weather {n}")),
             other => return Err(format!("the weather station got {other:?}")),
         }

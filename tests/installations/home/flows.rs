@@ -43,14 +43,25 @@ impl Flows {
 
     /// Lets newcomers subscribe and the others return, judges what all get, and changes the states.
     pub fn judge(&mut self, clocks: &Clocks) {
+        self.judge_with(true, clocks);
+    }
+
+    /// The same without a change of the states, which a restart on a faulty card would undo.
+    pub fn judge_commands(&mut self, clocks: &Clocks) {
+        self.judge_with(false, clocks);
+    }
+
+    fn judge_with(&mut self, changes_states: bool, clocks: &Clocks) {
         let door = Lan::door(PLACE);
         self.control.add_newcomers("the gateway", door);
         self.until(clocks, Control::poll);
         self.give_commands(1, clocks);
         self.await_subscribers(clocks);
         self.control.caught_up(true, now(self.begun, clocks));
-        self.control.change_states(door).unwrap();
-        self.await_subscribers(clocks);
+        if changes_states {
+            self.control.change_states(door).unwrap();
+            self.await_subscribers(clocks);
+        }
         self.control.dismiss_newcomers();
         let violations = self.control.judge.violations();
         assert!(violations.is_empty(), "{violations:#?}");

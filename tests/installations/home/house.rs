@@ -11,6 +11,7 @@ use test_support::lan::Lan;
 use test_support::mqtt::Client;
 use test_support::process::{Process, TIMEOUT};
 use test_support::relay::Relay;
+use test_support::small_disk::SmallDisk;
 use test_support::{assert_contains, picture, wait_until};
 
 use super::devices::Devices;
@@ -41,6 +42,10 @@ pub enum Fault {
     PowerCut,
     /// Some clients are cut off for longer than their keep-alive.
     CableOut,
+    /// Another program fills the card, and the power fails before its file is deleted.
+    FullCard,
+    /// The card turns read-only, and is still so after a power cut.
+    ReadOnlyCard,
     EditedRule,
     Firmware {
         boards: usize,
@@ -59,6 +64,8 @@ pub struct House {
     commands: Messages,
     /// The same for the changes of alarms.
     alarms: Messages,
+    /// The causes in the ledger that the faults so far explain.
+    explained: &'static [&'static str],
     begun: Instant,
     installation: Installation,
 }
@@ -76,6 +83,7 @@ impl House {
             phone,
             commands: Messages::new(),
             alarms: Messages::new(),
+            explained: &[],
             begun,
             installation,
         };
@@ -99,6 +107,8 @@ impl House {
             Fault::PowerCutInOutage => self.outage(true),
             Fault::PowerCut => self.cut_power(),
             Fault::CableOut => self.flows.pull_cable(&self.installation.clocks),
+            Fault::FullCard => self.fill_card(),
+            Fault::ReadOnlyCard => self.break_card(),
             Fault::EditedRule => self.edit_rule(),
             Fault::Firmware { boards } => self.send_firmware(boards),
             Fault::NewCard => self.move_to_new_card(),
@@ -118,7 +128,9 @@ impl House {
         owner::is_clean(gateway, "fleet");
         owner::doctor_is_content(gateway);
         gateway.gateway().assert_no_panic();
-        self.installation.guide.assert_all_ran(&[]);
+        self.installation
+            .guide
+            .assert_all_ran(&["edge-broker.toml.old"]);
         self.devices().acknowledged.len()
     }
 
@@ -147,7 +159,7 @@ impl House {
         let press = r#"{"action":"single","battery":91}"#;
         self.devices().report("button", press);
         self.devices().report("cellar", r#"{"water_leak":true}"#);
-        self.move_in_hall(12);
+        self.report_in_hall(true, 12);
         self.expect_alarm("alarm/oven", "true");
         self.expect_alarm("alarm/leak", "true");
         note(&mut self.commands, LAMP, "TOGGLE");
@@ -157,14 +169,35 @@ impl House {
 
         self.devices().report("cellar", r#"{"water_leak":false}"#);
         self.expect_alarm("alarm/leak", "false");
-        self.cool_oven();
+        // Somebody stays in the hall, and the sensor says nothing more until they leave.
         self.pass(Duration::from_secs(125));
-        self.expect_command(HALL, "OFF");
+        self.cool_oven();
+        self.leave_hall();
     }
 
-    fn move_in_hall(&self, illuminance: u32) {
-        let state = format!(r#"{{"occupancy":true,"illuminance":{illuminance}}}"#);
+    fn report_in_hall(&self, is_occupied: bool, illuminance: u32) {
+        let state = format!(r#"{{"occupancy":{is_occupied},"illuminance":{illuminance}}}"#);
         self.devices().report("hall-motion", &state);
+    }
+
+    /// Ends the motion in the light of the lamp, and waits until that goes off.
+    fn leave_hall(&mut self) {
+        self.report_in_hall(false, 400);
+        self.await_dark_hall();
+    }
+
+    fn await_dark_hall(&mut self) {
+        // The two minutes begin when the rule reads the report, which may be after a skip.
+        sees("the lamp goes off", || {
+            self.await_rounds(2);
+            self.pass(Duration::from_secs(125));
+            self.await_rounds(2);
+            match self.devices().commands[HALL].last() {
+                Some(command) if command == "OFF" => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        });
+        self.expect_command(HALL, "OFF");
     }
 
     fn cool_oven(&mut self) {
@@ -206,11 +239,16 @@ impl House {
     }
 
     fn cut_power(&mut self) {
+        self.cut_power_and(|_| ());
+    }
+
+    fn cut_power_and(&mut self, while_off: fn(&SmallDisk)) {
         self.devices().expect_stop = true;
         self.flows.note_fault();
         // The cut is to fall into any part of a round.
         std::thread::sleep(Duration::from_millis(fastrand::u64(..300)));
         self.installation.gateway.gateway = None;
+        while_off(&self.installation.card);
         self.installation.clocks.reboot_after(HOUR);
         self.installation.gateway.start();
         self.devices().connect();
@@ -218,22 +256,74 @@ impl House {
         self.await_rounds(2);
     }
 
-    fn edit_rule(&mut self) {
-        self.move_in_hall(400);
-        self.expect_command(HALL, "ON");
-        self.installation.gateway.follow("sed -i");
-        // The edited rule starts its timer afresh, which may be after the first skip.
-        sees("the lamp goes off after the edit", || {
-            self.pass(Duration::from_secs(125));
-            self.await_rounds(2);
-            match self.devices().commands[HALL].last() {
-                Some(command) if command == "OFF" => Ok(()),
-                other => Err(format!("{other:?}")),
+    fn fill_card(&mut self) {
+        self.expect_faulty_card();
+        let foreign = self.installation.card.fill_up_to(8 << 20);
+        self.live_without_card("storage.full");
+        self.cut_power();
+        self.live_without_card("storage.full");
+        fs::remove_file(foreign).unwrap();
+        self.await_working_card();
+    }
+
+    fn break_card(&mut self) {
+        self.expect_faulty_card();
+        if self.installation.card.fail() {
+            self.live_without_card("storage.readonly");
+        }
+        self.cut_power_and(|card| {
+            card.mount_again();
+            card.remount("ro");
+        });
+        self.live_without_card("storage.readonly");
+        self.installation.card.remount("rw");
+        self.await_working_card();
+    }
+
+    /// Waits for the readings so far, because those from now on may not be stored.
+    fn expect_faulty_card(&mut self) {
+        self.devices().is_card_faulty = true;
+        self.judge();
+        self.explained = &["storage_full"];
+    }
+
+    /// Commands still reach the devices, and a new display still gets the cameras' pictures.
+    fn live_without_card(&mut self, alarm: &str) {
+        owner::is_warned(&self.installation.gateway, alarm);
+        self.flows.judge_commands(&self.installation.clocks);
+        self.await_rounds(2);
+        let hello = self.devices().logins.hello("frigate", "new-display");
+        let mut display = Client::connect(Lan::door(PLACE), &hello);
+        display.subscribe(&[("frigate/+/+/snapshot", 0)]);
+        // Each of the two cameras may have a live picture first.
+        assert!((0..4).any(|_| display.receive().2), "no retained picture");
+    }
+
+    /// The states that were set while the card took nothing are on it afterwards.
+    fn await_working_card(&mut self) {
+        // `status` reports dropped messages for a quarter of an hour. The oven must not seem silent
+        // meanwhile, so the time passes in steps.
+        sees("the card works again", || {
+            self.await_rounds(4);
+            self.pass(Duration::from_secs(120));
+            let status = self.installation.gateway.json("status");
+            match status["verdict"]["degree"] == "ok" {
+                true => Ok(()),
+                false => Err(status["alarms"].to_string()),
             }
         });
-        self.expect_command(HALL, "OFF");
+        self.devices().is_card_faulty = false;
+        self.cut_power();
+    }
+
+    fn edit_rule(&mut self) {
+        self.report_in_hall(true, 400);
+        self.expect_command(HALL, "ON");
+        self.report_in_hall(false, 400);
+        self.installation.gateway.follow("illuminance");
+        self.await_dark_hall();
         // From now on, motion by day gives no command.
-        self.move_in_hall(400);
+        self.report_in_hall(true, 400);
     }
 
     /// Half of the boards sleep. The others read nothing until the house has published for a while.
@@ -306,7 +396,7 @@ impl House {
             readings_among(&self.on_phone())
         });
         sees("the phone", || self.check_phone());
-        owner::ledger_is_empty(&self.installation.gateway, &[]);
+        owner::ledger_is_empty(&self.installation.gateway, self.explained);
     }
 
     fn readings_at_influx(&self) -> Vec<String> {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::os::unix::fs::symlink;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use test_support::lan::Lan;
 use test_support::mosquitto::Mosquitto;
 use test_support::process::Process;
 use test_support::relay::{Link, Relay};
+use test_support::small_disk::SmallDisk;
 use test_support::{assert_contains, reserved_address, scratch};
 
 use super::devices::Logins;
@@ -23,6 +25,8 @@ use crate::owner::sees;
 
 /// The gateway's place in the network. The servers and the devices run there, too.
 pub const PLACE: u8 = 1;
+
+const CARD_MIB: u64 = 512;
 
 const PHONE: &str = "-h hub.example.com -p 8883 --cafile hub.crt -u phone -P PHONE_PASSWORD";
 
@@ -36,6 +40,8 @@ pub struct Installation {
     pub links: [Relay; 2],
     _mosquitto: Mosquitto,
     hub: Machine,
+    /// The filesystem of the gateway's data folder.
+    pub card: SmallDisk,
     _folder: TempDir,
     _lan: Lan,
 }
@@ -60,7 +66,15 @@ impl Installation {
         let folder = scratch();
         let clocks = Clocks::up_for(&folder.path().join("clocks"), HOUR);
         let mut gateway = Machine::new(&guide, &[]);
+        let card = SmallDisk::mount(CARD_MIB);
+        fs::create_dir(card.at.join("edge-broker")).unwrap();
+        fs::remove_dir_all(gateway.path("/var/lib")).unwrap();
+        symlink(&card.at, gateway.path("/var/lib")).unwrap();
         gateway.environment = clocks.environment();
+        if card.is_in_memory() {
+            let allowed = ("EDGE_BROKER_STORAGE__ALLOW_VOLATILE".into(), "true".into());
+            gateway.environment.push(allowed);
+        }
         gateway.adjust = Box::new(|setup| setup.memory_limit(512 << 20));
         fs::copy(hub.path("/home/hub.crt"), gateway.path("/home/hub.crt")).unwrap();
         let mut installation = Installation {
@@ -71,6 +85,7 @@ impl Installation {
             links,
             _mosquitto: mosquitto,
             hub,
+            card,
             _folder: folder,
             _lan: lan,
         };
