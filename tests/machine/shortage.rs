@@ -158,7 +158,9 @@ fn what_somebody_still_needs_stays() {
          [[uplink.out]]\nfilter = '#'\n",
         reserved_address()
     );
-    for reader in ["history", "$share/workers/history", "group", &uplink] {
+    let rule =
+        "[[rule]]\nname = 'copy'\nfrom = 'mqtt'\nto = 'copies'\nstart = 'now'\nwhere = 'TRUE'";
+    for reader in ["history", "$share/workers/history", "group", &uplink, rule] {
         let disk = SmallDisk::mount(192);
         let mut gateway = setup(&disk, "").start();
         store(&gateway, 0..NEEDED_FROM);
@@ -171,6 +173,12 @@ fn what_somebody_still_needs_stays() {
         } else {
             gateway.stop();
             gateway = setup(&disk, reader).start();
+        }
+        if reader == rule {
+            // A rule that leaves the configuration keeps its input until it is forgotten.
+            (gateway.connect(&Hello::v3("other"))).publish_acked("other", b"{}");
+            gateway.stop();
+            gateway = setup(&disk, "").start();
         }
         store(&gateway, NEEDED_FROM..HISTORY);
         disk.fill_up_to(30 << 20);

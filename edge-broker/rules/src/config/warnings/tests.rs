@@ -51,7 +51,7 @@ fn an_else_needs_a_test_of_its_field() {
     assert_corrects_where(rule(either, heater, &[]), &corrected, "");
     for payload in [
         "CASE WHEN payload.t > 21 THEN 'OFF' WHEN payload.t < 20 THEN 'ON' END",
-        "CASE WHEN (payload.t > 21) IS NULL THEN 'OFF' WHEN payload.t > 21 THEN 'OFF' ELSE 'ON' END",
+        "CASE WHEN (payload.t > 9) IS NULL THEN 'OFF' WHEN payload.t > 9 THEN 'OFF' ELSE 'ON' END",
         "CASE WHEN coalesce(payload.t > 21, TRUE) THEN 'OFF' ELSE 'ON' END",
         "CASE WHEN coalesce(payload.action, '') = 'single' THEN 'ON' ELSE 'OFF' END",
         "CASE WHEN topic = 'a' THEN 'OFF' ELSE payload.t END",
