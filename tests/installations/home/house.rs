@@ -17,6 +17,7 @@ use test_support::{assert_contains, picture, wait_until};
 use super::devices::Devices;
 use super::flows::Flows;
 use super::setup::{Installation, PLACE};
+use crate::machine::DATA;
 use crate::owner::{self, Guarantee, sees};
 
 const FAN: &str = "cmnd/fan/POWER";
@@ -268,6 +269,8 @@ impl House {
 
     fn break_card(&mut self) {
         self.expect_faulty_card();
+        // The owner's files have long been on a card that wears out.
+        self.installation.gateway.run(&format!("sync -f {DATA}"));
         if self.installation.card.fail() {
             self.live_without_card("storage.readonly");
         }
