@@ -212,9 +212,7 @@ fn execute<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job
                 .map(|spool| spool.read_sequential(after, bytes_max));
             let _ = reader.try_send(read.unwrap_or(Ok(Vec::new())));
         }
-        Job::ForgetSpool(number) => {
-            spool.iter_mut().for_each(|spool| spool.forget(number));
-        }
+        Job::ForgetSpool(number) => spool.iter_mut().for_each(|spool| spool.forget(number)),
         Job::WearNote(left) => {
             store.save_file_later(WEAR_FILE, left.to_string().into_bytes());
         }
