@@ -16,6 +16,8 @@ const colour = name => getComputedStyle(document.body).getPropertyValue(name)
 export class Chart {
 	/** Seconds, and then the values of each line. @type {Series} */
 	data = [[]]
+	/** The seconds of events, which are drawn as numbered lines. @type {number[]} */
+	marks = []
 	/** @type {uPlot | null} */
 	plot = null
 	node = document.createElement('figure')
@@ -62,6 +64,23 @@ export class Chart {
 		render(this.caption, [h('h3', title, h('span.muted', when)), h('div.values', values)])
 	}
 
+	/** @param {uPlot} plot */
+	drawMarks(plot) {
+		const { ctx, bbox } = plot
+		const pixel = devicePixelRatio
+		ctx.save()
+		ctx.fillStyle = colour('--warn')
+		ctx.font = `${11 * pixel}px system-ui, sans-serif`
+		ctx.textAlign = 'left'
+		ctx.textBaseline = 'top'
+		this.marks.forEach((second, position) => {
+			const x = Math.round(plot.valToPos(second, 'x', true))
+			ctx.fillRect(x, 0, pixel, bbox.top + bbox.height)
+			ctx.fillText(String(position + 1), x + 3 * pixel, 0)
+		})
+		ctx.restore()
+	}
+
 	options() {
 		const { names, format, axis = format, top } = this.about
 		const common = { stroke: () => colour('--muted'), font: '11px system-ui, sans-serif', ticks: { show: false } }
@@ -94,7 +113,7 @@ export class Chart {
 				{ ...common, grid: { show: false }, size: 28, gap: 8, space: 70, values: times },
 				{ ...common, grid: { stroke: () => colour('--line'), width: 1 }, size: 54, space: 32, values }
 			],
-			hooks: { setCursor: [() => this.describe()] }
+			hooks: { setCursor: [() => this.describe()], draw: [this.drawMarks.bind(this)] }
 		}
 	}
 }

@@ -22,6 +22,8 @@ let showsWholeLedger = false
 let known = { period, start_s: 0 }
 /** @type {Series} */
 let columns = []
+/** What `demo` has recorded before this process began. @type {Earlier | undefined} */
+let earlier
 
 export async function load() {
 	const start_s = shared.status.time_ms / 1000 - shared.status.up_s
@@ -36,10 +38,26 @@ export async function load() {
 	const added = [newSeconds, ...rates, more.waiting, more.ack_ms, more.disk_bytes]
 	known = asked
 	columns = added.map((values, position) => [...(before[position] ?? []), ...values].slice(-POINTS_MAX))
-	const [seconds, into, delivered, out, ...others] = columns
-	const times = seconds.map(second => more.zero_ms / 1000 + (second ?? 0))
+	if (!before.length) earlier = more.earlier
+	const [seconds, ...values] = columns
+	const own = [seconds.map(second => more.zero_ms / 1000 + (second ?? 0)), ...values]
+	const [times, into, delivered, out, ...others] = earlierColumns().map((old, at) => [...old, ...own[at]])
+	for (const chart of charts) chart.marks = events().map(([ms]) => ms / 1000)
 	charts[0].set([times, into, delivered, shared.status.uplinks?.length ? out : out.map(() => null)])
 	others.forEach((values, position) => charts[position + 1].set([times, values]))
+}
+
+/** @param {number} ms */
+const isInPeriod = ms => since(ms) < (period === 'day' ? 86_400_000 : 3_600_000)
+
+const events = () => earlier?.events.filter(([ms]) => isInPeriod(ms)) ?? []
+
+/** @returns {Series} */
+function earlierColumns() {
+	const points = earlier?.points.filter(point => isInPeriod(point.time_ms)) ?? []
+	const column = (/** @type {string} */ name) => points.map(point => point.figures?.[name] ?? null)
+	const names = ['in_per_s', 'delivered_per_s', 'out_per_s', 'waiting', 'ack_ms', 'disk_bytes']
+	return [points.map(point => point.time_ms / 1000), ...names.map(column)]
 }
 
 export const command = () => 'edge-broker status'
@@ -65,7 +83,12 @@ export function view() {
 			h(
 				'div.card.charts',
 				charts.map(chart => chart.node)
-			)
+			),
+			events().length > 0 &&
+				h(
+					'p.note.events',
+					events().map(([, name], position) => h('span', h('b', position + 1), ` ${name}`))
+				)
 		),
 		status.members && site(status.members),
 		ledger(status)

@@ -181,7 +181,12 @@ interface Branch {
   path: string
   depth: number
   below: number
-  last: { timestamp_ms: number; value: Bytes; value_bytes: number } | null
+  last: { timestamp_ms: number; value: Bytes; value_bytes: number; retained: boolean } | null
+}
+
+interface Earlier {
+  points: { time_ms: number; figures: Record<string, number | null> | null }[]
+  events: [ms: number, name: string][]
 }
 
 interface Check {
@@ -261,6 +266,7 @@ type Routes = { [R in keyof Rows]: Page<Rows[R]> } & {
   history: Record<'elapsed_s' | 'in_per_s' | 'out_per_s' | 'waiting' | 'ack_ms' | 'disk_bytes', (number | null)[]> & {
     delivered_per_s: number[]
     zero_ms: number
+    earlier?: Earlier
   }
   login: { token: string }
   logout: object
@@ -284,6 +290,9 @@ type Routes = { [R in keyof Rows]: Page<Rows[R]> } & {
 
 declare class uPlot {
   constructor(options: object, data: (number | null)[][], parent: HTMLElement)
+  ctx: CanvasRenderingContext2D
+  bbox: { top: number; height: number }
+  valToPos(value: number, scale: string, inCanvasPixels: boolean): number
   cursor: { idx?: number | null }
   setData(data: (number | null)[][]): void
   setSize(size: { width: number; height: number }): void

@@ -18,6 +18,8 @@ pub use clients::{
     RetainedMessage, Session, SessionState, Subscription,
 };
 pub use dashboard::Ticket;
+#[doc(hidden)]
+pub use dashboard::{Earlier, EarlierPoint, Figures};
 pub use import::{StoredMessage, StoredSession, TakeOver, TakenOver};
 pub use reload::{KeyChange, ReloadRequest, Reloaded};
 pub use resend::{REPEATED_MAX, ResendMode, ResendRequest, Resent};
@@ -136,6 +138,9 @@ pub mod path {
     pub const TICKET: &str = "/dashboard/ticket";
     /// `()` → the figures of the last hour and the last day, as columns.
     pub const HISTORY: &str = "/history";
+    /// [`super::Earlier`] → `()`.
+    #[doc(hidden)]
+    pub const EARLIER_HISTORY: &str = "/history/earlier";
     /// `()` → the newest lines of the log, each a [`host::logger::LogLine`].
     pub const LOG: &str = "/log";
     /// `()` → `Vec<Setting>`, the settings in effect.

@@ -44,7 +44,7 @@ pub use self::secrets::{has_secrets, without_secrets};
 use self::tree::Tree;
 use self::visitor::Visitor;
 use crate::App;
-use crate::api::{Setting, Ticket};
+use crate::api::{Earlier, Setting, Ticket};
 use crate::http::{self, Body, Peer, Refused, parse};
 use crate::level::Level;
 use crate::report::Report;
@@ -147,6 +147,11 @@ impl Dashboard {
     pub fn whole_history(&self) -> Value {
         let series = |day| self.history(&HistoryRequest { day, after_s: None });
         json!({ "hour": series(false), "day": series(true) })
+    }
+
+    /// Adds what happened before this process began to the charts.
+    pub fn set_earlier(&self, earlier: Earlier) {
+        lock(&self.history).set_earlier(earlier);
     }
 
     fn history(&self, request: &HistoryRequest) -> Columns {
@@ -312,7 +317,23 @@ impl Dashboard {
         }
     }
 
-    /// Runs a search on a blocking thread, so that it does not delay the gateway's clients.
+    /// Answers with the bytes of one payload, under a type that no browser renders.
+    async fn payload(
+        &self,
+        app: &Arc<App>,
+        visitor: Visitor,
+        body: &[u8],
+    ) -> Result<Response<Body>, Refused> {
+        let (app, request) = (app.clone(), parse(body)?);
+        let read = async move { messages::payload(&app, &visitor, &request).await };
+        let payload = http::full(self.run_search(Box::pin(read)).await?);
+        Ok(http::respond(
+            StatusCode::OK,
+            "application/octet-stream",
+            payload,
+        ))
+    }
+
     async fn read_log(
         &self,
         app: &Arc<App>,

@@ -1,8 +1,8 @@
 //! Implements `demo --dashboard`, which keeps the gateways and devices running after the check,
 //! until Ctrl-C.
 //!
-//! The dashboard is shown last, because its logins and charts are held in memory and would be lost
-//! when the script kills a gateway.
+//! The dashboard is shown last, because its logins are held in memory and would be lost when the
+//! script kills a gateway. Its charts begin with what the demo has recorded.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use admin::api::{Ticket, path};
+use admin::api::{Earlier, EarlierPoint, Ticket, path};
 use door::background;
 use load_generator::{Field, Plan};
 
@@ -26,16 +26,19 @@ const TICK: Duration = Duration::from_millis(100);
 
 /// Starts the gateways again, prints a link to the first, and waits for a signal.
 pub async fn show(
-    gateways: &[GatewaySpec],
+    gateways: &[(GatewaySpec, Vec<EarlierPoint>)],
+    events: &[(i64, String)],
     head: &Head,
     screen: &mut Screen,
     interrupted: &AtomicBool,
 ) -> io::Result<()> {
     let mut running = Vec::new();
-    for spec in gateways {
+    for (spec, points) in gateways {
         let mut config = OpenOptions::new().append(true).open(spec.config())?;
         config.write_all(b"\n[admin]\nactions = true\n")?;
         running.push(spec.start_with_http(&ANY_PORT.to_string()).await?.0);
+        let (points, events) = (points.clone(), events.to_vec());
+        add_to_charts(spec, Earlier { points, events }).await?;
     }
     let plan = Plan {
         devices: head.devices as u32,
@@ -43,15 +46,21 @@ pub async fn show(
         interval: INTERVAL,
         messages_each: None,
     };
-    let doors = gateways.iter().map(|spec| spec.mqtt).collect();
+    let doors = gateways.iter().map(|(spec, _)| spec.mqtt).collect();
     let _devices = Field::new(doors, plan, Arc::new(Payloads { seed: !head.seed })).start();
-    if let Some(first) = gateways.first() {
+    if let Some((first, _)) = gateways.first() {
         screen.print_text(&link_text(first).await?);
     }
     while !interrupted.load(Ordering::Relaxed) {
         smol::Timer::after(TICK).await;
     }
     Ok(())
+}
+
+async fn add_to_charts(spec: &GatewaySpec, earlier: Earlier) -> io::Result<()> {
+    let gateway = spec.admin();
+    let answer = background::unblock(move || gateway.ask(path::EARLIER_HISTORY, &earlier)).await;
+    answer.map_err(|failure| io::Error::other(failure.to_string()))
 }
 
 async fn link_text(spec: &GatewaySpec) -> io::Result<String> {

@@ -22,6 +22,7 @@ mod picture;
 mod plan;
 mod rate;
 mod readback;
+mod recording;
 mod report;
 mod run;
 mod screen;

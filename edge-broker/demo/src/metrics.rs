@@ -3,6 +3,7 @@
 use admin::report::{Partition, Report};
 
 use super::TOPIC;
+use super::recording::Recording;
 
 /// The metrics of a gateway that may be killed and restarted.
 #[derive(Debug, Default)]
@@ -19,6 +20,8 @@ pub struct Metrics {
     pub committed_before: u64,
     /// The bytes written to disk by the processes that have ended.
     pub written_before: u64,
+    /// The points for the charts of `--dashboard`.
+    pub recording: Recording,
 }
 
 impl Metrics {
@@ -35,11 +38,13 @@ impl Metrics {
         self.report = report;
         let resident_bytes = self.report.memory.resident_bytes.unwrap_or(0);
         self.peak_bytes = self.peak_bytes.max(resident_bytes);
+        self.recording.handle_report(&self.report, self.on_disk());
     }
 
     /// Records that a process has ended. Its counters are kept.
     pub fn handle_end(&mut self) {
         self.pid = None;
+        self.recording.handle_end();
         self.commits_before += std::mem::take(&mut self.report.log.commits);
         self.committed_before += std::mem::take(&mut self.report.log.records);
         self.written_before += std::mem::take(&mut self.report.disk.written_bytes);

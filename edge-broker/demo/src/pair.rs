@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use admin::api::EarlierPoint;
 use smol::Timer;
 use smol::future::zip;
 
@@ -268,8 +269,9 @@ impl Scenario for Pair {
         Ok(self.run.conclude(&found, &facts))
     }
 
-    fn reopen(&mut self) -> Vec<GatewaySpec> {
-        self.gateways.iter().map(|one| one.spec.clone()).collect()
+    fn reopen(&mut self) -> Vec<(GatewaySpec, Vec<EarlierPoint>)> {
+        let with_points = |one: &Gateway| (one.spec.clone(), one.metrics.recording.points.clone());
+        self.gateways.iter().map(with_points).collect()
     }
 
     fn inspection_commands(&self) -> String {

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use admin::api::EarlierPoint;
 use host::signals;
 use load_generator::{Field, Plan};
 use signal_hook::consts::SIGHUP;
@@ -58,8 +59,9 @@ pub trait Scenario {
     async fn finish(&mut self) -> io::Result<ExitCode>;
     /// The shell commands with which the user can inspect the demo's folder afterwards.
     fn inspection_commands(&self) -> String;
-    /// The gateways, ready to be started again after [`Scenario::finish`].
-    fn reopen(&mut self) -> Vec<GatewaySpec>;
+    /// The gateways, ready to be started again after [`Scenario::finish`], each with the points of
+    /// its charts.
+    fn reopen(&mut self) -> Vec<(GatewaySpec, Vec<EarlierPoint>)>;
 }
 
 /// The state common to all scenarios.
@@ -74,6 +76,8 @@ pub struct Run {
     pub tamper: bool,
     /// Whether the gateways keep running after the check, to show their dashboard.
     shows_dashboard: bool,
+    /// The wall-clock time and the name of each step so far, which the dashboard's charts mark.
+    events: Vec<(i64, String)>,
     interrupted: Arc<AtomicBool>,
     started_at: Instant,
     /// How long the script has spent waiting.
@@ -109,6 +113,7 @@ impl Run {
             },
             tamper: args.tamper,
             shows_dashboard: args.dashboard,
+            events: Vec::new(),
             interrupted,
             started_at: Instant::now(),
             delay: Duration::ZERO,
@@ -138,6 +143,7 @@ impl Run {
 
     /// Shows an event that happens now.
     pub fn event(&mut self, what: &str, detail: &str) {
+        self.events.push((door::wall_ms(), what.to_owned()));
         self.event_at(self.elapsed(), what, detail);
     }
 
@@ -203,7 +209,13 @@ pub async fn play(mut demo: impl Scenario, folder: &Folder) -> io::Result<ExitCo
     let mut code = follow_script(&mut demo).await;
     if demo.run().shows_dashboard && code.is_ok() && !demo.run().interrupted() {
         let (gateways, run) = (demo.reopen(), demo.run());
-        let shown = dashboard::show(&gateways, &run.head, &mut run.screen, &run.interrupted);
+        let shown = dashboard::show(
+            &gateways,
+            &run.events,
+            &run.head,
+            &mut run.screen,
+            &run.interrupted,
+        );
         code = shown.await.and(code);
     }
     if folder.is_kept() {

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use admin::api::EarlierPoint;
+
 use super::central::Central;
 use super::check::{Destination, Found};
 use super::disk::{self, Folder};
@@ -206,9 +208,12 @@ impl Scenario for Single {
         Ok(self.run.conclude(&found, &facts))
     }
 
-    fn reopen(&mut self) -> Vec<GatewaySpec> {
+    fn reopen(&mut self) -> Vec<(GatewaySpec, Vec<EarlierPoint>)> {
         self.uplink.set(State::Up);
-        vec![self.spec.clone()]
+        vec![(
+            self.spec.clone(),
+            self.watch.gateway.recording.points.clone(),
+        )]
     }
 
     fn inspection_commands(&self) -> String {

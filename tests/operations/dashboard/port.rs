@@ -12,7 +12,7 @@ use test_support::page::Tab;
 use test_support::process::Process;
 use test_support::{assert_contains, assert_contains_all, proved, scratch, tools, wait_until};
 
-use super::{column, link};
+use super::{browser, column, link};
 
 fn page_folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("admin/page")
@@ -151,7 +151,7 @@ fn uplot_is_unchanged() {
 }
 
 #[test]
-fn the_demo_goes_on_and_its_link_shows_the_devices() {
+fn the_demo_goes_on_and_its_link_shows_the_devices_and_the_outage() {
     let flags = "demo --dashboard --seconds 6 --devices 3 --rate 30";
     let mut demo = Process::merged(program().args(flags.split(' ')));
     let link = demo.until("the link", |lines| {
@@ -164,6 +164,11 @@ fn the_demo_goes_on_and_its_link_shows_the_devices() {
         column(&tab.ok("view/clients", &json!({})), "client") == ["press01", "press02", "press03"]
     });
     tab.ok("act/publish", &json!({ "topic": "lamp", "value": "on" }));
+    let charts = browser::run("demo.js", &json!(format!("http://{address}/")));
+    let events = ["1 uplink cut, 2 kill -9", "3 uplink back, 4 kill -9"];
+    assert_contains_all(charts["events"].as_str().unwrap(), &events);
+    assert!(charts["gaps"].as_u64() >= Some(1), "{charts}");
+    assert!(charts["peak"].as_u64() >= Some(10), "{charts}");
     assert!(demo.terminate().0.success());
     assert!(std::net::TcpStream::connect(address).is_err());
 }

@@ -1,4 +1,5 @@
-//! The ticket with which `edge-broker dashboard` logs a browser in.
+//! The ticket with which `edge-broker dashboard` logs a browser in, and the points that the demo
+//! adds to the charts.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,4 +24,40 @@ impl Ticket {
     pub fn link(&self, origin: &str) -> String {
         format!("{origin}/#ticket={}", self.ticket)
     }
+}
+
+/// What happened before the gateway's process began, for the dashboard's charts.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Earlier {
+    /// Oldest first.
+    pub points: Vec<EarlierPoint>,
+    /// The wall-clock time and the name of each event that the charts mark.
+    pub events: Vec<(i64, String)>,
+}
+
+/// One point of all charts.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct EarlierPoint {
+    /// The wall-clock time.
+    pub time_ms: i64,
+    /// `None` if the gateway did not run.
+    pub figures: Option<Figures>,
+}
+
+/// The values of a point.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Figures {
+    /// Records that were stored.
+    pub in_per_s: f64,
+    /// Records through all uplinks together.
+    pub out_per_s: f64,
+    /// The backlog of all uplinks.
+    pub waiting: u64,
+    /// The 99th percentile of the time to acknowledge.
+    pub ack_ms: Option<f64>,
+    /// The size of the log.
+    pub disk_bytes: u64,
 }

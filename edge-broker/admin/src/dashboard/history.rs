@@ -7,12 +7,14 @@ use std::collections::VecDeque;
 use bridge::AckTimes;
 use serde::{Deserialize, Serialize};
 
+use crate::api::Earlier;
 use crate::report::{Report, Uplink};
 
 /// The points per series: an hour in steps of 5 s, or a day in steps of 2 min. Both series together
 /// take 82 kB, because each deque grows to a capacity of 1024 points of 40 bytes.
 const POINTS_MAX: usize = 720;
 const STEPS_S: [u64; 2] = [5, 120];
+const EVENTS_MAX: usize = 9;
 
 /// The body of `api/history`.
 #[derive(Default, Deserialize)]
@@ -42,6 +44,9 @@ pub struct Columns {
     /// The 99th percentile of the acknowledgement latency. `None` if nothing was acknowledged.
     ack_ms: Vec<Option<f64>>,
     disk_bytes: Vec<f64>,
+    /// Only the first response to a page has this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    earlier: Option<Earlier>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -65,12 +70,15 @@ struct Series {
 }
 
 #[derive(Default)]
-pub struct History([Series; 2]);
+pub struct History {
+    series: [Series; 2],
+    earlier: Option<Earlier>,
+}
 
 impl History {
     /// Adds a sample. `delivered` is the number of messages sent to MQTT subscribers since startup.
     pub fn handle_report(&mut self, second: u64, report: &Report, delivered: u64) {
-        for (series, step_s) in self.0.iter_mut().zip(STEPS_S) {
+        for (series, step_s) in self.series.iter_mut().zip(STEPS_S) {
             series.add(report);
             let last = series.points.back();
             if last.is_none_or(|last| second / step_s > last.second / step_s) {
@@ -79,9 +87,15 @@ impl History {
         }
     }
 
+    pub fn set_earlier(&mut self, mut earlier: Earlier) {
+        earlier.points.truncate(POINTS_MAX);
+        earlier.events.truncate(EVENTS_MAX);
+        self.earlier = Some(earlier);
+    }
+
     pub fn columns(&self, request: &HistoryRequest, zero_ms: i64) -> Columns {
         let which = usize::from(request.day);
-        let points = self.0[which].points.iter();
+        let points = self.series[which].points.iter();
         let points = points.filter(|point| Some(point.second) > request.after_s);
         let column = |field: fn(&Point) -> f32| points.clone().map(|it| round(field(it))).collect();
         let mut before = 0;
@@ -96,6 +110,10 @@ impl History {
             waiting: column(|point| point.waiting),
             ack_ms: points.clone().map(|it| it.ack_ms.map(round)).collect(),
             disk_bytes: column(|point| point.disk_bytes),
+            earlier: match request.after_s {
+                None => self.earlier.clone(),
+                Some(_) => None,
+            },
         }
     }
 }
@@ -175,7 +193,7 @@ mod tests {
         );
         assert_eq!((day.waiting[9], day.ack_ms[9]), (12_300.0, None));
         assert_eq!(ask(false, Some(172_790)).elapsed_s, [172_795, 5]);
-        let held: usize = history.0.iter().map(|it| it.points.capacity()).sum();
+        let held: usize = history.series.iter().map(|it| it.points.capacity()).sum();
         assert!(held * size_of::<Point>() < 200_000);
     }
 }

@@ -155,6 +155,10 @@ async fn route(
         _ if request.method() != Method::POST => Err(dispatch::unknown(name)),
         (_, path::TICKET) => ok(&ticket(state)?),
         (_, path::HISTORY) => ok(&board.whole_history()),
+        (_, path::EARLIER_HISTORY) => {
+            board.set_earlier(parse(&body(request, BODY_BYTES_MAX).await?)?);
+            ok(&())
+        }
         (_, path::LOG) => ok(&host::logger::recent()),
         (_, path::SETTINGS) => ok(&board.settings()),
         (_, path::DOCTOR) => {
