@@ -141,11 +141,12 @@ const RULE_COLUMNS = [
 	['Topics', one => (one.from ? `${one.from} → ${one.to || one.publish}` : badge('warn', 'Not in the configuration')), 'wide'],
 	['Waiting', one => count(one.waiting), 'number wide'],
 	['Read', one => count(one.read), 'number'],
+	['Passed where', one => count(one.read - one.excluded), 'number'],
 	['Written', one => count(one.written), 'number'],
 	['Unchanged', one => count(one.unreadable + one.without_room), 'number wide'],
 	['Missing field', one => count(one.missing), 'number wide'],
 	['Mistyped field', one => count(one.mistyped), 'number wide'],
-	['Saved', saved, 'number'],
+	['Saved', saved, 'number wide'],
 	['Skipped', one => count(one.skipped), 'number wide'],
 	['Expired', one => count(one.expired), 'number wide']
 ]

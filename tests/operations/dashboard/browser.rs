@@ -73,7 +73,7 @@ fn the_overview_counts_what_subscribers_get_and_topics_leads_to_their_topics() {
 }
 
 #[test]
-fn the_table_of_rules_shows_their_faults_and_warnings() {
+fn the_table_of_rules_shows_what_passed_and_their_faults_and_warnings() {
     let rules = "[[rule]]\nname = 'fast'\nfrom = 'mqtt'\nto = 'fast'\nwhere = 'payload > 80'\n\
                  [[rule]]\nname = 'lost'\nfrom = 'rwa'\nto = 'lost'\nwhere = 'TRUE'\n\
                  [[rule]]\nname = 'act'\nfrom = 'mqtt'\npublish = 'topic'\npayload = 'NULL'";
@@ -85,9 +85,9 @@ fn the_table_of_rules_shows_their_faults_and_warnings() {
     let rows = run("rules.js", &json!({ "link": link(&gateway) }));
     let expected = [
         "fast|mqtt → fast|",
-        "|1|0|0|0|1|–",
+        "|1|0|0|0|0|1|–",
         "act|mqtt → topic|",
-        "|1|0|0|0|0|–|1|0",
+        "|1|1|0|0|0|0|–|1|0",
         "fast|Its source mqtt is forwarded",
         "lost|Its source rwa does not exist",
     ];
