@@ -2,6 +2,7 @@
 
 pub mod browser;
 mod chart;
+mod explorer;
 mod port;
 mod readers;
 mod rights;

@@ -18,19 +18,36 @@ export class Refusal extends Error {
 	}
 }
 
-/** @template {keyof Routes} R @param {R} route @param {object} request @returns {Promise<Routes[R]>} */
-export async function ask(route, request = {}) {
+/** @param {string} route @param {object} request @param {number} timeout_ms */
+async function post(route, request, timeout_ms) {
 	const options = {
 		method: 'POST',
 		headers: { 'content-type': 'application/json', 'x-edge-token': sessionStorage.getItem(TOKEN) ?? '' },
 		body: JSON.stringify(request),
-		signal: AbortSignal.timeout(route === 'status' ? 6000 : 30_000)
+		signal: AbortSignal.timeout(timeout_ms)
 	}
-	const response = await fetch(`api/${route}`, options).catch(() => null)
-	const answer = await response?.json().catch(() => null)
-	if (response?.ok && answer) return answer
-	if (answer?.error) throw new Refusal(answer.error, answer.fix, response?.status)
+	const response = await fetch(`api/${route}`, options).catch(noAnswer)
+	if (response.ok) return response
+	const answer = await response.json().catch(noAnswer)
+	if (answer?.error) throw new Refusal(answer.error, answer.fix, response.status)
+	return noAnswer()
+}
+
+/** @returns {never} */
+function noAnswer() {
 	throw new Refusal('the gateway does not answer')
+}
+
+/** @template {keyof Routes} R @param {R} route @param {object} request @returns {Promise<Routes[R]>} */
+export async function ask(route, request = {}) {
+	const response = await post(route, request, route === 'status' ? 6000 : 30_000)
+	return response.json().catch(noAnswer)
+}
+
+/** Megabytes can take minutes on a slow link. @param {string} route @param {object} request */
+export async function askBytes(route, request) {
+	const response = await post(route, request, 300_000)
+	return new Uint8Array(await response.arrayBuffer().catch(noAnswer))
 }
 
 /** @param {{ ticket: string } | Texts} proof */
@@ -57,8 +74,6 @@ export const shared = {
 	/** Asks the gateway at once, and then draws. */
 	refresh() {}
 }
-
-export const mayAct = () => shared.login.actions && shared.login.levels.includes('act')
 
 /** The time since a moment of the gateway's clock, which may differ from the browser's. @param {number} ms */
 export const since = ms => shared.status.time_ms - ms

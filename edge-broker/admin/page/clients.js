@@ -1,10 +1,11 @@
 // The Clients page: who is connected, who is away, who has left, and the serial lines.
 
-import { ask, mayAct, shared, since } from './api.js'
+import { ask, shared, since } from './api.js'
+import { confirm } from './dialogs.js'
 import { h } from './dom.js'
 import { age, bytes, count, counted, time } from './format.js'
 import { List, Source } from './list.js'
-import { act, badge, button, capital, confirm, facts, prose, section, tabbed, table } from './parts.js'
+import { act, actionButton, badge, capital, facts, prose, section, tabbed, table } from './parts.js'
 
 const subscriptions = new Source('view/subscriptions')
 let subscriber = ''
@@ -76,7 +77,7 @@ const connected = new List('view/clients', {
 			['Connected for', age(one.connected_ms)],
 			['Subscriptions', one.door === 'mqtt' && filters(one.client)]
 		]),
-		mayAct() && one.door === 'mqtt' && button('Disconnect…', () => act(() => kick(one.client, false)))
+		one.door === 'mqtt' && actionButton('Disconnect…', () => act(() => kick(one.client, false)))
 	]
 })
 
@@ -106,7 +107,7 @@ const sessions = new List('view/sessions', {
 	loadDetails: loadSubscriptions,
 	details: one => [
 		facts([['Subscriptions', one.state === 'shared' ? one.client : filters(one.client)]]),
-		mayAct() && one.state !== 'shared' && button('End session…', () => act(() => kick(one.client, true)))
+		one.state !== 'shared' && actionButton('End session…', () => act(() => kick(one.client, true)))
 	]
 })
 

@@ -1,14 +1,19 @@
 // The Messages page: the tree of MQTT topics, a search of the log that follows new messages, and retained messages.
 // The search is part of the address, so it can be bookmarked.
 
-import { Refusal, ask, link, mayAct, shared, since } from './api.js'
+import { Refusal, ask, link, shared } from './api.js'
+import { confirm } from './dialogs.js'
 import { h, isSelected, submitted } from './dom.js'
-import { age, bytes, count, counted, quoted, stamp, time } from './format.js'
-import { List, Source, pager } from './list.js'
-import { act, badge, button, confirm, empty, facts, field, icon, loading, problem, tabbed } from './parts.js'
-import { oneLine, payload, preview, size } from './payload.js'
+import { bytes, counted, quoted, stamp, time } from './format.js'
+import { List } from './list.js'
+import { OpenedPayload } from './opened.js'
+import { act, actionButton, badge, button, empty, facts, field, loading, problem, tabbed } from './parts.js'
+import { oneLine, preview } from './payload.js'
 import { PayloadChart } from './series.js'
+import * as tree from './tree.js'
 
+/** The log is searched for typed words after this pause. */
+const TYPING_PAUSE_MS = 400
 const ROWS_FOLLOWED = 100
 const ROWS_MAX = 1000
 
@@ -17,6 +22,9 @@ const positionOf = one => `${one.topic}[${one.partition}]@${one.offset}`
 
 /** @param {string} name */
 const asked = name => shared.fragment.query.get(name) ?? ''
+
+/** @param {string} text */
+const hasWildcard = text => /[#+]/.test(text)
 
 /** One search, with the messages that it has found. */
 class Search {
@@ -28,7 +36,7 @@ class Search {
 	after
 	/** @type {Refusal | null} */
 	refusal = null
-	/** @type {string | null} */
+	/** @type {{ position: string, payload: OpenedPayload } | null} */
 	open = null
 	isPaused = false
 	isBusy = false
@@ -36,9 +44,9 @@ class Search {
 
 	constructor() {
 		const moment = (/** @type {string} */ name) => Date.parse(asked(name)) || undefined
-		const [topic, mqtt, key, text] = ['topic', 'mqtt', 'key', 'text'].map(asked)
+		const [topic, mqtt, words, key, text] = ['topic', 'mqtt', 'words', 'key', 'text'].map(asked)
 		this.query = String(shared.fragment.query)
-		this.request = { topic, mqtt, key, text, since_ms: moment('since'), until_ms: moment('until') }
+		this.request = { topic, mqtt, words, key, text, since_ms: moment('since'), until_ms: moment('until') }
 	}
 
 	/** New rows would push away what the user is reading. */
@@ -84,114 +92,91 @@ class Search {
 		if (answer) [this.rows, this.oldest] = [[...this.rows, ...answer.items].slice(-ROWS_MAX), answer]
 		shared.draw()
 	}
-
-	/** @param {Message} one */
-	async loadWhole(one) {
-		Object.assign(
-			one,
-			await ask('messages/message', { topic: one.topic, partition: one.partition, offset: one.offset })
-		)
-	}
 }
 
 let search = new Search()
 /** @type {PayloadChart | null} */
 let series = null
-const tree = { source: new Source('messages/tree'), open: new Set(), skip: 0 }
-
-async function loadTree(further = false) {
-	await tree.source.load({ open: [...tree.open], skip: tree.skip, further })
-	shared.draw()
-}
 
 async function load() {
 	if (search.query !== String(shared.fragment.query)) [search, series] = [new Search(), null]
-	await Promise.all([search.follow().then(shared.draw), loadTree()])
+	await Promise.all([search.follow().then(shared.draw), tree.load()])
 	// A long range takes many answers, and the list does not wait for them.
 	series?.load()
 }
 
-/** @param {Branch} branch */
-function treeRow({ path, depth, below, last }) {
-	const name = path.split('/').slice(depth).join('/')
-	const [isOpen, filter] = [tree.open.has(path), below ? `${path}/#` : path]
-	const onclick = () => (tree.open.delete(path) || tree.open.add(path), loadTree())
-	const opener = below
-		? h(
-				'button.opener',
-				{ type: 'button', 'aria-expanded': isOpen, 'aria-label': `Topics below ${path}`, onclick },
-				icon('chevron')
-			)
-		: h('span.opener')
-	const props = {
-		href: link('messages', { mqtt: filter }),
-		'aria-current': filter === asked('mqtt'),
-		title: last ? `${age(since(last.timestamp_ms))} ago` : undefined,
-		onclick: () => below && !isOpen && onclick()
-	}
-	return h(
-		'li',
-		{ key: path },
-		Array(Math.min(depth, 9)).fill(h('span.indent')),
-		opener,
-		h(
-			'a',
-			props,
-			h('span.level', name || '(empty)'),
-			below > 0 && h('span.muted', count(below)),
-			last && h('span.value', preview(last.value, last.value_bytes))
-		)
-	)
-}
-
-function treeView() {
-	const go = (/** @type {number} */ skip) => ((tree.skip = skip), loadTree())
-	return h(
-		'div.card.tree',
-		h('div.toolbar', h('h2', 'MQTT topics')),
-		tree.source.view(answer => [
-			answer.total
-				? h('ul', answer.items.map(treeRow))
-				: empty('No topics yet', 'Topics that you may read appear here with their last values.'),
-			pager(answer.total, tree.skip, go),
-			answer.cut && h('p.note', 'Some topics are left out: the tree holds 10 000, with names of up to 256 bytes.'),
-			!answer.complete &&
-				h(
-					'div.pager',
-					h('span', answer.reached_ms ? `Heard since ${time(answer.reached_ms)}` : 'Heard lately'),
-					button('Look further', () => loadTree(true))
-				)
-		])
-	)
-}
-
 /**
  * The form is made anew when a link changes the search, but not when it was sent itself.
- * @type {{ query: string, sent: string | null, key: number }}
+ * @type {{ query: string, sent: string | null, key: number, timer: number }}
  */
-const form = { query: '', sent: null, key: 0 }
+const form = { query: '', sent: null, key: 0, timer: 0 }
+
+/** A topic that was chosen in the tree stays exact until it is edited. @param {string} typed */
+const isFilter = typed => hasWildcard(typed) || typed === asked('mqtt')
+
+/** The address of the search that the form's fields describe. @param {Texts} fields */
+function addressOf({ mqtt, ...rest }) {
+	const wanted = link('messages', isFilter(mqtt) ? { mqtt, ...rest } : { words: mqtt.trim(), ...rest })
+	form.sent = wanted.split('?')[1] ?? ''
+	return wanted
+}
+
+/** @param {Event} event */
+function oninput(event) {
+	const input = /** @type {HTMLInputElement} */ (event.target)
+	clearTimeout(form.timer)
+	tree.narrow(isFilter(input.value) ? '' : input.value.trim())
+	if (hasWildcard(input.value)) return
+	function searchLog() {
+		if (!input.isConnected || !input.form) return
+		location.replace(addressOf(/** @type {Texts} */ (Object.fromEntries(new FormData(input.form)))))
+	}
+	form.timer = setTimeout(searchLog, TYPING_PAUSE_MS)
+}
+
+/** @param {Event} event */
+function onsubmit(event) {
+	clearTimeout(form.timer)
+	const wanted = addressOf(submitted(event))
+	if (wanted !== location.hash) return (location.hash = wanted)
+	search = new Search()
+	shared.refresh()
+}
+
+/** Brings the form and the tree in line with a link. The tree stays narrowed when one of its topics is chosen. */
+function followAddress() {
+	const query = String(shared.fragment.query)
+	if (form.query === query) return
+	if (query !== form.sent) {
+		form.key++
+		if (!asked('mqtt')) tree.narrow(asked('words'))
+	}
+	Object.assign(form, { query, sent: null })
+}
+
+function showAllTopics() {
+	clearTimeout(form.timer)
+	form.key++
+	tree.narrow('')
+	location.hash = link('messages', { ...Object.fromEntries(shared.fragment.query), words: '' })
+}
 
 function searchForm() {
-	const query = String(shared.fragment.query)
-	if (form.query !== query) Object.assign(form, { query, sent: null, key: form.key + Number(query !== form.sent) })
-	/** @param {Event} event */
-	function onsubmit(event) {
-		const wanted = link('messages', submitted(event))
-		form.sent = wanted.split('?')[1] ?? ''
-		if (wanted !== location.hash) return (location.hash = wanted)
-		search = new Search()
-		shared.refresh()
-	}
 	const input = (/** @type {string} */ title, /** @type {string} */ name, more = {}) =>
 		field(title, { name, value: asked(name), ...more })
 	const moment = { type: 'datetime-local' }
 	const hasMore = ['topic', 'key', 'since', 'until'].some(asked)
 	return h(
-		'form.search',
+		'form.card.search',
 		{ key: form.key, role: 'search', onsubmit },
 		h(
 			'div.fields',
-			input('MQTT filter', 'mqtt', { placeholder: 'plant/+/temp' }),
+			input('Word or MQTT filter', 'mqtt', {
+				value: asked('mqtt') || asked('words'),
+				placeholder: 'kitchen, or plant/+/temp',
+				autocomplete: 'off',
+				oninput
+			}),
 			input('Payload contains', 'text'),
 			h('button.button.primary', 'Search')
 		),
@@ -210,8 +195,8 @@ function searchForm() {
 	)
 }
 
-/** @param {Message} one */
-function opened(one) {
+/** @param {Message} one @param {OpenedPayload} payload */
+function opened(one, payload) {
 	/** @param {string} pointer */
 	function chart(pointer) {
 		series = new PayloadChart(one, pointer, search.request)
@@ -222,11 +207,10 @@ function opened(one) {
 	const headers = one.headers.map(([name, value]) =>
 		h('span.chip', h('span.muted', `${oneLine(name)} `), oneLine(value))
 	)
-	const shown = size(one.value)
 	return h(
 		'div.opened',
-		shown > 0 && one.value && payload(one.value, chart),
-		shown < one.value_bytes && h('p.cut', badge('idle', `Cut after ${bytes(shown)} of ${bytes(one.value_bytes)}`)),
+		one.withheld && h('p.note', 'A Kafka client wrote this copy, and it was withheld from MQTT subscribers and bridges.'),
+		payload.view(chart),
 		facts([
 			['Stored', `${stamp(one.timestamp_ms)} as ${positionOf(one)}, ${bytes(one.value_bytes)}`],
 			['Key', oneLine(one.key)],
@@ -243,23 +227,31 @@ function opened(one) {
 
 /** @param {Message} one */
 function row(one) {
-	const isOpen = search.open === positionOf(one)
+	const [{ open }, position] = [search, positionOf(one)]
+	const isOpen = open?.position === position
 	function onclick() {
-		search.open = isOpen ? null : positionOf(one)
-		if (!isOpen && size(one.value) < one.value_bytes) act(() => search.loadWhole(one))
+		const { topic, partition, offset, value, value_bytes } = one
+		const name = `${oneLine(one.mqtt_topic) || topic} ${offset}`
+		const request = { topic, partition, offset }
+		search.open = isOpen ? null : { position, payload: new OpenedPayload(request, name, value, value_bytes) }
 		shared.draw()
 	}
 	return h(
 		'li',
-		{ key: positionOf(one), class: isOpen && 'open' },
+		{ key: position, class: isOpen && 'open' },
 		h(
 			'button.line',
 			{ type: 'button', 'aria-expanded': isOpen, onclick },
 			h('time.muted', time(one.timestamp_ms)),
 			h('span.level', oneLine(one.mqtt_topic) || `${one.topic} ${oneLine(one.key)}`),
-			h('span.value', one.rule && h('span.muted', `rule ${oneLine(one.rule)} `), preview(one.value, one.value_bytes))
+			h(
+				'span.value',
+				one.withheld && h('span.tag.warn', `withheld copy in ${one.topic}`),
+				one.rule && h('span.muted', `rule ${oneLine(one.rule)} `),
+				preview(one.value, one.value_bytes)
+			)
 		),
-		isOpen && opened(one)
+		isOpen && opened(one, open.payload)
 	)
 }
 
@@ -290,7 +282,7 @@ function found() {
 
 function publish() {
 	const content = [
-		field('MQTT topic', { name: 'topic', required: true, value: /[#+]/.test(asked('mqtt')) ? '' : asked('mqtt') }),
+		field('MQTT topic', { name: 'topic', required: true, value: hasWildcard(asked('mqtt')) ? '' : asked('mqtt') }),
 		h('label.field', h('span', 'Payload'), h('textarea', { name: 'value', rows: 4, spellcheck: 'false' })),
 		h('label', h('input', { type: 'checkbox', name: 'retain' }), ' Retain it')
 	]
@@ -301,6 +293,7 @@ function publish() {
 }
 
 function view() {
+	followAddress()
 	const { isHeld } = search
 	const toggle = () => (isHeld ? (search = new Search()) : (search.isPaused = true), shared.refresh())
 	const live = search.request.until_ms
@@ -310,19 +303,19 @@ function view() {
 			: badge('ok', 'Live')
 	return h(
 		'div.explorer',
-		treeView(),
+		searchForm(),
+		tree.view(showAllTopics),
 		h(
-			'div.stack',
+			'div.stack.results',
 			series?.view(() => ((series = null), shared.draw())),
 			h(
 				'div.card',
-				searchForm(),
 				h(
 					'div.toolbar',
 					live,
 					h('span.total', search.rows.length > 0 && `${counted(search.rows.length, 'message')}, newest first`),
 					!search.request.until_ms && button(isHeld ? 'Resume' : 'Pause', toggle),
-					mayAct() && button('Publish…', publish)
+					actionButton('Publish…', publish, true)
 				),
 				found()
 			)
@@ -331,11 +324,11 @@ function view() {
 }
 
 function command() {
-	const { topic, mqtt, key, text, since_ms, until_ms } = search.request
+	const { topic, mqtt, words, key, text, since_ms, until_ms } = search.request
 	const flag = (/** @type {string} */ name, /** @type {string} */ value) => value && `${name} ${quoted(value)}`
 	const moment = (/** @type {number | undefined} */ ms) => (ms ? new Date(ms).toJSON().replace('.000', '') : '')
 	const isPast = Boolean(since_ms || until_ms)
-	const words = [
+	const parts = [
 		isPast && !key ? 'edge-broker export' : 'edge-broker tail',
 		topic && quoted(topic),
 		flag('--mqtt', mqtt || (topic ? '' : '#')),
@@ -343,9 +336,9 @@ function command() {
 		flag('--since', moment(since_ms)),
 		key ? '' : flag('--until', moment(until_ms)),
 		isPast && !key && '--format jsonl',
-		flag('| grep -iF --', text)
+		...[...words.split(/\s+/), text].map(word => flag('| grep -iF --', word))
 	]
-	return words.filter(Boolean).join(' ')
+	return parts.filter(Boolean).join(' ')
 }
 
 /** The gateway clears nothing if more match than were counted. */
@@ -364,6 +357,28 @@ async function clearRetained() {
 	})
 }
 
+/** This list takes only filters, because Clear deletes what it shows. */
+function retainedTools() {
+	const { filter, page } = retained
+	if (page?.total) return actionButton('Clear these…', () => act(clearRetained), true)
+	const words = hasWildcard(filter) ? '' : filter.trim()
+	return words && h('a', { href: link('messages', { words }) }, `Find topics with “${words}”`)
+}
+
+/** @type {{ key: string, payload: OpenedPayload } | null} */
+let openRetained = null
+
+/** @param {Rows['messages/retained']} one */
+function retainedDetails({ topic, stored_ms, payload_begins, payload_bytes }) {
+	const key = `${stored_ms} ${topic}`
+	if (openRetained?.key !== key)
+		openRetained = { key, payload: new OpenedPayload({ retained: topic }, topic, payload_begins, payload_bytes ?? 0) }
+	return [
+		openRetained.payload.view(null),
+		h('p', h('a', { href: link('messages', { mqtt: topic }) }, 'Its messages in the log'))
+	]
+}
+
 /** @type {List<'messages/retained'>} */
 const retained = new List('messages/retained', {
 	noun: 'retained messages',
@@ -371,13 +386,22 @@ const retained = new List('messages/retained', {
 	placeholder: 'MQTT filter, such as plant/#',
 	key: one => one.topic,
 	command: () => `edge-broker retained ${quoted(retained.filter || '#')}`,
-	tools: () => mayAct() && Boolean(retained.page?.total) && button('Clear these…', () => act(clearRetained)),
+	tools: retainedTools,
+	details: retainedDetails,
 	columns: [
-		['Topic', one => h('a', { href: link('messages', { mqtt: one.topic }) }, one.topic), 'name'],
+		['Topic', one => one.topic, 'name'],
 		['Payload', one => one.payload_bytes !== null && preview(one.payload_begins, one.payload_bytes), 'name'],
 		['Size', one => bytes(one.payload_bytes ?? 0), 'number wide'],
 		['Stored', one => one.stored_ms !== null && time(one.stored_ms), 'number wide']
 	]
 })
 
-export default tabbed({ log: ['In the log', { load, view, command }], retained: ['Retained', retained] })
+function retainedView() {
+	if (retained.open === null) openRetained = null
+	return retained.view()
+}
+
+export default tabbed({
+	log: ['In the log', { load, view, command }],
+	retained: ['Retained', { load: () => retained.load(), command: () => retained.command(), view: retainedView }]
+})

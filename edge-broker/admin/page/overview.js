@@ -1,10 +1,10 @@
 // The Overview: alarms with their fixes, the way of the messages, charts, the site and the ledger.
 
-import { ask, link, mayAct, shared, since } from './api.js'
+import { ask, link, shared, since } from './api.js'
 import { Chart } from './chart.js'
 import { h } from './dom.js'
 import { age, bytes, compact, count, counted, duration, rate, time } from './format.js'
-import { act, badge, button, capital, choice, facts, icon, prose, section, table } from './parts.js'
+import { act, actionButton, badge, button, capital, choice, facts, icon, prose, section, table } from './parts.js'
 
 const POINTS_MAX = 720
 const LEDGER_ROWS = 8
@@ -97,15 +97,13 @@ export function view() {
 
 /** @param {string} topic */
 export const retry = topic =>
-	mayAct() &&
 	!shared.status.uplinks?.some(one => one.at_leader) &&
-	button('Retry now', () => act(async () => `${(await ask('act/retry', { topic })).topic} is tried again.`))
+	actionButton('Retry now', () => act(async () => `${(await ask('act/retry', { topic })).topic} is tried again.`))
 
 export const letterTools = () => [
 	shared.login.levels.includes('messages') &&
 		h('a.button', { href: link('messages', { topic: '_dead_letter' }) }, 'Read them'),
-	mayAct() &&
-		button('Mark as seen', () => act(async () => (await ask('act/seen'), 'The dead letters are marked as seen.')))
+	actionButton('Mark as seen', () => act(async () => (await ask('act/seen'), 'The dead letters are marked as seen.')))
 ]
 
 /** @param {Status} status */

@@ -1,7 +1,7 @@
 // The small parts that all pages are made of.
 
 import { Refusal, shared } from './api.js'
-import { byId, h, render, submitted } from './dom.js'
+import { byId, h, render } from './dom.js'
 
 const CIRCLE = 'M12 3a9 9 0 1 0 0 18a9 9 0 0 0 0-18z'
 const ICONS = {
@@ -100,33 +100,19 @@ export async function act(action) {
 }
 
 /**
- * Asks before an action. The dialog stays open if the gateway refuses.
- * @param {string} title @param {Child} content @param {string} verb
- * @param {(fields: Texts) => Promise<string>} action
+ * The button of an action. If the user may not use it, it is disabled, and another button shows the steps that allow it.
+ * @param {string} text @param {() => unknown} onclick @param {boolean} publishes Whether it needs rights to topics.
  */
-export function confirm(title, content, verb, action) {
-	const dialog = /** @type {HTMLDialogElement} */ (byId('dialog'))
-	/** @param {Event} event */
-	async function onsubmit(event) {
-		const fields = submitted(event)
-		draw(null, true)
-		try {
-			const outcome = await action(fields)
-			dialog.close()
-			act(async () => outcome)
-		} catch (error) {
-			draw(Refusal.of(error), false)
-		}
-	}
-	/** @param {Refusal | null} refusal @param {boolean} disabled */
-	function draw(refusal, disabled) {
-		const buttons = [button('Cancel', () => dialog.close()), h('button.button.primary', { disabled }, verb)]
-		const heading = h('h2', { id: 'dialog-title' }, title)
-		render(dialog, h('form', { onsubmit }, heading, content, problem(refusal), h('div.buttons', buttons)))
-	}
-	render(dialog, null)
-	draw(null, false)
-	dialog.showModal()
+export function actionButton(text, onclick, publishes = false) {
+	const { logged_in, actions, levels } = shared.login
+	if (!logged_in) return null
+	if (actions && levels.includes('act')) return button(text, onclick)
+	const explain = () => act(async () => (await import('./dialogs.js')).showSteps(publishes))
+	return h(
+		'span.denied',
+		h('button.button', { type: 'button', disabled: true }, text),
+		h('button.why', { type: 'button', onclick: explain }, 'How to allow')
+	)
 }
 
 /** A page whose parts are chosen by the address. @param {Record<string, [string, Part]>} parts @returns {Part} */

@@ -3,6 +3,7 @@
 // JSON is shown from its own tokens. Parsed, 127.0 would become 127, and large ids would be rounded.
 
 import { h } from './dom.js'
+import { bytes } from './format.js'
 
 const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\]]|[^\s,:{}[\]"]+/g
 const TOKENS_MAX = 4000
@@ -14,13 +15,21 @@ export const oneLine = blob => (typeof blob === 'string' ? blob : (blob?.hex.rep
 /** The number of bytes that arrived. @param {Bytes | null} blob */
 export const size = blob => (typeof blob === 'string' ? new Blob([blob]).size : (blob?.hex.length ?? 0) / 2)
 
+/** Only these two kinds are shown as pictures. @param {Bytes | null} blob */
+export function pictureKind(blob) {
+	const hex = typeof blob === 'string' ? '' : (blob?.hex ?? '')
+	if (hex.startsWith('ffd8ff')) return 'JPEG'
+	return hex.startsWith('89504e470d0a1a0a') ? 'PNG' : null
+}
+
 /** The beginning of a payload, for a row. @param {Bytes | null} blob @param {number} whole */
 export function preview(blob, whole) {
 	if (!whole) return h('span.muted', blob === null ? '(null)' : '(empty)')
+	if (pictureKind(blob)) return h('span.muted', `${pictureKind(blob)}, ${bytes(whole)}`)
 	return [typeof blob !== 'string' && h('span.muted', 'hex '), oneLine(blob), size(blob) < whole && '…']
 }
 
-/** @param {Bytes} blob @param {(pointer: string) => void} chart Is called for a number that the user chooses. */
+/** @param {Bytes} blob @param {((pointer: string) => void) | null} chart Is called for a number that the user chooses. */
 export function payload(blob, chart) {
 	if (typeof blob !== 'string') return h('pre.payload', dump(blob.hex))
 	try {
@@ -35,19 +44,17 @@ export function payload(blob, chart) {
 
 /**
  * Takes one value from the end of `tokens`.
- * @param {string[]} tokens @param {Child} label @param {string[]} path @param {(pointer: string) => void} chart
+ * @param {string[]} tokens @param {Child} label @param {string[]} path @param {((pointer: string) => void) | null} chart
  * @returns {Child}
  */
 function fold(tokens, label, path, chart) {
 	if (path.length > DEPTH_MAX) throw new RangeError()
 	const token = tokens.pop() ?? ''
 	if (token !== '{' && token !== '[') {
-		const onclick = () => chart(path.map(step => `/${step.replaceAll('~', '~0').replaceAll('/', '~1')}`).join(''))
-		return h(
-			'div',
-			label,
-			/^[-\d]/.test(token) ? h('button.plot', { type: 'button', title: 'Show as a chart', onclick }, token) : token
-		)
+		const onclick = () => chart?.(path.map(step => `/${step.replaceAll('~', '~0').replaceAll('/', '~1')}`).join(''))
+		const isPlotted = chart && /^[-\d]/.test(token)
+		const value = isPlotted ? h('button.plot', { type: 'button', title: 'Show as a chart', onclick }, token) : token
+		return h('div', label, value)
 	}
 	const [end, children] = [token === '{' ? '}' : ']', /** @type {Child[]} */ ([])]
 	while (tokens.at(-1) !== end) {

@@ -88,7 +88,7 @@ export class PayloadChart {
 	/** @param {Message} one @param {string} pointer @param {{ since_ms?: number, until_ms?: number }} searched */
 	constructor(one, pointer, { since_ms, until_ms }) {
 		const [mqtt, key] = [oneLine(one.mqtt_topic), one.mqtt_topic ? '' : oneLine(one.key)]
-		this.request = { topic: one.topic, mqtt, key, pointer }
+		this.request = { topic: one.topic, mqtt, key, pointer, withheld: one.withheld }
 		this.searched = { since_ms, until_ms }
 		this.hasTimes = Boolean(since_ms || until_ms)
 		const hasMessage = (/** @type {string} */ range) => shared.status.time_ms - one.timestamp_ms < RANGES_MS[range]

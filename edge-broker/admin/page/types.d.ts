@@ -84,6 +84,7 @@ interface Rule {
   waiting: number
   read: number
   read_bytes: number
+  excluded: number
   written: number
   written_bytes: number
   unreadable: number
@@ -161,6 +162,7 @@ interface Message {
   timestamp_ms: number
   mqtt_topic: Bytes | null
   rule: Bytes | null
+  withheld: boolean
   key: Bytes | null
   value: Bytes | null
   value_bytes: number
@@ -279,7 +281,6 @@ type Routes = { [R in keyof Rows]: Page<Rows[R]> } & {
   'view/doctor': { time_ms: number; examination: { lines: Check[] } | null }
   'messages/search': Found<Message>
   'messages/series': Found<Point> & { step_ms: number }
-  'messages/message': Message
   'messages/tree': Page<Branch> & { complete: boolean; reached_ms: number | null; cut: boolean }
   'act/retry': { topic: string }
   'act/seen': object

@@ -13,7 +13,7 @@
 //!
 //! The page polls, because polling works through any proxy and costs nothing while no page is open.
 //! It consists of plain ES modules with a small renderer, so the build needs no Node.js and all
-//! files fit into 170 kB.
+//! files fit into 180 kB.
 
 mod actions;
 mod files;
@@ -26,6 +26,7 @@ mod tokens;
 mod tree;
 mod visitor;
 mod walk;
+mod words;
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -35,6 +36,7 @@ use hyper::body::Incoming;
 use hyper::header::{ACCEPT_ENCODING, CONTENT_TYPE, HeaderMap};
 use hyper::{Method, Request, Response, StatusCode};
 use serde_json::{Value, json};
+use smol::future::Boxed;
 use smol::lock::{Mutex as AsyncMutex, Semaphore};
 
 pub use self::files::{file, protect};
@@ -230,6 +232,9 @@ impl Dashboard {
         let body = body.ok_or_else(timed_out)??;
         // A right may have been taken away while the body arrived.
         let answer = match level.zip(self.admit(visit, &headers, level)?) {
+            Some((Level::Messages, visitor)) if name == "payload" => {
+                return Box::pin(self.payload(running(visit)?, visitor, &body)).await;
+            }
             Some((level, visitor)) => {
                 let response =
                     self.answer_logged_in(visit, visitor, (level, name), &headers, &body);
@@ -341,19 +346,12 @@ impl Dashboard {
         name: &str,
         body: &[u8],
     ) -> Result<Value, Refused> {
-        let permit = within(SEARCH_WAIT_MAX, self.searches.acquire_arc()).await;
-        let permit = permit.ok_or_else(|| {
-            let text = format!("the gateway runs {SEARCHES_MAX} searches already");
-            Refused::new(StatusCode::TOO_MANY_REQUESTS, text).fix("try again in a moment")
-        })?;
         let (app, tree) = (app.clone(), self.tree.clone());
         let (name, body) = (name.to_owned(), body.to_vec());
         let search = Box::pin(async move {
-            let _permit = permit;
             match name.as_str() {
                 "search" => messages::search(&app, &visitor, &parse(&body)?).await,
                 "series" => messages::series(&app, &visitor, &parse(&body)?).await,
-                "message" => messages::message(&app, &visitor, &parse(&body)?).await,
                 "retained" => messages::retained(&app, &visitor, &parse(&body)?).await,
                 "tree" => {
                     tree.lock()
@@ -364,7 +362,24 @@ impl Dashboard {
                 _ => Err(no_route(&name)),
             }
         });
-        background::unblock(move || smol::block_on(search)).await
+        self.run_search(search).await
+    }
+
+    /// Runs a search on a blocking thread, so that it does not delay the gateway's clients.
+    async fn run_search<T: Send + 'static>(
+        &self,
+        search: Boxed<Result<T, Refused>>,
+    ) -> Result<T, Refused> {
+        let permit = within(SEARCH_WAIT_MAX, self.searches.acquire_arc()).await;
+        let permit = permit.ok_or_else(|| {
+            let text = format!("the gateway runs {SEARCHES_MAX} searches already");
+            Refused::new(StatusCode::TOO_MANY_REQUESTS, text).fix("try again in a moment")
+        })?;
+        let run = move || {
+            let _permit = permit;
+            smol::block_on(search)
+        };
+        background::unblock(run).await
     }
 }
 

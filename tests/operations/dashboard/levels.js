@@ -39,7 +39,8 @@ async function tour(page, level, hostile) {
     assert.equal(await page.locator('main :is(script, img)').count(), 0, place)
     assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${place} is too wide`)
   }
-  assert.equal(await page.getByRole('button', { name: /Publish|Clear/ }).count(), level === 3 ? 1 : 0)
+  const enabled = page.getByRole('button', { name: /Publish|Clear/, disabled: false })
+  assert.equal(await enabled.count(), level === 3 ? 1 : 0)
 }
 
 async function logIn(page, user, password) {

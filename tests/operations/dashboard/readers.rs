@@ -431,7 +431,7 @@ fn a_denial_covers_the_copy_that_a_rule_has_made() {
         ["0", "0"]
     );
     let first = json!({ "topic": "copies", "partition": 0, "offset": 0 });
-    assert_eq!(tab.ask("messages/message", &first).0, 404);
+    assert_eq!(tab.ask("messages/payload", &first).0, 404);
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn routes() -> Vec<(String, Value)> {
         ("messages/tree", json!({})),
         ("messages/retained", json!({})),
         (
-            "messages/message",
+            "messages/payload",
             json!({ "topic": "mqtt", "partition": 0, "offset": 0 }),
         ),
         ("act/retry", json!({ "topic": "mqtt" })),
@@ -95,14 +95,15 @@ fn each_route_answers_only_at_its_level_and_payloads_need_theirs() {
     for (tab, levels, refusal) in &visitors {
         for (route, request) in routes() {
             let level = route.split('/').next().unwrap();
-            let (status, answer) = tab.ask(&route, &request);
+            let answer = tab.post(&route, &request, "");
+            let (status, answer) = (answer.status, String::from_utf8(answer.body).unwrap());
             let expected = if levels.contains(level) {
                 200
             } else {
                 *refusal
             };
             assert_eq!(status, expected, "{route} with {levels:?}: {answer}");
-            let has_payload = answer.to_string().contains(SECRET);
+            let has_payload = answer.contains(SECRET);
             let is_due = level == "messages" && status == 200;
             assert_eq!(has_payload, is_due, "{route} with {levels:?}");
         }
@@ -187,9 +188,13 @@ fn payloads_are_those_that_the_user_would_get_as_a_client() {
     assert_eq!(column(&retained, "payload_begins"), ["21"]);
     assert_eq!(tab.ask("messages/retained", &json!({})).0, 403);
     let denied = json!({ "topic": "mqtt", "partition": 0, "offset": 1 });
-    assert_eq!(tab.ask("messages/message", &denied).0, 404);
     let all = operator(&gateway);
-    assert_eq!(all.ok("messages/message", &denied)["value"], "9000");
+    for denied in [denied, json!({ "retained": "hall/pay" })] {
+        assert_eq!(tab.ask("messages/payload", &denied).0, 404);
+        let whole = all.post("messages/payload", &denied, "");
+        assert_eq!(whole.body, b"9000");
+        assert_contains(&whole.head, "content-type: application/octet-stream");
+    }
     for topic in ["_users", "_retained"] {
         assert_eq!(
             all.ask("messages/search", &json!({ "topic": topic })).0,

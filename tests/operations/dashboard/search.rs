@@ -105,7 +105,7 @@ fn a_search_stops_after_32_megabytes_and_says_how_far_it_came() {
         (length(newest), &newest["value_bytes"]),
         (1000, &json!(50_000))
     );
-    assert_eq!(length(&tab.ok("messages/message", newest)), 50_000);
+    assert_eq!(tab.post("messages/payload", newest, "").body.len(), 50_000);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The dashboard endpoints that return payloads: log searches, numeric series and single messages.
+//! The dashboard endpoints that return payloads: log searches, numeric series and whole payloads.
 //!
 //! Rights are checked before a record is matched, so a search reveals nothing about the contents of
 //! records that the user may not read.
@@ -8,6 +8,7 @@ mod pointer;
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use door::rights::{Action, Resource};
 use edge_site::{LETTERS, Topic, TopicId};
@@ -22,6 +23,7 @@ use super::ROWS_MAX;
 use super::lists::PageRequest;
 use super::visitor::Visitor;
 use super::walk::{self, Positions, Progress, Span, Walk};
+use super::words::Words;
 use crate::App;
 use crate::api::ListRequest;
 use crate::commands::{self, clients};
@@ -37,8 +39,9 @@ const TEXT_BYTES_MAX: usize = 256;
 
 /// The length at which a payload is truncated in a list.
 const LISTED_BYTES_MAX: usize = 1000;
-/// The length at which a payload is truncated when a single message is shown.
-const SHOWN_BYTES_MAX: usize = 1_000_000;
+
+/// A retained message cannot be read while the gateway catches up with its site.
+const RETAINED_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The length at which a key or a header is truncated.
 const LABEL_BYTES_MAX: usize = 256;
@@ -50,6 +53,8 @@ const HEADERS_MAX: usize = 32;
 pub struct SearchRequest {
     pub topic: String,
     pub mqtt: String,
+    /// See [`Words`].
+    pub words: String,
     pub key: String,
     /// A substring of the payload, matched without regard to ASCII case.
     pub text: String,
@@ -61,11 +66,21 @@ pub struct SearchRequest {
     pub after: Option<Positions>,
     /// For a series, the JSON pointer to the number. Empty if the whole payload is a number.
     pub pointer: String,
+    /// For a series, whether it shows withheld copies instead of the messages themselves.
+    pub withheld: bool,
 }
 
-/// The body of `api/messages/message`.
+/// The body of `api/messages/payload`.
 #[derive(Deserialize)]
-pub struct MessageRequest {
+#[serde(untagged)]
+pub enum PayloadRequest {
+    Logged(Position),
+    Retained { retained: String },
+}
+
+/// The place of a record in the log.
+#[derive(Deserialize)]
+pub struct Position {
     topic: String,
     partition: u32,
     offset: i64,
@@ -192,6 +207,12 @@ impl SearchRequest {
         check_filter(&self.mqtt)
     }
 
+    /// Like a filter, words find a rule's output only if the search names its topic of the log.
+    fn has_words(&self, words: &Words, view: &View<'_>) -> bool {
+        let is_eligible = view.rule().is_none() || !self.topic.is_empty();
+        words.is_empty() || is_eligible && view.topic().is_some_and(|it| words.are_in(it))
+    }
+
     fn matches(&self, view: &View<'_>) -> bool {
         let record = &view.record;
         let times = self.since_ms.unwrap_or(i64::MIN)..self.until_ms.unwrap_or(i64::MAX);
@@ -221,11 +242,14 @@ async fn find(
     make: &mut (dyn FnMut(&Span, &View<'_>) -> Option<Value> + Send),
 ) -> Result<Value, Refused> {
     query.check()?;
+    let words = Words::parse(&query.words)?;
     let topics = topics(app, &query.topic)?;
     let reader = ReadRights::new(app, visitor, &topics);
     let (spans, ends) = spans(app, &topics, query).await;
     let pick = |span: &Span, view: &View<'_>| {
-        let is_found = reader.may_read(&span.topic, view) && query.matches(view);
+        let is_found = reader.may_read(&span.topic, view)
+            && query.has_words(&words, view)
+            && query.matches(view);
         is_found.then(|| make(span, view))?
     };
     let follows = query.after.as_ref();
@@ -239,7 +263,7 @@ async fn find(
 
 pub async fn search(app: &App, visitor: &Visitor, query: &SearchRequest) -> Result<Value, Refused> {
     find(app, visitor, query, &mut |span, view| {
-        Some(record_json(span, view, LISTED_BYTES_MAX))
+        Some(record_json(span, view))
     })
     .await
 }
@@ -249,6 +273,9 @@ pub async fn search(app: &App, visitor: &Visitor, query: &SearchRequest) -> Resu
 pub async fn series(app: &App, visitor: &Visitor, query: &SearchRequest) -> Result<Value, Refused> {
     let (pointer, mut peaks) = (Pointer::parse(&query.pointer), Peaks::default());
     let mut answer = find(app, visitor, query, &mut |span, view| {
+        if view.is_withheld() != query.withheld {
+            return None;
+        }
         let record = &view.record;
         peaks.handle_point(Point {
             timestamp_ms: record.timestamp_ms,
@@ -267,12 +294,31 @@ pub async fn series(app: &App, visitor: &Visitor, query: &SearchRequest) -> Resu
     Ok(answer)
 }
 
-/// Returns one message, with a higher payload limit than in a list.
-pub async fn message(
+/// Returns a whole payload, under the same rights as the list that shows its beginning.
+pub async fn payload(
     app: &App,
     visitor: &Visitor,
-    query: &MessageRequest,
-) -> Result<Value, Refused> {
+    request: &PayloadRequest,
+) -> Result<Vec<u8>, Refused> {
+    let found = match request {
+        PayloadRequest::Logged(position) => logged_payload(app, visitor, position).await?,
+        PayloadRequest::Retained { retained } => retained_payload(app, visitor, retained).await,
+    };
+    found.ok_or_else(|| Refused::not_found("this message is gone, or not for this user"))
+}
+
+async fn retained_payload(app: &App, visitor: &Visitor, topic: &str) -> Option<Vec<u8>> {
+    if !visitor.allows(Action::Read, Resource::Topic(topic.as_bytes())) {
+        return None;
+    }
+    door::within(RETAINED_WAIT_MAX, app.bridge.retained_payload(topic)).await?
+}
+
+async fn logged_payload(
+    app: &App,
+    visitor: &Visitor,
+    query: &Position,
+) -> Result<Option<Vec<u8>>, Refused> {
     let topics = topics(app, &query.topic)?;
     let reader = ReadRights::new(app, visitor, &topics);
     let (mut spans, _) = spans(app, &topics, &SearchRequest::default()).await;
@@ -283,11 +329,10 @@ pub async fn message(
     });
     let pick = |span: &Span, view: &View<'_>| {
         let may_read = reader.may_read(&span.topic, view);
-        may_read.then(|| record_json(span, view, SHOWN_BYTES_MAX))
+        may_read.then(|| view.record.value.unwrap_or_default().to_vec())
     };
     let walk = Walk::new(app, SEARCH_BYTES_MAX, pick);
-    let found = walk.run(spans, 1).await.0.pop();
-    found.ok_or_else(|| Refused::not_found("this message is gone, or not for this user"))
+    Ok(walk.run(spans, 1).await.0.pop())
 }
 
 /// The retained messages of a filter that the visitor may subscribe to.
@@ -312,7 +357,7 @@ pub async fn retained(app: &App, visitor: &Visitor, query: &PageRequest) -> Resu
 }
 
 /// Formats a record as `tail --json` does, adding its MQTT topic and the full size of its payload.
-fn record_json(span: &Span, view: &View<'_>, bytes_max: usize) -> Value {
+fn record_json(span: &Span, view: &View<'_>) -> Value {
     let record = &view.record;
     let headers = record.headers().take(HEADERS_MAX);
     let headers = headers.map(|(name, value)| (label(name), value.map(label)));
@@ -323,8 +368,9 @@ fn record_json(span: &Span, view: &View<'_>, bytes_max: usize) -> Value {
         "timestamp_ms": record.timestamp_ms,
         "mqtt_topic": view.topic().map(label),
         "rule": view.rule().map(label),
+        "withheld": view.is_withheld(),
         "key": record.key.map(label),
-        "value": record.value.map(|value| truncated(value, bytes_max)),
+        "value": record.value.map(|value| truncated(value, LISTED_BYTES_MAX)),
         "value_bytes": record.value.map_or(0, <[u8]>::len),
         "headers": Vec::from_iter(headers),
         "header_count": record.headers().count(),

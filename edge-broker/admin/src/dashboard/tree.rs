@@ -19,6 +19,7 @@ use super::ROWS_MAX;
 use super::messages::{self, FOLLOW_BYTES_MAX, SearchRequest, truncated};
 use super::visitor::Visitor;
 use super::walk::{Positions, Progress, Span, Walk};
+use super::words::Words;
 use crate::App;
 use crate::api::ListRequest;
 use crate::commands::clients;
@@ -48,6 +49,10 @@ const SEPARATOR: &str = "\0";
 pub struct TreeRequest {
     /// An MQTT filter, or "".
     filter: String,
+    /// With [`Words`], the rows are the topics that contain them, without branches.
+    words: String,
+    /// Whether to answer from the tree as it is, because somebody is typing.
+    at_once: bool,
     /// The branches whose children are listed.
     open: HashSet<String>,
     skip: usize,
@@ -68,6 +73,8 @@ struct LastValue {
     /// removed, so that no older value reappears.
     #[serde(skip)]
     is_cleared: bool,
+    /// Whether this value was published with the retain flag.
+    retained: bool,
     timestamp_ms: i64,
     value: Blob,
     value_bytes: u64,
@@ -122,12 +129,20 @@ impl Tree {
         query: &TreeRequest,
     ) -> Result<Value, Refused> {
         messages::check_filter(&query.filter)?;
-        self.refresh(app, query.further).await?;
-        let rows = self.rows(&query.open, |name| {
+        let words = Words::parse(&query.words)?;
+        if !query.at_once || self.refreshed.is_none() {
+            self.refresh(app, query.further).await?;
+        }
+        let is_shown = |name: &[u8]| {
             let fits = || door::fits(query.filter.as_bytes(), name, |_| ());
             (query.filter.is_empty() || fits())
+                && words.are_in(name)
                 && visitor.allows(Action::Read, Resource::Topic(name))
-        });
+        };
+        let rows = match words.is_empty() {
+            true => self.rows(&query.open, is_shown),
+            false => self.flat_rows(is_shown),
+        };
         Ok(json!({
             "total": rows.len(),
             "items": Vec::from_iter(rows.iter().skip(query.skip).take(ROWS_MAX)),
@@ -225,10 +240,10 @@ impl Tree {
     ) -> Result<(Progress, Positions), Refused> {
         let (spans, ends) = messages::spans(app, &messages::topics(app, "")?, query).await;
         let pick = |span: &Span, view: &View<'_>| {
-            // Skip the output of rules, which is not the device's own value. Also skip records that
-            // need read rights to other MQTT topics, because all visitors share the tree and only a
-            // value's own topic is checked.
-            if view.rule().is_some() || view.input_topics().next().is_some() {
+            // Skip the output of rules and withheld copies, which are not the device's own value.
+            // Also skip records that need read rights to other MQTT topics, because all visitors
+            // share the tree and only a value's own topic is checked.
+            if view.rule().is_some() || view.is_withheld() || view.input_topics().next().is_some() {
                 return None;
             }
             let key = self.key_for(std::str::from_utf8(view.topic()?).ok()?)?;
@@ -259,6 +274,7 @@ impl Tree {
                     pass: 0,
                     position: None,
                     is_cleared: false,
+                    retained: true,
                     timestamp_ms: message.stored_ms.unwrap_or_default(),
                     value: truncated(&bytes, VALUE_BYTES_MAX),
                     value_bytes: message.payload_bytes.unwrap_or_default(),
@@ -307,6 +323,22 @@ impl Tree {
         rows
     }
 
+    /// One row for each topic, with its whole name.
+    fn flat_rows(&self, is_shown: impl Fn(&[u8]) -> bool) -> Vec<Row<'_>> {
+        let mut rows = Vec::new();
+        for (key, last) in self.topics.iter().filter(|(_, last)| !last.is_cleared) {
+            let name = key.replace(SEPARATOR, "/");
+            if is_shown(name.as_bytes()) {
+                let last = Some(last);
+                rows.push(Row {
+                    last,
+                    ..Row::new(&name, 0, key)
+                });
+            }
+        }
+        rows
+    }
+
     /// Replaces a closed branch that contains a single topic with that topic, so that its value is
     /// visible at once.
     fn shorten<'t>(&'t self, row: &mut Row<'t>, open: &HashSet<String>) {
@@ -346,6 +378,7 @@ impl LastValue {
             pass,
             position: Some((partition, record.offset)),
             is_cleared: value.is_empty() && view.is_retained(),
+            retained: view.is_retained(),
             timestamp_ms: record.timestamp_ms,
             value: truncated(value, VALUE_BYTES_MAX),
             value_bytes: value.len() as u64,
@@ -365,6 +398,7 @@ mod tests {
                 pass: 0,
                 position: None,
                 is_cleared: false,
+                retained: false,
                 timestamp_ms: 0,
                 value: Blob::new(b""),
                 value_bytes: 0,
