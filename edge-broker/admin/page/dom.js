@@ -41,8 +41,17 @@ export function isSelected(node) {
 	return Boolean(selection && !selection.isCollapsed && selection.containsNode(node, true))
 }
 
+/** It is read once for each rendering, because reading it after a change makes the browser lay the page out. */
+let hasSelection = false
+
 /** Makes `parent` contain `content`. @param {Element} parent @param {Child} content */
 export function render(parent, content) {
+	hasSelection = getSelection()?.isCollapsed === false
+	fill(parent, content)
+}
+
+/** @param {Element} parent @param {Child} content */
+function fill(parent, content) {
 	/** @type {Map<string, Node[]>} */
 	const spare = new Map()
 	for (const node of parent.childNodes) {
@@ -56,7 +65,7 @@ export function render(parent, content) {
 		if (child instanceof Tag) return update(spare.get(identity(child))?.shift(), child)
 		const node = spare.get('')?.shift() ?? new Text()
 		const text = visible(String(child))
-		if (node.nodeValue !== text && !isSelected(node)) node.nodeValue = text
+		if (node.nodeValue !== text && !(hasSelection && isSelected(node))) node.nodeValue = text
 		return node
 	})
 	arrange(parent, nodes)
@@ -68,7 +77,7 @@ function arrange(parent, nodes) {
 	for (const node of [...parent.childNodes]) if (!wanted.has(node)) node.remove()
 	nodes.forEach((node, position) => {
 		if (parent.childNodes[position] === node) return
-		if (node.parentNode === parent && (node.contains(document.activeElement) || isSelected(node))) {
+		if (node.parentNode === parent && (node.contains(document.activeElement) || (hasSelection && isSelected(node)))) {
 			while (parent.childNodes[position] !== node) parent.childNodes[position].remove()
 		} else {
 			parent.insertBefore(node, parent.childNodes[position] ?? null)
@@ -90,7 +99,7 @@ function update(known, tag) {
 		else element.setAttribute(name, String(value))
 	}
 	made.set(element, tag)
-	render(element, tag.children)
+	fill(element, tag.children)
 	return element
 }
 
