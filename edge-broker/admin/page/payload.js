@@ -8,12 +8,13 @@ import { bytes } from './format.js'
 const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\]]|[^\s,:{}[\]"]+/g
 const TOKENS_MAX = 4000
 const DEPTH_MAX = 24
+const UTF8 = new TextEncoder()
 
 /** @param {Bytes | null} blob */
 export const oneLine = blob => (typeof blob === 'string' ? blob : (blob?.hex.replace(/..(?!$)/g, '$& ') ?? ''))
 
 /** The number of bytes that arrived. @param {Bytes | null} blob */
-export const size = blob => (typeof blob === 'string' ? new Blob([blob]).size : (blob?.hex.length ?? 0) / 2)
+export const size = blob => (typeof blob === 'string' ? UTF8.encode(blob).length : (blob?.hex.length ?? 0) / 2)
 
 /** Only these two kinds are shown as pictures. @param {Bytes | null} blob */
 export function pictureKind(blob) {
