@@ -146,7 +146,6 @@ impl Subscriber {
                     topic,
                     payload,
                     qos,
-                    retain,
                     id,
                     ..
                 }) => {
@@ -154,7 +153,7 @@ impl Subscriber {
                     if topic == self.commands {
                         judge.got(&mut self.seen, payload.parse().expect("a number"), now);
                     } else {
-                        self.seen.got_state(&topic, &payload, retain, now);
+                        self.seen.got_state(&topic, &payload);
                     }
                     if qos == 1 {
                         client.ack(0x40, id);

@@ -7,8 +7,8 @@
 //! It allows these exceptions of the manual:
 //!
 //! - A command from a spool may arrive late or twice.
-//! - A message may come again if it was acknowledged just before a fault, until the site is whole.
-//! - If a gateway without a leader repeats such a message, all later ones may come again, too.
+//! - A command may come again if it was acknowledged just before a fault, until the site is whole.
+//! - A gateway without a leader may send such commands, and then has to repeat the newest one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,19 +58,13 @@ pub struct Seen {
     lost: BTreeSet<usize>,
     /// It has none if it subscribes only to the commands.
     states: Option<States>,
-    /// The states that it got live since the site was last whole, with their acknowledgements.
-    state_acks: BTreeMap<(String, String), Ack>,
-    /// Whether it has come to a gateway without a leader since the site was last whole.
-    had_no_leader: bool,
-    /// Whether that gateway has repeated a message from just before the fault.
-    is_replayed: bool,
 }
 
 /// A session's acknowledgement of a command.
 #[derive(Clone, Copy)]
 enum Ack {
     Recent(Moment),
-    /// A fault came while it was recent, so a gateway may have the command and not know of this.
+    /// A fault allows the command to come again until the site is whole.
     Interrupted,
     LongAgo(Moment),
 }
@@ -99,9 +93,7 @@ impl Judge {
     /// A session has got a command, and acknowledges it.
     pub fn got(&mut self, seen: &mut Seen, number: usize, now: Moment) {
         let earlier = seen.acks.get(&number).copied();
-        if matches!(earlier, Some(Ack::Interrupted)) {
-            seen.is_replayed |= seen.had_no_leader;
-        } else {
+        if !matches!(earlier, Some(Ack::Interrupted)) {
             seen.acks.insert(number, Ack::Recent(now));
         }
         let Some(stored) = self.commands[number].as_ref().filter(|it| it.is_in_log) else {
@@ -111,9 +103,7 @@ impl Judge {
         if age_ms >= OLD_MS {
             let what = format!("got command {number} from {age_ms} ms before its SUBSCRIBE");
             self.note("an old command", seen, &what, now);
-        } else if let Some(Ack::LongAgo(at)) = earlier
-            && !seen.is_replayed
-        {
+        } else if let Some(Ack::LongAgo(at)) = earlier {
             let ago_ms = now.real_ms - at.real_ms;
             let what = format!("got command {number}, which it acknowledged {ago_ms} ms ago");
             self.note("a repeated command", seen, &what, now);
@@ -200,9 +190,6 @@ impl Seen {
             acks: BTreeMap::new(),
             lost: BTreeSet::new(),
             states: shows_states.then(States::new),
-            state_acks: BTreeMap::new(),
-            had_no_leader: false,
-            is_replayed: false,
         }
     }
 
@@ -211,14 +198,9 @@ impl Seen {
         self.asked.get_or_insert(now);
     }
 
-    pub fn got_state(&mut self, topic: &str, payload: &str, is_retained: bool, now: Moment) {
+    pub fn got_state(&mut self, topic: &str, payload: &str) {
         let states = self.states.as_mut().expect("a subscription to the states");
         update(states, topic, payload);
-        if !is_retained {
-            let ack = self.state_acks.entry((topic.into(), payload.into()));
-            let is_repeat = matches!(ack.or_insert(Ack::Recent(now)), Ack::Interrupted);
-            self.is_replayed |= is_repeat && self.had_no_leader;
-        }
     }
 
     /// Its clean session has ended, and the next one knows nothing of it.
@@ -228,24 +210,23 @@ impl Seen {
 
     /// A gateway is about to stop, or to be cut off.
     pub fn note_fault(&mut self) {
-        for ack in self.acks.values_mut().chain(self.state_acks.values_mut()) {
+        for ack in self.acks.values_mut() {
             if matches!(ack, Ack::Recent(_)) {
                 *ack = Ack::Interrupted;
             }
         }
     }
 
+    /// It comes to a gateway without a leader, which may later repeat the newest command.
     pub fn note_no_leader(&mut self) {
-        self.had_no_leader = true;
+        if let Some(mut newest) = self.acks.last_entry() {
+            newest.insert(Ack::Interrupted);
+        }
     }
 
     /// It has the newest command, so nothing older is on its way. With `is_whole`, every gateway
     /// of the site has that command, too.
     pub fn caught_up(&mut self, is_whole: bool, now: Moment) {
-        if is_whole {
-            self.state_acks.clear();
-            (self.had_no_leader, self.is_replayed) = (false, false);
-        }
         for ack in self.acks.values_mut() {
             match *ack {
                 Ack::Recent(at) if now.real_ms - at.real_ms >= ACKS_STORED_MS => {
