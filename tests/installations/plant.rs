@@ -1,11 +1,14 @@
 //! The guide in `examples/plant`: a gateway that is in use grows into a pair behind keepalived.
-//! Then cards hang, and a gateway dies and is replaced, while all clients are at work.
+//! Then cards hang, a cable is out, a gateway returns far behind, and one dies and is replaced,
+//! while all clients are at work.
 //!
 //! The seed draws the order of the faults, and the role of the gateway that each one hits.
 
 mod company;
+mod controls;
 mod floor;
 mod gateways;
+mod promise;
 mod results;
 mod tank;
 
@@ -22,6 +25,7 @@ use crate::guide::{Guide, assert_has_recipe, recipe};
 use crate::machine::Machine;
 use crate::owner::{doctor_is_content, drawn, is_clean, is_warned, ledger_is_empty, sees};
 use company::Company;
+use controls::Controls;
 use floor::Floor;
 use gateways::{Host, add_ssh};
 
@@ -29,6 +33,10 @@ use gateways::{Host, add_ssh};
 enum Fault {
     HangingCard,
     Death,
+    /// The cable is out for so long.
+    Cable(Duration),
+    /// The gateway is off for a while, and its switch port forwards so long after its start.
+    Reboot(Duration),
 }
 
 /// The gateway that a fault hits.
@@ -41,6 +49,7 @@ enum Role {
 
 struct Plant {
     floor: Floor,
+    controls: Controls,
     /// The gateways that are in use. A fault hits the last one.
     hosts: Vec<Host>,
     /// The machines that are still in their boxes, the next one last.
@@ -88,7 +97,9 @@ impl Plant {
         first.wait_for_address();
 
         let keys = secrets(&printed, 32).try_into().unwrap();
+        let authority = server.path("/home/ca.crt");
         let mut floor = Floor::start(&guide, server, keys);
+        let controls = Controls::start(lan, guide.filled("SENSOR_PASSWORD"), authority);
         floor.wait_for_progress();
         floor.set_valve();
         // Connect then finds old commands for the fan, which become its dead letters.
@@ -97,6 +108,7 @@ impl Plant {
         floor.start_connect();
         let mut plant = Plant {
             floor,
+            controls,
             hosts: vec![first],
             spares,
             company,
@@ -124,6 +136,16 @@ impl Plant {
         self.note(&format!("the plant works {when}"));
     }
 
+    /// Waits until a fault is over, and judges the commands and the states that clients have got.
+    fn recovers(&mut self, when: &str) {
+        self.hosts.iter().for_each(Host::wait_for_partner);
+        self.hosts.iter().for_each(Host::wait_for_spools);
+        let is_hot = self.floor.oven.last() == Some(&true);
+        let places = Vec::from_iter(self.hosts.iter().map(|it| it.place));
+        self.controls.judge(when, is_hot, &places);
+        self.works(when);
+    }
+
     /// Follows step 3 on a new machine, with this command for the join.
     fn add_gateway(&mut self, join: &str) {
         let first = &mut self.hosts[0];
@@ -141,7 +163,7 @@ impl Plant {
         new.wait_for_partner();
         assert_contains(&new.machine.follow("site status"), "may fail = gw");
         self.hosts.push(new);
-        self.works("after the join");
+        self.recovers("after the join");
     }
 
     /// Gives the last gateway a role, by the order of the two and by moving the address.
@@ -179,7 +201,9 @@ impl Plant {
         let name = victim.name.clone();
         let leads = victim.leads();
         fault(victim);
+        self.controls.note_fault();
         self.company.erp.signal(Signal::CONT);
+        self.controls.visit(CLIENTS);
         self.note(&format!("the fault hits {name}, {role:?}, leads: {leads}"));
     }
 
@@ -191,8 +215,40 @@ impl Plant {
         self.hosts[0].wait_for_address();
         self.works("while the card hangs");
         self.hosts[1].hang_for(Duration::ZERO);
-        self.hosts.iter().for_each(Host::wait_for_partner);
-        self.works("after the card has answered");
+        self.recovers("after the card has answered");
+    }
+
+    fn pull_a_cable(&mut self, role: Role, time: Duration) {
+        self.hit(role, |host| host.set_plugged(false));
+        let back_at = Instant::now() + time;
+        self.works("while the cable is out");
+        sleep(back_at.saturating_duration_since(Instant::now()));
+        self.hosts[1].set_plugged(true);
+        self.controls.visit(self.hosts[1].place);
+        self.recovers("after the cable is back");
+    }
+
+    /// The gateway misses commands, a change of the oven's alarm and 40 MB. Clients on its own
+    /// machine then come to it before it reaches its partner.
+    fn reboot_a_gateway(&mut self, role: Role, port_delay: Duration) {
+        // If a command waited for the tablet in the old log, all later ones might come again.
+        self.cast(role);
+        self.controls.pause();
+        self.hit(role, Host::cut_power);
+        self.controls.resume();
+        self.works("while a gateway is off");
+        self.controls.send_pictures();
+        self.controls.put_tablet_away_after(20);
+        let host = &mut self.hosts[1];
+        host.boot_behind_blocked_port();
+        self.controls.visit(host.place);
+        self.controls.use_tablet_at(host.place);
+        sleep(port_delay);
+        host.unblock_port();
+        self.controls.visit(host.place);
+        self.recovers("after the gateway has returned");
+        self.controls.put_tablet_away_after(1);
+        self.controls.use_tablet_at(CLIENTS);
     }
 
     fn lose_a_gateway(&mut self, role: Role, restarts_before_reload: bool) {
@@ -247,7 +303,8 @@ impl Plant {
             for name in ["gw1", "gw2"] {
                 assert_contains(&fleet, &format!("plant-north/{name} "));
             }
-            ledger_is_empty(&host.machine, &[]);
+            // Commands have waited for subscribers without a session whose connections were dead.
+            ledger_is_empty(&host.machine, &["session_expired", "clean_start"]);
             println!("{}", host.machine.follow("edge-broker verify"));
             host.machine.gateway().assert_no_panic();
         }
@@ -270,18 +327,27 @@ fn the_guide_has_the_recipes_of_the_manual() {
     assert_has_recipe("examples/plant/README.md", &keepalived);
 }
 
-#[test]
-fn a_gateway_grows_into_a_pair_that_outlasts_hanging_cards_and_a_death() {
-    let seed = test_support::seed();
-    let faults = [Fault::HangingCard, Fault::HangingCard, Fault::Death];
-    let mut roles = [
-        Role::LeaderWithAddress,
-        Role::LeaderOnly,
-        Role::FollowerWithAddress,
-    ];
+/// Each fault, with the role of the gateway that it hits.
+fn faults(seed: u64) -> Vec<(Fault, Role)> {
     // With the same seed as the order, each fault would always get the same role.
-    fastrand::Rng::with_seed(!seed).shuffle(&mut roles);
-    let steps = drawn(seed, &Vec::from_iter(faults.into_iter().zip(roles)));
+    let mut rng = fastrand::Rng::with_seed(!seed);
+    let with_address = [Role::LeaderWithAddress, Role::FollowerWithAddress];
+    let mut roles = [with_address[0], Role::LeaderOnly, with_address[1]];
+    rng.shuffle(&mut roles);
+    let faults = [Fault::HangingCard, Fault::HangingCard, Fault::Death];
+    let mut faults = Vec::from_iter(faults.into_iter().zip(roles));
+    // Both times exceed the clients' keep-alive, and the second one also `mqtt.will_after_s`.
+    let cable = Fault::Cable(Duration::from_secs(rng.choice([25, 40]).unwrap()));
+    faults.push((cable, rng.choice(with_address).unwrap()));
+    let reboot = Fault::Reboot(Duration::from_millis(rng.u64(12_000..13_000)));
+    faults.push((reboot, rng.choice(roles).unwrap()));
+    faults
+}
+
+#[test]
+fn a_gateway_grows_into_a_pair_that_outlasts_its_faults() {
+    let seed = test_support::seed();
+    let steps = drawn(seed, &faults(seed));
     let lan = Arc::new(Lan::new(3));
     lan.enter_switch();
     let mut plant = Plant::with_one_gateway(&lan);
@@ -290,11 +356,16 @@ fn a_gateway_grows_into_a_pair_that_outlasts_hanging_cards_and_a_death() {
         match fault {
             Fault::HangingCard => plant.hang_a_card(role),
             Fault::Death => plant.lose_a_gateway(role, seed % 2 == 1),
+            Fault::Cable(time) => plant.pull_a_cable(role, time),
+            Fault::Reboot(port_delay) => plant.reboot_a_gateway(role, port_delay),
         }
     }
+    plant.recovers("at the end");
     let (messages, letters) = plant.check();
+    let commands = plant.controls.assert_promise_is_kept();
     proved!(
-        "a plant behind keepalived grows, outlasts two hanging cards and replaces a gateway: \
-         {messages} messages are at each destination, and the ERP refused {letters} repeats"
+        "a plant behind keepalived grows, outlasts two hanging cards, a pulled cable and a reboot, \
+         and replaces a gateway: {messages} messages are at each destination, the ERP refused \
+         {letters} repeats, none of {commands} commands came late, and all last states are true"
     );
 }

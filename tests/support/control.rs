@@ -5,7 +5,8 @@
 //! reporters ──retained births and wills──▶ newcomers        (clean; at each gateway for one round)
 //! ```
 //! What a newcomer ends on is also the retained value of its gateway. The [`Judge`] collects the
-//! violations, so that a test can fail with all of them. Used by the groups `year` and `home`.
+//! violations, so that a test can fail with all of them. Used by the groups `year` and `home`,
+//! and the judge also by `plant`.
 
 mod clients;
 mod judge;
@@ -14,7 +15,7 @@ use std::net::SocketAddr;
 
 pub use self::clients::Account;
 use self::clients::{Kind, Reporter, Subscriber};
-pub use self::judge::{ACKS_STORED_MS, Judge, Moment};
+pub use self::judge::{ACKS_STORED_MS, Judge, Moment, Seen};
 use crate::mqtt::{Client, Hello, Packet, SOON};
 
 pub struct Control {

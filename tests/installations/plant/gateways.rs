@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::Signal;
-use test_support::gateways::{all_may_fail, leads};
+use test_support::gateways::{all_may_fail, leads, members};
 use test_support::lan::Lan;
 use test_support::process::Process;
 use test_support::shim::{Shim, SyncFaults};
@@ -104,6 +104,31 @@ impl Host {
         all_may_fail(self.machine.gateway(), 2);
     }
 
+    /// Waits until `site status` shows no gateway that spools.
+    pub fn wait_for_spools(&self) {
+        sees("empty spools", || {
+            let members = members(self.machine.gateway());
+            let are_empty = members.iter().all(|it| it["spools"] == false);
+            are_empty.then_some(()).ok_or(format!("{members:?}"))
+        });
+    }
+
+    pub fn set_plugged(&self, is_plugged: bool) {
+        self.lan.set_plugged(self.place, is_plugged);
+    }
+
+    /// Starts after [`Host::cut_power`]. Its link is up, but the switch forwards nothing yet.
+    pub fn boot_behind_blocked_port(&mut self) {
+        self.lan.set_forwarding(self.place, false);
+        self.set_plugged(true);
+        self.start_keepalived();
+        self.machine.start();
+    }
+
+    pub fn unblock_port(&self) {
+        self.lan.set_forwarding(self.place, true);
+    }
+
     /// From now on no sync returns for so long.
     pub fn hang_for(&self, time: Duration) {
         self.card.stall_for(time);
@@ -111,7 +136,7 @@ impl Host {
 
     /// Cuts the power. The cable goes first, so that nobody hears of it.
     pub fn cut_power(&mut self) {
-        self.lan.set_plugged(self.place, false);
+        self.set_plugged(false);
         self.machine.gateway().assert_no_panic();
         self.machine.gateway = None;
         self.keepalived.take().unwrap().stop(Signal::TERM);
