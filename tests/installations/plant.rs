@@ -231,7 +231,7 @@ impl Plant {
     /// The gateway misses commands, a change of the oven's alarm and 40 MB. Clients on its own
     /// machine then come to it before it reaches its partner.
     fn reboot_a_gateway(&mut self, role: Role, port_delay: Duration) {
-        // If a command waited for the tablet in the old log, all later ones might come again.
+        // If a command waited for the tablet in the old log, the newest one would come again.
         self.cast(role);
         self.controls.pause();
         self.hit(role, Host::cut_power);
