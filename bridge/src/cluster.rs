@@ -29,6 +29,7 @@ use edge_site::{AckLevel, AppendRequest, Change};
 
 use self::absence::Absence;
 pub(crate) use self::claim::{Arrival, Claimed};
+pub(crate) use self::missed::release_missed;
 pub(crate) use self::reconcile::reconcile;
 use crate::codec::packet::Will;
 use crate::hub::Hub;

@@ -237,6 +237,10 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
         ),
         hub.spawn("moves of sessions", cluster::follow(clone_hub())),
         hub.spawn("check of sessions", cluster::reconcile(clone_hub())),
+        hub.spawn(
+            "release of missed frames",
+            cluster::release_missed(clone_hub()),
+        ),
         hub.spawn("check of shared subscriptions", check_groups),
         hub.spawn("watch over wills", sample_end_offsets),
         hub.spawn("founding of a site", cluster::announce(clone_hub())),

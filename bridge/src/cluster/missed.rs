@@ -12,55 +12,71 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use edge_site::RoundTrip;
 use smol::future::poll_once;
 
+use super::handle_moves;
 use super::reconcile::{CHECKED_AT_ONCE, replace};
-use super::{await_dispatcher, handle_moves};
 use crate::hub::Hub;
 
-/// Waits until the gateway has caught up, and lets the dispatcher deliver the frames after `after`.
-pub(super) async fn catch_up(hub: &Arc<Hub>, after: u64) {
-    let Ok(trip) = hub.site.catch_up().await else {
-        // The site stops.
-        return std::future::pending().await;
-    };
-    hub.retained.note_site_time(trip.site_ms, true);
+/// Releases missed frames whenever the gateway has caught up, until the site stops.
+pub(crate) async fn release_missed(hub: Arc<Hub>) {
+    loop {
+        hub.site.missed_changed(None).await;
+        let Ok(trip) = hub.site.catch_up().await else {
+            return;
+        };
+        if let Some(after) = hub.site.missed_after() {
+            release(&hub, after, &trip).await;
+        }
+    }
+}
+
+/// Lets the dispatcher deliver the frames after `after`, up to the end of a round trip.
+async fn release(hub: &Arc<Hub>, after: u64, trip: &RoundTrip) {
+    hub.retained.note_site_time(trip.site_ms, trip.is_complete);
     // The task that follows the moves may not have seen the last ones yet.
     if let Some(moves) = poll_once(hub.site.watch_sessions().next()).await {
         handle_moves(hub, moves);
     }
-    hub.sessions.find_newest_repeats(trip.committed).await;
-    drop_outdated_copies(hub).await;
+    hub.sessions
+        .find_newest_repeats(after, trip.committed)
+        .await;
+    drop_outdated_copies(hub, trip.is_complete).await;
 
     let mut moments = hub.subscriptions.unsettled();
     moments.extend(hub.sessions.unsettled_groups());
     moments.sort_unstable();
-    let frames = hub.site.frames_at(&trip, after, &moments).await;
+    let frames = hub.site.frames_at(trip, after, &moments).await;
     let missed_by = |moment: Instant| {
         let frame = frames[moments.binary_search(&moment).ok()?];
         (frame > after).then_some(frame)
     };
     hub.sessions.settle_groups(missed_by).await;
     hub.subscriptions.settle(missed_by);
-    hub.site.note_caught_up(&trip);
-    // A connection that the next check closes first gets what was published for it meanwhile.
-    await_dispatcher(hub).await;
+    hub.site.note_caught_up(trip);
 }
 
-async fn drop_outdated_copies(hub: &Arc<Hub>) {
+/// `has_claims` means that the log has decided on the claims that this gateway has submitted.
+async fn drop_outdated_copies(hub: &Arc<Hub>, has_claims: bool) {
     let clients = hub.sessions.doubtful_clients();
     for chunk in clients.chunks(CHECKED_AT_ONCE) {
-        let spawn = |client: &Bytes| door::spawn(drop_if_outdated(hub.clone(), client.clone()));
+        let spawn =
+            |client: &Bytes| door::spawn(drop_if_outdated(hub.clone(), client.clone(), has_claims));
         for task in chunk.iter().map(spawn).collect::<Vec<_>>() {
             task.await;
         }
     }
 }
 
-async fn drop_if_outdated(hub: Arc<Hub>, client_id: Bytes) {
+async fn drop_if_outdated(hub: Arc<Hub>, client_id: Bytes, has_claims: bool) {
     let _locked = hub.sessions.claims.lock(&client_id).await;
     let view = hub.sessions.view(&client_id).await;
-    if view.basis.is_some() && !view.is_confirmed() {
+    let is_outdated = match has_claims {
+        true => !view.is_confirmed(),
+        false => view.is_superseded(),
+    };
+    if view.basis.is_some() && is_outdated {
         replace(&hub, &client_id, &view).await;
     }
 }

@@ -17,9 +17,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use edge_site::state::ClientChange;
-use smol::future::or;
 
-use super::{await_dispatcher, close, missed, reload};
+use super::{await_dispatcher, close, reload};
 use crate::hub::Hub;
 use crate::session::clients::Signal;
 use crate::session::{Basis, Logged, View};
@@ -44,15 +43,9 @@ pub(crate) async fn reconcile(hub: Arc<Hub>) {
         claims.note_in_sync();
     }
     loop {
-        or(claims.await_unchecked(), hub.site.missed_changed(None)).await;
-        let round = claims.last_invalidation();
-        if hub.site.missed_after().is_none() {
-            await_log(&hub).await;
-        }
-        // The gateway can also have been cut off during that wait.
-        if let Some(after) = hub.site.missed_after() {
-            missed::catch_up(&hub, after).await;
-        }
+        let round = claims.next_round().await;
+        await_log(&hub).await;
+        await_missed(&hub).await;
         check_all(&hub, &claims.invalidated_by(round), round).await;
     }
 }
@@ -75,6 +68,14 @@ async fn await_log(hub: &Hub) {
     while !hub.sessions.has_leader() || hub.sessions.commit_changes(Vec::new()).await.is_err() {
         smol::Timer::after(RETRY).await;
     }
+}
+
+/// Waits until the frames that this gateway has missed are delivered. A connection that is closed
+/// next has then got what was published for it, and one that is confirmed sees current values.
+async fn await_missed(hub: &Hub) {
+    let committed = hub.site.committed_index();
+    hub.site.await_deliverable(committed).await;
+    await_dispatcher(hub).await;
 }
 
 async fn check_all(hub: &Arc<Hub>, clients: &[Bytes], round: u64) {

@@ -25,7 +25,7 @@ pub(crate) struct Claims {
     /// For each unchecked client, the number of its last invalidation and its open claim, if any.
     unchecked: Mutex<HashMap<Bytes, (u64, Option<OpenClaim>)>>,
     invalidations: AtomicU64,
-    /// Wakes `await_unchecked` after an invalidation.
+    /// Wakes `next_round` after an invalidation.
     wakeup: (Sender<()>, Receiver<()>),
     /// Clients that are locked, each with the signal of its release.
     locked: Mutex<HashMap<Bytes, Arc<door::Signal>>>,
@@ -110,11 +110,12 @@ impl Claims {
         lock(&self.unchecked).remove(client_id);
     }
 
-    /// Waits until a client is unchecked. This is cancel-safe.
-    pub(crate) async fn await_unchecked(&self) {
+    /// Waits until a client is unchecked, and returns the number of the last invalidation.
+    pub(crate) async fn next_round(&self) -> u64 {
         while lock(&self.unchecked).is_empty() {
             let _ = self.wakeup.1.recv().await;
         }
+        self.last_invalidation()
     }
 
     pub(crate) fn last_invalidation(&self) -> u64 {

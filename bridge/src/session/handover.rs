@@ -120,8 +120,12 @@ impl SessionStore {
 
     /// The clients whose copies may be outdated, and must not get missed frames if they are.
     pub(crate) fn doubtful_clients(&self) -> Vec<Bytes> {
+        let is_in_sync = self.claims.is_in_sync();
         let mut clients = self.claims.invalidated_by(u64::MAX);
         let known = lock(&self.known);
+        if !is_in_sync {
+            clients = Vec::from_iter(known.keys().filter(|id| filter_of(id).is_none()).cloned());
+        }
         let may_be_dropped =
             |one: &SessionEntry| !one.mailbox.needs_all_missed.load(Ordering::Relaxed);
         clients.retain(|client_id| known.get(client_id).is_some_and(may_be_dropped));

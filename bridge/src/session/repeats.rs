@@ -65,19 +65,22 @@ impl SessionStore {
         }
     }
 
-    /// Finds the newest messages of those topics, in one scan of the log up to the frame `to`.
-    pub(crate) async fn find_newest_repeats(&self, to: u64) {
+    /// Finds the newest messages of those topics, in one scan of the frames that the sessions have
+    /// not read yet. The missed ones follow `after` and end with `to`.
+    pub(crate) async fn find_newest_repeats(&self, after: u64, to: u64) {
         let mut newest: HashMap<Bytes, u64> = HashMap::new();
-        let mut from = u64::MAX;
-        for repeats in lock(&self.repeats).values() {
+        let mut clients = Vec::new();
+        for (client_id, repeats) in lock(&self.repeats).iter() {
             if repeats.caught_up_ms.is_none() {
                 newest.extend(repeats.frames.keys().map(|topic| (topic.clone(), 0)));
-                from = repeats.frames.values().copied().fold(from, u64::min);
+                clients.push(client_id.clone());
             }
         }
         if newest.is_empty() {
             return;
         }
+        let unread = |id| lock(&self.known).get(id)?.mailbox.first_frame();
+        let from = clients.iter().filter_map(unread).fold(after + 1, u64::min);
         let mut frames = self.site.frames(Some(from)).read_committed();
         loop {
             match frames.next_committed().await {
@@ -101,19 +104,20 @@ impl SessionStore {
     fn note_newest(&self, frame: &CommittedFrame, newest: &mut HashMap<Bytes, u64>) {
         let (topics, routes) = (self.site.topics(), self.router.routes_at(frame.index));
         let is_ordinary = |partition: TopicPartition| topics.is_ordinary(partition.topic);
+        let mut exactly_once = Vec::new();
         for (first, batch) in frame.batches_from(LogPosition::start_of(frame.index), is_ordinary) {
             let decoded = DecodedBatch::committed(&routes, &topics, frame, first, batch);
             for (_, record) in decoded.messages(false) {
                 if let Some(found) = newest.get_mut(&record.topic[..]) {
-                    // A message at QoS 2 must not come twice.
-                    *found = if record.is_exactly_once {
-                        0
-                    } else {
-                        frame.index
-                    };
+                    *found = frame.index;
+                    if record.is_exactly_once {
+                        exactly_once.push(Bytes::copy_from_slice(&record.topic));
+                    }
                 }
             }
         }
+        // All messages of a topic in the frame would come again, and one at QoS 2 must not.
+        newest.extend(exactly_once.into_iter().map(|topic| (topic, 0)));
     }
 
     /// Lets a new copy of a session get the newest messages again. Returns the first of their

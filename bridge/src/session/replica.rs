@@ -108,6 +108,15 @@ impl View {
         }
     }
 
+    /// Whether the log has a session that the copy does not match, leaving an open claim aside.
+    pub(crate) fn is_superseded(&self) -> bool {
+        let unclaimed = View {
+            claim: None,
+            ..*self
+        };
+        self.logged.is_some() && !unclaimed.is_confirmed()
+    }
+
     /// Whether the session is this gateway's and its copy is right. The log must have everything
     /// that the gateway has submitted about the session.
     pub(crate) fn is_confirmed(&self) -> bool {

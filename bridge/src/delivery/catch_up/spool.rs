@@ -24,6 +24,9 @@ use crate::subscription::mailbox::{InFlight, Mailbox};
 /// frames.
 const DISPATCH_POLL: Duration = Duration::from_millis(5);
 
+/// The same for frames that wait until the gateway has caught up.
+const MISSED_POLL: Duration = Duration::from_millis(100);
+
 /// Reads the spool for one session.
 #[derive(Default)]
 pub(crate) struct SpoolReader {
@@ -175,7 +178,7 @@ impl SpoolReader {
             let absent_to = next.map_or(self.read_to, |one| one.number - 1);
             // A proposal that has left the spool may be in a frame behind missed ones.
             match !has_all_frames && hub.spool.has_dispatched_any(number, absent_to) {
-                true => self.pause = Some(smol::Timer::after(DISPATCH_POLL)),
+                true => self.pause = Some(smol::Timer::after(MISSED_POLL)),
                 false => contents.pass_spooled(absent_to),
             }
         }

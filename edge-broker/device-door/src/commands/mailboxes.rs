@@ -272,6 +272,7 @@ impl Mailboxes {
         } else {
             // The mailbox was replaced while the device had the command, whose id is now used up.
             mailbox.session.done = mailbox.session.done.max(session.done);
+            mailbox.session.place = mailbox.session.place.max(session.place);
         }
     }
 

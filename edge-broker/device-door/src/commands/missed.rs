@@ -69,9 +69,7 @@ impl Commands {
             && let Ok(trip) = self.site.catch_up().await
         {
             // The retained messages are current once MQTT subscribers get the missed frames.
-            while let Some(after) = self.site.missed_after().filter(|it| *it < trip.committed) {
-                self.site.missed_changed(Some(after)).await;
-            }
+            self.site.await_deliverable(trip.committed).await;
             self.settle_all(&trip).await;
         }
     }

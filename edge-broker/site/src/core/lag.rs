@@ -7,8 +7,9 @@
 //! Missed frames are committed here long after they were committed in the site. They are older than
 //! the subscriptions that were made meanwhile, and a session may have had them at another gateway.
 //!
-//! The leader's heartbeats prove that nothing is missing. Once that proof has lapsed, only a round
-//! trip through the log restores it, because a link that comes back can deliver old heartbeats.
+//! The leader's heartbeats prove that nothing is missing. Once that proof has lapsed, it takes a
+//! round trip through the log or some seconds of heartbeats to end the doubt, because a link that
+//! comes back can deliver old ones.
 
 use crate::core::SiteCore;
 use crate::model::Now;
@@ -28,6 +29,8 @@ pub(crate) struct SiteProgress {
 pub(crate) struct Lag {
     /// This gateway has all that the site had committed by this time.
     complete_ms: Option<u64>,
+    /// Since when that time has been recent without a break.
+    proven_since_ms: Option<u64>,
     /// The oldest report of the leader that this gateway has not caught up with.
     pending: Option<SiteProgress>,
     missed_after: Option<u64>,
@@ -39,11 +42,20 @@ impl Lag {
         self.missed_after
     }
 
+    /// For how long the heartbeats have shown without a break that nothing is missing.
+    pub fn proven_ms(&self, now_ms: u64) -> u64 {
+        let since_ms = self.proven_since_ms.filter(|_| self.has_proof(now_ms));
+        since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms))
+    }
+
     /// Checks the proof before new frames are given to readers. `published` returns the last frame
     /// that they have got so far.
     pub fn handle_time(&mut self, now_ms: u64, published: impl FnOnce() -> u64) {
-        if self.missed_after.is_none() && !self.has_proof(now_ms) {
-            self.missed_after = Some(published());
+        if self.has_proof(now_ms) {
+            self.proven_since_ms.get_or_insert(now_ms);
+        } else {
+            self.proven_since_ms = None;
+            self.missed_after.get_or_insert_with(published);
         }
     }
 
@@ -59,11 +71,11 @@ impl Lag {
     }
 
     /// Records that the frames up to `index` are dealt with, and that they are all that the site
-    /// had committed by `at_ms`. If that is long ago, more missed frames may follow.
+    /// had committed by `at_ms`. If the proof has lapsed since, more missed frames may follow.
     pub fn handle_caught_up(&mut self, now_ms: u64, index: u64, at_ms: u64) {
         self.handle_passed(index);
         self.complete_ms = self.complete_ms.max(Some(at_ms));
-        if now_ms <= at_ms + PROOF_MS {
+        if now_ms <= at_ms + PROOF_MS.max(self.proven_ms(now_ms)) {
             self.missed_after = None;
         }
     }
@@ -131,6 +143,17 @@ mod tests {
         let mut lag = complete();
         let missed = [1, 2, 3, 4, 5].map(|beat| hear(&mut lag, beat * 330, 20, 8));
         assert_eq!(missed, [None, None, None, None, Some(8)]);
+    }
+
+    #[test]
+    fn a_slow_round_trip_ends_the_doubt_if_the_heartbeats_went_on() {
+        let mut lag = complete();
+        for beat in 15..30 {
+            assert_eq!(hear(&mut lag, beat * 330, 8, 8), Some(8));
+        }
+        assert_eq!(lag.proven_ms(9600), 9600 - 16 * 330);
+        lag.handle_caught_up(9600, 9, 6000);
+        assert_eq!(lag.missed_after(), None);
     }
 
     #[test]

@@ -11,6 +11,10 @@ use crate::shell::site_thread::read_clocks;
 /// The delay before a round trip is tried again.
 const RETRY: Duration = Duration::from_millis(100);
 
+/// A gateway whose own requests do not get through, as on a full disk or behind a long spool, is
+/// taken to have caught up after the leader's heartbeats have said so for this long.
+const PROVEN_MS: u64 = 3000;
+
 /// The clocks of two gateways may differ by one part in this many.
 const DRIFT_PARTS: u32 = 10_000;
 
@@ -21,6 +25,9 @@ pub struct RoundTrip {
     pub committed: u64,
     /// The site time of the newest frame then, without any step back.
     pub site_ms: i64,
+    /// Whether the log has all that this gateway had submitted. If not, the round trip did not come
+    /// back, and the heartbeats stand in for it.
+    pub is_complete: bool,
     began_ms: u64,
     ended: Instant,
     term: u64,
@@ -52,6 +59,14 @@ impl Site {
         }
     }
 
+    /// Waits until subscribers may get the frames up to `index`. This method is cancel-safe.
+    #[doc(hidden)]
+    pub async fn await_deliverable(&self, index: u64) {
+        while let Some(after) = self.missed_after().filter(|after| *after < index) {
+            self.missed_changed(Some(after)).await;
+        }
+    }
+
     /// Lets subscribers get the frames up to `index`, even if they were missed.
     #[doc(hidden)]
     pub fn pass_missed(&self, index: u64) {
@@ -69,34 +84,53 @@ impl Site {
     /// Waits until this gateway has a leader and all of its frames. It fails if the site stops.
     #[doc(hidden)]
     pub async fn catch_up(&self) -> Result<RoundTrip, Refused> {
-        // The first round trip waits behind all that was missed, so it says little about the time.
-        self.round_trip().await?;
-        self.round_trip().await
-    }
-
-    async fn round_trip(&self) -> Result<RoundTrip, Refused> {
-        let began_ms = loop {
-            let began_ms = read_clocks().mono_ms;
-            // Without a leader the request would only go to the spool.
-            if self.has_leader() && self.commit_empty_frame().await.is_ok() {
-                break began_ms;
-            }
-            if self.shared().is_over() {
-                return Err(Refused::Stopping);
-            }
-            smol::Timer::after(RETRY).await;
+        let complete = async {
+            // The first one waits behind all that was missed, so it says little about the time.
+            self.round_trip().await?;
+            Ok((self.round_trip().await?, true))
         };
+        let proven = async { Ok((self.await_proof().await, false)) };
+        let (began_ms, is_complete) =
+            smol::future::or::<Result<_, Refused>, _, _>(complete, proven).await?;
         let committed = self.committed_index();
         let newest = self.ask(|it| (it.monotonic_time_ms(), it.applied_term, it.ages.clone()));
         let (site_ms, term, ages) = newest.await?;
         Ok(RoundTrip {
             committed,
+            is_complete,
             began_ms,
             ended: Instant::now(),
             site_ms,
             term,
             ages,
         })
+    }
+
+    /// Waits for a frame of this gateway to be committed, and returns when it was submitted.
+    async fn round_trip(&self) -> Result<u64, Refused> {
+        loop {
+            let began_ms = read_clocks().mono_ms;
+            // Without a leader the request would only go to the spool.
+            if self.has_leader() && self.commit_empty_frame().await.is_ok() {
+                return Ok(began_ms);
+            }
+            if self.shared().is_over() {
+                return Err(Refused::Stopping);
+            }
+            smol::Timer::after(RETRY).await;
+        }
+    }
+
+    /// Waits until the heartbeats have shown for long enough that nothing is missing, and returns
+    /// that time.
+    async fn await_proof(&self) -> u64 {
+        loop {
+            smol::Timer::after(RETRY).await;
+            let now_ms = read_clocks().mono_ms;
+            if self.shared().lag.lock().proven_ms(now_ms) >= PROVEN_MS {
+                return now_ms;
+            }
+        }
     }
 
     async fn commit_empty_frame(&self) -> Result<(), Refused> {
