@@ -16,8 +16,9 @@ use rustix::fs::Mode;
 use crate::config::Config;
 
 /// The gateway's files and folders in the data folder, in addition to `STORE_NAMES`.
-const OTHER_NAMES: [&str; 11] = [
+const OTHER_NAMES: [&str; 12] = [
     "lock",
+    "shortage",
     "joining",
     "before",
     "site",

@@ -69,7 +69,9 @@ pub struct Configuration {
 pub fn is_allowed(name: &str) -> bool {
     let is_plain = |part: &str| !matches!(part, "" | "." | "..");
     let first = name.split('/').next().unwrap_or_default();
-    let others = ["site", "joining", "before", TRIAL, PARTIAL, COMMITTED];
+    let others = [
+        "site", "joining", "before", "shortage", TRIAL, PARTIAL, COMMITTED,
+    ];
     let reserved = STORE_NAMES.iter().chain(&RUNTIME_NAMES).chain(&others);
     let mut reserved = reserved.chain(&[last::FILE]);
     name.len() <= NAME_BYTES_MAX

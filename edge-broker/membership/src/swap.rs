@@ -23,7 +23,7 @@ pub(crate) use self::plan::Plan;
 /// The files and folders of a store. They are moved out in this order and moved in in reverse, so
 /// the data folder has `identity` only while it has a complete store. The lock file is not moved,
 /// because this process holds the lock through it.
-pub const STORE_NAMES: [&str; 9] = [
+pub const STORE_NAMES: [&str; 8] = [
     "identity",
     "checkpoint",
     "slices",
@@ -32,7 +32,6 @@ pub const STORE_NAMES: [&str; 9] = [
     "compacted",
     "wear",
     "ballast",
-    "shortage",
 ];
 
 /// The folder for the copy of the site's log, until it is swapped in.

@@ -122,7 +122,7 @@ fn restore_owner(dir: &Path) -> io::Result<()> {
     if !rustix::process::geteuid().is_root() || owner.uid() == 0 {
         return Ok(());
     }
-    let names = STORE_NAMES.iter().chain(&["lock"]);
+    let names = STORE_NAMES.iter().chain(&["lock", "shortage"]);
     let mut pending: Vec<_> = names.map(|name| dir.join(name)).collect();
     while let Some(path) = pending.pop() {
         let found = match fs::symlink_metadata(&path) {

@@ -248,6 +248,7 @@ impl Names {
             "joining",
             "last-good",
             "last-backup",
+            "shortage",
             "trial",
             "data-folder",
         ]

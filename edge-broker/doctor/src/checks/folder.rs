@@ -76,7 +76,7 @@ impl Folder {
 /// Finds the first path that the user cannot access, among the folder and its log files. Returns
 /// the path and its owner.
 fn first_inaccessible(data: &Path, user: &User) -> Option<(PathBuf, u32)> {
-    let names = STORE_NAMES.iter().chain(&["lock", "site"]);
+    let names = STORE_NAMES.iter().chain(&["lock", "shortage", "site"]);
     let mut pending: Vec<PathBuf> = names.map(|name| data.join(name)).collect();
     pending.push(data.to_owned());
     for _ in 0..FILES_MAX {
