@@ -118,7 +118,10 @@ pub fn run(args: &DemoArgs) -> ExitCode {
             None => Folder::create(args.keep)?,
         };
         match args.site {
-            true => run::play(Pair::build(args, &folder, interrupted).await?, &folder).await,
+            true => {
+                let pair = Pair::build(args, &folder, interrupted).await?;
+                Box::pin(run::play(pair, &folder)).await
+            }
             false => run::play(Single::build(args, &folder, interrupted).await?, &folder).await,
         }
     });
