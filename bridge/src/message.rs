@@ -518,6 +518,12 @@ impl<'r> MqttRecord<'r> {
         self.proposal != 0
     }
 
+    /// The payload, if the message was published with the retain flag.
+    pub(crate) fn retained_payload(&self) -> Option<&[u8]> {
+        self.is_retained
+            .then(|| self.record.value.unwrap_or_default())
+    }
+
     /// Whether other gateways deliver it from the log, though it was published at QoS 0.
     pub(crate) fn travels_via_log(&self) -> bool {
         let payload = self.record.value.unwrap_or_default();

@@ -157,3 +157,26 @@ fn a_client_without_an_id_at_a_cut_off_gateway_is_made_to_announce_itself_again(
     }
     far.ends_on(script.1, "online");
 }
+
+#[test]
+fn a_birth_at_qos_0_comes_again_after_an_older_will_from_the_log() {
+    let (plant, leader, cut) = pair();
+    let topic = "status/plug";
+    let (mut near, mut far) = (Panel::at(&plant, cut), Panel::at(&plant, leader));
+    let dead = announce(&plant, leader, ("plug-1", topic, 1));
+    near.ends_on(topic, "online");
+    plant.lan.set_plugged(cut, false);
+    drop(dead);
+    far.ends_on(topic, "offline");
+    sleep(LATER);
+    let mut back = connect(&plant, cut, Hello::v3("plug-2"));
+    back.publish(topic, b"back", 0, true);
+    back.publish_acked("readings", b"1");
+    near.ends_on(topic, "back");
+
+    plant.lan.set_plugged(cut, true);
+    far.ends_on(topic, "back");
+    plant.wait_until_whole();
+    near.ends_on(topic, "back");
+    assert!(near.got[topic].contains(&"offline".into()));
+}

@@ -160,10 +160,11 @@ impl Dispatcher {
     }
 
     async fn dispatch(&mut self, hub: &Hub, frame: &CommittedFrame, proposal: u64) {
-        if hub.spool.is_ahead() {
-            // Do this before `set_dispatching`, which lets sessions that catch up read the frame.
-            spool::note_overtaking(hub, frame, proposal);
-        }
+        // Do this before `set_dispatching`, which lets sessions that catch up read the frame.
+        let outdated = match hub.spool.is_ahead() {
+            true => spool::note_overtaking(hub, frame, proposal),
+            false => Vec::new(),
+        };
         hub.subscriptions.set_dispatching(frame.index);
         self.refresh_interest(hub);
         let start = LogPosition::start_of(frame.index);
@@ -192,6 +193,9 @@ impl Dispatcher {
                 burst = Burst::default();
                 smol::future::yield_now().await;
             }
+        }
+        for (topic, payload) in outdated {
+            hub.retained.index().note_discarded(&topic, payload);
         }
     }
 

@@ -6,6 +6,8 @@
 //! ```
 //! They get a will before the leader has judged it if it has QoS 0 or waits in the spool. So that
 //! they do not end on it, they are sent the topic's retained message once more, at QoS 0.
+//!
+//! The same mends a will from the log that comes after a birth at QoS 0 in the spool.
 
 use std::sync::Arc;
 

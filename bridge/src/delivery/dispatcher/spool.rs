@@ -11,6 +11,7 @@ use smol::future::yield_now;
 use super::{DELIVERED_AT_ONCE, Dispatcher, RETRY};
 use crate::delivery::catch_up::decode_from;
 use crate::hub::Hub;
+use crate::retained::Digest;
 use crate::router::DecodedBatch;
 
 /// The approximate size of one read from the spool.
@@ -105,7 +106,15 @@ async fn dispatch(hub: &Hub, proposal: Arc<SpooledProposal>) {
 
 /// Records the MQTT topics on which a frame overtakes the spool. This includes topics without
 /// subscribers, because a session may be loaded later and read this frame then.
-pub(super) fn note_overtaking(hub: &Hub, frame: &CommittedFrame, proposal: u64) {
+///
+/// Returns the frame's retained messages that overtake one at QoS 0. That one is not repeated, so
+/// subscribers need the retained value after this frame.
+pub(super) fn note_overtaking(
+    hub: &Hub,
+    frame: &CommittedFrame,
+    proposal: u64,
+) -> Vec<(Vec<u8>, Digest)> {
+    let mut outdated = Vec::new();
     let table = hub.site.topics();
     let routes = hub.router.routes_at(frame.index);
     let is_public = |tp: TopicPartition| !table.by_id(tp.topic).is_some_and(|it| it.is_internal());
@@ -118,7 +127,14 @@ pub(super) fn note_overtaking(hub: &Hub, frame: &CommittedFrame, proposal: u64) 
         {
             if !record.is_deliverable_from_spool() {
                 hub.spool.note_overtaking(&record.topic, frame.index);
+                if let Some(payload) = record.retained_payload()
+                    && !record.was_live
+                    && hub.spool.ends_at_qos_0(&record.topic)
+                {
+                    outdated.push((record.topic.to_vec(), Digest::of(payload)));
+                }
             }
         }
     }
+    outdated
 }

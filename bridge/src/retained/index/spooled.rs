@@ -95,7 +95,8 @@ impl RetainedIndex {
         }
     }
 
-    /// Records that the leader has discarded a retained message that subscribers here have got.
+    /// Records that subscribers here have got a retained message that the leader has discarded, or
+    /// that the spool will replace without their notice.
     pub(crate) fn note_discarded(&mut self, topic: &[u8], payload: Digest) {
         self.discarded.insert(topic.into(), payload);
     }
