@@ -44,7 +44,7 @@ fn sighup_reads_the_log_levels_again_and_ends_nothing() {
     for signal in [Signal::USR1, Signal::USR2, Signal::XFSZ] {
         gateway.signal(signal);
     }
-    says("SIGUSR2 means nothing here");
+    says("SIGUSR2 has no meaning");
     Client::connect(gateway.mqtt(), &Hello::v3("c")).publish_acked("a", b"served");
     assert!(gateway.is_running());
 }
