@@ -276,6 +276,10 @@ fn clients_that_hang_up_leave_no_will_and_do_not_pile_up() {
     wait_until("all have ended", SOON, || {
         plant.gateway.json("clients")["total"] == 0
     });
+    // A connection ends before its last message is committed.
+    wait_until("all are stored", SOON, || {
+        plant.gateway.log("mqtt").len() >= 64
+    });
     let log = plant.gateway.log("mqtt");
     assert!(log.len() == 64 && log.iter().all(|it| it.key == "a"));
 }
