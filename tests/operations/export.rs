@@ -293,7 +293,10 @@ fn a_file_with_a_mistake_stores_nothing() {
     let line = |fields: &str| format!(r#"{{"timestamp_ms":1,{fields}}}"#);
     let large = format!(r#""topic":"n","key":"k","value":"{}""#, "x".repeat(2000));
     for (fields, words) in [
-        (r#""topic":"n","key":"k","value":7"#, "line 101, value: "),
+        (
+            r#""topic":"n","key":"k","value":{"hex":7}"#,
+            "line 101, value: ",
+        ),
         (r#""topic":"n","value":"""#, "line 101, key: n is compacted"),
         (r#""topic":"a b","value":"""#, "line 101, topic: "),
         (r#""topic":"_users","value":"""#, "only the gateway writes"),

@@ -315,7 +315,8 @@ fn every_row_of_the_settings_applies_now_or_says_that_it_needs_a_restart() {
             .strip_suffix(".name")
             .filter(|it| it.starts_with("uplink"))
             .unwrap_or(key);
-        if told != key {
+        // The row of `retain_in_memory` has changed the next one, `store_qos0`, as well.
+        if told != key || name == "retain_in_memory" {
             fs::write(plant.file(), as_toml(&whole, "\n")).unwrap();
             reload(&gateway, &[]);
         }
