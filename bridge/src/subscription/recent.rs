@@ -110,8 +110,8 @@ impl RecentSubscriptions {
         }
     }
 
-    /// Records that a client has got its retained messages again, as of a frame that may be old. Its
-    /// session may be past the frames that change them.
+    /// Records that a client has got its retained messages again, as of a frame that may be old.
+    /// Its session may be past the frames that change them.
     pub(super) fn handle_resubscribed(&mut self, key: Key, mut recent: Recent) {
         match self.by_key.get_mut(&key) {
             Some(first) if first.is_new && first.settled.is_none() => {
