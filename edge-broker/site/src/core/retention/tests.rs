@@ -1,6 +1,7 @@
 //! Three slices of two topics, and what goes from them.
 
 mod cursors;
+mod history;
 mod overdue;
 mod quiet;
 
