@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use test_support::gateway::{Gateway, Setup};
+use test_support::gateways::{Network, both_vote, sees_lead};
 use test_support::mqtt::{Client, End, Hello, Packet, SOON};
 use test_support::shim::{Shim, SyncFaults};
 use test_support::small_disk::SmallDisk;
@@ -374,4 +375,32 @@ fn a_retained_value_displaces_snapshots_and_hides_the_old_one_if_it_does_not_fit
         assert!(!has(topic), "{topic}");
     }
     assert_contains(&gateway.said().join("\n"), "does not fit into memory");
+}
+
+#[test]
+fn a_gateway_in_a_site_waits_and_its_late_write_replaces_no_newer_value() {
+    let (disk, network) = (SmallDisk::mount(192), Network::new());
+    // The filler would count as part of the store if it were in the data folder.
+    let data = disk.at.join("data");
+    fs::create_dir(&data).unwrap();
+    std::os::unix::fs::symlink(data, network.data(1)).unwrap();
+    let (first, second) = network.pair(
+        "referee = 'none'\n[storage]\nfree_bytes_min = '32MiB'\n\
+         [mqtt]\nwhen_disk_fails = 'deliver'\n",
+    );
+    both_vote(&first);
+    let mut device = reporter(&first);
+    device.retain_acked("state/door", b"closed");
+    let filler = disk.fill_up_to(10_000_000);
+    sees_lead(&second, "gw2");
+    assert_eq!(answer(&mut device, "lamp", b"ON"), QUOTA_EXCEEDED);
+    device.publish("state/door", b"open", 0, true);
+    device.publish("state/valve", b"older", 0, true);
+    expect_retained(&first, &["state/door=open", "state/valve=older"]);
+    let mut other = second.connect(&Hello::v5("other"));
+    other.publish("state/valve", b"newer", 1, true);
+    fs::remove_file(filler).unwrap();
+    for gateway in [&second, &first] {
+        expect_retained(gateway, &["state/door=open", "state/valve=newer"]);
+    }
 }
