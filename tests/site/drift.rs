@@ -249,7 +249,7 @@ fn an_edit_before_a_restart_waits_for_a_reload_that_applies_nothing_stale() {
     first.kafka().create("orders", 1, &[]);
     first.kafka().create("wages", 1, &[]);
     plant.reload(1, &first, &file("", true));
-    first.wait_for_line("topic wages stays here", AGREED);
+    first.wait_for_line("topic wages is no longer forwarded", AGREED);
     all_may_fail(&second, 2);
     first.kill9();
     sees_lead(&second, "gw2");
