@@ -66,6 +66,10 @@ struct Waiting {
     queue: VecDeque<Relayed>,
     small_bytes: usize,
     large_bytes: usize,
+    /// When this gateway was last copying or delivering what it had missed, and the frame that it
+    /// had delivered then. Timeouts begin after that.
+    copying_ms: u64,
+    copying_frame: u64,
 }
 
 /// A message of another gateway that waits for a frame.
@@ -221,10 +225,14 @@ impl Relay {
         if waiting.queue.is_empty() {
             return;
         }
-        let is_copying = self.is_copying();
+        let is_recent = now_ms < waiting.copying_ms + ORDER_TIMEOUT_MS;
+        if self.is_copying() || is_recent && waiting.copying_frame < delivered {
+            (waiting.copying_ms, waiting.copying_frame) = (now_ms, delivered);
+        }
+        let copying_ms = waiting.copying_ms;
         let is_due = |one: &Relayed| {
-            let is_overdue = now_ms >= one.since_ms.saturating_add(ORDER_TIMEOUT_MS);
-            one.after_frame <= delivered || is_overdue && !is_copying
+            let since_ms = one.since_ms.max(copying_ms);
+            one.after_frame <= delivered || now_ms >= since_ms.saturating_add(ORDER_TIMEOUT_MS)
         };
         if !waiting.queue.iter().any(is_due) {
             return;
