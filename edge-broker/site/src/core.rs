@@ -85,6 +85,9 @@ pub struct SiteCore<T> {
     out: Outbox<T>,
 }
 
+// The judge of conditions is a trait object, which would take this marker from a public type.
+impl<T: std::panic::UnwindSafe> std::panic::UnwindSafe for SiteCore<T> {}
+
 impl<T> SiteCore<T> {
     /// Returns the next output for the caller to act on.
     pub fn poll_output(&mut self) -> Option<Output<T>> {
