@@ -292,6 +292,36 @@ fn while_a_gateway_copies_its_own_backlog_waits_and_qos_0_keeps_its_place() {
 }
 
 #[test]
+fn a_session_that_an_island_did_not_know_keeps_its_backlog() {
+    let mut plant = Plant::new(2, "");
+    plant.lan.entrance(CLIENTS)();
+    let mut sender = Client::connect(Lan::door(1), &Hello::v3("sender"));
+    plant.stop(2);
+    Reader::new(Lan::door(1), kept("heater"), "heat").leave();
+    publish_readings(&mut sender, 80, 500_000);
+    sender.publish_acked("heat", b"waited");
+    Absence::LatePort.open_doors(&mut plant);
+    let mut own_sender = Client::connect(Lan::door(2), &Hello::v3(""));
+    own_sender.publish_acked("heat", b"spooled");
+    Reader::new(Lan::door(2), kept("heater"), "heat").leave();
+
+    // The client returns when gw2 has copied its session, but not yet the readings.
+    plant.lan.throttle(2, Some(3000));
+    plant.rejoin(2);
+    sleep(Duration::from_secs(5));
+    let mut heater = Reader::new(Lan::door(2), kept("heater"), "heat");
+    let reading = spawn(move || until(&mut heater, "end"));
+    sleep(Duration::from_secs(1));
+    Absence::SlowCopy.end(&plant);
+    plant.wait_until_whole();
+    sender.publish_acked("heat", b"end");
+    let mut got = reading.join().unwrap();
+    got.sort();
+    got.dedup();
+    assert_eq!(got, ["spooled", "waited"]);
+}
+
+#[test]
 fn a_session_to_which_an_island_repeats_a_command_ends_on_the_newest() {
     let mut plant = Plant::new(2, "");
     plant.lan.entrance(CLIENTS)();

@@ -6,7 +6,7 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use super::mailbox::Mailbox;
-use super::recent::Recent;
+use super::recent::{Recent, Start};
 use super::{Subscriber, Subscriptions, Tree};
 use crate::codec::packet::{RetainHandling, SubscribeFilter};
 use crate::position::spool_cursor::Since;
@@ -34,6 +34,18 @@ impl Tree {
         let outcome = change(&mut subscriber);
         self.subscribers.insert(filter, session, subscriber);
         Some(outcome)
+    }
+
+    /// Undoes [`Subscriptions::restore_start`], so that the subscription begins after this frame.
+    fn revert_start(&mut self, session: u64, filter: Bytes, after: u64) {
+        let skipped_to = self.change(session, &filter, |one| {
+            one.since = Moment::after(after);
+            one.is_stored_late = false;
+            std::mem::take(&mut one.since_proposal)
+        });
+        if let Some((mailbox, proposal)) = self.mailboxes.get(&session).zip(skipped_to) {
+            mailbox.expect_spooled(filter, proposal);
+        }
     }
 }
 
@@ -104,10 +116,14 @@ impl Subscriptions {
     pub(crate) fn settle(&self, missed_by: impl Fn(Instant) -> Option<u64>) {
         let mut tree = self.tree_mut();
         for one in tree.recent.handle_caught_up(Instant::now(), missed_by) {
-            if let Some(after) = one.after {
-                tree.change(one.session, &one.filter, |subscriber| {
-                    subscriber.since.frame = subscriber.since.frame.max(after);
-                });
+            match one.start {
+                Start::Unchanged => {}
+                Start::After(after) => {
+                    tree.change(one.session, &one.filter, |subscriber| {
+                        subscriber.since.frame = subscriber.since.frame.max(after);
+                    });
+                }
+                Start::Stored(after) => tree.revert_start(one.session, one.filter, after),
             }
             if one.has_stale_retained
                 && let Some(mailbox) = tree.mailboxes.get(&one.session)

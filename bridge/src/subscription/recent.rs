@@ -10,7 +10,8 @@
 //! moved to frame 122, and the retained values that have changed in between are sent.
 //!
 //! The log stores such a subscription only behind frame 123. So its start is also kept for a
-//! session that is loaded from the log soon afterwards.
+//! session that is loaded from the log soon afterwards. If the client had subscribed at another
+//! gateway by frame 122, that older subscription holds instead.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -49,6 +50,8 @@ pub(super) struct Recent {
     retained_at: Option<u64>,
     /// When the gateway had caught up, so that `start` is final.
     settled: Option<Instant>,
+    /// The start in the log, if the session in memory was loaded with `start` instead.
+    stored_after: Option<u64>,
 }
 
 impl Recent {
@@ -60,6 +63,21 @@ impl Recent {
             is_new: true,
             retained_at,
             settled: None,
+            stored_after: None,
+        }
+    }
+
+    /// Fixes the start behind the last missed frame that is older than the subscription.
+    fn settle(&mut self, now: Instant, missed: u64) -> Start {
+        self.settled = Some(now);
+        self.start.frame = self.start.frame.max(missed);
+        match self.stored_after.take() {
+            Some(stored_after) if stored_after <= self.start.frame => {
+                self.is_new = false;
+                Start::Stored(stored_after)
+            }
+            _ if self.is_new => Start::After(self.start.frame),
+            _ => Start::Unchanged,
         }
     }
 
@@ -75,11 +93,22 @@ impl Recent {
 
 /// The final start of a subscription.
 #[derive(Debug, PartialEq, Eq)]
+pub(super) enum Start {
+    /// The client has only repeated a subscription that this gateway knew.
+    Unchanged,
+    /// The subscription is new, and gets the frames after this one.
+    After(u64),
+    /// The client has repeated a subscription that this gateway had missed. It gets the frames after
+    /// this one, and all of the spool.
+    Stored(u64),
+}
+
+/// What changes for a subscription when the gateway has caught up.
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Settled {
     pub(super) session: u64,
     pub(super) filter: Bytes,
-    /// A new subscription gets the frames after this one.
-    pub(super) after: Option<u64>,
+    pub(super) start: Start,
     pub(super) has_stale_retained: bool,
 }
 
@@ -135,6 +164,7 @@ impl RecentSubscriptions {
     pub(super) fn handle_dropped(&mut self, client: &Bytes, position: u64) {
         for (_, one) in self.of_client(client) {
             one.session = None;
+            one.stored_after = None;
             one.start.frame = one.start.frame.max(position.saturating_sub(1));
         }
     }
@@ -151,8 +181,10 @@ impl RecentSubscriptions {
             return None;
         }
         one.session = Some(session);
+        let is_earlier = one.is_new && one.start.frame < stored_after;
+        one.stored_after = is_earlier.then_some(stored_after);
         Some(Restored {
-            start: (one.is_new && one.start.frame < stored_after).then_some(one.start),
+            start: is_earlier.then_some(one.start),
             has_stale_retained: one.has_stale_retained(),
         })
     }
@@ -174,12 +206,11 @@ impl RecentSubscriptions {
             if one.settled.is_some() {
                 continue;
             }
-            one.settled = Some(now);
-            one.start.frame = one.start.frame.max(missed_by(one.made).unwrap_or(0));
+            let start = one.settle(now, missed_by(one.made).unwrap_or(0));
             settled.extend(one.session.map(|session| Settled {
                 session,
                 filter: filter.clone(),
-                after: one.is_new.then_some(one.start.frame),
+                start,
                 has_stale_retained: one.has_stale_retained(),
             }));
         }
@@ -277,11 +308,20 @@ mod tests {
         };
         all.handle_resubscribed(KEY, Recent::new(1, now, start, Some(120)));
         let settled = all.handle_caught_up(now, |_| Some(122));
-        assert_eq!(
-            (settled[0].after, settled[0].has_stale_retained),
-            (None, true)
-        );
+        assert_eq!(settled[0].start, Start::Unchanged);
+        assert!(settled[0].has_stale_retained);
         assert_eq!(all.take_stale_retained(&KEY.0), [(KEY.1, 120, 122)]);
+    }
+
+    #[test]
+    fn a_stored_subscription_holds_if_it_turns_out_to_be_older() {
+        for (stored_after, start) in [(121, Start::Stored(121)), (130, Start::After(122))] {
+            let now = Instant::now();
+            let mut all = subscribed(now);
+            all.handle_dropped(&KEY.0, 121);
+            all.handle_restored(&KEY, 2, stored_after);
+            assert_eq!(all.handle_caught_up(now, |_| Some(122))[0].start, start);
+        }
     }
 
     #[test]
