@@ -29,6 +29,7 @@ pub(crate) trait LogReader: Send + Sync {
     fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError>;
     fn frames_left(&self, from: u64, to: u64, bytes_max: usize) -> Result<FramesLeft, ReadError>;
     fn removals(&self) -> Arc<BTreeMap<TopicPartition, edge_log::Removal>>;
+    fn first_index(&self) -> u64;
     fn end_at(&self, tp: TopicPartition, from: i64, index: u64) -> Result<i64, ReadError>;
     fn offset_for_timestamp(
         &self,
@@ -77,6 +78,10 @@ impl<D: Disk> LogReader for Reader<D> {
 
     fn removals(&self) -> Arc<BTreeMap<TopicPartition, edge_log::Removal>> {
         Reader::removals(self)
+    }
+
+    fn first_index(&self) -> u64 {
+        Reader::first_index(self)
     }
 
     fn end_at(&self, tp: TopicPartition, from: i64, index: u64) -> Result<i64, ReadError> {

@@ -236,6 +236,28 @@ fn a_backlog_of_small_transactions_is_not_read_again_for_each_commit() {
 }
 
 #[test]
+fn records_are_not_found_in_memory_once_their_removal_is_reported() {
+    smol::block_on(async {
+        let disk = MemDisk::new(1);
+        let (site, _) = Site::open_on(disk.clone(), config(16 << 20)).unwrap();
+        let tp = topic(&site, "orders", &[]).await;
+        append(&site, tp, "", 100).await;
+        let index = site.committed_index();
+        for _ in 0..65 {
+            append(&site, tp, "", 100_000).await;
+        }
+        let is_in_memory = || site.frames(Some(index)).try_next().is_some();
+        assert!(is_in_memory());
+        let mut removals = site.watch_removals();
+        site.trim(tp, 66).await.unwrap();
+        let is_removed = async || removals().contains_key(&tp.topic);
+        until(&disk, "removed", is_removed).await;
+        assert!(!is_in_memory());
+        site.stop().await;
+    });
+}
+
+#[test]
 fn the_removal_of_a_transactions_records_is_told_for_the_frame_of_its_commit() {
     smol::block_on(async {
         let disk = MemDisk::new(1);

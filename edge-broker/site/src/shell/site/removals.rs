@@ -20,10 +20,13 @@ impl RemovalWatch {
     fn poll(&mut self) -> HashMap<TopicId, u64> {
         let mut changed = HashMap::new();
         let topics = self.site.topics();
-        let reader = self.site.shared().reader();
-        if let Some(removals) = reader.map(|reader| reader.removals())
+        if let Some(reader) = self.site.shared().reader()
+            && let removals = reader.removals()
             && !Arc::ptr_eq(&removals, &self.removals)
         {
+            // A reader that counts what is left must not find the removed records in memory.
+            let first_index = reader.first_index();
+            self.site.shared().recent().forget_before(first_index);
             let lags = self.site.shared().commit_lags.lock();
             for (tp, removal) in removals.iter() {
                 if self.removals.get(tp) != Some(removal) && topics.is_ordinary(tp.topic) {
