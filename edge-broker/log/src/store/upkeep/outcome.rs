@@ -3,6 +3,8 @@
 //!
 //! This runs on the storage thread, whichever thread ran the job.
 
+use std::collections::BTreeMap;
+
 use super::gone::take_out;
 use super::held::partitions_in;
 use super::retention::raise_first_index;
@@ -68,17 +70,7 @@ impl<D: Disk> Store<D> {
                 copied,
                 taken,
                 compacted,
-            } => {
-                self.shared.catalog_mut().note_taken(taken.clone());
-                let partitions = || taken.keys().chain(compacted.keys()).copied().collect();
-                self.note_rewritten(&old, copied, partitions);
-                // Publish the removals last, so that a reader who sees one no longer finds its
-                // records.
-                let mut catalog = self.shared.catalog_mut();
-                for (partition, index) in taken.iter().chain(&compacted) {
-                    catalog.note_removal(*partition, *index);
-                }
-            }
+            } => self.note_rewritten(&old, copied, &taken, &compacted),
             Outcome::Compacted(pass) => self.upkeep.compacting.take_back(pass),
             Outcome::CheckpointCopied { index } => {
                 self.covered_index = index;
@@ -116,19 +108,21 @@ impl<D: Disk> Store<D> {
         self.upkeep.compacting.disturb();
     }
 
-    /// Replaces the `old` slices by their copy in the catalogue. `reduced` returns the partitions
-    /// that lost records in the rewrite.
+    /// Replaces the `old` slices by their copy in the catalogue. The removals are published under
+    /// the same lock, so that a reader finds either the records or their removal.
     fn note_rewritten(
         &mut self,
         old: &[u64],
         copied: Copied,
-        reduced: impl Fn() -> Vec<TopicPartition>,
+        taken: &BTreeMap<TopicPartition, u64>,
+        compacted: &BTreeMap<TopicPartition, u64>,
     ) {
+        let reduced = || taken.keys().chain(compacted.keys()).copied().collect();
         let copied = self.measured(copied);
         let mut catalog = self.shared.catalog_mut();
         catalog.copies += 1;
         for number in old {
-            self.note_held_removal(&catalog, *number, &reduced);
+            self.note_held_removal(&catalog, *number, reduced);
             raise_first_index(&mut catalog, *number);
             let gone = take_out(&mut catalog, *number, false);
             self.upkeep.gone.extend(gone);
@@ -136,6 +130,10 @@ impl<D: Disk> Store<D> {
         }
         if let Some((number, summary, file_bytes)) = copied {
             catalog.add(number, *summary, None, file_bytes);
+        }
+        catalog.note_taken(taken.clone());
+        for (partition, index) in taken.iter().chain(compacted) {
+            catalog.note_removal(*partition, *index);
         }
     }
 
