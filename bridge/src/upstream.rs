@@ -80,6 +80,12 @@ impl Upstream {
         self.shared.retry(topic)
     }
 
+    /// Tries again at once if a login, a certificate or a subscription was refused.
+    #[doc(hidden)]
+    pub fn retry_denied(&self) {
+        self.shared.retry_denied();
+    }
+
     /// Turns a topic's pending messages into dead letters if the broker refuses them again.
     #[doc(hidden)]
     pub fn skip(&self, topic: &str) {

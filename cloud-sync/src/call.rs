@@ -25,8 +25,8 @@ pub(crate) enum CallError {
     Connect(ConnectError),
     /// The broker answered this request with this code.
     Refused(ApiKey, ErrorCode),
-    /// Central lacks the topic, and does not create it. The text says why.
-    NotCreated(String),
+    /// Central lacks the topic, and does not create it. The text explains the code.
+    NotCreated(String, ErrorCode),
 }
 
 impl From<ConnectError> for CallError {
@@ -41,7 +41,18 @@ impl CallError {
         match self {
             Self::Connect(_) => ErrorCode::NETWORK_EXCEPTION,
             Self::Refused(_, code) => *code,
-            Self::NotCreated(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            Self::NotCreated(..) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        }
+    }
+
+    /// Whether a login, a right or a certificate was explicitly refused.
+    pub fn is_denied(&self) -> bool {
+        match self {
+            Self::Connect(error) => error.is_denied,
+            Self::Refused(_, code) | Self::NotCreated(_, code) => matches!(
+                *code,
+                ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::CLUSTER_AUTHORIZATION_FAILED
+            ),
         }
     }
 

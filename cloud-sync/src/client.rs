@@ -156,7 +156,7 @@ impl Client {
                 let exists = |code| [NONE, TOPIC_ALREADY_EXISTS].contains(&code);
                 if let Some(it) = answers.iter().find(|it| !exists(it.error_code)) {
                     let why = not_created(it.error_code, it.error_message.as_deref(), &it.name);
-                    return Err(CallError::NotCreated(why));
+                    return Err(CallError::NotCreated(why, ErrorCode(it.error_code)));
                 }
             }
             _ => {}

@@ -16,7 +16,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use door::{background, date::machine_ms, lock};
+use door::{Broadcast, background, date::machine_ms, date::steady_ms, lock, within};
 use edge_site::{
     AckLevel, AppendRequest, COMMANDS_TOPIC, Change, CleanupPolicy, ClockTrust, Cursor, CursorMove,
     Refused, Site, Topic,
@@ -27,14 +27,14 @@ use serde::{Deserialize, Serialize};
 use smol::Task;
 use smol::future::FutureExt;
 use uplink::clock::{Dates, ServerClock};
-use uplink::{Guard, leadership};
+use uplink::{Backoff, Denial, Guard, leadership};
 
 pub use self::judge::{Command, Encoder};
 use self::judge::{Judge, Step};
 use self::position::ReadPosition;
 use crate::{
     CentralConfig,
-    call::{CallError, pause},
+    call::CallError,
     config::CommandsConfig,
     connection::{Connection, Dialer},
     fetch::{self, FIRST, Partition, Polled},
@@ -82,6 +82,9 @@ struct Shared {
     encoder: Encoder,
     /// The shortest and the longest wait after a failure.
     retry_ms: (u64, u64),
+    denied_ms_max: u64,
+    /// Ends the wait after a failure.
+    retries: Broadcast,
     counts: Mutex<CommandCounts>,
     failure: Mutex<Option<TopicFailure>>,
     guard: Guard,
@@ -111,6 +114,8 @@ impl Commands {
             config: config.commands.clone(),
             encoder,
             retry_ms: (config.retry_ms_min, config.retry_ms_max),
+            denied_ms_max: config.refused_retry_ms_max,
+            retries: Broadcast::default(),
             counts: Mutex::default(),
             failure: Mutex::default(),
             guard: Guard::default(),
@@ -121,6 +126,12 @@ impl Commands {
                 async move { task.guard.run("reader of commands", task.run()).await },
             );
         Self { shared, _task }
+    }
+
+    /// Tries again at once if the last try has failed.
+    #[doc(hidden)]
+    pub fn retry(&self) {
+        self.shared.retries.notify();
     }
 
     /// Returns the counts of the commands fetched so far.
@@ -152,17 +163,25 @@ impl Commands {
 
 impl Shared {
     async fn run(&self) {
-        let mut failures = 0;
+        let mut backoff = Backoff::new(self.retry_ms.0, self.retry_ms.1, fastrand::u64(..));
+        let (mut failures, mut denial) = (0, Denial::default());
         loop {
             leadership::gained(&self.site).await;
             let lost = async {
                 leadership::lost(&self.site).await;
                 Err(None)
             };
+            let retried = self.retries.next();
             let Err(failure) = Box::pin(self.follow()).or(lost).await;
-            let is_first = std::mem::replace(&mut *lock(&self.failure), failure).is_none();
-            failures = if is_first { 1 } else { failures + 1 };
-            pause(self.retry_ms.0, self.retry_ms.1, failures).await;
+            let is_denied = failure.as_ref().is_some_and(TopicFailure::is_denied);
+            if std::mem::replace(&mut *lock(&self.failure), failure).is_none() {
+                (failures, denial) = (0, Denial::default());
+            }
+            failures += 1;
+            denial.handle_failure(is_denied, steady_ms().unsigned_abs());
+            let wait_ms = backoff.wait(failures);
+            let wait_ms = wait_ms.max(denial.wait_ms(self.denied_ms_max));
+            within(Duration::from_millis(wait_ms), retried).await;
         }
     }
 

@@ -99,6 +99,10 @@ settings::settings! {
         retry_ms_max: u64 = 30_000, Int(10, 3_600_000),
             "The wait between tries grows up to this time. While the server does not answer at \
              all, it grows only to a sixth of this time.";
+        refused_retry_ms_max: u64 = uplink::DENIED_MS_MAX, Int(10, 3_600_000),
+            "While a login, a right or a certificate is refused, the wait grows further, to a \
+             tenth of the time that this has lasted, and at most to this time. If only \
+             retry_ms_max is set, that is the limit.";
         source_headers: bool = false, Bool,
             "With true, each forwarded message gets two more headers. edge-id is its unique id, \
              and edge-src gives its origin as site/topic/partition/offset.";

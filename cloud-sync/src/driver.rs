@@ -260,6 +260,7 @@ fn settings(label: &Label, config: &CentralConfig) -> Settings {
         drain_jitter_ms: config.drain_jitter_s * 1000,
         retry_ms_min: config.retry_ms_min,
         retry_ms_max: config.retry_ms_max,
+        denied_ms_max: config.refused_retry_ms_max,
         park_after_ms: config.park_after_s * 1000,
         create_topics: config.create_topics,
         on_rejected: config.on_rejected,
@@ -398,6 +399,7 @@ impl Driver {
                 let _ = reply.try_send(core.handle_retry(&topic, now));
             }
             Event::Resume => core.handle_resume(now),
+            Event::RetryDenied => core.retry_denied(now),
             Event::Flush => {
                 for (tp, marks) in self.cursor.watch().take().partitions {
                     core.handle_flush(tp, marks.stable_end);

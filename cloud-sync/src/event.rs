@@ -49,6 +49,8 @@ pub(crate) enum Event {
     },
     /// The configuration was reloaded, so the cause of a refusal may be gone.
     Resume,
+    /// A login or a certificate that was refused may be accepted now.
+    RetryDenied,
     /// The operator wants the records that are in the log now to be sent without lingering.
     Flush,
     /// The operator gives up the rejected records of this topic, or those before an offset in one

@@ -151,7 +151,8 @@ impl Forwarder {
     /// An idle forwarder; `seed` decides its random waits.
     pub fn new(settings: Settings, seed: u64, now: Ms) -> Self {
         Self {
-            waits: Backoff::new(settings.retry_ms_min, settings.retry_ms_max, seed),
+            waits: Backoff::new(settings.retry_ms_min, settings.retry_ms_max, seed)
+                .denied_up_to(settings.denied_ms_max),
             settings,
             topics: Tracked::new(),
             central_names: BTreeMap::new(),

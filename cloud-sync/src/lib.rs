@@ -186,6 +186,12 @@ impl CloudSync {
         let _ = self.events.try_send(Event::Resume);
     }
 
+    /// Connects again at once if a login or a certificate was refused.
+    #[doc(hidden)]
+    pub fn retry_denied(&self) {
+        let _ = self.events.try_send(Event::RetryDenied);
+    }
+
     /// Sends the records that are in the log now, without waiting for `linger_ms`.
     #[doc(hidden)]
     pub async fn flush(&self) {

@@ -234,6 +234,7 @@ impl Seat {
         let mut leader = found.await.map_err(|error| match error.code() {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if new.is_none() => CallError::NotCreated(
                 format!("central has no topic {TOPIC}, and central.create_topics is false"),
+                error.code(),
             ),
             _ => error,
         })?;

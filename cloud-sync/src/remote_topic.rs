@@ -24,6 +24,7 @@ pub struct TopicFailure {
     pub hint: String,
     /// The alarm code if the connection failed, or `None` if central responded.
     pub code: Option<&'static str>,
+    is_denied: bool,
 }
 
 impl TopicFailure {
@@ -33,7 +34,14 @@ impl TopicFailure {
             message,
             hint,
             code: None,
+            is_denied: false,
         }
+    }
+
+    /// Whether a login, a right or a certificate was explicitly refused.
+    #[doc(hidden)]
+    pub fn is_denied(&self) -> bool {
+        self.is_denied
     }
 }
 
@@ -83,15 +91,23 @@ impl RemoteTopic {
         let label = self.dialer.label();
         TopicFailure {
             code: Some(error.alarm_code()),
+            is_denied: error.is_denied,
             ..TopicFailure::new(error.describe(label), error.hint_for(label))
         }
     }
 
     pub fn failure(&self, error: CallError) -> TopicFailure {
+        TopicFailure {
+            is_denied: error.is_denied(),
+            ..self.describe(error)
+        }
+    }
+
+    fn describe(&self, error: CallError) -> TopicFailure {
         let name = &self.topic.name;
         match error {
             CallError::Connect(error) => self.connect_failure(&error),
-            CallError::NotCreated(why) => TopicFailure::new(why, self.if_missing),
+            CallError::NotCreated(why, _) => TopicFailure::new(why, self.if_missing),
             CallError::Refused(_, ErrorCode::TOPIC_AUTHORIZATION_FAILED) => TopicFailure::new(
                 format!("central refuses our user the topic {name}"),
                 format!("grant it {} on this topic", self.rights),

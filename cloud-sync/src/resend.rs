@@ -178,7 +178,7 @@ impl KafkaResender {
         let label = self.shared.dialer.label();
         match error {
             CallError::Connect(error) => error.describe(label),
-            CallError::NotCreated(why) => why,
+            CallError::NotCreated(why, _) => why,
             CallError::Refused(request @ (ApiKey::Fetch | ApiKey::ListOffsets), code) => format!(
                 "{topic} cannot be searched for newer values, which --force would skip: the answer \
                  to {request:?} is {code}"

@@ -28,6 +28,8 @@ const ADDITIONS: &[&str] = &[
     "bridge::RouteConfig::retain_in_memory",
     "bridge::WhenDiskFails",
     "bridge::upstream::OutConfig::age_s_max",
+    "bridge::upstream::UpstreamConfig::refused_retry_ms_max",
+    "cloud_sync::CentralConfig::refused_retry_ms_max",
 ];
 
 #[test]

@@ -20,6 +20,7 @@ mod credentials;
 mod damage;
 mod dates;
 mod demo;
+mod denials;
 mod devices;
 mod doors;
 mod end_to_end;

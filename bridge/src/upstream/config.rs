@@ -108,6 +108,10 @@ settings::settings! {
         retry_ms_max: u64 = 30_000, Int(10, 3_600_000),
             "The wait between tries grows up to this time. While the server does not answer at \
              all, it grows only to a sixth of this time.";
+        refused_retry_ms_max: u64 = uplink::DENIED_MS_MAX, Int(10, 3_600_000),
+            "While a login, a right or a certificate is refused, the wait grows further, to a \
+             tenth of the time that this has lasted, and at most to this time. If only \
+             retry_ms_max is set, that is the limit.";
         proxy: String = String::new(), Text,
             "The proxy to connect through, such as \"http://proxy.example.com:3128\" or \
              \"socks5://…\". To log in, put USER@ before the host. If it is empty, no proxy is \

@@ -163,7 +163,11 @@ impl Session {
             in_flight_max: usize::MAX,
             rate: Rate::new(limits.messages_per_s_max, limits.bytes_per_s_max),
             throttled: None,
-            subscriptions: Subscriptions::new(settings.mapping.subscriptions(), &checkpoint),
+            subscriptions: Subscriptions::new(
+                settings.mapping.subscriptions(),
+                &checkpoint,
+                settings.config.refused_retry_ms_max,
+            ),
             inbox,
             persistence: Persistence {
                 session_support: checkpoint.session_support,
@@ -256,6 +260,12 @@ impl Session {
         self.reconnect.next_at = self.reconnect.next_at.map(|_| now);
         self.rate.resume();
         self.outbox.handle_retry(topic)
+    }
+
+    /// Ends the waits after a refused login, certificate or subscription.
+    pub(super) fn retry_denied(&mut self, now: Ms) {
+        self.subscriptions.retry_at = self.subscriptions.retry_at.map(|_| now);
+        self.reconnect.retry_denied(now);
     }
 
     /// Allows each message of a partition before `end` only one more attempt before it becomes a

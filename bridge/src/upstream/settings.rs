@@ -196,7 +196,8 @@ impl Settings {
         } else {
             Stage::Refused
         };
-        Some(ConnectError::new(stage, &address.to_string(), description))
+        let error = ConnectError::new(stage, &address.to_string(), description);
+        Some(error.denied_if(is_auth_failure))
     }
 
     /// The reason why a connection that the broker has accepted is of no use, if there is one.

@@ -18,6 +18,7 @@ use crate::{
 };
 
 const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
+const SASL_AUTHENTICATION_FAILED: i16 = 58;
 const NONCE_BYTES: usize = 24;
 
 /// Terminates each part of an OAUTHBEARER message. Sent on its own, it acknowledges a refusal (RFC
@@ -84,19 +85,20 @@ impl Login {
         let mut parts = vec!["n,,".to_owned(), format!("auth=Bearer {token}")];
         parts.extend(self.config.extensions.iter().cloned());
         let message = parts.join(SEPARATOR) + SEPARATOR + SEPARATOR;
-        let reason = match exchange(connection, message.into()).await {
+        let (reason, is_denied) = match exchange(connection, message.into()).await {
             Ok(challenge) if challenge.is_empty() => return Ok(()),
             // Kafka sends a refusal without an error code, and fails once it is acknowledged.
             Ok(challenge) => {
                 let _ = exchange(connection, SEPARATOR.into()).await;
-                String::from_utf8_lossy(&challenge).into_owned()
+                (String::from_utf8_lossy(&challenge).into_owned(), true)
             }
-            Err(error) if error.stage == Stage::Sasl => error.reason,
+            Err(error) if error.stage == Stage::Sasl => (error.reason, error.is_denied),
             Err(error) => return Err(error),
         };
         tokens.discard(&token).await;
         let reason = quote(&reason.replace(&token, "[left out]"));
-        Err(refused(format!("the token is refused: {reason}")).because(Cause::TokenRefused))
+        let error = refused(format!("the token is refused: {reason}"));
+        Err(error.because(Cause::TokenRefused).denied_if(is_denied))
     }
 }
 
@@ -115,7 +117,8 @@ async fn handshake(connection: &mut Connection, mechanism: Mechanism) -> Result<
         }
         code => ErrorCode(code).to_string(),
     };
-    Err(ConnectError::new(Stage::Sasl, &connection.address, reason))
+    let error = ConnectError::new(Stage::Sasl, &connection.address, reason);
+    Err(error.denied_if(answer.error_code == UNSUPPORTED_SASL_MECHANISM))
 }
 
 async fn scram_log_in(
@@ -158,7 +161,8 @@ async fn exchange(connection: &mut Connection, token: Bytes) -> Result<Bytes, Co
             .map(|text| format!(": {text}"))
             .unwrap_or_default();
         let reason = format!("{}{error_text}", ErrorCode(answer.error_code));
-        return Err(ConnectError::new(Stage::Sasl, &connection.address, reason));
+        let error = ConnectError::new(Stage::Sasl, &connection.address, reason);
+        return Err(error.denied_if(answer.error_code == SASL_AUTHENTICATION_FAILED));
     }
     if answer.session_lifetime_ms > 0 {
         let lifetime = Duration::from_millis(answer.session_lifetime_ms as u64);

@@ -1,7 +1,7 @@
 //! Handles connection events and Produce responses, and applies them to the affected partitions.
 
 use edge_site::TopicPartition;
-use uplink::{Backoff, Tries, timeout::transit_ms};
+use uplink::{Backoff, Denial, Tries, timeout::transit_ms};
 
 use super::{
     Forwarder, Producer,
@@ -46,6 +46,7 @@ impl Forwarder {
             in_flight: Vec::new(),
         };
         link.drain_at = now;
+        link.tries.denial = Denial::default();
         self.inquiries.remove(&id);
         let down_ms = link.down_since.take().map_or(0, |since| now - since);
         let was_long_outage =
@@ -91,7 +92,7 @@ impl Forwarder {
         let early = error.as_ref().is_some_and(ConnectError::is_early);
         let is_timeout = error.as_ref().is_some_and(|it| it.stage == Stage::Request);
         let mut tries = self.links.get(&id).map_or(Tries::default(), |l| l.tries);
-        tries.failed(early);
+        tries.failed(early, error.as_ref().is_some_and(|it| it.is_denied), now);
         let wait = self.waits.wait_after(tries, early);
         let Some(link) = self.links.get_mut(&id) else {
             return;

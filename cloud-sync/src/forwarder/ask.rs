@@ -80,6 +80,11 @@ impl QueryState {
         self.tries.any().then_some(self.not_before)
     }
 
+    fn try_now(&mut self, now: Ms) {
+        self.not_before = now;
+        self.metadata_at = self.metadata_at.map(|at| at.min(now));
+    }
+
     /// Whether no address accepted a connection, in which case the leaders need not be tried.
     pub fn is_cluster_unreachable(&self) -> bool {
         self.tries.only_early()
@@ -243,6 +248,9 @@ impl Forwarder {
         if let ControlAnswer::Failed(error) = answer {
             return self.control_failed(query.as_ref(), error, now);
         }
+        if self.queries.tries.denial.is_current() {
+            self.links.values_mut().for_each(Link::retry_denied);
+        }
         self.queries.tries = Tries::default();
         self.queries.not_before = 0;
         self.note_reached(Source::Control, now);
@@ -258,16 +266,27 @@ impl Forwarder {
         }
     }
 
-    /// Ends the wait of queries that were delayed because no broker answered, now that one has.
+    /// Ends the wait of queries that were delayed because no broker answered or took the login,
+    /// now that one has.
     pub(super) fn end_query_backoff(&mut self, now: Ms) {
-        if self.queries.is_cluster_unreachable() {
-            self.queries.not_before = now;
-            self.queries.metadata_at = self.queries.metadata_at.map(|at| at.min(now));
+        if self.queries.is_cluster_unreachable() || self.queries.tries.denial.is_current() {
+            self.queries.try_now(now);
         }
     }
 
+    /// Ends the waits after a refused login or certificate, because the cause may be gone.
+    pub fn retry_denied(&mut self, now: Ms) {
+        self.dirty = true;
+        if self.queries.tries.denial.is_current() {
+            self.queries.try_now(now);
+        }
+        self.links.values_mut().for_each(Link::retry_denied);
+    }
+
     fn control_failed(&mut self, query: Option<&Control>, error: ConnectError, now: Ms) {
-        self.queries.tries.failed(error.is_early());
+        self.queries
+            .tries
+            .failed(error.is_early(), error.is_denied, now);
         let wait = self.waits.wait_after(self.queries.tries, error.is_early());
         self.queries.not_before = now + wait;
         let up = self.links.iter().filter(|(_, link)| link.is_up());

@@ -107,6 +107,15 @@ impl Link {
         }
     }
 
+    /// Retries the link at once if its login or a certificate was refused.
+    pub fn retry_denied(&mut self) {
+        if let LinkState::Down { not_before } = &mut self.state
+            && self.tries.denial.is_current()
+        {
+            *not_before = 0;
+        }
+    }
+
     /// Applies the `throttle_time_ms` of a response, during which the broker reads no requests.
     pub fn throttle(&mut self, throttle_ms: Ms, now: Ms) {
         if throttle_ms == 0 {

@@ -43,6 +43,7 @@ fn settings() -> Settings {
         drain_jitter_ms: 0,
         retry_ms_min: 100,
         retry_ms_max: 1_000,
+        denied_ms_max: uplink::DENIED_MS_MAX,
         park_after_ms: 60_000,
         create_topics: true,
         on_rejected: OnRejected::DeadLetter,

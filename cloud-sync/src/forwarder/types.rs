@@ -45,6 +45,7 @@ pub(crate) struct Settings {
     pub drain_jitter_ms: Ms,
     pub retry_ms_min: Ms,
     pub retry_ms_max: Ms,
+    pub denied_ms_max: Ms,
     pub park_after_ms: Ms,
     pub create_topics: bool,
     pub on_rejected: OnRejected,

@@ -77,7 +77,7 @@ impl From<CallError> for SeatError {
     fn from(error: CallError) -> Self {
         let (api, code) = match error {
             CallError::Connect(error) => return error.into(),
-            CallError::NotCreated(why) => return Self::refused(why, CREATE_TOPIC_HINT),
+            CallError::NotCreated(why, _) => return Self::refused(why, CREATE_TOPIC_HINT),
             CallError::Refused(api, code) => (api, code),
         };
         match code {

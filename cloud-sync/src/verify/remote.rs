@@ -186,7 +186,7 @@ impl<'a> Remote<'a> {
     fn problem(&self, topic: &str, error: &CallError) -> Problem {
         match error {
             CallError::Connect(error) => self.unreachable(error),
-            CallError::NotCreated(why) => Problem::new(why, self.check_command()),
+            CallError::NotCreated(why, _) => Problem::new(why, self.check_command()),
             CallError::Refused(_, ErrorCode::TOPIC_AUTHORIZATION_FAILED) => self.lacks_read(topic),
             CallError::Refused(_, ErrorCode::OFFSET_OUT_OF_RANGE) => Problem::new(
                 "central removed records while they were being read",

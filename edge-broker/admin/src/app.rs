@@ -218,6 +218,7 @@ impl App {
         let uplinks = self.uplinks.clone();
         let problems = background::unblock(move || {
             uplinks.read_credentials();
+            uplinks.retry_with_new_files();
             uplinks.check_files()
         });
         let problems = problems.await;

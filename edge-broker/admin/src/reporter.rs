@@ -1,6 +1,7 @@
 //! Sends the gateway's status records through one uplink, periodically and whenever the alarms
 //! change.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Instant;
 
@@ -35,6 +36,12 @@ pub trait Outlet: Send {
         false
     }
 
+    /// The least wait before the next try, if the last one lacked a login, a right or a
+    /// certificate.
+    fn denied_wait_ms(&self) -> Option<u64> {
+        None
+    }
+
     /// Sends the record of the gateway with this name.
     fn write<'a>(&'a mut self, name: &'a str, json: Vec<u8>) -> BoxFuture<'a, Written>;
 }
@@ -54,19 +61,32 @@ pub struct Reporter {
     records: Sender<StatusRecord>,
     /// Why central refused the last record.
     refusal: Arc<Mutex<Option<String>>>,
+    wants_retry: Arc<AtomicBool>,
     _task: Task<()>,
 }
 
 impl Reporter {
     pub fn start(outlet: Box<dyn Outlet>, interval_s: u64) -> Reporter {
         let ((records, newest), refusal) = (bounded(1), Arc::<Mutex<_>>::default());
+        let wants_retry = Arc::<AtomicBool>::default();
         Reporter {
             interval_s,
             is_site_wide: outlet.is_site_wide(),
             records,
-            _task: background::spawn(send_when_due(outlet, newest, refusal.clone())),
+            _task: background::spawn(send_when_due(
+                outlet,
+                newest,
+                refusal.clone(),
+                wants_retry.clone(),
+            )),
             refusal,
+            wants_retry,
         }
+    }
+
+    /// Sends the next record at once if the last one lacked a login, a right or a certificate.
+    pub fn retry_denied(&self) {
+        self.wants_retry.store(true, Ordering::Relaxed);
     }
 
     /// Handles the gateway's latest report. Called about once a second.
@@ -85,11 +105,15 @@ async fn send_when_due(
     mut outlet: Box<dyn Outlet>,
     records: Receiver<StatusRecord>,
     refusal: Arc<Mutex<Option<String>>>,
+    wants_retry: Arc<AtomicBool>,
 ) {
     let started = Instant::now();
     let mut schedule = Schedule::new(fastrand::u64(..));
     let now_ms = || started.elapsed().as_millis() as u64;
     while let Ok(record) = records.recv().await {
+        if wants_retry.swap(false, Ordering::Relaxed) && outlet.denied_wait_ms().is_some() {
+            schedule.due_ms = 0;
+        }
         if !outlet.is_due() && !schedule.is_due(now_ms(), &record) {
             continue;
         }
@@ -104,6 +128,9 @@ async fn send_when_due(
             Written::Sent | Written::Unreachable => None,
         };
         schedule.handle_outcome(now_ms(), record, matches!(written, Written::Sent));
+        if let Some(wait_ms) = outlet.denied_wait_ms() {
+            schedule.due_ms = schedule.due_ms.max(now_ms() + wait_ms);
+        }
     }
 }
 

@@ -5,6 +5,7 @@ mod http;
 mod kafka;
 mod kind;
 mod mqtt;
+mod remedies;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -22,6 +23,7 @@ use uplink::{Credential, FileProblem, Label};
 
 pub use self::kind::CheckedSite;
 use self::kind::{Client, Context, Kind};
+use self::remedies::{Remedies, clock_offsets_ms};
 use crate::reporter::Reporter;
 use crate::status::backlog::BacklogAge;
 
@@ -201,6 +203,7 @@ pub struct Uplink {
     pub(crate) commands: Option<Commands>,
     pub(crate) reporter: Option<Reporter>,
     pub(crate) backlog_age: Mutex<BacklogAge>,
+    remedies: Mutex<Remedies>,
 }
 
 impl Uplink {
@@ -236,7 +239,15 @@ impl Uplink {
             commands: started.commands,
             reporter: started.reporter,
             backlog_age: Mutex::default(),
+            remedies: Mutex::default(),
         }
+    }
+
+    /// Ends every wait after a refused login, right or certificate.
+    pub(crate) fn retry_denied(&self) {
+        self.client.retry_denied();
+        self.commands.iter().for_each(Commands::retry);
+        self.reporter.iter().for_each(Reporter::retry_denied);
     }
 
     pub(crate) fn resender(&self) -> Box<dyn uplink::resend::Resender> {
@@ -315,6 +326,12 @@ impl Uplinks {
         if report.clock.synced == Some(true) {
             door::date::forget_central();
         }
+        let offsets_ms = clock_offsets_ms();
+        for uplink in self.all() {
+            if door::lock(&uplink.remedies).handle_clock(offsets_ms) {
+                uplink.retry_denied();
+            }
+        }
         for reporter in self.all().iter().flat_map(|one| &one.reporter) {
             reporter.handle_report(report);
         }
@@ -356,6 +373,16 @@ impl Uplinks {
     pub(crate) fn read_credentials(&self) {
         for uplink in self.all() {
             uplink.credentials.set(uplink.config.kind().credentials());
+        }
+    }
+
+    /// Ends the waits of the denied uplinks whose secrets or certificates have changed. Blocks.
+    pub(crate) fn retry_with_new_files(&self) {
+        for uplink in self.all() {
+            let stamps = door::pki::stamps(&uplink.config.kind().files());
+            if door::lock(&uplink.remedies).handle_stamps(stamps) {
+                uplink.retry_denied();
+            }
         }
     }
 

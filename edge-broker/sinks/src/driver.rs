@@ -140,6 +140,12 @@ impl Sink {
         is_forwarded
     }
 
+    /// Tries again at once if a login, a right or a certificate was refused.
+    pub fn retry_denied(&self) {
+        self.schedule().retry_denied();
+        self.wake();
+    }
+
     /// Retries the records before `end`, and turns those that the server refuses again into dead
     /// letters.
     pub fn skip(&self, topic: &str, partition: u32, end: i64) {

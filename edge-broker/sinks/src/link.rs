@@ -88,6 +88,15 @@ impl LinkSettings {
         own.into_iter().chain(trusted).collect()
     }
 
+    /// The paths of the certificates and secrets, and `secret_file` of the uplink itself.
+    pub fn files<'a>(&'a self, secret_file: &'a str) -> Vec<&'a str> {
+        [
+            &self.tls.files()[..],
+            &[&self.proxy_password_file, secret_file],
+        ]
+        .concat()
+    }
+
     pub(crate) fn month_bytes_max(&self) -> Option<u64> {
         Some((self.link_gb_per_month_max * 1e9) as u64).filter(|bytes| *bytes > 0)
     }

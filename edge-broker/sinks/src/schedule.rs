@@ -12,8 +12,8 @@ use alarm_codes::AlarmCode;
 use edge_site::{Marks, Priority, StorageStatus, Topic, TopicId, TopicPartition};
 use uplink::http::Unanswered;
 use uplink::{
-    Alarm, Backoff, CentralStatus, Failure, Label, Ms, Problem, Report, Stage, TopicState,
-    TopicStatus, Tries, records_between,
+    Alarm, Backoff, CentralStatus, ConnectError, DENIED_MS_MAX, Denial, Failure, Label, Ms,
+    Problem, Report, Stage, TopicState, TopicStatus, Tries, records_between,
 };
 
 const RETRY_MS_MIN: Ms = 250;
@@ -95,6 +95,16 @@ pub(crate) struct Fault {
     pub retry_after_ms: Ms,
     /// Whether the server responded, in which case a probe would only use up its rate limit.
     pub is_response: bool,
+    pub denied: Option<Denied>,
+}
+
+/// What was explicitly refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Denied {
+    /// The login or a certificate, which all partitions need.
+    Login,
+    /// A right, which other partitions may have or may not need.
+    Right,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,6 +169,7 @@ struct Hold {
     count: u32,
     /// The cause, or `None` if the partition is waiting for a time service.
     problem: Option<Problem>,
+    denial: Denial,
 }
 
 /// The state of one uplink.
@@ -213,19 +224,29 @@ impl Fault {
             may_arrive: false,
             retry_after_ms: 0,
             is_response: false,
+            denied: None,
         }
     }
 
-    pub fn unanswered(unanswered: &Unanswered, label: &Label) -> Fault {
-        let kind = match unanswered.error.is_early() {
-            _ if unanswered.has_begun => FaultKind::Cut,
+    /// The fault of a connection that could not be opened.
+    pub fn unconnected(error: &ConnectError, label: &Label) -> Fault {
+        let kind = match error.is_early() {
             true => FaultKind::Early,
             false => FaultKind::Other,
         };
         Fault {
-            may_arrive: unanswered.may_arrive,
-            ..Fault::new(kind, unanswered.error.problem(label))
+            denied: error.is_denied.then_some(Denied::Login),
+            ..Fault::new(kind, error.problem(label))
         }
+    }
+
+    pub fn unanswered(unanswered: &Unanswered, label: &Label) -> Fault {
+        let mut fault = Fault::unconnected(&unanswered.error, label);
+        if unanswered.has_begun {
+            fault.kind = FaultKind::Cut;
+        }
+        fault.may_arrive = unanswered.may_arrive;
+        fault
     }
 
     /// The cause and the remedy on one line.
@@ -350,6 +371,17 @@ impl Schedule {
             self.not_before = 0;
         }
         is_found
+    }
+
+    /// Cancels the backoffs after a refused login, right or certificate.
+    pub fn retry_denied(&mut self) {
+        let holds = self.partitions.values_mut().flat_map(|it| &mut it.hold);
+        for hold in holds.filter(|it| it.denial.is_current()) {
+            (hold.until, self.not_before) = (0, 0);
+        }
+        if self.tries.denial.is_current() {
+            self.not_before = 0;
+        }
     }
 
     /// Gives each record of a partition before `end` one more try, after which it becomes a dead
@@ -504,7 +536,8 @@ impl Schedule {
     /// had records.
     pub fn handle_fault(&mut self, fault: &Fault, batch_bytes: Option<usize>, now: Ms) {
         let is_early = fault.kind == FaultKind::Early;
-        self.tries.failed(is_early);
+        let is_denied = fault.denied == Some(Denied::Login);
+        self.tries.failed(is_early, is_denied, now);
         let wait_ms = self.backoff.wait_after(self.tries, is_early);
         self.not_before = now + wait_ms.max(fault.retry_after_ms);
         (self.is_probed, self.successes) = (self.is_probed && fault.is_response, 0);
@@ -575,6 +608,16 @@ impl Schedule {
         self.last = Some(tp);
     }
 
+    /// Like `hold`, but the wait grows further while the partition lacks a right.
+    pub fn hold_after(&mut self, tp: TopicPartition, fault: Fault, ms_max: Ms, now: Ms) {
+        let is_denied = fault.denied == Some(Denied::Right);
+        self.hold(tp, fault.problem, ms_max, now);
+        if let Some(hold) = self.partitions.get_mut(&tp).and_then(|it| it.hold.as_mut()) {
+            hold.denial.handle_failure(is_denied, now);
+            hold.until = hold.until.max(now + hold.denial.wait_ms(DENIED_MS_MAX));
+        }
+    }
+
     fn set_hold(
         &mut self,
         tp: TopicPartition,
@@ -585,11 +628,13 @@ impl Schedule {
         if let Some(partition) = self.partitions.get_mut(&tp) {
             let count = partition.hold.as_ref().map_or(0, |it| it.count) + 1;
             let since = partition.hold.as_ref().map_or(now, |it| it.since);
+            let denial = partition.hold.as_ref().map(|it| it.denial);
             partition.hold = Some(Hold {
                 since,
                 until: now + wait_ms(count).min(Backoff::for_age(now - since)),
                 count,
                 problem,
+                denial: denial.unwrap_or_default(),
             });
         }
     }

@@ -1,11 +1,11 @@
-//! Applies profiles, which change an uplink's defaults to suit a hosted Kafka service. This module
-//! does no I/O.
+//! Applies the defaults of an uplink that depend on its other keys, such as those of a profile for
+//! a hosted Kafka service. This module does no I/O.
 
 use toml::{Table, Value};
 
 use super::schema::UPLINK;
 
-/// Applies each Kafka uplink's profile to the keys that are not set explicitly.
+/// Applies each uplink's dependent defaults to the keys that are not set explicitly.
 pub fn overlay(values: &mut Table, is_given: &dyn Fn(&str) -> bool) {
     if let Some(Value::Table(central)) = values.get_mut("central") {
         overlay_one(central, &|key| is_given(&format!("central.{key}")));
@@ -21,6 +21,11 @@ pub fn overlay(values: &mut Table, is_given: &dyn Fn(&str) -> bool) {
 }
 
 fn overlay_one(uplink: &mut Table, is_given: &dyn Fn(&str) -> bool) {
+    let number = |key| uplink.get(key).and_then(Value::as_integer);
+    let shorter_ms = number("retry_ms_max").min(number("refused_retry_ms_max"));
+    if let Some(ms) = shorter_ms.filter(|_| is_given("retry_ms_max")) {
+        set(uplink, "refused_retry_ms_max", ms.into(), is_given);
+    }
     if uplink.get("profile").and_then(Value::as_str) != Some("azure-event-hubs") {
         return;
     }

@@ -63,6 +63,8 @@ pub struct ConnectError {
     /// Whether the address came from the cluster's `advertised.listeners`, so that it may not
     /// appear in the configuration.
     pub advertised: bool,
+    /// Whether a login or a certificate was explicitly refused. See [`crate::Denial`].
+    pub is_denied: bool,
 }
 
 impl Stage {
@@ -188,6 +190,7 @@ impl ConnectError {
             address: address.to_owned(),
             reason: reason.to_string(),
             advertised: false,
+            is_denied: false,
         }
     }
 
@@ -196,6 +199,12 @@ impl ConnectError {
     pub fn because(self, cause: Cause) -> Self {
         let cause = Some(cause);
         Self { cause, ..self }
+    }
+
+    /// Sets whether this error is an explicit refusal of the login.
+    #[must_use]
+    pub fn denied_if(self, is_denied: bool) -> Self {
+        Self { is_denied, ..self }
     }
 
     /// Marks this error as concerning an address that the cluster advertised.
@@ -261,6 +270,7 @@ impl ConnectError {
         };
         Self {
             cause: tls_error(error).and_then(Fault::of).map(Cause::Tls),
+            is_denied: tls_error(error).is_some_and(is_about_certificate),
             ..Self::new(stage, address, plain_message(error))
         }
     }
@@ -295,6 +305,16 @@ impl fmt::Display for ConnectError {
 }
 
 impl std::error::Error for ConnectError {}
+
+/// Whether one side has refused the certificate of the other, or has missed one.
+fn is_about_certificate(error: &rustls::Error) -> bool {
+    matches!(error, rustls::Error::InvalidCertificate(_))
+        || *error == rustls::Error::AlertReceived(rustls::AlertDescription::AccessDenied)
+        || matches!(
+            Fault::of(error),
+            Some(Fault::RefusesOurs | Fault::MissesOurs)
+        )
+}
 
 /// Escapes and truncates a message from another program, so that it fits on one line of an alarm.
 pub fn quote(text: &str) -> String {

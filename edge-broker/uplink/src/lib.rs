@@ -10,7 +10,7 @@
 //! | asking an HTTP server, and signing for AWS | [`http`], [`aws`] |
 //! | getting a bearer token | [`token`] |
 //! | knowing when a certificate or token ends | [`Credential`] |
-//! | waiting, and trying again | [`timeout`], [`pace`], [`Backoff`] |
+//! | waiting, and trying again | [`timeout`], [`pace`], [`Backoff`], [`Denial`] |
 //! | comparing clocks with the server | [`clock`] |
 //! | counting bytes | [`Meter`] |
 //! | keeping records that are refused, and sending again | [`dead_letter`], [`resend`] |
@@ -24,6 +24,7 @@ pub mod check;
 pub mod clock;
 mod credential;
 pub mod dead_letter;
+mod denial;
 mod dialer;
 mod error;
 mod files;
@@ -46,6 +47,7 @@ pub mod url;
 
 pub use crate::{
     credential::{CERTIFICATE_NOTICE_MS, Credential},
+    denial::{DENIED_MS_MAX, Denial},
     dialer::{Dialed, Dialer, Proxy, Stream, TlsOptions},
     error::{Cause, ConnectError, Stage, plain_message, quote},
     files::{FileProblem, check_secret_file, check_tls_files},

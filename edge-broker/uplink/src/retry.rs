@@ -5,13 +5,13 @@
 //! s. An outage then costs about 30 bytes a second for each configured address.
 //!
 //! An attempt that fails *late* costs kilobytes for TLS and login, and usually needs a manual fix,
-//! so its backoff may be longer.
+//! so its backoff may be longer. An explicit refusal lengthens it further, see [`Denial`].
 //!
 //! The two kinds are counted separately, so that an hour of refused connections does not lengthen
 //! the wait after the first late failure, and a lost packet does not speed up retries with a wrong
 //! password.
 
-use crate::Ms;
+use crate::{DENIED_MS_MAX, Denial, Ms};
 
 /// `retry_ms_max` is divided by this to give the longest wait after an early failure, which is 5 s
 /// for the default of 30 s.
@@ -22,11 +22,14 @@ const EARLY_DIVISOR: Ms = 6;
 pub struct Tries {
     early: u32,
     late: u32,
+    /// How long they have been explicit refusals of a login or a certificate.
+    pub denial: Denial,
 }
 
 impl Tries {
     /// Records a failed attempt.
-    pub fn failed(&mut self, early: bool) {
+    pub fn failed(&mut self, early: bool, is_denied: bool, now: Ms) {
+        self.denial.handle_failure(is_denied, now);
         let count = if early {
             &mut self.early
         } else {
@@ -51,6 +54,7 @@ impl Tries {
 pub struct Backoff {
     ms_min: Ms,
     ms_max: Ms,
+    denied_ms_max: Ms,
     random: u64,
 }
 
@@ -60,7 +64,17 @@ impl Backoff {
         Self {
             ms_min,
             ms_max,
+            denied_ms_max: DENIED_MS_MAX,
             random: seed | 1,
+        }
+    }
+
+    /// Sets the longest wait that a [`Denial`] causes.
+    #[must_use]
+    pub fn denied_up_to(self, denied_ms_max: Ms) -> Self {
+        Self {
+            denied_ms_max,
+            ..self
         }
     }
 
@@ -95,11 +109,12 @@ impl Backoff {
     /// Returns the delay after a failed attempt. `early` means that no TCP connection was
     /// established.
     pub fn wait_after(&mut self, tries: Tries, early: bool) -> Ms {
-        if early {
+        let wait = if early {
             self.wait_within(tries.early, (self.ms_max / EARLY_DIVISOR).max(self.ms_min))
         } else {
             self.wait(tries.late)
-        }
+        };
+        wait.max(tries.denial.wait_ms(self.denied_ms_max))
     }
 
     /// A random number, by xorshift64.
@@ -120,12 +135,12 @@ mod tests {
         let mut backoff = Backoff::new(250, 30_000, 1);
         let mut tries = Tries::default();
         for _ in 0..100 {
-            tries.failed(true);
+            tries.failed(true, false, 0);
             assert!(backoff.wait_after(tries, true) <= 5_000);
         }
-        tries.failed(false);
+        tries.failed(false, false, 0);
         assert!(backoff.wait_after(tries, false) <= 250);
-        (0..20).for_each(|_| tries.failed(false));
+        (0..20).for_each(|_| tries.failed(false, false, 0));
         let waits: Vec<Ms> = (0..50).map(|_| backoff.wait_after(tries, false)).collect();
         assert!(waits.iter().all(|ms| (15_000..=30_000).contains(ms)));
     }

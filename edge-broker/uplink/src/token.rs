@@ -56,6 +56,20 @@ struct CachedToken {
     expires_at: Instant,
 }
 
+/// Why a source gave no token.
+struct NoToken {
+    why: String,
+    /// Whether the token server refused the client, or a certificate was not accepted.
+    is_denied: bool,
+}
+
+impl From<String> for NoToken {
+    fn from(why: String) -> Self {
+        let is_denied = false;
+        Self { why, is_denied }
+    }
+}
+
 impl Tokens {
     /// Creates an empty cache. The first token is fetched on demand.
     pub fn new(source: TokenSource) -> Self {
@@ -83,7 +97,7 @@ impl Tokens {
                 });
                 Ok(text)
             }
-            Err(why) => {
+            Err(NoToken { why, is_denied }) => {
                 let valid = cached.as_ref().filter(|it| Instant::now() < it.expires_at);
                 let cause = match self.source {
                     TokenSource::Server(_) => Cause::TokenServer,
@@ -93,7 +107,7 @@ impl Tokens {
                 let error = ConnectError::new(Stage::Sasl, address, format!("no token {why}"));
                 valid
                     .map(|cached| cached.text.clone())
-                    .ok_or(error.because(cause))
+                    .ok_or(error.because(cause).denied_if(is_denied))
             }
         }
     }
@@ -107,8 +121,8 @@ impl Tokens {
     }
 
     /// Fetches a new token. The error names the source and the reason.
-    async fn fetch(&self, dialer: &Dialer) -> Result<Token, String> {
-        let from = |key| move |why| format!("from {}: {why}", dialer.label().key(key));
+    async fn fetch(&self, dialer: &Dialer) -> Result<Token, NoToken> {
+        let from = |key| move |why| format!("from {}: {why}", dialer.label().key(key)).into();
         match &self.source {
             TokenSource::Server(server) => Box::pin(server.fetch(dialer)).await,
             TokenSource::Msk(signer) => {
@@ -126,7 +140,7 @@ impl Tokens {
             TokenSource::Command(argv) => {
                 let output = command::output(argv, command::TIMEOUT).await;
                 let token = output.and_then(|output| Token::parse(&output, wall_ms()));
-                token.map_err(|why| format!("from the command: {why}"))
+                token.map_err(|why| format!("from the command: {why}").into())
             }
         }
     }

@@ -80,7 +80,7 @@ fn explain(error: &UpgradeError, address: &str, key: &str) -> ConnectError {
         UpgradeError::Status(status) => {
             let why = format!("the server answers with HTTP status {status}");
             match status {
-                401 | 403 => failed(Stage::Sasl, why),
+                401 | 403 => failed(Stage::Sasl, why).denied_if(true),
                 429 | 500.. => failed(Stage::Refused, why),
                 _ => {
                     let remedy = format!("check the path in {key}, which is /ws at RabbitMQ");

@@ -165,6 +165,11 @@ impl Shared {
         is_known.unwrap_or(false)
     }
 
+    pub(in crate::upstream) fn retry_denied(&self) {
+        self.with_session(Session::retry_denied);
+        drop(self.events.0.try_send(Event::Wake));
+    }
+
     pub(in crate::upstream) fn skip(&self, topic: &str, partition: u32, end: i64) {
         self.with_session(|session, _| session.handle_skip(topic, partition, end));
         self.retry(topic);

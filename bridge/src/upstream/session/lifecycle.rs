@@ -329,7 +329,8 @@ impl Session {
                 } else {
                     Stage::Refused
                 };
-                self.error(stage, &format!("{description}, in answer to {awaited}"))
+                let error = self.error(stage, &format!("{description}, in answer to {awaited}"));
+                error.denied_if(connection.disconnected_by == Some(Reason::NOT_AUTHORIZED))
             }
             _ => self.error(
                 Stage::Request,

@@ -77,7 +77,8 @@ impl Reconnect {
             dialects: settings.dialects(),
             last_accepted: vec![None; settings.addresses.len()],
             next_at: (!settings.addresses.is_empty()).then_some(now),
-            backoff: Backoff::new(ms_min, ms_max, seed),
+            backoff: Backoff::new(ms_min, ms_max, seed)
+                .denied_up_to(settings.config.refused_retry_ms_max),
             since: now,
             short_lived_ms: (2 * ms_max).max(5000),
             retry_ms_min: ms_min,
@@ -147,10 +148,18 @@ impl Reconnect {
         errors.sort_by_key(ConnectError::is_early);
         self.report(&errors, label, now);
         let is_early = errors[0].is_early();
-        self.tries.failed(is_early);
+        let is_denied = errors.iter().all(|error| error.is_denied);
+        self.tries.failed(is_early, is_denied, now);
         self.next_at = Some(now + self.backoff.wait_after(self.tries, is_early));
         self.closes = 0;
         true
+    }
+
+    /// Connects at once if the login or a certificate was refused.
+    pub(super) fn retry_denied(&mut self, now: Ms) {
+        if self.tries.denial.is_current() {
+            self.next_at = self.next_at.map(|_| now);
+        }
     }
 
     /// Shows errors in the status until a connection works.

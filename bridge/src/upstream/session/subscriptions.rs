@@ -13,7 +13,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use uplink::Ms;
+use uplink::{Denial, Ms};
 
 use super::checkpoint::Checkpoint;
 use super::connection::Connection;
@@ -25,7 +25,7 @@ use crate::upstream::settings::Dialect;
 
 /// The most filters that AWS IoT Core accepts in one packet.
 const FILTERS_PER_PACKET: usize = 8;
-/// A subscription that was refused is tried again after this time.
+/// A subscription that was refused is tried again after this time, or later if it lacks a right.
 const RETRY_MS: Ms = 60_000;
 
 #[derive(Default)]
@@ -38,6 +38,8 @@ pub(super) struct Subscriptions {
     /// The broker's refusals, by the position of the subscription in `all`.
     pub(super) refused: BTreeMap<usize, Reason>,
     pub(super) retry_at: Option<Ms>,
+    denial: Denial,
+    denied_ms_max: Ms,
     /// Whether subscriptions that match outgoing topics are skipped. Plain MQTT 3.1.1 lacks No
     /// Local, so the broker would echo the uplink's own messages back to it.
     pub(super) skips_echoing: bool,
@@ -57,9 +59,14 @@ enum Request {
 }
 
 impl Subscriptions {
-    pub(super) fn new(all: Vec<Subscription>, checkpoint: &Checkpoint) -> Subscriptions {
+    pub(super) fn new(
+        all: Vec<Subscription>,
+        checkpoint: &Checkpoint,
+        denied_ms_max: Ms,
+    ) -> Subscriptions {
         Subscriptions {
             all,
+            denied_ms_max,
             known: checkpoint.filters.clone(),
             is_unconfirmed: checkpoint.is_unconfirmed,
             ..Subscriptions::default()
@@ -218,12 +225,25 @@ impl Subscriptions {
                     self.refused.remove(&at);
                     if code.is_error() {
                         self.refused.insert(at, code);
-                        self.retry_at = Some(now + RETRY_MS);
                     }
                 }
+                self.schedule_retry(now);
             }
             None => return,
         }
         self.is_unconfirmed &= self.is_deferred || !self.is_settled();
+    }
+
+    fn schedule_retry(&mut self, now: Ms) {
+        if self.refused.is_empty() {
+            self.denial = Denial::default();
+            return;
+        }
+        let is_denied = self
+            .refused
+            .values()
+            .all(|it| *it == Reason::NOT_AUTHORIZED);
+        self.denial.handle_failure(is_denied, now);
+        self.retry_at = Some(now + RETRY_MS.max(self.denial.wait_ms(self.denied_ms_max)));
     }
 }

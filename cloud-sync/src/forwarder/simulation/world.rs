@@ -140,6 +140,7 @@ pub(super) fn settings(chance: &mut Chance) -> Settings {
         drain_jitter_ms: chance.below(2000),
         retry_ms_min: 50 + chance.below(200),
         retry_ms_max: 5_000,
+        denied_ms_max: uplink::DENIED_MS_MAX,
         park_after_ms: 10_000,
         create_topics: true,
         on_rejected: if chance.one_in(4) {

@@ -34,6 +34,7 @@ pub async fn retry(app: &App, Named { topic }: Named) -> Result<Retried, Refused
         let state = state.map(|one| one.state);
         was_parked |= matches!(state, Some(TopicState::Parked | TopicState::HeldUp));
         is_forwarded |= uplink.client.retry(&topic).await;
+        uplink.retry_denied();
     }
     if is_forwarded {
         return Ok(Retried { topic, was_parked });
@@ -74,6 +75,7 @@ async fn backlog(app: &App, name: &str) -> Result<(Arc<Uplink>, Ends), Refused> 
 /// Makes an uplink send its waiting records now, and streams the remaining count until it is zero.
 pub async fn flush(app: &Arc<App>, ByName { name }: ByName) -> Result<Boxed<Flushed>, Refused> {
     let (uplink, ends) = backlog(app, &name).await?;
+    uplink.retry_denied();
     uplink.client.flush().await.map_err(Refused::unavailable)?;
     Ok(follow(app.clone(), name, ends))
 }

@@ -20,6 +20,7 @@ impl Part for Uplinks {
         Box::pin(async move {
             for uplink in self.all() {
                 uplink.client.resume().await;
+                uplink.retry_denied();
             }
             background::unblock(move || self.read_credentials()).await;
         })

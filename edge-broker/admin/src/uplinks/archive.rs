@@ -30,6 +30,10 @@ impl Kind for ArchiveConfig {
         self.interval_ms()
     }
 
+    fn files(&self) -> Vec<&str> {
+        self.link.files(&self.archive.aws_credentials_file)
+    }
+
     fn credentials(&self) -> Vec<Credential> {
         ArchiveConfig::credentials(self)
     }
@@ -57,6 +61,10 @@ impl Kind for ArchiveConfig {
 impl Client for Arc<Archive> {
     fn report(&self) -> Report {
         Archive::report(self)
+    }
+
+    fn retry_denied(&self) {
+        self.sink.retry_denied();
     }
 
     fn retry<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool> {

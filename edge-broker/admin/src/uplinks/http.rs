@@ -26,6 +26,10 @@ impl Kind for HttpConfig {
         HttpConfig::linger_ms(self)
     }
 
+    fn files(&self) -> Vec<&str> {
+        self.link.files(&self.http.headers_file)
+    }
+
     fn credentials(&self) -> Vec<Credential> {
         self.link.credentials()
     }
@@ -52,6 +56,10 @@ impl Kind for HttpConfig {
 impl Client for Arc<Http> {
     fn report(&self) -> Report {
         Http::report(self)
+    }
+
+    fn retry_denied(&self) {
+        self.sink.retry_denied();
     }
 
     fn retry<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool> {

@@ -8,7 +8,7 @@ use door::background::BoxFuture;
 use edge_site::{Record, Site};
 use uplink::check::{Check, Step};
 use uplink::clock::{ServerClock, await_corrections, offset_ms};
-use uplink::{Credential, FileProblem, Label, Problem, Protocol, Report, token};
+use uplink::{Credential, Denial, FileProblem, Label, Problem, Protocol, Report, token};
 
 use super::kind::{CheckedSite, Client, Context, Kind, Started};
 use crate::reporter::{Outlet, Reporter, Written};
@@ -49,6 +49,19 @@ impl Kind for CentralConfig {
         !self.sasl.aws_credentials_file.is_empty()
     }
 
+    fn files(&self) -> Vec<&str> {
+        let sasl = &self.sasl;
+        let secrets: [&str; 6] = [
+            &sasl.password_file,
+            &sasl.secret_file,
+            &sasl.token_file,
+            &sasl.token_ca_file,
+            &sasl.aws_credentials_file,
+            &self.proxy_password_file,
+        ];
+        [&self.tls.files()[..], &secrets].concat()
+    }
+
     fn credentials(&self) -> Vec<Credential> {
         let all = vec![
             Credential::of_chain("tls.cert_file", &self.tls.cert_file),
@@ -85,6 +98,8 @@ impl Kind for CentralConfig {
                 clock,
                 site: site.clone(),
                 offset_ms: offset_ms(),
+                denial: Denial::default(),
+                denied_ms_max: self.refused_retry_ms_max,
             };
             Reporter::start(Box::new(outlet), self.status_interval_s)
         };
@@ -104,6 +119,10 @@ impl Kind for CentralConfig {
 impl Client for CloudSync {
     fn report(&self) -> Report {
         CloudSync::report(self)
+    }
+
+    fn retry_denied(&self) {
+        CloudSync::retry_denied(self);
     }
 
     fn retry<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool> {
@@ -162,6 +181,8 @@ struct StatusOutlet {
     site: Site,
     /// The wall clock minus the monotonic clock, as of the last response or else of startup.
     offset_ms: i64,
+    denial: Denial,
+    denied_ms_max: u64,
 }
 
 impl Outlet for StatusOutlet {
@@ -173,11 +194,22 @@ impl Outlet for StatusOutlet {
         self.clock.is_due()
     }
 
+    fn denied_wait_ms(&self) -> Option<u64> {
+        let wait_ms = self.denial.wait_ms(self.denied_ms_max);
+        self.denial.is_current().then_some(wait_ms)
+    }
+
     /// Writes a record, and then releases the tasks that are waiting for the clock comparison.
     fn write<'a>(&'a mut self, name: &'a str, json: Vec<u8>) -> BoxFuture<'a, Written> {
         Box::pin(async move {
             self.clock.handle_request();
-            let written = match self.topic.write(name, Some(json)).await {
+            let outcome = self.topic.write(name, Some(json)).await;
+            let now = door::date::steady_ms().unsigned_abs();
+            match &outcome {
+                Ok(()) => self.denial = Denial::default(),
+                Err(failure) => self.denial.handle_failure(failure.is_denied(), now),
+            }
+            let written = match outcome {
                 Ok(()) => Written::Sent,
                 Err(failure) if failure.code.is_some() => return Written::Unreachable,
                 Err(failure) => Written::Refused(Problem::new(

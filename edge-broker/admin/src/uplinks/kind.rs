@@ -59,6 +59,9 @@ pub(crate) trait Kind: Sync {
         false
     }
 
+    /// The paths of the uplink's secrets and certificates. Those that are not set are empty.
+    fn files(&self) -> Vec<&str>;
+
     /// Reads the uplink's certificates and tokens, and returns those that have a known expiry time.
     fn credentials(&self) -> Vec<Credential>;
 
@@ -83,6 +86,9 @@ pub(crate) trait Client: Send + Sync {
 
     /// Tries a topic again at once. Returns false if this uplink does not take the topic.
     fn retry<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool>;
+
+    /// Tries again at once if a login, a right or a certificate was refused.
+    fn retry_denied(&self);
 
     /// Cancels all backoff delays that followed failures and rejections.
     fn resume(&self) -> BoxFuture<'_, ()> {

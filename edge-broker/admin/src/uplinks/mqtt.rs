@@ -30,6 +30,15 @@ impl Kind for UpstreamConfig {
         !self.sas_key_file.is_empty()
     }
 
+    fn files(&self) -> Vec<&str> {
+        let secrets: [&str; 3] = [
+            &self.password_file,
+            &self.sas_key_file,
+            &self.proxy_password_file,
+        ];
+        [&self.tls.files()[..], &secrets].concat()
+    }
+
     fn credentials(&self) -> Vec<Credential> {
         let all = vec![
             Credential::of_chain("tls.cert_file", &self.tls.cert_file),
@@ -69,6 +78,10 @@ impl Client for Upstream {
 
     fn record_progress(&self) {
         Upstream::record_progress(self);
+    }
+
+    fn retry_denied(&self) {
+        Upstream::retry_denied(self);
     }
 
     fn retry<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, bool> {

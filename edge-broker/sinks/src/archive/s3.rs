@@ -24,7 +24,7 @@ use super::config::{ArchiveConfig, CREDENTIALS_FILE, Location};
 use super::name::Name;
 use super::object::STORED_BYTES_MAX;
 use super::target::{LISTED_MAX, Listing, Presence, Target};
-use crate::schedule::{Fault, FaultKind};
+use crate::schedule::{Denied, Fault, FaultKind};
 
 /// The object key that a probe requests. The gateway writes no object with this key.
 const PROBED_KEY: &str = ".edge-archive";
@@ -269,6 +269,10 @@ impl Bucket {
         Fault {
             may_arrive: !kind.is_refusal(),
             is_response: true,
+            denied: (alarm == AlarmCode::CentralAuth).then_some(match kind {
+                FaultKind::Refused => Denied::Right,
+                _ => Denied::Login,
+            }),
             retry_after_ms: crate::link::retry_after_ms(response),
             ..Fault::new(kind, Problem::new(alarm, message, remedy))
         }

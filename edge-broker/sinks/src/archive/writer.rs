@@ -411,7 +411,7 @@ impl Writer {
         }
         if fault.kind.is_refusal() {
             let ms_max = Backoff::for_bytes(body_bytes).max(RETRY_MS_MAX);
-            schedule.hold(open.plan.tp(), fault.problem, ms_max, now);
+            schedule.hold_after(open.plan.tp(), fault, ms_max, now);
         }
         self.open.insert(open.plan.tp(), open);
     }
@@ -435,7 +435,7 @@ impl Writer {
             Err(fault) => {
                 schedule.handle_fault(&fault, None, now);
                 if fault.kind.is_refusal() {
-                    schedule.hold(span.tp, fault.problem, RETRY_MS_MAX, now);
+                    schedule.hold_after(span.tp, fault, RETRY_MS_MAX, now);
                 }
                 self.open.insert(span.tp, open);
                 return;

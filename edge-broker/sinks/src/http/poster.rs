@@ -566,7 +566,7 @@ impl Poster {
         let bytes = std::mem::take(&mut self.wasted_bytes) * self.stalls.len();
         if let [Part { span, .. }] = batch.parts[..] {
             let ms_max = Backoff::for_bytes(bytes) * Ms::from(self.has_suspect(span.tp));
-            schedule.hold(span.tp, fault.problem, ms_max.max(RETRY_MS_MAX), now);
+            schedule.hold_after(span.tp, fault, ms_max.max(RETRY_MS_MAX), now);
         }
     }
 

@@ -18,7 +18,7 @@ use super::headers::{self, HEADERS_FILE, Headers};
 use super::poster::Answer;
 use super::secrets::parts_of_path;
 use crate::link::{check_connection, retry_after_ms};
-use crate::schedule::{Fault, FaultKind};
+use crate::schedule::{Denied, Fault, FaultKind};
 
 /// The file with the headers is read again after this time, and after each failure.
 const HEADERS_AGE_MAX: Duration = Duration::from_secs(10);
@@ -71,10 +71,7 @@ impl Server {
             return self.send("POST", Body::default()).await.map(drop);
         }
         let connected = self.session.lock().await.client.connect().await;
-        connected.map_err(|error| {
-            let kind = [FaultKind::Other, FaultKind::Early][usize::from(error.is_early())];
-            Fault::new(kind, error.problem(&self.label))
-        })
+        connected.map_err(|error| Fault::unconnected(&error, &self.label))
     }
 
     /// Posts a body and classifies the response. Also returns the number of points that InfluxDB
@@ -259,6 +256,11 @@ impl Server {
             // A 502 comes from a proxy whose own connection failed, not from the server.
             is_response: response.status() != 502,
             retry_after_ms: retry_after_ms(response),
+            denied: match response.status() {
+                401 | 407 => Some(Denied::Login),
+                403 => Some(Denied::Right),
+                _ => None,
+            },
             ..Fault::new(kind, Problem::new(alarm, message, remedy))
         }
     }

@@ -6,8 +6,8 @@ use data_encoding::BASE64;
 use door::wall_ms;
 use serde_json::Value;
 
-use super::SECRET_FILE;
 use super::response::{BYTES_MAX, Token};
+use super::{NoToken, SECRET_FILE};
 use crate::http::{Client, Request, Response};
 use crate::url::{Url, percent_encode};
 use crate::{Dialer, TlsOptions, quote};
@@ -50,7 +50,7 @@ impl ClientCredentials {
         })
     }
 
-    pub(super) async fn fetch(&self, uplink: &Dialer) -> Result<Token, String> {
+    pub(super) async fn fetch(&self, uplink: &Dialer) -> Result<Token, NoToken> {
         let from = |why: String| format!("from {}: {why}", self.url.shown());
         let secret = super::read(&self.secret_file).await;
         let secret =
@@ -61,33 +61,40 @@ impl ClientCredentials {
         });
         let dialer = uplink.with_tls("sasl.token_ca_file", tls);
         let client = Client::new(dialer, self.url.clone(), TIMEOUT);
-        self.exchange(client, secret.trim()).await.map_err(from)
+        let token = self.exchange(client, secret.trim()).await;
+        token.map_err(|failed| NoToken {
+            why: from(failed.why),
+            is_denied: failed.is_denied,
+        })
     }
 
     /// Requests a token, first with the secret in a header and then with it in the body. RFC 6749
     /// requires servers to accept the header, but some do not.
-    async fn exchange(&self, mut client: Client, secret: &str) -> Result<Token, String> {
-        let mut refusals = Vec::new();
+    async fn exchange(&self, mut client: Client, secret: &str) -> Result<Token, NoToken> {
+        let (mut refusals, mut is_denied) = (Vec::new(), false);
         for is_in_body in [false, true] {
             let request = self.request(secret, is_in_body);
             let response = door::within(TIMEOUT, client.send(&request)).await;
             let timed_out = || format!("no answer within {} s", TIMEOUT.as_secs());
-            let response = response
-                .ok_or_else(timed_out)?
-                .map_err(|it| it.error.reason)?;
+            let response = response.ok_or_else(timed_out)?.map_err(|it| NoToken {
+                why: it.error.reason,
+                is_denied: it.error.is_denied,
+            })?;
             if !response.is_whole {
-                return Err(format!("the answer exceeds the limit of {BYTES_MAX} bytes"));
+                return Err(format!("the answer exceeds the limit of {BYTES_MAX} bytes").into());
             }
             if response.is_success() {
-                return Token::parse(&response.text(), wall_ms());
+                return Ok(Token::parse(&response.text(), wall_ms())?);
             }
             refusals.push(refusal(&response, secret));
-            if !matches!(response.status(), 400 | 401 | 403) {
+            is_denied = matches!(response.status(), 400 | 401 | 403);
+            if !is_denied {
                 break;
             }
         }
         refusals.dedup();
-        Err(refusals.join("; with the secret in the body: "))
+        let why = refusals.join("; with the secret in the body: ");
+        Err(NoToken { why, is_denied })
     }
 
     fn request(&self, secret: &str, is_in_body: bool) -> Request {
