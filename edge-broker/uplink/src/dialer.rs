@@ -6,7 +6,7 @@
 mod proxy;
 mod tls;
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{io::ErrorKind, net::SocketAddr, sync::Arc, time::Duration};
 
 use door::background::BoxFuture;
 use door::{background, within};
@@ -137,7 +137,8 @@ impl Dialer {
             if resolved.is_empty() {
                 return Err(failed(Stage::Dns, "the name has no address".into()));
             }
-            let (socket, peer) = connect(&resolved)
+            let (socket, peer) = self
+                .connect(&resolved)
                 .await
                 .map_err(|why| failed(Stage::Tcp, why))?;
             let (socket, traffic) = Metered::new(socket, self.meter.clone());
@@ -200,20 +201,30 @@ impl Dialer {
             }
         }
     }
-}
 
-async fn connect(addresses: &[SocketAddr]) -> Result<(TcpStream, SocketAddr), String> {
-    let mut last_error = String::new();
-    for address in addresses {
-        match with_timeout(TcpStream::connect(address)).await {
-            Ok(stream) => {
-                tune(&stream);
-                return Ok((stream, *address));
+    async fn connect(&self, addresses: &[SocketAddr]) -> Result<(TcpStream, SocketAddr), String> {
+        let mut last_error = String::new();
+        for address in addresses {
+            let connected = async {
+                let connected = TcpStream::connect(address).await;
+                if connected
+                    .as_ref()
+                    .is_err_and(|it| it.kind() == ErrorKind::ConnectionRefused)
+                {
+                    self.meter.add_refused();
+                }
+                connected
+            };
+            match with_timeout(connected).await {
+                Ok(stream) => {
+                    tune(&stream);
+                    return Ok((stream, *address));
+                }
+                Err(error) => last_error = error,
             }
-            Err(error) => last_error = error,
         }
+        Err(last_error)
     }
-    Err(last_error)
 }
 
 /// Disables Nagle's algorithm, and enables keepalive to detect a dead peer on an idle connection.

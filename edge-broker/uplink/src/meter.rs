@@ -1,17 +1,19 @@
 //! Counts the bytes on an uplink's sockets, to approximate what the network provider bills.
 //!
-//! The count includes TLS overhead, but not TCP and IP headers. The total is stored in the site's
-//! log, so it survives restarts. `kill -9` loses at most the last ten minutes of traffic on an idle
-//! link.
+//! Data and TLS are counted as they are read and written. The headers of TCP and IP are added when
+//! the count is read and when a connection ends, so that they cost nothing on the path of a
+//! message. The total is stored in the site's log, so it survives restarts. `kill -9` loses at most
+//! the last ten minutes of traffic on an idle link.
 
 mod month;
+mod segments;
 
 use std::{
     io,
     os::fd::AsRawFd,
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard,
+        Arc, Mutex, MutexGuard, Weak,
         atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll},
@@ -25,6 +27,7 @@ use smol::{
     net::TcpStream,
 };
 
+use self::segments::{CLOSE_SEGMENTS, REFUSED_BYTES, Segments};
 use crate::LinkStatus;
 
 /// Totals over all connections.
@@ -33,6 +36,7 @@ pub struct Meter {
     sent: AtomicU64,
     received: AtomicU64,
     reported: Mutex<Reported>,
+    connections: Mutex<Vec<Weak<Traffic>>>,
 }
 
 /// The byte counts that have already been reported to the site.
@@ -54,7 +58,21 @@ impl Meter {
         door::lock(&self.reported)
     }
 
+    fn add(&self, (sent, received): (u64, u64)) {
+        self.sent.fetch_add(sent, Ordering::Relaxed);
+        self.received.fetch_add(received, Ordering::Relaxed);
+    }
+
+    /// Counts a connection that a closed port has refused.
+    pub(crate) fn add_refused(&self) {
+        self.add(REFUSED_BYTES);
+    }
+
     fn totals(&self) -> (u64, u64) {
+        let connections = door::lock(&self.connections);
+        for traffic in connections.iter().filter_map(Weak::upgrade) {
+            traffic.count_headers();
+        }
         let load = |total: &AtomicU64| total.load(Ordering::Relaxed);
         (load(&self.sent), load(&self.received))
     }
@@ -98,7 +116,6 @@ impl Meter {
 #[derive(Debug)]
 pub(crate) struct Metered {
     stream: TcpStream,
-    meter: Arc<Meter>,
     traffic: Arc<Traffic>,
 }
 
@@ -106,6 +123,10 @@ pub(crate) struct Metered {
 #[derive(Debug)]
 pub struct Traffic {
     stream: TcpStream,
+    is_ipv6: bool,
+    meter: Arc<Meter>,
+    /// The segments whose headers the meter has counted.
+    counted: Mutex<Segments>,
     written: AtomicU64,
     received: AtomicU64,
     silent_until: Mutex<Instant>,
@@ -115,20 +136,42 @@ impl Metered {
     pub fn new(stream: TcpStream, meter: Arc<Meter>) -> (Self, Arc<Traffic>) {
         let traffic = Arc::new(Traffic {
             stream: stream.clone(),
+            is_ipv6: stream.local_addr().is_ok_and(|it| it.is_ipv6()),
+            meter: meter.clone(),
+            counted: Mutex::default(),
             written: AtomicU64::new(0),
             received: AtomicU64::new(0),
             silent_until: Mutex::new(Instant::now()),
         });
+        let mut connections = door::lock(&meter.connections);
+        connections.retain(|it| it.strong_count() > 0);
+        connections.push(Arc::downgrade(&traffic));
         let metered = Self {
             stream,
-            meter,
             traffic: traffic.clone(),
         };
         (metered, traffic)
     }
 }
 
+impl Drop for Traffic {
+    fn drop(&mut self) {
+        self.count_headers();
+        let bytes = CLOSE_SEGMENTS * door::lock(&self.counted).header_bytes;
+        self.meter.add((bytes, bytes));
+    }
+}
+
 impl Traffic {
+    /// Adds the headers and retransmissions since the last call to the meter.
+    fn count_headers(&self) {
+        let mut counted = door::lock(&self.counted);
+        if let Some(segments) = Segments::of(&self.stream, self.is_ipv6) {
+            self.meter.add(segments.overhead_since(&counted));
+            *counted = segments;
+        }
+    }
+
     /// The number of bytes that the peer's TCP has acknowledged, plus the number received.
     ///
     /// Bytes that are only in the socket buffer do not count, because 180 kB take 22 s to drain at
@@ -191,7 +234,10 @@ impl AsyncRead for Metered {
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        count([&self.meter.received, &self.traffic.received], &result);
+        count(
+            [&self.traffic.meter.received, &self.traffic.received],
+            &result,
+        );
         result
     }
 }
@@ -203,7 +249,7 @@ impl AsyncWrite for Metered {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        count([&self.meter.sent, &self.traffic.written], &result);
+        count([&self.traffic.meter.sent, &self.traffic.written], &result);
         result
     }
 

@@ -58,3 +58,36 @@ fn threads_that_look_and_tell_at_once_see_no_negative_use() {
         }
     });
 }
+
+#[test]
+fn the_headers_of_open_and_of_ended_connections_are_counted_once() {
+    use std::io::{Read, Write};
+
+    use smol::io::{AsyncReadExt, AsyncWriteExt};
+
+    let meter = Arc::<Meter>::default();
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let stream = smol::block_on(TcpStream::connect(listener.local_addr().unwrap())).unwrap();
+    let (mut client, _) = Metered::new(stream, meter.clone());
+    let (mut server, _) = listener.accept().unwrap();
+    let mut exchange = |times| {
+        for _ in 0..times {
+            smol::block_on(client.write_all(b"?")).unwrap();
+            server.read_exact(&mut [0]).unwrap();
+            server.write_all(b"!").unwrap();
+            smol::block_on(client.read_exact(&mut [0])).unwrap();
+        }
+    };
+    // Each byte has 40 or 52 bytes of headers, and some have an acknowledgement of their own.
+    let expect = |times: u64| {
+        let status = meter.status(NOW);
+        for bytes in [status.sent_bytes, status.received_bytes] {
+            assert!((41 * times..110 * times).contains(&bytes), "{status:?}");
+        }
+    };
+    exchange(100);
+    (0..5).for_each(|_| expect(100));
+    exchange(900);
+    drop(client);
+    expect(1000);
+}
