@@ -118,6 +118,10 @@ settings::settings! {
         profile: Profile = Profile::None, Choice(Profile::NAMES),
             "With \"azure-event-hubs\", other keys get defaults that suit that service. Leave it \
              empty for any other cluster.";
+        tcp_keep_alive_s: u64 = uplink::TCP_KEEP_ALIVE_S, Int(1, 7200),
+            "After this time without traffic, TCP sends a probe of about 100 bytes with its \
+             answer. Set it below the time after which your router or mobile network forgets an \
+             idle connection.";
         proxy: String = String::new(), Text,
             "The proxy to connect through, such as \"http://proxy.example.com:3128\" or \
              \"socks5://…\". To log in, put USER@ before the host. If it is empty, no proxy is \

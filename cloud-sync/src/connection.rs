@@ -122,7 +122,11 @@ impl Dialer {
         let proxy = config.proxy().unwrap_or_default();
         let transport = uplink::Dialer::new(label, config.tls.options(), meter);
         Self {
-            transport: Arc::new(transport.through(proxy)),
+            transport: Arc::new(
+                transport
+                    .through(proxy)
+                    .probing_after(config.tcp_keep_alive_s),
+            ),
             login: Arc::new(sasl::Login::new(config)),
             idle_max: (config.idle_s_max > 0).then(|| Duration::from_secs(config.idle_s_max)),
             acks_timeout: Duration::from_secs(config.acks_timeout_s),

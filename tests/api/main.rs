@@ -29,7 +29,9 @@ const ADDITIONS: &[&str] = &[
     "bridge::WhenDiskFails",
     "bridge::upstream::OutConfig::age_s_max",
     "bridge::upstream::UpstreamConfig::refused_retry_ms_max",
+    "bridge::upstream::UpstreamConfig::tcp_keep_alive_s",
     "cloud_sync::CentralConfig::refused_retry_ms_max",
+    "cloud_sync::CentralConfig::tcp_keep_alive_s",
 ];
 
 #[test]

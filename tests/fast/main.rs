@@ -43,6 +43,7 @@ mod large_messages;
 mod ledger;
 mod legal;
 mod local_names;
+mod metering;
 mod misrouted;
 mod mqtt_clients;
 mod old_data;

@@ -87,7 +87,9 @@ impl Endpoint {
             let dialer = Dialer::new(settings.label.clone(), tls, meter.clone());
             Endpoint {
                 address: address.clone(),
-                dialer: dialer.through(proxy.clone()),
+                dialer: dialer
+                    .through(proxy.clone())
+                    .probing_after(settings.config.tcp_keep_alive_s),
             }
         };
         settings.addresses.iter().map(endpoint).collect()

@@ -22,6 +22,10 @@ settings::settings! {
         link_gb_per_month_max: f64 = 0.0, Number(0.0, 1_000_000.0),
             "An alarm is raised when this uplink sends and receives more than this many gigabytes \
              in a month. Sending does not stop. 0 turns the alarm off.";
+        tcp_keep_alive_s: u64 = uplink::TCP_KEEP_ALIVE_S, Int(1, 7200),
+            "After this time without traffic, TCP sends a probe of about 100 bytes with its \
+             answer. Set it below the time after which your router or mobile network forgets an \
+             idle connection.";
         proxy: String = String::new(), Text,
             "The proxy to connect through, such as \"http://proxy.example.com:3128\" or \
              \"socks5://…\". To log in, put USER@ before the host. If it is empty, no proxy is \
@@ -112,6 +116,7 @@ impl LinkSettings {
         let proxy = Proxy::of(&self.proxy, &self.proxy_password_file).unwrap_or_default();
         let tls = url.is_https().then(|| self.tls.for_dialer());
         let dialer = Dialer::new(label.clone(), tls, meter.clone()).through(proxy);
+        let dialer = dialer.probing_after(self.tcp_keep_alive_s);
         let mut client = Client::new(dialer, url.clone(), timeout);
         client.bytes_per_s_max = self.bytes_per_s_max;
         client

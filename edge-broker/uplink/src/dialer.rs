@@ -29,6 +29,9 @@ const STAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for a proxy, which has to resolve the name and connect before it responds.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The default for the idle time after which TCP sends a keepalive probe.
+pub const TCP_KEEP_ALIVE_S: u64 = 120;
+
 /// A stream with or without TLS.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
@@ -40,6 +43,7 @@ pub struct Dialer {
     proxy: Option<Proxy>,
     tls: Option<tls::Tls>,
     meter: Arc<Meter>,
+    keep_alive_s: u64,
 }
 
 /// A new connection on which no application data has been sent.
@@ -67,6 +71,16 @@ impl Dialer {
             proxy: None,
             tls,
             meter,
+            keep_alive_s: TCP_KEEP_ALIVE_S,
+        }
+    }
+
+    /// Sets the idle time after which TCP sends a keepalive probe.
+    #[must_use]
+    pub fn probing_after(self, keep_alive_s: u64) -> Self {
+        Self {
+            keep_alive_s,
+            ..self
         }
     }
 
@@ -84,6 +98,7 @@ impl Dialer {
             proxy: self.proxy.clone(),
             tls: tls.map(|options| tls::Tls::new(self.label.clone(), ca_key, options)),
             meter: self.meter.clone(),
+            keep_alive_s: self.keep_alive_s,
         }
     }
 
@@ -217,7 +232,7 @@ impl Dialer {
             };
             match with_timeout(connected).await {
                 Ok(stream) => {
-                    tune(&stream);
+                    tune(&stream, self.keep_alive_s);
                     return Ok((stream, *address));
                 }
                 Err(error) => last_error = error,
@@ -227,15 +242,16 @@ impl Dialer {
     }
 }
 
-/// Disables Nagle's algorithm, and enables keepalive to detect a dead peer on an idle connection.
+/// Disables Nagle's algorithm, and enables keepalive. On an idle connection, that detects a dead
+/// peer and keeps the entry in a NAT router.
 ///
 /// `TCP_USER_TIMEOUT` is not set, because over a slow modem or tunnel it closes connections that
 /// are still making progress. Callers detect missing responses with [`stalled`] instead.
-fn tune(stream: &TcpStream) {
+fn tune(stream: &TcpStream, keep_alive_s: u64) {
     use rustix::net::sockopt;
     let _ = stream.set_nodelay(true);
     let _ = sockopt::set_socket_keepalive(stream, true);
-    let _ = sockopt::set_tcp_keepidle(stream, Duration::from_secs(120));
+    let _ = sockopt::set_tcp_keepidle(stream, Duration::from_secs(keep_alive_s));
     let _ = sockopt::set_tcp_keepintvl(stream, Duration::from_secs(10));
     let _ = sockopt::set_tcp_keepcnt(stream, 3);
 }

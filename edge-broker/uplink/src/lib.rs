@@ -48,7 +48,7 @@ pub mod url;
 pub use crate::{
     credential::{CERTIFICATE_NOTICE_MS, Credential},
     denial::{DENIED_MS_MAX, Denial},
-    dialer::{Dialed, Dialer, Proxy, Stream, TlsOptions},
+    dialer::{Dialed, Dialer, Proxy, Stream, TCP_KEEP_ALIVE_S, TlsOptions},
     error::{Cause, ConnectError, Stage, plain_message, quote},
     files::{FileProblem, check_secret_file, check_tls_files},
     guard::Guard,

@@ -60,7 +60,7 @@ const LOCAL_OF_UPLINKS: &str = "start backlog_age_s_max profile proxy proxy_pass
     version user password_file sas_key_file keep_alive_s session_expiry_s try_private \
     messages_per_s_max packet_bytes_max topic_levels_max topic_bytes_max state_local_only \
     aws_credentials_file aws_profile aws_region bucket_in_host interval_s object_bytes_max folder \
-    folder_bytes_max headers_file allow_plaintext timeout_s refused_retry_ms_max";
+    folder_bytes_max headers_file allow_plaintext timeout_s refused_retry_ms_max tcp_keep_alive_s";
 
 fn has(words: &str, word: &str) -> bool {
     words.split(' ').any(|it| it == word)
