@@ -242,7 +242,7 @@ impl App {
         for line in lock(&self.alarms).handle_alarms(now_ms, &report.alarms) {
             log::log!(line.level, "{}", line.text);
         }
-        self.uplinks.handle_report(&report);
+        self.uplinks.handle_report(&report, &self.current());
         if report.members.len() > 1 {
             self.send_status(&report).await;
         }

@@ -22,7 +22,7 @@ use smol::{Task, Timer};
 pub use self::server::serve;
 use self::table::Table;
 pub use self::table::{Row, State};
-pub use crate::status_record::StatusRecord;
+pub use crate::status_record::{AlarmText, StatusRecord};
 use crate::uplinks::UplinkConfig;
 
 /// The wait before a reader connects again.

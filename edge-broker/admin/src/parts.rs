@@ -63,6 +63,8 @@ pub struct Current {
     pub settings: Vec<crate::api::Setting>,
     /// The digests of the settings that the gateways of a site have to agree on.
     pub digests: Digests,
+    /// The digest of all settings, by which `fleet` compares sites.
+    pub fleet_digest: String,
     /// A text that gives `storage.wear_gb_per_day` and the reason for its value.
     pub wear_budget: String,
     /// Why the data folder would not survive a power cut. `None` if it would, or if

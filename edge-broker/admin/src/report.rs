@@ -154,6 +154,10 @@ pub struct Member {
     /// The number of MQTT clients connected to the gateway. `None` if it has not reported recently.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mqtt_clients: Option<u64>,
+    /// The devices that are connected to the device door of another gateway. Only the status record
+    /// uses it.
+    #[serde(skip)]
+    pub door_devices: u64,
     /// The codes of the gateway's alarms, excluding purely informational ones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<String>,

@@ -11,6 +11,7 @@ use smol::Task;
 use smol::channel::{Receiver, Sender, bounded};
 use uplink::{Backoff, Problem};
 
+use crate::parts::Current;
 use crate::report::Report;
 use crate::status_record::StatusRecord;
 
@@ -90,8 +91,8 @@ impl Reporter {
     }
 
     /// Handles the gateway's latest report. Called about once a second.
-    pub fn handle_report(&self, report: &Report) {
-        let record = StatusRecord::of(report, &RUN_ID, self.interval_s, self.is_site_wide);
+    pub fn handle_report(&self, report: &Report, current: &Current) {
+        let record = StatusRecord::of(report, current, &RUN_ID, self.interval_s, self.is_site_wide);
         drop(self.records.force_send(record));
     }
 

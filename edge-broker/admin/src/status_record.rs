@@ -1,15 +1,23 @@
-//! The status record that a gateway sends for `fleet`, in less than 500 bytes of JSON.
+//! The status record that a gateway sends for `fleet`, in less than 1,500 bytes of JSON.
 //!
 //! `run` is a new random id at each start, so two alternating ids reveal a cloned gateway. `alarms`
 //! has the four worst codes. If alarms flap, the first five changes are reported immediately, and
-//! later ones every two minutes.
+//! later ones every two minutes. The devices, the settings and the texts of alarms cause no record
+//! of their own.
+
+mod alarm_text;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::alarm_text::AlarmText;
+use crate::parts::Current;
 use crate::report::{Degree, Report};
 
+/// A record with texts stays below this size.
+const BYTES_MAX: usize = 1500;
+
 /// The number of alarms that are listed by code. The others are only counted.
-const ALARMS_MAX: usize = 4;
+pub(crate) const ALARMS_MAX: usize = 4;
 
 /// A status record. Later versions may add fields, and readers must treat all except `name` as
 /// optional.
@@ -57,12 +65,27 @@ pub struct StatusRecord {
     /// The bytes on all uplinks this month.
     #[serde(default)]
     pub month_bytes: u64,
+    /// The connected MQTT clients and devices of the device door. Version 0.7 does not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub devices: Option<u64>,
+    /// The digest of the settings in force. Version 0.7 does not send it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings: Option<String>,
+    /// The texts of the first `alarms`, as far as they fit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub alarm_texts: Vec<AlarmText>,
 }
 
 impl StatusRecord {
     /// Builds the record from a report. `is_site_wide` means that the leader reports for the whole
     /// site.
-    pub(crate) fn of(report: &Report, run: &str, interval_s: u64, is_site_wide: bool) -> Self {
+    pub(crate) fn of(
+        report: &Report,
+        current: &Current,
+        run: &str,
+        interval_s: u64,
+        is_site_wide: bool,
+    ) -> Self {
         let is_one_of_many = report.members.len() > 1 && !is_site_wide;
         let suffix = report
             .members
@@ -74,7 +97,7 @@ impl StatusRecord {
         let forwards = uplinks().flat_map(|it| &it.forward);
         let links = uplinks().flat_map(|it| &it.link);
         let losses = report.ledger.entries.iter().filter(|it| !it.chosen);
-        StatusRecord {
+        let mut record = StatusRecord {
             name: report.site.clone() + &suffix,
             run: run.to_owned(),
             version: report.version.clone(),
@@ -89,8 +112,43 @@ impl StatusRecord {
             expired: report.ledger.expired_unsent,
             perhaps_twice: forwards.map(|it| it.perhaps_twice).sum(),
             month_bytes: links.map(|it| it.month_bytes).sum(),
+            devices: Some(devices(report, is_site_wide)),
+            settings: Some(current.fleet_digest.clone()),
+            alarm_texts: Vec::new(),
+        };
+        // A note can last for ever, and a healthy site should not pay for its text.
+        if record.verdict != Degree::Ok {
+            record.add_texts(report, current);
+        }
+        record
+    }
+
+    /// Adds a text for each code, worst first, until the record is full. Alarms that only another
+    /// gateway of the site has raised have no text here.
+    fn add_texts(&mut self, report: &Report, current: &Current) {
+        for code in &self.alarms {
+            let Some(alarm) = report.alarms.iter().find(|it| it.code == *code) else {
+                continue;
+            };
+            let text = AlarmText::of(alarm, &current.settings);
+            self.alarm_texts.push(text);
+            if !serde_json::to_vec(self).is_ok_and(|json| json.len() < BYTES_MAX) {
+                self.alarm_texts.pop();
+                return;
+            }
         }
     }
+}
+
+/// Counts the devices at this gateway, or at all gateways if the record is that of the whole site.
+fn devices(report: &Report, is_site_wide: bool) -> u64 {
+    let own = report.devices.connected + report.device_door.connected;
+    if !is_site_wide {
+        return own;
+    }
+    let others = report.members.iter().filter(|it| !it.is_self);
+    let elsewhere = others.map(|it| it.mqtt_clients.unwrap_or(0) + it.door_devices);
+    own + elsewhere.sum::<u64>()
 }
 
 /// The codes that only other gateways of the site have raised.
@@ -115,32 +173,69 @@ mod tests {
     use alarm_codes::AlarmCode;
 
     use super::*;
-    use crate::report::Alarm;
+    use crate::report::{Alarm, Member};
 
-    #[test]
-    fn a_record_stays_below_500_bytes() {
+    fn record(report: &Report, is_site_wide: bool) -> StatusRecord {
+        let current = Current {
+            fleet_digest: "0123abcd".into(),
+            ..Current::default()
+        };
+        StatusRecord::of(report, &current, "0123abcd", 86_400, is_site_wide)
+    }
+
+    /// A report with the longest name, large numbers and every alarm, each with this text.
+    fn troubled(text: &str) -> Report {
         let mut codes = AlarmCode::ALL.to_vec();
         codes.sort_by_key(|code| std::cmp::Reverse(code.as_str().len()));
-        let report = Report {
+        let alarms = codes.iter().map(|code| Alarm::new(code, 0, text, text));
+        let mut report = Report {
             site: "s".repeat(81),
             version: "10.10.10".into(),
             time_ms: 1 << 42,
-            alarms: codes
-                .into_iter()
-                .map(|code| Alarm::new(code, 0, "", ""))
-                .collect(),
+            alarms: alarms.collect(),
             ..Report::default()
         };
-        let mut record = StatusRecord::of(&report, "0123abcd", 86_400, false);
-        [
-            record.waiting,
-            record.oldest_s,
-            record.lost,
-            record.expired,
-            record.perhaps_twice,
-            record.month_bytes,
-        ] = [1 << 40; 6];
-        let json = serde_json::to_string(&record).unwrap();
-        assert!(json.len() < 500, "{json}");
+        report.verdict.degree = Degree::NotStoring;
+        report.devices.connected = 1 << 40;
+        report.ledger.expired_unsent = 1 << 40;
+        report
+    }
+
+    #[test]
+    fn a_record_stays_below_1500_bytes_and_has_the_text_of_the_worst_alarm() {
+        for letter in ["a", "ä", "\"", "\u{1}", "😀"] {
+            for length in (0..500).chain([100_000]) {
+                let record = record(&troubled(&letter.repeat(length)), false);
+                let json = serde_json::to_string(&record).unwrap();
+                assert!(json.len() < 1500, "{json}");
+                assert_eq!(record.alarm_texts[0].code, record.alarms[0]);
+            }
+        }
+        assert_eq!(record(&troubled("short"), false).alarm_texts.len(), 4);
+    }
+
+    #[test]
+    fn a_healthy_record_has_no_texts() {
+        let mut report = troubled("a note");
+        report.verdict.degree = Degree::Ok;
+        let json = serde_json::to_string(&record(&report, false)).unwrap();
+        assert!(json.len() < 500 && !json.contains("alarm_texts"), "{json}");
+    }
+
+    #[test]
+    fn only_the_record_of_a_whole_site_counts_the_devices_of_other_gateways() {
+        let member = |is_self, mqtt_clients, door_devices| Member {
+            is_self,
+            mqtt_clients,
+            door_devices,
+            ..Member::default()
+        };
+        let mut report = Report {
+            members: vec![member(true, Some(1), 0), member(false, Some(4), 8)],
+            ..Report::default()
+        };
+        (report.devices.connected, report.device_door.connected) = (1, 2);
+        assert_eq!(record(&report, false).devices, Some(3));
+        assert_eq!(record(&report, true).devices, Some(15));
     }
 }

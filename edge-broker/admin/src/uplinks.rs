@@ -322,7 +322,7 @@ impl Uplinks {
     }
 
     /// Passes the report to each uplink's reporter, which sends a status record if one is due.
-    pub(crate) fn handle_report(&self, report: &crate::report::Report) {
+    pub(crate) fn handle_report(&self, report: &crate::report::Report, current: &crate::Current) {
         if report.clock.synced == Some(true) {
             door::date::forget_central();
         }
@@ -333,7 +333,7 @@ impl Uplinks {
             }
         }
         for reporter in self.all().iter().flat_map(|one| &one.reporter) {
-            reporter.handle_report(report);
+            reporter.handle_report(report, current);
         }
     }
 

@@ -4,6 +4,8 @@
 //! A setting belongs here if it decides where a message goes, what it looks like or who gets it.
 //! Each is listed by name, so that no secret gets into a digest by default.
 
+mod fleet;
+
 use std::collections::BTreeSet;
 
 use admin::uplinks::{Target, UplinkConfig};

@@ -189,6 +189,7 @@ impl Gateway {
         app.set_current(Current {
             settings: config.settings(),
             digests: config.digests(app.membership.has_central_referee()),
+            fleet_digest: config.fleet_digest(),
             wear_budget,
             volatile: volatile.filter(|_| !config.storage.allow_volatile),
             site_ack_filter: site_ack_filter.map(|route| route.filter.clone()),

@@ -43,6 +43,7 @@ fn excerpt(report: &Report, rows: usize) -> Report {
         ..Report::default()
     };
     short.devices.connected = report.devices.connected;
+    short.device_door.connected = report.device_door.connected;
     let own = |alarm: &&Alarm| alarm.gateway.is_empty() && !is_note(&alarm.code);
     for alarm in report.alarms.iter().filter(own).take(rows) {
         short.alarms.push(match is_site_wide(&alarm.code) {
@@ -81,6 +82,7 @@ pub fn add(report: &mut Report, member_index: usize, message: &[u8], age_ms: i64
     let other = serde_json::from_slice::<Report>(message).ok()?;
     let member = report.members.get_mut(member_index)?;
     member.mqtt_clients = Some(other.devices.connected);
+    member.door_devices = other.device_door.connected;
     member.alarms = codes(&other.alarms);
     let ahead_ms = (report.time_ms - age_ms).saturating_sub(other.time_ms);
     if !member.leads {
