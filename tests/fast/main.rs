@@ -29,6 +29,7 @@ mod exactly_once;
 mod firmware_script;
 mod first_minutes;
 mod first_screens;
+mod fleet;
 mod guesses;
 mod half_open;
 mod hostile;

@@ -14,13 +14,18 @@ States, worst first:
   not-storing   the gateway refuses messages
   silent        it has missed three reports, or is named by --expect and has none
   clone         two gateways report under one name
-  degraded      it has an alarm; see edge-broker status there
+  degraded      it has an alarm; --show GATEWAY has its text and the remedy
   ok            all is well
 
-The exit code is 1 if a gateway is not ok or none is found, and 69 if central cannot be read.
+DEVICES counts the connected devices. SETTINGS is a digest of the settings in force, without the
+site's name and login. It differs unless it is the most common one. Neither changes a state.
+
+The exit code is 1 if a gateway is not ok or none is found, and 69 if central cannot be read. With
+--show, only that gateway counts.
 
 Examples:
   edge-broker fleet --central kafka.example.com:9092
+  edge-broker fleet --config central.toml --show north              # one gateway in full
   edge-broker fleet --config central.toml --watch
   edge-broker fleet --config central.toml --listen localhost:9884   # a page, and /metrics
   edge-broker fleet --uplink mqtts://hub.example.com                # reads edge-status/+
@@ -43,6 +48,9 @@ pub struct FleetArgs {
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = name)]
     #[arg(conflicts_with = "forget")]
     pub expect: Vec<String>,
+    /// Show one gateway in full, with the texts and remedies of its worst alarms
+    #[arg(long, value_name = "GATEWAY", conflicts_with_all = ["watch", "listen", "forget"])]
+    pub show: Option<String>,
     /// Keep the list current until Ctrl-C
     #[arg(long, conflicts_with_all = ["listen", "forget"])]
     pub watch: bool,

@@ -1,5 +1,7 @@
 //! `fleet`: lists the gateways that report to central, once, continuously or over HTTP.
 
+mod show;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -34,6 +36,9 @@ pub fn run(args: &FleetArgs) -> Result<ExitCode, Failure> {
     let rows = first_rows(&reader)?;
     if let Some(name) = &args.forget {
         return forget(args, &uplink, name, &reader);
+    }
+    if let Some(name) = &args.show {
+        return show::run(args, name, &rows, reader.warning());
     }
     if args.watch {
         return watch::run(
@@ -136,13 +141,15 @@ fn render(rows: &[Row], reader: &Reader) -> String {
         .left("GATEWAY", |row| cell(&row.record.name))
         .left("STATE", |row| row.state)
         .right("SEEN", Row::seen)
+        .right("DEVICES", Row::devices)
         .right("WAITING", |row| show_count(row.record.waiting))
         .right("OLDEST", oldest)
         .right("LOST", |row| show_count(row.record.lost))
         .right("EXPIRED", |row| show_count(row.record.expired))
         .right("MONTH", |row| show_bytes(row.record.month_bytes))
         .left("VERSION", |row| cell(&row.record.version))
-        .left("ALARMS", |row| door::escape(&row.remarks()).into_owned());
+        .left("SETTINGS", Row::settings)
+        .left("ALARMS", Row::remarks);
     let mut summary = Row::summary(rows);
     summary.extend(
         reader

@@ -4,11 +4,13 @@ use super::Row;
 use crate::metrics::{Labels, Page, encoded, label};
 
 pub(super) fn text(rows: &[Row]) -> String {
-    encoded(|page| add(page, rows))
+    encoded(|page| {
+        add(page, rows);
+        add_devices_and_settings(page, rows);
+    })
 }
 
 fn add(page: &mut Page<'_>, rows: &[Row]) {
-    let gateway = |row: &Row| escaped("gateway", &row.record.name);
     let states = rows.iter().map(|row| {
         let state = label("state", &row.state.to_string());
         let version = escaped("version", &row.record.version);
@@ -41,6 +43,28 @@ fn add(page: &mut Page<'_>, rows: &[Row]) {
     gauge("fleet_perhaps_twice", help, |one| one.record.perhaps_twice);
     let help = "Bytes on its links this month";
     gauge("fleet_month_bytes", help, |one| one.record.month_bytes);
+}
+
+/// A gateway that does not report these values has no series, so that it cannot pass for one
+/// without devices.
+fn add_devices_and_settings(page: &mut Page<'_>, rows: &[Row]) {
+    let devices = |row: &Row| Some((gateway(row), row.record.devices? as f64));
+    let help = "Devices that are connected there";
+    page.table("fleet_devices", help, rows.iter().filter_map(devices));
+    let digests = rows.iter().filter_map(|row| {
+        let digest = escaped("digest", row.record.settings.as_ref()?);
+        Some(([gateway(row), digest].concat(), 1.0))
+    });
+    let help = "1 for each gateway, with the digest of its settings";
+    page.table("fleet_settings", help, digests);
+    let compared = rows.iter().filter(|row| row.record.settings.is_some());
+    let differing = compared.map(|row| (gateway(row), f64::from(row.settings_differ)));
+    let help = "1 if its settings are not the most common ones";
+    page.table("fleet_settings_differ", help, differing);
+}
+
+fn gateway(row: &Row) -> Labels {
+    escaped("gateway", &row.record.name)
 }
 
 /// Builds a label with control characters escaped. Anyone who can write at central controls these

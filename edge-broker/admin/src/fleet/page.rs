@@ -3,18 +3,22 @@
 
 use std::fmt::Write;
 
+use host::table::cell;
 use host::units::{show_age, show_bytes, show_count};
 
-use super::{Progress, Row, State};
+use super::{AlarmText, Progress, Row, State};
+use crate::status_record::ALARMS_MAX;
 
 const REFRESH_S: u32 = 10;
 
 /// The heading, the class and the text of each column after the first two.
 type Column = (&'static str, &'static str, fn(&Row) -> String);
 
-const COLUMNS: [Column; 8] = [
+const COLUMNS: [Column; 10] = [
     ("Alarms", "text", Row::remarks),
     ("Seen", "number", Row::seen),
+    ("Devices", "number wide", Row::devices),
+    ("Settings", "wide", Row::settings),
     ("Waiting", "number wide", |row| {
         show_count(row.record.waiting)
     }),
@@ -29,7 +33,7 @@ const COLUMNS: [Column; 8] = [
     ("This month", "number wide", |row| {
         show_bytes(row.record.month_bytes)
     }),
-    ("Version", "wide", |row| row.record.version.clone()),
+    ("Version", "wide", |row| cell(&row.record.version)),
 ];
 
 pub(super) fn page(rows: &[Row], progress: &Progress, warning: Option<&str>) -> String {
@@ -45,6 +49,7 @@ pub(super) fn page(rows: &[Row], progress: &Progress, warning: Option<&str>) -> 
     } else {
         table(rows)
     };
+    let alarms: String = rows.iter().map(alarms).collect();
     format!(
         r#"<!doctype html><html lang="en"><head><meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
@@ -53,7 +58,7 @@ pub(super) fn page(rows: &[Row], progress: &Progress, warning: Option<&str>) -> 
 <link rel="stylesheet" href="style.css"></head><body>
 <header><div class="bar"><div class="brand"><img src="icon.svg" alt=""><strong>Fleet</strong>
 </div></div></header><main><div class="verdict large {tone}">{}<div><h1>{lead}</h1><p>{}</p></div>
-</div><div class="content{stale}">{table}</div></main>
+</div><div class="content{stale}">{table}{alarms}</div></main>
 <footer><span>The same in a terminal: <code>edge-broker fleet</code></span></footer>
 </body></html>"#,
         icon(tone),
@@ -84,11 +89,35 @@ fn table(rows: &[Row]) -> String {
         let (name, state, tone) = (text(&row.record.name), row.state, tone(row.state));
         let badge = format!(r#"<span class="badge {tone}">{}{state}</span>"#, icon(tone));
         let _ = write!(html, "\n<tr><td class=\"name\">{name}<td>{badge}");
-        for (_, class, cell) in COLUMNS {
-            let _ = write!(html, r#"<td class="{class}">{}"#, text(&cell(row)));
+        for (_, class, value) in COLUMNS {
+            let _ = write!(html, r#"<td class="{class}">{}"#, text(&value(row)));
         }
     }
     html + "</table></div>"
+}
+
+/// A card with the texts of a gateway's alarms, or nothing if it has sent none.
+fn alarms(row: &Row) -> String {
+    if row.record.alarm_texts.is_empty() {
+        return String::new();
+    }
+    let (name, icon) = (text(&row.record.name), icon(tone(row.state)));
+    let mut html = r#"<ul class="card">"#.to_owned();
+    for AlarmText { code, message, fix } in row.record.alarm_texts.iter().take(ALARMS_MAX) {
+        let (code, message) = (text(code), text(message));
+        let _ = write!(html, r#"<li class="alarm">{icon}<div>"#);
+        let _ = write!(html, r#"<p class="message">{name}: {message}</p>"#);
+        if !fix.is_empty() {
+            let label = r#"<span class="label">What to do</span>"#;
+            let _ = write!(html, r#"<p class="fix">{label}{}</p>"#, text(fix));
+        }
+        let _ = write!(
+            html,
+            r#"<p class="meta">{code} · reported {}</p></div>"#,
+            row.seen()
+        );
+    }
+    html + "</ul>"
 }
 
 fn tone(state: State) -> &'static str {

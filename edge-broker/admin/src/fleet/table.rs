@@ -2,10 +2,13 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
+use host::table::{cell, counted};
+use host::units::show_count;
 use serde::Serialize;
 
 use super::StatusRecord;
 use crate::report::Degree;
+use crate::status_record::ALARMS_MAX;
 
 /// The number of missed reporting intervals after which a gateway counts as silent.
 const MISSED_MAX: i64 = 3;
@@ -48,6 +51,9 @@ pub struct Row {
     pub is_clone: bool,
     /// False for an expected gateway without a record, of which only the name is known.
     pub has_reported: bool,
+    /// Whether the gateway reports other settings than the most common ones. If several are equally
+    /// common, all gateways that report their settings differ.
+    pub settings_differ: bool,
     /// The newest status record.
     #[serde(flatten)]
     pub record: StatusRecord,
@@ -125,6 +131,7 @@ impl Table {
 
     pub fn rows(&self, expected: &[String], now_ms: i64) -> Vec<Row> {
         let mut rows: Vec<_> = self.current().map(|seen| seen.row(now_ms)).collect();
+        mark_differing(&mut rows);
         let mut known = HashSet::new();
         for name in self.0.values().map(|seen| &*seen.record.name) {
             known.insert(name);
@@ -135,6 +142,22 @@ impl Table {
         }
         rows.sort_by(|a, b| (a.state, &a.record.name).cmp(&(b.state, &b.record.name)));
         rows
+    }
+}
+
+fn mark_differing(rows: &mut [Row]) {
+    let mut counts = HashMap::<&str, usize>::new();
+    for digest in rows.iter().flat_map(|row| &row.record.settings) {
+        *counts.entry(digest).or_default() += 1;
+    }
+    let highest = counts.values().copied().max();
+    counts.retain(|_, count| Some(*count) == highest);
+    let usual = match Vec::from_iter(counts.into_keys())[..] {
+        [only] => Some(only.to_owned()),
+        _ => None,
+    };
+    for row in rows {
+        row.settings_differ = row.record.settings.is_some() && row.record.settings != usual;
     }
 }
 
@@ -157,6 +180,7 @@ impl LastSeen {
             age_ms: age_ms.max(0) as u64,
             is_clone,
             has_reported: true,
+            settings_differ: false,
             record: self.record.clone(),
         }
     }
@@ -169,6 +193,7 @@ impl Row {
             age_ms: 0,
             is_clone: false,
             has_reported: false,
+            settings_differ: false,
             record: StatusRecord {
                 name: name.to_owned(),
                 verdict: Degree::Degraded,
@@ -185,6 +210,20 @@ impl Row {
         }
     }
 
+    /// The number of connected devices, formatted for display.
+    pub fn devices(&self) -> String {
+        self.record.devices.map_or("-".to_owned(), show_count)
+    }
+
+    /// The digest of the settings and whether it differs, formatted for display.
+    pub fn settings(&self) -> String {
+        match &self.record.settings {
+            Some(digest) if self.settings_differ => format!("{} differs", cell(digest)),
+            Some(digest) => cell(digest),
+            None => "-".to_owned(),
+        }
+    }
+
     /// A short list of the problems that need attention.
     pub fn remarks(&self) -> String {
         let StatusRecord {
@@ -192,6 +231,7 @@ impl Row {
             alarm_count,
             ..
         } = &self.record;
+        let alarms = &alarms[..alarms.len().min(ALARMS_MAX)];
         let clone = self
             .is_clone
             .then(|| "two gateways have this name".to_owned());
@@ -201,26 +241,27 @@ impl Row {
         let more = more.map(|more| format!("{more} more"));
         let all: Vec<_> = clone
             .into_iter()
-            .chain(alarms.iter().cloned())
+            .chain(alarms.iter().map(|code| cell(code)))
             .chain(more)
             .collect();
         all.join(", ")
     }
 
-    /// The number of gateways in each state, as a sentence.
+    /// The number of gateways in each state, and of those whose settings differ.
     pub fn summary(rows: &[Row]) -> String {
         let states = rows.chunk_by(|a, b| a.state == b.state);
         let counts: Vec<_> = states
             .map(|it| format!("{} {}", it.len(), it[0].state))
             .collect();
-        match rows.len() as u64 {
+        let mut summary = match rows.len() as u64 {
             0 => "No report of a gateway was found.".to_owned(),
-            count => format!(
-                "{}: {}.",
-                host::table::counted(count, "gateway"),
-                counts.join(", ")
-            ),
+            count => format!("{}: {}.", counted(count, "gateway"), counts.join(", ")),
+        };
+        let differing = rows.iter().filter(|row| row.settings_differ).count() as u64;
+        if differing > 0 {
+            summary += &format!(" The settings of {} differ.", counted(differing, "gateway"));
         }
+        summary
     }
 }
 
@@ -249,6 +290,26 @@ mod tests {
         assert_eq!(state("aba", 0), State::Clone);
         assert_eq!(state("abcab", 0), State::Clone);
         assert_eq!(state("ababbbbb", 0), State::Ok, "the clone is gone");
+    }
+
+    /// Returns an `x` for each gateway that differs. A `-` stands for a record without a digest.
+    fn differing(digests: &str) -> String {
+        let mut table = Table::default();
+        for (name, digest) in ('a'..).zip(digests.chars()) {
+            let settings = (digest != '-').then_some(digest);
+            let json = serde_json::json!({"name": name, "settings": settings}).to_string();
+            table.handle_record(&name.to_string(), Some(json.as_bytes()), Some(0));
+        }
+        let mark = |row: &Row| if row.settings_differ { 'x' } else { '.' };
+        table.rows(&[], 0).iter().map(mark).collect()
+    }
+
+    #[test]
+    fn a_gateway_differs_unless_its_digest_is_the_most_common_one() {
+        assert_eq!(differing("1"), ".");
+        assert_eq!(differing("1213"), ".x.x");
+        assert_eq!(differing("1122-"), "xxxx.");
+        assert_eq!(differing("---1"), "....");
     }
 
     #[test]
