@@ -9,6 +9,7 @@
 //! stored once.
 
 mod judge;
+mod partition_check;
 mod position;
 
 use std::collections::BTreeMap;
@@ -31,6 +32,7 @@ use uplink::{Backoff, Denial, Guard, leadership};
 
 pub use self::judge::{Command, Encoder};
 use self::judge::{Judge, Step};
+use self::partition_check::PartitionCheck;
 use self::position::ReadPosition;
 use crate::{
     CentralConfig,
@@ -45,9 +47,6 @@ use crate::{
 /// The long-poll time of a fetch. An empty fetch costs about 400 bytes, so this amounts to 40 MB a
 /// month.
 const FETCH_WAIT: Duration = Duration::from_secs(25);
-/// How often the topic's partition count is checked. Commands in an added partition would otherwise
-/// go unnoticed.
-const PARTITIONS_CHECK_INTERVAL: Duration = Duration::from_secs(900);
 /// The size limit of a fetch, which a 32 kbit/s link transfers in 16 s.
 const FETCH_BYTES_MAX: usize = 64 << 10;
 
@@ -204,17 +203,17 @@ impl Shared {
         let position = resume(&mut leader, &partition, position).await;
         let mut position = position.map_err(|error| self.topic.failure(error))?;
         let mut wait = Duration::ZERO;
-        let mut checked_at = Instant::now();
+        let mut check = PartitionCheck::new(Instant::now());
         loop {
-            if checked_at.elapsed() >= PARTITIONS_CHECK_INTERVAL {
+            if check.poll_due(Instant::now()) {
                 self.topic.check_partitions(&mut leader).await?;
-                checked_at = Instant::now();
             }
             self.check_clock().await?;
             let polled = poll(&mut leader, &partition, &mut position, wait).await;
             let polled = polled.map_err(|error| self.topic.failure(error))?;
             for batch in &polled.batches {
                 self.clock.handle_stamp(batch.max_timestamp_ms());
+                check.handle_command();
             }
             let mut judge = Judge::new(&self.config, self.encoder, &topics, &self.site.name());
             while let Some(step) = judge.next_step(self.dates().await?, &polled, &mut position) {

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use test_support::bridged::Subscriber;
-use test_support::clock::Clocks;
+use test_support::clock::{Clocks, DAY};
 use test_support::commands::{command, status_of};
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{Network, found, raises};
 use test_support::mqtt::{Hello, Packet};
 use test_support::transaction::Job;
-use test_support::{assert_contains, eventually, scratch, tools, wait_until};
+use test_support::{assert_contains, eventually, needs_uptime, scratch, tools, wait_until};
 
 const TIME: Duration = Duration::from_secs(60);
 const TOPIC: &str = "north.commands";
@@ -258,4 +258,22 @@ fn a_gateway_that_joins_brings_no_command_and_no_output_a_second_time() {
     assert_eq!(gateways[0].values("raw"), [r#"{"n":1}"#, r#"{"n":2}"#]);
     assert_eq!(gateways[0].values("out"), [r#"{"n":2}"#]);
     assert_eq!(gateways[0].values("commands"), ["once"]);
+}
+
+#[test]
+fn added_partitions_are_noticed_soon_after_a_command() {
+    needs_uptime!();
+    let (central, scratch) = (Gateway::fresh(), scratch());
+    let clocks = Clocks::up_for(&scratch.path().join("clocks"), DAY);
+    let gateway = site(&central, "").clock(&clocks).start();
+    // One long step would end the open fetch, and a new connection counts the partitions anyway.
+    for count in [1, 2] {
+        send(&central, SET, "before", 0, &[]);
+        receipts(&central, count);
+        clocks.pass(Duration::from_secs(16));
+    }
+    central.command(&format!("topic set {TOPIC} partitions=3"));
+    send(&central, SET, "after", 0, &[]);
+    let alarm = eventually("the alarm", TIME, || gateway.alarm("central.commands"));
+    assert_contains(&alarm.to_string(), "has 3 partitions");
 }
