@@ -25,6 +25,7 @@ mod digest;
 mod findings;
 mod local;
 mod remote;
+mod renamed;
 mod survey;
 
 use std::{
@@ -208,9 +209,13 @@ impl Run<'_> {
         for (mut report, job) in surveyed {
             if let Some(job) = job {
                 let (tp, offsets) = (job.tp, job.central_offsets());
+                let may_be_renamed = self.may_be_renamed(&job).await;
                 match Box::pin(self.partition(job, &mut dead_letters)).await {
                     Ok(findings) => report.findings = findings,
                     Err(problem) => report.problem = Some(problem),
+                }
+                if may_be_renamed {
+                    renamed::doubt_earlier_records(&mut report);
                 }
                 self.progress.done += offsets;
                 let (records, mark) = report.findings.adoptable;

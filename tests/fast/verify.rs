@@ -440,3 +440,52 @@ fn verify_says_what_it_cannot_tell_if_nothing_names_the_site() {
     let text = ended(&east.run(&["verify"]), 1);
     assert_contains_all(&text, &["twice 1, at offset 1", "has another timestamp"]);
 }
+
+/// A gateway that has forwarded four records as `old`, and then three as `new`.
+fn renamed(central: &Gateway, data: &Path, keys: &str) -> Gateway {
+    let start = |name: &str| {
+        let keys = format!("{keys}\n[site]\nname = '{name}'");
+        forwarding_to(Setup::on(data), central.kafka_address(), &keys).start()
+    };
+    let (gateway, records) = (start("old"), readings(7));
+    gateway.command("topic create t --partitions 1");
+    write(&gateway, "t", &records[..4]);
+    wait_for_mark(&gateway, "t", 4);
+    gateway.stop();
+    let gateway = start("new");
+    write(&gateway, "t", &records[4..]);
+    wait_for_mark(&gateway, "t", 7);
+    gateway
+}
+
+#[test]
+fn verify_finds_what_a_site_sent_under_its_earlier_name_and_takes_no_other_site_for_it() {
+    let (central, data, keys) = (Gateway::fresh(), scratch(), "source_headers = true");
+    let gateway = renamed(&central, data.path(), keys);
+    let text = ended(&gateway.run(&["verify"]), 0);
+    assert_last_line(&text, "once 7, missing 0, twice 0, dead letters 0");
+    assert_eq!(gateway.json("uplink resend central --missing")["sent"], 0);
+
+    // Another site sends the same values under the same names and offsets.
+    central.kafka().ask(2, &deleting_records("t", 7));
+    renamed(&central, scratch().path(), keys).stop();
+    let text = ended(&gateway.run(&["verify"]), 1);
+    assert_last_line(&text, "once 0, missing 7, twice 0, dead letters 0");
+}
+
+#[test]
+fn verify_advises_no_resend_of_what_may_be_in_the_topic_of_an_earlier_name() {
+    let (central, data) = (Gateway::fresh(), scratch());
+    let gateway = renamed(&central, data.path(), "topic = '{site}.{topic}'");
+    let text = ended(&gateway.run(&["verify"]), 69);
+    assert_contains_all(&text, &["new.t lacks the first messages", "cannot tell"]);
+    assert!(!text.contains("resend"), "{text}");
+    let counts = "once 3, missing 0, twice 0, dead letters 0, not compared 4";
+    assert_last_line(&text, counts);
+
+    // A topic that was created again has certainly lost messages.
+    replace(&central, "new.t", &[record("other")]);
+    let text = ended(&gateway.run(&["verify"]), 1);
+    assert_contains_all(&text, &["missing 7", "to send the missing again"]);
+    assert_eq!(gateway.json("uplink resend central --missing")["sent"], 7);
+}

@@ -6,6 +6,8 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+use super::types::fingerprint;
+
 /// The batches of a partition that may be in flight, stored so that a successor can resend
 /// identical ones.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -129,6 +131,14 @@ impl Plan {
         self.entries.iter().scan(self.mark, |from, entry| {
             Some((std::mem::replace(from, entry.next)..entry.next, entry))
         })
+    }
+
+    /// Whether central has lost records that it had acknowledged in the topic of this name.
+    /// `topic_id` is that topic's present id, which reveals a loss that has not been noticed yet.
+    pub fn shows_loss(&self, name: &str, topic_id: [u8; 16]) -> bool {
+        let history = &self.history;
+        let is_replaced = self.topic_id.is_some_and(|it| it != topic_id);
+        history.name == fingerprint(name) && (history.loss.is_some() || is_replaced)
     }
 
     /// The local offsets of the batches that may be sent.

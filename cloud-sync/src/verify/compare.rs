@@ -4,7 +4,8 @@
 //! [`Window`] slides over the local records, and each record from central is looked up in it, in
 //! this order:
 //!
-//! 1. by its header `edge-src`, which names the local offset, if `edge-id` agrees;
+//! 1. by its header `edge-src`, which names the local offset, if `edge-id` agrees. The id does not
+//!    depend on the site's name, so it also identifies what was sent under an earlier one;
 //! 2. by its content (key, value and headers) and its timestamp;
 //! 3. by its content alone, because timestamps are corrected on the way or set by central.
 //!
@@ -56,8 +57,10 @@ pub(super) struct Digest {
     /// A hash of the key.
     pub key: u64,
     pub is_tombstone: bool,
-    /// The local offset that this site's `edge-src` names.
+    /// The offset that `edge-src` names in a partition with this topic name and index.
     pub source: Option<i64>,
+    /// Whether that header has another site's name, which may be an earlier one of this site.
+    pub names_other_site: bool,
     /// A hash of the `edge-id` that the record has at central, or would get there. 0 means none.
     pub id: u32,
 }
@@ -289,9 +292,32 @@ impl Comparison {
         is_older && is_untouched && self.tally.is_expired(oldest)
     }
 
+    /// Decides by its id whether a record with another site's name is ours. If it is not, its
+    /// `source` means nothing here.
+    fn attribute(&mut self, record: &Digest) -> Digest {
+        let Some(offset) = record.source.filter(|_| record.names_other_site) else {
+            return *record;
+        };
+        if let Some(entry) = self.window.get(offset)
+            && record.id != 0
+            && record.id == entry.record.id
+        {
+            let content = entry.record.content;
+            return Digest { content, ..*record };
+        }
+        if self.tally.absent.contains(offset) {
+            self.spare.cover(record.offset);
+        }
+        Digest {
+            source: None,
+            ..*record
+        }
+    }
+
     fn look_up(&mut self, record: &Digest) {
         self.since_certain = self.since_certain.saturating_add(1);
         self.spare.remove(record.offset);
+        let record = &self.attribute(record);
         let is_ours = match record.source {
             Some(offset) => self.match_source(record, offset),
             // This site's records carry `edge-src` by now, so one without it is another producer's.

@@ -25,8 +25,9 @@ use crate::packing::{
 #[derive(Debug, Clone)]
 pub(super) struct Digester {
     keys: RandomState,
-    /// The prefix of this partition's `edge-src` headers: `site/topic/partition/`.
-    source: Arc<str>,
+    site: Arc<str>,
+    /// What this partition's `edge-src` headers have between site and offset: `/topic/partition`.
+    partition: Arc<str>,
     side: Side,
 }
 
@@ -48,10 +49,10 @@ pub(super) struct Digests {
 
 impl Digester {
     pub fn new(site: &str, topic: &str, partition: u32) -> Self {
-        let (keys, source) = (RandomState::new(), format!("{site}/{topic}/{partition}/"));
         Self {
-            keys,
-            source: source.into(),
+            keys: RandomState::new(),
+            site: site.into(),
+            partition: format!("/{topic}/{partition}").into(),
             side: Side::Central,
         }
     }
@@ -129,10 +130,11 @@ impl Digester {
         // The uplink appends `edge-id` and then `edge-src`, so its id is the second last header.
         let mut last_two = [None; 2];
         for header in record.headers() {
-            source = self.source_offset(header);
+            source = self.source(header);
+            let is_own_source = source.is_some_and(|(site, _)| *site == *self.site);
             let id = header.1.filter(|_| header.0 == ID_HEADER.as_bytes());
             last_two = [last_two[1], id];
-            if source.is_none() && id.is_none() {
+            if !is_own_source && id.is_none() {
                 header.hash(&mut hasher);
             }
         }
@@ -148,16 +150,18 @@ impl Digester {
             content: hasher.finish(),
             key,
             is_tombstone: record.value.is_none(),
-            source,
+            source: source.map(|(_, offset)| offset),
+            names_other_site: source.is_some_and(|(site, _)| *site != *self.site),
             id: id.unwrap_or(0),
             ..Digest::default()
         }
     }
 
-    fn source_offset(&self, (name, value): (&[u8], Option<&[u8]>)) -> Option<i64> {
+    /// The site and the offset of an `edge-src` header that has this topic name and index.
+    fn source<'h>(&self, (name, value): (&[u8], Option<&'h [u8]>)) -> Option<(&'h str, i64)> {
         let value = value.filter(|_| name == SOURCE_HEADER.as_bytes())?;
-        let offset = value.strip_prefix(self.source.as_bytes())?;
-        str::from_utf8(offset).ok()?.parse().ok()
+        let (rest, offset) = str::from_utf8(value).ok()?.rsplit_once('/')?;
+        Some((rest.strip_suffix(&*self.partition)?, offset.parse().ok()?))
     }
 }
 

@@ -159,9 +159,26 @@ pub struct Findings {
     /// Whether the first local record was not found at central.
     #[serde(skip)]
     pub(super) lacks_first: bool,
+    /// The lowest local offset that was found at central.
+    #[serde(skip)]
+    pub(super) first_present: Option<i64>,
     /// Local offsets of records that were not found before a limit of the comparison was reached.
     #[serde(skip)]
     pub(super) unproven: Runs,
+}
+
+impl Findings {
+    /// Counts the missing records that precede all present ones as not compared, and returns their
+    /// number.
+    pub(super) fn doubt_leading_missing(&mut self) -> u64 {
+        let ranges = &mut self.missing_offsets.0;
+        let leading = ranges.partition_point(|it| self.first_present.is_none_or(|at| it.1 < at));
+        let offsets: i64 = ranges.drain(..leading).map(|it| it.1 - it.0 + 1).sum();
+        let records = self.counts.missing.min(offsets as u64);
+        self.counts.missing -= records;
+        self.counts.not_compared += records;
+        records
+    }
 }
 
 /// A reason why something could not be compared.
@@ -193,10 +210,10 @@ pub struct PartitionReport {
     pub central_topic: String,
     /// The partition index, which is the same locally and at central.
     pub partition: u32,
-    /// The outcome; empty if there is a problem.
+    /// The outcome; empty if a problem has prevented the whole comparison.
     #[serde(flatten)]
     pub findings: Findings,
-    /// The reason why the partition was not compared.
+    /// The reason why the partition, or its beginning, was not compared.
     pub problem: Option<Problem>,
 }
 

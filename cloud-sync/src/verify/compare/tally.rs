@@ -178,6 +178,8 @@ impl Tally {
 
     fn count_present(&mut self, entry: &Entry) {
         self.expired_before_ms = None;
+        let first = (self.findings.first_present).get_or_insert(entry.record.offset);
+        *first = entry.record.offset.min(*first);
         if let Some(keys) = &mut self.keys {
             keys.handle_present(&entry.record);
         }

@@ -404,3 +404,22 @@ fn on_a_shared_topic_only_central_can_have_given_a_copy_another_timestamp() {
     assert_eq!((counts(&central).twice, counts(&central).unsure), (0, 1));
     assert_eq!(counts(&restamped(&central)).twice, 1);
 }
+
+#[test]
+fn records_under_an_earlier_name_are_found_by_their_ids_in_any_order() {
+    let local = changed(&log(3), |it| it.id = it.offset as u32 + 1);
+    let named = changed(&sourced(&local), |it| {
+        (it.names_other_site, it.content) = (true, 7);
+    });
+    let foreign = changed(&named, |it| it.id += 1000);
+    let counts = |central: &[Digest]| {
+        let counts = run(&local, central, |it| it.has_source_headers = true)
+            .0
+            .counts;
+        (counts.once as i64, counts.missing as i64, counts.twice)
+    };
+    let resent = [&named[5..100], &named[..5], &sourced(&local[100..])].concat();
+    assert_eq!(counts(&resent), (RECORDS, 0, 0));
+    let mixed = [&foreign[..100], &sourced(&local[100..])].concat();
+    assert_eq!(counts(&mixed), (RECORDS - 100, 100, 0));
+}

@@ -36,7 +36,10 @@ fn uplink_lines(uplink: &VerifiedUplink, since_ms: i64) -> Vec<String> {
         ));
     }
     lines.extend(partitions.iter().find_map(tail_command));
-    lines.extend(resend_command(uplink, since_ms));
+    // The command would also send the messages that central may have in another topic.
+    if !partitions.iter().any(is_compared_in_part) {
+        lines.extend(resend_command(uplink, since_ms));
+    }
     lines.extend(notes(partitions, uplink.may_share_topics));
     if uplink.dropped > 0 {
         lines.push(format!(
@@ -44,7 +47,8 @@ fn uplink_lines(uplink: &VerifiedUplink, since_ms: i64) -> Vec<String> {
             counted(uplink.dropped, "message")
         ));
     }
-    let left_out = partitions.iter().filter(|it| it.problem.is_some()).count();
+    let is_left_out = |it: &&PartitionReport| it.problem.is_some() && !is_compared_in_part(it);
+    let left_out = partitions.iter().filter(is_left_out).count();
     lines.push(match left_out {
         0 => summary(counts),
         _ => format!(
@@ -56,6 +60,11 @@ fn uplink_lines(uplink: &VerifiedUplink, since_ms: i64) -> Vec<String> {
     lines
 }
 
+/// Whether the partition's problem concerns only some of its messages.
+fn is_compared_in_part(report: &PartitionReport) -> bool {
+    report.problem.is_some() && report.findings.counts.not_compared > 0
+}
+
 fn not_compared(prefix: &str, problem: &Problem) -> [String; 2] {
     [
         format!("{prefix}not compared: {}", problem.message),
@@ -65,10 +74,10 @@ fn not_compared(prefix: &str, problem: &Problem) -> [String; 2] {
 
 fn partition_lines(report: &PartitionReport) -> Vec<String> {
     let prefix = format!("{}/{}: ", report.topic, report.partition);
-    if let Some(problem) = &report.problem {
-        return not_compared(&prefix, problem).into();
-    }
     let (found, mut lines) = (&report.findings, Vec::new());
+    if let Some(problem) = &report.problem {
+        lines.extend(not_compared(&prefix, problem));
+    }
     let (missing, twice) = (found.counts.missing, found.counts.twice);
     if missing > 0 {
         let offsets = offsets(&found.missing_offsets, missing);
