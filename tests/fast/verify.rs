@@ -489,3 +489,14 @@ fn verify_advises_no_resend_of_what_may_be_in_the_topic_of_an_earlier_name() {
     assert_contains_all(&text, &["missing 7", "to send the missing again"]);
     assert_eq!(gateway.json("uplink resend central --missing")["sent"], 7);
 }
+
+#[test]
+fn check_mentions_without_a_warning_that_central_replaces_the_times_of_readings() {
+    let central = Gateway::fresh();
+    central.command("topic set mqtt retention.ms=3600000 message.timestamp.type=LogAppendTime");
+    let (data, address) = (scratch(), central.kafka_address().to_string());
+    let out = command_on(data.path(), &["central", "check", "--central", &address]);
+    let text = ended(&out, 0);
+    assert_contains_all(&text, &["it has LogAppendTime", "its own time is lost"]);
+    assert!(!text.contains("warning"), "{text}");
+}

@@ -343,6 +343,12 @@ impl<'a> TopicCheck<'a> {
             let fix = self.setting_command("cleanup.policy", "delete");
             self.add(Outcome::Warning, detail, &[&fix]);
         }
+        // Central's retention then begins when a message arrives, however long it has waited.
+        if central.restamps() == Some(true) {
+            let detail = "it has LogAppendTime, so a message that has waited gets the time of its \
+                          arrival, and its own time is lost";
+            return self.add(Outcome::Ok, detail, &[]);
+        }
         let local_ms = local.retention_ms;
         let central_ms = central.number("retention.ms");
         let central_ms = central_ms.filter(|_| central.has_policy("delete") == Some(true));

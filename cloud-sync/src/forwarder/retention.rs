@@ -114,8 +114,8 @@ impl Topic {
              {age} old, and {setting}"
         );
         let hint = format!(
-            "raise retention.ms of {central} at central, or set its message.timestamp.type to \
-             LogAppendTime; then clear the alarm with: edge-broker uplink retry {}",
+            "raise retention.ms of {central} at central; then clear the alarm with: edge-broker \
+             uplink retry {}",
             self.local.name
         );
         Some(Alarm::new(AlarmCode::CentralRetention, message, hint))
