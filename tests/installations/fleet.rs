@@ -9,6 +9,7 @@ mod pump;
 #[path = "../lan/releases.rs"]
 mod releases;
 mod rows;
+mod script;
 mod site;
 
 use std::path::PathBuf;
@@ -230,17 +231,6 @@ fn the_settings_are_the_recipes_of_the_manual() {
     // Only the address of Kafka and the lines for several sites differ.
     for part in from_routes.split("bootstrap = [\"kafka.example.com:9092\"]") {
         guide::assert_has_recipe("examples/fleet/pumps.toml", part);
-    }
-}
-
-#[test]
-fn the_script_has_the_steps_of_the_manual() {
-    let script = guide::recipe("docs/install.md", "sh", "passwords/*").replace("presses", "pumps");
-    let (_, steps) = script.split_once("set -eu").unwrap();
-    // Only the rights of the devices differ.
-    for part in steps.split("--publish 'plant/%u/#' --subscribe 'plant/%u/set'") {
-        let part = part.replace("edge-broker group set pumps", "");
-        guide::assert_has_recipe("examples/fleet/provision", &part);
     }
 }
 
