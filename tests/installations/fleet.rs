@@ -248,7 +248,8 @@ fn three_sites_lose_nothing_on_their_way_to_postgresql() {
     fleet.check_rows();
     fleet.settle_commands();
     fleet.check_health();
-    fleet.guide.assert_all_ran(&[]);
+    // The sites have no SSH server.
+    fleet.guide.assert_all_ran(&["rsync"]);
     let pumps = fleet.sites.iter().flat_map(|site| &site.pumps);
     let readings: u64 = pumps.map(|pump| pump.record().readings).sum();
     proved!(
