@@ -19,8 +19,9 @@ CREATE TABLE readings (
   kafka_topic     text,
   kafka_partition integer,
   kafka_offset    bigint,
-  -- A record that the connector reads again replaces its own row.
-  PRIMARY KEY (kafka_topic, kafka_partition, kafka_offset, mqtt_topic)
+  -- A record that the connector reads again replaces its own row. The offset alone does not
+  -- identify a record, because it begins at 0 again in a new topic or a new Kafka.
+  PRIMARY KEY (kafka_topic, kafka_partition, kafka_offset, mqtt_topic, time_ms)
 );
 
 GRANT SELECT, INSERT, UPDATE ON readings TO connect;

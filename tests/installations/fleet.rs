@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fastrand::Rng;
+use host::units::show_time;
 use tempfile::TempDir;
 use test_support::clock::{Clocks, DAY, wall_ms};
 use test_support::commands::status_of;
@@ -40,6 +41,7 @@ struct Fleet {
     /// The site that runs the last release, until it is updated.
     old_site: Option<usize>,
     commands: Vec<Command>,
+    deleted_topic: Option<DeletedTopic>,
     guide: Arc<Guide>,
     rng: Rng,
     /// The clocks of the gateways, and those of the office, of which only the date moves.
@@ -53,6 +55,14 @@ struct Command {
     payload: String,
     /// What its receipt has to say.
     status: &'static str,
+}
+
+/// A site's topic of changes, as it was before the office created it again.
+struct DeletedTopic {
+    site: usize,
+    records: Vec<rows::Place>,
+    /// A time at the gateways that is later than that of all those records.
+    end_ms: i64,
 }
 
 impl Fleet {
@@ -96,6 +106,7 @@ impl Fleet {
             office,
             old_site: Some(old_site),
             commands: Vec::new(),
+            deleted_topic: None,
             guide,
             rng,
             clocks,
@@ -179,13 +190,15 @@ impl Fleet {
         }
         // The last period ends, and its summaries then wait for the link as usual.
         self.pass(FIVE_MINUTES);
-        for site in &self.sites {
+        for (index, site) in self.sites.iter().enumerate() {
             for (pump, by_hand) in site.pumps.iter().zip([1, 0]) {
                 rows::have_the_summaries(&self.office, site.name, pump, by_hand);
                 rows::have_the_changes(&self.office, site.name, pump);
             }
-            for kind in ["pumps", "pumps-summaries"] {
-                rows::match_the_topic(&self.office, &format!("{}.{kind}", site.name));
+            let deleted = self.deleted_topic.as_ref().filter(|it| it.site == index);
+            let deleted = deleted.map_or(&[][..], |it| &it.records);
+            for (kind, deleted) in [("pumps", deleted), ("pumps-summaries", &[])] {
+                rows::match_the_topic(&self.office, &format!("{}.{kind}", site.name), deleted);
             }
         }
         let topics = self.office.kafka.topics();
@@ -196,7 +209,10 @@ impl Fleet {
     }
 
     fn check_health(&mut self) {
-        for site in &mut self.sites {
+        for (index, site) in self.sites.iter_mut().enumerate() {
+            let deleted = self.deleted_topic.as_ref().filter(|it| it.site == index);
+            let since = deleted.map_or("2h".to_owned(), |it| show_time(it.end_ms));
+            (self.guide).replace("--since 2h", &format!("--since {since}"));
             let verdict = site.machine.follow("verify --since");
             assert_contains(&verdict, "missing 0, twice 0");
             assert!(!verdict.contains("once 0,"), "{verdict}");

@@ -8,7 +8,7 @@ use test_support::process::TIMEOUT;
 use test_support::wait_until;
 
 use super::site::Site;
-use super::{FIVE_MINUTES, Fleet, NAMES, this_version};
+use super::{DeletedTopic, FIVE_MINUTES, Fleet, NAMES, rows, this_version};
 use crate::owner;
 
 /// A little more than the time for which a gateway collects messages.
@@ -17,24 +17,31 @@ const LINGER: Duration = Duration::from_secs(31);
 /// Together they take less time than a command may wait.
 const FLAPS: u32 = 4;
 
+/// So many times [`LINGER`] is longer than a command may wait.
+const ROUNDS_REFUSED: u64 = 11;
+
 #[derive(Debug, Clone, Copy)]
 pub enum Fault {
     FlappingLinks,
+    ForgottenPassword,
     LongOutage,
     NewPasswordAtKafka,
     NewPasswordOfPump,
     RestartOfKafka,
     RestartOfPostgres,
+    TopicCreatedAgain,
     Update,
 }
 
-pub const ALL: [Fault; 7] = [
+pub const ALL: [Fault; 9] = [
     Fault::FlappingLinks,
+    Fault::ForgottenPassword,
     Fault::LongOutage,
     Fault::NewPasswordAtKafka,
     Fault::NewPasswordOfPump,
     Fault::RestartOfKafka,
     Fault::RestartOfPostgres,
+    Fault::TopicCreatedAgain,
     Fault::Update,
 ];
 
@@ -43,11 +50,13 @@ impl Fleet {
         let site = self.rng.usize(..NAMES.len());
         match fault {
             Fault::FlappingLinks => self.flap_links(),
+            Fault::ForgottenPassword => self.forget_password(site),
             Fault::LongOutage => self.lose_link(site),
             Fault::NewPasswordAtKafka => self.change_password_at_kafka(site),
             Fault::NewPasswordOfPump => self.change_password_of_pump(site),
             Fault::RestartOfKafka => self.restart_kafka(),
             Fault::RestartOfPostgres => self.restart_postgres(),
+            Fault::TopicCreatedAgain => self.create_topic_again(site),
             Fault::Update => self.update(),
         }
     }
@@ -89,6 +98,12 @@ impl Fleet {
             self.pass(FIVE_MINUTES);
         }
         owner::is_warned(&self.sites[site].machine, "central.unreachable");
+        self.see_silent(site);
+        self.sites[site].link_up();
+    }
+
+    /// Waits until `fleet` calls this site silent, and no other.
+    fn see_silent(&self, site: usize) {
         owner::sees("one silent site", || {
             let list = self.list().expect_err("the exit code of fleet");
             let silent = list.lines().filter(|line| line.contains(" silent "));
@@ -98,26 +113,84 @@ impl Fleet {
                 false => Err(list),
             }
         });
-        self.sites[site].link_up();
     }
 
-    fn change_password_at_kafka(&mut self, site: usize) {
+    /// The drawn site, or the next one if that runs the last release.
+    fn of_this_version(&self, drawn_site: usize) -> usize {
+        match self.old_site == Some(drawn_site) {
+            true => (drawn_site + 1) % NAMES.len(),
+            false => drawn_site,
+        }
+    }
+
+    /// Gives a site a new password in the office only, and waits until its login is refused.
+    fn lock_out(&mut self, site: usize) {
         self.turn_to(site);
         self.office.machine.follow("> sites/$site/central.password");
         self.sites[site].link_down();
         self.sites[site].link_up();
         self.go_on();
         owner::is_warned(&self.sites[site].machine, "central.auth");
+    }
+
+    fn change_password_at_kafka(&mut self, site: usize) {
+        self.lock_out(site);
         self.give_command(site, "stored");
         self.provision_again(site, [0, 0]);
     }
 
+    /// The gateway gets its new password only after hours. By then it tries seldom, and yet it
+    /// has to use the new one at once.
+    fn forget_password(&mut self, drawn_site: usize) {
+        let site = self.of_this_version(drawn_site);
+        self.lock_out(site);
+        // Kafka refuses timestamps that are an hour ahead, and its clock moves a moment later.
+        for _ in 0..6 {
+            self.pass(6 * FIVE_MINUTES);
+            self.sites[site].wait_for_readings(6);
+        }
+        self.see_silent(site);
+        self.give_command(site, "expired");
+        let before = self.sites[site].link_up().connections();
+        for _ in 0..ROUNDS_REFUSED {
+            self.go_on();
+        }
+        let attempts = self.sites[site].link_up().connections() - before;
+        assert!(attempts < ROUNDS_REFUSED, "{attempts} refused connections");
+        owner::is_warned(&self.sites[site].machine, "central.auth");
+        self.provision_again(site, [0, 0]);
+    }
+
+    /// The offsets of the site's changes begin at 0 again, while PostgreSQL has all earlier ones.
+    fn create_topic_again(&mut self, site: usize) {
+        let topic = format!("{}.pumps", NAMES[site]);
+        self.go_on();
+        let flush = "edge-broker uplink flush central";
+        self.sites[site].machine.run(flush);
+        self.sites[site].link_down();
+        let records = rows::match_the_topic(&self.office, &topic, &[]);
+        assert!(!records.is_empty(), "{topic}");
+        self.office.stop_connect();
+        let topics = format!("kafka-topics.sh --bootstrap-server localhost:9092 --topic {topic}");
+        for action in ["--delete", "--create --partitions 1"] {
+            self.office.try_run(&format!("{topics} {action}")).unwrap();
+        }
+        let end_ms = self.clocks[0].true_ms();
+        self.deleted_topic = Some(DeletedTopic {
+            site,
+            records,
+            end_ms,
+        });
+        self.sites[site].link_up();
+        self.go_on();
+        owner::is_warned(&self.sites[site].machine, "central.lost");
+        self.sites[site].machine.follow("central retry");
+        self.start_connect();
+    }
+
     /// The other pump of the site stays connected, unless the gateway runs the last release.
     fn change_password_of_pump(&mut self, drawn_site: usize) {
-        let index = match self.old_site == Some(drawn_site) {
-            true => (drawn_site + 1) % NAMES.len(),
-            false => drawn_site,
-        };
+        let index = self.of_this_version(drawn_site);
         let site = &self.sites[index];
         let old_password = site.password_of("p2");
         let change = format!("openssl rand -hex 16 > sites/{}/passwords/p2", site.name);
@@ -171,6 +244,10 @@ impl Fleet {
         self.go_on();
         self.go_on();
         self.office.start_postgres();
+        self.start_connect();
+    }
+
+    fn start_connect(&mut self) {
         let commands = self.guide.block("sh", "connect-standalone.sh");
         self.office.start_connect(&commands);
         self.office.wait_for_new_rows();

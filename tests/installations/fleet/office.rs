@@ -130,11 +130,15 @@ impl Office {
         self.postgres = None;
     }
 
-    /// Runs the guide's commands that end with Kafka Connect. An earlier worker is stopped first.
-    pub fn start_connect(&mut self, commands: &str) {
+    pub fn stop_connect(&mut self) {
         if let Some(mut worker) = self.connect.take() {
             worker.stop(Signal::TERM);
         }
+    }
+
+    /// Runs the guide's commands that end with Kafka Connect. An earlier worker is stopped first.
+    pub fn start_connect(&mut self, commands: &str) {
+        self.stop_connect();
         // The last command takes the place of the shell, so that it ends with the test.
         let commands = commands.replace("connect-standalone.sh", "exec connect-standalone.sh");
         let mut shell = self.machine.shell(&commands);

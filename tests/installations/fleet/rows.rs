@@ -4,6 +4,9 @@ use super::office::Office;
 use super::pump::{PEAK_BAR, Pump, label};
 use crate::owner::{self, Guarantee};
 
+/// The partition, the offset and the timestamp of a record.
+pub type Place = (u64, u64, i64);
+
 /// Each change of a pump is one row of its own site, and no reading of another site is there.
 pub fn have_the_changes(office: &Office, site: &str, pump: &Pump) {
     let query = format!(
@@ -59,22 +62,29 @@ pub fn have_the_summaries(office: &Office, site: &str, pump: &Pump, by_hand: u64
     assert_eq!(totals["high"], pump.pressure_bar + PEAK_BAR, "{what}");
 }
 
-/// Each record at Kafka is one row, which has the time of the record.
-pub fn match_the_topic(office: &Office, topic: &str) {
-    let records = office.kafka.read(topic);
-    let records = records
-        .iter()
-        .map(|it| (it.partition, it.offset, it.timestamp_ms));
-    let rows = office.query(&format!(
+/// Waits until each record of a topic is one row, which has the time of the record, and returns
+/// the records. The rows of the records that were `deleted` with an earlier topic must have stayed.
+pub fn match_the_topic(office: &Office, topic: &str, deleted: &[Place]) -> Vec<Place> {
+    let query = format!(
         "SELECT kafka_partition AS p, kafka_offset AS o, \
          (extract(epoch FROM time) * 1000)::bigint AS ms \
-         FROM readings WHERE kafka_topic = '{topic}' ORDER BY p, o"
-    ));
-    let rows = rows.iter().map(|row| {
-        let number = |column: &str| row[column].as_u64().unwrap();
-        (number("p"), number("o"), number("ms").cast_signed())
-    });
-    assert_eq!(Vec::from_iter(rows), Vec::from_iter(records), "{topic}");
+         FROM readings WHERE kafka_topic = '{topic}' ORDER BY p, o, ms"
+    );
+    owner::sees(&format!("the rows of {topic}"), || {
+        let records = office.kafka.read(topic).into_iter();
+        let mut records =
+            Vec::from_iter(records.map(|it| (it.partition, it.offset, it.timestamp_ms)));
+        records.extend(deleted);
+        records.sort_unstable();
+        let rows = Vec::from_iter(office.query(&query).iter().map(|row| {
+            let number = |column: &str| row[column].as_u64().unwrap();
+            (number("p"), number("o"), number("ms").cast_signed())
+        }));
+        match rows == records {
+            true => Ok(records),
+            false => Err(format!("{rows:?} are not {records:?}")),
+        }
+    })
 }
 
 fn rows_of(site: &str, pump: &Pump, kind: &str) -> String {
