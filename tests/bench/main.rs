@@ -64,7 +64,7 @@ pub struct Options {
     /// Another build of the gateway
     #[arg(long, value_name = "FILE", default_value = env!("CARGO_BIN_EXE_edge-broker"))]
     pub program: PathBuf,
-    /// A second build, for `brokers`, `light`, `one-client`, `acting` and `instructions`
+    /// A second build, for `brokers`, `light`, `one-client`, `acting`, `instructions` and `bill`
     #[arg(long, visible_alias = "beside", value_name = "FILE")]
     pub before: Option<PathBuf>,
     /// Added by `cargo bench`

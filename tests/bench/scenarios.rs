@@ -1,6 +1,7 @@
 //! The measurements: one file per line of the list of figures.
 
 mod acting;
+mod bill;
 mod brokers;
 mod chart;
 mod connections;
@@ -176,6 +177,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "commands",
         about: "the time of a command from central to a device, and the bytes of an idle link",
         run: fleet::commands,
+    },
+    Scenario {
+        name: "bill",
+        about: "IP bytes a month of idle and refused sites, and behind a NAT, beside their count",
+        run: bill::run,
     },
     Scenario {
         name: "fleet",

@@ -145,7 +145,7 @@ pub(super) fn java(libs: &Path) -> Command {
 }
 
 /// The folder of the jars, which come from Maven Central when they are missing.
-pub(super) fn install(options: &Options) -> io::Result<PathBuf> {
+pub fn install(options: &Options) -> io::Result<PathBuf> {
     let folder = options.peers.join(format!("kafka-{VERSION}"));
     let libs = folder.join("libs");
     if !libs.join(format!("kafka-tools-{VERSION}.jar")).exists() {
