@@ -118,7 +118,7 @@ settings::settings! {
         profile: Profile = Profile::None, Choice(Profile::NAMES),
             "With \"azure-event-hubs\", other keys get defaults that suit that service. Leave it \
              empty for any other cluster.";
-        tcp_keep_alive_s: u64 = uplink::TCP_KEEP_ALIVE_S, Int(1, 7200),
+        tcp_keep_alive_s: u64 = uplink::TCP_KEEP_ALIVE_S, Int(10, 7200),
             "After this time without traffic, TCP sends a probe of about 100 bytes with its \
              answer. Set it below the time after which your router or mobile network forgets an \
              idle connection.";

@@ -112,7 +112,7 @@ settings::settings! {
             "While a login, a right or a certificate is refused, the wait grows further, to a \
              tenth of the time that this has lasted, and at most to this time. If only \
              retry_ms_max is set, that is the limit.";
-        tcp_keep_alive_s: u64 = uplink::TCP_KEEP_ALIVE_S, Int(1, 7200),
+        tcp_keep_alive_s: u64 = uplink::TCP_KEEP_ALIVE_S, Int(10, 7200),
             "After this time without traffic, TCP sends a probe of about 100 bytes with its \
              answer. Set it below the time after which your router or mobile network forgets an \
              idle connection.";

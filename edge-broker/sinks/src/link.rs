@@ -22,7 +22,7 @@ settings::settings! {
         link_gb_per_month_max: f64 = 0.0, Number(0.0, 1_000_000.0),
             "An alarm is raised when this uplink sends and receives more than this many gigabytes \
              in a month. Sending does not stop. 0 turns the alarm off.";
-        tcp_keep_alive_s: u64 = uplink::TCP_KEEP_ALIVE_S, Int(1, 7200),
+        tcp_keep_alive_s: u64 = uplink::TCP_KEEP_ALIVE_S, Int(10, 7200),
             "After this time without traffic, TCP sends a probe of about 100 bytes with its \
              answer. Set it below the time after which your router or mobile network forgets an \
              idle connection.";
