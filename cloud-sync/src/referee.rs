@@ -14,6 +14,7 @@
 //! the uplink's backlog nor sent over a connection that a modem has silently dropped. Reads happen
 //! twice a minute and reuse their connection, because the handshakes would cost megabytes a day.
 
+mod denied;
 mod error;
 mod value;
 
@@ -28,7 +29,7 @@ use kafka_wire::{BatchBuilder, protocol::ErrorCode};
 use smol::{future::zip, lock::Mutex};
 
 pub use self::error::SeatError;
-use self::error::check_policy;
+use self::{denied::DeniedReads, error::check_policy};
 use crate::{
     call::CallError,
     client::{Client, Leader},
@@ -66,6 +67,7 @@ pub struct Seat {
     transactional_id: String,
     deadline: Duration,
     cache: Mutex<Cache>,
+    denied: std::sync::Mutex<DeniedReads>,
 }
 
 /// State that is reused from one request to the next.
@@ -78,6 +80,8 @@ struct Cache {
     partition: Option<Partition>,
     /// The records read so far.
     table: Table,
+    /// Whether the last read lacked a login, a right or a certificate.
+    is_denied: bool,
 }
 
 /// The brokers involved in updating the line.
@@ -106,7 +110,9 @@ impl Seat {
                 coordinator: None,
                 partition: None,
                 table: Table::new(&key),
+                is_denied: false,
             }),
+            denied: DeniedReads::new(config.refused_retry_ms_max).into(),
             dialer,
             key,
         }
@@ -122,9 +128,34 @@ impl Seat {
         self.within_deadline(Box::pin(self.try_read())).await
     }
 
+    /// Like [`Self::read`], but asks central less and less often while it refuses the login or a
+    /// right, and repeats the last error meanwhile. `is_retry` ends such a wait.
+    #[doc(hidden)]
+    pub async fn read_unless_denied(&self, is_retry: bool) -> Result<Line, SeatError> {
+        let now = || door::date::steady_ms().unsigned_abs();
+        let denied = || door::lock(&self.denied);
+        if is_retry {
+            denied().retry();
+        }
+        if let Some(error) = denied().handle_read(now()) {
+            return Err(error);
+        }
+        let line = self.read().await;
+        let is_denied = std::mem::take(&mut self.cache.lock().await.is_denied);
+        match &line {
+            Ok(_) => denied().handle_success(),
+            Err(error) => denied().handle_failure(error.clone(), is_denied, now()),
+        }
+        line
+    }
+
     /// Requests a change, and returns the resulting line as computed by [`Line::asked`].
     pub async fn ask(&self, request: Question) -> Result<Line, SeatError> {
-        self.within_deadline(Box::pin(self.try_ask(request))).await
+        let line = self
+            .within_deadline(Box::pin(self.try_ask(request)))
+            .await?;
+        door::lock(&self.denied).handle_success();
+        Ok(line)
     }
 
     /// Checks that a request could succeed, without changing the line. Creates the topic if needed.
@@ -149,7 +180,9 @@ impl Seat {
             && within(self.deadline / 4, self.refresh_table(cache)).await == Some(Ok(()));
         if !is_read {
             cache.client.close();
-            self.refresh_table(cache).await?;
+            let refreshed = self.refresh_table(cache).await;
+            cache.is_denied = refreshed.as_ref().is_err_and(CallError::is_denied);
+            refreshed?;
         }
         self.line(&cache.table)
     }

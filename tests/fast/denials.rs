@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use test_support::clock::{Clocks, HOUR};
 use test_support::gateway::{Gateway, Setup, certificate_lines, make_certificates};
-use test_support::gateways::raises;
+use test_support::gateways::{Network, both_vote, found, raises};
 use test_support::http_server::{Response, serve};
 use test_support::relay::{Link, Relay};
 use test_support::{needs_uptime, reserved_address, scratch, secret_file, wait_until};
@@ -283,4 +283,43 @@ fn a_busy_server_and_a_limit_in_the_file_keep_the_waits_short() {
     let (relay, tries) = relay_to(central.kafka_address());
     let config = kafka(&relay, "retry_ms_max = 30_000");
     expect_short_waits(&Site::start(&config, "old", tries));
+}
+
+/// Both gateways of a pair also read the referee's line at central, every 20 s while that fails.
+#[test]
+fn a_pair_whose_referee_refuses_the_login_waits_until_a_reload() {
+    needs_uptime!();
+    let (central, network, dir) = (Gateway::fresh(), Network::new(), scratch());
+    let password = central.add_user("north", "--publish # --subscribe #");
+    let secret = secret_file(&dir.path().join("secret"), &password);
+    let (relay, tries) = relay_to(central.kafka_address());
+    let config = kafka(&relay, "").replace("SECRET", &format!("{secret:?}"));
+    let clocks = [1, 2].map(|it| Clocks::up_for(&dir.path().join(it.to_string()), HOUR));
+    let pair = [1, 2].map(|it| {
+        network
+            .setup(it, &config)
+            .clock(&clocks[it as usize - 1])
+            .start()
+    });
+    found(&pair);
+    pair.iter().for_each(both_vote);
+    central.command("user set north --lock");
+    relay.take_down();
+    relay.bring_up();
+    let lacks_referee = |gateway: &Gateway| gateway.alarm("site.referee").is_some();
+    for _ in 0..3 {
+        wait_until("the alarms", TIME, || pair.iter().all(lacks_referee));
+        clocks.iter().for_each(|it| it.pass(3 * HOUR));
+        sleep(5 * TURN);
+    }
+    wait_until("half a minute without a try", 2 * TIME, || {
+        let before = tries();
+        sleep(MINUTE / 2);
+        tries() == before
+    });
+    central.command("user set north --unlock");
+    for gateway in &pair {
+        gateway.command("reload");
+    }
+    wait_until("the referee", TIME, || !pair.iter().any(lacks_referee));
 }

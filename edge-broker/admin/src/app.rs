@@ -243,6 +243,9 @@ impl App {
             log::log!(line.level, "{}", line.text);
         }
         self.uplinks.handle_report(&report, &self.current());
+        if self.uplinks.take_central_retry() {
+            self.membership.retry_referee();
+        }
         if report.members.len() > 1 {
             self.send_status(&report).await;
         }

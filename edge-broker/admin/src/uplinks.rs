@@ -7,6 +7,7 @@ mod kind;
 mod mqtt;
 mod remedies;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -204,6 +205,8 @@ pub struct Uplink {
     pub(crate) reporter: Option<Reporter>,
     pub(crate) backlog_age: Mutex<BacklogAge>,
     remedies: Mutex<Remedies>,
+    /// Whether `retry_denied` was called since the referee was last told.
+    was_retried: AtomicBool,
 }
 
 impl Uplink {
@@ -240,11 +243,13 @@ impl Uplink {
             reporter: started.reporter,
             backlog_age: Mutex::default(),
             remedies: Mutex::default(),
+            was_retried: AtomicBool::default(),
         }
     }
 
     /// Ends every wait after a refused login, right or certificate.
     pub(crate) fn retry_denied(&self) {
+        self.was_retried.store(true, Ordering::Relaxed);
         self.client.retry_denied();
         self.commands.iter().for_each(Commands::retry);
         self.reporter.iter().for_each(Reporter::retry_denied);
@@ -384,6 +389,12 @@ impl Uplinks {
                 uplink.retry_denied();
             }
         }
+    }
+
+    /// Whether the waits of central were ended since the last call. The referee uses its login.
+    pub(crate) fn take_central_retry(&self) -> bool {
+        let central = self.get(edge_site::CENTRAL);
+        central.is_some_and(|it| it.was_retried.swap(false, Ordering::Relaxed))
     }
 
     /// Stops all uplinks.

@@ -72,6 +72,8 @@ pub struct Membership {
     data: PathBuf,
     config: SiteSettings,
     central: Live<CentralConfig>,
+    /// Whether the next read of the referee's line is to ask central, although it was refused.
+    retries_referee: AtomicBool,
     /// The configuration for stores that are opened in addition to the gateway's log.
     store: SiteConfig,
     lanes: Arc<Lanes>,
@@ -113,6 +115,7 @@ impl Membership {
             data: data.to_owned(),
             config: config.clone(),
             central: Live::new(central.clone()),
+            retries_referee: AtomicBool::default(),
             store,
             lanes: Arc::default(),
             transfers: Arc::default(),
@@ -164,6 +167,11 @@ impl Membership {
         if *self.central.get() != *central {
             self.central.set(central.clone());
         }
+    }
+
+    /// Ends the wait after central, as the referee, has refused the login or a right.
+    pub fn retry_referee(&self) {
+        self.retries_referee.store(true, Ordering::Relaxed);
     }
 
     /// Resolves when the gateway has to start again, to go on with another log.

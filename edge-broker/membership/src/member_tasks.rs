@@ -10,6 +10,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use door::background;
@@ -61,9 +62,10 @@ impl Membership {
                 if request.is_some_and(|request| request.wish == Intent::Alone) {
                     membership.wait_for_greetings(opened).await;
                 }
+                let is_retry = membership.retries_referee.swap(false, Ordering::Relaxed);
                 membership.site.hear_referee(match membership.exclusion() {
                     Some(exclusion) => Err(exclusion.text().to_owned()),
-                    None => referee.ask(request).await,
+                    None => referee.ask(request, is_retry).await,
                 });
             }
         }))

@@ -89,12 +89,17 @@ impl Referee {
 
     /// Sends `request` to the referee and returns its decision. With `None`, only reads the current
     /// decision. An error gives the cause and a remedy, and means that the outcome is unknown.
-    pub async fn ask(&self, request: Option<RefereeRequest>) -> Result<Line, String> {
+    /// `is_retry` ends the wait of reads after central has refused the login.
+    pub async fn ask(
+        &self,
+        request: Option<RefereeRequest>,
+        is_retry: bool,
+    ) -> Result<Line, String> {
         match self {
             Referee::Central(referee) => {
                 let response = match request {
                     Some(request) => referee.ask(request).await,
-                    None => referee.read().await,
+                    None => referee.read_unless_denied(is_retry).await,
                 };
                 response.map_err(|error| format!("{error}; {}", error.hint()))
             }
