@@ -100,3 +100,99 @@ fn number(kind: Kind, value: &Value) -> Option<f64> {
         other => other.as_float(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::cli::ServeArgs;
+    use crate::config::{Config, Source};
+
+    fn digest(text: &str) -> String {
+        let config = Config::from_text(text, &Source::BuiltIn, &ServeArgs::default());
+        config.unwrap().fleet_digest()
+    }
+
+    /// Whether a file has the same digest whichever of two texts replaces its `%`.
+    fn agree((file, one, other): (&str, &str, &str)) -> bool {
+        digest(&file.replace('%', one)) == digest(&file.replace('%', other))
+    }
+
+    const UPLINK: &str = "[[uplink]]\nname = 'u'\n%";
+    const CENTRAL: &str = "[central]\nbootstrap = ['k:1']\n%";
+
+    #[test]
+    fn no_secret_and_no_login_counts() {
+        let uplink = |keys| UPLINK.replace('%', keys);
+        let sasl =
+            |keys| CENTRAL.replace('%', &format!("tls.enabled = true\n[central.sasl]\n{keys}"));
+        for file in [
+            "[site]\nname = '%'".to_owned(),
+            uplink("http = 'https://h/hooks/%'"),
+            uplink("http = 'https://h/%/write?db=a&p=%'\nformat = 'influx'"),
+            uplink("http = 'https://h'\nheaders_file = '%'"),
+            uplink("mqtt = 'wss://h/%?token=%'"),
+            uplink("mqtt = 'mqtts://h'\nuser = '%'\nclient_id = '%'\npassword_file = '%'"),
+            uplink("mqtt = 'mqtts://h'\ntls = { cert_file = '/%.crt', key_file = '/%.key' }"),
+            sasl("mechanism = 'PLAIN'\nuser = '%'\npassword_file = '/%'"),
+            sasl("mechanism = 'OAUTHBEARER'\ntoken_command = ['get', '%']\nextensions = ['a=%']"),
+            sasl(
+                "mechanism = 'OAUTHBEARER'\ntoken_url = 'https://h/t?k=%'\nclient_id = '%'\n\
+                 secret_file = '%'\ntoken_parameters = ['a=%']",
+            ),
+        ] {
+            assert!(agree((&file, "hunter2", "letmein")), "{file}");
+        }
+    }
+
+    #[test]
+    fn spelling_and_written_defaults_do_not_count() {
+        let defaults = Config::from_text("", &Source::BuiltIn, &ServeArgs::default());
+        for case in [
+            ("%", "", "# A comment.\n[mqtt]\nwill_after_s = 30"),
+            ("%", "", &defaults.unwrap().effective()),
+            ("[mqtt]\npresence_keep_s = %", "60", "'1m'"),
+            ("[storage]\ncache_bytes = %", "'8MiB'", "8388608"),
+            ("[topics]\n'retention.bytes' = %", "'1GiB'", "1073741824"),
+            (
+                CENTRAL,
+                "link_gb_per_month_max = 2",
+                "link_gb_per_month_max = 2.0",
+            ),
+            ("[central]\nbootstrap = [%]", "'a:1', 'b:1'", "'B:1', 'a:1'"),
+            (
+                "[log]\nmodules = { % }",
+                "bridge = 'debug', door = 'warn'",
+                "door = 'warn', bridge = 'debug'",
+            ),
+        ] {
+            assert!(agree(case), "{case:?}");
+        }
+    }
+
+    #[test]
+    fn every_other_change_counts() {
+        let [a, b] = ["a/#", "+/b"].map(|it| format!("[[route]]\nfilter = '{it}'\n"));
+        let rule = "[[rule]]\nname = 'r'\nfrom = 'a'\nto = 'b'\ndeadband = { 'payload.a' = % }";
+        for case in [
+            (CENTRAL, "", "linger_ms = 30000"),
+            (CENTRAL, "", "tls.enabled = true"),
+            (CENTRAL, "", "commands.allow = ['a']"),
+            ("[central]\nbootstrap = ['%']", "a:1", "a:2"),
+            (UPLINK, "mqtt = 'mqtt://h'", "mqtt = 'mqtts://h'"),
+            (UPLINK, "folder = '/a'", "folder = '/b'"),
+            ("[mqtt]\n%", "", "password_file = '/a'"),
+            ("%", &format!("{a}{b}"), &format!("{b}{a}")),
+            ("%", &a, &format!("{a}[[route]]\nfilter = '#'")),
+            (rule, "2.0", "2.5"),
+        ] {
+            assert!(!agree(case), "{case:?}");
+        }
+    }
+
+    /// Otherwise the sites of a fleet would differ while they are updated one by one.
+    #[test]
+    fn a_file_keeps_its_digest_in_later_versions() {
+        let file = "[[route]]\nfilter = 'a/#'\n[central]\nbootstrap = ['k:1']\nlinger_ms = 30000\n\
+                    [[uplink]]\nname = 'u'\nmqtt = 'mqtts://h'\nuser = 'u'\npassword_file = '/p'";
+        assert_eq!(digest(file), "851e93ab");
+    }
+}
