@@ -181,10 +181,10 @@ impl RecentSubscriptions {
             return None;
         }
         one.session = Some(session);
-        let is_earlier = one.is_new && one.start.frame < stored_after;
-        one.stored_after = is_earlier.then_some(stored_after);
+        one.is_new &= one.start.frame < stored_after;
+        one.stored_after = one.is_new.then_some(stored_after);
         Some(Restored {
-            start: is_earlier.then_some(one.start),
+            start: one.is_new.then_some(one.start),
             has_stale_retained: one.has_stale_retained(),
         })
     }
@@ -322,6 +322,16 @@ mod tests {
             all.handle_restored(&KEY, 2, stored_after);
             assert_eq!(all.handle_caught_up(now, |_| Some(122))[0].start, start);
         }
+    }
+
+    #[test]
+    fn a_stored_subscription_that_is_older_keeps_its_start() {
+        let now = Instant::now();
+        let mut all = subscribed(now);
+        all.handle_dropped(&KEY.0, 121);
+        assert!(all.handle_restored(&KEY, 2, 110).unwrap().start.is_none());
+        let settled = all.handle_caught_up(now, |_| Some(900));
+        assert_eq!(settled[0].start, Start::Unchanged);
     }
 
     #[test]
