@@ -322,6 +322,39 @@ fn a_session_that_an_island_did_not_know_keeps_its_backlog() {
 }
 
 #[test]
+fn a_device_that_wakes_often_at_an_island_gets_all_commands_afterwards() {
+    let mut plant = Plant::new(2, SETTINGS);
+    plant.lan.entrance(CLIENTS)();
+    let mut sender = Client::connect(Lan::door(1), &Hello::v3("sender"));
+    (plant.gateway(1)).ask(&[
+        "device", "add", "pump", "--key", KEY_HEX, "--allow", COMMANDS,
+    ]);
+    let mut pump = Sensor::new("pump");
+    pump.client.subscribe(COMMANDS).unwrap();
+    pump.drive_until(device_door(1), |it| it.client.is_open());
+    // gw2 learns that the session is committed.
+    sleep(Duration::from_millis(500));
+    plant.stop(2);
+    sender.publish_acked("cmd/pump", b"start");
+    obey_until(&mut pump, 1, "start");
+    pump.cut();
+    let commands = ["slow", "fast", "stop"];
+    for command in commands {
+        sender.publish_acked("cmd/pump", command.as_bytes());
+    }
+    Absence::LatePort.open_doors(&mut plant);
+    for _ in 0..3 {
+        // The device counts as connected until it opens its next connection.
+        pump.drive(device_door(2));
+        pump.drive_until(device_door(2), |it| it.client.is_open());
+        pump.cut();
+    }
+    Absence::LatePort.end(&plant);
+    plant.wait_until_whole();
+    assert_eq!(obey_until(&mut pump, 2, "stop"), commands);
+}
+
+#[test]
 fn a_session_to_which_an_island_repeats_a_command_ends_on_the_newest() {
     let mut plant = Plant::new(2, "");
     plant.lan.entrance(CLIENTS)();

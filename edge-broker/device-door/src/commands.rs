@@ -71,9 +71,16 @@ enum MailboxState {
     /// The mailbox is empty. The receiver is notified when a command arrives.
     Empty(Receiver<()>),
     /// Further commands must be read from the log, starting at this position.
-    Behind(LogPosition),
+    Behind(Refill),
     /// The device has no mailbox, because it has no subscriptions.
     Unknown,
+}
+
+/// A read of the log for one mailbox. It ends if that mailbox is replaced meanwhile.
+#[derive(Clone, Copy)]
+struct Refill {
+    id: u64,
+    from: LogPosition,
 }
 
 /// The name of a device's session in the state.
@@ -289,7 +296,7 @@ impl Commands {
     }
 
     async fn store(&self, name: &str, session: Option<Session>) -> Result<(), Refused> {
-        if self.is_deferred(name) {
+        if self.deferred_after(name).is_some() {
             return Ok(());
         }
         let request = request_to_store(name, session);
@@ -323,7 +330,7 @@ impl Commands {
                     Some(_) => {}
                     None => drop(wakeup.recv().await),
                 },
-                MailboxState::Behind(from) => self.refill_from_log(name, from).await,
+                MailboxState::Behind(refill) => self.refill_from_log(name, refill).await,
                 MailboxState::Unknown => return std::future::pending().await,
             }
         }
@@ -363,7 +370,10 @@ impl Commands {
                 id: mailbox.session.done + 1,
                 ..first.clone()
             }),
-            (None, Some(from)) => MailboxState::Behind(from),
+            (None, Some(from)) => MailboxState::Behind(Refill {
+                id: mailbox.id,
+                from,
+            }),
             (None, None) => MailboxState::Empty(mailbox.wakeup.1.clone()),
         }
     }
@@ -375,12 +385,12 @@ impl Commands {
     }
 
     /// Fills the mailbox of a device from the log.
-    async fn refill_from_log(&self, name: &str, from: LogPosition) {
-        let mut frames = self.reader_at(from);
-        while self.is_behind(name, frames.next_index()) {
+    async fn refill_from_log(&self, name: &str, refill: Refill) {
+        let mut frames = self.reader_at(refill.from);
+        while self.is_behind(name, refill, frames.next_index()) {
             match frames.next().await {
                 Ok(frame) => {
-                    if !self.fill(name, &frame, from, frames.is_midway()) {
+                    if !self.fill(name, &frame, refill, frames.is_midway()) {
                         return;
                     }
                 }
@@ -395,10 +405,10 @@ impl Commands {
     }
 
     /// Whether the mailbox lacks frames from `index` on that the shared scan has already passed.
-    fn is_behind(&self, name: &str, index: u64) -> bool {
+    fn is_behind(&self, name: &str, refill: Refill, index: u64) -> bool {
         let mut mailboxes = lock(&self.mailboxes);
         let is_behind = index < mailboxes.first_unscanned();
-        match mailboxes.of(name) {
+        match mailboxes.of(name).filter(|it| it.id == refill.id) {
             Some(_) if is_behind => true,
             Some(mailbox) => {
                 mailbox.resume_from = None;
@@ -408,16 +418,20 @@ impl Commands {
         }
     }
 
-    /// Puts one frame's messages for a device into its mailbox. False means that it is full.
-    fn fill(&self, name: &str, frame: &CommittedFrame, from: LogPosition, is_midway: bool) -> bool {
+    /// Puts one frame's messages for a device into its mailbox. False means that it is full, or
+    /// that it has been replaced.
+    fn fill(&self, name: &str, frame: &CommittedFrame, refill: Refill, is_midway: bool) -> bool {
         let mut mailboxes = lock(&self.mailboxes);
+        if mailboxes.of(name).is_none_or(|it| it.id != refill.id) {
+            return false;
+        }
         if frame.index >= mailboxes.first_unscanned() {
             // The shared scan reaches this frame next.
             return true;
         }
         let mut fits = true;
         let topics = self.site.topics();
-        self.walk(frame, from, |position, message| {
+        self.walk(frame, refill.from, |position, message| {
             if topics.by_id(position.partition.topic).is_none() {
                 self.count_deleted(mailboxes.of(name), position, message);
                 return true;
@@ -451,3 +465,6 @@ impl Commands {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -50,6 +50,9 @@ pub enum History {
     Alone,
     /// Another gateway may have served the device, with frames that have not arrived here yet.
     Shared,
+    /// The same, and the frames after this one are arriving. The session in them tells which of
+    /// their commands the device has executed.
+    Missed(u64),
     /// A restore or data loss has removed the frames that once followed this one.
     Jumped(u64),
 }
@@ -87,6 +90,8 @@ pub struct Mailboxes {
 
 /// The mailbox of one device.
 pub struct Mailbox {
+    /// A mailbox that replaces this one has another id.
+    pub id: u64,
     pub name: String,
     pub session: Session,
     starts: Starts,
@@ -154,6 +159,7 @@ impl Mailboxes {
         }
         let position = Some(from);
         let mailbox = Mailbox {
+            id: self.next_id,
             name: name.to_owned(),
             session: Session {
                 place: position,
@@ -291,6 +297,7 @@ impl Mailboxes {
         let (ahead_max, skips_to) = match history {
             History::Alone => (1, started_after.max(mailbox.offered_frame)),
             History::Shared => (SITE_AHEAD_MAX, u64::MAX),
+            History::Missed(after) => (SITE_AHEAD_MAX, after),
             History::Jumped(last_frame) => (u32::MAX, last_frame),
         };
         if mailbox.has_gap || ahead > ahead_max {

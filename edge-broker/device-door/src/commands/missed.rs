@@ -46,14 +46,15 @@ impl Commands {
         let _ = self.deferred.0.try_send(());
     }
 
-    pub(super) fn is_deferred(&self, name: &str) -> bool {
-        lock(&self.unsettled).contains_key(name)
+    /// If the session of a device is deferred, the last frame before the missed ones.
+    pub(super) fn deferred_after(&self, name: &str) -> Option<u64> {
+        lock(&self.unsettled).get(name).map(|one| one.after)
     }
 
     /// Whether a command has to wait until the session is settled. Without a leader, the device
     /// gets the commands that waited for it before the separation.
     pub(super) fn is_withheld(&self, name: &str, command: &Command) -> bool {
-        let after = lock(&self.unsettled).get(name).map(|one| one.after);
+        let after = self.deferred_after(name);
         after.is_some_and(|after| command.position.frame > after || self.site.has_leader())
     }
 
@@ -121,7 +122,7 @@ impl Commands {
 
         let mut mailboxes = lock(&self.mailboxes);
         match &stored {
-            Some(stored) if stored.place >= own.place && !unsettled.has_had_command => {
+            Some(stored) if !unsettled.has_had_command => {
                 let session = Session {
                     filters: own.filters,
                     ..stored.clone()

@@ -20,7 +20,12 @@ impl Commands {
     /// Skips the waiting commands that a device has already executed. `received` is the id of its
     /// last one.
     pub(super) async fn resume(&self, name: &str, received: u32) -> Result<(), Refused> {
-        let history = self.take_over_session(name).await;
+        let mut history = self.take_over_session(name).await;
+        if history == History::Shared
+            && let Some(after) = self.deferred_after(name)
+        {
+            history = History::Missed(after);
+        }
         let ahead = lock(&self.mailboxes).resume(name, received, history);
         if history == History::Alone && ahead > 1 {
             log::warn!(
@@ -32,7 +37,7 @@ impl Commands {
             History::Alone if ahead > 0 => Box::pin(self.settle(name)).await,
             // The record of the jump has to go before the device gets a command from after it.
             History::Jumped(_) => Box::pin(self.settle(name)).await,
-            History::Alone | History::Shared => Ok(()),
+            History::Alone | History::Shared | History::Missed(_) => Ok(()),
         }
     }
 
@@ -49,6 +54,10 @@ impl Commands {
             };
             // From here on, this gateway owns the session.
             if self.store(name, Some(session.clone())).await.is_ok() {
+                // The device is compared with this session afresh.
+                if let Some(mailbox) = lock(&self.mailboxes).of(name) {
+                    mailbox.note_settled();
+                }
                 self.open_mailbox(name, session, stored.position, Vec::new());
             }
         }
@@ -82,9 +91,9 @@ impl Commands {
             self.catch_up().await;
         }
         while self.has_skips(name)
-            && let MailboxState::Behind(from) = self.mailbox_state(name)
+            && let MailboxState::Behind(refill) = self.mailbox_state(name)
         {
-            self.refill_from_log(name, from).await;
+            self.refill_from_log(name, refill).await;
         }
         let Some((session, first)) = lock(&self.mailboxes).known(name) else {
             return Ok(());
