@@ -167,11 +167,14 @@ fn kafka_with_an_old_password_waits_and_a_new_one_delivers() {
     let central = Gateway::fresh();
     let password = central.add_user("north", "--publish # --subscribe #");
     let (relay, tries) = relay_to(central.kafka_address());
-    // Central closes the connections of an address that tries more than 20 wrong passwords.
+    // Central checks 20 passwords of an address, and then one every three seconds.
     let site = Site::start(&kafka(&relay, "retry_ms_min = 30_000"), "old", tries);
     raises(&site.gateway, "central.auth");
     site.expect_long_waits();
     site.expect_each_change_to_try(3);
+    site.settled();
+    // Until central checks three passwords again, it would refuse the right one too.
+    sleep(Duration::from_secs(10));
     secret_file(&site.secret, &password);
     site.clocks.pass(Duration::from_secs(10));
     for topic in ["plant", "edge-status"] {
