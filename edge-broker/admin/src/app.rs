@@ -242,7 +242,12 @@ impl App {
         for line in lock(&self.alarms).handle_alarms(now_ms, &report.alarms) {
             log::log!(line.level, "{}", line.text);
         }
-        self.uplinks.handle_report(&report, &self.current());
+        let current = self.current();
+        let in_force = crate::status_record::InForce {
+            settings: &current.settings,
+            digest: &current.fleet_digest,
+        };
+        self.uplinks.handle_report(&report, in_force);
         if self.uplinks.take_central_retry() {
             self.membership.retry_referee();
         }

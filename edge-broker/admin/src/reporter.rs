@@ -11,9 +11,8 @@ use smol::Task;
 use smol::channel::{Receiver, Sender, bounded};
 use uplink::{Backoff, Problem};
 
-use crate::parts::Current;
 use crate::report::Report;
-use crate::status_record::StatusRecord;
+use crate::status_record::{InForce, StatusRecord};
 
 /// Flapping alarms trigger at most one extra record in this interval, after a burst of
 /// `CHANGE_BURST`.
@@ -91,8 +90,14 @@ impl Reporter {
     }
 
     /// Handles the gateway's latest report. Called about once a second.
-    pub fn handle_report(&self, report: &Report, current: &Current) {
-        let record = StatusRecord::of(report, current, &RUN_ID, self.interval_s, self.is_site_wide);
+    pub fn handle_report(&self, report: &Report, in_force: InForce<'_>) {
+        let record = StatusRecord::of(
+            report,
+            in_force,
+            &RUN_ID,
+            self.interval_s,
+            self.is_site_wide,
+        );
         drop(self.records.force_send(record));
     }
 

@@ -10,7 +10,7 @@ mod alarm_text;
 use serde::{Deserialize, Serialize};
 
 pub use self::alarm_text::AlarmText;
-use crate::parts::Current;
+use crate::api::Setting;
 use crate::report::{Degree, Report};
 
 /// A record with texts stays below this size.
@@ -18,6 +18,13 @@ const BYTES_MAX: usize = 1500;
 
 /// The number of alarms that are listed by code. The others are only counted.
 pub(crate) const ALARMS_MAX: usize = 4;
+
+/// The settings in force, and their digest.
+#[derive(Clone, Copy)]
+pub(crate) struct InForce<'a> {
+    pub settings: &'a [Setting],
+    pub digest: &'a str,
+}
 
 /// A status record. Later versions may add fields, and readers must treat all except `name` as
 /// optional.
@@ -81,7 +88,7 @@ impl StatusRecord {
     /// site.
     pub(crate) fn of(
         report: &Report,
-        current: &Current,
+        in_force: InForce<'_>,
         run: &str,
         interval_s: u64,
         is_site_wide: bool,
@@ -113,24 +120,24 @@ impl StatusRecord {
             perhaps_twice: forwards.map(|it| it.perhaps_twice).sum(),
             month_bytes: links.map(|it| it.month_bytes).sum(),
             devices: Some(devices(report, is_site_wide)),
-            settings: Some(current.fleet_digest.clone()),
+            settings: Some(in_force.digest.to_owned()),
             alarm_texts: Vec::new(),
         };
         // A note can last for ever, and a healthy site should not pay for its text.
         if record.verdict != Degree::Ok {
-            record.add_texts(report, current);
+            record.add_texts(report, in_force);
         }
         record
     }
 
     /// Adds a text for each code, worst first, until the record is full. Alarms that only another
     /// gateway of the site has raised have no text here.
-    fn add_texts(&mut self, report: &Report, current: &Current) {
+    fn add_texts(&mut self, report: &Report, in_force: InForce<'_>) {
         for code in &self.alarms {
             let Some(alarm) = report.alarms.iter().find(|it| it.code == *code) else {
                 continue;
             };
-            let text = AlarmText::of(alarm, &current.settings);
+            let text = AlarmText::of(alarm, in_force.settings);
             self.alarm_texts.push(text);
             if !serde_json::to_vec(self).is_ok_and(|json| json.len() < BYTES_MAX) {
                 self.alarm_texts.pop();
@@ -176,11 +183,11 @@ mod tests {
     use crate::report::{Alarm, Member};
 
     fn record(report: &Report, is_site_wide: bool) -> StatusRecord {
-        let current = Current {
-            fleet_digest: "0123abcd".into(),
-            ..Current::default()
+        let in_force = InForce {
+            settings: &[],
+            digest: "0123abcd",
         };
-        StatusRecord::of(report, &current, "0123abcd", 86_400, is_site_wide)
+        StatusRecord::of(report, in_force, "0123abcd", 86_400, is_site_wide)
     }
 
     /// A report with the longest name, large numbers and every alarm, each with this text.

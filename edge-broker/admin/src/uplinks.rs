@@ -27,6 +27,7 @@ use self::kind::{Client, Context, Kind};
 use self::remedies::{Remedies, clock_offsets_ms};
 use crate::reporter::Reporter;
 use crate::status::backlog::BacklogAge;
+use crate::status_record::InForce;
 
 /// A reload waits at most this long until the progress of the uplinks that it stopped is stored.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -327,7 +328,7 @@ impl Uplinks {
     }
 
     /// Passes the report to each uplink's reporter, which sends a status record if one is due.
-    pub(crate) fn handle_report(&self, report: &crate::report::Report, current: &crate::Current) {
+    pub(crate) fn handle_report(&self, report: &crate::report::Report, in_force: InForce<'_>) {
         if report.clock.synced == Some(true) {
             door::date::forget_central();
         }
@@ -338,7 +339,7 @@ impl Uplinks {
             }
         }
         for reporter in self.all().iter().flat_map(|one| &one.reporter) {
-            reporter.handle_report(report, current);
+            reporter.handle_report(report, in_force);
         }
     }
 
