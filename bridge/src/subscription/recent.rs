@@ -98,8 +98,8 @@ pub(super) enum Start {
     Unchanged,
     /// The subscription is new, and gets the frames after this one.
     After(u64),
-    /// The client has repeated a subscription that this gateway had missed. It gets the frames after
-    /// this one, and all of the spool.
+    /// The client has repeated a subscription that this gateway had missed. It gets the frames
+    /// after this one, and all of the spool.
     Stored(u64),
 }
 
