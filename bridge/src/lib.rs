@@ -24,6 +24,7 @@ mod disk;
 mod error;
 mod hub;
 mod listener;
+mod local;
 mod message;
 mod metrics;
 mod order;
@@ -61,6 +62,8 @@ pub use config::{BridgeConfig, ListenerConfig, MqttConfig, NotPermitted, WhenDis
 pub use door::Anonymous;
 pub use error::StartError;
 pub use listener::ClientDoor;
+#[doc(hidden)]
+pub use local::LocalBroker;
 pub use message::command::command_record;
 #[doc(hidden)]
 pub use metrics::MqttCounts;
@@ -447,6 +450,12 @@ impl Bridge {
     /// Handles a QoS 0 message from another gateway. Each gateway's messages arrive in order.
     pub fn hear_live(&self, message: Bytes) {
         self.hub.relay.handle_relayed(message);
+    }
+
+    /// The handle for a bridge to another broker.
+    #[doc(hidden)]
+    pub fn local_broker(&self) -> LocalBroker {
+        LocalBroker::new(self.hub.clone())
     }
 
     /// The present value of `mqtt.packet_bytes_max`.

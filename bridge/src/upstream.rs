@@ -49,7 +49,7 @@ use crate::Bridge;
 /// This never fails. Errors with the broker appear in [`Upstream::report`] and are retried. Check
 /// [`UpstreamConfig::problems`] first.
 pub fn start(config: UpstreamConfig, bridge: &Bridge, cursor: Cursor) -> Upstream {
-    let shared = Arc::new(Shared::new(config, bridge.hub.clone(), cursor));
+    let shared = Arc::new(Shared::new(config, bridge.local_broker(), cursor));
     background::spawn(driver::run(shared.clone())).detach();
     Upstream { shared }
 }
@@ -89,7 +89,7 @@ impl Upstream {
     /// Turns a topic's pending messages into dead letters if the broker refuses them again.
     #[doc(hidden)]
     pub fn skip(&self, topic: &str) {
-        let topics = self.shared.hub.site.topics();
+        let topics = self.shared.local.site().topics();
         for partition in 0..topics.get(topic).map_or(0, |it| it.partitions) {
             self.skip_before(topic, partition, i64::MAX);
         }

@@ -75,7 +75,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 /// checkpoint.
 async fn take_over(shared: &Shared) -> Checkpoint {
     loop {
-        leadership::gained(&shared.hub.site).await;
+        leadership::gained(shared.local.site()).await;
         shared.cursor.ready().await;
         match shared.cursor.plans().await {
             Ok(committed) => {
@@ -115,10 +115,10 @@ struct Driver {
 
 impl Driver {
     fn new(shared: Arc<Shared>, checkpoint: Checkpoint) -> Driver {
-        let (hub, now) = (&shared.hub, shared.now());
+        let (local, now) = (&shared.local, shared.now());
         let (settings, bytes_max) = (
             shared.settings.clone(),
-            hub.config.get().mqtt.packet_bytes_max,
+            local.config().mqtt.packet_bytes_max,
         );
         // The tasks of an earlier term may have left results behind.
         while shared.events.1.try_recv().is_ok() {}
@@ -142,7 +142,7 @@ impl Driver {
             progress_at: None,
             link_at: now + LINK_MS,
             timer: (Ms::MAX, Timer::never()),
-            held: Held::of(hub.site.memory().forwarder()),
+            held: Held::of(local.site().memory().forwarder()),
             shared,
         }
     }
@@ -150,9 +150,9 @@ impl Driver {
     /// Runs the session until the uplink is stopped, or until another gateway leads.
     async fn lead(mut self) {
         let shared = self.shared.clone();
-        let lost = leadership::lost(&shared.hub.site);
+        let lost = leadership::lost(shared.local.site());
         lost.or(shared.stopping.given()).or(self.work()).await;
-        if shared.hub.site.lead().is_here {
+        if shared.local.site().lead().is_here {
             shared.with_session(|session, now| session.handle_stop(now));
             within(STOP_TIMEOUT, self.work()).await;
         } else {
@@ -243,7 +243,7 @@ impl Driver {
         let changes = self.watch.take();
         if let Some(ages) = &self.shared.ages {
             if changes.topics.is_some() {
-                ages.handle_topics(&self.shared.hub.site);
+                ages.handle_topics(self.shared.local.site());
             }
             for (tp, marks) in &changes.partitions {
                 ages.handle_end(*tp, marks.committed_end, now);
@@ -260,7 +260,7 @@ impl Driver {
         }
         for (tp, watermarks) in changes.partitions {
             if session.handle_marks(tp, &watermarks) {
-                self.moment = self.shared.hub.retained.now();
+                self.moment = self.shared.local.now();
             }
         }
     }
@@ -268,7 +268,7 @@ impl Driver {
     fn handle(&mut self, event: Event) {
         self.shared.with_session(|session, now| match event {
             Event::Dialed(Ok((dialed, login))) => {
-                self.moment = self.shared.hub.retained.now();
+                self.moment = self.shared.local.now();
                 self.socket = Some(Socket::new(dialed));
                 session.handle_dialed(Ok(login), now);
             }
@@ -345,7 +345,7 @@ async fn write_letters(
     tp: TopicPartition,
     letters: Vec<(i64, String)>,
 ) -> Event {
-    let (site, label) = (&shared.hub.site, &shared.settings.label);
+    let (site, label) = (shared.local.site(), &shared.settings.label);
     let topic = site
         .topics()
         .by_id(tp.topic)

@@ -65,7 +65,7 @@ impl Ages {
 
     /// The age of a record by its timestamp, or `u64::MAX` if the timestamp proves nothing.
     fn by_date(&self, shared: &Shared, place: &Place<'_>, timestamp_ms: i64) -> u64 {
-        let site = &shared.hub.site;
+        let site = shared.local.site();
         let dates = site.dates(place.tp);
         let stored_ms = dates.stored_ms(0, place.offset, timestamp_ms);
         let age_ms = dates.now_ms.saturating_sub(stored_ms).max(0) as u64;
@@ -96,7 +96,7 @@ pub(super) fn too_old_at(shared: &Shared, view: &View<'_>, place: &Place<'_>) ->
         Some(it) => (it.age_ms(place.offset, now), it.was_there(place.offset)),
         None => (0, true),
     };
-    let site = &shared.hub.site;
+    let site = shared.local.site();
     let spool_behind_ms = place
         .batch
         .and_then(|batch| site.spool_clock_behind_ms(place.tp, batch));

@@ -27,27 +27,21 @@ impl Values {
 /// Unless `is_exact` is set, a message with the same timestamp and size as the current value counts
 /// as current. If that is wrong, the current value follows right after it anyway.
 pub(super) async fn find(shared: &Shared, messages: &mut [Outgoing], is_exact: bool) {
-    let retained = &shared.hub.retained;
+    let local = &shared.local;
     if messages.iter().all(|message| message.retention.is_none()) {
         return;
     }
-    retained.caught_up(retained.now()).await;
+    local.await_retained(local.now()).await;
     for message in messages {
         let (Some(retention), publish) = (&mut message.retention, &message.publish) else {
             continue;
         };
         let payload = &publish.payload;
-        let logged = {
-            let index = retained.index();
-            retention.frame = index.frame;
-            index.logged(&retention.topic)
-        };
-        retention.freshness = match logged {
-            None if retained
-                .may_lack(publish.bytes() + retention.topic.len() + RECORD_OVERHEAD_BYTES) =>
-            {
-                Freshness::Replaced
-            }
+        let entry = local.retained_entry(&retention.topic);
+        retention.frame = entry.frame;
+        let record_bytes = || publish.bytes() + retention.topic.len() + RECORD_OVERHEAD_BYTES;
+        retention.freshness = match entry.logged {
+            None if local.may_lack_retained(record_bytes()) => Freshness::Replaced,
             None => Freshness::of(payload, None),
             Some((_, ms, bytes))
                 if !is_exact && (ms, bytes) == (retention.stored_ms, payload.len()) =>
@@ -67,7 +61,7 @@ async fn value_at(shared: &Shared, offset: i64) -> Option<Value> {
     if let Some((_, value)) = cached.filter(|(at, _)| *at == offset) {
         return Some(value);
     }
-    let message = shared.hub.retained.message_at(offset).await?;
+    let message = shared.local.retained_message_at(offset).await?;
     let line = shared
         .settings
         .mapping

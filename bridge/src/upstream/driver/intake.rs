@@ -5,14 +5,13 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use door::{filter_matches, lock, wall_ms};
-use edge_site::{AckLevel, LossCause, TopicError};
+use edge_site::{LossCause, TopicError};
 
 use super::Shared;
 use crate::codec::packet::{Publish, QoS};
 use crate::codec::text::is_accepted;
 use crate::codec::topic::{check_name, level_count};
 use crate::message::{Message, name};
-use crate::publish::{Audience, Submitted, is_from_disk, submit, unstored, without_disk};
 use crate::router::cause_of;
 use crate::upstream::session::{Arrival, Incoming};
 
@@ -45,7 +44,8 @@ enum StoreOutcome {
 
 /// Returns the messages that have to be submitted again.
 async fn try_to_store(shared: &Shared, messages: Vec<Publish>) -> Vec<Publish> {
-    let outcomes = store_once(shared, &messages).await;
+    let sender = &shared.settings.mapping.sender;
+    let outcomes = shared.local.publish(&messages, sender).await;
     let tried = messages
         .into_iter()
         .zip(outcomes)
@@ -115,15 +115,13 @@ async fn admit(shared: &Shared, messages: Vec<Incoming>) -> Vec<Publish> {
                         proposal: 0,
                     })
             } else {
-                shared.hub.retained.current(topic).await
+                shared.local.retained_message(topic).await
             };
             if !lock(&shared.replayed).admits(&incoming, current.as_ref(), sender, wall_ms()) {
                 continue;
             }
         }
-        if !is_unstored(shared, &incoming.publish) {
-            shared.hub.retained.limit(&mut incoming.publish, sender);
-        }
+        shared.local.limit_retained(&mut incoming.publish, sender);
         if incoming.publish.retain {
             retained_topics.insert(incoming.publish.topic.clone());
         }
@@ -132,13 +130,8 @@ async fn admit(shared: &Shared, messages: Vec<Incoming>) -> Vec<Publish> {
     admitted
 }
 
-fn is_unstored(shared: &Shared, publish: &Publish) -> bool {
-    let (hub, sender) = (&shared.hub, &shared.settings.mapping.sender);
-    hub.router.is_unstored(&publish.topic) && unstored::applies(hub, publish, sender)
-}
-
 fn topic_problem(shared: &Shared, topic: &[u8]) -> Option<&'static str> {
-    let mqtt = &shared.hub.config.get().mqtt;
+    let mqtt = &shared.local.config().mqtt;
     let is_state = || {
         let local_state = shared.settings.local_state(true);
         filter_matches(b"$SYS/broker/connection/+/state", topic)
@@ -152,65 +145,11 @@ fn topic_problem(shared: &Shared, topic: &[u8]) -> Option<&'static str> {
         Some("its topic has control characters, see mqtt.refuse_control_characters")
     } else if topic.starts_with(b"$SYS") && !is_state() {
         Some("its topic is one of the gateway's own, so its in line needs a local_prefix")
-    } else if shared.hub.presence.reserves(topic) {
+    } else if shared.local.is_presence_topic(topic) {
         Some("its topic is one of mqtt.presence_topic, so its in line needs a local_prefix")
     } else {
         None
     }
-}
-
-/// Submits all messages before it waits for one, so that they share a commit. Returns when they
-/// have reached the ack levels of their routes.
-async fn store_once(shared: &Shared, messages: &[Publish]) -> Vec<Result<(), TopicError>> {
-    let mut submitted = Vec::with_capacity(messages.len());
-    for publish in messages {
-        if is_unstored(shared, publish) {
-            unstored::deliver(
-                &shared.hub,
-                vec![publish.clone()],
-                &shared.settings.mapping.sender,
-            );
-            submitted.push(None);
-        } else {
-            submitted.push(Some(deliver_and_submit(shared, publish).await));
-        }
-    }
-    let (mut outcomes, mut goals) = (Vec::with_capacity(messages.len()), Vec::new());
-    for (at, submitted) in submitted.into_iter().enumerate() {
-        let Some(submitted) = submitted else {
-            outcomes.push(Ok(()));
-            continue;
-        };
-        let level = submitted.as_ref().map_or(AckLevel::Disk, |it| it.level);
-        let stored = async { submitted?.stored().await }.await;
-        outcomes.push(stored.map(|stored| {
-            if level > AckLevel::Disk {
-                let mut goal = shared.hub.site.goal();
-                goal.add(0, stored.topic.partition(stored.partition), level);
-                goals.push((at, shared.hub.site.reach(goal, stored.appended)));
-            }
-        }));
-    }
-    for (at, reached) in goals {
-        outcomes[at] = reached.await.map(drop).map_err(TopicError::Refused);
-    }
-    outcomes
-}
-
-/// Submits a message to the log. A QoS 0 message is also delivered to subscribers from memory,
-/// which for a retained message happens when it enters the index.
-async fn deliver_and_submit(shared: &Shared, publish: &Publish) -> Result<Submitted, TopicError> {
-    let (hub, sender) = (&shared.hub, &shared.settings.mapping.sender);
-    let (is_live, mut is_indexed) = (publish.qos == QoS::AtMostOnce, false);
-    if is_live && !publish.retain {
-        hub.sequencer.deliver(publish, sender);
-    }
-    let submitted = submit(hub, publish, sender, Audience::OfUplink, &mut is_indexed).await;
-    if is_live && publish.retain && !is_indexed {
-        let by_disk = submitted.as_ref().is_err_and(is_from_disk);
-        without_disk::deliver_unappended(hub, publish, sender, by_disk);
-    }
-    submitted
 }
 
 fn count_lost(shared: &Shared, publish: &Publish, cause: LossCause, why: &str) {

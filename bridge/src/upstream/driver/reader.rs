@@ -15,9 +15,8 @@ use routes::{Kind, Origin, RETAINED_OUTPUTS, View};
 
 use super::age::{self, Place};
 use super::{Shared, freshness};
-use crate::hub::Hub;
-use crate::message::{Delivery, Message, MqttRecord, name};
-use crate::retained::{Moment, PAGE};
+use crate::message::{Message, MqttRecord, name};
+use crate::retained::Moment;
 use crate::upstream::position::{Batches, ReadPosition};
 use crate::upstream::session::{Outgoing, Read, ReadRequest, RetainedPage, Retention};
 
@@ -32,7 +31,11 @@ const INLINE_BYTES_MAX: usize = 4 << 10;
 const PLAUSIBLE_MS_MIN: i64 = 1_577_836_800_000;
 
 pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Result<Read, String> {
-    let (site, tp, from) = (&shared.hub.site, request.tp, request.position.reads_from());
+    let (site, tp, from) = (
+        shared.local.site(),
+        request.tp,
+        request.position.reads_from(),
+    );
     let marks = site.marks(tp);
     let marks = marks.ok_or_else(|| ReadError::UnknownTopic.to_string())?;
     let (end, aborted) = (i64::MAX, site.aborted(tp, from, marks.committed_end));
@@ -70,7 +73,7 @@ fn unpack(
     mut position: ReadPosition,
     batches: &Batches,
 ) -> Read {
-    let (table, routes) = (shared.hub.site.topics(), shared.hub.router.routes());
+    let (table, routes) = (shared.local.site().topics(), shared.local.routes());
     let name = table.by_id(tp.topic).map_or("", |it| &it.name);
     let (mut read, mut bytes) = (Read::default(), 0);
     while let Some((batch, from)) = position.next_in(batches) {
@@ -180,8 +183,7 @@ fn outgoing(
         });
         return None;
     }
-    let left_s = seconds_left(
-        &shared.hub,
+    let left_s = shared.local.seconds_left(
         &message,
         LogPosition {
             frame: 0,
@@ -197,18 +199,6 @@ fn outgoing(
     ))
 }
 
-/// The time until a message expires, if it does.
-fn seconds_left(hub: &Hub, message: &Message, position: LogPosition) -> Option<u32> {
-    message.publish.properties.as_ref()?.expiry_s?;
-    let mut delivery = Delivery {
-        message: Arc::new(message.clone()),
-        position: Some(position),
-        ..Delivery::default()
-    };
-    let is_alive = hub.expiry.apply(&hub.site, &hub.monitor, &mut delivery);
-    if is_alive { delivery.expiry_s } else { Some(0) }
-}
-
 /// Reads the next page of the retained messages that existed at `moment`. Returns `None` if the log
 /// cannot be read.
 pub(super) async fn read_retained(
@@ -216,8 +206,7 @@ pub(super) async fn read_retained(
     moment: Moment,
     after: Option<Bytes>,
 ) -> Option<RetainedPage> {
-    let (retained, mapping) = (&shared.hub.retained, &shared.settings.mapping);
-    retained.caught_up(moment).await;
+    shared.local.await_retained(moment).await;
     let warn = |error: &ReadError| {
         shared.warn("retained", || {
             format!("the retained messages cannot be read: {error}")
@@ -229,19 +218,16 @@ pub(super) async fn read_retained(
     {
         return outputs::read(shared, after).await.inspect_err(warn).ok();
     }
-    let frame = retained.index().frame;
-    let page = retained.index().page(b"#", moment, after.as_ref(), &PAGE);
-    let mut found = page.found;
-    found.retain(|(topic, _)| mapping.out_line(topic, b"").is_some());
-    let offsets = found
-        .into_iter()
-        .filter_map(|(topic, at)| Some((at?, topic)));
-    let read = read_page(shared, offsets.collect(), page.rest_after).await;
+    let topics = shared.local.retained_topics(moment, after.as_ref());
+    let mut found = topics.found;
+    found.retain(|(topic, _)| shared.settings.mapping.out_line(topic, b"").is_some());
+    let offsets = found.into_iter().map(|(topic, offset)| (offset, topic));
+    let read = read_page(shared, offsets.collect(), topics.rest_after).await;
     let mut page = read.inspect_err(warn).ok()?;
     for retention in page.messages.iter_mut().flat_map(|it| &mut it.retention) {
-        retention.frame = frame;
+        retention.frame = topics.frame;
     }
-    if page.rest_after.is_none() && shared.hub.site.topics().get(RETAINED_OUTPUTS).is_some() {
+    if page.rest_after.is_none() && shared.local.site().topics().get(RETAINED_OUTPUTS).is_some() {
         page.rest_after = Some(Bytes::from_static(outputs::PAGE_PREFIX));
     }
     Some(page)
@@ -256,7 +242,7 @@ async fn read_page(
 ) -> Result<RetainedPage, ReadError> {
     let (mut by_topic, mut bytes) = (BTreeMap::new(), 0);
     while let Some(first) = offsets.first_key_value().map(|(offset, _)| *offset) {
-        for batch in shared.hub.retained.read(first, 1).await? {
+        for batch in shared.local.read_retained(first).await? {
             for (topic, message) in retained_in(shared, &batch, &mut offsets) {
                 bytes += message.bytes();
                 by_topic.insert(topic, message);
@@ -283,21 +269,18 @@ fn retained_in(
     batch: &RecordBatch,
     offsets: &mut BTreeMap<i64, Bytes>,
 ) -> Vec<(Bytes, Outgoing)> {
-    let (hub, unpacked) = (&shared.hub, Unpacked::new(batch, 0));
+    let unpacked = Unpacked::new(batch, 0);
     let messages = unpacked.records().filter_map(|(offset, record)| {
         let topic = offsets.remove(&offset)?;
         let record = record.ok()?;
         let sender = Bytes::copy_from_slice(MqttRecord::new(record)?.client_id);
         // A message whose route leads to a topic that stays on the site must not leave this way.
-        let target = hub.router.target(&topic, &sender)?;
-        let log = hub
-            .retained
-            .topic()
-            .filter(|_| shared.cursor.takes(&target.topic))?;
-        Some((
-            topic,
-            to_send(shared, View::of_own(record), log.partition(0), offset)?,
-        ))
+        let target = shared.local.topic_for(&topic, &sender)?;
+        if !shared.cursor.takes(&target) {
+            return None;
+        }
+        let tp = shared.local.retained_partition()?;
+        Some((topic, to_send(shared, View::of_own(record), tp, offset)?))
     });
     messages.collect()
 }

@@ -35,7 +35,7 @@ fn view(shared: &Shared, topic: &Topic, stored: &Stored, act: &mut dyn FnMut(Vie
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(&stored.record);
     let batch = builder.build(stored.offset, 0);
-    let routes = shared.hub.router.routes();
+    let routes = shared.local.routes();
     let unpacked = Unpacked::new(&batch, stored.offset);
     for record in unpacked.records().filter_map(|(_, record)| record.ok()) {
         // A dead letter no longer has its original batch, so only its headers show who wrote it.

@@ -15,7 +15,7 @@ use uplink::{Failure, Guard, LinkStatus, Meter, Ms, Report, Stage};
 use super::age::Ages;
 use super::freshness::Values;
 use super::{Event, STOP_TIMEOUT};
-use crate::hub::Hub;
+use crate::LocalBroker;
 use crate::upstream::config::UpstreamConfig;
 use crate::upstream::dial::Endpoint;
 use crate::upstream::session::{Checkpoint, Replayed, Session};
@@ -27,7 +27,7 @@ const EVENTS_MAX: usize = 32;
 pub(in crate::upstream) struct Shared {
     pub(super) settings: Arc<Settings>,
     pub(super) endpoints: Vec<Endpoint>,
-    pub(in crate::upstream) hub: Arc<Hub>,
+    pub(in crate::upstream) local: LocalBroker,
     pub(super) cursor: Cursor,
     pub(super) meter: Arc<Meter>,
     /// Catches a panic of the uplink's tasks, so that the report can show it.
@@ -57,17 +57,17 @@ pub(in crate::upstream) struct Shared {
 impl Shared {
     pub(in crate::upstream) fn new(
         config: UpstreamConfig,
-        hub: Arc<Hub>,
+        local: LocalBroker,
         cursor: Cursor,
     ) -> Shared {
-        let settings = Settings::new(config, cursor.name(), &hub.site.name());
+        let settings = Settings::new(config, cursor.name(), &local.site().name());
         let meter = Arc::new(Meter::default());
         meter.resume(cursor.link());
         Shared {
             endpoints: Endpoint::all(&settings, &meter),
-            ages: Ages::new(&hub.site, &settings.mapping),
+            ages: Ages::new(local.site(), &settings.mapping),
             settings: Arc::new(settings),
-            hub,
+            local,
             cursor,
             meter,
             guard: Guard::default(),
@@ -141,7 +141,7 @@ impl Shared {
         let has_token = !self.settings.config.sas_key_file.is_empty();
         if has_token
             && failure.stage == Stage::Sasl
-            && self.hub.site.clock_trust(wall_ms()) != ClockTrust::Right
+            && self.local.site().clock_trust(wall_ms()) != ClockTrust::Right
         {
             let code = AlarmCode::ClockUnsynced.as_str();
             failure.hint = format!(
@@ -193,17 +193,13 @@ impl Shared {
         let plans = vec![(PartitionPlan::OF_CURSOR, Some(plan))];
         drop(
             self.cursor
-                .plan(self.hub.site.lead().term, Vec::new(), plans, false),
+                .plan(self.local.site().lead().term, Vec::new(), plans, false),
         );
     }
 
     /// Logs a warning, unless one of its kind was logged lately.
     pub(super) fn warn(&self, kind: &'static str, message: impl FnOnce() -> String) {
-        if self
-            .hub
-            .monitor
-            .should_log(&self.settings.mapping.sender, kind)
-        {
+        if self.local.should_log(&self.settings.mapping.sender, kind) {
             log::warn!("uplink {}: {}", self.settings.label.name(), message());
         }
     }

@@ -45,7 +45,7 @@ impl Page {
 
 /// Reads a page with the latest output of each MQTT topic that sorts after `after`.
 pub(super) async fn read(shared: &Shared, after: &[u8]) -> Result<RetainedPage, ReadError> {
-    let site = &shared.hub.site;
+    let site = shared.local.site();
     let Some(tp) = site
         .topics()
         .get(RETAINED_OUTPUTS)
@@ -93,7 +93,7 @@ pub(super) async fn read(shared: &Shared, after: &[u8]) -> Result<RetainedPage, 
 /// Whether the uplink forwards the topic of the log that the output was written to.
 fn is_forwarded(shared: &Shared, view: &View<'_>) -> bool {
     let key = view.record.key.and_then(|key| str::from_utf8(key).ok());
-    let topics = shared.hub.site.topics();
+    let topics = shared.local.site().topics();
     let topic = key.and_then(|key| topics.get(key.split_once('/')?.0));
     topic.is_some_and(|topic| shared.cursor.takes(topic))
 }
@@ -101,6 +101,6 @@ fn is_forwarded(shared: &Shared, view: &View<'_>) -> bool {
 /// Whether an output is still valid. It lapses when its input's retained message is removed, even
 /// if no rule saw the removal.
 fn is_current(shared: &Shared, view: &View<'_>) -> bool {
-    let index = shared.hub.retained.index();
-    view.record.value.is_some() && view.covered_by().any(|topic| index.logged(topic).is_some())
+    let is_retained = |topic| shared.local.retained_entry(topic).logged.is_some();
+    view.record.value.is_some() && view.covered_by().any(is_retained)
 }
