@@ -1,35 +1,95 @@
 //! The whole uplink over a real socket, from one door to another.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use edge_site::{AckLevel, AppendRequest, CursorConfig, CursorKind, Record, SiteConfig};
+use edge_site::{AckLevel, AppendRequest, CursorConfig, CursorKind, Record, Site, SiteConfig};
 use smol::block_on;
+use tempfile::TempDir;
 use test_support::mqtt::{Client, Hello};
 use test_support::wait_until;
 
-use crate::RouteConfig;
-use crate::tests::client::{Door, route};
 use crate::upstream::{InConfig, OutConfig, Upstream, UpstreamConfig, check, start};
+use crate::{Bridge, BridgeConfig, ListenerConfig, RouteConfig};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ROUNDS: i64 = 40;
 
+/// A running broker with its site.
+struct Door {
+    site: Site,
+    bridge: Bridge,
+    folder: Option<TempDir>,
+}
+
+impl Door {
+    fn open() -> Door {
+        let folder = tempfile::tempdir().unwrap();
+        Door::start(folder, SiteConfig::default(), Vec::new())
+    }
+
+    fn start(folder: TempDir, site_config: SiteConfig, routes: Vec<RouteConfig>) -> Door {
+        let mut config = BridgeConfig {
+            routes,
+            ..BridgeConfig::default()
+        };
+        config.mqtt.listener = vec![ListenerConfig {
+            address: "127.0.0.1:0".to_owned(),
+            ..ListenerConfig::default()
+        }];
+        let (site, _) = Site::open(folder.path(), site_config).unwrap();
+        Door {
+            bridge: block_on(crate::start(config, site.clone())).unwrap(),
+            site,
+            folder: Some(folder),
+        }
+    }
+
+    /// Stops everything and gives the folder back.
+    fn close(mut self) -> TempDir {
+        self.folder.take().unwrap()
+    }
+
+    fn address(&self) -> SocketAddr {
+        self.bridge.addresses()[0].0
+    }
+
+    fn records(&self, topic: &str) -> Vec<Record> {
+        let Some(partition) = self.site.topics().get(topic).map(|it| it.partition(0)) else {
+            return Vec::new();
+        };
+        let end = self.site.marks(partition).unwrap().committed_end;
+        let mut records = Vec::new();
+        while (records.len() as i64) < end {
+            let read = self.site.read(partition, records.len() as i64, 1 << 20);
+            for batch in block_on(read).unwrap() {
+                records.extend(batch.records(1 << 26).unwrap().map(|it| it.unwrap().1));
+            }
+        }
+        records
+    }
+}
+
+impl Drop for Door {
+    fn drop(&mut self) {
+        block_on(self.bridge.stop());
+        block_on(self.site.stop());
+    }
+}
+
 /// A gateway whose messages under `private/` stay on the site.
-fn gateway(folder: tempfile::TempDir) -> Door {
-    let uplinks = vec![CursorConfig::new("up", CursorKind::Mqtt)];
-    let mut config = Door::config();
-    config.routes = vec![RouteConfig {
+fn gateway(folder: TempDir) -> Door {
+    let config = SiteConfig {
+        uplinks: vec![CursorConfig::new("up", CursorKind::Mqtt)],
+        ..SiteConfig::default()
+    };
+    let private = RouteConfig {
+        filter: "private/#".to_owned(),
+        topic: "private".to_owned(),
         forward: Some(false),
-        ..route("private/#", "private")
-    }];
-    Door::on_site(
-        folder,
-        SiteConfig {
-            uplinks,
-            ..SiteConfig::default()
-        },
-        config,
-    )
+        ..RouteConfig::default()
+    };
+    Door::start(folder, config, vec![private])
 }
 
 fn both_ways(broker: &Door) -> UpstreamConfig {
