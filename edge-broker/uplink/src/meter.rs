@@ -137,15 +137,16 @@ impl Metered {
         let traffic = Arc::new(Traffic {
             stream: stream.clone(),
             is_ipv6: stream.local_addr().is_ok_and(|it| it.is_ipv6()),
-            meter: meter.clone(),
+            meter,
             counted: Mutex::default(),
             written: AtomicU64::new(0),
             received: AtomicU64::new(0),
             silent_until: Mutex::new(Instant::now()),
         });
-        let mut connections = door::lock(&meter.connections);
+        let mut connections = door::lock(&traffic.meter.connections);
         connections.retain(|it| it.strong_count() > 0);
         connections.push(Arc::downgrade(&traffic));
+        drop(connections);
         let metered = Self {
             stream,
             traffic: traffic.clone(),
