@@ -37,15 +37,15 @@ use crate::codec::packet::{Publish, PublishProperties, QoS};
 
 /// A message as the subscribers of its topic get it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Message {
+pub struct Message {
     /// The topic, payload and properties, with the QoS and retain flag that the publisher set.
-    pub(crate) publish: Publish,
+    pub publish: Publish,
     /// The message's sender, for No Local.
-    pub(crate) client_id: Bytes,
+    pub client_id: Bytes,
     /// The wall-clock time at which the message arrived, or 0 if unknown.
-    pub(crate) stored_ms: i64,
+    pub stored_ms: i64,
     /// As in [`MqttRecord::proposal`].
-    pub(crate) proposal: u64,
+    pub proposal: u64,
 }
 
 impl Message {
@@ -65,7 +65,7 @@ impl Message {
 }
 
 /// The approximate memory of a delivery, excluding its strings and payload.
-pub(crate) const ENTRY_BYTES: usize = 200;
+pub const ENTRY_BYTES: usize = 200;
 
 /// A payload above this size is large: the sessions that get it share it (see `payloads`).
 pub(crate) const LARGE_PAYLOAD_BYTES: usize = 128 << 10;
@@ -105,10 +105,7 @@ pub(crate) struct Lease {
 impl Lease {
     /// Creates a lease. When it is dropped, `end` is called with whether the client has the
     /// message.
-    pub(crate) fn new(
-        is_from_spool: bool,
-        end: impl FnOnce(bool) + Send + Sync + 'static,
-    ) -> Lease {
+    pub fn new(is_from_spool: bool, end: impl FnOnce(bool) + Send + Sync + 'static) -> Lease {
         Lease {
             is_from_spool,
             attempt: None,
@@ -205,7 +202,7 @@ struct Headers<'a> {
 
 impl<'a> AsRecord<'a> {
     /// The record of a message for the topic of the log that its route leads to.
-    pub(crate) fn new(
+    pub fn new(
         publish: &'a Publish,
         client_id: &'a [u8],
         key: &'a [u8],
@@ -377,11 +374,11 @@ pub(crate) fn travels_via_log(is_retained: bool, topic: &[u8], payload: &[u8]) -
 }
 
 /// A record that holds an MQTT message, with the header values that delivery needs.
-pub(crate) struct MqttRecord<'r> {
+pub struct MqttRecord<'r> {
     record: RecordView<'r>,
-    pub(crate) topic: Cow<'r, [u8]>,
+    pub topic: Cow<'r, [u8]>,
     /// The message's sender.
-    pub(crate) client_id: &'r [u8],
+    pub client_id: &'r [u8],
     /// The message was published at QoS 0, and so was delivered when it came in.
     pub(crate) was_live: bool,
     pub(crate) is_exactly_once: bool,
@@ -389,7 +386,7 @@ pub(crate) struct MqttRecord<'r> {
     /// get it from the spool.
     pub(crate) proposal: u64,
     /// The NUL-separated ids of the only clients that get the message, if it is restricted.
-    pub(crate) only_for: Option<&'r [u8]>,
+    pub only_for: Option<&'r [u8]>,
     is_retained: bool,
     kind: Kind,
     /// The total size of the strings and the payload.
@@ -398,7 +395,7 @@ pub(crate) struct MqttRecord<'r> {
 
 impl<'r> MqttRecord<'r> {
     /// The message in a record that the MQTT door wrote.
-    pub(crate) fn new(record: RecordView<'r>) -> Option<MqttRecord<'r>> {
+    pub fn new(record: RecordView<'r>) -> Option<MqttRecord<'r>> {
         let view = View::of_own(record);
         (view.kind() == Kind::Published).then(|| MqttRecord::of(view))?
     }
@@ -410,7 +407,7 @@ impl<'r> MqttRecord<'r> {
 
     /// Returns `None` if the record has no MQTT topic, or has a string that MQTT cannot encode and
     /// that would corrupt a subscriber's stream.
-    pub(crate) fn of(view: View<'r>) -> Option<MqttRecord<'r>> {
+    pub fn of(view: View<'r>) -> Option<MqttRecord<'r>> {
         if view.kind() != Kind::Published {
             return MqttRecord::produced(view);
         }
@@ -465,7 +462,7 @@ impl<'r> MqttRecord<'r> {
     }
 
     /// Whether this client is in the message's audience.
-    pub(crate) fn is_for(&self, client_id: &[u8]) -> bool {
+    pub fn is_for(&self, client_id: &[u8]) -> bool {
         let is_among = |ids: &[u8]| ids.split(|byte| *byte == 0).any(|id| id == client_id);
         self.only_for.is_none_or(is_among)
     }
@@ -479,7 +476,7 @@ impl<'r> MqttRecord<'r> {
     ///
     /// Texts and payload are copied, so that a message waiting for a slow subscriber does not keep
     /// its whole batch in memory.
-    pub(crate) fn message(&self) -> Option<Message> {
+    pub fn message(&self) -> Option<Message> {
         self.copied(&mut Arena::sized(self.bytes))
     }
 
@@ -633,7 +630,7 @@ pub(crate) fn string(bytes: &[u8]) -> String {
 
 /// Formats a client id or MQTT topic for log messages, truncated and with control characters
 /// escaped.
-pub(crate) fn name(text: &[u8]) -> String {
+pub fn name(text: &[u8]) -> String {
     if text.is_empty() {
         return "(without a name)".to_owned();
     }

@@ -40,7 +40,8 @@ use edge_site::{
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 use smol::channel::{Receiver, Sender};
 
-pub(crate) use self::index::{Digest, Found, Moment, PageLimits, Source};
+pub use self::index::Moment;
+pub(crate) use self::index::{Digest, Found, PageLimits, Source};
 use self::index::{PresenceRecord, RetainedIndex, Stamp};
 pub(crate) use self::listing::PAGE;
 pub use self::listing::{RetainedContent, RetainedInfo};

@@ -17,7 +17,7 @@ use routes::{Decision, RouteHistory, Routes};
 pub(crate) use self::decode::DecodedBatch;
 pub use self::fallbacks::RouteFallback;
 use self::losses::Losses;
-pub(crate) use self::losses::cause_of;
+pub use self::losses::cause_of;
 use crate::metrics::Monitor;
 
 /// The topic, partition, key and ack level that the routes give a message.

@@ -12,9 +12,9 @@ use super::packet::{Connect, Publish, QoS, Reason, SubscribeFilter, Version, Vio
 use super::publishing::{put_text, read_publish};
 use super::walk::Walk;
 
-pub(crate) const PINGREQ: &[u8] = &[0xc0, 0];
+pub const PINGREQ: &[u8] = &[0xc0, 0];
 /// A normal DISCONNECT, which is the same in both versions.
-pub(crate) const DISCONNECT: &[u8] = &[0xe0, 0];
+pub const DISCONNECT: &[u8] = &[0xe0, 0];
 
 /// The maximum size of a packet other than PUBLISH.
 const CONTROL_BYTES_MAX: usize = 256 << 10;
@@ -23,7 +23,7 @@ const TEXT_CHARS_MAX: usize = 200;
 
 /// A packet sent by a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ServerPacket {
+pub enum ServerPacket {
     ConnAck(ServerConnAck),
     Publish(Publish),
     /// A skipped PUBLISH, of which only the topic, QoS and packet id were decoded.
@@ -39,7 +39,7 @@ pub(crate) enum ServerPacket {
 
 /// The reason why a PUBLISH cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flaw {
+pub enum Flaw {
     /// The packet is too large, and has this many bytes.
     TooLarge(usize),
     Malformed(Violation),
@@ -47,31 +47,31 @@ pub(crate) enum Flaw {
 
 /// CONNACK. The return codes of 3.1.1 are given as the reason codes of MQTT 5.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ServerConnAck {
+pub struct ServerConnAck {
     /// The version in which the packet is encoded. An older server answers MQTT 5 in 3.1.1 format.
-    pub(crate) form: Version,
-    pub(crate) reason: Reason,
-    pub(crate) session_present: bool,
-    pub(crate) properties: ServerProperties,
+    pub form: Version,
+    pub reason: Reason,
+    pub session_present: bool,
+    pub properties: ServerProperties,
 }
 
 /// The properties of CONNACK and DISCONNECT that a client acts on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ServerProperties {
-    pub(crate) receive_maximum: Option<u16>,
-    pub(crate) packet_bytes_max: Option<u32>,
-    pub(crate) keep_alive_s: Option<u16>,
+pub struct ServerProperties {
+    pub receive_maximum: Option<u16>,
+    pub packet_bytes_max: Option<u32>,
+    pub keep_alive_s: Option<u16>,
     /// The session expiry that the broker applies instead of the requested one.
-    pub(crate) session_expiry_s: Option<u32>,
-    pub(crate) only_qos_0: bool,
-    pub(crate) refuses_retain: bool,
-    pub(crate) refuses_shared: bool,
+    pub session_expiry_s: Option<u32>,
+    pub only_qos_0: bool,
+    pub refuses_retain: bool,
+    pub refuses_shared: bool,
     /// The reason string, truncated and escaped.
-    pub(crate) text: Option<String>,
+    pub text: Option<String>,
 }
 
 /// Decodes the packets of one connection from its receive buffer.
-pub(crate) struct Decoder {
+pub struct Decoder {
     version: Version,
     publish_bytes_max: usize,
     /// A PUBLISH that is being skipped, and how many of its bytes are still to come.
@@ -79,7 +79,7 @@ pub(crate) struct Decoder {
 }
 
 impl Decoder {
-    pub(crate) fn new(version: Version, publish_bytes_max: usize) -> Decoder {
+    pub fn new(version: Version, publish_bytes_max: usize) -> Decoder {
         Decoder {
             version,
             publish_bytes_max,
@@ -88,10 +88,7 @@ impl Decoder {
     }
 
     /// The next packet, once it has arrived whole.
-    pub(crate) fn decode(
-        &mut self,
-        bytes: &mut BytesMut,
-    ) -> Result<Option<ServerPacket>, Violation> {
+    pub fn decode(&mut self, bytes: &mut BytesMut) -> Result<Option<ServerPacket>, Violation> {
         if self.skipping.is_some() {
             return Ok(self.skip(bytes));
         }
@@ -253,7 +250,7 @@ fn put_packet(buffer: &mut BytesMut, first: u8, body: &[u8]) {
 
 /// Writes a CONNECT of 3.1.1 or 5. Of its properties only the session expiry and the receive
 /// maximum are sent.
-pub(crate) fn encode_connect(connect: &Connect, buffer: &mut BytesMut) {
+pub fn encode_connect(connect: &Connect, buffer: &mut BytesMut) {
     let (mut body, is_v5) = (BytesMut::new(), connect.version == Version::V5);
     put_text(&mut body, b"MQTT");
     body.put_u8(match (connect.version, connect.is_bridge) {
@@ -300,7 +297,7 @@ fn body_with_id(version: Version, pkid: u16) -> BytesMut {
     body
 }
 
-pub(crate) fn encode_subscribe(
+pub fn encode_subscribe(
     version: Version,
     pkid: u16,
     filters: &[SubscribeFilter],
@@ -317,12 +314,7 @@ pub(crate) fn encode_subscribe(
     put_packet(buffer, 0x82, &body);
 }
 
-pub(crate) fn encode_unsubscribe(
-    version: Version,
-    pkid: u16,
-    filters: &[Bytes],
-    buffer: &mut BytesMut,
-) {
+pub fn encode_unsubscribe(version: Version, pkid: u16, filters: &[Bytes], buffer: &mut BytesMut) {
     let mut body = body_with_id(version, pkid);
     filters
         .iter()
@@ -331,7 +323,7 @@ pub(crate) fn encode_unsubscribe(
 }
 
 /// Formats a server's reason code as its name in the standard followed by its number.
-pub(crate) fn explain(reason: Reason) -> String {
+pub fn explain(reason: Reason) -> String {
     let name = REASONS.iter().find(|(code, _)| *code == reason.0);
     format!(
         "{} ({reason:?})",

@@ -15,7 +15,7 @@ use super::packet::{
 pub(super) const UNDECODABLE: Violation = Violation::malformed("packet cannot be decoded");
 
 /// Decodes one whole CONNECT (`header` bytes of fixed header included).
-pub(crate) fn decode_connect(frame: BytesMut, header: usize) -> Result<Connect, ConnectRefusal> {
+pub fn decode_connect(frame: BytesMut, header: usize) -> Result<Connect, ConnectRefusal> {
     let body = frame.freeze().split_off(header);
     let mut checked = connect::check(&body)?;
     let version = checked.version;

@@ -9,17 +9,17 @@
 //! This is the only module that uses `rumqttd`, so that the codec can be replaced. It has no
 //! session logic and never reads a clock or a socket.
 
-pub(crate) mod client;
+pub mod client;
 mod connect;
 mod decode;
 mod encode;
 mod foreign;
 mod guard;
-pub(crate) mod packet;
+pub mod packet;
 mod property;
 mod publishing;
-pub(crate) mod text;
-pub(crate) mod topic;
+pub mod text;
+pub mod topic;
 mod walk;
 
 use bytes::{Buf, BufMut, BytesMut};
@@ -29,18 +29,18 @@ use self::publishing::{encode_ack, read_ack, read_publish};
 use self::walk::OVERLONG_VARINT;
 
 pub(crate) use connect::{ConnectRefusal, put_length, refuse_unread};
-pub(crate) use decode::decode_connect;
+pub use decode::decode_connect;
 pub(crate) use publishing::{
-    Alias, Delivered, PLAIN_PUBACK_BYTES, encode_publish, encode_publish_head, publish_bytes,
-    publish_of, put_plain_puback, take_plain_puback,
+    Alias, PLAIN_PUBACK_BYTES, encode_publish_head, publish_of, put_plain_puback, take_plain_puback,
 };
+pub use publishing::{Delivered, encode_publish, publish_bytes};
 
 /// Returns the lengths of the first packet's fixed header and of the whole packet, or `None` if
 /// they are not known yet.
 ///
 /// Packets that no client may send, or that exceed `bytes_max`, are refused before their body is
 /// read.
-pub(crate) fn frame_bytes(
+pub fn frame_bytes(
     buffer: &[u8],
     version: Option<Version>,
     bytes_max: usize,
@@ -132,7 +132,7 @@ fn check_publish_flags(flags: u8) -> Result<(), Violation> {
 
 /// Removes one complete packet other than CONNECT from `received` and decodes it. `length` is its
 /// total size and `header` the size of its fixed header.
-pub(crate) fn decode(
+pub fn decode(
     version: Version,
     received: &mut BytesMut,
     header: usize,
@@ -165,7 +165,7 @@ pub(crate) fn decode(
 }
 
 /// Writes one packet that is not PUBLISH.
-pub(crate) fn encode_for(version: Version, reply: &Reply, buffer: &mut BytesMut) {
+pub fn encode_for(version: Version, reply: &Reply, buffer: &mut BytesMut) {
     match reply {
         Reply::ConnAck(connack) => encode::connack(version, connack, buffer),
         Reply::PubAck(pkid, reason, user) => {

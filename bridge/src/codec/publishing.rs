@@ -210,20 +210,20 @@ fn length_bytes(length: usize) -> usize {
 
 /// The fields of an outgoing PUBLISH that differ between the subscribers of one message.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Delivered<'a> {
-    pub(crate) qos: QoS,
-    pub(crate) pkid: u16,
-    pub(crate) retain: bool,
-    pub(crate) dup: bool,
-    pub(crate) subscription_ids: &'a [u32],
+pub struct Delivered<'a> {
+    pub qos: QoS,
+    pub pkid: u16,
+    pub retain: bool,
+    pub dup: bool,
+    pub subscription_ids: &'a [u32],
     /// The seconds that remain of the message's expiry interval, if it has one.
-    pub(crate) expiry_s: Option<u32>,
-    pub(crate) alias: Option<Alias>,
+    pub expiry_s: Option<u32>,
+    pub alias: Option<Alias>,
 }
 
 /// A number that stands for the topic on one connection.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Alias {
+pub struct Alias {
     pub(crate) number: u16,
     /// Whether the client already knows the alias, so that the topic can be omitted.
     pub(crate) is_known: bool,
@@ -239,7 +239,7 @@ impl Delivered<'_> {
 }
 
 /// Returns the encoded size of the packet, including the fixed header.
-pub(crate) fn publish_bytes(version: Version, publish: &Publish, delivery: Delivered) -> usize {
+pub fn publish_bytes(version: Version, publish: &Publish, delivery: Delivered) -> usize {
     let remaining = publish_remaining(version, publish, delivery).0;
     1 + length_bytes(remaining) + remaining
 }
@@ -262,7 +262,7 @@ fn publish_remaining(version: Version, publish: &Publish, delivery: Delivered) -
 }
 
 /// Writes a PUBLISH towards a subscriber.
-pub(crate) fn encode_publish(
+pub fn encode_publish(
     version: Version,
     publish: &Publish,
     delivery: Delivered,

@@ -7,7 +7,7 @@ use super::packet::{Publish, PublishProperties};
 
 /// Whether every client accepts these bytes as a string.
 #[inline]
-pub(crate) fn is_accepted(text: &[u8]) -> bool {
+pub fn is_accepted(text: &[u8]) -> bool {
     is_printable_ascii(text) || is_accepted_unicode(text)
 }
 
@@ -35,7 +35,7 @@ fn is_rejected(letter: char) -> bool {
 impl Publish {
     /// Whether every client accepts the message's topic and string properties.
     #[inline]
-    pub(crate) fn is_accepted(&self) -> bool {
+    pub fn is_accepted(&self) -> bool {
         let mut properties = self.properties.iter();
         is_accepted(&self.topic) && properties.all(|properties| properties.are_accepted())
     }
@@ -50,7 +50,7 @@ impl PublishProperties {
     }
 
     /// Removes the properties that some clients would close their connection for.
-    pub(crate) fn keep_accepted(&mut self) {
+    pub fn keep_accepted(&mut self) {
         self.content_type.take_if(|text| !is_accepted(text));
         self.response_topic.take_if(|text| !is_accepted(text));
         (self.user).retain(|(name, value)| is_accepted(name) && is_accepted(value));

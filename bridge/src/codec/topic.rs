@@ -4,7 +4,7 @@ use super::packet::{Version, Violation};
 
 /// Checks that a topic name is not empty and has no wildcards or NUL. The caller has validated its
 /// UTF-8.
-pub(crate) fn check_name(name: &[u8]) -> Result<(), Violation> {
+pub fn check_name(name: &[u8]) -> Result<(), Violation> {
     if name.is_empty() {
         return Err(Violation::protocol("topic is empty"));
     }
@@ -47,7 +47,7 @@ pub(crate) fn check_filter(filter: &str) -> Result<(), Violation> {
 }
 
 /// Splits a shared subscription into its name and its filter, which is empty if missing.
-pub(crate) fn shared(filter: &str) -> Option<(&str, &str)> {
+pub fn shared(filter: &str) -> Option<(&str, &str)> {
     let rest = filter.strip_prefix("$share/")?;
     Some(rest.split_once('/').unwrap_or((rest, "")))
 }
@@ -71,6 +71,6 @@ fn check_levels(filter: &str) -> Result<(), Violation> {
 }
 
 /// The number of levels in a topic or filter, which is at least 1.
-pub(crate) fn level_count(text: &[u8]) -> usize {
+pub fn level_count(text: &[u8]) -> usize {
     1 + text.iter().map(|b| usize::from(*b == b'/')).sum::<usize>()
 }

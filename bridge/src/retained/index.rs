@@ -42,7 +42,7 @@ use crate::order::AppendNumber;
 /// A subscription gets a message as a retained one if it was visible by the subscription's moment,
 /// else live.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Moment {
+pub struct Moment {
     /// The last frame that was committed by then.
     pub(crate) frame: u64,
     /// The number of QoS 0 messages and spooled proposals that had become visible by then.

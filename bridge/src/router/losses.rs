@@ -15,7 +15,7 @@ use crate::message::{Message, name};
 pub(super) type Losses = HashMap<(LossCause, Option<TopicPartition>), u64>;
 
 /// The loss cause for a refused message that will not be resent.
-pub(crate) fn cause_of(refused: &Refused) -> LossCause {
+pub fn cause_of(refused: &Refused) -> LossCause {
     match refused {
         Refused::TooLarge { .. } => LossCause::TooLarge,
         Refused::Full { .. } | Refused::Poisoned { .. } | Refused::ReadOnly => {
