@@ -28,8 +28,12 @@ const ARROWS: &[(&str, &str)] = &[
     ("routes", "door edge-site settings"),
     ("uplink", "alarm-codes door edge-site kafka-wire settings"),
     (
+        "mqtt-door",
+        "door edge-site kafka-wire routes settings uplink",
+    ),
+    (
         "bridge",
-        "alarm-codes door edge-site kafka-wire routes settings uplink",
+        "alarm-codes door edge-site kafka-wire mqtt-door routes settings uplink",
     ),
     (
         "cloud-sync",
@@ -53,7 +57,7 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "device-door",
-        "bridge door edge-site firmware-client host routes settings users",
+        "door edge-site firmware-client host mqtt-door routes settings users",
     ),
     ("backup", "door durable edge-log edge-site host membership"),
     (
@@ -76,17 +80,17 @@ const ARROWS: &[(&str, &str)] = &[
 
 /// Modules that decide and never act: `now` and everything else is an argument.
 const CORES: &[&str] = &[
-    "bridge/src/codec",
-    "bridge/src/listener/http/chunks",
-    "bridge/src/listener/http/packet",
-    "bridge/src/listener/http/query",
-    "bridge/src/listener/http/request",
-    "bridge/src/order",
-    "bridge/src/position",
-    "bridge/src/presence/table",
-    "bridge/src/protocol",
-    "bridge/src/retained/index",
-    "bridge/src/session/replica",
+    "edge-broker/mqtt-door/src/codec",
+    "edge-broker/mqtt-door/src/listener/http/chunks",
+    "edge-broker/mqtt-door/src/listener/http/packet",
+    "edge-broker/mqtt-door/src/listener/http/query",
+    "edge-broker/mqtt-door/src/listener/http/request",
+    "edge-broker/mqtt-door/src/order",
+    "edge-broker/mqtt-door/src/position",
+    "edge-broker/mqtt-door/src/presence/table",
+    "edge-broker/mqtt-door/src/protocol",
+    "edge-broker/mqtt-door/src/retained/index",
+    "edge-broker/mqtt-door/src/session/replica",
     "bridge/src/upstream/arrivals",
     "bridge/src/upstream/iot_hub",
     "bridge/src/upstream/limits",
@@ -172,7 +176,7 @@ const BANNED_IN_CORES: [(&str, &str); 10] = [
 const ONLY_IN: [(&str, &str); 10] = [
     ("sqlparser::", "edge-broker/rules/src/expr/sql"),
     ("sled::", "edge-broker/log/src/sled_disk"),
-    ("rumqttd::", "bridge/src/codec"),
+    ("rumqttd::", "edge-broker/mqtt-door/src/codec"),
     ("raft::", "edge-broker/site/src/core"),
     ("kacrab_protocol::", "edge-broker/kafka-wire/src/protocol"),
     ("toml::", "edge-broker/src/config"),
@@ -336,7 +340,8 @@ fn lines_fit_the_page() {
 
 #[test]
 fn twins_of_conformance_tests_are_there() {
-    let page = fs::read_to_string(root().join("bridge/src/tests/conformance.md")).unwrap();
+    let page =
+        fs::read_to_string(root().join("edge-broker/mqtt-door/src/tests/conformance.md")).unwrap();
     let twins = page.lines().filter_map(|line| {
         let cell = line.strip_prefix('|')?.split('|').nth(1)?.trim();
         cell.strip_prefix('`')?.strip_suffix('`')
@@ -354,7 +359,7 @@ fn twins_of_conformance_tests_are_there() {
         .map(str::to_owned)
         .collect();
     none(
-        "bridge/src/tests/conformance.md names a test that is not there",
+        "edge-broker/mqtt-door/src/tests/conformance.md names a test that is not there",
         &lost,
     );
 }

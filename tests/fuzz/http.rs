@@ -6,11 +6,11 @@
 // The parser needs one file of that package, and the rest would take minutes to build.
 extern crate self as uplink;
 
-#[path = "../../bridge/src/listener/http/chunks.rs"]
+#[path = "../../edge-broker/mqtt-door/src/listener/http/chunks.rs"]
 mod chunks;
-#[path = "../../bridge/src/listener/http/query.rs"]
+#[path = "../../edge-broker/mqtt-door/src/listener/http/query.rs"]
 mod query;
-#[path = "../../bridge/src/listener/http/request.rs"]
+#[path = "../../edge-broker/mqtt-door/src/listener/http/request.rs"]
 mod request;
 #[path = "../../edge-broker/uplink/src/url.rs"]
 mod url;

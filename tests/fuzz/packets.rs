@@ -6,7 +6,7 @@
 #![no_main]
 
 #[allow(dead_code, unused_imports)]
-#[path = "../../bridge/src/codec/mod.rs"]
+#[path = "../../edge-broker/mqtt-door/src/codec/mod.rs"]
 mod codec;
 
 use bytes::BytesMut;

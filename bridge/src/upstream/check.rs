@@ -7,6 +7,8 @@
 
 use std::sync::Arc;
 
+use mqtt_door::codec::client::{ServerConnAck, ServerPacket, ServerProperties, explain};
+use mqtt_door::codec::packet::{QoS, Reason, RetainHandling, Version};
 use uplink::check::{Check, Step};
 use uplink::{ConnectError, Guarantee};
 
@@ -16,8 +18,6 @@ use super::limits::Granted;
 use super::mapping::Subscription;
 use super::probe::Probe;
 use super::settings::{Dialect, Settings};
-use crate::codec::client::{ServerConnAck, ServerPacket, ServerProperties, explain};
-use crate::codec::packet::{QoS, Reason, RetainHandling, Version};
 
 const FOREIGN_SESSION: &str = "the broker has a session for this login, so it seems to ignore the \
     client id. The session is left as it is, and the in lines are not tried. A running gateway was \

@@ -5,8 +5,9 @@
 
 mod problems;
 
+use mqtt_door::codec::topic::shared;
+
 pub use self::problems::Problem;
-use crate::codec::topic::shared;
 
 const MIB: i64 = 1 << 20;
 const TIB: i64 = 1 << 40;

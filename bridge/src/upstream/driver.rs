@@ -19,6 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use door::{background, lock, wall_ms, within};
 use edge_site::{CursorWatch, Held, PartitionPlan, PlanError, Priority, TopicPartition};
+use mqtt_door::Moment;
 use smol::future::FutureExt;
 use smol::{Task, Timer};
 use uplink::{ConnectError, Dialed, Ms, dead_letter, leadership};
@@ -28,7 +29,6 @@ pub(super) use self::shared::Shared;
 use self::socket::Socket;
 use super::session::{Checkpoint, LocalTopic, Output, Read, ReadRequest, RetainedPage, Session};
 use super::settings::Login;
-use crate::retained::Moment;
 
 /// How long progress is batched before it is passed to the cursor.
 const PROGRESS_MS: Ms = 20;

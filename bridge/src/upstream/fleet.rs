@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use door::within;
+use mqtt_door::codec::client::{PINGREQ, ServerPacket, explain};
 use uplink::{ConnectError, Stage};
 
 use self::reading::{QUIET_MS, StatusReader};
@@ -15,7 +16,6 @@ use super::config::UpstreamConfig;
 use super::dial::Endpoint;
 use super::probe::Probe;
 use super::settings::Settings;
-use crate::codec::client::{PINGREQ, ServerPacket, explain};
 
 /// An event for a reader of the status records.
 #[non_exhaustive]

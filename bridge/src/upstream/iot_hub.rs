@@ -8,11 +8,11 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use mqtt_door::codec::packet::{Publish, PublishProperties};
 use ring::hmac;
 use uplink::url::{percent_decode, percent_encode as encode};
 
 use super::config::OutConfig;
-use crate::codec::packet::{Publish, PublishProperties};
 
 /// The property that holds the MQTT topic.
 const TOPIC: &[u8] = b"mqtt-topic";

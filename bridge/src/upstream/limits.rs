@@ -1,12 +1,13 @@
 //! The limits of one connection, from the settings and from CONNACK. A message that exceeds one of
 //! them is never sent, because most brokers would close the connection.
 
+use mqtt_door::codec::client::ServerProperties;
+use mqtt_door::codec::packet::{Publish, Version};
+use mqtt_door::codec::text::is_accepted;
+use mqtt_door::codec::topic::{check_name, level_count};
+
 use super::config::Profile;
 use super::settings::Settings;
-use crate::codec::client::ServerProperties;
-use crate::codec::packet::{Publish, Version};
-use crate::codec::text::is_accepted;
-use crate::codec::topic::{check_name, level_count};
 
 /// The defaults for `in_flight_max`. An MQTT 3.1.1 broker cannot announce its limit, so its default
 /// is lower.

@@ -3,12 +3,12 @@
 
 use bytes::Bytes;
 use door::{filter_matches, filters_overlap};
+use mqtt_door::codec::packet::{Publish, QoS, RetainHandling, SubscribeFilter};
+use mqtt_door::message::Message;
 use routes::TopicTemplate;
 
 use super::config::{InConfig, OutConfig, Profile, UpstreamConfig, with_site};
 use super::iot_hub::{Content, IotHub, is_native};
-use crate::codec::packet::{Publish, QoS, RetainHandling, SubscribeFilter};
-use crate::message::Message;
 
 /// Incoming messages have this prefix and the uplink's name as their sender. No client can have
 /// such an id.

@@ -6,6 +6,10 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use door::within;
+use mqtt_door::codec::client::{
+    DISCONNECT, Decoder, ServerConnAck, ServerPacket, encode_connect, encode_subscribe,
+};
+use mqtt_door::codec::packet::RetainHandling;
 use smol::io::{AsyncReadExt, AsyncWriteExt};
 use uplink::timeout::ANSWER_TIMEOUT;
 use uplink::{ConnectError, Dialed, Stage};
@@ -13,10 +17,6 @@ use uplink::{ConnectError, Dialed, Stage};
 use super::dial::{Endpoint, socket_error};
 use super::mapping::Subscription;
 use super::settings::{Dialect, Login, Settings};
-use crate::codec::client::{
-    DISCONNECT, Decoder, ServerConnAck, ServerPacket, encode_connect, encode_subscribe,
-};
-use crate::codec::packet::RetainHandling;
 
 /// Larger messages are skipped.
 const MESSAGE_BYTES_MAX: usize = 4096;

@@ -43,6 +43,9 @@ use std::sync::Arc;
 use bytes::Buf;
 use door::limits::SaidLately;
 use edge_site::{Marks, TopicPartition};
+use mqtt_door::codec::client::ServerPacket;
+use mqtt_door::codec::encode_for;
+use mqtt_door::codec::packet::{Reason, Reply};
 use uplink::Ms;
 
 use self::aside::Aside;
@@ -69,9 +72,6 @@ pub(super) use self::types::{
 };
 use self::window::Window;
 use super::settings::Settings;
-use crate::codec::client::ServerPacket;
-use crate::codec::encode_for;
-use crate::codec::packet::{Reason, Reply};
 
 /// A warning of one kind is logged no more often than this.
 const LOG_REPEAT_MS: Ms = 60_000;

@@ -2,14 +2,14 @@
 //! it.
 
 use bytes::Bytes;
+use mqtt_door::codec::client::{ServerConnAck, explain};
+use mqtt_door::codec::packet::{Connect, ConnectProperties, Publish, QoS, Reason, Version, Will};
 use uplink::{ConnectError, Label, Stage};
 
 use super::address::Address;
 use super::config::{MqttVersion, Profile, UpstreamConfig, with_site};
 use super::mapping::Mapping;
 use super::profile::Limits;
-use crate::codec::client::{ServerConnAck, explain};
-use crate::codec::packet::{Connect, ConnectProperties, Publish, QoS, Reason, Version, Will};
 
 /// Messages that the broker may send before the first of them is acknowledged.
 const RECEIVE_MAXIMUM: u16 = 256;

@@ -8,10 +8,10 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
-use bridge::{Ends, Numbers};
 use door::lock;
 use edge_site::heap::block_bytes;
 use edge_site::{Gauge, Held, TopicPartition};
+use mqtt_door::{Ends, Numbers};
 
 use super::Door;
 

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bridge::{Ends, InFlightAppend, Numbered, Numbers, OfflineReason};
 use door::departures::Departure;
 use door::rights::{Action, Resource, Rights};
 use door::within;
@@ -19,6 +18,7 @@ use firmware_client::Level;
 use firmware_client::gateway::{CommandError, Message, Output, Reason, Session};
 use firmware_client::wire::down::{Denial, Refusal};
 use host::machine;
+use mqtt_door::{Ends, InFlightAppend, Numbered, Numbers, OfflineReason};
 use smol::future::or;
 
 use super::central_acks::CentralAcks;

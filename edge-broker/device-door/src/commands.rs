@@ -19,13 +19,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use bridge::Bridge;
 use door::lock;
 use edge_site::state::Session;
 use edge_site::{
     AckLevel, AppendRequest, Change, CommittedFrame, FrameReadError, FrameReader, LogPosition,
     LossCause, Refused, Site, TopicPartition, Unpacked,
 };
+use mqtt_door::Bridge;
 use routes::Kind;
 use smol::channel::{Receiver, Sender, bounded};
 

@@ -14,9 +14,9 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bridge::OfflineReason;
 use door::{lock, within};
 use firmware_client::gateway::{Output, Session};
+use mqtt_door::OfflineReason;
 use smol::Timer;
 use smol::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 

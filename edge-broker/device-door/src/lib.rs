@@ -28,12 +28,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use bridge::Bridge;
 use door::departures::Departure;
 use door::limits::SaidLately;
 use door::{BindError, Endpoint, ListenerPlan, Listeners, Live, PendingConnections, Stream, lock};
 use edge_site::{Site, TopicError};
 use firmware_client::gateway::Rules;
+use mqtt_door::Bridge;
 use smol::channel::Receiver;
 use smol::future::Boxed;
 

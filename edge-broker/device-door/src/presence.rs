@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 
-use bridge::{Bridge, OfflineReason, Online};
 use door::departures::{Departure, Departures};
 use door::{Signal, lock};
+use mqtt_door::{Bridge, OfflineReason, Online};
 
 /// A connection that has sent a frame within this time is probably still alive.
 const ALIVE_MS: u64 = 10_000;

@@ -288,8 +288,7 @@ impl Event<'_> {
             0 => String::new(),
             count => format!(" (and {count} times before, left out)"),
         };
-        // The `bridge` package is mostly the MQTT broker, and "bridge" means something else to MQTT
-        // users.
+        // The MQTT door and the bridge share one name in `log.modules`.
         let part = if self.module == "bridge" {
             "mqtt"
         } else {

@@ -4,11 +4,11 @@
 use std::fmt;
 
 use door::check_filter;
+use mqtt_door::codec::text::is_accepted;
 use routes::TopicTemplate;
 use settings::{Outside, Piece, pieces};
 
 use super::{InConfig, MqttVersion, OutConfig, Profile, UpstreamConfig, UpstreamTls};
-use crate::codec::text::is_accepted;
 use crate::upstream::address::Address;
 use crate::upstream::dial::tls_options;
 use crate::upstream::mapping::Mapping;

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use door::{filter_matches, lock, wall_ms};
 use edge_site::{LossCause, TopicError};
+use mqtt_door::cause_of;
+use mqtt_door::codec::packet::{Publish, QoS};
+use mqtt_door::codec::text::is_accepted;
+use mqtt_door::codec::topic::{check_name, level_count};
+use mqtt_door::message::{Message, name};
 
 use super::Shared;
-use crate::codec::packet::{Publish, QoS};
-use crate::codec::text::is_accepted;
-use crate::codec::topic::{check_name, level_count};
-use crate::message::{Message, name};
-use crate::router::cause_of;
 use crate::upstream::session::{Arrival, Incoming};
 
 /// The delay before a refused message is submitted again.

@@ -11,12 +11,12 @@ use door::background;
 use edge_site::{
     Committed, LogPosition, OnDamage, ReadError, RecordBatch, TopicPartition, Unpacked,
 };
+use mqtt_door::Moment;
+use mqtt_door::message::{Message, MqttRecord, name};
 use routes::{Kind, Origin, RETAINED_OUTPUTS, View};
 
 use super::age::{self, Place};
 use super::{Shared, freshness};
-use crate::message::{Message, MqttRecord, name};
-use crate::retained::Moment;
 use crate::upstream::position::{Batches, ReadPosition};
 use crate::upstream::session::{Outgoing, Read, ReadRequest, RetainedPage, Retention};
 

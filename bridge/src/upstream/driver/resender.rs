@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use edge_site::{Compression, RecordBatch, Topic, Unpacked};
 use kafka_wire::BatchBuilder;
+use mqtt_door::message::MqttRecord;
 use routes::{Kind, View};
 use uplink::resend::{Answer, Chunk, Gate, Outcome, Resender, Stored};
 
 use super::age::Place;
 use super::{Event, Shared, freshness, reader};
-use crate::message::MqttRecord;
 
 /// How often the session is polled for the completion of a chunk.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -6,10 +6,10 @@
 //! temporarily, in rounds.
 
 use bytes::{Bytes, BytesMut};
+use mqtt_door::codec::client::{ServerPacket, encode_subscribe, encode_unsubscribe};
+use mqtt_door::codec::packet::{QoS, Reason, RetainHandling, SubscribeFilter, Version};
 use uplink::Ms;
 
-use crate::codec::client::{ServerPacket, encode_subscribe, encode_unsubscribe};
-use crate::codec::packet::{QoS, Reason, RetainHandling, SubscribeFilter, Version};
 use crate::upstream::config::with_site;
 
 /// The status topic that the manual recommends.

@@ -10,8 +10,7 @@
 //! clearings are remembered, which is about 300 topics.
 
 use bytes::Bytes;
-
-use crate::codec::packet::Publish;
+use mqtt_door::codec::packet::Publish;
 
 /// The limit on the stored size of all clearings. The oldest are evicted first.
 const BYTES_MAX: usize = 16 << 10;

@@ -1,14 +1,14 @@
 //! The state that lives as long as one connection: its buffers, its phase, and its limits.
 
 use bytes::{BufMut, BytesMut};
+use mqtt_door::codec::client::{Decoder, PINGREQ, ServerProperties, encode_connect};
+use mqtt_door::codec::packet::{Publish, Reason, Version};
+use mqtt_door::codec::{Delivered, encode_publish};
 use uplink::Ms;
 
 use super::keep_alive::KeepAlive;
 use super::reconnect::Loss;
 use super::replay::{Queue, REPLAY_MS_MAX};
-use crate::codec::client::{Decoder, PINGREQ, ServerProperties, encode_connect};
-use crate::codec::packet::{Publish, Reason, Version};
-use crate::codec::{Delivered, encode_publish};
 use crate::upstream::limits::Granted;
 use crate::upstream::settings::{Dialect, Login, Settings};
 

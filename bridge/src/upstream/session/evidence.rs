@@ -26,11 +26,11 @@
 
 use std::collections::HashMap;
 
+use mqtt_door::codec::client::explain;
+use mqtt_door::codec::packet::Reason;
 use uplink::Ms;
 
 use super::types::{Cause, Outcome, Outgoing, Suspicion};
-use crate::codec::client::explain;
-use crate::codec::packet::Reason;
 
 /// After this many consecutive closes, a message is sent only on a connection that has proved
 /// stable.

@@ -4,6 +4,8 @@
 //! halves its rate, and resends the partition from the refused message on. If the broker answers
 //! pings but acknowledges no message for 30 s, the uplink halves its rate and reconnects.
 
+use mqtt_door::codec::client::explain;
+use mqtt_door::codec::packet::Reason;
 use uplink::{Ms, Stage};
 
 use super::Session;
@@ -12,8 +14,6 @@ use super::evidence::Close;
 use super::lifecycle::DRAIN_MS;
 use super::reconnect::Loss;
 use super::types::Outcome;
-use crate::codec::client::explain;
-use crate::codec::packet::Reason;
 
 /// The uplink reconnects after this many consecutive busy responses, since it may then reach
 /// another node.

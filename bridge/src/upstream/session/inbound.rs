@@ -4,15 +4,15 @@
 
 use door::filter_matches;
 use edge_site::LossCause;
+use mqtt_door::codec::client::Flaw;
+use mqtt_door::codec::packet::{Publish, QoS};
+use mqtt_door::message::name;
 use uplink::Ms;
 
 use super::Session;
 use super::clearings::fingerprint;
 use super::replay::{Queue, REPLAY_MS, REPLAY_MS_MAX};
 use super::types::{Arrival, Incoming, Outgoing, Output};
-use crate::codec::client::Flaw;
-use crate::codec::packet::{Publish, QoS};
-use crate::message::name;
 use crate::upstream::mapping::VIA;
 use crate::upstream::settings::Dialect;
 

@@ -9,11 +9,11 @@
 //! the later one is stored again after it. The newest message of a topic is therefore always its
 //! last.
 
+use mqtt_door::codec::packet::{Publish, QoS, Reason, Reply};
+use mqtt_door::message::ENTRY_BYTES;
 use uplink::Ms;
 
 use super::types::{Arrival, Incoming};
-use crate::codec::packet::{Publish, QoS, Reason, Reply};
-use crate::message::ENTRY_BYTES;
 
 /// The memory limit for messages that are waiting or being stored.
 const BYTES_MAX: usize = 2 << 20;

@@ -1,6 +1,9 @@
 //! Manages the lifecycle of a connection: dialling, CONNACK, setup and closing.
 
 use bytes::{BufMut, Bytes};
+use mqtt_door::codec::Delivered;
+use mqtt_door::codec::client::{DISCONNECT, ServerConnAck, explain};
+use mqtt_door::codec::packet::{QoS, Reason};
 use uplink::{ConnectError, Ms, Stage};
 
 use super::Session;
@@ -11,9 +14,6 @@ use super::reconnect::Loss;
 use super::replay::Queue;
 use super::retained::RetainedSet;
 use super::types::Output;
-use crate::codec::Delivered;
-use crate::codec::client::{DISCONNECT, ServerConnAck, explain};
-use crate::codec::packet::{QoS, Reason};
 use crate::upstream::address::Address;
 use crate::upstream::limits::Granted;
 use crate::upstream::settings::Login;

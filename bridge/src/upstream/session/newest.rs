@@ -11,12 +11,12 @@
 use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
+use mqtt_door::codec::packet::{Publish, QoS};
+use mqtt_door::message::ENTRY_BYTES;
 use uplink::Ms;
 
 use super::clearings::{Clearing, Clearings};
 use super::types::{Arrival, Freshness, Incoming, Outgoing, Retention, hash};
-use crate::codec::packet::{Publish, QoS};
-use crate::message::ENTRY_BYTES;
 
 /// The number of recently used topics in each of the two generations that `Newest` remembers.
 const TOPICS_MAX: usize = 14_000;

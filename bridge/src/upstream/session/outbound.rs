@@ -1,6 +1,10 @@
 //! Sends messages to the broker and handles its acknowledgements. A message *passes* when the
 //! broker acknowledges it, and is *settled* once it has any outcome.
 
+use mqtt_door::codec::client::explain;
+use mqtt_door::codec::packet::{QoS, Reason};
+use mqtt_door::codec::{Delivered, publish_bytes};
+use mqtt_door::message::name;
 use uplink::Ms;
 
 use super::Session;
@@ -10,10 +14,6 @@ use super::newest::RetainFlag;
 use super::replay::{QUEUE_MS_MAX, Queue};
 use super::retained::RetainedSet;
 use super::types::{Outcome, Outgoing, Output};
-use crate::codec::client::explain;
-use crate::codec::packet::{QoS, Reason};
-use crate::codec::{Delivered, publish_bytes};
-use crate::message::name;
 
 /// No message is added while this many bytes wait for the socket.
 const UNSENT_BYTES_HIGH: usize = 64 << 10;

@@ -12,11 +12,11 @@
 
 use std::collections::BTreeSet;
 
+use mqtt_door::codec::packet::{Publish, PublishProperties};
+use mqtt_door::message::Message;
 use uplink::Ms;
 
 use super::types::{Arrival, Incoming, hash};
-use crate::codec::packet::{Publish, PublishProperties};
-use crate::message::Message;
 use crate::upstream::mapping::VIA;
 
 /// A replay is over when no retained message has arrived for this long.

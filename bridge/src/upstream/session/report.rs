@@ -1,13 +1,13 @@
 //! The state of a session for `status`, the metrics and the alarms.
 
 use alarm_codes::AlarmCode;
+use mqtt_door::codec::client::explain;
+use mqtt_door::codec::packet::Version;
 use uplink::{Alarm, CentralStatus, Ms, Report, TopicState, TopicStatus};
 
 use super::Session;
 use super::persistence::SessionSupport;
 use super::topic::Topic;
-use crate::codec::client::explain;
-use crate::codec::packet::Version;
 use crate::upstream::mapping::Subscription;
 
 /// How long the throttling alarm stays raised after the broker's last busy response.

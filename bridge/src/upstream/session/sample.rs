@@ -5,10 +5,10 @@
 //! earlier, the *sample*. If the broker does not return it, all retained messages are sent again.
 
 use bytes::Bytes;
+use mqtt_door::codec::packet::Publish;
 use uplink::Ms;
 
 use super::Session;
-use crate::codec::packet::Publish;
 
 /// The sample has to come within this time of its SUBACK.
 const WAIT_MS: Ms = 5000;

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeSet;
 
+use mqtt_door::codec::packet::QoS;
+
 use super::types::{Cause, Outgoing, hash};
-use crate::codec::packet::QoS;
 
 /// The number of probes in a first search after denials. It doubles with every second search, up to
 /// four times this value.

@@ -13,13 +13,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use mqtt_door::codec::client::{encode_subscribe, encode_unsubscribe};
+use mqtt_door::codec::packet::{QoS, Reason, RetainHandling};
 use uplink::{Denial, Ms};
 
 use super::checkpoint::Checkpoint;
 use super::connection::Connection;
 use super::window::Window;
-use crate::codec::client::{encode_subscribe, encode_unsubscribe};
-use crate::codec::packet::{QoS, Reason, RetainHandling};
 use crate::upstream::mapping::Subscription;
 use crate::upstream::settings::Dialect;
 

@@ -5,10 +5,10 @@ mod resend;
 mod retained;
 
 use edge_site::LossCause;
+use mqtt_door::codec::packet::{Publish, PublishProperties, QoS, Version};
 use uplink::TopicState;
 
 use super::simulation::{INCOMING_BYTES_MAX, World, text};
-use crate::codec::packet::{Publish, PublishProperties, QoS, Version};
 use crate::upstream::{InConfig, MqttVersion, OutConfig, Profile, UpstreamConfig};
 
 fn world() -> World {

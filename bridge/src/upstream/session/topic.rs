@@ -8,13 +8,13 @@
 
 use std::collections::BTreeMap;
 
+use mqtt_door::message::name;
 use uplink::{Backoff, Ms};
 
 use super::partition::Partition;
 use super::reconnect::CONNECTION_BYTES;
 use super::search::{Search, Step};
 use super::types::{Cause, Outcome, Outgoing, Suspicion};
-use crate::message::name;
 
 /// This many denials in a row park a topic.
 const DENIALS_MAX: u32 = 100;

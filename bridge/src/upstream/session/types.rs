@@ -4,11 +4,11 @@ use std::hash::{DefaultHasher, Hasher};
 
 use bytes::Bytes;
 use edge_site::{LossCause, TopicId, TopicPartition};
+use mqtt_door::codec::packet::Publish;
+use mqtt_door::message::ENTRY_BYTES;
 use uplink::Ms;
 
 use super::checkpoint::Checkpoint;
-use crate::codec::packet::Publish;
-use crate::message::ENTRY_BYTES;
 use crate::upstream::position::ReadPosition;
 
 /// An action for the driver to perform.

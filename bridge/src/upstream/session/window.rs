@@ -8,11 +8,11 @@
 
 use std::collections::VecDeque;
 
+use mqtt_door::codec::packet::{Publish, Reason};
 use uplink::Ms;
 use uplink::pace::Pace;
 
 use super::types::Outgoing;
-use crate::codec::packet::{Publish, Reason};
 
 /// The maximum number of times that timeouts halve the assumed link rate, which leaves 32 bytes per
 /// second.

@@ -1,9 +1,9 @@
 //! Mistakes in the keys, and the topics that the lines make.
 
 use bytes::Bytes;
+use mqtt_door::codec::packet::{Publish, PublishProperties};
+use mqtt_door::message::Message;
 
-use crate::codec::packet::{Publish, PublishProperties};
-use crate::message::Message;
 use crate::upstream::address::Address;
 use crate::upstream::mapping::Mapping;
 use crate::upstream::{InConfig, MqttVersion, OutConfig, Profile, UpstreamConfig, iot_hub};

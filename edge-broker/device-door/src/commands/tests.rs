@@ -1,6 +1,6 @@
-use bridge::BridgeConfig;
 use edge_log::sim::MemDisk;
 use edge_site::SiteConfig;
+use mqtt_door::BridgeConfig;
 use smol::future::{poll_once, yield_now};
 
 use super::*;
@@ -9,7 +9,7 @@ async fn start(disk: MemDisk) -> (Site, Arc<Bridge>, Arc<Commands>) {
     let (site, _) = Site::open_on(disk, SiteConfig::default()).unwrap();
     let mut config = BridgeConfig::default();
     config.mqtt.listener.clear();
-    let bridge = Arc::new(bridge::start(config, site.clone()).await.unwrap());
+    let bridge = Arc::new(mqtt_door::start(config, site.clone()).await.unwrap());
     let commands = Commands::open(site.clone(), bridge.clone()).await;
     (site, bridge, commands)
 }

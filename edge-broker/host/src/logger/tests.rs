@@ -34,9 +34,10 @@ fn event(message: &str, repeated: u64) -> Event<'_> {
 #[test]
 fn the_longest_module_name_decides() {
     let levels = levels("info", &[("bridge", "debug"), ("bridge::codec", "error")]);
-    assert_eq!(levels.of("bridge"), LevelFilter::Debug);
-    assert_eq!(levels.of("bridge::session"), LevelFilter::Debug);
-    assert_eq!(levels.of("bridge::codec"), LevelFilter::Error);
+    assert_eq!(levels.of("bridge::upstream"), LevelFilter::Debug);
+    assert_eq!(levels.of("mqtt_door"), LevelFilter::Debug);
+    assert_eq!(levels.of("mqtt_door::session"), LevelFilter::Debug);
+    assert_eq!(levels.of("mqtt_door::codec"), LevelFilter::Error);
     assert_eq!(levels.of("bridged"), LevelFilter::Warn);
     assert_eq!(levels.of("edge_site::core"), LevelFilter::Info);
     assert_eq!(levels.max_level(), LevelFilter::Debug);
@@ -54,7 +55,7 @@ fn a_module_that_moved_follows_its_released_name() {
     assert_eq!(named.of("kafka_door::client"), LevelFilter::Debug);
     assert_eq!(named.of("membership::backfill::keys"), LevelFilter::Trace);
     assert_eq!(
-        named.of("bridge::delivery::catch_up::spool"),
+        named.of("mqtt_door::delivery::catch_up::spool"),
         LevelFilter::Off
     );
     assert_eq!(named.of("membership::join"), LevelFilter::Warn);

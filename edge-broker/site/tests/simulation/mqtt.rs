@@ -7,7 +7,7 @@
 //! asynchronous part of the MQTT door, which the group `lan` tests with real processes. The
 //! assertions are about what the clients see.
 
-#[path = "../../../../bridge/src/session/replica.rs"]
+#[path = "../../../mqtt-door/src/session/replica.rs"]
 #[allow(dead_code)]
 mod basis;
 mod client;

@@ -37,7 +37,7 @@ const DOTTED_NAMES: [&str; 3] = [
 
 /// Sources that define metrics.
 const METRICS: [&str; 5] = [
-    "bridge/src/metrics.rs",
+    "edge-broker/mqtt-door/src/metrics.rs",
     "edge-broker/device-door/src/metrics.rs",
     "edge-broker/admin/src/metrics.rs",
     "edge-broker/admin/src/fleet/metrics.rs",

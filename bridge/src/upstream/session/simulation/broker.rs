@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use door::filter_matches;
-use uplink::Ms;
-
-use crate::codec::packet::{
+use mqtt_door::codec::packet::{
     ConnAck, Connect, Granted, Packet, Publish, QoS, Reason, Reply, RetainHandling,
     SubscribeFilter, Version,
 };
-use crate::codec::{Delivered, decode, decode_connect, encode_for, encode_publish, frame_bytes};
+use mqtt_door::codec::{
+    Delivered, decode, decode_connect, encode_for, encode_publish, frame_bytes,
+};
+use uplink::Ms;
 
 /// The way in which a busy broker treats a message.
 #[derive(Clone, Copy, Debug, PartialEq)]

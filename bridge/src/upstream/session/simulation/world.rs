@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use edge_site::{LossCause, Marks, TopicId, TopicPartition};
+use mqtt_door::codec::packet::Publish;
+use mqtt_door::message::Message;
 use uplink::{ConnectError, Ms, Report, Stage};
 
 use super::broker::{Broker, text};
-use crate::codec::packet::Publish;
-use crate::message::Message;
 use crate::upstream::UpstreamConfig;
 use crate::upstream::session::{
     Checkpoint, Freshness, Incoming, LocalTopic, Outgoing, Output, Read, ReadRequest, Replayed,

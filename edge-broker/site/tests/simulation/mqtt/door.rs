@@ -1,5 +1,5 @@
 //! A model of the MQTT door of one gateway: it claims, serves and checks sessions as
-//! `bridge/src/cluster` does, with one message in flight in each direction.
+//! `edge-broker/mqtt-door/src/cluster` does, with one message in flight in each direction.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -1,0 +1,613 @@
+//! The MQTT door of the gateway: devices and local applications speak MQTT 3.1, 3.1.1 and 5 here.
+//!
+//! ```text
+//!  listener ─▶ connection ─▶ codec ─▶ protocol ─▶ router ─▶ Site::append ─▶ log
+//!               ▲   ▲                                                        │
+//!               │   └── acknowledgements, in order ◀─────────────────────────┤ committed
+//!               └── subscription ◀─┬── delivery ◀────────────────────────────┘
+//!                                  └── qos0, at once, from memory
+//! ```
+//!
+//! `session` and `retained` hold what outlives a connection, and `cluster` moves sessions between
+//! gateways. `hub` owns the shared state.
+//!
+//! Nothing is acknowledged before its ticket resolves. This package never writes a file and leaves
+//! durability, topics and offsets to `edge-site`.
+
+mod admin;
+mod cluster;
+#[doc(hidden)]
+pub mod codec;
+mod config;
+mod connection;
+mod delivery;
+mod disk;
+mod error;
+mod hub;
+mod listener;
+mod local;
+#[doc(hidden)]
+pub mod message;
+mod metrics;
+mod order;
+mod payloads;
+mod poll;
+mod position;
+mod presence;
+mod protocol;
+mod publish;
+mod qos0;
+mod queue;
+mod read_ahead;
+mod reload;
+mod retained;
+mod router;
+mod session;
+mod spool;
+mod subscription;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use door::{Listeners, background, lock, within};
+use edge_site::{RecordView, Refused, Site, TopicError};
+use smol::Task;
+use smol::channel::{Receiver, Sender};
+use smol::future::Boxed;
+
+pub use admin::{ClientOrder, Concerned, Listed, StoredMessage, TakenOver};
+pub use config::{BridgeConfig, ListenerConfig, MqttConfig, NotPermitted, WhenDiskFails};
+pub use door::Anonymous;
+pub use error::StartError;
+pub use listener::ClientDoor;
+#[doc(hidden)]
+pub use local::{LocalBroker, RetainedEntry, RetainedTopics};
+pub use message::command::command_record;
+#[doc(hidden)]
+pub use metrics::MqttCounts;
+pub use metrics::{AckTimes, BridgeStats};
+#[doc(hidden)]
+pub use presence::{OfflineReason, Online};
+pub use publish::Published;
+pub use publish::numbered::{Ends, Numbered, Numbers, UnderWay};
+pub use reload::PreparedBridge;
+#[doc(hidden)]
+pub use retained::Moment;
+pub use retained::{RetainedContent, RetainedInfo};
+#[doc(hidden)]
+pub use router::{RouteFallback, cause_of};
+pub use routes::{MqttTopics, RouteConfig, RouteSetting, Routes};
+pub use session::clients::ClientInfo;
+pub use session::{SessionInfo, SessionState};
+pub use subscription::SubscriptionInfo;
+
+// The names that the workspace uses for items that were released under other ones.
+#[doc(hidden)]
+pub use publish::numbered::UnderWay as InFlightAppend;
+
+use codec::packet::{Publish, PublishProperties, QoS, Will};
+use hub::Hub;
+
+/// The running door.
+pub struct Bridge {
+    hub: Arc<Hub>,
+    listeners: Listeners<ClientDoor>,
+    gate: Arc<listener::Gate>,
+    /// The listeners and routes as they were at startup, for the deprecated methods that borrow
+    /// them.
+    at_startup: (Vec<ClientDoor>, Arc<Routes>),
+    /// The background tasks, which are cancelled when dropped.
+    housekeeping: Mutex<Vec<Task<()>>>,
+    /// Publishes presence. It outlasts the connections.
+    presence: Mutex<Option<Task<()>>>,
+    /// A sender of which each connection holds a clone. This one is dropped when the door stops.
+    alive: Mutex<Option<Sender<()>>>,
+    /// Closes when the last connection is gone.
+    all_gone: Receiver<()>,
+    _dispatcher: Task<()>,
+}
+
+/// The `mqtt.client_id` of messages that no client sent.
+const OWN_CLIENT_ID: &[u8] = b"edge-broker";
+
+/// How long a stopping door waits for its connections.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a stopping door then waits until the last presence messages are stored.
+const PRESENCE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long clients wait at the start for the shared scan of the log. After that, each client reads
+/// its own backlog.
+const BACKLOG_SCAN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long clients wait at the start until the spool is dispatched. A subscription that is made
+/// before that gets the rest of the spool like new messages.
+const SPOOL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Opens the listeners and starts serving on smol's global executor.
+///
+/// Before the first connection is accepted, the routes are validated, their topics are created
+/// where possible, and the retained messages are indexed.
+pub async fn start(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
+    boxed_start(config, site).await
+}
+
+/// A future and the tasks it spawns are compiled in the crate that polls it. Boxing it here gives
+/// the connections this crate's optimisation level instead of the binary's lower one.
+#[inline(never)]
+fn boxed_start(config: BridgeConfig, site: Site) -> Boxed<Result<Bridge, StartError>> {
+    Box::pin(open(config, site))
+}
+
+async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
+    let routes = reload::routes_of(&config)?;
+    let listeners = Listeners::new("mqtt.listener");
+    let gate = Arc::new(listener::Gate::new(&config.mqtt));
+    let bound = listener::bind(&listeners, &config.mqtt, &gate).with_all_addresses()?;
+    for (_, failed) in bound.failures() {
+        let (path, error) = (&failed.address, &failed.error);
+        log::error!("mqtt.listener.socket {path}: {error}; no client connects there");
+    }
+    let hub = Arc::new(Hub::new(config, routes.clone(), site));
+    create_topics(&hub, routes.clone()).await;
+    let (dispatcher, committed) = restore(&hub).await;
+    let (alive, all_gone) = smol::channel::bounded(1);
+    let mut bridge = Bridge {
+        housekeeping: Mutex::new(background(&hub, committed)),
+        presence: Mutex::new(Some(
+            hub.spawn("presence", publish::presence::run(hub.clone())),
+        )),
+        hub,
+        listeners,
+        gate,
+        at_startup: (Vec::new(), routes),
+        alive: Mutex::new(Some(alive)),
+        all_gone,
+        _dispatcher: dispatcher,
+    };
+    bridge.listen(bound);
+    bridge.at_startup.0 = bridge.open_doors();
+    Ok(bridge)
+}
+
+/// Restores sessions, wills and retained messages, and starts the dispatcher after the last frame.
+async fn restore(hub: &Arc<Hub>) -> (Task<()>, u64) {
+    // The dispatcher gets all frames from here on, even those committed while the index loads.
+    let frames = hub.site.frames(None).read_committed();
+    let committed = frames.next_index().saturating_sub(1);
+    hub.site.pass_missed(committed);
+    hub.spool.note_logged(hub.spool.committed().await);
+    let awaiting_retained = hub.sessions.load(committed).await;
+    hub.wills.load(false).await;
+    let spool_dispatched = Arc::new(door::Signal::default());
+    let dispatcher = delivery::dispatcher::run(hub.clone(), frames, spool_dispatched.clone());
+    let dispatcher = hub.spawn("dispatcher", dispatcher);
+    hub.retained.load(committed, awaiting_retained).await;
+    within(
+        BACKLOG_SCAN_TIMEOUT,
+        hub.sessions.scan_recent_backlogs(committed),
+    )
+    .await;
+    within(SPOOL_TIMEOUT, spool_dispatched.given()).await;
+    (dispatcher, committed)
+}
+
+impl BridgeConfig {
+    /// Returns the errors in routes and listeners, each with its key and the allowed values.
+    pub fn problems(&self) -> Vec<StartError> {
+        let routes = Routes::problems(&self.routes).into_iter();
+        let all = routes.map(Into::into).chain(self.mqtt.problems());
+        all.chain(self.check_presence().err()).collect()
+    }
+
+    /// Refuses values that cannot work, naming the key and what is allowed.
+    pub fn check(&self) -> Result<(), StartError> {
+        reload::routes_of(self).map(drop)
+    }
+
+    fn check_presence(&self) -> Result<(), StartError> {
+        let topic = format!("{:?}", self.mqtt.presence_topic);
+        let policy = presence::Policy::of(&self.mqtt, &self.site_name);
+        (policy.map(drop)).map_err(|it| StartError::config("mqtt.presence_topic", it, topic))
+    }
+}
+
+/// Spawns the background tasks.
+fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
+    let clone_hub = || hub.clone();
+    let (shared, retained) = (clone_hub(), hub.retained.clone());
+    let release = async move { shared.sequencer.release_overdue().await };
+    let maintain = async move { retained.maintain().await };
+    let shared = clone_hub();
+    let sample_end_offsets = async move { shared.wills.sample_end_offsets().await };
+    let shared = clone_hub();
+    let check_groups = async move { shared.sessions.check_idle_groups().await };
+    vec![
+        hub.spawn("bridge's housekeeping", run_housekeeping(clone_hub())),
+        hub.spawn("delivery of messages that waited", release),
+        hub.spawn("upkeep of retained messages", maintain),
+        hub.spawn(
+            "counting of waiting messages",
+            scan_backlogs(clone_hub(), committed),
+        ),
+        hub.spawn(
+            "watch over the disk",
+            publish::without_disk::watch_disk(clone_hub()),
+        ),
+        hub.spawn(
+            "late writes of retained messages",
+            publish::without_disk::write_retained(clone_hub()),
+        ),
+        hub.spawn("moves of sessions", cluster::follow(clone_hub())),
+        hub.spawn("check of sessions", cluster::reconcile(clone_hub())),
+        hub.spawn(
+            "release of missed frames",
+            cluster::release_missed(clone_hub()),
+        ),
+        hub.spawn("check of shared subscriptions", check_groups),
+        hub.spawn("watch over wills", sample_end_offsets),
+        hub.spawn("founding of a site", cluster::announce(clone_hub())),
+        hub.spawn("wait for epochs", cluster::await_epochs(clone_hub())),
+    ]
+}
+
+/// Creates the topics that the routes name. A failure does not prevent the start, and is retried
+/// with the topic's first message.
+///
+/// In a site, existing topics get only the changes since the routes `before`, because the other
+/// gateways may have other routes.
+async fn create_topics(hub: &Arc<Hub>, before: Arc<Routes>) {
+    let is_shared = hub.site.members().list.len() > 1;
+    let hub = hub.clone();
+    let created = async move {
+        if is_shared {
+            door::spawn(cluster::create_topics(hub.clone())).detach();
+        }
+        prepare_topics(hub, is_shared.then_some(before)).await;
+    };
+    match is_shared {
+        // Only a leader makes topics, and the door does not wait for one.
+        true => door::spawn(created).detach(),
+        false => created.await,
+    }
+}
+
+async fn prepare_topics(hub: Arc<Hub>, before: Option<Arc<Routes>>) {
+    for name in hub.router.routes().fixed_topics() {
+        let mut prepared = hub.router.prepare_topic(name, before.as_deref()).await;
+        while matches!(prepared, Err(TopicError::Refused(Refused::NoLeader))) {
+            prepared = hub.router.prepare_topic(name, before.as_deref()).await;
+        }
+        if let Err(error) = prepared {
+            log::warn!("topic {name}, which a route needs, does not exist yet: {error}");
+        }
+    }
+}
+
+/// Counts the backlog of clients that were lagging far behind.
+async fn scan_backlogs(hub: Arc<Hub>, committed: u64) {
+    hub.sessions.scan_older_backlogs(committed).await;
+    hub.sessions.run_counts().await;
+}
+
+/// Once a second, records shed messages in the ledger, publishes delayed wills that are due, and
+/// expires sessions.
+async fn run_housekeeping(hub: Arc<Hub>) {
+    let accounts = &hub.accounts;
+    let mut version = accounts.version();
+    let mut detector = cluster::FailureDetector::default();
+    for second in 0_u64.. {
+        let interval_s = hub.config.get().mqtt.sys_interval_s;
+        if interval_s > 0 && second.is_multiple_of(interval_s) {
+            let (now_ms, stats) = (hub.monitor.now_ms(), hub.stats());
+            hub.sys.refresh(now_ms, &stats, &hub.subscriptions);
+        }
+        door::tick::next().await;
+        let version_now = accounts.version();
+        if version_now != version {
+            version = version_now;
+            hub.clients.notify_changed();
+        }
+        hub.router.report_shed().await;
+        hub.expiry.watch(&hub.monitor);
+        hub.relay.release();
+        hub.subscriptions.forget_settled();
+        cluster::detect_failed_gateways(&hub, &mut detector);
+        let mut wills = hub.wills.take_due(&hub.sessions).await;
+        wills.extend(hub.sessions.tick());
+        for (client_id, will) in wills {
+            door::spawn(send_due_will(hub.clone(), client_id, will)).detach();
+        }
+        cluster::send_deferred_wills(&hub);
+        publish::discarded::correct_subscribers(&hub);
+    }
+}
+
+async fn send_due_will(hub: Arc<Hub>, client_id: Bytes, will: Will) {
+    match cluster::is_elsewhere(&hub, &client_id).await {
+        true => hub.wills.forget(&client_id),
+        false if hub.clients.is_served(&client_id) => {}
+        false => publish::send_will(&hub, will, &client_id).await,
+    }
+}
+
+impl Bridge {
+    /// The bound addresses with their actual ports, each with its policy for anonymous clients.
+    /// HTTP listeners come last, because callers connect to the first address with MQTT.
+    pub fn addresses(&self) -> Vec<(SocketAddr, Anonymous)> {
+        let all = self.open_doors();
+        let speaking = |is_http| all.iter().filter(move |door| door.is_http == is_http);
+        let doors = speaking(false).chain(speaking(true));
+        let addresses = doors.filter_map(|door| Some((door.address?, door.anonymous)));
+        addresses.collect()
+    }
+
+    /// The listeners as they were at startup.
+    #[deprecated(note = "use `open_doors`, which follows a reload")]
+    pub fn doors(&self) -> &[ClientDoor] {
+        &self.at_startup.0
+    }
+
+    /// The listeners that are currently open.
+    pub fn open_doors(&self) -> Vec<ClientDoor> {
+        let doors = self.listeners.settings().into_iter();
+        doors.map(Arc::unwrap_or_clone).collect()
+    }
+
+    /// Reloads the certificates that have changed, without affecting existing connections.
+    pub async fn reload_certificates(&self) {
+        for door in self.open_doors() {
+            if let Some(tls) = door.tls().cloned() {
+                background::unblock(move || tls.look()).await;
+            }
+        }
+    }
+
+    /// Returns the current statistics.
+    pub fn stats(&self) -> BridgeStats {
+        let doors = self.listeners.settings();
+        let pending = doors.iter().map(|door| door.pending().count());
+        BridgeStats {
+            pre_auth: pending.sum::<usize>() as u64,
+            ..self.hub.stats()
+        }
+    }
+
+    /// The times from PUBLISH to PUBACK since the start.
+    pub fn ack_times(&self) -> AckTimes {
+        lock(&self.hub.monitor.counters.pubacks).1
+    }
+
+    /// The number of refusals that each setting has caused since startup, by key.
+    pub fn limits_reached(&self) -> BTreeMap<&'static str, u64> {
+        lock(&self.hub.monitor.counters.limits).clone()
+    }
+
+    /// The counters for `status` and `/metrics`.
+    #[doc(hidden)]
+    pub fn counts(&self) -> MqttCounts {
+        self.hub.monitor.counters.counts()
+    }
+
+    /// The value that the routes give to a topic's setting, or `None` if the topic decides.
+    pub fn route_setting(&self, topic: &str, setting: &str) -> Option<RouteSetting> {
+        self.hub.router.routes().setting(topic, setting)
+    }
+
+    /// The MQTT topic under which subscribers get a record that a Kafka client writes to a topic,
+    /// or `None` if they do not get it.
+    #[deprecated(note = "use `routes_at(frame).mqtt_topics(topic).of(record)`")]
+    pub fn mqtt_topic_of(&self, topic: &str, record: &RecordView) -> Option<Bytes> {
+        let routes = self.hub.router.routes();
+        let topics = routes.mqtt_topics(topic);
+        topics.of(record).map(|found| found.into_owned().into())
+    }
+
+    /// Like `mqtt_topic_of` for many records, using the routes that the door was started with.
+    #[deprecated(note = "use `routes_at(frame).mqtt_topics(topic)`, which follows a reload")]
+    pub fn mqtt_topics<'t>(&'t self, topic: &'t str) -> MqttTopics<'t> {
+        self.at_startup.1.mqtt_topics(topic)
+    }
+
+    /// The routes at the time of a frame. They give the records of Kafka clients their MQTT topics.
+    pub fn routes_at(&self, frame: u64) -> Arc<Routes> {
+        self.hub.router.routes_at(frame)
+    }
+
+    /// The present routes, also after a reload.
+    #[doc(hidden)]
+    pub fn routes_now(&self) -> routes::RoutesNow {
+        let hub = self.hub.clone();
+        Arc::new(move || hub.router.routes())
+    }
+
+    /// The routes whose messages went to the built-in route since the routes last changed.
+    #[doc(hidden)]
+    pub fn route_fallbacks(&self) -> Vec<RouteFallback> {
+        self.hub.router.fallbacks()
+    }
+
+    /// Filters of the MQTT topics that routes may put into a topic; none if no route leads there.
+    pub fn filters_of(&self, topic: &str) -> Vec<Bytes> {
+        self.hub.router.routes().filters_into(topic)
+    }
+
+    /// Settings that a topic starts with when its route creates it; none if no route leads there.
+    pub fn route_settings(&self, topic: &str) -> Option<BTreeMap<String, String>> {
+        self.hub.router.routes().initial_settings(topic)
+    }
+
+    /// Sets the callback that sends QoS 0 messages to another gateway of the site, named by its
+    /// store id. `speak` returns false if the link is slow, and the message is then counted as
+    /// lost.
+    ///
+    /// `speak` must not block. A message has at most 64 KiB and need not arrive. The receiving
+    /// gateway passes it to `hear_live`.
+    pub fn speak_live_by(&self, speak: impl Fn(u64, Bytes) -> bool + Send + Sync + 'static) {
+        self.hub.relay.set_forwarder(speak);
+    }
+
+    /// Handles a QoS 0 message from another gateway. Each gateway's messages arrive in order.
+    pub fn hear_live(&self, message: Bytes) {
+        self.hub.relay.handle_relayed(message);
+    }
+
+    /// The handle for a bridge to another broker.
+    #[doc(hidden)]
+    pub fn local_broker(&self) -> LocalBroker {
+        LocalBroker::new(self.hub.clone())
+    }
+
+    /// The present value of `mqtt.packet_bytes_max`.
+    #[doc(hidden)]
+    pub fn packet_bytes_max(&self) -> usize {
+        self.hub.config.get().mqtt.packet_bytes_max
+    }
+
+    /// Returns a function that gives the size up to which a topic's `max.message.bytes` grows. It
+    /// follows a reload.
+    #[doc(hidden)]
+    pub fn grown_limit(&self) -> impl Fn(&edge_site::TopicConfig) -> u32 + Send + Sync + use<> {
+        let hub = self.hub.clone();
+        move |config| routes::grown_limit(config, hub.config.get().mqtt.packet_bytes_max)
+    }
+
+    /// Stores a QoS 1 message as if a client had published it; returns when it is stored.
+    ///
+    /// The routes decide where it goes. If the future is dropped, it may or may not be stored.
+    pub async fn publish(
+        &self,
+        mqtt_topic: &str,
+        payload: Bytes,
+        user: Vec<(Bytes, Bytes)>,
+        retain: bool,
+    ) -> Result<Published, TopicError> {
+        let is_invalid = codec::topic::check_name(mqtt_topic.as_bytes()).is_err();
+        let is_refused = self.hub.config.get().mqtt.refuse_control_characters
+            && !codec::text::is_accepted(mqtt_topic.as_bytes());
+        let is_refused = is_refused || self.is_presence_topic(mqtt_topic);
+        if is_invalid || is_refused || mqtt_topic.len() > usize::from(u16::MAX) {
+            return Err(TopicError::InvalidName(mqtt_topic.to_owned()));
+        }
+        let properties = PublishProperties {
+            user,
+            ..PublishProperties::default()
+        };
+        let publish = Publish {
+            qos: QoS::AtLeastOnce,
+            retain,
+            topic: Bytes::copy_from_slice(mqtt_topic.as_bytes()),
+            payload,
+            properties: Some(Box::new(properties)),
+            ..Publish::default()
+        };
+        publish::store(&self.hub, &publish, &Bytes::from_static(OWN_CLIENT_ID)).await
+    }
+
+    /// Whether an MQTT topic is one of presence, to which only the gateway publishes.
+    #[doc(hidden)]
+    pub fn is_presence_topic(&self, mqtt_topic: &str) -> bool {
+        self.hub.presence.reserves(mqtt_topic.as_bytes())
+    }
+
+    /// Marks a `firmware-client` device as online, if presence is enabled for it. Call this
+    /// periodically, because a reload may change the settings.
+    #[doc(hidden)]
+    pub fn follow_presence(&self, online: &mut Option<Box<Online>>, device: &str) {
+        let presence = &self.hub.presence;
+        presence.follow(online, presence::Door::Device, device.as_bytes(), None);
+    }
+
+    /// Returns the limiting setting if the index of retained messages is full.
+    pub fn retained_full_by(&self) -> Option<&'static str> {
+        self.hub.retained.limiting_setting()
+    }
+
+    /// What the MQTT door does while the disk takes nothing, or `None` in a site, where it waits.
+    #[doc(hidden)]
+    pub fn when_disk_fails(&self) -> Option<WhenDiskFails> {
+        let is_single = !self.hub.sessions.are_shared();
+        is_single.then(|| self.hub.config.get().mqtt.when_disk_fails)
+    }
+
+    /// The payload that is retained for an MQTT topic.
+    #[doc(hidden)]
+    pub async fn retained_payload(&self, topic: &str) -> Option<Vec<u8>> {
+        let found = self.hub.retained.lookup(topic.as_bytes(), &self.hub.expiry);
+        Some(found.await.ok()??.publish.payload.to_vec())
+    }
+
+    /// Submits the messages of one device to the site in order, and waits if the queue is full.
+    ///
+    /// Submit more only after these are stored, or the log could have later sequence numbers
+    /// without earlier ones. With `in_log`, the outcome has their offsets, even if that means
+    /// waiting for a leader. If the future is dropped, none of them is stored.
+    pub async fn append_numbered(
+        &self,
+        numbers: &Numbers,
+        messages: Vec<Numbered>,
+        in_log: bool,
+    ) -> Result<UnderWay, Refused> {
+        let urgency = edge_site::Urgency::Hurried;
+        publish::numbered::append(&self.hub, numbers, None, messages, in_log, urgency).await
+    }
+
+    /// Like `append_numbered`, with the device's rights, which also apply to the keys that it
+    /// chose.
+    pub async fn append_numbered_with(
+        &self,
+        numbers: &Numbers,
+        rights: &door::rights::Rights,
+        messages: Vec<Numbered>,
+        in_log: bool,
+    ) -> Result<UnderWay, Refused> {
+        self.append_numbered_after(0, numbers, rights, messages, in_log)
+            .await
+    }
+
+    /// Like `append_numbered_with`, given how long the device has paused since its last answer.
+    /// After a pause it shares a commit with other senders, as an MQTT client does.
+    #[doc(hidden)]
+    pub async fn append_numbered_after(
+        &self,
+        pause_ms: u64,
+        numbers: &Numbers,
+        rights: &door::rights::Rights,
+        messages: Vec<Numbered>,
+        in_log: bool,
+    ) -> Result<UnderWay, Refused> {
+        let urgency = match pause_ms >= connection::UNHURRIED_MS {
+            true => edge_site::Urgency::Unhurried,
+            false => edge_site::Urgency::Hurried,
+        };
+        publish::numbered::append(&self.hub, numbers, Some(rights), messages, in_log, urgency).await
+    }
+
+    /// Stops accepting, acknowledges what is stored, closes every connection. Idempotent.
+    ///
+    /// Takes five seconds at most. Safe to drop midway; connections then end on their own.
+    pub async fn stop(&self) {
+        let doors = self.open_doors();
+        lock(&self.housekeeping).clear();
+        lock(&self.alive).take();
+        self.hub.clients.stop();
+        self.listeners.close();
+        doors.iter().for_each(|door| door.pending().clear());
+        // Nothing is ever sent on this channel. It closes when the last connection has ended.
+        within(STOP_TIMEOUT, self.all_gone.recv()).await;
+        self.hub.presence.change(presence::Table::handle_stop);
+        let presence = lock(&self.presence).take();
+        if let Some(presence) = presence {
+            within(PRESENCE_TIMEOUT, presence).await;
+        }
+        within(BACKLOG_SCAN_TIMEOUT, self.hub.sessions.count_unread()).await;
+        self.hub.sessions.note_last_positions();
+        self.hub.router.report_shed().await;
+    }
+}
+
+#[cfg(test)]
+mod tests;
