@@ -6,12 +6,13 @@
 
 pub(crate) mod acknowledged;
 pub(crate) mod backlog;
+pub(crate) mod counts;
 pub(crate) mod last_spooled;
 pub(crate) mod log_cursor;
 pub(crate) mod mark;
 pub(crate) mod progress;
-pub(crate) mod recount;
-pub(crate) mod removals;
+mod recount;
+mod removals;
 pub(crate) mod spool_cursor;
 pub(crate) mod spooled_ranges;
 

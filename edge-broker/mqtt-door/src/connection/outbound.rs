@@ -167,7 +167,7 @@ impl<S: Transport> Connection<S> {
         if self.protocol.session().was_persistent() {
             // Update the cursor under the lock, so that the session's position accounts for the
             // messages that just left the queue.
-            contents.log.in_flight = self.cursor();
+            contents.log.handle_in_flight(self.cursor());
         }
         let is_idle = self.catch_up.is_none() && !contents.has_spooled_in_flight();
         if is_idle && contents.next_qos(None).is_none() {

@@ -33,7 +33,7 @@ pub(crate) use self::spool::{SpoolReader, decode_from};
 use crate::delivery::admission::Admission;
 use crate::hub::Hub;
 use crate::message::Delivery;
-use crate::position::log_cursor::{DeliveryState, NextRead, Reading};
+use crate::position::log_cursor::{NextRead, Reading};
 use crate::read_ahead::Share;
 use crate::router::DecodedBatch;
 use crate::session::OpenClaim;
@@ -187,7 +187,8 @@ impl CatchUp {
             match std::task::ready!(self.poll_frame(hub, cx)) {
                 Ok(frame) if let Some(after) = missed_before(hub, &frame) => {
                     // The dispatcher delivers this frame, when it may.
-                    (self.read.passed, self.reader) = (after.max(self.read.passed), None);
+                    self.read.handle_passed(after.max(self.read.passed()));
+                    self.reader = None;
                 }
                 Ok(frame) => self.take_piece(hub, mailbox, &may_want, &frame),
                 Err(FrameReadError::Gone { partitions }) => {
@@ -253,21 +254,22 @@ impl CatchUp {
         mailbox: &Mailbox,
         filters: impl ExactSizeIterator<Item = &'f Bytes>,
     ) {
-        self.share.take_if(|share| share.until <= self.read.passed);
-        let is_in_frame = self.read.from > LogPosition::start_of(self.read.passed + 1)
+        self.share
+            .take_if(|share| share.until <= self.read.passed());
+        let is_in_frame = self.read.from() > LogPosition::start_of(self.read.passed() + 1)
             || self.reader.as_ref().is_some_and(FrameReader::is_midway);
         let is_served = self.share.is_some() || self.request.is_some() || self.reading.is_some();
         let may_request = (1..=REQUEST_FILTERS_MAX).contains(&filters.len());
-        let is_unshared = self.read.passed < self.unshared_until || !may_request;
+        let is_unshared = self.read.passed() < self.unshared_until || !may_request;
         if is_in_frame || is_served || is_unshared || mailbox.is_memory_short() {
             return;
         }
         // A subscription that is made from now on gets nothing of these frames.
         let dispatched = hub.subscriptions.next_frame().saturating_sub(1);
         let contents = mailbox.lock();
-        let spans = contents.log.backlog.spans_until(dispatched);
+        let spans = contents.log.backlog().spans_until(dispatched);
         let spans: Vec<_> = spans.take(REQUEST_SPANS_MAX).collect();
-        if contents.log.state == DeliveryState::Noted && !spans.is_empty() {
+        if contents.log.is_noting() && !spans.is_empty() {
             drop(contents);
             let filters = filters.cloned().collect();
             self.request = Some(walk::request(hub, mailbox.id, filters, spans));
@@ -280,19 +282,21 @@ impl CatchUp {
         if let Some(request) = &mut self.request {
             let share = std::task::ready!(request.as_mut().poll(cx));
             self.request = None;
-            self.share = share.filter(|share| share.until > self.read.passed);
+            self.share = share.filter(|share| share.until > self.read.passed());
             if self.share.is_none() {
-                self.unshared_until = self.read.passed + UNSHARED_FRAMES;
+                self.unshared_until = self.read.passed() + UNSHARED_FRAMES;
             }
         }
         let Some(mut share) = self.share.take() else {
             return Poll::Ready(false);
         };
-        let frame = self.read.passed + 1;
+        let frame = self.read.passed() + 1;
         let table = hub.site.topics();
         while let Some((at, delivery)) = share.pop_until(frame) {
             let topic = at.partition.topic;
-            self.read.messages += u64::from(at.frame == frame);
+            if at.frame == frame {
+                self.read.handle_message();
+            }
             if at.frame < frame || mailbox.lock().is_repeat(&delivery) {
                 // The backlog does not have that frame, or the client has had the message.
             } else if table.by_id(topic).is_some() {
@@ -301,10 +305,11 @@ impl CatchUp {
                 count_deleted(hub, at.partition);
             }
         }
-        self.read.passed = match self.found.is_empty() {
-            true => share.next_frame().map_or(share.until, |next| next - 1),
-            false => frame,
-        };
+        let mut passed = frame;
+        if self.found.is_empty() {
+            passed = share.next_frame().map_or(share.until, |next| next - 1);
+        }
+        self.read.handle_passed(passed);
         self.share = Some(share);
         self.reader = None;
         Poll::Ready(true)
@@ -349,7 +354,7 @@ impl CatchUp {
         };
         let proposal = self.reader.as_ref().map_or(0, FrameReader::own_parcel);
         let routes = hub.router.routes_at(frame.index);
-        for (first, batch) in frame.batches_from(self.read.from, is_relevant) {
+        for (first, batch) in frame.batches_from(self.read.from(), is_relevant) {
             let decoded = DecodedBatch::committed(&routes, &table, frame, first, batch);
             let decoded = decoded.of_proposal(proposal, &hub.spool);
             let is_deleted = table.by_id(first.partition.topic).is_none();
@@ -364,7 +369,9 @@ impl CatchUp {
                 {
                     return self.resume_at(hub, at);
                 }
-                self.read.messages += u64::from(delivery.is_some());
+                if delivery.is_some() {
+                    self.read.handle_message();
+                }
                 match delivery {
                     Some(delivery) if mailbox.lock().is_repeat(&delivery) => {}
                     Some(_) if is_deleted => count_deleted(hub, first.partition),
@@ -379,16 +386,16 @@ impl CatchUp {
 
     /// Ends a piece before this record, so that its frame is read again.
     fn resume_at(&mut self, hub: &Hub, at: LogPosition) {
-        self.read.from = at;
+        self.read.handle_piece(at);
         self.reader = Some(reader_at(hub, at, READ_BYTES));
     }
 
     /// Advances past a frame, or past one piece of a frame that commits transactions.
     fn pass(&mut self, frame: &CommittedFrame) {
         if !self.reader.as_ref().is_some_and(FrameReader::is_midway) {
-            self.read.passed = frame.index;
+            self.read.handle_passed(frame.index);
         } else if let Some((partition, last)) = frame.batches.last() {
-            self.read.from = self.read.from.max(LogPosition {
+            self.read.handle_piece(LogPosition {
                 frame: frame.index,
                 partition: *partition,
                 offset: last.next_offset(),
@@ -399,8 +406,8 @@ impl CatchUp {
     /// Everything up to this frame was given to the session.
     pub(crate) fn delivered(&self) -> u64 {
         match self.found.is_empty() {
-            true => self.read.passed,
-            false => self.read.passed.saturating_sub(1),
+            true => self.read.passed(),
+            false => self.read.passed().saturating_sub(1),
         }
     }
 
@@ -462,7 +469,7 @@ impl CatchUp {
     ) -> Option<CatchUpStep> {
         let mut contents = mailbox.lock();
         // Set this first, so that no position recorded from now on skips messages in flight.
-        contents.log.in_flight = cursor;
+        contents.log.handle_in_flight(cursor);
         let dispatching = hub.subscriptions.dispatching();
         match mailbox.handle_read(&mut contents, &mut self.read, dispatching) {
             NextRead::Live => return Some(CatchUpStep::Live),
@@ -477,19 +484,18 @@ impl CatchUp {
             }
             NextRead::Continue => {}
         }
-        let mail = contents.next_qos(Some(self.read.passed));
+        let mail = contents.next_qos(Some(self.read.passed()));
         mail.map(|_| CatchUpStep::MailFirst)
     }
 
     /// The first position that has not been searched.
     pub(crate) fn unread_from(&self) -> LogPosition {
-        let next_frame = LogPosition::start_of(self.read.passed + 1);
-        self.read.from.max(next_frame)
+        self.read.unread_from()
     }
 
     /// The last frame that has been searched completely.
     pub(crate) fn passed(&self) -> u64 {
-        self.read.passed
+        self.read.passed()
     }
 
     /// The frames with messages that were found but not yet returned, and any partly read frame.
@@ -501,7 +507,7 @@ impl CatchUp {
     pub(crate) fn frames_with(&self, is_wanted: impl Fn(LogPosition) -> bool) -> Vec<u64> {
         let found = self.found.iter().filter_map(|one| one.position);
         let found = found.filter(|at| is_wanted(*at)).map(|at| at.frame);
-        let begun = (self.read.from.frame > self.read.passed).then_some(self.read.from.frame);
+        let begun = (self.read.from().frame > self.read.passed()).then_some(self.read.from().frame);
         found.chain(begun).collect()
     }
 }

@@ -143,7 +143,8 @@ fn poll(
     spool: &mut Option<Box<SpoolReader>>,
     cx: &mut Context,
 ) -> Poll<()> {
-    group.mailbox.lock().log.in_flight = group.cursor();
+    let cursor = group.cursor();
+    group.mailbox.lock().log.handle_in_flight(cursor);
     for _ in 0..DISTRIBUTED_AT_ONCE {
         if group.is_over(cx) || group.is_lost() {
             return Poll::Ready(());
@@ -186,7 +187,7 @@ fn take_mail(
         // Update the cursor under the lock, so that the group's position accounts for the message
         // that just left the queue.
         let frame = mail.position.map(|position| position.frame);
-        contents.log.in_flight = contents.log.in_flight.or(frame);
+        contents.log.handle_dequeued(frame);
         let is_repeat = contents.is_repeat(&mail);
         drop(contents);
         if !is_repeat {
@@ -194,7 +195,7 @@ fn take_mail(
         }
         return true;
     }
-    contents.log.in_flight = group.cursor();
+    contents.log.handle_in_flight(group.cursor());
     if catch_up.is_some() || contents.has_spooled_in_flight() {
         return false;
     }

@@ -8,7 +8,6 @@
 //! `EDGE_SIM_SEEDS` sets the number of seeds. `EDGE_SEED` repeats one, and prints its events.
 
 mod connection;
-mod counts;
 mod gateway;
 mod log;
 mod oracle;
@@ -61,7 +60,7 @@ const COMMON: [(Event, u32); 9] = [
     (Event::Connect, 5),
     (Event::Send, 50),
     (Event::Acknowledge, 25),
-    (Event::Count, 10),
+    (Event::Count, 20),
     (Event::Heal, 3),
 ];
 

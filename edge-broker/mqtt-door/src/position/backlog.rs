@@ -159,6 +159,7 @@ impl Backlog {
     /// because `drop_oldest` drops a whole span at a time.
     fn merge_neighbours(&mut self, spans_max: usize) {
         let messages_max = (4 * self.messages).div_ceil(spans_max as u64);
+        let extent = self.extent();
         let mut joined: VecDeque<Span> = VecDeque::with_capacity(spans_max / 2 + 2);
         for span in std::mem::take(&mut self.spans) {
             match joined.back_mut() {
@@ -174,6 +175,20 @@ impl Backlog {
             }
         }
         self.spans = joined;
+        debug_assert_eq!(self.extent(), extent, "the backlog names too few frames");
+        debug_assert!(self.is_consistent());
+    }
+
+    /// The first and the last frame.
+    fn extent(&self) -> Option<(u64, u64)> {
+        Some((self.spans.front()?.from, self.spans.back()?.to))
+    }
+
+    /// Whether the spans ascend without overlapping, and their counts add up to the total.
+    fn is_consistent(&self) -> bool {
+        let mut pairs = self.spans.iter().zip(self.spans.iter().skip(1));
+        let messages: u64 = self.spans.iter().map(|span| span.messages).sum();
+        pairs.all(|(one, next)| one.to < next.from) && messages == self.messages
     }
 
     /// Returns the first frame that may hold a message.
@@ -248,6 +263,7 @@ impl Backlog {
             self.note(frame, 0, SPANS_MAX);
         }
         existing.for_each(|span| self.append(span));
+        debug_assert!(self.is_consistent());
     }
 
     /// Drops the oldest spans while the backlog exceeds `limits`, and returns the number of
@@ -327,6 +343,7 @@ impl Backlog {
             newer.for_each(|span| self.append(span));
         }
         self.sealed_to = 0;
+        debug_assert!(self.is_consistent());
         is_same
     }
 

@@ -12,10 +12,11 @@
 use edge_site::LogPosition;
 
 use super::backlog::{Backlog, BacklogLimits, Head};
+use super::removals::Uncounted;
 
 /// Who finds the next messages of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DeliveryState {
+enum DeliveryState {
     /// The dispatcher delivers the session's messages, starting at `from`.
     Live { from: LogPosition },
     /// The session reads the log itself, starting at `from`.
@@ -26,19 +27,21 @@ pub(crate) enum DeliveryState {
 
 /// The position of one session in the log.
 pub(crate) struct LogCursor {
-    pub(crate) state: DeliveryState,
+    state: DeliveryState,
     /// The frames still to be read while the state is [`DeliveryState::Noted`].
-    pub(crate) backlog: Backlog,
+    backlog: Backlog,
     /// The oldest frame with a message that has left the queue but is not known to have reached the
     /// client. Only set for persistent sessions.
-    pub(crate) in_flight: Option<u64>,
+    in_flight: Option<u64>,
     /// The client is not connected.
-    pub(crate) is_away: bool,
+    is_away: bool,
+    /// The session has ended or moved, so that it gets nothing more.
+    is_closed: bool,
     /// The number of the last removal of records from the log that the backlog's counts reflect.
-    pub(crate) counted_removal: u64,
+    counted_removal: u64,
     /// Changes whenever a group ceases to be served or watched here. The group keeps its cursor,
     /// but a count that began earlier cannot find its messages any more.
-    pub(crate) epoch: u32,
+    epoch: u32,
     /// The last frame that the session had fully read when it last had to catch up from the log.
     read_to: u64,
     /// Up to this frame, the log may have more messages for the session than its backlog counts.
@@ -49,11 +52,11 @@ pub(crate) struct LogCursor {
 /// How far a session that catches up has read.
 pub(crate) struct Reading {
     /// Records before this one were delivered.
-    pub(crate) from: LogPosition,
+    from: LogPosition,
     /// The last frame that has been searched completely.
-    pub(crate) passed: u64,
+    passed: u64,
     /// The number of messages that were read since a span of the backlog was last completed.
-    pub(crate) messages: u64,
+    messages: u64,
     /// Whether the count of the span that is being read cannot be compared with `messages`.
     is_inexact: bool,
 }
@@ -66,6 +69,36 @@ impl Reading {
             messages: 0,
             is_inexact: false,
         }
+    }
+
+    /// The position from which the records of a frame are wanted.
+    pub(crate) fn from(&self) -> LogPosition {
+        self.from
+    }
+
+    /// The last frame that has been searched completely.
+    pub(crate) fn passed(&self) -> u64 {
+        self.passed
+    }
+
+    /// The first position that has not been searched.
+    pub(crate) fn unread_from(&self) -> LogPosition {
+        self.from.max(LogPosition::start_of(self.passed + 1))
+    }
+
+    /// Records that a message for the session was read, even if its client has had it.
+    pub(crate) fn handle_message(&mut self) {
+        self.messages += 1;
+    }
+
+    /// Records that the frames up to this one have been searched completely.
+    pub(crate) fn handle_passed(&mut self, frame: u64) {
+        self.passed = frame;
+    }
+
+    /// Records that a frame has been searched up to this position, where the search goes on.
+    pub(crate) fn handle_piece(&mut self, next: LogPosition) {
+        self.from = self.from.max(next);
     }
 }
 
@@ -86,11 +119,32 @@ pub(crate) enum NextRead {
 /// The messages that were still undelivered when a session ended.
 pub(crate) struct Abandoned {
     /// The number of messages that were counted exactly.
-    pub(crate) counted: u64,
+    counted: u64,
     /// Frames that have to be read to find the others.
-    pub(crate) uncounted: Head,
+    pub(super) uncounted: Head,
     /// Messages before this position were either delivered or are included in `counted`.
-    pub(crate) from: LogPosition,
+    pub(super) from: LogPosition,
+    /// The number of the last removal that was counted for the session.
+    pub(super) counted_removal: u64,
+}
+
+impl Abandoned {
+    /// The number of messages that are known without reading the log.
+    pub(crate) fn counted(&self) -> u64 {
+        self.counted
+    }
+
+    /// Whether the log has to be read to find further messages.
+    pub(crate) fn needs_count(&self) -> bool {
+        self.uncounted.first().is_some()
+    }
+}
+
+/// The state of a cursor when a recount of its backlog began.
+#[derive(Clone, Copy, Default)]
+pub(super) struct RecountStart {
+    counted_removal: u64,
+    epoch: u32,
 }
 
 impl LogCursor {
@@ -103,6 +157,7 @@ impl LogCursor {
             backlog: Backlog::default(),
             in_flight: None,
             is_away: false,
+            is_closed: false,
             counted_removal: 0,
             epoch: 0,
             read_to: 0,
@@ -112,6 +167,118 @@ impl LogCursor {
 
     pub(crate) fn is_live(&self) -> bool {
         matches!(self.state, DeliveryState::Live { .. })
+    }
+
+    /// Whether the dispatcher has to queue the message at this position.
+    #[inline]
+    pub(crate) fn is_live_at(&self, position: LogPosition) -> bool {
+        matches!(self.state, DeliveryState::Live { from } if position >= from)
+    }
+
+    /// Whether the dispatcher has to add the session's messages to its backlog.
+    #[inline]
+    pub(crate) fn is_noting(&self) -> bool {
+        self.state == DeliveryState::Noted
+    }
+
+    /// Whether the client is offline.
+    pub(crate) fn is_away(&self) -> bool {
+        self.is_away
+    }
+
+    /// Whether the session has ended or moved.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.is_closed
+    }
+
+    pub(crate) fn backlog(&self) -> &Backlog {
+        &self.backlog
+    }
+
+    /// Whether more messages may wait than the backlog has counted.
+    pub(crate) fn may_have_more(&self) -> bool {
+        matches!(self.state, DeliveryState::Behind { .. }) || !self.backlog.is_counted()
+    }
+
+    /// The first frame of the backlog, if the client is offline.
+    pub(super) fn first_offline(&self) -> Option<u64> {
+        self.backlog.first().filter(|_| self.is_away)
+    }
+
+    /// The number of the last removal of records that the backlog's counts reflect.
+    pub(super) fn counted_removal(&self) -> u64 {
+        self.counted_removal
+    }
+
+    /// Records that the session has ended or moved.
+    pub(crate) fn handle_close(&mut self) {
+        self.is_closed = true;
+    }
+
+    /// Makes a live session fall behind, because the message at `from` fits into no queue.
+    pub(crate) fn handle_full_queue(&mut self, from: LogPosition) {
+        debug_assert!(self.is_live_at(from), "an unread message is skipped");
+        self.state = DeliveryState::Behind { from };
+    }
+
+    /// Adds a message of this frame to the backlog.
+    pub(crate) fn handle_noted(&mut self, frame: u64, bytes: u64, spans_max: usize) {
+        debug_assert!(self.is_noting(), "nobody will read this backlog");
+        self.backlog.note(frame, bytes, spans_max);
+    }
+
+    /// Records the oldest frame with a message that was sent and is not acknowledged.
+    pub(crate) fn handle_in_flight(&mut self, first: Option<u64>) {
+        self.in_flight = first;
+    }
+
+    /// Records that a message has left the queue. It has a frame unless it came from memory.
+    pub(crate) fn handle_dequeued(&mut self, frame: Option<u64>) {
+        self.in_flight = self.in_flight.or(frame);
+    }
+
+    /// Refines the backlog of an offline session by a scan of the frames up to `to`.
+    pub(crate) fn handle_scanned(&mut self, to: u64, found: Backlog) {
+        if self.is_away {
+            self.backlog.refine(to, found);
+        }
+    }
+
+    /// Returns the spans that these removals may have affected, and those without an exact count.
+    /// Returns `None` if there are none, or if the client is connected and so notices gaps itself.
+    pub(super) fn begin_recount(&mut self, removals: &Uncounted) -> Option<(Head, RecountStart)> {
+        if !self.is_away || self.is_closed {
+            return None;
+        }
+        self.backlog.interrupt_recount();
+        let head = self.backlog.head(removals.to);
+        head.first()?;
+        let start = RecountStart {
+            counted_removal: std::mem::replace(&mut self.counted_removal, removals.removal),
+            epoch: self.epoch,
+        };
+        Some((head, start))
+    }
+
+    /// Whether the session has ended or moved since a recount began.
+    pub(super) fn has_left_since(&self, start: RecountStart) -> bool {
+        self.is_closed || self.epoch != start.epoch
+    }
+
+    /// Replaces the spans of `head` by what the log still has. Returns false if they have changed
+    /// since the recount began, so that it has to be repeated.
+    pub(super) fn finish_recount(
+        &mut self,
+        start: RecountStart,
+        head: &Head,
+        found: Backlog,
+    ) -> bool {
+        // A client that has returned meanwhile reads on, so its backlog cannot be counted again.
+        if !self.backlog.has_open_recount() || self.backlog.replace_head(head, found) {
+            return true;
+        }
+        self.counted_removal = start.counted_removal;
+        false
     }
 
     /// Makes this the cursor of an offline session that is loaded from the log.
@@ -179,7 +346,12 @@ impl LogCursor {
             }
         };
         self.inexact_to = self.inexact_to.max(sent_to);
+        let first = frames.first().copied();
         self.backlog.add(frames.into_iter());
+        debug_assert!(
+            first.is_none_or(|first| self.backlog.first().is_some_and(|it| it <= first)),
+            "the position passes an unacknowledged message"
+        );
         self.state = DeliveryState::Noted;
         self.in_flight = None;
         self.is_away = true;
@@ -249,6 +421,11 @@ impl LogCursor {
     }
 
     fn go_live(&mut self, passed: u64) {
+        debug_assert_eq!(
+            self.backlog.first(),
+            None,
+            "the position passes an unread frame"
+        );
         let from = LogPosition::start_of(passed + 1);
         self.state = DeliveryState::Live { from };
     }
@@ -304,12 +481,14 @@ impl LogCursor {
             counted: 0,
             uncounted: unread.head(u64::MAX),
             from: LogPosition::start_of(0),
+            counted_removal: self.counted_removal,
         }
     }
 
     /// Gives up the messages of a session that ends. `queued` is the number of those in its queue,
     /// and `last_frame` is the last frame that may have one.
     pub(crate) fn abandon(&mut self, queued: u64, last_frame: u64) -> Abandoned {
+        self.handle_close();
         let mut from = LogPosition::start_of(0);
         let mut backlog = std::mem::take(&mut self.backlog);
         if let DeliveryState::Behind { from: behind } = self.state {
@@ -321,6 +500,7 @@ impl LogCursor {
             counted: queued + all.counted(),
             uncounted: all.uncounted(),
             from,
+            counted_removal: self.counted_removal,
         }
     }
 }

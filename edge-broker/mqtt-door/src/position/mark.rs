@@ -74,11 +74,18 @@ impl MarkUpdate {
         if floor > own.unwrap_or(self.last_mark) {
             own = Some(floor);
         }
+        let position = own.unwrap_or(self.mark);
+        debug_assert!(position >= floor, "the position falls below the floor");
+        debug_assert!(
+            unfinished.is_none_or(|frame| position <= frame.max(floor)),
+            "the position passes a message that the client lacks"
+        );
         Recorded::from_stored(own)
     }
 
     /// The new mark, once all sessions have been handled.
     pub(crate) fn mark(&self) -> u64 {
+        debug_assert!(self.mark >= self.last_mark, "the mark moves back");
         self.mark
     }
 }

@@ -6,7 +6,7 @@ use edge_site::LogPosition;
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     /// The client has all messages before this position, except the unacknowledged ones.
-    pub(crate) next: Option<LogPosition>,
+    next: Option<LogPosition>,
     unacknowledged: Vec<LogPosition>,
     /// Messages in flight that were counted as dropped already, in the order of the log.
     counted: Vec<LogPosition>,
@@ -32,6 +32,12 @@ impl Progress {
     pub(crate) fn first_lacking(&self) -> LogPosition {
         let next = self.next.unwrap_or(LogPosition::start_of(0));
         self.unacknowledged.iter().copied().fold(next, Ord::min)
+    }
+
+    /// Treats the messages before this position as sent.
+    pub(super) fn continuing_at(mut self, position: LogPosition) -> Progress {
+        self.next = self.next.max(Some(position));
+        self
     }
 
     /// Treats the messages before this position as delivered.

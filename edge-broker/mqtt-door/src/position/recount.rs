@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use edge_site::{LogPosition, TopicId};
 
 use super::backlog::{Backlog, Head, SPANS_MAX};
-use super::log_cursor::{Abandoned, LogCursor};
+use super::log_cursor::{Abandoned, LogCursor, RecountStart};
 use super::progress::Progress;
 use super::removals::{Removals, Uncounted};
 
 /// A count of the messages for one session in some frames.
 pub(crate) struct Recount {
     /// The frames to read, taken from the front of the session's backlog.
-    pub(crate) head: Head,
+    head: Head,
     /// The messages that the log has and the client lacks.
     found: Backlog,
     progress: Progress,
@@ -20,10 +20,7 @@ pub(crate) struct Recount {
     is_group: bool,
     /// The removals that this count covers.
     removals: Uncounted,
-    /// The last removal that was counted for the session before this count.
-    counted_before: u64,
-    /// The epoch of the session's cursor when this count began.
-    epoch: u32,
+    start: RecountStart,
     /// A copy of `head`, without the messages that the log was found to have.
     missing: Head,
     /// The number of messages of newly deleted topics found in spans without an exact count.
@@ -49,16 +46,9 @@ impl Recount {
         progress: Progress,
         is_group: bool,
     ) -> Option<Recount> {
-        if !cursor.is_away {
-            return None;
-        }
-        cursor.backlog.interrupt_recount();
-        let head = cursor.backlog.head(removals.to);
-        head.first()?;
-        let counted_before = std::mem::replace(&mut cursor.counted_removal, removals.removal);
+        let (head, start) = cursor.begin_recount(&removals)?;
         Some(Recount {
-            counted_before,
-            epoch: cursor.epoch,
+            start,
             ..Recount::new(head, removals, progress, is_group)
         })
     }
@@ -67,10 +57,10 @@ impl Recount {
     pub(crate) fn of_abandoned(
         abandoned: Abandoned,
         removals: Uncounted,
-        mut progress: Progress,
+        progress: Progress,
         is_group: bool,
     ) -> Recount {
-        progress.next = progress.next.max(Some(abandoned.from));
+        let progress = progress.continuing_at(abandoned.from);
         Recount::new(abandoned.uncounted, removals, progress, is_group)
     }
 
@@ -82,10 +72,14 @@ impl Recount {
             progress,
             is_group,
             removals,
-            counted_before: 0,
-            epoch: 0,
+            start: RecountStart::default(),
             deleted: 0,
         }
+    }
+
+    /// The first and the last frame of each span that has to be read.
+    pub(crate) fn ranges(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.head.ranges()
     }
 
     /// Records that the log has a message for the session at this position. `is_deleted` says that
@@ -114,22 +108,17 @@ impl Recount {
     /// Corrects the backlog, and returns what it has lost. Returns `None` if the backlog has
     /// changed since the count began, so that it has to be counted again.
     pub(crate) fn finish(self, cursor: &mut LogCursor, removals: &Removals) -> Option<Missed> {
-        if self.epoch != cursor.epoch {
+        if cursor.has_left_since(self.start) {
             return Some(self.finish_as_gap(removals));
         }
         let missed = self.missed(self.missing.counted() + self.deleted, removals);
-        // A client that has returned meanwhile reads on, so its backlog cannot be counted again.
-        let is_final = !cursor.backlog.has_open_recount();
-        if is_final || cursor.backlog.replace_head(&self.head, self.found) {
-            return Some(missed);
-        }
-        cursor.counted_removal = self.counted_before;
-        None
+        let is_final = cursor.finish_recount(self.start, &self.head, self.found);
+        is_final.then_some(missed)
     }
 
     /// Ends a count whose session has ended or moved meanwhile. Its subscriptions may have been
     /// gone while the log was read, so the number of missing messages is unknown.
-    pub(crate) fn finish_as_gap(&self, removals: &Removals) -> Missed {
+    fn finish_as_gap(&self, removals: &Removals) -> Missed {
         Missed {
             has_gap: true,
             ..self.missed(0, removals)

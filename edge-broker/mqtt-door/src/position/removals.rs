@@ -22,11 +22,11 @@ struct InTopic {
 
 /// The removals that may have taken messages of one session, and that nobody has counted for it.
 pub(crate) struct Uncounted {
-    pub(crate) topics: BTreeSet<TopicId>,
+    pub(super) topics: BTreeSet<TopicId>,
     /// The last frame that they may have affected.
-    pub(crate) to: u64,
+    pub(super) to: u64,
     /// The number of the last removal that was known at the time.
-    pub(crate) removal: u64,
+    pub(super) removal: u64,
 }
 
 impl Removals {

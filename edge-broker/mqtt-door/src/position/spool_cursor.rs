@@ -71,6 +71,12 @@ impl SpoolCursor {
     /// Records that `proposal` is being delivered. The proposals up to `logged` were delivered from
     /// the log. Returns whether those include all that were taken before.
     pub(crate) fn take(&mut self, proposal: u64, logged: u64) -> bool {
+        debug_assert_eq!(
+            self.first(),
+            Some(proposal),
+            "a pending proposal is skipped"
+        );
+        debug_assert!(proposal > logged, "the log has delivered this proposal");
         let starts_anew = self.taken.end <= logged + 1;
         if starts_anew {
             self.taken.start = logged + 1;

@@ -7,8 +7,9 @@
 //! it gives up a filter      its unread frames are searched for the messages of that filter
 //! records leave the log     the backlog is counted again, and the difference was dropped
 //! ```
-//! One task reads the log for all sessions together, and only frames that their backlogs name. A
-//! connected client reads the log itself, and `catch_up` counts what it finds missing.
+//! The core `position::counts` decides when to count. One task reads the log for all sessions
+//! together, and only frames that their backlogs name. A connected client reads the log itself, and
+//! `catch_up` counts what it finds missing.
 //!
 //! A backlog without an exact count, such as that of an adopted session, cannot be compared. Each
 //! removal that overlaps it is counted as a gap of unknown size.
@@ -16,7 +17,7 @@
 mod unsubscribed;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -29,9 +30,9 @@ use smol::channel::{Receiver, Sender, bounded};
 pub(crate) use self::unsubscribed::EndedFilters;
 use super::SessionStore;
 use crate::message::{MqttRecord, name};
+use crate::position::counts::{self, Counts, Finished, Missed, Pass};
+use crate::position::log_cursor::Abandoned;
 use crate::position::progress::Progress;
-use crate::position::recount::{Missed, Recount};
-use crate::position::removals::{Removals, Uncounted};
 use crate::protocol::Session;
 use crate::router::DecodedBatch;
 use crate::subscription::mailbox::Mailbox;
@@ -39,12 +40,9 @@ use crate::subscription::shared::{Group, filter_of};
 
 /// Sessions are searched at most this often for removals that nobody has counted.
 const UNCOUNTED_INTERVAL: Duration = Duration::from_millis(1500);
-/// The maximum number of counts that are queued, or that share one pass. Any more are recorded as
-/// gaps.
-const COUNTS_MAX: usize = 1024;
 /// Bytes that are read from the log at once.
 const READ_BYTES: usize = 64 << 10;
-/// How many deleted topics may stay in `removals` before they are pruned.
+/// How many deleted topics are remembered before they are pruned.
 const DELETED_TOPICS_MAX: usize = 1024;
 
 /// The work queue of the counting task.
@@ -59,18 +57,13 @@ pub(super) struct Unread {
 struct Pending {
     /// Returns the topics that lost records since it was last called.
     watch: Box<dyn FnMut() -> HashMap<TopicId, u64> + Send>,
-    removals: Removals,
-    /// Backlogs to count again, by the number of their session.
-    due: HashMap<u64, Arc<Mailbox>>,
-    /// Counts whose range of frames is final, because the session has ended or its client has
-    /// reconnected.
-    ready: Vec<Count>,
+    counts: Counts<Arc<Mailbox>, Search>,
 }
 
-/// A count that waits for the log to be read.
-struct Count {
-    mailbox: Arc<Mailbox>,
-    recount: Recount,
+type Count = counts::Count<Arc<Mailbox>, Search>;
+
+/// Which messages a count looks for.
+struct Search {
     purpose: Purpose,
     filters: Vec<Bytes>,
 }
@@ -100,27 +93,13 @@ impl Unread {
     pub(super) fn new(site: &Site) -> Unread {
         let pending = Pending {
             watch: Box::new(site.watch_removals()),
-            removals: Removals::default(),
-            due: HashMap::new(),
-            ready: Vec::new(),
+            counts: Counts::default(),
         };
         Unread {
             pending: Mutex::new(pending),
             pass: smol::lock::Mutex::new(()),
             wakeup: bounded(1),
         }
-    }
-
-    /// Queues a count for the task, or returns it if the queue is full.
-    fn push(&self, count: Count) -> Option<Count> {
-        let mut pending = lock(&self.pending);
-        if pending.ready.len() >= COUNTS_MAX {
-            return Some(count);
-        }
-        pending.ready.push(count);
-        // If the channel is full, a wake-up is already pending.
-        let _ = self.wakeup.0.try_send(());
-        None
     }
 }
 
@@ -179,20 +158,17 @@ impl SessionStore {
         // Include all committed frames, since messages are acknowledged before they are dispatched.
         let committed = self.site.committed_index();
         let abandoned = mailbox.abandon(|| self.subscriptions.dispatching().max(committed))?;
-        let counted = abandoned.counted + held;
+        let counted = abandoned.counted() + held;
         self.count_ended(mailbox, cause, counted);
-        let Some(first) = abandoned.uncounted.first() else {
+        if abandoned.needs_count() {
+            let search = Search {
+                purpose: Purpose::Ended(cause),
+                filters: filters.cloned().collect(),
+            };
+            self.count_abandoned(mailbox.clone(), abandoned, progress, search);
+        } else {
             self.subscriptions.leave(mailbox.id, filters);
-            return Some(counted);
-        };
-        self.poll_removals();
-        let removals = mailbox.uncounted(&lock(&self.unread.pending).removals, first);
-        self.count_later(Count {
-            mailbox: mailbox.clone(),
-            recount: Recount::of_abandoned(abandoned, removals, progress, mailbox.is_group()),
-            purpose: Purpose::Ended(cause),
-            filters: filters.cloned().collect(),
-        });
+        }
         Some(counted)
     }
 
@@ -220,8 +196,26 @@ impl SessionStore {
         }
     }
 
-    fn count_later(&self, count: Count) {
-        if let Some(count) = self.unread.push(count) {
+    fn count_abandoned(
+        &self,
+        mailbox: Arc<Mailbox>,
+        abandoned: Abandoned,
+        progress: Progress,
+        search: Search,
+    ) {
+        self.queue_count(|counts| counts.handle_abandoned(mailbox, abandoned, progress, search));
+    }
+
+    /// Wakes the task if `queue` has left it a count. One that did not fit is given up.
+    fn queue_count(&self, queue: impl FnOnce(&mut Counts<Arc<Mailbox>, Search>) -> Option<Count>) {
+        let mut pending = self.poll_removals();
+        let refused = queue(&mut pending.counts);
+        if !pending.counts.ready().is_empty() {
+            // If the channel is full, a wake-up is already pending.
+            let _ = self.unread.wakeup.0.try_send(());
+        }
+        drop(pending);
+        if let Some(count) = refused {
             self.give_up_count(&count);
         }
     }
@@ -229,61 +223,45 @@ impl SessionStore {
     /// Records a gap of unknown size in the ledger, when the log cannot be read for a count.
     fn give_up_count(&self, count: &Count) {
         self.router.dropped(LossCause::SubscriberGap, None, 1);
-        if count.purpose.cause_of_end().is_some() {
-            self.subscriptions
-                .leave(count.mailbox.id, count.filters.iter());
+        let search = count.search();
+        if search.purpose.cause_of_end().is_some() {
+            (self.subscriptions).leave(count.session().id, search.filters.iter());
         }
     }
 
-    /// Handles the return of a session's client or a group's member. A recount that is due begins
-    /// now, because the backlog shrinks as the client reads.
+    /// Handles the return of a session's client or a group's member. `session` is `None` for a
+    /// group.
     pub(crate) fn attach(&self, mailbox: &Arc<Mailbox>, session: Option<&Session>) {
-        self.poll_removals();
-        let removals = mailbox.uncounted_in_backlog(&lock(&self.unread.pending).removals);
-        if let Some(removals) = removals
-            && let Some(count) = self.begin_recount(mailbox, removals, session)
-        {
-            self.count_later(count);
-        }
-        mailbox.attach();
+        let describe = || self.describe(mailbox, session);
+        self.queue_count(|counts| counts.handle_connect(mailbox, describe));
     }
 
-    /// Handles the departure of a session's client or a group's last member. Records may have been
-    /// removed that it had not come to yet, so their count becomes due.
+    /// Handles the departure of a session's client or a group's last member.
     pub(crate) fn detach(&self, mailbox: &Arc<Mailbox>) {
-        let mut pending = lock(&self.unread.pending);
-        if mailbox.uncounted_in_backlog(&pending.removals).is_some() {
-            pending.due.insert(mailbox.id, mailbox.clone());
-        }
+        lock(&self.unread.pending).counts.handle_disconnect(mailbox);
     }
 
     /// Whether the messages that a session lost by the last removal in a topic are counted.
     pub(crate) fn has_counted(&self, mailbox: &Mailbox, topic: TopicId) -> bool {
-        self.poll_removals();
-        let removal = lock(&self.unread.pending).removals.last_of(topic);
-        removal <= mailbox.lock().log.counted_removal
+        let pending = self.poll_removals();
+        pending.counts.has_counted(&mailbox.lock().log, topic)
     }
 
     /// The topics that lost records from `frame` on, in removals that are not counted for a
     /// session, each with the number of its last removal.
     pub(crate) fn uncounted_removals(&self, mailbox: &Mailbox, frame: u64) -> Vec<(TopicId, u64)> {
-        self.poll_removals();
-        let pending = lock(&self.unread.pending);
-        let topics = mailbox
-            .uncounted(&pending.removals, frame)
-            .topics
-            .into_iter();
-        topics
-            .map(|it| (it, pending.removals.last_of(it)))
-            .collect()
+        let counts = &self.poll_removals().counts;
+        let topics = counts.uncounted_topics(&mailbox.lock().log, frame);
+        let with_number = |topic| (topic, counts.last_removal(topic));
+        topics.into_iter().map(with_number).collect()
     }
 
-    /// Schedules a recount of the backlogs that new removals may have affected.
-    fn poll_removals(&self) {
+    /// Locks the counts, and tells them of the new removals.
+    fn poll_removals(&self) -> MutexGuard<'_, Pending> {
         let mut pending = lock(&self.unread.pending);
         let mut changed = (pending.watch)();
         if changed.is_empty() {
-            return;
+            return pending;
         }
         // A deletion names no last frame, but later frames have no records of its topic.
         let committed = self.site.committed_index();
@@ -292,39 +270,23 @@ impl SessionStore {
         }
         let table = self.site.topics();
         let topics_max = table.iter().count() + DELETED_TOPICS_MAX;
-        if pending.removals.topic_count() > topics_max && pending.due.is_empty() {
-            pending
-                .removals
-                .forget_deleted(|id| table.by_id(id).is_some());
-        }
-        pending.removals.handle_removal(&changed);
-        for one in lock(&self.known).values() {
-            if let Some((first, _)) = one.mailbox.offline_backlog()
-                && changed.values().any(|to| *to >= first)
-            {
-                pending.due.insert(one.mailbox.id, one.mailbox.clone());
-            }
-        }
+        (pending.counts).forget_deleted(topics_max, |id| table.by_id(id).is_some());
+        let known = lock(&self.known);
+        let mailboxes = known.values().map(|one| &one.mailbox);
+        pending.counts.handle_removal(&changed, mailboxes);
+        pending
     }
 
     /// Schedules a count of the offline backlogs whose exact size is unknown.
     fn schedule_uncounted(&self) {
         let mut pending = lock(&self.unread.pending);
-        for one in lock(&self.known).values() {
-            if let Some((_, false)) = one.mailbox.offline_backlog() {
-                pending.due.insert(one.mailbox.id, one.mailbox.clone());
-            }
-        }
+        let known = lock(&self.known);
+        let mailboxes = known.values().map(|one| &one.mailbox);
+        pending.counts.schedule_uncounted(mailboxes);
     }
 
-    /// Starts recounting the affected part of a backlog. `session` is `None` for a group. Nothing
-    /// begins while a connection has the session, because `attach` and `detach` see to its counts.
-    fn begin_recount(
-        &self,
-        mailbox: &Arc<Mailbox>,
-        removals: Uncounted,
-        session: Option<&Session>,
-    ) -> Option<Count> {
+    /// What a recount has to know of a session. `session` is `None` for a group.
+    fn describe(&self, mailbox: &Mailbox, session: Option<&Session>) -> Option<(Progress, Search)> {
         let (filters, progress) = match session {
             Some(session) => (
                 session.filters().cloned().collect(),
@@ -335,12 +297,8 @@ impl SessionStore {
                 (vec![group.topic_filter()], group.progress())
             }
         };
-        Some(Count {
-            mailbox: mailbox.clone(),
-            recount: mailbox.begin_recount(removals, progress)?,
-            purpose: Purpose::Recount,
-            filters,
-        })
+        let purpose = Purpose::Recount;
+        Some((progress, Search { purpose, filters }))
     }
 
     /// Runs the counts as they become due. Never returns.
@@ -360,25 +318,18 @@ impl SessionStore {
     /// Runs all counts that are due now.
     pub(crate) async fn count_unread(&self) {
         let _pass = self.unread.pass.lock().await;
-        self.poll_removals();
-        let ready = std::mem::take(&mut lock(&self.unread.pending).ready);
-        self.count_all(ready).await;
-        let due: Vec<u64> = lock(&self.unread.pending).due.keys().copied().collect();
-        for chunk in due.chunks(COUNTS_MAX) {
-            let counts = chunk.iter().filter_map(|id| self.take_due(*id));
-            self.count_all(counts.collect()).await;
+        let mut pass = Pass::default();
+        while let Some(counts) = self.poll_pass(&mut pass) {
+            self.count_all(counts).await;
         }
     }
 
-    fn take_due(&self, session: u64) -> Option<Count> {
-        let mut pending = lock(&self.unread.pending);
-        let mailbox = pending.due.remove(&session)?;
-        let (first, _) = mailbox.offline_backlog()?;
-        let removals = mailbox.uncounted(&pending.removals, first);
-        drop(pending);
-        let known = lock(&self.known);
-        let away = known.get(&mailbox.client_id)?.away.as_ref();
-        self.begin_recount(&mailbox, removals, away.map(|away| &away.session))
+    fn poll_pass(&self, pass: &mut Pass) -> Option<Vec<Count>> {
+        self.poll_removals().counts.poll_pass(pass, |mailbox| {
+            let known = lock(&self.known);
+            let away = known.get(&mailbox.client_id)?.away.as_ref();
+            self.describe(mailbox, away.map(|away| &away.session))
+        })
     }
 
     async fn count_all(&self, mut counts: Vec<Count>) {
@@ -393,14 +344,14 @@ impl SessionStore {
 
     /// Reads each frame that any of the counts covers, once.
     async fn read_for(&self, counts: &mut [Count]) -> Result<(), FrameReadError> {
-        let mut ranges: Vec<_> = counts
-            .iter()
-            .flat_map(|one| one.recount.head.ranges())
-            .collect();
+        let mut ranges: Vec<_> = counts.iter().flat_map(Count::ranges).collect();
         ranges.sort_unstable();
         let mut by_session: HashMap<u64, Vec<&mut Count>> = HashMap::new();
         for count in counts {
-            by_session.entry(count.mailbox.id).or_default().push(count);
+            by_session
+                .entry(count.session().id)
+                .or_default()
+                .push(count);
         }
         let mut frames = self.site.frames(Some(0)).read_committed();
         for (from, to) in ranges {
@@ -444,9 +395,9 @@ impl SessionStore {
                 let subscriptions = &self.subscriptions;
                 for receiver in subscriptions.receivers_of_record(frame.index, &record, only) {
                     for count in counts.get_mut(&receiver.mailbox.id).into_iter().flatten() {
-                        if self.is_for(&count.purpose, position, &record) {
+                        if self.is_for(&count.search().purpose, position, &record) {
                             let bytes = record.delivery_bytes() as u64;
-                            count.recount.handle_message(position, bytes, is_deleted);
+                            count.handle_message(position, bytes, is_deleted);
                         }
                     }
                 }
@@ -466,27 +417,22 @@ impl SessionStore {
     }
 
     async fn finish(&self, count: Count) {
-        let mailbox = &count.mailbox;
-        self.poll_removals();
-        if let Some(cause) = count.purpose.cause_of_end() {
-            let missed = count
-                .recount
-                .finish_abandoned(&lock(&self.unread.pending).removals);
-            self.count_gaps(&count.filters, &missed);
-            self.count_ended(mailbox, cause, missed.messages);
-            self.subscriptions.leave(mailbox.id, count.filters.iter());
-            return;
-        }
-        let missed = mailbox.finish_recount(count.recount, &lock(&self.unread.pending).removals);
-        let Some(missed) = missed else {
-            let mut pending = lock(&self.unread.pending);
-            pending.due.insert(mailbox.id, mailbox.clone());
+        let finished = self.poll_removals().counts.finish(count);
+        let Some(Finished {
+            session: mailbox,
+            search,
+            missed,
+        }) = finished
+        else {
             return;
         };
-        self.count_gaps(&count.filters, &missed);
-        if missed.messages > 0 {
+        self.count_gaps(&search.filters, &missed);
+        if let Some(cause) = search.purpose.cause_of_end() {
+            self.count_ended(&mailbox, cause, missed.messages);
+            self.subscriptions.leave(mailbox.id, search.filters.iter());
+        } else if missed.messages > 0 {
             let topics = missed.topics.into_iter().collect();
-            self.count_removed(mailbox, topics, missed.messages).await;
+            self.count_removed(&mailbox, topics, missed.messages).await;
         }
     }
 
@@ -530,6 +476,10 @@ mod tests {
         lock(pending).watch = Box::new(move || std::mem::take(&mut removed));
     }
 
+    fn begin_due(sessions: &SessionStore) -> Vec<Count> {
+        sessions.poll_pass(&mut Pass::TookReady).unwrap()
+    }
+
     #[test]
     fn a_removal_during_the_first_count_of_a_backlog_is_a_gap() {
         let door = Door::open();
@@ -546,9 +496,9 @@ mod tests {
         let mailbox = lock(&sessions.known)[&b"hmi"[..]].mailbox.clone();
         mailbox.restore(Backlog::unknown(1, door.site.committed_index()));
         sessions.schedule_uncounted();
-        let count = sessions.take_due(mailbox.id).unwrap();
+        let counts = begin_due(sessions);
         report_removal(&door, 1);
-        smol::block_on(sessions.count_all(vec![count]));
+        smol::block_on(sessions.count_all(counts));
         drop(paused);
         let lines = ledger(&door, &mut device, 1);
         assert_eq!(lines, [(LossCause::SubscriberGap, "mqtt".to_owned(), 1)]);
@@ -567,10 +517,9 @@ mod tests {
         let paused = smol::block_on(sessions.unread.pass.lock());
         let committed = door.site.committed_index();
         report_removal(&door, committed);
-        sessions.poll_removals();
-        let count = sessions.take_due(group.mailbox.id).unwrap();
+        let counts = begin_due(sessions);
         sessions.load_backlog(&group, &Checkpoint::new(committed + 1, std::iter::empty()));
-        smol::block_on(sessions.count_all(vec![count]));
+        smol::block_on(sessions.count_all(counts));
         drop(paused);
         let lines = ledger(&door, &mut planner, 1);
         assert_eq!(lines, [(LossCause::SubscriberGap, "mqtt".to_owned(), 1)]);

@@ -46,7 +46,7 @@ use crate::codec::packet::QoS;
 use crate::message::{Delivery, Message};
 use crate::payloads::{Payloads, Shortage};
 use crate::position::backlog::{Backlog, BacklogLimits, SPANS_MAX, SPANS_MIN};
-use crate::position::log_cursor::{DeliveryState, LogCursor, NextRead, Reading};
+use crate::position::log_cursor::{LogCursor, NextRead, Reading};
 
 /// How a message comes into a mailbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,8 +117,6 @@ pub(crate) struct Contents {
     spool: Option<Box<Spooled>>,
     /// The memory of the backlog and the spool cursor, as charged to `all_bytes`.
     backlog_bytes: usize,
-    /// Whether the session is ending, so that the mailbox accepts nothing more.
-    is_closed: bool,
     /// The bytes of queued live QoS 0 messages, excluding large ones.
     qos_0_bytes: usize,
     /// The bytes of queued QoS 0 messages from the log.
@@ -178,7 +176,6 @@ impl Mailbox {
             log: LogCursor::new(),
             spool: None,
             backlog_bytes: 0,
-            is_closed: false,
             qos_0_bytes: 0,
             logged_qos_0_bytes: 0,
             qos_1_bytes: 0,
@@ -222,7 +219,7 @@ impl Mailbox {
     /// closed.
     pub(crate) fn held_bytes(&self) -> usize {
         let contents = self.lock();
-        if contents.is_closed {
+        if contents.log.is_closed() {
             return 0;
         }
         let unsent_bytes = self.metrics.unsent_payload_bytes.get() as usize;
@@ -307,7 +304,7 @@ impl Mailbox {
         if self.admits(source, &mut delivery, contents) {
             contents.add(after_frame, delivery);
         } else if let Source::Log(from) = source {
-            contents.log.state = DeliveryState::Behind { from };
+            contents.log.handle_full_queue(from);
         } else if delivery.qos == QoS::AtMostOnce {
             let is_memory_short = match delivery.has_large_payload() {
                 true => !self.payloads.has_space_for(delivery.bytes()),
@@ -343,30 +340,27 @@ impl Mailbox {
         source: Source,
         delivery: &Delivery,
     ) -> Option<u64> {
-        match (source, contents.log.state) {
-            _ if contents.is_closed => None,
-            (Source::Log(position), DeliveryState::Live { from }) if position >= from => Some(0),
-            (Source::Log(position), DeliveryState::Noted) => {
-                let bytes = delivery.bytes() as u64;
-                contents
-                    .log
-                    .backlog
-                    .note(position.frame, bytes, self.spans_max());
+        let log = &mut contents.log;
+        match source {
+            _ if log.is_closed() => None,
+            Source::Log(position) if log.is_live_at(position) => Some(0),
+            Source::Log(position) if log.is_noting() => {
+                log.handle_noted(position.frame, delivery.bytes() as u64, self.spans_max());
                 contents.count_backlog();
                 None
             }
-            (Source::Log(_), _) => None,
+            Source::Log(_) => None,
             // QoS 0 messages are not queued for an offline client.
-            _ if contents.log.is_away => None,
-            (Source::Group, _) | (Source::Live { .. }, DeliveryState::Live { .. }) => Some(0),
-            (Source::Live { after_frame }, _) => Some(after_frame),
+            _ if log.is_away() => None,
+            Source::Live { after_frame } if !log.is_live() => Some(after_frame),
+            Source::Live { .. } | Source::Group => Some(0),
         }
     }
 
     /// Empties the mailbox when its session ends, and makes it accept nothing more.
     pub(crate) fn close(&self) {
         let mut contents = self.lock();
-        contents.is_closed = true;
+        contents.log.handle_close();
         while contents.pop().is_some() {}
     }
 
@@ -401,15 +395,15 @@ impl Mailbox {
         }
         let spans_max = self.spans_max();
         let mut contents = self.lock();
-        if contents.log.state != DeliveryState::Noted {
+        if !contents.log.is_noting() {
             return None;
         }
-        if contents.is_closed {
+        if contents.log.is_closed() {
             return Some(0);
         }
         let log = &mut contents.log;
         for (position, bytes) in messages {
-            log.backlog.note(position.frame, bytes as u64, spans_max);
+            log.handle_noted(position.frame, bytes as u64, spans_max);
         }
         let dropped = log.drop_oldest(limits);
         contents.count_backlog();
@@ -445,9 +439,8 @@ impl Mailbox {
     /// unknown at start-up.
     pub(crate) fn refine(&self, to: u64, found: Backlog) {
         let mut contents = self.lock();
-        if contents.log.is_away && contents.log.backlog.refine(to, found) {
-            contents.count_backlog();
-        }
+        contents.log.handle_scanned(to, found);
+        contents.count_backlog();
     }
 
     /// Switches to noting frames when the client of a persistent session disconnects.
@@ -528,14 +521,12 @@ impl Mailbox {
     /// Returns the number of messages pending for the client, excluding any not yet counted.
     pub(crate) fn waiting(&self) -> u64 {
         let contents = self.lock();
-        contents.log.backlog.messages() + contents.queue.len() as u64
+        contents.log.backlog().messages() + contents.queue.len() as u64
     }
 
     /// Whether more messages may be pending than `waiting` returns.
     pub(crate) fn may_have_more(&self) -> bool {
-        let contents = self.lock();
-        let is_behind = matches!(contents.log.state, DeliveryState::Behind { .. });
-        is_behind || !contents.log.backlog.is_counted()
+        self.lock().log.may_have_more()
     }
 
     /// Whether the queue has space for a message. If it has none of its QoS, any size fits, as long
@@ -643,7 +634,7 @@ impl Contents {
     /// Updates the backlog's charge against the memory budget.
     pub(crate) fn count_backlog(&mut self) {
         let spool = self.spool.as_deref().map_or(0, Spooled::held_bytes);
-        let bytes = self.log.backlog.held_bytes() + spool;
+        let bytes = self.log.backlog().held_bytes() + spool;
         self.all_bytes.add(bytes);
         let before = std::mem::replace(&mut self.backlog_bytes, bytes);
         self.all_bytes.sub(before);

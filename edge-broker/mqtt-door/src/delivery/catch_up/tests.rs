@@ -45,9 +45,7 @@ fn a_session_that_catches_up_holds_a_piece_of_a_frame_not_all_of_it() {
         let mailbox = found.unwrap().mailbox;
         hub.subscriptions
             .add(&mailbox, &everything(), &hub.retained);
-        mailbox.lock().log.state = DeliveryState::Behind {
-            from: LogPosition::start_of(1),
-        };
+        (mailbox.lock().log).handle_full_queue(LogPosition::start_of(1));
         flood(&door);
         let doors = hub.site.memory().doors().clone();
         let (held, piece) = match is_short_of_memory {

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use edge_site::LogPosition;
 
-use super::gateway::{Dispatcher, Session};
+use super::gateway::{Counts, Dispatcher, Session};
 use super::log::{Log, Message, Record};
 use super::oracle::Reader;
 use crate::codec::packet::QoS;
@@ -14,7 +14,6 @@ use crate::message::Lease;
 use crate::position::acknowledged::Acknowledged;
 use crate::position::log_cursor::{NextRead, Reading};
 use crate::position::progress::Progress;
-use crate::position::removals::Removals;
 use crate::protocol::{self, Sending};
 
 /// What a session remembers of the messages that it has sent.
@@ -93,7 +92,7 @@ pub(super) struct Connection {
 pub(super) struct Hub<'a> {
     pub(super) log: &'a Log,
     pub(super) dispatcher: &'a Dispatcher,
-    pub(super) removals: &'a Removals,
+    pub(super) counts: &'a Counts,
     pub(super) reader: &'a mut Reader,
 }
 
@@ -114,7 +113,7 @@ impl Connection {
         } else if !self.send_queued(session, hub) {
             self.start_reading(session, hub);
         }
-        session.mailbox.lock().log.in_flight = self.cursor(session);
+        (session.mailbox.lock().log).handle_in_flight(self.cursor(session));
     }
 
     fn send(
@@ -209,7 +208,7 @@ impl Connection {
                 session.sent.handle_caught_up();
             }
             NextRead::CheckRemovals { from } => {
-                for topic in mailbox.uncounted(hub.removals, from).topics {
+                for topic in hub.counts.uncounted_topics(&mailbox.lock().log, from) {
                     hub.reader.handle_gap(topic, hub.log);
                 }
             }
@@ -219,22 +218,22 @@ impl Connection {
 
     fn read_frame(&mut self, session: &Session, hub: &mut Hub) {
         let reading = self.reading.as_mut().unwrap();
-        let frame = reading.passed + 1;
+        let frame = reading.passed() + 1;
         // The log reports a removal only with the last frame that it took.
-        for topic in session.mailbox.uncounted(hub.removals, 0).topics {
+        for topic in hub.counts.uncounted_topics(&session.mailbox.lock().log, 0) {
             if hub.log.taken.get(&topic) == Some(&frame) {
                 hub.reader.handle_gap(topic, hub.log);
             }
         }
         for record in hub.log.read(frame, frame) {
-            if record.position >= reading.from && session.subscription.matches(&record) {
-                reading.messages += 1;
+            if record.position >= reading.from() && session.subscription.matches(&record) {
+                reading.handle_message();
                 if !hub.dispatcher.is_repeat(&session.mailbox.lock(), &record) {
                     self.found.push_back(record);
                 }
             }
         }
-        reading.passed = frame;
+        reading.handle_passed(frame);
     }
 
     /// Ends the connection. Returns the messages from the log that were in flight.
@@ -252,7 +251,7 @@ impl Connection {
             }
         };
         let frames = found.iter().map(|at| at.frame).chain(unacknowledged);
-        let passed = self.reading.map_or(0, |reading| reading.passed);
+        let passed = self.reading.map_or(0, |reading| reading.passed());
         session.mailbox.leave(frames, passed, || dispatching);
         let in_flight = self.in_flight.into_iter();
         in_flight.filter(|it| it.position.is_some()).collect()

@@ -1,8 +1,7 @@
 //! Imitates the dispatcher and the store of sessions, and tells the oracle what happens.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::fmt;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,15 +9,16 @@ use edge_site::{Gauge, TopicId};
 use fastrand::Rng;
 
 use super::connection::{Connection, Hub, InFlight, Sent};
-use super::counts::Counts;
 use super::log::{Log, Message, Record};
 use super::oracle::Oracle;
 use crate::codec::packet::QoS;
 use crate::message::Delivery;
 use crate::payloads::Payloads;
 use crate::position::backlog::{Backlog, BacklogLimits, SPANS_MAX};
+use crate::position::counts::{self, Count, Finished, Pass};
 use crate::position::last_spooled::LastMessages;
 use crate::position::mark::{MarkUpdate, Recorded, first_frame};
+use crate::position::progress::Progress;
 use crate::position::spool_cursor::{DroppedCopy, Since};
 use crate::position::spooled_ranges::SpooledRanges;
 use crate::subscription::mailbox::{Contents, Mailbox, Source};
@@ -58,7 +58,7 @@ pub(super) struct Session {
     pub(super) reader: usize,
     pub(super) settings: Settings,
     pub(super) subscription: Subscription,
-    pub(super) mailbox: Rc<Mailbox>,
+    pub(super) mailbox: Arc<Mailbox>,
     pub(super) sent: Sent,
     connection: Option<Connection>,
     /// The messages that were in flight at a disconnect, until a connection catches up.
@@ -67,6 +67,15 @@ pub(super) struct Session {
     position: Recorded,
     stored_position: Recorded,
     floor: u64,
+}
+
+pub(super) type Counts = counts::Counts<Arc<Mailbox>, Search>;
+
+/// Which messages a count looks for, and for whom.
+pub(super) struct Search {
+    reader: usize,
+    subscription: Subscription,
+    has_ended: bool,
 }
 
 /// How much of the memory for clients is free.
@@ -114,7 +123,13 @@ pub(super) struct Gateway {
     pub(super) dispatcher: Dispatcher,
     pub(super) memory: Memory,
     sessions: Vec<Session>,
+    mailbox_count: u64,
+    /// The removals that the log has not reported yet.
+    removed: HashMap<TopicId, u64>,
     counts: Counts,
+    pass: Pass,
+    /// The counts that the pass has taken, each with whether the log has been read for it.
+    counting: VecDeque<(Count<Arc<Mailbox>, Search>, bool)>,
     /// The mark as last decided, and as the log has it.
     mark: u64,
     stored_mark: u64,
@@ -129,7 +144,11 @@ impl Gateway {
             dispatcher: Dispatcher::default(),
             memory: Memory::Plenty,
             sessions: Vec::new(),
+            mailbox_count: 0,
+            removed: HashMap::new(),
             counts: Counts::default(),
+            pass: Pass::default(),
+            counting: VecDeque::new(),
             mark: 0,
             stored_mark: 0,
             payloads: Payloads::new(&Arc::new(Gauge::new(MEMORY_BYTES))),
@@ -161,12 +180,14 @@ impl Gateway {
         }
     }
 
-    fn new_mailbox(&self, settings: Settings) -> Rc<Mailbox> {
+    fn new_mailbox(&mut self, settings: Settings) -> Arc<Mailbox> {
         let client_id = match settings.is_group {
             true => shared::client_id(b"$share/workers/#"),
             false => Bytes::from_static(b"client"),
         };
-        Rc::new(Mailbox::new(0, client_id, self.payloads.clone()))
+        self.mailbox_count += 1;
+        let payloads = self.payloads.clone();
+        Arc::new(Mailbox::new(self.mailbox_count, client_id, payloads))
     }
 
     /// Dispatches the next committed frame. Returns false if there is none.
@@ -204,6 +225,7 @@ impl Gateway {
             Memory::Changing => [0, MEMORY_BYTES][rng.usize(..2)],
         };
         self.payloads.doors().add(used_bytes);
+        let counted_readers = self.counted_readers();
         for session in &self.sessions {
             if !session.subscription.matches(record) {
                 continue;
@@ -216,10 +238,10 @@ impl Gateway {
             match mailbox.note([(record.position, 1)].into_iter(), &limits) {
                 Some(0) => {}
                 Some(dropped) => {
-                    let (first_left, _) = mailbox.offline_backlog().unwrap();
+                    let first_left = mailbox.first_frame().unwrap();
                     let reader = &mut self.oracle.0[session.reader];
                     reader.handle_dropped(dropped, first_left);
-                    if self.counts.readers().any(|it| it == session.reader) {
+                    if counted_readers.contains(&session.reader) {
                         // The count that is under way may cover them, too.
                         let older = self.log.records.iter();
                         let older = older.take_while(|it| it.position.frame < first_left);
@@ -268,9 +290,11 @@ impl Gateway {
         if self.sessions[index].connection.is_some() {
             return;
         }
-        self.counts.poll_removals(&self.sessions);
+        self.poll_removals();
         let session = &mut self.sessions[index];
-        self.counts.attach(session);
+        let refused =
+            (self.counts).handle_connect(&session.mailbox, || Some(session.describe(false)));
+        assert!(refused.is_none());
         session.connection = Some(Connection::default());
     }
 
@@ -288,19 +312,19 @@ impl Gateway {
             let record = self.log.record_at(position);
             self.oracle.0[session.reader].handle_unanswered(&record, &self.log);
         }
-        self.counts.detach(index, session);
+        self.counts.handle_disconnect(&session.mailbox);
     }
 
     pub(super) fn send(&mut self, index: usize) {
         let Some(mut connection) = self.sessions[index].connection.take() else {
             return;
         };
-        self.counts.poll_removals(&self.sessions);
+        self.poll_removals();
         let session = &mut self.sessions[index];
         let mut hub = Hub {
             log: &self.log,
             dispatcher: &self.dispatcher,
-            removals: &self.counts.removals,
+            counts: &self.counts,
             reader: &mut self.oracle.0[session.reader],
         };
         connection.step(session, &mut hub);
@@ -323,7 +347,7 @@ impl Gateway {
         if let Some(in_flight) = connection.in_flight.remove(at) {
             session.sent.acknowledge(&in_flight);
             self.oracle.0[session.reader].handle_received(in_flight.message);
-            session.mailbox.lock().log.in_flight = connection.cursor(session);
+            (session.mailbox.lock().log).handle_in_flight(connection.cursor(session));
         }
         session.connection = Some(connection);
     }
@@ -349,18 +373,22 @@ impl Gateway {
             return;
         }
         while self.dispatch_frame(rng) {}
-        self.counts.poll_removals(&self.sessions);
+        self.poll_removals();
         let session = &self.sessions[index];
-        let counted = self.counts.abandon(session, self.log.committed);
-        self.oracle.0[session.reader].handle_ended(counted, self.log.committed);
+        let abandoned = session.mailbox.abandon(|| self.log.committed).unwrap();
+        self.oracle.0[session.reader].handle_ended(abandoned.counted(), self.log.committed);
+        let (progress, search) = session.describe(true);
+        let mailbox = session.mailbox.clone();
+        let refused = (self.counts).handle_abandoned(mailbox, abandoned, progress, search);
+        assert!(refused.is_none());
         self.sessions[index] = self.new_session(session.settings);
     }
 
     pub(super) fn remove(&mut self, topic: TopicId, to: u64) {
         let removed = self.log.remove(topic, to);
         let Some(last) = removed.last() else { return };
-        self.counts.handle_removal(topic, last.position.frame);
-        for reader in self.counts.readers() {
+        self.removed.insert(topic, last.position.frame);
+        for reader in self.counted_readers() {
             // A count that is under way misses them, even if the client has had them meanwhile.
             for record in &removed {
                 self.oracle.0[reader].allow_surplus(record.message);
@@ -368,12 +396,66 @@ impl Gateway {
         }
     }
 
-    /// Takes one step of the counts. Returns false if none is due.
-    pub(super) fn count(&mut self, looks_for_uncounted: bool) -> bool {
-        if looks_for_uncounted {
-            self.counts.schedule_uncounted(&self.sessions);
+    fn poll_removals(&mut self) {
+        let removed = std::mem::take(&mut self.removed);
+        if !removed.is_empty() {
+            let mailboxes = self.sessions.iter().map(|it| &it.mailbox);
+            self.counts.handle_removal(&removed, mailboxes);
         }
-        (self.counts).step(&self.sessions, &self.log, &mut self.oracle)
+    }
+
+    /// The readers for which a count has begun.
+    fn counted_readers(&self) -> Vec<usize> {
+        let counting = self.counting.iter().map(|(count, _)| count);
+        let begun = counting.chain(self.counts.ready());
+        begun.map(|count| count.search().reader).collect()
+    }
+
+    /// Takes counts from the core, reads the log for one, or finishes one. Returns false if nothing
+    /// is left to do.
+    pub(super) fn count(&mut self, looks_for_uncounted: bool) -> bool {
+        self.poll_removals();
+        let sessions = &self.sessions;
+        if looks_for_uncounted {
+            (self.counts).schedule_uncounted(sessions.iter().map(|it| &it.mailbox));
+        }
+        let session_of =
+            |mailbox: &Arc<Mailbox>| sessions.iter().find(|it| it.mailbox.id == mailbox.id);
+        if let Some((count, _)) = self.counting.pop_front_if(|(_, is_read)| *is_read) {
+            if let Some(finished) = self.counts.finish(count) {
+                self.write_ledger(finished);
+            }
+        } else if let Some((count, is_read)) = self.counting.front_mut() {
+            let subscription = count.search().subscription;
+            for record in self.log.read(0, self.log.committed) {
+                if subscription.matches(&record) {
+                    count.handle_message(record.position, 1, false);
+                }
+            }
+            *is_read = true;
+        } else {
+            let describe = |mailbox: &_| Some(session_of(mailbox)?.describe(false));
+            let Some(counts) = self.counts.poll_pass(&mut self.pass, describe) else {
+                self.pass = Pass::default();
+                return self.counts.has_due() || !self.counts.ready().is_empty();
+            };
+            (self.counting).extend(counts.into_iter().map(|count| (count, false)));
+        }
+        true
+    }
+
+    fn write_ledger(&mut self, Finished { search, missed, .. }: Finished<Arc<Mailbox>, Search>) {
+        let reader = &mut self.oracle.0[search.reader];
+        if search.has_ended {
+            reader.handle_ended(missed.messages, self.log.committed);
+        } else {
+            reader.handle_removed(missed.messages);
+        }
+        if missed.has_gap {
+            for topic in missed.topics {
+                reader.handle_gap(topic, &self.log);
+            }
+        }
     }
 
     pub(super) fn note_positions(&mut self) {
@@ -381,7 +463,6 @@ impl Gateway {
         for session in &mut self.sessions {
             session.position = update.handle_session(session.mailbox.first_frame(), session.floor);
         }
-        assert!(update.mark() >= self.mark, "the mark moves back");
         self.mark = update.mark();
         if !self.log.is_cut_off {
             self.stored_mark = self.mark;
@@ -460,12 +541,12 @@ impl Gateway {
     /// Cuts the power. After a blackout of the whole site, the gateway is alone at first, and does
     /// not know that its last frames were committed.
     pub(super) fn crash(&mut self, rng: &mut Rng) {
-        self.counts.poll_removals(&self.sessions);
-        let mut uncounted: Vec<usize> = self.counts.readers().collect();
+        self.poll_removals();
+        let mut uncounted = self.counted_readers();
         for session in &self.sessions {
             let first = session.mailbox.first_frame().unwrap_or(u64::MAX);
-            let removals = session.mailbox.uncounted(&self.counts.removals, first);
-            if !removals.topics.is_empty() {
+            let topics = (self.counts).uncounted_topics(&session.mailbox.lock().log, first);
+            if !topics.is_empty() {
                 uncounted.push(session.reader);
             }
         }
@@ -487,7 +568,10 @@ impl Gateway {
             logged: self.log.last_proposal_in(committed),
             ..Dispatcher::default()
         };
+        self.removed.clear();
         self.counts = Counts::default();
+        self.pass = Pass::default();
+        self.counting.clear();
         self.mark = self.stored_mark;
         for index in 0..self.sessions.len() {
             self.load(index, 0);
@@ -526,6 +610,15 @@ impl Gateway {
 }
 
 impl Session {
+    fn describe(&self, has_ended: bool) -> (Progress, Search) {
+        let search = Search {
+            reader: self.reader,
+            subscription: self.subscription,
+            has_ended,
+        };
+        (self.sent.progress(), search)
+    }
+
     fn is_idle(&self) -> bool {
         let contents = self.mailbox.lock();
         let is_waiting = contents.queued() > 0 || contents.first_spooled().is_some();
@@ -542,13 +635,13 @@ impl fmt::Display for Gateway {
         for session in &self.sessions {
             let contents = session.mailbox.lock();
             let log = &contents.log;
-            let spans: Vec<_> = log.backlog.spans_until(u64::MAX).collect();
+            let spans: Vec<_> = log.backlog().spans_until(u64::MAX).collect();
             let state = match session.connection {
                 None => "away",
                 Some(_) if log.is_live() => "live",
                 Some(_) => "behind",
             };
-            let messages = log.backlog.messages();
+            let messages = log.backlog().messages();
             write!(f, " | reader {} is {state}", session.reader)?;
             write!(f, ", {messages} in {spans:?}")?;
         }

@@ -5,13 +5,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use door::lock;
 use edge_site::LogPosition;
 
-use super::{Count, Purpose};
+use super::{Purpose, Search};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};
 use crate::position::progress::Progress;
-use crate::position::recount::Recount;
 use crate::protocol::{Subscription, text_bytes};
 use crate::session::SessionStore;
 use crate::subscription::Subscriptions;
@@ -60,20 +58,17 @@ impl SessionStore {
             .lock()
             .log
             .handle_unsubscribe(from, ended.before.frame);
-        let Some(first) = unread.uncounted.first() else {
+        if !unread.needs_count() {
             return;
-        };
-        self.poll_removals();
-        let removals = mailbox.uncounted(&lock(&self.unread.pending).removals, first);
-        self.count_later(Count {
-            mailbox: self.holder_of(mailbox, ended),
-            recount: Recount::of_abandoned(unread, removals, progress, false),
+        }
+        let search = Search {
             purpose: Purpose::Unsubscribed {
                 session: mailbox.id,
                 before: ended.before,
             },
             filters: ended.filters.iter().map(|it| it.0.clone()).collect(),
-        });
+        };
+        self.count_abandoned(self.holder_of(mailbox, ended), unread, progress, search);
     }
 
     /// Creates a closed mailbox that has the ended subscriptions of a session.

@@ -74,6 +74,13 @@ fn mailbox(all_bytes: &Arc<Gauge>) -> Mailbox {
     Mailbox::new(1, Bytes::from_static(b"dev7"), Payloads::new(all_bytes))
 }
 
+/// Lets the session catch up with the dispatcher, which is about to deliver this frame.
+fn go_live_at(mailbox: &Mailbox, frame: u64) {
+    let mut reading = Reading::new(at(frame, 0));
+    let next = mailbox.handle_read(&mut mailbox.lock(), &mut reading, frame - 1);
+    assert_eq!(next, NextRead::Live);
+}
+
 #[test]
 fn a_session_falls_behind_at_the_message_that_found_no_room() {
     let all_bytes = roomy();
@@ -82,10 +89,7 @@ fn a_session_falls_behind_at_the_message_that_found_no_room() {
         mailbox.committed(at(7, ordinal), "a", 100_000);
     }
     mailbox.committed(at(8, 0), "a", 1);
-    assert_eq!(
-        mailbox.lock().log.state,
-        DeliveryState::Behind { from: at(7, 2) }
-    );
+    assert_eq!(mailbox.lock().log.unread_from(), Some(at(7, 2)));
     assert_eq!(mailbox.due(None).len(), 2);
     assert_eq!(all_bytes.bytes(), 0);
 }
@@ -104,14 +108,14 @@ fn messages_of_both_qualities_leave_in_the_order_in_which_they_came() {
 fn a_live_message_for_a_session_that_reads_the_log_comes_behind_its_frame() {
     let mailbox = mailbox(&roomy());
     mailbox.live("before", 1);
-    mailbox.lock().log.state = DeliveryState::Behind { from: at(7, 2) };
+    mailbox.lock().log.handle_full_queue(at(7, 2));
     mailbox.live_after(8, "off", 1);
     mailbox.live_after(9, "open", 1);
     assert_eq!(mailbox.due(None), ["before"]);
     assert_eq!(mailbox.due(Some(7)).len(), 0);
     assert_eq!(mailbox.due(Some(8)), ["off"]);
     // Live again, it has delivered all frames up to there.
-    mailbox.lock().log.state = DeliveryState::Live { from: at(9, 0) };
+    go_live_at(&mailbox, 9);
     assert_eq!(mailbox.due(None), ["open"]);
 }
 
@@ -168,14 +172,14 @@ fn with_all_of_the_share_in_use_an_empty_mailbox_takes_nothing() {
     assert_eq!(mailbox.live("a", 1), ["a"]);
     mailbox.committed(at(7, 3), "a", 1);
     let contents = mailbox.lock();
-    assert_eq!(contents.log.state, DeliveryState::Behind { from: at(7, 3) });
+    assert_eq!(contents.log.unread_from(), Some(at(7, 3)));
     assert_eq!(all_bytes.bytes(), all_bytes.bytes_max());
 }
 
 #[test]
 fn messages_before_the_position_where_it_went_live_are_not_for_it() {
     let mailbox = mailbox(&roomy());
-    mailbox.lock().log.state = DeliveryState::Live { from: at(9, 0) };
+    go_live_at(&mailbox, 9);
     mailbox.committed(at(8, 3), "before", 1);
     mailbox.committed(at(9, 0), "after", 1);
     assert_eq!(mailbox.due(None), ["after"]);
@@ -251,10 +255,7 @@ fn a_large_message_waits_in_the_log_before_anything_else_gives_way() {
     all_bytes.add(all_bytes.bytes_max() / 100 * LOGGED_PERCENT);
     let mailbox = mailbox(&all_bytes);
     mailbox.committed(at(7, 0), "firmware", 900_000);
-    assert_eq!(
-        mailbox.lock().log.state,
-        DeliveryState::Behind { from: at(7, 0) }
-    );
+    assert_eq!(mailbox.lock().log.unread_from(), Some(at(7, 0)));
 }
 
 #[test]
