@@ -45,6 +45,8 @@ enum Event {
     Heal,
     /// The gateway drops its copy of a session, and loads it from the log.
     Reload,
+    /// Another gateway serves a group for a while, and gives it back.
+    MoveGroup,
     Restart,
     Crash,
     /// All faults end, and the oracle judges before newer messages can hide an old state.
@@ -65,7 +67,7 @@ const COMMON: [(Event, u32); 9] = [
 ];
 
 /// Each run draws about two thirds of these, because one kind of fault can hide another.
-const OPTIONAL: [(Event, u32); 12] = [
+const OPTIONAL: [(Event, u32); 13] = [
     (Event::PublishElsewhere, 4),
     (Event::Disconnect, 6),
     (Event::AcknowledgeLate, 15),
@@ -75,6 +77,7 @@ const OPTIONAL: [(Event, u32); 12] = [
     (Event::ChangeMemory, 4),
     (Event::CutOff, 3),
     (Event::Reload, 10),
+    (Event::MoveGroup, 6),
     (Event::Restart, 1),
     (Event::Crash, 1),
     (Event::Settle, 1),
@@ -88,10 +91,13 @@ fn draw_events(rng: &mut Rng) -> Vec<Event> {
             kinds.push(kind);
         }
     }
-    // Short memory merges spans, and in a merged span a job that was finished late counts as
-    // removed.
-    let left_out = [Event::ChangeMemory, Event::AcknowledgeLate][rng.usize(..2)];
-    kinds.retain(|(event, _)| *event != left_out);
+    // Short memory merges spans, and in a merged span a job counts as removed if it was finished
+    // late or at another gateway.
+    if rng.bool() {
+        kinds.retain(|(event, _)| *event != Event::ChangeMemory);
+    } else {
+        kinds.retain(|(event, _)| !matches!(event, Event::AcknowledgeLate | Event::MoveGroup));
+    }
     let mut events = Vec::new();
     for (event, weight) in kinds {
         let weight = rng.u32(weight.div_ceil(3)..=weight * 2);
@@ -141,6 +147,7 @@ fn handle(gateway: &mut Gateway, event: Event, session: usize, rng: &mut Rng) {
         Event::CutOff => gateway.log.cut_off(),
         Event::Heal => gateway.log.heal(),
         Event::Reload => gateway.reload(session),
+        Event::MoveGroup => gateway.move_group(session, rng),
         Event::Restart => gateway.restart(rng),
         Event::Crash => gateway.crash(rng),
         Event::Settle => {

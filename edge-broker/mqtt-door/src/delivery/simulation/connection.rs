@@ -105,9 +105,9 @@ impl Connection {
         if let Some((message, lease)) = self.spooled.pop_front() {
             // The backlog counts it, too, when its frame is committed.
             hub.reader.allow_surplus(message);
-            self.send(session, message, None, Some(lease));
+            self.send(session, hub, message, None, Some(lease));
         } else if let Some(record) = self.found.pop_front() {
-            self.send(session, record.message, Some(record.position), None);
+            self.send(session, hub, record.message, Some(record.position), None);
         } else if self.reading.is_some() {
             self.catch_up(session, hub);
         } else if !self.send_queued(session, hub) {
@@ -119,11 +119,16 @@ impl Connection {
     fn send(
         &mut self,
         session: &mut Session,
+        hub: &mut Hub,
         message: Message,
         position: Option<LogPosition>,
         lease: Option<Lease>,
     ) {
         if let Some(pkid) = session.sent.send(position) {
+            match position {
+                Some(at) => (hub.reader).handle_sent_from_log(&hub.log.record_at(at), hub.log),
+                None => hub.reader.handle_sent_from_spool(message),
+            }
             self.in_flight.push_back(InFlight {
                 message,
                 position,
@@ -149,7 +154,7 @@ impl Connection {
     }
 
     /// Takes the next message from the mailbox's queue. Returns false if none is due.
-    fn send_queued(&mut self, session: &mut Session, hub: &Hub) -> bool {
+    fn send_queued(&mut self, session: &mut Session, hub: &mut Hub) -> bool {
         let mut contents = session.mailbox.lock();
         if contents.next_qos(None).is_none() {
             return false;
@@ -159,7 +164,7 @@ impl Connection {
         let is_repeat = hub.dispatcher.is_repeat(&contents, &record);
         drop(contents);
         if !is_repeat {
-            self.send(session, record.message, Some(position), None);
+            self.send(session, hub, record.message, Some(position), None);
         }
         true
     }
@@ -234,6 +239,19 @@ impl Connection {
             }
         }
         reading.handle_passed(frame);
+    }
+
+    /// Tells the oracle which messages may come again if the connection ends now.
+    pub(super) fn allow_repeats(&self, reader: &mut Reader, log: &Log) {
+        for unacknowledged in &self.in_flight {
+            match unacknowledged.position {
+                Some(_) => reader.allow_repeat(unacknowledged.message),
+                None => reader.handle_spool_interrupted(unacknowledged.message, log),
+            }
+        }
+        if let Some((unsent, _)) = self.spooled.front() {
+            reader.handle_spool_interrupted(*unsent, log);
+        }
     }
 
     /// Ends the connection. Returns the messages from the log that were in flight.

@@ -14,6 +14,7 @@ use super::oracle::Oracle;
 use crate::codec::packet::QoS;
 use crate::message::Delivery;
 use crate::payloads::Payloads;
+use crate::position::acknowledged::Acknowledged;
 use crate::position::backlog::{Backlog, BacklogLimits, SPANS_MAX};
 use crate::position::counts::{self, Count, Finished, Pass};
 use crate::position::last_spooled::LastMessages;
@@ -306,6 +307,7 @@ impl Gateway {
         if session.settings.is_group {
             session.unanswered.clear();
         }
+        connection.allow_repeats(&mut self.oracle.0[session.reader], &self.log);
         let in_flight = connection.close(session, self.dispatcher.frame);
         session.unanswered.extend(in_flight);
         for position in session.unanswered.iter().filter_map(|it| it.position) {
@@ -426,7 +428,9 @@ impl Gateway {
                 self.write_ledger(finished);
             }
         } else if let Some((count, is_read)) = self.counting.front_mut() {
-            let subscription = count.search().subscription;
+            // A group keeps its mailbox when it moves, but gets another subscription.
+            let session = session_of(count.session());
+            let subscription = session.map_or(count.search().subscription, |it| it.subscription);
             for record in self.log.read(0, self.log.committed) {
                 if subscription.matches(&record) {
                     count.handle_message(record.position, 1, false);
@@ -503,6 +507,59 @@ impl Gateway {
         }
     }
 
+    /// Lets another gateway finish some jobs of a group that has no worker here, and then watches
+    /// the group from that gateway's checkpoint on.
+    pub(super) fn move_group(&mut self, index: usize, rng: &mut Rng) {
+        let session = &mut self.sessions[index];
+        let Sent::Group(here) = &mut session.sent else {
+            return;
+        };
+        if session.connection.is_some() || self.log.is_cut_off {
+            return;
+        }
+        let next_frame = self.dispatcher.frame + 1;
+        let first = session.mailbox.first_frame().unwrap_or(next_frame);
+        let first = first.max(session.floor);
+        let mut there = Acknowledged::default();
+        there.merge(&here.checkpoint(first));
+
+        // The other gateway has no count of the backlog, and knows nothing of this one's spool.
+        let reader = &mut self.oracle.0[session.reader];
+        reader.handle_loaded();
+        for record in &self.log.records {
+            if record.is_removed && record.position.frame >= first {
+                reader.handle_gap(record.position.partition.topic, &self.log);
+            }
+        }
+        let read_to = rng.u64(..=self.log.committed);
+        let mut resume_at = first.max(read_to + 1);
+        for record in self.log.read(first, read_to) {
+            if !session.subscription.matches(&record) || !there.handle_read(record.position) {
+                continue;
+            }
+            reader.handle_sent_from_log(&record, &self.log);
+            reader.allow_repeat(record.message);
+            if rng.u8(..4) > 0 {
+                there.handle_finished(record.position);
+                reader.handle_received(record.message);
+                // This gateway may have yet to note it in the backlog.
+                reader.allow_surplus(record.message);
+            } else {
+                resume_at = resume_at.min(record.position.frame);
+            }
+        }
+        here.merge(&there.checkpoint(resume_at));
+
+        session.mailbox.lock().log.handle_stop_serving();
+        session.mailbox.restore(Backlog::default());
+        session.subscription.since = resume_at - 1;
+        session.floor = resume_at;
+        session.stored_position = Recorded::Own(resume_at);
+        let dispatcher = &self.dispatcher;
+        (session.mailbox).add_unscanned_proposals(dispatcher.logged + 1, dispatcher.spooled);
+        (session.mailbox).prepend_unscanned(resume_at, || dispatcher.frame);
+    }
+
     /// Loads a session from the log. Its client is known to have the frames before
     /// `known_position`.
     fn load(&mut self, index: usize, known_position: u64) {
@@ -519,6 +576,7 @@ impl Gateway {
         session.connection = None;
         session.unanswered.clear();
         session.position = session.stored_position;
+        self.oracle.0[session.reader].handle_loaded();
         // The new copy does not know which of these were delivered or counted.
         for record in &self.log.records {
             if record.position.frame >= first {
@@ -577,6 +635,11 @@ impl Gateway {
             self.load(index, 0);
             let session = &mut self.sessions[index];
             session.floor = session.stored_position.own().unwrap_or(0);
+            for record in &self.log.records {
+                if record.position.frame > committed {
+                    self.oracle.0[session.reader].allow_late(record.message);
+                }
+            }
             // A client can connect before the scan at the start has found its messages.
             if rng.bool() {
                 let mut found = Backlog::default();

@@ -16,6 +16,8 @@ pub(super) struct Message {
     /// The messages of a run are numbered from 0.
     pub(super) id: usize,
     pub(super) mqtt_topic: u8,
+    /// Whether it has entered through this gateway.
+    pub(super) is_local: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +53,7 @@ fn topic_of(message: Message) -> TopicId {
 impl Log {
     /// Commits messages of this gateway's clients, or spools them behind those that wait.
     pub(super) fn publish(&mut self, mqtt_topics: &[u8]) {
-        let Some(messages) = self.new_messages(mqtt_topics) else {
+        let Some(messages) = self.new_messages(mqtt_topics, true) else {
             return;
         };
         self.last_proposal += 1;
@@ -63,12 +65,12 @@ impl Log {
     }
 
     pub(super) fn publish_elsewhere(&mut self, mqtt_topics: &[u8]) {
-        if let Some(messages) = self.new_messages(mqtt_topics) {
+        if let Some(messages) = self.new_messages(mqtt_topics, false) {
             self.commit(&messages, 0);
         }
     }
 
-    fn new_messages(&mut self, mqtt_topics: &[u8]) -> Option<Vec<Message>> {
+    fn new_messages(&mut self, mqtt_topics: &[u8], is_local: bool) -> Option<Vec<Message>> {
         if self.published + mqtt_topics.len() > MESSAGES_MAX {
             return None;
         }
@@ -76,7 +78,11 @@ impl Log {
         for &mqtt_topic in mqtt_topics {
             let id = self.published;
             self.published += 1;
-            messages.push(Message { id, mqtt_topic });
+            messages.push(Message {
+                id,
+                mqtt_topic,
+                is_local,
+            });
         }
         messages.sort_by_key(|message| topic_of(*message));
         Some(messages)

@@ -23,6 +23,16 @@ pub(super) struct Reader {
     ended_at: Option<u64>,
     /// The session's limit has dropped messages before this frame.
     dropped_before: u64,
+    /// The messages that were sent to the client, in the order of their first deliveries.
+    sent: Vec<Message>,
+    /// How many of them were sent before the session was last loaded.
+    sent_before_load: usize,
+    /// The messages that were sent from the spool, and not from the log since.
+    spooled: Vec<Message>,
+    /// The ids of the messages that a fault allows to be sent once more.
+    repeatable: BTreeSet<usize>,
+    /// The ids of the messages that a blackout allows to come after newer ones.
+    late: BTreeSet<usize>,
     /// The messages that the client has acknowledged, in their order.
     received: Vec<Message>,
     /// What the ledger has for records that left the log, and what it has for other causes.
@@ -42,6 +52,11 @@ impl Oracle {
             is_group,
             ended_at: None,
             dropped_before: 0,
+            sent: Vec::new(),
+            sent_before_load: 0,
+            spooled: Vec::new(),
+            repeatable: BTreeSet::new(),
+            late: BTreeSet::new(),
             received: Vec::new(),
             counted_removed: 0,
             counted_otherwise: 0,
@@ -66,6 +81,77 @@ impl Oracle {
 }
 
 impl Reader {
+    pub(super) fn handle_sent_from_spool(&mut self, message: Message) {
+        self.check_sent(message);
+        self.spooled.push(message);
+    }
+
+    /// A message that the client has had from the spool comes again if the log may have overtaken
+    /// it.
+    pub(super) fn handle_sent_from_log(&mut self, record: &Record, log: &Log) {
+        let message = record.message;
+        let has_overtaken = |other: &Record| {
+            let is_unspooled = !other.message.is_local || self.late.contains(&other.message.id);
+            let is_earlier = other.position < record.position;
+            is_unspooled && is_earlier && other.message.mqtt_topic == message.mqtt_topic
+        };
+        if self.spooled.contains(&message) && log.records.iter().any(has_overtaken) {
+            self.allow_repeat(message);
+        }
+        self.spooled.retain(|other| *other != message);
+        self.check_sent(message);
+    }
+
+    /// Panics if a message is repeated without a fault, or if it comes for the first time after a
+    /// newer one of its topic that has entered through the same gateway.
+    fn check_sent(&mut self, message: Message) {
+        if self.sent.contains(&message) {
+            let is_allowed = self.repeatable.remove(&message.id);
+            return assert!(is_allowed, "{message:?} is repeated without a fault");
+        }
+        let is_newer = |other: &&Message| {
+            let is_alike = other.mqtt_topic == message.mqtt_topic;
+            is_alike && other.is_local == message.is_local && other.id > message.id
+        };
+        let newer = self.sent[self.sent_before_load..].iter().find(is_newer);
+        assert!(
+            newer.is_none() || self.late.contains(&message.id),
+            "{message:?} was overtaken by {newer:?}"
+        );
+        self.sent.push(message);
+    }
+
+    /// Records that a connection has ended while it sent from the spool. The next one begins again
+    /// with the proposal that has this message.
+    pub(super) fn handle_spool_interrupted(&mut self, message: Message, log: &Log) {
+        let from = log
+            .spool
+            .iter()
+            .skip_while(|(_, all)| !all.contains(&message));
+        for message in from.flat_map(|(_, all)| all) {
+            self.allow_repeat(*message);
+        }
+    }
+
+    /// Records that the gateway has started without knowing that this message was committed.
+    pub(super) fn allow_late(&mut self, message: Message) {
+        self.late.insert(message.id);
+    }
+
+    /// Records a fault after which a message may be sent again, if it has been sent.
+    pub(super) fn allow_repeat(&mut self, message: Message) {
+        if self.sent.contains(&message) {
+            self.repeatable.insert(message.id);
+        }
+    }
+
+    /// Records that the session is loaded from the log, which may have an old position. From there
+    /// on it gets messages again, and also those that its limit had dropped.
+    pub(super) fn handle_loaded(&mut self) {
+        self.sent_before_load = self.sent.len();
+        self.repeatable.extend(self.sent.iter().map(|it| it.id));
+    }
+
     pub(super) fn handle_received(&mut self, message: Message) {
         self.received.push(message);
     }
