@@ -151,9 +151,9 @@ impl<S: Counted, T> Counts<S, T> {
         self.make_ready(count?)
     }
 
-    /// Handles the departure of a client. Records may have been removed that it had not come to
-    /// yet, so their count becomes due.
-    pub(crate) fn handle_disconnect(&mut self, session: &S) {
+    /// Handles a session whose client has left, or that was loaded from the log. Records may have
+    /// been removed that it had not come to yet, so their count becomes due.
+    pub(crate) fn handle_offline(&mut self, session: &S) {
         if self.has_uncounted_removals(session) {
             self.make_due(session);
         }

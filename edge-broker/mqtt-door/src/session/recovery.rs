@@ -206,6 +206,7 @@ impl SessionStore {
             first = start.map_or(first, |after| first.min(after + 1));
         }
         mailbox.prepend_unscanned(first, dispatching);
+        self.detach(&mailbox);
         session.shrink();
         let since_ms = self.monitor.now_ms() as i64 - *away_ms as i64;
         SessionEntry {

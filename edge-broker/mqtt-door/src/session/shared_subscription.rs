@@ -132,6 +132,7 @@ impl SessionStore {
         let proposal = group.start().after_proposal;
         self.serve(group, (frame, proposal), Recorded::Unknown);
         (group.mailbox).prepend_unscanned(frame + 1, || self.subscriptions.dispatching());
+        self.detach(&group.mailbox);
     }
 
     /// Starts delivering to the group at this gateway, after a frame and a spooled proposal.

@@ -236,9 +236,10 @@ impl SessionStore {
         self.queue_count(|counts| counts.handle_connect(mailbox, describe));
     }
 
-    /// Handles the departure of a session's client or a group's last member.
+    /// Handles the departure of a session's client or a group's last member, and a backlog that
+    /// was loaded from the log.
     pub(crate) fn detach(&self, mailbox: &Arc<Mailbox>) {
-        lock(&self.unread.pending).counts.handle_disconnect(mailbox);
+        lock(&self.unread.pending).counts.handle_offline(mailbox);
     }
 
     /// Whether the messages that a session lost by the last removal in a topic are counted.

@@ -314,7 +314,7 @@ impl Gateway {
             let record = self.log.record_at(position);
             self.oracle.0[session.reader].handle_unanswered(&record, &self.log);
         }
-        self.counts.handle_disconnect(&session.mailbox);
+        self.counts.handle_offline(&session.mailbox);
     }
 
     pub(super) fn send(&mut self, index: usize) {
@@ -558,6 +558,7 @@ impl Gateway {
         let dispatcher = &self.dispatcher;
         (session.mailbox).add_unscanned_proposals(dispatcher.logged + 1, dispatcher.spooled);
         (session.mailbox).prepend_unscanned(resume_at, || dispatcher.frame);
+        self.counts.handle_offline(&session.mailbox);
     }
 
     /// Loads a session from the log. Its client is known to have the frames before
@@ -571,6 +572,7 @@ impl Gateway {
         mailbox.restore(Backlog::default());
         mailbox.add_unscanned_proposals(self.dispatcher.logged + 1, self.dispatcher.spooled);
         mailbox.prepend_unscanned(first, || self.dispatcher.frame);
+        self.counts.handle_offline(&mailbox);
         session.mailbox = mailbox;
         session.sent = Sent::new(session.settings.is_group);
         session.connection = None;
