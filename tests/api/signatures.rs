@@ -13,7 +13,12 @@ type Signatures = BTreeMap<String, Value>;
 
 /// A line for each path that is gone or has another signature. Its members are not listed again.
 pub fn changes(old: &Libraries, new: &Libraries) -> Vec<String> {
-    let (old, new) = (signatures(old, |_| true), signatures(new, |_| true));
+    let aliases = aliases(new);
+    let mut old = signatures(old, |_| true);
+    let mut new = signatures(new, |_| true);
+    for signature in old.values_mut().chain(new.values_mut()) {
+        use_aliases(signature, &aliases);
+    }
     println!(
         "proved api: {} public paths compared by their types",
         old.len()
@@ -35,6 +40,43 @@ pub fn additions(old: &Libraries, new: &Libraries) -> Vec<String> {
     };
     let shown = signatures(new, |item| !item.is_hidden());
     shown.into_keys().filter(is_new).collect()
+}
+
+/// Maps the name of each item that is exported under another one to that name.
+fn aliases(libraries: &Libraries) -> BTreeMap<String, String> {
+    let mut aliases = BTreeMap::new();
+    let roots = libraries
+        .public_names()
+        .map(|name| libraries.root(name).unwrap());
+    let mut modules: Vec<Item> = roots.collect();
+    while let Some(module) = modules.pop() {
+        for member in members(module) {
+            let target = libraries
+                .target_of(member)
+                .filter(|_| member.kind() == "use");
+            let item = target.unwrap_or(member);
+            if item.kind() == "module" {
+                modules.push(item);
+            } else if item.name() != member.name() {
+                aliases.insert(item.name().to_owned(), member.name().to_owned());
+            }
+        }
+    }
+    aliases
+}
+
+/// Names each type by its alias, so that it stays the same if the alias and the definition swap.
+fn use_aliases(types: &mut Value, aliases: &BTreeMap<String, String>) {
+    match types {
+        Value::Array(items) => items.iter_mut().for_each(|it| use_aliases(it, aliases)),
+        Value::Object(fields) => fields.values_mut().for_each(|it| use_aliases(it, aliases)),
+        Value::String(name) => {
+            if let Some(alias) = aliases.get(name) {
+                name.clone_from(alias);
+            }
+        }
+        _ => {}
+    }
 }
 
 /// Decides whether an item counts, and its members with it.
