@@ -10,7 +10,9 @@ pub use mqtt_door::{
     Concerned, Ends, Listed, ListenerConfig, MqttConfig, MqttTopics, NotPermitted, Numbered,
     Numbers, PreparedBridge, Published, RetainedContent, RetainedInfo, RouteConfig, RouteSetting,
     Routes, SessionInfo, SessionState, StartError, StoredMessage, SubscriptionInfo, TakenOver,
-    UnderWay, WhenDiskFails, command_record, start,
+    WhenDiskFails, command_record, start,
 };
+// This type was released under another name.
+pub use mqtt_door::InFlightAppend as UnderWay;
 #[doc(hidden)]
 pub use mqtt_door::{InFlightAppend, MqttCounts, OfflineReason, Online, RouteFallback};

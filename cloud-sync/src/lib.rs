@@ -14,7 +14,7 @@
 //! possible duplicate. The forwarded offset only passes records that all of central's in-sync
 //! replicas have.
 //!
-//! [`Seat`] is independent of forwarding. It uses central as the referee of a site of two gateways.
+//! [`CentralReferee`] is independent of forwarding. It uses central as the referee of a site of two gateways.
 //!
 //! `edge-broker` uses this crate. Forwarding needs nothing but an open [`Site`].
 
@@ -59,7 +59,6 @@ pub use crate::{
     },
     connection::{check_files, check_files_of},
     error::{ConfigError, Stage},
-    referee::{Seat, SeatError},
     remote_topic::TopicFailure,
     status::{
         CentralStatus, ClockRefusal, Failure, Guarantee, LinkStatus, TopicState, TopicStatus,
@@ -67,10 +66,12 @@ pub use crate::{
     status_topic::{StatusEvent, StatusTopic},
 };
 
-// The names that the workspace uses for items that were released under other ones.
 use crate::{driver::Shared, event::Event, resend::KafkaResender};
+
 #[doc(hidden)]
-pub use referee::{Seat as CentralReferee, SeatError as RefereeError};
+pub use referee::{CentralReferee, RefereeError};
+// The released names of items that are defined under other ones.
+pub use referee::{CentralReferee as Seat, RefereeError as SeatError};
 
 /// Starts forwarding. Without bootstrap addresses, the returned handle only reports its status.
 ///

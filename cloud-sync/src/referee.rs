@@ -23,12 +23,12 @@ use std::{sync::Arc, time::Duration};
 use door::within;
 use edge_site::{
     CleanupPolicy, Compression, Record, RecordBatch,
-    referee::{Line, Question},
+    referee::{Line, RefereeRequest},
 };
 use kafka_wire::{BatchBuilder, protocol::ErrorCode};
 use smol::{future::zip, lock::Mutex};
 
-pub use self::error::SeatError;
+pub use self::error::RefereeError;
 use self::{denied::DeniedReads, error::check_policy};
 use crate::{
     call::CallError,
@@ -59,7 +59,7 @@ const MOVED_PAUSE: Duration = Duration::from_millis(50);
 ///
 /// All calls return within the deadline. Cancelling a call is safe, but leaves its outcome unknown,
 /// as an error does. The traffic, a few kilobytes per call, is not counted in the link statistics.
-pub struct Seat {
+pub struct CentralReferee {
     creates_topics: bool,
     dialer: Dialer,
     /// The record key: the site id as text.
@@ -96,7 +96,7 @@ struct WriteAccess {
     producer: TransactionalProducer,
 }
 
-impl Seat {
+impl CentralReferee {
     /// Creates the client without connecting.
     pub fn new(config: &CentralConfig, site_id: u128) -> Self {
         let key = site_id.to_string();
@@ -124,14 +124,14 @@ impl Seat {
     }
 
     /// Reads the current line. If the other gateway is writing a change, waits for that change.
-    pub async fn read(&self) -> Result<Line, SeatError> {
+    pub async fn read(&self) -> Result<Line, RefereeError> {
         self.within_deadline(Box::pin(self.try_read())).await
     }
 
     /// Like [`Self::read`], but asks central less and less often while it refuses the login or a
     /// right, and repeats the last error meanwhile. `is_retry` ends such a wait.
     #[doc(hidden)]
-    pub async fn read_unless_denied(&self, is_retry: bool) -> Result<Line, SeatError> {
+    pub async fn read_unless_denied(&self, is_retry: bool) -> Result<Line, RefereeError> {
         let now = || door::date::steady_ms().unsigned_abs();
         let denied = || door::lock(&self.denied);
         if is_retry {
@@ -150,7 +150,7 @@ impl Seat {
     }
 
     /// Requests a change, and returns the resulting line as computed by [`Line::asked`].
-    pub async fn ask(&self, request: Question) -> Result<Line, SeatError> {
+    pub async fn ask(&self, request: RefereeRequest) -> Result<Line, RefereeError> {
         let line = self
             .within_deadline(Box::pin(self.try_ask(request)))
             .await?;
@@ -161,19 +161,19 @@ impl Seat {
     /// Checks that a request could succeed, without changing the line. Creates the topic if needed.
     ///
     /// A probe may cause a concurrent request from the other gateway to fail and be retried.
-    pub async fn probe(&self) -> Result<(), SeatError> {
+    pub async fn probe(&self) -> Result<(), RefereeError> {
         self.within_deadline(Box::pin(self.try_probe())).await
     }
 
     async fn within_deadline<T>(
         &self,
-        work: impl Future<Output = Result<T, SeatError>>,
-    ) -> Result<T, SeatError> {
+        work: impl Future<Output = Result<T, RefereeError>>,
+    ) -> Result<T, RefereeError> {
         let answer = within(self.deadline, work).await;
-        answer.unwrap_or(Err(SeatError::Late(self.deadline)))
+        answer.unwrap_or(Err(RefereeError::Late(self.deadline)))
     }
 
-    async fn try_read(&self) -> Result<Line, SeatError> {
+    async fn try_read(&self) -> Result<Line, RefereeError> {
         let cache = &mut *self.cache.lock().await;
         // The cached connection may be dead, so leave enough time to retry on a new one.
         let is_read = cache.coordinator.is_some()
@@ -194,7 +194,7 @@ impl Seat {
         Ok(())
     }
 
-    async fn try_ask(&self, request: Question) -> Result<Line, SeatError> {
+    async fn try_ask(&self, request: RefereeRequest) -> Result<Line, RefereeError> {
         let cache = &mut *self.cache.lock().await;
         let mut access = self.take(cache).await?;
         let line = self.line(&cache.table)?;
@@ -209,7 +209,7 @@ impl Seat {
         Ok(next)
     }
 
-    async fn try_probe(&self) -> Result<(), SeatError> {
+    async fn try_probe(&self) -> Result<(), RefereeError> {
         let cache = &mut *self.cache.lock().await;
         cache.coordinator = None; // somebody may have changed something at central
         let mut access = self.take(cache).await?;
@@ -226,7 +226,7 @@ impl Seat {
 
     /// Takes over the transactional id, which fences off other writers, and reads the current line
     /// into `cache.table`.
-    async fn take(&self, cache: &mut Cache) -> Result<WriteAccess, SeatError> {
+    async fn take(&self, cache: &mut Cache) -> Result<WriteAccess, RefereeError> {
         loop {
             match Box::pin(self.try_take(cache)).await {
                 Err(error) if error.is_moved() => smol::Timer::after(MOVED_PAUSE).await,
@@ -286,20 +286,20 @@ impl Seat {
         })
     }
 
-    fn line(&self, table: &Table) -> Result<Line, SeatError> {
+    fn line(&self, table: &Table) -> Result<Line, RefereeError> {
         let Some(value) = table.get(&self.key) else {
             return Ok(Line::default());
         };
         let text = String::from_utf8_lossy(value);
         value::read(value).ok_or_else(|| {
             let reason = format!("the line of this site in {TOPIC} is not known here: {text}");
-            SeatError::refused(reason, "a newer gateway wrote it: update this one")
+            RefereeError::refused(reason, "a newer gateway wrote it: update this one")
         })
     }
 
     /// The error for a line at central that is older than the generation this gateway knows. Such a
     /// stale line could name a gateway that is no longer allowed to continue alone.
-    fn stale_line_error(&self, stored: u64, known: u64) -> SeatError {
+    fn stale_line_error(&self, stored: u64, known: u64) -> RefereeError {
         let both = Line {
             generation: known,
             alone: None,
@@ -312,7 +312,7 @@ impl Seat {
             self.key,
             value::write(both)
         );
-        SeatError::refused(reason, remedy)
+        RefereeError::refused(reason, remedy)
     }
 
     /// Encodes the line as a record. The record has no timestamp, because the local clock may be
@@ -350,12 +350,12 @@ impl Cache {
 }
 
 impl WriteAccess {
-    async fn begin(&mut self) -> Result<(), SeatError> {
+    async fn begin(&mut self) -> Result<(), RefereeError> {
         let partitions = vec![(TOPIC.to_owned(), vec![PARTITION])];
         Ok(self.producer.add(partitions).await?)
     }
 
-    async fn write(&mut self, batch: RecordBatch) -> Result<(), SeatError> {
+    async fn write(&mut self, batch: RecordBatch) -> Result<(), RefereeError> {
         self.begin().await?;
         let leader = &mut self.brokers.leader.connection;
         append(leader, Some(&self.producer), (TOPIC, PARTITION), batch).await?;

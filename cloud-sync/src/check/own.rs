@@ -13,7 +13,7 @@ use crate::{
     connection::Connection,
     coordinator::{self, TransactionalProducer},
     describe::Grants,
-    referee::{self, SeatError},
+    referee::{self, RefereeError},
 };
 
 /// The id has the prefix of the referee's ids and belongs to no site, so taking it fences no
@@ -80,7 +80,7 @@ impl Checker<'_> {
         };
         let lacks_right = error.code() == ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
         let grant = grants.for_referee().filter(|_| lacks_right);
-        let error = SeatError::from(error);
+        let error = RefereeError::from(error);
         let detail = format!("a pair of gateways cannot fail over: {error}");
         Step::new(severity, "referee", detail)
             .fix(grant.unwrap_or_else(|| error.hint().to_owned()))

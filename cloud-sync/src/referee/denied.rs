@@ -6,7 +6,7 @@
 
 use uplink::{Denial, Ms};
 
-use super::SeatError;
+use super::RefereeError;
 
 /// A read that follows the previous one within this time is needed for a decision.
 const URGENT_MS: Ms = 5000;
@@ -16,7 +16,7 @@ pub(super) struct DeniedReads {
     ms_max: Ms,
     denial: Denial,
     /// The error of the last read, and the time until which it is repeated.
-    repeated: Option<(SeatError, Ms)>,
+    repeated: Option<(RefereeError, Ms)>,
     asked_at: Ms,
 }
 
@@ -29,13 +29,13 @@ impl DeniedReads {
     }
 
     /// Returns the error with which to answer a read, unless central is to be asked.
-    pub fn handle_read(&mut self, now: Ms) -> Option<SeatError> {
+    pub fn handle_read(&mut self, now: Ms) -> Option<RefereeError> {
         let is_urgent = now < std::mem::replace(&mut self.asked_at, now) + URGENT_MS;
         let (error, until) = self.repeated.as_ref()?;
         (now < *until && !is_urgent).then(|| error.clone())
     }
 
-    pub fn handle_failure(&mut self, error: SeatError, is_denied: bool, now: Ms) {
+    pub fn handle_failure(&mut self, error: RefereeError, is_denied: bool, now: Ms) {
         self.denial.handle_failure(is_denied, now);
         self.repeated = Some((error, now + self.denial.wait_ms(self.ms_max)));
     }
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn a_denied_read_waits_unless_a_decision_is_needed() {
-        let (error, day) = (SeatError::refused("no right", "grant it"), 86_400_000);
+        let (error, day) = (RefereeError::refused("no right", "grant it"), 86_400_000);
         let mut reads = DeniedReads::new(900_000);
         reads.handle_failure(error.clone(), true, 0);
         reads.handle_failure(error.clone(), true, day);

@@ -18,7 +18,7 @@ const CREATE_TOPIC_HINT: &str = "create it there, with one partition and cleanup
 
 /// Why a request to the referee failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum SeatError {
+pub enum RefereeError {
     /// Central cannot be reached.
     #[error("{0}")]
     Connect(ConnectError),
@@ -38,7 +38,7 @@ pub enum SeatError {
     },
 }
 
-impl SeatError {
+impl RefereeError {
     pub(super) fn refused(reason: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self::Refused {
             reason: reason.into(),
@@ -57,13 +57,13 @@ impl SeatError {
     }
 }
 
-impl From<ConnectError> for SeatError {
+impl From<ConnectError> for RefereeError {
     fn from(error: ConnectError) -> Self {
         Self::Connect(error)
     }
 }
 
-impl From<uplink::ConnectError> for SeatError {
+impl From<uplink::ConnectError> for RefereeError {
     fn from(error: uplink::ConnectError) -> Self {
         match error.cause {
             // This crate's public `ConnectError` has no `cause`, so converting would lose the hint.
@@ -73,7 +73,7 @@ impl From<uplink::ConnectError> for SeatError {
     }
 }
 
-impl From<CallError> for SeatError {
+impl From<CallError> for RefereeError {
     fn from(error: CallError) -> Self {
         let (api, code) = match error {
             CallError::Connect(error) => return error.into(),
@@ -109,11 +109,11 @@ impl From<CallError> for SeatError {
 
 /// Checks that the topic is only compacted. Otherwise retention would delete the line of a site
 /// that has not changed for a long time.
-pub(super) fn check_policy(policy: Option<&str>) -> Result<(), SeatError> {
+pub(super) fn check_policy(policy: Option<&str>) -> Result<(), RefereeError> {
     match policy {
         // Our user may not be allowed to read the setting.
         None | Some("compact") => Ok(()),
-        Some(other) => Err(SeatError::refused(
+        Some(other) => Err(RefereeError::refused(
             format!("central would forget who goes on alone: {TOPIC} has cleanup.policy={other}"),
             "set cleanup.policy=compact for this topic there",
         )),

@@ -25,7 +25,7 @@ fn a_line_of_another_version_is_refused() {
     for text in ["v2 9 both", "v1 9 alone", "v1 9 alone 7 8", "v1 x both", ""] {
         assert_eq!(value::read(text.as_bytes()), None, "{text}");
     }
-    let referee = Seat::new(&CentralConfig::default(), 7);
+    let referee = CentralReferee::new(&CentralConfig::default(), 7);
     let mut table = Table::new("7");
     assert_eq!(referee.line(&table).unwrap(), Line::default());
     let record = |value: &str| {
@@ -50,7 +50,7 @@ fn a_line_of_another_version_is_refused() {
 /// An old line that names us is no permission: the other one may have been named since.
 #[test]
 fn a_line_older_than_the_request_is_no_answer() {
-    let error = Seat::new(&CentralConfig::default(), 7).stale_line_error(3, 9);
+    let error = CentralReferee::new(&CentralConfig::default(), 7).stale_line_error(3, 9);
     assert!(error.to_string().contains("change 3"), "{error}");
     assert!(error.hint().ends_with("the key 7 and the value v1 9 both"));
 }
@@ -58,8 +58,8 @@ fn a_line_older_than_the_request_is_no_answer() {
 #[test]
 fn a_refusal_names_the_right_that_is_missing() {
     let remedy = |code| {
-        let error: SeatError = CallError::Refused(ApiKey::InitProducerId, code).into();
-        assert!(matches!(error, SeatError::Refused { .. }), "{error}");
+        let error: RefereeError = CallError::Refused(ApiKey::InitProducerId, code).into();
+        assert!(matches!(error, RefereeError::Refused { .. }), "{error}");
         error.hint().to_owned()
     };
     let transactions = remedy(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);

@@ -73,8 +73,10 @@ pub use listen::{BindError, accept, accept_when, bind};
 pub use listeners::{Endpoint, Listener, ListenerPlan, Listeners, Socket};
 pub use live::Live;
 pub use pattern::stands_for;
-pub use pending::{Guests, Seat};
-pub use permits::{Place, Places};
+#[doc(hidden)]
+pub use pending::{PendingConnections, PendingPermit};
+#[doc(hidden)]
+pub use permits::{AddressPermit, AddressPermits};
 pub use pki::pem::{certificates, private_key};
 pub use random::random;
 pub use reactor::{spawn, wake_after_turn};
@@ -89,8 +91,6 @@ pub use unix::bind_unix;
 pub use websocket::client::{UpgradeError, open_websocket};
 pub use within::within;
 
-// The names that the workspace uses for items that were released under other ones.
-#[doc(hidden)]
-pub use pending::{Guests as PendingConnections, Seat as PendingPermit};
-#[doc(hidden)]
-pub use permits::{Place as AddressPermit, Places as AddressPermits};
+// The released names of items that are defined under other ones.
+pub use pending::{PendingConnections as Guests, PendingPermit as Seat};
+pub use permits::{AddressPermit as Place, AddressPermits as Places};

@@ -2,7 +2,7 @@
 //! the limit, the oldest is evicted.
 //!
 //! After a power cut more clients connect at once than there are permits, and a microcontroller
-//! needs a second or two for its TLS handshake. Further connections therefore [wait](Guests::room)
+//! needs a second or two for its TLS handshake. Further connections therefore [wait](PendingConnections::room)
 //! until a permit is released. A silent connection would never release its permit, so it is
 //! evicted.
 
@@ -20,7 +20,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The connections that have not logged in yet.
 #[derive(Debug)]
-pub struct Guests {
+pub struct PendingConnections {
     permits: Arc<Mutex<Permits>>,
     /// Notified when a permit is released.
     released_rx: Receiver<()>,
@@ -43,28 +43,28 @@ struct PendingConnection {
 
 /// A pending connection's permit. Dropping it releases the permit.
 #[derive(Debug)]
-pub struct Seat {
+pub struct PendingPermit {
     permits: Arc<Mutex<Permits>>,
     number: u64,
     lost: Arc<Signal>,
 }
 
-impl Default for Guests {
-    fn default() -> Guests {
+impl Default for PendingConnections {
+    fn default() -> PendingConnections {
         let (released_tx, released_rx) = bounded(1);
         let permits = Arc::new(Mutex::new(Permits {
             taken: BTreeMap::new(),
             next: 0,
             released_tx,
         }));
-        Guests {
+        PendingConnections {
             permits,
             released_rx,
         }
     }
 }
 
-impl Guests {
+impl PendingConnections {
     /// The number of pending connections.
     pub fn count(&self) -> usize {
         lock(&self.permits).taken.len()
@@ -95,7 +95,7 @@ impl Guests {
     }
 
     /// Adds a pending connection. If that would exceed `count_max`, the oldest is evicted.
-    pub fn enter(&self, count_max: usize) -> Seat {
+    pub fn enter(&self, count_max: usize) -> PendingPermit {
         let lost = Arc::<Signal>::default();
         let mut permits = lock(&self.permits);
         while permits.taken.len() >= count_max
@@ -111,7 +111,7 @@ impl Guests {
             lost: lost.clone(),
         };
         permits.taken.insert(number, connection);
-        Seat {
+        PendingPermit {
             permits: self.permits.clone(),
             number,
             lost,
@@ -125,7 +125,7 @@ impl Guests {
     }
 }
 
-impl Seat {
+impl PendingPermit {
     /// Records that the client has begun a handshake, so that it is not evicted as silent.
     pub fn is_heard(&self) {
         if let Some(connection) = lock(&self.permits).taken.get_mut(&self.number) {
@@ -144,7 +144,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for PendingPermit {
     fn drop(&mut self) {
         let mut permits = lock(&self.permits);
         permits.taken.remove(&self.number);
@@ -159,11 +159,11 @@ mod tests {
 
     #[test]
     fn the_oldest_connection_makes_room() {
-        let pending = Guests::default();
-        let permits: Vec<Seat> = (0..4).map(|_| pending.enter(2)).collect();
+        let pending = PendingConnections::default();
+        let permits: Vec<PendingPermit> = (0..4).map(|_| pending.enter(2)).collect();
         assert_eq!(pending.count(), 2);
         let moment = Duration::from_millis(5);
-        let lost = |permit: &Seat| smol::block_on(within(moment, permit.lost())).is_some();
+        let lost = |permit: &PendingPermit| smol::block_on(within(moment, permit.lost())).is_some();
         let lost: Vec<bool> = permits.iter().map(lost).collect();
         assert_eq!(lost, [true, true, false, false]);
         drop(permits);
@@ -172,7 +172,7 @@ mod tests {
 
     #[test]
     fn a_new_connection_waits_for_a_permit_and_silent_ones_are_evicted() {
-        let pending = Guests::default();
+        let pending = PendingConnections::default();
         let [first, second] = [pending.enter(2), pending.enter(2)];
         let mut room = std::pin::pin!(pending.room(2));
         let mut has_room = || smol::block_on(smol::future::poll_once(&mut room)).is_some();

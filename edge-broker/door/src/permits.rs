@@ -9,19 +9,19 @@ use crate::limits::network;
 
 /// The number of open connections per address.
 #[derive(Debug, Default)]
-pub struct Places(Mutex<HashMap<IpAddr, usize>>);
+pub struct AddressPermits(Mutex<HashMap<IpAddr, usize>>);
 
 /// One connection's permit. Dropping it releases the permit.
 #[derive(Debug)]
-pub struct Place {
-    permits: Arc<Places>,
+pub struct AddressPermit {
+    permits: Arc<AddressPermits>,
     network: IpAddr,
 }
 
-impl Places {
+impl AddressPermits {
     /// Returns a permit for another connection from `address`, or `None` if it already has
     /// `count_max`.
-    pub fn enter(self: &Arc<Self>, address: IpAddr, count_max: usize) -> Option<Place> {
+    pub fn enter(self: &Arc<Self>, address: IpAddr, count_max: usize) -> Option<AddressPermit> {
         let network = network(address);
         let mut counts = self.counts();
         let count = counts.entry(network).or_default();
@@ -31,7 +31,7 @@ impl Places {
         *count += 1;
         drop(counts);
         let permits = self.clone();
-        Some(Place { permits, network })
+        Some(AddressPermit { permits, network })
     }
 
     fn counts(&self) -> MutexGuard<'_, HashMap<IpAddr, usize>> {
@@ -39,7 +39,7 @@ impl Places {
     }
 }
 
-impl Drop for Place {
+impl Drop for AddressPermit {
     fn drop(&mut self) {
         let mut counts = self.permits.counts();
         if let Some(count) = counts.get_mut(&self.network) {
@@ -57,9 +57,10 @@ mod tests {
 
     #[test]
     fn a_full_address_has_room_again_when_one_leaves() {
-        let permits = Arc::<Places>::default();
+        let permits = Arc::<AddressPermits>::default();
         let [one, other] = [[10, 0, 0, 1], [10, 0, 0, 2]].map(IpAddr::from);
-        let mut taken: Vec<Place> = (0..2).map(|_| permits.enter(one, 2).unwrap()).collect();
+        let mut taken: Vec<AddressPermit> =
+            (0..2).map(|_| permits.enter(one, 2).unwrap()).collect();
         assert!(permits.enter(one, 2).is_none());
         taken.push(permits.enter(other, 2).unwrap());
         taken.remove(0);

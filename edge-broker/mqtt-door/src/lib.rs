@@ -72,7 +72,7 @@ pub use metrics::{AckTimes, BridgeStats};
 #[doc(hidden)]
 pub use presence::{OfflineReason, Online};
 pub use publish::Published;
-pub use publish::numbered::{Ends, Numbered, Numbers, UnderWay};
+pub use publish::numbered::{Ends, InFlightAppend, Numbered, Numbers};
 pub use reload::PreparedBridge;
 #[doc(hidden)]
 pub use retained::Moment;
@@ -83,10 +83,6 @@ pub use routes::{MqttTopics, RouteConfig, RouteSetting, Routes};
 pub use session::clients::ClientInfo;
 pub use session::{SessionInfo, SessionState};
 pub use subscription::SubscriptionInfo;
-
-// The names that the workspace uses for items that were released under other ones.
-#[doc(hidden)]
-pub use publish::numbered::UnderWay as InFlightAppend;
 
 use codec::packet::{Publish, PublishProperties, QoS, Will};
 use hub::Hub;
@@ -550,7 +546,7 @@ impl Bridge {
         numbers: &Numbers,
         messages: Vec<Numbered>,
         in_log: bool,
-    ) -> Result<UnderWay, Refused> {
+    ) -> Result<InFlightAppend, Refused> {
         let urgency = edge_site::Urgency::Hurried;
         publish::numbered::append(&self.hub, numbers, None, messages, in_log, urgency).await
     }
@@ -563,7 +559,7 @@ impl Bridge {
         rights: &door::rights::Rights,
         messages: Vec<Numbered>,
         in_log: bool,
-    ) -> Result<UnderWay, Refused> {
+    ) -> Result<InFlightAppend, Refused> {
         self.append_numbered_after(0, numbers, rights, messages, in_log)
             .await
     }
@@ -578,7 +574,7 @@ impl Bridge {
         rights: &door::rights::Rights,
         messages: Vec<Numbered>,
         in_log: bool,
-    ) -> Result<UnderWay, Refused> {
+    ) -> Result<InFlightAppend, Refused> {
         let urgency = match pause_ms >= connection::UNHURRIED_MS {
             true => edge_site::Urgency::Unhurried,
             false => edge_site::Urgency::Hurried,

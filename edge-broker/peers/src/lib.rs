@@ -26,9 +26,9 @@ pub use error::OpenError;
 pub use identity::{Identity, Key};
 pub use lane::Lane;
 pub use links::{Event, Links, LinksConfig, Peer, Refusal, Revision};
-pub use port::AskError;
+#[doc(hidden)]
+pub use port::RequestError;
 pub use requests::{JOIN, MESSAGE_BYTES_MAX, ask};
 
-// The names that the workspace uses for items that were released under other ones.
-#[doc(hidden)]
-pub use port::AskError as RequestError;
+// The released names of items that are defined under other ones.
+pub use port::RequestError as AskError;

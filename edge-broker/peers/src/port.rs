@@ -140,21 +140,21 @@ impl Port {
         address: &str,
         protocol: &[u8],
         expected: Option<Key>,
-    ) -> Result<(Connection, Key), AskError> {
+    ) -> Result<(Connection, Key), RequestError> {
         let mut config = ClientConfig::new(trust::client(&self.identity, protocol));
         config.transport_config(transport());
         let connect = |at| {
             let connecting = self.endpoint.connect_with(config.clone(), at, "gateway");
             async move {
                 let connecting =
-                    connecting.map_err(|error| AskError::Address(error.to_string()))?;
+                    connecting.map_err(|error| RequestError::Address(error.to_string()))?;
                 let connection = connecting.await?;
                 match key_of(&connection) {
                     Some(key) if expected.is_none_or(|expected| expected == key) => {
                         Ok((connection, key))
                     }
-                    Some(key) => Err(AskError::OtherKey(key)),
-                    None => Err(AskError::Silent("it shows no key".into())),
+                    Some(key) => Err(RequestError::OtherKey(key)),
+                    None => Err(RequestError::Silent("it shows no key".into())),
                 }
             }
         };
@@ -237,14 +237,14 @@ fn bind(at: SocketAddr) -> io::Result<UdpSocket> {
 }
 
 /// The error of a handshake that got no answer at these addresses.
-fn explain_silence(addresses: &[SocketAddr]) -> AskError {
+fn explain_silence(addresses: &[SocketAddr]) -> RequestError {
     let mut mtus = addresses.iter().filter_map(|at| mtu_towards(*at));
     match mtus.find(|mtu| *mtu < MTU_MIN) {
-        Some(mtu) => AskError::Address(format!(
+        Some(mtu) => RequestError::Address(format!(
             "the route to it has an MTU of {mtu}, and QUIC needs {MTU_MIN}; raise the MTU of that \
              network interface or tunnel, as in ip link set eth0 mtu 1280"
         )),
-        None => AskError::Silent("timed out".into()),
+        None => RequestError::Silent("timed out".into()),
     }
 }
 
@@ -278,22 +278,22 @@ pub(crate) fn raise_receive_window(connection: &Connection) {
     connection.set_receive_window(LINK_WINDOW_BYTES.into());
 }
 
-async fn resolve(address: String) -> Result<Vec<SocketAddr>, AskError> {
+async fn resolve(address: String) -> Result<Vec<SocketAddr>, RequestError> {
     let resolved = background::unblock(move || {
         let (host, port) = door::parse_address(&address)?;
         let found = door::resolve(&host, port);
         found.map_err(|error| format!("no address is known for {host}: {error}"))
     });
-    resolved.await.map_err(AskError::Address)
+    resolved.await.map_err(RequestError::Address)
 }
 
 /// Runs the attempts concurrently, returns the first success and drops the rest. If all fail,
 /// returns the last error.
 pub(crate) async fn first<T>(
-    attempts: impl IntoIterator<Item = impl Future<Output = Result<T, AskError>>>,
-) -> Result<T, AskError> {
+    attempts: impl IntoIterator<Item = impl Future<Output = Result<T, RequestError>>>,
+) -> Result<T, RequestError> {
     let mut attempts: Vec<_> = attempts.into_iter().map(Box::pin).collect();
-    let mut outcome = Err(AskError::Address("there is none".into()));
+    let mut outcome = Err(RequestError::Address("there is none".into()));
     poll_fn(|cx| {
         attempts.retain_mut(|attempt| match attempt.as_mut().poll(cx) {
             _ if outcome.is_ok() => false,
@@ -333,11 +333,11 @@ fn key_of(connection: &Connection) -> Option<Key> {
     presented.first().map(|key| Key::of(key))
 }
 
-impl From<ConnectionError> for AskError {
-    fn from(error: ConnectionError) -> AskError {
+impl From<ConnectionError> for RequestError {
+    fn from(error: ConnectionError) -> RequestError {
         match error {
             ConnectionError::ApplicationClosed(close_frame) if !close_frame.reason.is_empty() => {
-                AskError::Refused(String::from_utf8_lossy(&close_frame.reason).into_owned())
+                RequestError::Refused(String::from_utf8_lossy(&close_frame.reason).into_owned())
             }
             ConnectionError::TransportError(local) if is_tls_alert(local.code) => other_program(),
             ConnectionError::ConnectionClosed(close_frame)
@@ -345,7 +345,7 @@ impl From<ConnectionError> for AskError {
             {
                 other_program()
             }
-            error => AskError::Silent(error.to_string()),
+            error => RequestError::Silent(error.to_string()),
         }
     }
 }
@@ -355,15 +355,15 @@ fn is_tls_alert(code: quinn::TransportErrorCode) -> bool {
     (0x100..0x200).contains(&u64::from(code))
 }
 
-fn other_program() -> AskError {
+fn other_program() -> RequestError {
     let why = "the TLS handshake failed: the port belongs to another program, or to a gateway \
                where a referee is expected, or the reverse";
-    AskError::Silent(why.into())
+    RequestError::Silent(why.into())
 }
 
 /// The reason why there is no answer from another machine.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AskError {
+pub enum RequestError {
     /// The address cannot be used, for the given reason.
     #[error("the address cannot be used: {0}")]
     Address(String),

@@ -17,13 +17,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use door::background;
-use edge_site::referee::{Line, Question};
+use edge_site::referee::{Line, RefereeRequest};
 use smol::Task;
 
 use self::lines::Lines;
 use crate::port::Port;
 use crate::requests::{self, RequestHandler};
-use crate::{AskError, Identity, Key, OpenError};
+use crate::{Identity, Key, OpenError, RequestError};
 
 /// Protocol of the referee (ALPN).
 const PROTOCOL: &[u8] = b"edge-referee/1";
@@ -34,7 +34,7 @@ const REQUESTS_PER_S: u64 = 10;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The request: site id, and the change that is asked for, if any.
-type Request = (u128, Option<Question>);
+type Request = (u128, Option<RefereeRequest>);
 /// The response: the site's line, or an error message.
 type Answer = Result<Line, String>;
 
@@ -122,11 +122,11 @@ pub async fn ask(
     expected: Option<Key>,
     identity: &Identity,
     site_id: u128,
-    change: Option<Question>,
-) -> Result<(Key, Line), AskError> {
+    change: Option<RefereeRequest>,
+) -> Result<(Key, Line), RequestError> {
     let request: Request = (site_id, change);
     let request = postcard::to_stdvec(&request);
-    let request = request.map_err(|error| AskError::Refused(error.to_string()))?;
+    let request = request.map_err(|error| RequestError::Refused(error.to_string()))?;
     let response = requests::ask(
         address,
         expected,
@@ -138,8 +138,8 @@ pub async fn ask(
     let (key, answer) = response.await?;
     match postcard::from_bytes::<Answer>(&answer) {
         Ok(Ok(line)) => Ok((key, line)),
-        Ok(Err(why)) => Err(AskError::Refused(why)),
-        Err(error) => Err(AskError::Refused(format!("unknown answer: {error}"))),
+        Ok(Err(why)) => Err(RequestError::Refused(why)),
+        Err(error) => Err(RequestError::Refused(format!("unknown answer: {error}"))),
     }
 }
 

@@ -18,7 +18,7 @@ use smol::future::Boxed;
 use smol::lock::Semaphore;
 
 use crate::port::{Caller, Port};
-use crate::{AskError, Identity, Key};
+use crate::{Identity, Key, RequestError};
 
 /// The ALPN protocol of join requests, which `Links` answers.
 pub const JOIN: &[u8] = b"edge-join/1";
@@ -44,9 +44,9 @@ pub async fn ask(
     protocol: &[u8],
     request: Bytes,
     limit: Duration,
-) -> Result<(Key, Bytes), AskError> {
+) -> Result<(Key, Bytes), RequestError> {
     let port = Port::open_to_dial(identity);
-    let port = port.map_err(|error| AskError::Silent(format!("no UDP socket: {error}")))?;
+    let port = port.map_err(|error| RequestError::Silent(format!("no UDP socket: {error}")))?;
     let work = async {
         let (connection, key) = port.dial(address, protocol, expected).await?;
         if let Some(answer) = exchange(&connection, request).await {
@@ -54,10 +54,10 @@ pub async fn ask(
         }
         match within(CLOSE_REASON_TIMEOUT, connection.closed()).await {
             Some(why) => Err(why.into()),
-            None => Err(AskError::Silent("what came is no answer".into())),
+            None => Err(RequestError::Silent("what came is no answer".into())),
         }
     };
-    let timed_out = || Err(AskError::Silent("timed out".into()));
+    let timed_out = || Err(RequestError::Silent("timed out".into()));
     within(limit, work).await.unwrap_or_else(timed_out)
 }
 

@@ -37,7 +37,7 @@ pub use model::age::Moment;
 pub use model::append::{
     AckLevel, AppendRequest, Appended, Change, Now, RefusedRecord, TryAppendError, Urgency,
 };
-pub use model::clock::{ClockTrust, Mend, Mends, mended_ms};
+pub use model::clock::{ClockTrust, Mends};
 pub use model::committed_frame::{CommittedFrame, LogPosition, Unpacked};
 #[doc(hidden)]
 pub use model::conditions::ConditionJudge;
@@ -78,7 +78,7 @@ pub use shell::frame_reader::FrameReader;
 pub use shell::site::NAME_FILE;
 pub use shell::site::{
     CommitWatch, Cursor, CursorChanges, CursorWatch, Goal, LeadWatch, MembersWatch, SessionsWatch,
-    Site, SpoolWatch, SpooledParcel,
+    Site, SpoolWatch,
 };
 #[doc(hidden)]
 pub use shell::site::{OnDamage, PartitionReader, Piece, RoundTrip};
@@ -87,10 +87,13 @@ pub use shell::site_thread::DateSource;
 pub use shell::ticket::Ticket;
 pub use shell::watchers::PartitionWatch;
 
-// Aliases that the workspace uses for items whose released names differ.
 #[doc(hidden)]
-pub use model::clock::{Mend as Correction, mended_ms as corrected_ms};
+pub use model::clock::{Correction, corrected_ms};
 #[doc(hidden)]
 pub use model::proposal;
 #[doc(hidden)]
-pub use shell::site::SpooledParcel as SpooledProposal;
+pub use shell::site::SpooledProposal;
+
+// The released names of items that are defined under other ones.
+pub use model::clock::{Correction as Mend, corrected_ms as mended_ms};
+pub use shell::site::SpooledProposal as SpooledParcel;

@@ -48,7 +48,7 @@ pub struct Numbered {
 }
 
 /// A submitted append of numbered messages, which are stored atomically.
-pub struct UnderWay {
+pub struct InFlightAppend {
     ticket: Ticket,
     in_line: Vec<OrderGuard>,
     partitions: Vec<TopicPartition>,
@@ -85,7 +85,7 @@ pub(crate) async fn append(
     messages: Vec<Numbered>,
     in_log: bool,
     urgency: Urgency,
-) -> Result<UnderWay, Refused> {
+) -> Result<InFlightAppend, Refused> {
     let mut batch = Batch::new(numbers, in_log);
     for message in messages {
         let number = message.number;
@@ -102,7 +102,7 @@ pub(crate) async fn append(
     };
     let mut order_guards: Vec<OrderGuard> = batch.guards.into_values().collect();
     (order_guards.iter_mut()).for_each(|guard| guard.submitted(ticket.number()));
-    Ok(UnderWay {
+    Ok(InFlightAppend {
         ticket,
         in_line: order_guards,
         partitions: batch.partitions,
@@ -210,7 +210,7 @@ fn replaces_foreign(hub: &Hub, rights: &Rights, target: &Target) -> bool {
 ///
 /// An error means that none was stored, or that the outcome is unknown. Resending them does not
 /// create duplicates.
-impl Future for UnderWay {
+impl Future for InFlightAppend {
     type Output = Result<(AckLevel, Ends), Refused>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {

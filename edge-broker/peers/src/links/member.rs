@@ -32,7 +32,7 @@ use super::{Event, LINK, Peer, Shared};
 use crate::port;
 use crate::queue::Queue;
 use crate::wire::{self, Messages};
-use crate::{AskError, Key, Lane};
+use crate::{Key, Lane, RequestError};
 
 /// A peer, with its connection and its send queues.
 pub(super) struct Member {
@@ -257,11 +257,11 @@ impl Member {
             Some(_) => "it belongs to another site: take it into this one",
             None => "it does not say who it is",
         };
-        let close_reason = connection.close_reason().map(AskError::from);
+        let close_reason = connection.close_reason().map(RequestError::from);
         connection.close(0u32.into(), why.as_bytes());
         match close_reason {
             None => log::warn!("no link to {self}: {why}"),
-            Some(AskError::Refused(reason)) if reason != CROSSED => {
+            Some(RequestError::Refused(reason)) if reason != CROSSED => {
                 log::warn!("{self} refuses the link from this gateway: {reason}");
                 if let Some(refusal) = Refusal::read(&reason, *own.revision()) {
                     // If a refusal is already queued, this one is dropped and recurs with the next

@@ -7,7 +7,7 @@ use smol::channel::{Receiver, unbounded};
 use smol::{Timer, block_on};
 
 use super::*;
-use crate::AskError;
+use crate::RequestError;
 
 const SITE: u128 = 0x51;
 
@@ -255,7 +255,10 @@ fn a_foreign_key_is_refused_on_both_sides() {
         let port = &one.links.own.port;
         let at = two.links.listen_addr().to_string();
         let refused = port.dial(&at, LINK, Some(one.identity.key())).await;
-        assert_eq!(refused.unwrap_err(), AskError::OtherKey(two.identity.key()));
+        assert_eq!(
+            refused.unwrap_err(),
+            RequestError::OtherKey(two.identity.key())
+        );
     });
 }
 

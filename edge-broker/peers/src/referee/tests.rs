@@ -43,9 +43,9 @@ impl Bench {
         }
     }
 
-    async fn ask(&self, site_id: u128, who: u64, generation: u64) -> Result<Line, AskError> {
+    async fn ask(&self, site_id: u128, who: u64, generation: u64) -> Result<Line, RequestError> {
         let intent = Intent::Alone;
-        let request = Question {
+        let request = RefereeRequest {
             who,
             generation,
             wish: intent,
@@ -53,7 +53,11 @@ impl Bench {
         self.say(site_id, Some(request)).await
     }
 
-    async fn say(&self, site_id: u128, request: Option<Question>) -> Result<Line, AskError> {
+    async fn say(
+        &self,
+        site_id: u128,
+        request: Option<RefereeRequest>,
+    ) -> Result<Line, RequestError> {
         let at = self.referee.listen_addr().to_string();
         let (key, asker) = (self.identity.key(), &self.identity);
         let asked = ask(&at, Some(key), asker, site_id, request).await;

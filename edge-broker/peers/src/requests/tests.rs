@@ -40,7 +40,7 @@ fn server(identity: &Identity) -> String {
     address
 }
 
-async fn say(at: &str, words: &'static str, limit: Duration) -> Result<(Key, Bytes), AskError> {
+async fn say(at: &str, words: &'static str, limit: Duration) -> Result<(Key, Bytes), RequestError> {
     ask(at, None, &identity(), JOIN, words.into(), limit).await
 }
 
@@ -52,7 +52,10 @@ fn both_sides_learn_the_key_of_the_other() {
     let answer = Bytes::from(format!("{}hello", own.key()));
     assert_eq!(asked(None), Ok((other.key(), answer.clone())));
     assert_eq!(asked(Some(other.key())), Ok((other.key(), answer)));
-    assert_eq!(asked(Some(own.key())), Err(AskError::OtherKey(other.key())));
+    assert_eq!(
+        asked(Some(own.key())),
+        Err(RequestError::OtherKey(other.key()))
+    );
 }
 
 #[test]
@@ -61,8 +64,8 @@ fn addresses_that_do_not_answer_are_told_apart_from_wrong_ones() {
     let silent = silent.local_addr().unwrap().to_string();
     let limit = Duration::from_millis(50);
     let asked = |at: &str, limit| block_on(say(at, "hello", limit)).unwrap_err();
-    assert!(matches!(asked(&silent, limit), AskError::Silent(_)));
-    assert!(matches!(asked("gateway", LIMIT), AskError::Address(_)));
+    assert!(matches!(asked(&silent, limit), RequestError::Silent(_)));
+    assert!(matches!(asked("gateway", LIMIT), RequestError::Address(_)));
 }
 
 #[test]
@@ -119,12 +122,12 @@ fn a_request_that_is_too_long_is_refused() {
     // The answer has the key before it.
     assert!(asked(MESSAGE_BYTES_MAX - 52).is_ok());
     let refused = asked(MESSAGE_BYTES_MAX + 1).unwrap_err();
-    assert!(matches!(refused, AskError::Refused(_)), "{refused}");
+    assert!(matches!(refused, RequestError::Refused(_)), "{refused}");
 }
 
 #[test]
 fn an_empty_answer_is_none() {
     let at = server(&identity());
     let asked = block_on(say(&at, "nothing", LIMIT));
-    assert!(matches!(asked, Err(AskError::Silent(_))), "{asked:?}");
+    assert!(matches!(asked, Err(RequestError::Silent(_))), "{asked:?}");
 }

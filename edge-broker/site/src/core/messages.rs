@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub use super::window::Fetch;
 use crate::core::coordinator::{Call, Outcome};
 use crate::model::committed_frame::CommittedFrame;
-use crate::model::referee::Question;
+use crate::model::referee::RefereeRequest;
 use crate::model::{
     Appended, Level, Member, Reached, Refused, SessionMove, SiteConfig, Topic, TopicError,
     TopicTable,
@@ -351,7 +351,7 @@ pub enum Output<T> {
     /// Send a request to the referee. `None` only reads its current `Line`.
     ///
     /// Answered by [`handle_referee`](super::SiteCore::handle_referee).
-    AskReferee(Option<Question>),
+    AskReferee(Option<RefereeRequest>),
     /// The sessions of these MQTT clients moved to or from this gateway.
     Sessions(Vec<(String, SessionMove)>),
     /// Put these proposals into the spool, and sync it.

@@ -131,7 +131,7 @@ pub struct Clocks {
 
 /// A correction for the timestamps of a range of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mend {
+pub struct Correction {
     /// The first offset of the range.
     pub from: i64,
     /// The offset after the end of the range.
@@ -145,7 +145,7 @@ pub struct Mend {
     pub add_ms: Option<i64>,
 }
 
-impl Mend {
+impl Correction {
     /// Whether this correction applies to a record.
     pub fn fits(&self, offset: i64, timestamp_ms: i64) -> bool {
         (self.from..self.to).contains(&offset)
@@ -155,17 +155,17 @@ impl Mend {
 
 /// All corrections, by partition. If several match a record, the first one applies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Mends(BTreeMap<TopicPartition, Arc<[Mend]>>);
+pub struct Mends(BTreeMap<TopicPartition, Arc<[Correction]>>);
 
 impl Mends {
     /// The timestamp corrections of one partition.
-    pub fn of(&self, tp: TopicPartition) -> Arc<[Mend]> {
+    pub fn of(&self, tp: TopicPartition) -> Arc<[Correction]> {
         self.0.get(&tp).cloned().unwrap_or_default()
     }
 }
 
 /// Returns the corrected timestamp of a record.
-pub fn mended_ms(corrections: &[Mend], offset: i64, timestamp_ms: i64) -> i64 {
+pub fn corrected_ms(corrections: &[Correction], offset: i64, timestamp_ms: i64) -> i64 {
     let correction = corrections
         .iter()
         .find(|correction| correction.fits(offset, timestamp_ms));
@@ -256,13 +256,13 @@ impl Boot {
     }
 
     /// The correction for stamps of a stretch.
-    fn correction(&self, span: &Span, stretch: usize) -> Option<Mend> {
+    fn correction(&self, span: &Span, stretch: usize) -> Option<Correction> {
         let target = self.stretches.get(stretch)?;
         let stamp = |ms: u64| target.offset_ms.saturating_add_unsigned(ms);
         let add_ms = self
             .true_boot_time_ms(stretch)
             .map(|true_ms| true_ms - target.offset_ms);
-        Some(Mend {
+        Some(Correction {
             from: span.from,
             to: span.to,
             stamped_from_ms: stamp(target.from_ms) - SLACK_MS,
@@ -462,7 +462,7 @@ impl Clocks {
     /// Corrections for all records that were stamped wrongly.
     pub fn mends(&self) -> Mends {
         let corrections_for = |spans: &Vec<Span>| {
-            let mut list: Vec<Mend> = Vec::new();
+            let mut list: Vec<Correction> = Vec::new();
             for (n, span) in spans.iter().enumerate() {
                 let Some(boot) = self.boot(span.boot) else {
                     continue;

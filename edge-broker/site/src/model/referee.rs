@@ -17,9 +17,8 @@
 
 use serde::{Deserialize, Serialize};
 
-// Aliases that the workspace uses for items whose released names differ.
-#[doc(hidden)]
-pub use self::{Question as RefereeRequest, Wish as Intent};
+// The released names of items that are defined under other ones.
+pub use self::{Intent as Wish, RefereeRequest as Question};
 
 /// The referee's record for one site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +31,7 @@ pub struct Line {
 
 /// The change of the line that a gateway requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Wish {
+pub enum Intent {
     /// Continue alone.
     Alone,
     /// Work as a pair again.
@@ -43,32 +42,32 @@ pub enum Wish {
 
 /// A gateway's request to the referee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Question {
+pub struct RefereeRequest {
     /// Store id of the gateway.
     pub who: u64,
     /// The generation that the gateway knows. The request has no effect unless it is the current
     /// one.
     pub generation: u64,
     /// The requested change.
-    pub wish: Wish,
+    pub wish: Intent,
 }
 
 impl Line {
     /// Returns the line that results from a request. A changed line must be written and synced
     /// before it is reported.
-    pub fn asked(self, request: Question) -> Line {
+    pub fn asked(self, request: RefereeRequest) -> Line {
         let is_allowed = self.alone.is_none_or(|alone| alone == request.who);
         if request.generation != self.generation {
             return self;
         }
         match request.wish {
-            Wish::Alone if is_allowed => Line {
+            Intent::Alone if is_allowed => Line {
                 generation: self.generation + 1,
                 alone: Some(request.who),
             },
-            Wish::Both if is_allowed && self.alone.is_some() => self.both(),
-            Wish::Promoted => self.promoted(request.who),
-            Wish::Alone | Wish::Both => self,
+            Intent::Both if is_allowed && self.alone.is_some() => self.both(),
+            Intent::Promoted => self.promoted(request.who),
+            Intent::Alone | Intent::Both => self,
         }
     }
 
@@ -100,10 +99,10 @@ const REIGN_BITS: u32 = 32;
 
 #[cfg(test)]
 mod tests {
-    use super::{Line, Question, Wish};
+    use super::{Intent, Line, RefereeRequest};
 
-    fn ask(line: Line, who: u64, generation: u64, intent: Wish) -> Line {
-        line.asked(Question {
+    fn ask(line: Line, who: u64, generation: u64, intent: Intent) -> Line {
+        line.asked(RefereeRequest {
             who,
             generation,
             wish: intent,
@@ -112,34 +111,34 @@ mod tests {
 
     #[test]
     fn only_one_of_two_concurrent_requests_is_granted() {
-        let first = ask(Line::default(), 1, 0, Wish::Alone);
+        let first = ask(Line::default(), 1, 0, Intent::Alone);
         assert_eq!((first.generation, first.alone), (1, Some(1)));
-        assert_eq!(ask(first, 2, 0, Wish::Alone), first);
-        assert_eq!(ask(first, 2, 1, Wish::Alone), first);
+        assert_eq!(ask(first, 2, 0, Intent::Alone), first);
+        assert_eq!(ask(first, 2, 1, Intent::Alone), first);
     }
 
     #[test]
     fn only_the_lone_gateway_can_restore_the_pair() {
-        let alone = ask(Line::default(), 1, 0, Wish::Alone);
-        assert_eq!(ask(alone, 2, 1, Wish::Both), alone);
-        let both = ask(alone, 1, 1, Wish::Both);
+        let alone = ask(Line::default(), 1, 0, Intent::Alone);
+        assert_eq!(ask(alone, 2, 1, Intent::Both), alone);
+        let both = ask(alone, 1, 1, Intent::Both);
         assert_eq!((both.generation, both.alone), (2, None));
-        assert_eq!(ask(both, 2, 2, Wish::Alone).alone, Some(2));
+        assert_eq!(ask(both, 2, 2, Intent::Alone).alone, Some(2));
     }
 
     #[test]
     fn a_request_from_before_a_restart_changes_nothing() {
-        let alone = ask(Line::default(), 1, 0, Wish::Alone);
-        let again = ask(alone, 1, 1, Wish::Alone);
+        let alone = ask(Line::default(), 1, 0, Intent::Alone);
+        let again = ask(alone, 1, 1, Intent::Alone);
         assert_eq!((again.generation, again.alone), (2, Some(1)));
-        assert_eq!(ask(again, 1, 1, Wish::Both), again);
+        assert_eq!(ask(again, 1, 1, Intent::Both), again);
     }
 
     #[test]
     fn a_promotion_outranks_automatic_generations() {
-        let alone = ask(Line::default(), 1, 0, Wish::Alone);
-        let promoted = ask(alone, 2, 1, Wish::Promoted);
+        let alone = ask(Line::default(), 1, 0, Intent::Alone);
+        let promoted = ask(alone, 2, 1, Intent::Promoted);
         assert_eq!((promoted.reign(), promoted.alone), (1, Some(2)));
-        assert_eq!(ask(promoted, 1, 1, Wish::Both), promoted);
+        assert_eq!(ask(promoted, 1, 1, Intent::Both), promoted);
     }
 }

@@ -35,14 +35,14 @@ pub use self::cursor::{Cursor, CursorChanges, CursorWatch};
 pub use self::missed::RoundTrip;
 pub use self::partition_reader::{OnDamage, PartitionReader, Piece};
 pub use self::peers::{LeadWatch, MembersWatch, SessionsWatch};
-pub use self::spool_reader::{SpoolWatch, SpooledParcel};
+pub use self::spool_reader::{SpoolWatch, SpooledProposal};
 pub use self::start::NAME_FILE;
 use self::start::{boot_id, check, former_name, panic_message, replay, report_of, spawn};
 use crate::core::compacted_keys::CompactedFill;
 use crate::core::{CoreConfig, SiteCore, SiteOp};
 use crate::model::memory::Memory;
 use crate::model::{
-    ClientChange, ClockTrust, Control, LinkMonth, LinkUse, LossCause, Marks, Mend, OpenError,
+    ClientChange, ClockTrust, Control, Correction, LinkMonth, LinkUse, LossCause, Marks, OpenError,
     OpenReport, ReadError, Refused, SiteConfig, SiteStatus, State, Topic, TopicError, TopicTable,
     Writer, Written,
 };
@@ -348,7 +348,7 @@ impl Site {
 
     /// The corrections for timestamps that a wrong clock gave to a partition's records. Call this
     /// after `read`, so that they cover the records it returned.
-    pub fn mends(&self, tp: TopicPartition) -> Arc<[Mend]> {
+    pub fn mends(&self, tp: TopicPartition) -> Arc<[Correction]> {
         self.shared().corrections.read().of(tp)
     }
 

@@ -6,7 +6,7 @@ use edge_log::{Checkpoint, Durable, Entry, HardState, Recovery};
 use kafka_wire::{Record, RecordBatch};
 
 use crate::core::{CoreConfig, Output, SiteCore, SiteOp};
-use crate::model::{AckLevel, AppendRequest, ClockTrust, Now, mended_ms};
+use crate::model::{AckLevel, AppendRequest, ClockTrust, Now, corrected_ms};
 use crate::{SiteConfig, TopicPartition};
 
 /// 2026-11-21, about.
@@ -165,7 +165,7 @@ impl Gateway {
                 let batch = RecordBatch::parse_stored(batch).unwrap();
                 for record in batch.records(1 << 20).unwrap() {
                     let (offset, record) = record.unwrap();
-                    stamps.push(mended_ms(&list, offset, record.timestamp_ms));
+                    stamps.push(corrected_ms(&list, offset, record.timestamp_ms));
                 }
             }
         }

@@ -55,7 +55,7 @@ impl Gateway {
     }
 
     fn corrected(&self, offset: i64, stamp_ms: i64) -> i64 {
-        mended_ms(&self.clocks.mends().of(tp(0)), offset, stamp_ms)
+        corrected_ms(&self.clocks.mends().of(tp(0)), offset, stamp_ms)
     }
 }
 
@@ -330,7 +330,7 @@ impl Gateway {
     fn dates_all(&self, stamps: &[i64], days: i64) {
         let corrections = self.clocks.mends().of(tp(0));
         for (offset, stamp_ms) in (0..).zip(stamps) {
-            let age_ms = TODAY - mended_ms(&corrections, offset, *stamp_ms);
+            let age_ms = TODAY - corrected_ms(&corrections, offset, *stamp_ms);
             let possible = -SLACK_MS..days * 24 * HOUR;
             assert!(possible.contains(&age_ms), "{offset} is {age_ms} ms old");
         }

@@ -8,7 +8,7 @@ use edge_log::TopicPartition;
 use super::Site;
 use crate::model::clock_steps::ClockSteps;
 use crate::model::set_back::SetBack;
-use crate::model::{Mend, mended_ms};
+use crate::model::{Correction, corrected_ms};
 use crate::shell::site_thread::read_clocks_with_sleep;
 
 /// The corrections of a partition's timestamps, and the date to compare them with.
@@ -16,7 +16,7 @@ use crate::shell::site_thread::read_clocks_with_sleep;
 pub struct Dates {
     /// The wall clock.
     pub now_ms: i64,
-    corrections: Arc<[Mend]>,
+    corrections: Arc<[Correction]>,
     set_back: SetBack,
     clock_steps: ClockSteps,
 }
@@ -25,7 +25,7 @@ impl Dates {
     /// Corrects the time `stored_ms` at which the record at `offset` was stored. `frame` is the
     /// index of its frame, or 0 if that is unknown.
     pub fn stored_ms(&self, frame: u64, offset: i64, stored_ms: i64) -> i64 {
-        let stored_ms = mended_ms(&self.corrections, offset, stored_ms);
+        let stored_ms = corrected_ms(&self.corrections, offset, stored_ms);
         self.clock_steps
             .corrected_ms(self.set_back.date_ms(frame, stored_ms))
     }

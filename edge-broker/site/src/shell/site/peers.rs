@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::Site;
 use crate::core::{AWAY_MS, PeerMessage, SiteOp};
-use crate::model::referee::{Line, Question};
+use crate::model::referee::{Line, RefereeRequest};
 use crate::model::{Lead, Member, Members, SessionMove, TopicError};
 use crate::shell::inbox::Event;
 use crate::shell::notify::Listener;
@@ -31,7 +31,7 @@ impl Site {
     /// Sets the callback that sends requests to the referee. Answer each request by calling
     /// `hear_referee`. Only a site with [`SiteConfig::referee`](crate::SiteConfig::referee) makes
     /// requests.
-    pub fn ask_referee_by(&self, ask: impl Fn(Option<Question>) + Send + Sync + 'static) {
+    pub fn ask_referee_by(&self, ask: impl Fn(Option<RefereeRequest>) + Send + Sync + 'static) {
         *self.shared().ask_referee.write() = Some(Arc::new(ask));
     }
 

@@ -28,7 +28,7 @@ use crate::shell::shared::Shared;
 /// messages. The ready-made batches of Kafka clients are left out.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct SpooledParcel {
+pub struct SpooledProposal {
     /// The proposal number. The numbers increase but may have gaps.
     pub number: u64,
     /// Those records, collected into one batch per partition. They have no offsets yet, so each
@@ -37,8 +37,8 @@ pub struct SpooledParcel {
     pub batches: Vec<(TopicPartition, RecordBatch)>,
 }
 
-impl SpooledParcel {
-    fn decode(data: Bytes) -> Result<SpooledParcel, ReadError> {
+impl SpooledProposal {
+    fn decode(data: Bytes) -> Result<SpooledProposal, ReadError> {
         let proposal =
             Proposal::decode(data).map_err(|error| ReadError::Storage(error.to_string()))?;
         let mut builders = BTreeMap::new();
@@ -51,7 +51,7 @@ impl SpooledParcel {
         }
         let builders = builders.into_iter();
         let batches = builders.map(|(tp, mut builder)| (tp, builder.build(0, 0)));
-        Ok(SpooledParcel {
+        Ok(SpooledProposal {
             number: proposal.number,
             batches: batches.collect(),
         })
@@ -94,9 +94,9 @@ impl Site {
         &self,
         after: u64,
         bytes_max: usize,
-    ) -> Result<Vec<SpooledParcel>, ReadError> {
+    ) -> Result<Vec<SpooledProposal>, ReadError> {
         let proposals = self.read_spool_as_stored(after, bytes_max).await?;
-        proposals.into_iter().map(SpooledParcel::decode).collect()
+        proposals.into_iter().map(SpooledProposal::decode).collect()
     }
 
     /// Reads the spooled proposals, whole and in their stored form.
