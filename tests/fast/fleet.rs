@@ -85,10 +85,10 @@ impl Office {
 
     /// Waits until a field of a gateway has this value, and returns the gateway's JSON.
     #[track_caller]
-    fn sees(&self, name: &str, field: &str, value: Value) -> Value {
+    fn sees(&self, name: &str, field: &str, value: &Value) -> Value {
         eventually(&format!("{field} of {name} is {value}"), TIME, || {
             let row: Value = self.fleet(&["--show", name, "--json"]).1.parse().ok()?;
-            (row[field] == value).then_some(row)
+            (row[field] == *value).then_some(row)
         })
     }
 
@@ -109,13 +109,13 @@ fn devices_and_differing_settings_show_and_change_no_state() {
     let office = Office::with_kafka();
     let [a, _b, c] = ["a", "b", "c"].map(|name| office.start(name, ""));
     let pumps = ["p1", "p2"].map(|id| a.connect(&Hello::v5(id)));
-    let usual = office.sees("a", "devices", json!(2))["settings"].clone();
-    office.sees("b", "settings", usual.clone());
-    office.sees("c", "settings", usual.clone());
+    let usual = office.sees("a", "devices", &json!(2))["settings"].clone();
+    office.sees("b", "settings", &usual);
+    office.sees("c", "settings", &usual);
 
     office.write("c", "[mqtt]\nwill_after_s = 7");
     c.command("reload");
-    let changed = office.sees("c", "settings_differ", json!(true));
+    let changed = office.sees("c", "settings_differ", &json!(true));
     let digest = changed["settings"].as_str().unwrap();
     let (code, list) = office.fleet(&[]);
     assert_eq!((code, list.matches("differs").count()), (0, 1), "{list}");
@@ -135,7 +135,7 @@ fn devices_and_differing_settings_show_and_change_no_state() {
     assert_contains_all(&metrics, &series);
 
     drop(pumps);
-    office.sees("a", "devices", json!(0));
+    office.sees("a", "devices", &json!(0));
     assert_eq!(office.fleet(&["--show", "a"]).0, 0);
 }
 
@@ -143,7 +143,7 @@ fn devices_and_differing_settings_show_and_change_no_state() {
 fn the_digest_is_that_of_the_settings_in_force() {
     let office = Office::with_kafka();
     let site = office.start("a", "");
-    let before = office.sees("a", "state", json!("ok"))["settings"].clone();
+    let before = office.sees("a", "state", &json!("ok"))["settings"].clone();
     assert!(before.is_string());
     for (edit, alarm) in [
         ("password = 'hunter2'", "config.rejected"),
@@ -151,7 +151,7 @@ fn the_digest_is_that_of_the_settings_in_force() {
     ] {
         office.write("a", edit);
         site.run(&["reload"]);
-        let row = office.sees("a", "alarms", json!([alarm]));
+        let row = office.sees("a", "alarms", &json!([alarm]));
         assert_eq!(row["settings"], before);
         assert!(!row.to_string().contains("hunter2"), "{row}");
     }
