@@ -173,8 +173,7 @@ const BANNED_IN_CORES: [(&str, &str); 10] = [
 ];
 
 /// A dependency and the only place that names it.
-const ONLY_IN: [(&str, &str); 10] = [
-    ("sqlparser::", "edge-broker/rules/src/expr/sql"),
+const ONLY_IN: [(&str, &str); 9] = [
     ("sled::", "edge-broker/log/src/sled_disk"),
     ("rumqttd::", "edge-broker/mqtt-door/src/codec"),
     ("raft::", "edge-broker/site/src/core"),

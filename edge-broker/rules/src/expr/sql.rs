@@ -1,16 +1,12 @@
-//! Parses SQL expressions, by precedence climbing over the tokens of `sqlparser`.
-//!
-//! That crate's own expression parser pulls in the code for every kind of statement, which would
-//! add a megabyte to the binary. Operator precedence is the same as in `sqlparser`.
+//! Parses SQL expressions by precedence climbing.
 
+mod tokenizer;
 mod tokens;
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use sqlparser::keywords::RESERVED_FOR_COLUMN_ALIAS;
-use sqlparser::tokenizer::Token;
-
+use self::tokenizer::{Kind, Token};
 use self::tokens::Tokens;
 use super::path::Part;
 use super::{Aggregate, Column, Expr, Fragment, Function, Mistake, Path, Select, Value};
@@ -21,6 +17,11 @@ const OPERATORS_IN_A_ROW_MAX: usize = 100;
 
 const FUNCTIONS: &str = "abs, round, coalesce, lower, upper, length, split_part, topic_level, \
                          bit, count, sum, avg, min, max, first, last";
+
+/// These words begin a clause in SQL, so they name a field only after `AS` or in quotes.
+const RESERVED: &str = "analyze cluster distribute end except exclude explain fetch from group \
+                        having intersect into lateral limit minus offset order returning select \
+                        sort top union values view where with";
 
 /// Operator precedence, from the loosest to the tightest binding.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
@@ -37,13 +38,13 @@ enum Precedence {
     Product,
 }
 
-/// The binary operators. `!=` is not listed because the tokenizer turns it into `<>`.
-const BINARY: [(&str, Precedence, Function); 16] = [
+const BINARY: [(&str, Precedence, Function); 17] = [
     ("OR", Precedence::Or, Function::Or),
     ("AND", Precedence::And, Function::And),
     comparison("=", Ordering::is_eq),
     comparison("==", Ordering::is_eq),
     comparison("<>", Ordering::is_ne),
+    comparison("!=", Ordering::is_ne),
     comparison("<", Ordering::is_lt),
     comparison("<=", Ordering::is_le),
     comparison(">", Ordering::is_gt),
@@ -154,8 +155,8 @@ pub fn conditions_before_else(text: &str) -> Vec<Fragment> {
     parser.before_else.into_iter().filter_map(parse).collect()
 }
 
-struct Parser {
-    tokens: Tokens,
+struct Parser<'a> {
+    tokens: Tokens<'a>,
     /// Whether the parser is in the output of a window rule, and outside any aggregate.
     in_window: bool,
     aggregates: Vec<(Aggregate, Expr)>,
@@ -164,8 +165,8 @@ struct Parser {
     depth: usize,
 }
 
-impl Parser {
-    fn new(text: &str, in_window: bool) -> Result<Parser, Mistake> {
+impl<'a> Parser<'a> {
+    fn new(text: &'a str, in_window: bool) -> Result<Self, Mistake> {
         Ok(Parser {
             tokens: Tokens::new(text)?,
             in_window,
@@ -197,10 +198,10 @@ impl Parser {
         self.tokens.seek(start);
         let expr = self.expr(Precedence::Lowest)?;
         let has_alias = self.tokens.take("AS")
-            || match self.tokens.peek() {
-                Some(Token::Word(word)) => !RESERVED_FOR_COLUMN_ALIAS.contains(&word.keyword),
-                Some(Token::SingleQuotedString(_)) => true,
-                Some(Token::Comma) | None => false,
+            || match self.tokens.peek().map(|it| (&it.kind, it.text)) {
+                Some((Kind::Word, word)) => !is_reserved(word),
+                Some((Kind::QuotedName(_) | Kind::Text(_), _)) => true,
+                Some((_, ",")) | None => false,
                 Some(_) => return Err(self.tokens.expected("an operator or the end")),
             };
         let name = match &expr {
@@ -254,16 +255,16 @@ impl Parser {
             .iter()
             .find(|it| it.1 > outer && self.tokens.take(it.0));
         if let Some(&(sign, precedence, function)) = binary {
-            let is_word = matches!(self.tokens.peek(), Some(Token::Word(_)));
+            let is_word = self.tokens.peek().is_some_and(|it| it.kind == Kind::Word);
             let right = self.expr(precedence)?;
             if is_word
                 && matches!(
                     (sign, &right),
-                    ("=" | "==" | "<>", Expr::Literal(Value::Null))
+                    ("=" | "==" | "<>" | "!=", Expr::Literal(Value::Null))
                 )
             {
                 let left = self.tokens.text(start, before);
-                let not = if sign == "<>" { "NOT " } else { "" };
+                let not = if sign.starts_with('=') { "" } else { "NOT " };
                 return self.error_at(
                     start,
                     &format!("this is never true: write {left} IS {not}NULL"),
@@ -397,9 +398,9 @@ impl Parser {
                 let name = self.tokens.take_name().map(Part::Name);
                 parts.push(name.ok_or_else(|| self.tokens.expected("a name"))?);
             } else if self.tokens.take("[") {
-                let part = self.tokens.take_if(|token| match token {
-                    Token::SingleQuotedString(name) => Some(Part::Name(name.clone())),
-                    other => other.to_string().parse().ok().map(Part::Index),
+                let part = self.tokens.take_if(|token| match &token.kind {
+                    Kind::Text(name) => Some(Part::Name(name.clone())),
+                    _ => token.text.parse().ok().map(Part::Index),
                 });
                 parts.push(part.ok_or_else(|| self.tokens.expected("an index or a 'name'"))?);
                 self.tokens.require("]")?;
@@ -506,6 +507,10 @@ impl Parser {
     }
 }
 
+fn is_reserved(word: &str) -> bool {
+    RESERVED.split(' ').any(|it| it.eq_ignore_ascii_case(word))
+}
+
 fn aggregate_named(name: &str) -> Option<Aggregate> {
     Some(match name {
         "count" => Aggregate::Count,
@@ -536,14 +541,14 @@ fn round(number: f64, digits: f64) -> f64 {
 }
 
 fn literal(token: &Token) -> Option<Value<'static>> {
-    Some(match token {
-        Token::Number(digits, _) => Some(digits.parse::<f64>().ok()?).into(),
-        Token::HexStringLiteral(digits) => {
+    Some(match &token.kind {
+        Kind::Number(number) => Some(*number).into(),
+        Kind::Hexadecimal(digits) => {
             let number = Value::Number(u64::from_str_radix(digits, 16).ok()? as f64);
             Some(number).filter(Value::is_exact)?
         }
-        Token::SingleQuotedString(text) => Value::Text(Cow::Owned(text.clone())),
-        word => match &*word.to_string().to_ascii_uppercase() {
+        Kind::Text(text) => Value::Text(Cow::Owned(text.clone())),
+        _ => match &*token.text.to_ascii_uppercase() {
             "TRUE" => Value::Bool(true),
             "FALSE" => Value::Bool(false),
             "NULL" => Value::Null,

@@ -75,7 +75,10 @@ fn a_mistake_is_named_with_its_column() {
         ),
         ("payload.DS18B20-1.t > 3", "as in payload.\"DS18B20-1\""),
         ("payload.2nd > 3", "needs double quotes"),
-        ("topic = 'plant", "column 9: Unterminated string"),
+        (
+            "topic = 'plant",
+            "column 9: what begins here is never closed: add ' at its end",
+        ),
         (
             "1 < sqrt(payload.a)",
             "column 5: there is no sqrt with 1 arguments",
@@ -209,5 +212,89 @@ fn operators_bind_and_are_spelled_as_in_sql() {
     ] {
         let written = output(field, r#"{"n": 5, "and": "1.5", "$id": 7}"#);
         assert_eq!(written, format!("{{\"v\":{value}}}"), "{field}");
+    }
+}
+
+#[test]
+fn numbers_texts_names_and_comments_have_many_spellings() {
+    let payload = r##"{"@t": 1, "#text": 2, "größe": 3, "a\"b": 4, "x": 5, "l": [{"_id": 6}]}"##;
+    for (field, value) in [
+        ("1.e1 + .5 + 25E-1 + 2L v", "15"),
+        ("0x1f + X'10' v", "47"),
+        ("1e1v", "10"),
+        (
+            r"'it''s -- no /* comment \' v",
+            r#""it's -- no /* comment \\""#,
+        ),
+        ("payload.@t+payload.#text+payload.größe v", "6"),
+        (r#"payload."a""b" + payload.`a"b` v"#, "8"),
+        ("payload.x'v'", "5"),
+        ("payload.l[0]._id v", "6"),
+        ("1 -- isn't\r\n+ /* a /* b */ ' */ 2\u{a0}v", "3"),
+        ("1 /*!50110 + 2 */ v", "3"),
+        ("1<-1 v", "false"),
+    ] {
+        let written = output(field, payload);
+        assert_eq!(written, format!("{{\"v\":{value}}}"), "{field}");
+    }
+}
+
+#[test]
+fn a_reserved_word_names_a_field_only_after_as_or_in_quotes() {
+    let written = output(r#"1 AS from, 2 "limit", payload.order"#, r#"{"order": 3}"#);
+    assert_eq!(written, r#"{"from":1,"limit":2,"order":3}"#);
+    let Mistake(reason) = select("payload.t From mqtt", false).unwrap_err();
+    assert!(reason.ends_with("or the end, found From"), "{reason}");
+}
+
+#[test]
+fn a_mistake_quotes_the_expression_as_it_is_written() {
+    for (text, told) in [
+        ("'é' || 'it''s' != NULL", "write 'é' || 'it''s' IS NOT NULL"),
+        ("payload.a -- why\n= NULL", "write payload.a IS NULL"),
+        (
+            "'é' ->> 'a'",
+            "column 5: expected an operator or the end, found ->>",
+        ),
+        (
+            "topic = E'a'",
+            "column 9: expected an expression, found E'a'",
+        ),
+        (
+            "1 +\n 2 /* /* */",
+            "line 2, column 4: what begins here is never closed: add */",
+        ),
+    ] {
+        let Mistake(reason) = condition(text).unwrap_err();
+        assert!(reason.contains(told), "{reason}");
+    }
+}
+
+/// Draws texts from the characters that begin or end a token. `EDGE_SEED` draws other ones.
+#[test]
+fn drawn_text_survives_quotes_and_comments_and_never_panics() {
+    let seed = std::env::var("EDGE_SEED").map_or(1, |it| it.parse().unwrap());
+    let mut random = fastrand::Rng::with_seed(seed);
+    let letters: Vec<char> = "''\"`\\/**/!--+.01exL_$@#?<=>|:()[], \n\ré日\u{a0}"
+        .chars()
+        .collect();
+    for _ in 0..5000 {
+        let count = random.usize(..12);
+        let drawn: String = (0..count)
+            .map(|_| random.choice(&letters).unwrap())
+            .collect();
+        drop((
+            condition(&drawn),
+            select(&format!("payload.{drawn}"), false),
+        ));
+
+        let quoted =
+            |quote: &str| format!("{quote}{}{quote}", drawn.replace(quote, &quote.repeat(2)));
+        let (text, name, alias) = (quoted("'"), quoted("\""), quoted("`"));
+        let comment = drawn.replace('\n', "");
+        let field = format!("{text} || --{comment}\npayload.{name} AS {alias}");
+        let written = output(&field, &serde_json::json!({&drawn: "!"}).to_string());
+        let expected = serde_json::json!({&drawn: format!("{drawn}!")});
+        assert_eq!(written, expected.to_string(), "EDGE_SEED={seed}: {field}");
     }
 }

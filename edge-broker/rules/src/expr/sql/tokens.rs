@@ -1,8 +1,6 @@
 //! The token stream of an expression, and syntax errors with their position in it.
 
-use sqlparser::dialect::GenericDialect;
-use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
-
+use super::tokenizer::{Kind, Token, Unclosed, tokenize};
 use crate::expr::Mistake;
 
 const TEXT_BYTES_MAX: usize = 4096;
@@ -10,25 +8,32 @@ const TEXT_BYTES_MAX: usize = 4096;
 const QUOTING_HINT: &str =
     "; a name with a dash or a leading digit needs double quotes, as in payload.\"DS18B20-1\"";
 
-pub struct Tokens {
+pub struct Tokens<'a> {
+    source: &'a str,
     /// All tokens, including whitespace and comments, so that an error can quote the source as
     /// written.
-    all: Vec<TokenWithSpan>,
+    all: Vec<Token<'a>>,
     /// The index of the next token that is not whitespace or a comment.
     next: usize,
 }
 
-impl Tokens {
-    pub fn new(text: &str) -> Result<Tokens, Mistake> {
+impl<'a> Tokens<'a> {
+    pub fn new(text: &'a str) -> Result<Self, Mistake> {
         if text.len() > TEXT_BYTES_MAX {
             let len = text.len();
             return Err(Mistake(format!(
                 "may have {TEXT_BYTES_MAX} bytes, and has {len}"
             )));
         }
-        let all = Tokenizer::new(&GenericDialect, text).tokenize_with_location();
-        let all = all.map_err(|error| mistake_at(error.location, &error.message))?;
-        let mut tokens = Tokens { all, next: 0 };
+        let all = tokenize(text).map_err(|Unclosed { offset, missing }| {
+            let what = format!("what begins here is never closed: add {missing} at its end");
+            mistake_after(&text[..offset], &what)
+        })?;
+        let mut tokens = Tokens {
+            source: text,
+            all,
+            next: 0,
+        };
         tokens.seek(0);
         Ok(tokens)
     }
@@ -39,13 +44,13 @@ impl Tokens {
 
     pub fn seek(&mut self, position: usize) {
         self.next = position;
-        while matches!(self.peek(), Some(Token::Whitespace(_))) {
+        while self.peek().is_some_and(|it| it.kind == Kind::Blank) {
             self.next += 1;
         }
     }
 
-    pub fn peek(&self) -> Option<&Token> {
-        self.all.get(self.next).map(|it| &it.token)
+    pub fn peek(&self) -> Option<&Token<'a>> {
+        self.all.get(self.next)
     }
 
     /// Consumes the next token if `read` returns a value for it.
@@ -60,7 +65,7 @@ impl Tokens {
     pub fn take(&mut self, words: &str) -> bool {
         let start = self.next;
         let all_match = words.split(' ').all(|word| {
-            let is_word = |it: &Token| it.to_string().eq_ignore_ascii_case(word).then_some(());
+            let is_word = |it: &Token| it.text.eq_ignore_ascii_case(word).then_some(());
             self.take_if(is_word).is_some()
         });
         if !all_match {
@@ -75,9 +80,9 @@ impl Tokens {
 
     /// Consumes a name, which may be unquoted or in any kind of quotes.
     pub fn take_name(&mut self) -> Option<String> {
-        self.take_if(|token| match token {
-            Token::Word(word) => Some(word.value.clone()),
-            Token::SingleQuotedString(name) | Token::Placeholder(name) => Some(name.clone()),
+        self.take_if(|token| match &token.kind {
+            Kind::Word | Kind::Placeholder => Some(token.text.to_owned()),
+            Kind::QuotedName(name) | Kind::Text(name) => Some(name.clone()),
             _ => None,
         })
     }
@@ -93,13 +98,12 @@ impl Tokens {
             .map_or(Ok(()), |_| Err(self.expected("an operator or the end")))
     }
 
-    /// The text between two positions.
+    /// The text between two positions, without whitespace and comments at its end.
     pub fn text(&self, start: usize, end: usize) -> String {
-        let text: String = self.all[start..end]
-            .iter()
-            .map(|it| it.to_string())
-            .collect();
-        text.trim_end().to_owned()
+        let tokens = &self.all[start..end];
+        let last = tokens.iter().rposition(|it| it.kind != Kind::Blank);
+        let tokens = &tokens[..last.map_or(0, |it| it + 1)];
+        tokens.iter().map(|it| it.text).collect()
     }
 
     pub fn text_since(&self, start: usize) -> String {
@@ -107,28 +111,32 @@ impl Tokens {
     }
 
     pub fn expected(&self, what: &str) -> Mistake {
-        let found = self.peek().map_or("the end".to_owned(), Token::to_string);
+        let found = self.peek().map_or("the end", |it| it.text);
         // Add a hint if the tokenizer has mistaken the dot of a path for a decimal point.
         let mut near = self.all.iter().skip(self.next.saturating_sub(1)).take(2);
-        let is_odd_name = near.any(|it| match &it.token {
-            Token::Number(digits, _) => digits.starts_with('.') || digits.ends_with('.'),
-            _ => false,
+        let is_odd_name = near.any(|it| {
+            matches!(it.kind, Kind::Number(_))
+                && (it.text.starts_with('.') || it.text.ends_with('.'))
         });
         let hint = if is_odd_name { QUOTING_HINT } else { "" };
         self.mistake(self.next, &format!("expected {what}, found {found}{hint}"))
     }
 
     pub fn mistake(&self, position: usize, what: &str) -> Mistake {
-        let end = self.all.last().map_or(Location::empty(), |it| it.span.end);
-        mistake_at(self.all.get(position).map_or(end, |it| it.span.start), what)
+        let offset = self
+            .all
+            .get(position)
+            .map_or(self.source.len(), |it| it.offset);
+        mistake_after(&self.source[..offset], what)
     }
 }
 
-fn mistake_at(location: Location, what: &str) -> Mistake {
-    let line = Some(location.line).filter(|line| *line > 1);
-    let line = line.map_or(String::new(), |line| format!("its line {line}, "));
-    Mistake(format!(
-        "has a mistake at {line}column {}: {what}",
-        location.column.max(1)
-    ))
+/// Describes a mistake that follows the text `before`.
+fn mistake_after(before: &str, what: &str) -> Mistake {
+    let column = 1 + before.chars().rev().take_while(|it| *it != '\n').count();
+    let line = match before.matches('\n').count() {
+        0 => String::new(),
+        breaks => format!("its line {}, ", breaks + 1),
+    };
+    Mistake(format!("has a mistake at {line}column {column}: {what}"))
 }
