@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use door::background;
+use door::background::{self, BoxFuture};
 use host::failure::{Exit, Failure, Refusal};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -24,6 +24,9 @@ use super::socket;
 
 /// The size limit of a response that is read into memory as a whole.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// The body of a GET request.
+const NO_REQUEST: Bytes = Bytes::from_static(b"null");
 
 const SERVE: &str = "edge-broker serve";
 
@@ -68,12 +71,12 @@ impl Gateway {
         path: &str,
         request: &Q,
     ) -> Result<A, Failure> {
-        smol::block_on(async { parse(self.send(Method::POST, path, request).await?).await })
+        parse(&self.exchange(Method::POST, path, encode(request)?)?)
     }
 
     /// Sends a GET request, and parses the JSON response.
     pub fn get<A: DeserializeOwned>(&self, path: &str) -> Result<A, Failure> {
-        smol::block_on(async { parse(self.send(Method::GET, path, &()).await?).await })
+        parse(&self.exchange(Method::GET, path, NO_REQUEST)?)
     }
 
     /// Checks that the gateway responds within `limit`, and that its tasks are running.
@@ -84,7 +87,9 @@ impl Gateway {
             if socket::connect(&self.data).await.is_err_and(is_absent) && is_locked(&self.data) {
                 return Ok(());
             }
-            self.send(Method::GET, "/health", &()).await.map(drop)
+            self.send(Method::GET, "/health", NO_REQUEST)
+                .await
+                .map(drop)
         };
         let answer = smol::block_on(door::within(limit, probe));
         let seconds = limit.as_secs();
@@ -94,24 +99,39 @@ impl Gateway {
 
     /// Sends a GET request, and returns the response as plain text.
     pub fn text(&self, path: &str) -> Result<String, Failure> {
-        let answer = async { read_body(self.send(Method::GET, path, &()).await?).await };
-        Ok(String::from_utf8_lossy(&smol::block_on(answer)?).into_owned())
+        let answer = self.exchange(Method::GET, path, NO_REQUEST)?;
+        Ok(String::from_utf8_lossy(&answer).into_owned())
     }
 
     /// Asks for a stream of lines.
     pub async fn lines<Q: Serialize>(&self, path: &str, request: &Q) -> Result<Lines, Failure> {
-        let answer = self.send(Method::POST, path, request).await?;
-        Ok(Lines {
-            body: answer.into_body(),
-            buffer: BytesMut::new(),
+        self.open_lines(path, encode(request)?).await
+    }
+
+    fn open_lines<'a>(
+        &'a self,
+        path: &'a str,
+        body: Bytes,
+    ) -> BoxFuture<'a, Result<Lines, Failure>> {
+        Box::pin(async move {
+            Ok(Lines {
+                body: self.send(Method::POST, path, body).await?.into_body(),
+                buffer: BytesMut::new(),
+            })
         })
     }
 
-    async fn send<Q: Serialize>(
+    /// Sends a request, and waits for the whole response. It takes and returns bytes, so that the
+    /// HTTP client is compiled once, and not for each type of request.
+    fn exchange(&self, method: Method, path: &str, body: Bytes) -> Result<Bytes, Failure> {
+        smol::block_on(async { read_body(self.send(method, path, body).await?).await })
+    }
+
+    async fn send(
         &self,
         method: Method,
         path: &str,
-        request: &Q,
+        body: Bytes,
     ) -> Result<Response<Incoming>, Failure> {
         let stream = socket::connect(&self.data).await.map_err(|error| {
             let other_user_serves = self.is_default && runs_as_another_user();
@@ -125,12 +145,11 @@ impl Gateway {
             let _ = connection.await;
         })
         .detach();
-        let body = serde_json::to_vec(request).map_err(no_answer)?;
         let request = Request::builder()
             .method(method)
             .uri(path)
             .header("host", "localhost")
-            .body(Full::new(Bytes::from(body)))
+            .body(Full::new(body))
             .map_err(no_answer)?;
         let answer = sender.send_request(request).await.map_err(no_answer)?;
         if answer.status().is_success() {
@@ -190,12 +209,21 @@ async fn read_body(answer: Response<Incoming>) -> Result<Bytes, Failure> {
     Ok(body.collect().await.map_err(|_| went_away())?.to_bytes())
 }
 
-async fn parse<A: DeserializeOwned>(answer: Response<Incoming>) -> Result<A, Failure> {
-    serde_json::from_slice(&read_body(answer).await?).map_err(|error| {
-        let text = format!("the gateway's answer is not understood: {error}");
-        Failure::new(Exit::SOFTWARE, text)
-            .fix("command and gateway should be of one version: edge-broker --version")
-    })
+fn encode<Q: Serialize>(request: &Q) -> Result<Bytes, Failure> {
+    match serde_json::to_vec(request) {
+        Ok(body) => Ok(body.into()),
+        Err(error) => Err(no_answer(error)),
+    }
+}
+
+fn parse<A: DeserializeOwned>(answer: &[u8]) -> Result<A, Failure> {
+    serde_json::from_slice(answer).map_err(|error| not_understood(&error))
+}
+
+fn not_understood(error: &serde_json::Error) -> Failure {
+    let text = format!("the gateway's answer is not understood: {error}");
+    Failure::new(Exit::SOFTWARE, text)
+        .fix("command and gateway should be of one version: edge-broker --version")
 }
 
 async fn refusal(answer: Response<Incoming>) -> Failure {
