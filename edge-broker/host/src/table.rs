@@ -28,12 +28,12 @@ impl<'a, T> Table<'a, T> {
 
     /// Adds a column that is aligned to the left, as for names.
     pub fn left<C: fmt::Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
-        self.column(heading, cell, |text, width| format!("{text:<width$}"))
+        self.column(heading, &|item| cell(item).to_string(), pad_right)
     }
 
     /// Adds a column that is aligned to the right, as for numbers.
     pub fn right<C: fmt::Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
-        self.column(heading, cell, |text, width| format!("{text:>width$}"))
+        self.column(heading, &|item| cell(item).to_string(), pad_left)
     }
 
     /// Adds a left-aligned column, unless all of its cells are empty.
@@ -44,30 +44,53 @@ impl<'a, T> Table<'a, T> {
         }
     }
 
-    fn column<C: fmt::Display>(
-        mut self,
-        heading: &str,
-        cell: impl Fn(&'a T) -> C,
-        pad: fn(&str, usize) -> String,
-    ) -> Self {
-        let escaped = |item| escape(&cell(item).to_string()).into_owned();
-        let mut texts = vec![heading.to_owned()];
-        texts.extend(self.items.iter().map(escaped));
-        let width = texts.iter().map(|text| text.chars().count()).max();
-        let padded = texts.iter().map(|text| pad(text, width.unwrap_or(0)));
-        self.columns.push(padded.collect());
+    fn column(mut self, heading: &str, cell: &dyn Fn(&'a T) -> String, pad: Pad) -> Self {
+        let items = self.items;
+        let cells = padded_cells(heading, items.len(), &|row| cell(&items[row]), pad);
+        self.columns.push(cells);
         self
     }
 }
 
 impl<T> fmt::Display for Table<'_, T> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for row in 0..=self.items.len() {
-            let cells: Vec<&str> = self.columns.iter().map(|column| &*column[row]).collect();
-            writeln!(out, "{}", cells.join(GAP).trim_end())?;
-        }
-        Ok(())
+        write_rows(out, &self.columns, self.items.len())
     }
+}
+
+/// Fills a text with spaces up to a width.
+type Pad = fn(&str, usize) -> String;
+
+fn pad_right(text: &str, width: usize) -> String {
+    format!("{text:<width$}")
+}
+
+fn pad_left(text: &str, width: usize) -> String {
+    format!("{text:>width$}")
+}
+
+/// This function and `write_rows` know no type of item, so that they are compiled once.
+fn padded_cells(
+    heading: &str,
+    rows: usize,
+    cell: &dyn Fn(usize) -> String,
+    pad: Pad,
+) -> Vec<String> {
+    let mut texts = vec![heading.to_owned()];
+    texts.extend((0..rows).map(|row| escape(&cell(row)).into_owned()));
+    let width = texts.iter().map(|text| text.chars().count()).max();
+    texts
+        .iter()
+        .map(|text| pad(text, width.unwrap_or(0)))
+        .collect()
+}
+
+fn write_rows(out: &mut fmt::Formatter<'_>, columns: &[Vec<String>], rows: usize) -> fmt::Result {
+    for row in 0..=rows {
+        let cells: Vec<&str> = columns.iter().map(|column| &*column[row]).collect();
+        writeln!(out, "{}", cells.join(GAP).trim_end())?;
+    }
+    Ok(())
 }
 
 /// A number with its noun: `1 message`, `1 200 messages`.
