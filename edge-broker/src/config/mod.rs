@@ -26,6 +26,7 @@ mod schema;
 mod site;
 mod sources;
 mod tolerated;
+mod typed;
 mod uplinks;
 mod variables;
 
@@ -243,7 +244,7 @@ impl Config {
         let refused = |error: toml::de::Error| Refused {
             problems: vec![locator.problem("", error.message().to_owned())],
         };
-        let mut sections: Sections = values.clone().try_into().map_err(refused)?;
+        let mut sections: Sections = typed::from_table(values.clone()).map_err(refused)?;
         let mut given = uplinks::typed(std::mem::take(&mut sections.uplink)).map_err(refused)?;
         if sections.storage.dir == Path::new("auto") {
             sections.storage.dir = data_dir_by_default();

@@ -24,6 +24,8 @@ use sinks::http::{HttpConfig, HttpSettings};
 use sinks::{LinkSettings, TlsSettings};
 use toml::{Table, Value};
 
+use super::typed::from_table;
+
 /// A table of the file, or a list of tables (`[[route]]`).
 pub struct Section {
     /// Dotted name.
@@ -177,23 +179,23 @@ pub fn target(mut table: Table) -> Result<Option<Target>, toml::de::Error> {
     let mut link = || {
         let mut link = take::<LinkSettings>(&mut table);
         link.extend(table.remove_entry("tls"));
-        link.try_into::<LinkSettings>()
+        from_table::<LinkSettings>(link)
     };
     Ok(Some(match server {
-        "mqtt" => Target::Mqtt(table.try_into()?),
+        "mqtt" => Target::Mqtt(from_table(table)?),
         "kafka" => {
             let servers = table.remove(server);
             table.extend(servers.map(|servers| ("bootstrap".to_owned(), servers)));
-            Target::Kafka(table.try_into()?)
+            Target::Kafka(from_table(table)?)
         }
         "http" => Target::Http(Box::new(HttpConfig {
             link: link()?,
-            http: table.try_into()?,
+            http: from_table(table)?,
         })),
         _ => Target::Archive(Box::new(ArchiveConfig {
             is_folder: server == "folder",
             link: link()?,
-            archive: table.try_into()?,
+            archive: from_table(table)?,
         })),
     }))
 }

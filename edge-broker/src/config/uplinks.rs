@@ -25,7 +25,7 @@ pub(super) fn typed(tables: Vec<Table>) -> Result<Sections, toml::de::Error> {
         let Some(target) = schema::target(table)? else {
             continue;
         };
-        let settings = shared.try_into()?;
+        let settings = super::typed::from_table(shared)?;
         sections.push((position, UplinkConfig { settings, target }));
     }
     Ok(sections)
