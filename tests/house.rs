@@ -766,3 +766,25 @@ fn every_configuration_that_ships_is_accepted() {
         assert!(out.status.success(), "{}: {said}", file.display());
     }
 }
+
+/// Otherwise `tests/run end-to-end` would build the program a second time.
+#[test]
+fn tests_change_no_feature_of_what_cargo_install_builds() {
+    let packages = |edges: &str| {
+        let mut tree = Command::new(env!("CARGO"));
+        tree.args(["tree", "--locked", "-p", "edge-broker", "--edges", edges]);
+        tree.args(["--prefix", "none", "--format", "{p} [{f}]"]);
+        let lines = test_support::tools::stdout_of(tree.current_dir(root()));
+        let lines = lines
+            .lines()
+            .map(|it| it.trim_end_matches(" (*)").to_owned());
+        lines.collect::<BTreeSet<String>>()
+    };
+    let (installed, tested) = (packages("normal,build"), packages("normal,build,dev"));
+    assert!(installed.len() > 100, "{installed:?}");
+    let changed: Vec<String> = installed.difference(&tested).cloned().collect();
+    none(
+        "a dev-dependency adds features to these: do without, or add them for the program too",
+        &changed,
+    );
+}

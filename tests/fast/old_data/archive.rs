@@ -27,10 +27,20 @@ pub fn fixture(name: &str) -> PathBuf {
 /// A scratch folder with the files of a fixture.
 pub fn unpack(name: &str) -> TempDir {
     let (folder, archive) = (scratch(), fixture(&format!("{name}.tar.xz")));
-    let file = std::io::BufReader::new(std::fs::File::open(archive).unwrap());
-    let mut tar = tar::Archive::new(lzma_rust2::XzReader::new(file, false));
+    let xz = std::fs::read(archive).unwrap();
+    let mut tar = tar::Archive::new(only_block(&xz));
     tar.unpack(folder.path()).unwrap();
     folder
+}
+
+/// Decompresses an xz file that has one block. The library's reader for xz would switch on features
+/// of sha2, and so cause a second build of the program.
+fn only_block(xz: &[u8]) -> impl std::io::Read {
+    const STREAM_HEADER_BYTES: usize = 12;
+    const DICTIONARY_BYTES_MAX: u32 = 64 << 20;
+    let block = &xz[STREAM_HEADER_BYTES..];
+    let header_bytes = (usize::from(block[0]) + 1) * 4;
+    lzma_rust2::Lzma2Reader::new(&block[header_bytes..], DICTIONARY_BYTES_MAX, None)
 }
 
 /// Packs the folder as a fixture of the version that `EDGE_RECORD` names, if it names one.
@@ -43,6 +53,7 @@ pub fn keep_if_asked(kind: &str, folder: &Path) {
     let mut tar = Command::new("tar");
     tar.args(["--owner=0", "--group=0", "--numeric-owner", "--sort=name"]);
     tar.args(["--exclude=*.sock", "--exclude=lock", "--exclude=ballast"]);
+    tar.env("XZ_OPT", "--threads=1"); // Several threads would write several blocks.
     tar.arg("-cJf").arg(archive);
     tools::stdout_of(tar.arg("-C").arg(folder).arg("."));
 }
