@@ -1,6 +1,7 @@
 //! The gateway as devices and operators see it, in seconds: nothing here needs an installed tool.
 //!
-//! Part of plain `cargo test` and of `tests/run fast`.
+//! Part of plain `cargo test` and of `tests/run basic`. `tests/run end-to-end` runs them against
+//! the build of `cargo install`, so none may need root or a debug assertion.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
