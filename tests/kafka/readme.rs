@@ -14,7 +14,7 @@ use test_support::lan::Lan;
 use test_support::process::{Process, TIMEOUT};
 use test_support::{eventually, proved, scratch, setting};
 
-/// The commands of the page in their order: each line of a shell block, and `serve` in a sentence.
+/// The commands of the page in their order: those of each shell block, and `serve` in a sentence.
 fn commands(page: &str) -> Vec<&str> {
     let mut commands = Vec::new();
     for (at, part) in page.split("```").enumerate() {
@@ -22,7 +22,7 @@ fn commands(page: &str) -> Vec<&str> {
             let quoted = part.split('`').skip(1).step_by(2);
             commands.extend(quoted.filter(|words| words.starts_with("edge-broker serve")));
         } else if let Some(block) = part.strip_prefix("sh\n") {
-            commands.extend(block.lines());
+            commands.extend(block.lines().flat_map(|line| line.split(" && ")));
         }
     }
     commands
