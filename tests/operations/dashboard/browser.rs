@@ -16,7 +16,9 @@ const HOSTILE: &str = "<script>alert(1)</script><img src=x onerror=alert(2)>\u{1
 /// Runs a script with its input, and returns what it prints.
 pub fn run(script: &str, input: &Value) -> Value {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/operations/dashboard");
-    let mut node = Command::new("node");
+    // `tests/run` installs this one if the machine's own is too old for Playwright.
+    let newer = tools::folder().join("node/bin/node");
+    let mut node = Command::new(if newer.exists() { newer } else { "node".into() });
     node.arg(folder.join(script)).arg(input.to_string());
     node.env("NODE_PATH", tools::installed("playwright/node_modules"));
     serde_json::from_str(&tools::stdout_of(&mut node)).unwrap()
