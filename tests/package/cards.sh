@@ -9,7 +9,13 @@
 . "$(dirname "${BASH_SOURCE[0]}")/manual.sh"
 files=$1 card='' machine='' init=''
 # The cards are on a disk, because a data folder in memory raises an alarm.
-work=$(mktemp -d /var/tmp/edge-broker-cards.XXXXXX)
+work=$(mktemp -d /var/tmp/edge-broker-cards.XXXXXX) disk=''
+# An overlay cannot keep its changes on another one. A container has a real disk at the checkout.
+if [ "$(stat --file-system --format %T "$work")" = overlayfs ]; then
+  mkdir -p "$project/target"
+  disk=$(mktemp -d "$project/target/cards.XXXXXX")
+  mount --bind "$disk" "$work"
+fi
 config=/etc/edge-broker/edge-broker.toml
 
 cut_power() {
@@ -22,7 +28,7 @@ cut_power() {
 clean_up() {
   [ $? = 0 ] || [ -z "$init" ] || run 'journalctl --unit edge-broker --lines 30' || true
   cut_power
-  umount "$work"/*/root && rm -rf "$work"
+  umount "$work"/*/root ${disk:+"$work"} && rm -rf "$work" ${disk:+"$disk"}
 }
 trap clean_up EXIT
 
@@ -34,6 +40,7 @@ new_card() {
   rm -rf "${card:?}"/{opt,usr/sbin/policy-rc.d} "$card"/etc/systemd/system/*.wants "$card"/etc/rc?.d/*
   rm -rf "$card"/{etc,var/lib,var/lib/private}/edge-broker*
   : >"$card/etc/fstab"
+  cp --remove-destination /etc/hosts "$card/etc" # a container has it as a mount, which is not copied
   rm -f "$card/var/lib/man-db/auto-update" # indexing the manual pages slows each installation down
   install -D -t "$card/opt" "$files"/edge-broker_*_amd64.deb
 }
