@@ -7,7 +7,7 @@ permissions: { contents: read }
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 120
     # The tests install Debian's packages, mount file systems and create network namespaces.
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
     steps:

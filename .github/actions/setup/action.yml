@@ -5,7 +5,8 @@ runs:
   steps:
     - shell: bash
       run: |
-        git config --global --add safe.directory "$PWD"
+        # The checkout belongs to another user, and some tests clone it or ignore the global file.
+        git config --system safe.directory '*'
         rustup component add clippy rustfmt rust-src
         rustup target add thumbv7m-none-eabi riscv32imc-unknown-none-elf
         echo CARGO_INCREMENTAL=0 >>"$GITHUB_ENV"
