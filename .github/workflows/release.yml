@@ -2,9 +2,13 @@ name: Release
 on:
   push: { tags: ["v[0-9]+.[0-9]+.[0-9]+"] }
 permissions: { contents: read }
+# A job has 6 hours and 14 GB of disk, so each step of the script has its own. The steps run code from
+# several registries, so their jobs have no key and may write nothing.
 jobs:
-  # The tests run code from several registries, so this job has no key and may write nothing.
-  build:
+  test:
+    strategy:
+      fail-fast: false
+      matrix: { step: [upgrade, tests] }
     runs-on: ubuntu-latest
     timeout-minutes: 360
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
@@ -12,11 +16,43 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { fetch-depth: 0, persist-credentials: false }
       - uses: ./.github/actions/setup
-      - run: edge-broker/package/release --unsigned
+      - run: edge-broker/package/release --unsigned --step ${{ matrix.step }}
+      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
+        with: { name: "step-${{ matrix.step }}", path: target/cross/steps, if-no-files-found: error }
+  program:
+    strategy:
+      fail-fast: false
+      matrix: { step: [amd64, aarch64, armv7, armv6] }
+    runs-on: ubuntu-latest
+    timeout-minutes: 240
+    container: { image: "rust:1.95-bookworm", options: --init }
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+        with: { fetch-depth: 0, persist-credentials: false }
+      - run: git config --system safe.directory '*'
+      - run: edge-broker/package/release --unsigned --step ${{ matrix.step }}
+      - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
+        with: { name: "step-${{ matrix.step }}", path: target/cross/steps, if-no-files-found: error }
+  files:
+    needs: [test, program]
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    container: { image: "rust:1.95-bookworm", options: --privileged --init }
+    steps:
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
+        with: { fetch-depth: 0, persist-credentials: false }
+      - run: git config --system safe.directory '*'
+      # These are for the C library.
+      - run: >-
+          rustup target add thumbv6m-none-eabi thumbv7m-none-eabi thumbv7em-none-eabihf
+          riscv32imc-unknown-none-elf
+      - uses: actions/download-artifact@37930b1c2abaa49bbe596cd826c3c89aef350131 # v7.0.0
+        with: { pattern: step-*, merge-multiple: true, path: target/cross/steps }
+      - run: edge-broker/package/release --unsigned --step files
       - uses: actions/upload-artifact@b7c566a772e6b6bfb58ed0dc250532a479d7789f # v6.0.0
         with: { name: release, path: "target/cross/edge-broker-*/*", if-no-files-found: error }
   sign:
-    needs: build
+    needs: files
     runs-on: ubuntu-latest
     permissions: { contents: write }
     steps:
