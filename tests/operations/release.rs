@@ -1,17 +1,21 @@
 //! The release script, in a small repository of its own.
 //!
-//! The scripts, dpkg, buildah and ssh-keygen are real. The compiler, the emulators, the program
-//! and the tests of that repository, and the build of the C library, have stand-ins, which are in
-//! `tests/package/stand-ins`.
+//! The scripts, dpkg, buildah, the registry and ssh-keygen are real. The compiler, the emulators,
+//! the program and the tests of that repository, and the build of the C library, have stand-ins,
+//! which are in `tests/package/stand-ins`.
 
 use std::fs;
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
-use test_support::{assert_contains, assert_contains_all, scratch};
+use test_support::gateway::make_certificates;
+use test_support::mqtt::SOON;
+use test_support::process::Process;
+use test_support::{assert_contains, assert_contains_all, reserved_address, scratch, wait_until};
 
 const CHANGELOG: &str = "# Changelog\n\n## 1.2.3\n\n### What an update changes\n\n\
     - [The port](docs/install.md#update) is closed. There is no way\n  back.\n\n\
@@ -155,6 +159,9 @@ fn a_commit_that_is_not_fit_is_refused_before_anything_is_built() {
         ("", "--key FILE"),
         ("--key Cargo.toml", "Cargo.toml cannot sign"),
         ("--unsigned --programs ..", "is for a trial"),
+        ("--unsigned --step files", "the step upgrade has not passed"),
+        ("--unsigned --step arm64", "there are: upgrade tests amd64"),
+        ("--only amd64 --step tests", "is for a release"),
         ("--only arm64", "there are: amd64 aarch64"),
     ] {
         let script = format!("edge-broker/package/release {flags}");
@@ -269,6 +276,108 @@ fn a_program_over_its_budget_stops_a_release_and_only_warns_a_user() {
     assert_eq!(repository.ask("find target -name '*.deb'"), "");
     let said = repository.ask("GROWS=30M edge-broker/package/build --only aarch64 2>&1");
     assert_contains_all(&said, &["warning: aarch64: the program has 3", "arm64.deb"]);
+}
+
+#[test]
+fn a_release_is_made_in_steps_that_hand_on_only_their_folders() {
+    let repository = Repository::new();
+    let step = |name: &str| format!("edge-broker/package/release --unsigned --step {name}\n");
+    for name in ["upgrade", "tests", "amd64", "aarch64", "armv7", "armv6"] {
+        repository.ask(&format!("{}mv target/cross/steps/* ../", step(name)));
+    }
+    // The next machine has no tools yet, and an artifact on GitHub keeps no permissions.
+    repository.ask(
+        "rm -r target ../installed && mkdir -p target/cross/steps
+         cp -r --no-preserve=mode ../{upgrade,tests,a*} target/cross/steps",
+    );
+    repository.ask(&step("files"));
+    let calls = fs::read_to_string(repository.path("calls")).unwrap();
+    assert_eq!(calls.matches("zigbuild").count(), 8, "{calls}");
+    assert_contains_all(&calls, &["run api", ".ci/run --full", "tests/run package"]);
+    let ask =
+        |script: &str| repository.ask(&format!("cd target/cross/edge-broker-1.2.3\n{script}"));
+    assert_eq!(ask("sha256sum --check SHA256SUMS").lines().count(), 15);
+    assert_contains_all(&ask("cat provenance.json"), &[":release:", "ziglang="]);
+    repository.ask("rm -r target/cross/edge-broker-1.2.3");
+
+    for (fault, name, words) in [
+        ("VARIES=1", "armv7", "gave other bytes"),
+        ("FAILS=.ci/run", "tests", "the run of all tests failed"),
+    ] {
+        let said = repository.refusal(&format!("{fault} {}", step(name)));
+        assert_contains(&said, words);
+        let said = repository.refusal(&step("files"));
+        assert_contains(&said, &format!("the step {name} has not passed"));
+    }
+    repository.ask("git commit -qm Two --allow-empty && git tag -f v1.2.3");
+    assert_contains(&repository.refusal(&step("files")), "the step upgrade has");
+}
+
+/// A container registry, whose certificate is signed by `tls/ca.crt`.
+fn registry(repository: &Repository) -> (Process, SocketAddr) {
+    make_certificates(repository.0.path(), &[]);
+    let address = reserved_address();
+    let tls = json!({ "certificate": "tls/server.crt", "key": "tls/server.key" });
+    let http = json!({ "addr": address, "tls": tls });
+    let config = json!({ "version": "0.1", "storage": { "inmemory": {} }, "http": http });
+    fs::write(repository.path("registry.yml"), config.to_string()).unwrap();
+    let mut command = Command::new("docker-registry");
+    command.current_dir(repository.0.path());
+    let process = Process::merged(command.args(["serve", "registry.yml"]));
+    wait_until("it listens", SOON, || TcpStream::connect(address).is_ok());
+    (process, address)
+}
+
+#[test]
+fn one_image_for_all_architectures_is_pushed_or_none() {
+    let repository = Repository::new();
+    let (_registry, address) = registry(&repository);
+    let targets = "--only amd64 --only aarch64 --only armv7 --only armv6";
+    repository.ask(&format!("edge-broker/package/release {targets}"));
+    let push = format!(
+        "SSL_CERT_FILE=../tls/ca.crt EDGE_PACKAGE_VERSION=1.2.3~trial \
+         edge-broker/package/push ../files {address}/Owner/Edge-Broker"
+    );
+    let get = |path: &str| -> Value {
+        let kind = "application/vnd.docker.distribution.manifest";
+        let answer = repository.ask(&format!(
+            "curl -sS --cacert ../tls/ca.crt -H 'Accept: {kind}.list.v2+json, {kind}.v2+json' \
+             https://{address}/v2/owner/edge-broker/{path}"
+        ));
+        serde_json::from_str(&answer).unwrap()
+    };
+    let download = "rm -rf ../files; cp -r target/cross/*~trial ../files";
+    for (damage, words) in [
+        ("rm", "has no edge-broker-image"),
+        ("truncate -s 9", "SUMS"),
+    ] {
+        let script = format!("{download}; {damage} ../files/*image*armv6*; {push}");
+        assert_contains(&repository.refusal(&script), words);
+        assert_eq!(get("tags/list")["tags"], Value::Null);
+    }
+    repository.ask(&format!("{download}; {push}"));
+    assert_eq!(get("tags/list")["tags"], json!(["1.2.3-trial"]));
+    repository.ask(&format!("{push} --latest"));
+    let list = get("manifests/latest");
+    assert_eq!(list, get("manifests/1.2.3-trial"));
+
+    let mut platforms = Vec::new();
+    for entry in list["manifests"].as_array().unwrap() {
+        let manifest = get(&format!("manifests/{}", entry["digest"].as_str().unwrap()));
+        let digest = manifest["config"]["digest"].as_str().unwrap();
+        let config = get(&format!("blobs/{digest}"));
+        assert_eq!(config["config"]["Healthcheck"]["Test"][3], "--alive");
+        let platform = |of: &Value| json!([of["os"], of["architecture"], of["variant"]]);
+        assert_eq!(platform(&entry["platform"]), platform(&config));
+        platforms.push(platform(&config));
+    }
+    let wanted = [
+        json!(["linux", "amd64", null]),
+        json!(["linux", "arm64", null]),
+        json!(["linux", "arm", "v7"]),
+        json!(["linux", "arm", "v6"]),
+    ];
+    assert_eq!(platforms, wanted);
 }
 
 /// It reads the real crates, so a new one without the text of its licence fails here.
