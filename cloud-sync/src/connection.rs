@@ -63,8 +63,8 @@ pub(crate) struct Dialer {
     timeouts: Arc<AtomicU32>,
 }
 
-// `CloudSync` and `CentralReferee` promise these traits. All that a dialer changes is its cached token, TLS
-// settings and counters, and a panic leaves none of them half written.
+// `CloudSync` and `CentralReferee` promise these traits. All that a dialer changes is its cached
+// token, TLS settings and counters, and a panic leaves none of them half written.
 impl std::panic::UnwindSafe for Dialer {}
 impl std::panic::RefUnwindSafe for Dialer {}
 

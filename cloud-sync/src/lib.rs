@@ -14,7 +14,8 @@
 //! possible duplicate. The forwarded offset only passes records that all of central's in-sync
 //! replicas have.
 //!
-//! [`CentralReferee`] is independent of forwarding. It uses central as the referee of a site of two gateways.
+//! [`CentralReferee`] is independent of forwarding. It uses central as the referee of a site of two
+//! gateways.
 //!
 //! `edge-broker` uses this crate. Forwarding needs nothing but an open [`Site`].
 

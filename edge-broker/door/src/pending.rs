@@ -2,9 +2,9 @@
 //! the limit, the oldest is evicted.
 //!
 //! After a power cut more clients connect at once than there are permits, and a microcontroller
-//! needs a second or two for its TLS handshake. Further connections therefore [wait](PendingConnections::room)
-//! until a permit is released. A silent connection would never release its permit, so it is
-//! evicted.
+//! needs a second or two for its TLS handshake. Further connections therefore
+//! [wait](PendingConnections::room) until a permit is released. A silent connection would never
+//! release its permit, so it is evicted.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -1,3 +1,5 @@
+//! The delivery of commands, on a site whose disk is in memory.
+
 use edge_log::sim::MemDisk;
 use edge_site::SiteConfig;
 use mqtt_door::BridgeConfig;
