@@ -385,6 +385,8 @@ fn a_connection_from_before_a_cut_gets_nothing_that_its_session_has_had_elsewher
     publish_readings(&mut sender, 10, 500_000);
     let mut later = Reader::new(Lan::door(1), kept("valve"), COMMANDS);
     assert_eq!(until(&mut later, "old 20").len(), 19);
+    // A gateway notices only a separation that is longer than a second and a half.
+    sleep(Duration::from_secs(2));
     Absence::Partition.end(&plant);
     let packets = earlier.until_closed(AGREED).unwrap();
     assert_eq!(packets.iter().filter(|it| it.is_publish()).count(), 0);
