@@ -103,7 +103,12 @@ impl Hub {
             subscriptions.clone(),
             &config.mqtt,
         );
-        let wills = Wills::new(site.clone(), monitor.clone(), sessions.claims.clone());
+        let wills = Wills::new(
+            site.clone(),
+            monitor.clone(),
+            sessions.claims.clone(),
+            &retained,
+        );
         let relay = Relay::new(
             site.clone(),
             monitor.clone(),

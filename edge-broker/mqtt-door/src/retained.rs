@@ -66,7 +66,7 @@ pub(crate) struct Retained {
     refused_bytes: AtomicUsize,
     expiry: Expiry,
     /// The time of the site, less the monotonic time of this process.
-    site_offset_ms: AtomicI64,
+    site_offset_ms: Arc<AtomicI64>,
     /// Whether every gateway of the site understands stamps, the site times that decide which
     /// retained message of a topic is newest.
     has_stamps: AtomicBool,
@@ -88,7 +88,7 @@ impl Retained {
             held: Mutex::new(Held::of(site.memory().kept())),
             refused_bytes: AtomicUsize::new(0),
             expiry: Expiry::new(&monitor),
-            site_offset_ms: AtomicI64::new(0),
+            site_offset_ms: Arc::default(),
             has_stamps: AtomicBool::new(false),
             site,
             monitor,

@@ -7,7 +7,8 @@
 //! ```
 //! Compaction keeps the last record of a topic, so the leader writes the newest message again.
 
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use door::wall_ms;
@@ -38,6 +39,11 @@ impl Retained {
     /// The site time, less the time since this gateway started.
     pub(crate) fn site_offset_ms(&self) -> i64 {
         self.site_offset_ms.load(Ordering::Relaxed)
+    }
+
+    /// Shares [`Retained::site_offset_ms`] with a part that must not keep the site alive.
+    pub(crate) fn share_site_offset(&self) -> Arc<AtomicI64> {
+        self.site_offset_ms.clone()
     }
 
     fn site_ms(&self) -> i64 {

@@ -38,6 +38,7 @@ use crate::codec::packet::{Publish, PublishProperties, Will};
 use crate::message::{AsRecord, MqttRecord};
 use crate::metrics::Monitor;
 use crate::protocol::{text_bytes, will_bytes};
+use crate::retained::Retained;
 use crate::session::{Claims, DueWill, SessionStore};
 
 /// Name of the internal topic.
@@ -98,8 +99,13 @@ struct Snapshot {
 }
 
 impl Wills {
-    pub(crate) fn new(site: Site, monitor: Arc<Monitor>, claims: Arc<Claims>) -> Wills {
-        let judge = Arc::new(Judge::new(&site, monitor.clone()));
+    pub(crate) fn new(
+        site: Site,
+        monitor: Arc<Monitor>,
+        claims: Arc<Claims>,
+        retained: &Retained,
+    ) -> Wills {
+        let judge = Arc::new(Judge::new(&site, monitor.clone(), retained));
         site.set_condition_judge(judge.clone());
         Wills {
             judge,

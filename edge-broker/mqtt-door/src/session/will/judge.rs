@@ -26,19 +26,19 @@ pub(crate) struct Judge {
     monitor: Arc<Monitor>,
     births: Mutex<Births>,
     held: Mutex<Held>,
-    /// The site time at the last frame, less the time since this gateway started.
-    site_offset_ms: AtomicI64,
+    /// The site time, less the time since this gateway started.
+    site_offset_ms: Arc<AtomicI64>,
     /// The site time of the last frame before this gateway started.
     start_site_ms: AtomicI64,
 }
 
 impl Judge {
-    pub(super) fn new(site: &Site, monitor: Arc<Monitor>) -> Judge {
+    pub(super) fn new(site: &Site, monitor: Arc<Monitor>, retained: &Retained) -> Judge {
         Judge {
             monitor,
             births: Mutex::default(),
             held: Mutex::new(Held::of(site.memory().kept())),
-            site_offset_ms: AtomicI64::new(0),
+            site_offset_ms: retained.share_site_offset(),
             start_site_ms: AtomicI64::new(0),
         }
     }
@@ -141,13 +141,11 @@ impl Wills {
 
     /// Learns the connections and births in a committed frame. `values` are its retained records.
     pub(crate) fn follow(&self, frame: &CommittedFrame, values: &[Found], retained: &Retained) {
-        let (judge, offset_ms) = (&self.judge, retained.site_offset_ms());
-        judge.site_offset_ms.store(offset_ms, Ordering::Relaxed);
         if self.site.members().list.len() > 1 {
-            self.follow_connections(frame, offset_ms);
+            self.follow_connections(frame, retained.site_offset_ms());
         }
         for one in values {
-            lock(&judge.births).handle_retained(&one.sender, &one.topic, &one.payload);
+            lock(&self.judge.births).handle_retained(&one.sender, &one.topic, &one.payload);
         }
     }
 
