@@ -82,6 +82,9 @@ impl Fleet {
             self.go_on();
         }
         self.bring_links_up();
+        // After several timeouts, a gateway gives a forgotten connection minutes for its answer.
+        self.settle_commands();
+        self.pass(FIVE_MINUTES);
     }
 
     fn bring_links_up(&mut self) {
