@@ -35,6 +35,9 @@ const NAMES: [&str; 3] = ["pumps-east", "pumps-west", "pumps-north"];
 /// The period of a summary and of a report, and the time for which a command may wait.
 const FIVE_MINUTES: Duration = Duration::from_secs(300);
 
+/// The time in which a gateway writes a reading, and what its rules make of that.
+const WRITES_END_WITHIN: Duration = Duration::from_millis(1500);
+
 struct Fleet {
     sites: Vec<Site>,
     office: Office,
@@ -119,10 +122,15 @@ impl Fleet {
         self.guide.replace(NAMES[0], NAMES[site]);
     }
 
+    /// Lets time pass while the pumps pause, because a write that spans it would seem to hang.
     fn pass(&self, time: Duration) {
+        let pumps = || self.sites.iter().flat_map(|site| &site.pumps);
+        pumps().for_each(|pump| pump.set_paused(true));
+        std::thread::sleep(WRITES_END_WITHIN);
         let [sites, office] = &self.clocks;
         sites.pass(time);
         office.step(sites.true_ms() - wall_ms());
+        pumps().for_each(|pump| pump.set_paused(false));
     }
 
     fn give_command(&mut self, site: usize, status: &'static str) {

@@ -46,6 +46,7 @@ struct Shared {
     name: &'static str,
     password: Mutex<String>,
     record: Mutex<Record>,
+    is_paused: AtomicBool,
     is_stopped: AtomicBool,
 }
 
@@ -77,6 +78,7 @@ impl Pump {
             name,
             password: Mutex::new(password.to_owned()),
             record: Mutex::default(),
+            is_paused: AtomicBool::new(false),
             is_stopped: AtomicBool::new(false),
         });
         let own = shared.clone();
@@ -101,6 +103,11 @@ impl Pump {
         password.clone_into(&mut self.shared.password.lock().unwrap());
     }
 
+    /// While it is paused, it begins no further reading.
+    pub fn set_paused(&self, is_paused: bool) {
+        self.shared.is_paused.store(is_paused, Ordering::Relaxed);
+    }
+
     pub fn stop(&mut self) {
         self.shared.is_stopped.store(true, Ordering::Relaxed);
         self.thread.take().unwrap().join().unwrap();
@@ -118,6 +125,10 @@ impl Shared {
         let mut connection = None;
         let mut number = 0;
         while !self.is_stopped.load(Ordering::Relaxed) {
+            if self.is_paused.load(Ordering::Relaxed) {
+                thread::sleep(INTERVAL / 10);
+                continue;
+            }
             let Some(mut client) = connection.take().or_else(|| self.connect(gateway)) else {
                 thread::sleep(INTERVAL);
                 continue;
