@@ -245,7 +245,7 @@ impl Connection {
     pub(super) fn allow_repeats(&self, reader: &mut Reader, log: &Log) {
         for unacknowledged in &self.in_flight {
             match unacknowledged.position {
-                Some(_) => reader.allow_repeat(unacknowledged.message),
+                Some(at) => reader.handle_log_interrupted(&log.record_at(at), log),
                 None => reader.handle_spool_interrupted(unacknowledged.message, log),
             }
         }

@@ -121,6 +121,17 @@ impl Reader {
         self.sent.push(message);
     }
 
+    /// Records that a connection has ended while this record was in flight. The next one reads the
+    /// log from there, and may no longer know which messages have come from the spool.
+    pub(super) fn handle_log_interrupted(&mut self, record: &Record, log: &Log) {
+        self.allow_repeat(record.message);
+        for later in log.read(record.position.frame, u64::MAX) {
+            if later.position > record.position && self.spooled.contains(&later.message) {
+                self.allow_repeat(later.message);
+            }
+        }
+    }
+
     /// Records that a connection has ended while it sent from the spool. The next one begins again
     /// with the proposal that has this message.
     pub(super) fn handle_spool_interrupted(&mut self, message: Message, log: &Log) {
