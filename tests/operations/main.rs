@@ -12,6 +12,7 @@ mod dashboard;
 mod doctor;
 mod export;
 mod getting_started;
+mod link_order;
 mod monitoring;
 mod release;
 mod reload;
