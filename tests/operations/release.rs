@@ -70,6 +70,7 @@ impl Repository {
                LICENSE-* $OLDPWD)
              mkdir .ci && cp {} .ci/run && cp .ci/run tests/run
              cp .ci/run edge-broker/package/c-library
+             echo 'from version 1.2.3.' >edge-broker/package/order.ld
              ssh-keygen -q -t ed25519 -N '' -f ../key && cargo generate-lockfile --offline
              git init -q && git add . && git commit -qm One && git tag v1.2.3",
             project().display(),
@@ -141,6 +142,10 @@ fn a_commit_that_is_not_fit_is_refused_before_anything_is_built() {
         (
             edit("s/-1.2//", "tests/fast/old_data.rs"),
             "no data folder of version 1.2",
+        ),
+        (
+            edit("s/1.2.3/1.1.0/", "edge-broker/package/order.ld"),
+            "run edge-broker/package/order",
         ),
         ("export FAILS=old_data::".into(), "of data and interface"),
         ("export FAILS='run api'".into(), "of the libraries failed"),
