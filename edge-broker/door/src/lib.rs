@@ -82,6 +82,8 @@ pub use random::random;
 pub use reactor::{spawn, wake_after_turn};
 pub use refused::Refused;
 pub use signal::Signal;
+#[doc(hidden)]
+pub use socket::recheck_sockets;
 pub use stream::{Duplex, Stream, linger};
 pub use system::{lock, wall_ms};
 pub use tls::{Tls, TlsFiles};

@@ -1,5 +1,6 @@
 //! A socket registered with the doors' reactor. It skips reads that are known to return nothing.
 
+use std::cell::Cell;
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -17,6 +18,17 @@ use crate::reactor::{Reactor, Readiness};
 /// After the process has stalled, a timer may fire before the pending events are seen. The last
 /// read before a client is timed out must then really reach the socket.
 const EMPTY_TIME_MAX: Duration = Duration::from_millis(50);
+
+thread_local! {
+    /// A socket that was drained before this time is not assumed to be empty.
+    static RECHECK_AT: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+/// Makes the next read of each socket on this thread reach the socket. Call it before you conclude
+/// that a client has sent nothing more, because the reactor may not have seen the event yet.
+pub fn recheck_sockets() {
+    RECHECK_AT.set(Some(Instant::now()));
+}
 
 /// A TCP socket that never blocks. A waker stays registered until the socket is ready.
 pub(crate) struct Socket {
@@ -68,7 +80,8 @@ impl AsyncRead for Socket {
             (is_readable, register(&mut it.reader, cx))
         });
         let now = Instant::now();
-        if !is_readable && self.emptied_at.is_some_and(|at| now < at + EMPTY_TIME_MAX) {
+        let is_recent = |at: Instant| now < at + EMPTY_TIME_MAX && Some(at) > RECHECK_AT.get();
+        if !is_readable && self.emptied_at.is_some_and(is_recent) {
             return Poll::Pending;
         }
         let read = unless_blocked(self.socket.read(buffer));

@@ -83,6 +83,20 @@ fn a_task_that_stood_still_finds_bytes_whose_event_is_not_seen_yet() {
 }
 
 #[test]
+fn a_recheck_finds_bytes_whose_event_is_not_seen_yet() {
+    let (mut stream, mut client) = pair();
+    let read = finish(spawn(async move {
+        let mut buffer = [0; 8];
+        let nothing = smol::future::poll_once(stream.read(&mut buffer)).await;
+        assert!(nothing.is_none());
+        client.write_all(b"ping").unwrap();
+        super::recheck_sockets();
+        smol::future::poll_once(stream.read(&mut buffer)).await
+    }));
+    assert_eq!(read.unwrap().unwrap(), 4);
+}
+
+#[test]
 fn a_task_that_never_rests_does_not_keep_sockets_waiting() {
     let (mut stream, mut client) = pair();
     let is_waiting = Arc::new(AtomicBool::new(false));

@@ -11,8 +11,7 @@ use super::{Connection, Polled, Transport};
 use crate::protocol::Close;
 use crate::session::clients::Signal;
 
-/// The minimum drain time, which lets the reactor report the bytes that arrived before the
-/// takeover.
+/// The minimum drain time, for bytes that the new connection has just overtaken on the network.
 const DRAIN_MS_MIN: u64 = 2;
 /// A connection that keeps sending, or is blocked, is closed after this time.
 const DRAIN_MS_MAX: u64 = 1000;
@@ -58,12 +57,15 @@ impl<S: Transport> Connection<S> {
         self.protocol.renew_rights()?;
         // The successor has rate limits of its own, whereas a quota holds for both.
         self.rate_limits = None;
-        self.takeover.get_or_insert_with(|| {
-            Box::new(Takeover {
+        if self.takeover.is_none() {
+            // Only a read after the takeover shows that nothing has arrived before it.
+            door::recheck_sockets();
+            self.is_socket_drained = false;
+            self.takeover = Some(Box::new(Takeover {
                 since_ms: now_ms,
                 close,
-            })
-        });
+            }));
+        }
         Ok(())
     }
 
