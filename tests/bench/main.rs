@@ -64,7 +64,8 @@ pub struct Options {
     /// Another build of the gateway
     #[arg(long, value_name = "FILE", default_value = env!("CARGO_BIN_EXE_edge-broker"))]
     pub program: PathBuf,
-    /// A second build, for `brokers`, `light`, `one-client`, `acting`, `instructions` and `bill`
+    /// A second build, for `brokers`, `light`, `one-client`, `acting`, `instructions`, `bill` and
+    /// `untraced`
     #[arg(long, visible_alias = "beside", value_name = "FILE")]
     pub before: Option<PathBuf>,
     /// Added by `cargo bench`

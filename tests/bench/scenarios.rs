@@ -26,6 +26,7 @@ mod site;
 mod site_killed;
 mod slow_card;
 mod start;
+mod untraced;
 mod uplinks;
 
 use std::io;
@@ -87,6 +88,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "idle",
         about: "switches of threads, CPU and memory of a gateway without clients",
         run: idle::run,
+    },
+    Scenario {
+        name: "untraced",
+        about: "resident memory after work that the link order of the packages was not made from",
+        run: untraced::run,
     },
     Scenario {
         name: "slow-card",
