@@ -22,8 +22,15 @@ fn a_central_with_the_same_presence_topic_refuses_only_those_records() {
     assert_eq!(gateway.log("_dead_letter").len(), 3);
     assert_contains(&gateway.command("central letters"), "mqtt.presence_topic");
     for line in ["letters", "retry mqtt"] {
-        let answer = gateway.json(&format!("uplink {line}"));
-        assert_eq!(answer, gateway.json(&format!("central {line}")));
+        let [new, old] = ["uplink", "central"].map(|command| {
+            let mut answer = gateway.json(&format!("{command} {line}"));
+            // Two answers may round this time differently.
+            if let Some(since_ms) = answer.get_mut("since_ms") {
+                *since_ms = since_ms.is_i64().into();
+            }
+            answer
+        });
+        assert_eq!(new, old);
     }
     assert_eq!(gateway.json("uplink check central")["ok"], true);
 }
