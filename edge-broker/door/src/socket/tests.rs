@@ -68,32 +68,28 @@ fn an_echo_is_whole_through_full_buffers_and_reads_of_any_size() {
     assert!(echoed == sent);
 }
 
-#[test]
-fn a_task_that_stood_still_finds_bytes_whose_event_is_not_seen_yet() {
+/// Sends bytes to a drained socket, calls `between`, and reads before the reactor has its turn.
+fn assert_unseen_bytes_are_read(between: fn()) {
     let (mut stream, mut client) = pair();
     let read = finish(spawn(async move {
         let mut buffer = [0; 8];
         let nothing = smol::future::poll_once(stream.read(&mut buffer)).await;
         assert!(nothing.is_none());
         client.write_all(b"ping").unwrap();
-        std::thread::sleep(EMPTY_TIME_MAX);
+        between();
         smol::future::poll_once(stream.read(&mut buffer)).await
     }));
     assert_eq!(read.unwrap().unwrap(), 4);
 }
 
 #[test]
+fn a_task_that_stood_still_finds_bytes_whose_event_is_not_seen_yet() {
+    assert_unseen_bytes_are_read(|| std::thread::sleep(EMPTY_TIME_MAX));
+}
+
+#[test]
 fn a_recheck_finds_bytes_whose_event_is_not_seen_yet() {
-    let (mut stream, mut client) = pair();
-    let read = finish(spawn(async move {
-        let mut buffer = [0; 8];
-        let nothing = smol::future::poll_once(stream.read(&mut buffer)).await;
-        assert!(nothing.is_none());
-        client.write_all(b"ping").unwrap();
-        super::recheck_sockets();
-        smol::future::poll_once(stream.read(&mut buffer)).await
-    }));
-    assert_eq!(read.unwrap().unwrap(), 4);
+    assert_unseen_bytes_are_read(super::recheck_sockets);
 }
 
 #[test]
