@@ -1,6 +1,7 @@
 //! The memory of Kafka's groups, transactions and producers is counted within a quarter of what the
 //! allocator handed out. The site runs in this process and gets the calls that the door would make.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use edge_site::coordinator::{
@@ -23,6 +24,19 @@ struct Fixture {
 }
 
 impl Fixture {
+    /// A new topic makes a checkpoint due a second later, which would falsify a sample. A stop
+    /// writes that checkpoint at once, so the site is started twice.
+    fn open(dir: &Path) -> Fixture {
+        let start = || Site::open(dir, crate::measured_site()).unwrap().0;
+        let site = start();
+        smol::block_on(site.create_topic("wide", Some(1000), &[].into())).unwrap();
+        smol::block_on(site.stop());
+        drop(site);
+        let site = start();
+        let topic = smol::block_on(site.ensure_topic("wide")).unwrap();
+        Fixture { site, topic }
+    }
+
     /// Makes these calls, some at a time, in the name of a user.
     fn call<R: TryFrom<Reply, Error = ErrorCode>>(&self, calls: impl Iterator<Item = Call>) {
         let mut of_user = calls.map(|call| Call::Of(Owner::of(Some("app")), Box::new(call)));
@@ -228,9 +242,7 @@ fn groups_transactions_and_producers_are_counted_within_a_quarter_of_the_truth()
 
 fn measure_all() {
     let dir = scratch_in_memory();
-    let (site, _) = Site::open(dir.path(), crate::measured_site()).unwrap();
-    let topic = smol::block_on(site.create_topic("wide", Some(1000), &[].into())).unwrap();
-    let fixture = Fixture { site, topic };
+    let fixture = Fixture::open(dir.path());
     let mut before = fixture.bytes();
     let ratios = KINDS.map(|(kind, make)| (kind, fixture.ratio(&mut before, make)));
     println!("{ratios:.2?}");
