@@ -160,6 +160,40 @@ fn a_gateway_that_has_just_started_does_not_repeat_what_another_delivered() {
     assert_eq!(received, parts);
 }
 
+/// B's dispatcher waits before the frames that it has missed, while the session is already there.
+#[test]
+fn a_gateway_that_catches_up_does_not_repeat_what_another_delivered_just_before_its_crash() {
+    let (mut plant, _relay) = far_apart(2, &settings(NEVER_S));
+    let (a, b) = roles(&mut plant);
+    let panel = Device::ready(&mut plant, Profile::subscriber("panel", "data/#"), b);
+    let profile = Profile {
+        period: Some(Duration::from_millis(20)),
+        ..Profile::new("press")
+    };
+    let press = Device::ready(&mut plant, profile, a);
+    plant.kill(b);
+    panel.order(Order::GoTo(a));
+    press.state().is_busy = true;
+    // The kill comes before A has recorded a position behind the last of these.
+    panel.wait_until("receives", |state| state.received().len() > 30);
+    plant.kill(a);
+    press.state().is_busy = false;
+    panel.order(Order::GoTo(b));
+    plant.start(b);
+    plant.start(a);
+    panel.wait_until("is at B", |state| state.connected_to == Some(b));
+    press.wait_until_idle();
+    flush(&mut plant);
+    press.publish("data/press", "last");
+    panel.wait_for("last");
+    let received = panel.state().received();
+    let mut seen = BTreeSet::new();
+    if let Some(twice) = received.iter().find(|one| !seen.insert(*one)) {
+        panic!("{twice} came twice\n{}", panel.story(twice));
+    }
+    assert_eq!(received, logged(&mut plant, "data/press"));
+}
+
 /// Lets each gateway note that its sessions have all messages so far, which it does once a second.
 fn move_marks(plant: &mut Plant) {
     for _ in 0..3 {

@@ -60,6 +60,7 @@ impl Claimed {
     pub(crate) fn apply(&self, hub: &Hub, session: &mut Session) {
         hub.sessions.set_basis(&session.client_id, self.basis);
         session.handle_claimed(hub.sessions.claims.has_epochs(), self.is_confirmed);
+        (session.outbox).expect_offers_until(hub.site.committed_index());
         if let Some(frame) = self.left_in {
             session.outbox.expect_no_repeats_after(frame);
         }

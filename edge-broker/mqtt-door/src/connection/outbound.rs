@@ -172,10 +172,12 @@ impl<S: Transport> Connection<S> {
         let is_idle = self.catch_up.is_none() && !contents.has_spooled_in_flight();
         if is_idle && contents.next_qos(None).is_none() {
             let from = mailbox.reads_from(&mut contents);
-            drop(contents);
-            if from.is_none() {
-                self.protocol.handle_caught_up();
+            if from.is_none() && contents.queued() == 0 {
+                // This is read under the lock, so that no message of an earlier frame can follow.
+                let next_frame = self.hub.subscriptions.next_frame();
+                self.protocol.handle_caught_up(next_frame);
             }
+            drop(contents);
             self.catch_up = from.map(|from| Box::new(CatchUp::new(&self.hub, from)));
             progress |= self.catch_up.is_some();
         }
@@ -334,8 +336,8 @@ impl<S: Transport> Connection<S> {
                 Poll::Pending => break,
                 Poll::Ready(CatchUpStep::Delivery(mail)) => self.deliver_found(mail),
                 Poll::Ready(CatchUpStep::Live) => {
+                    self.protocol.handle_caught_up(catch_up.passed() + 1);
                     self.catch_up = None;
-                    self.protocol.handle_caught_up();
                 }
                 Poll::Ready(CatchUpStep::MailFirst) => return true,
                 Poll::Ready(CatchUpStep::Gap { partitions }) => {

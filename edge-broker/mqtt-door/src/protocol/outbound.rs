@@ -208,10 +208,11 @@ impl Protocol {
         self.session.cursor().map(|at| at.frame)
     }
 
-    /// Records that all of the client's messages in the log have been delivered or are in flight.
-    pub(crate) fn handle_caught_up(&mut self) {
+    /// Records that the session has reached the dispatcher, and that its messages in the frames
+    /// before `next_frame` have been delivered or are in flight.
+    pub(crate) fn handle_caught_up(&mut self, next_frame: u64) {
         let held = self.held_back.as_ref().and_then(|one| one.position);
-        self.session.outbox.caught_up(held);
+        self.session.outbox.caught_up(next_frame, held);
     }
 }
 

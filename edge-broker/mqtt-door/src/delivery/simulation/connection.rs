@@ -63,7 +63,7 @@ impl Sent {
 
     fn handle_caught_up(&mut self) {
         if let Sent::Client(session) = self {
-            session.outbox.caught_up(None);
+            session.outbox.caught_up(u64::MAX, None);
         }
     }
 }

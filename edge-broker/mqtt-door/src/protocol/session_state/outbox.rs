@@ -45,6 +45,8 @@ pub(crate) struct Outbox {
     /// Whether the messages that were in flight at the last disconnect are still being read from
     /// the log.
     is_behind: bool,
+    /// The outbox stays behind until the messages of all frames before this one were offered.
+    behind_before: u64,
     /// Whether QoS 2 deliveries are paused, because the client may have used another gateway since.
     is_on_hold: bool,
     /// Messages up to this frame may have been sent before a restart or by another gateway. The log
@@ -223,6 +225,12 @@ impl Outbox {
     /// frame.
     pub(crate) fn expect_repeats_until(&mut self, frame: u64) {
         self.sent_until = frame;
+    }
+
+    /// Records that the log had reached this frame when the client connected. The client may have
+    /// had those messages at another gateway, although the dispatcher here has not come to them.
+    pub(crate) fn expect_offers_until(&mut self, frame: u64) {
+        self.behind_before = frame + 1;
     }
 
     /// Records that the client was offline from this frame on, so later messages are not
@@ -496,7 +504,8 @@ impl Outbox {
     /// PUBREC: the client has a message at QoS 2.
     pub(crate) fn receive(&mut self, pkid: u16) -> Receipt {
         let Some(at) = self.index_of(pkid) else {
-            return match self.is_behind {
+            // While the outbox is on hold, the message may be one that only another gateway has.
+            return match self.is_behind || self.is_on_hold {
                 true => Receipt::Wait,
                 false => Receipt::Unknown,
             };
@@ -608,10 +617,11 @@ impl Outbox {
         queue.filter_map(|sent| (sent.stage == Stage::Released).then_some(sent.pkid))
     }
 
-    /// Handles reaching the end of the log. Messages that have not been resent by now were deleted
-    /// or are no longer wanted. `held` is the message that waits for its packet id.
-    pub(crate) fn caught_up(&mut self, held: Option<LogPosition>) {
-        if !std::mem::take(&mut self.is_behind) {
+    /// Handles reaching the dispatcher, after the messages of all frames before `next_frame` were
+    /// offered. Those that have not been resent by now were deleted or are no longer wanted. `held`
+    /// is the message that waits for its packet id.
+    pub(crate) fn caught_up(&mut self, next_frame: u64, held: Option<LogPosition>) {
+        if next_frame < self.behind_before || !std::mem::take(&mut self.is_behind) {
             return;
         }
         self.received.retain(|at| is_retained(*at));

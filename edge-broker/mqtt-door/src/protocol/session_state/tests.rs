@@ -149,7 +149,7 @@ fn a_message_at_qos_2_does_not_come_again_when_its_frame_is_read_twice() {
     for _ in 0..2 {
         assert!(matches!(offer(&mut outbox, first), Sending::Now { .. }));
         assert_eq!(offer(&mut outbox, second), Sending::Never);
-        outbox.caught_up(None);
+        outbox.caught_up(u64::MAX, None);
         outbox.park();
     }
 }
@@ -160,7 +160,7 @@ fn a_message_that_never_comes_again_is_released_before_its_packet_id_is_given_ag
     let mut outbox = Outbox::new(true);
     let pkid = send(&mut outbox, Some(at(5, 10)));
     outbox.park();
-    outbox.caught_up(None);
+    outbox.caught_up(u64::MAX, None);
     assert_eq!(outbox.cursor(), None);
     let same_id = at(6, 10 + 97);
     assert_eq!(offer(&mut outbox, same_id), Sending::After(pkid));
@@ -180,7 +180,30 @@ fn a_pubrec_for_a_message_that_is_still_looked_up_has_to_wait() {
     outbox.park();
     assert_eq!(outbox.receive(pkid), Receipt::Note(at(5, 10)));
     assert_eq!(outbox.in_flight(), 1);
-    outbox.caught_up(None);
+    outbox.caught_up(u64::MAX, None);
+    assert_eq!(outbox.receive(7), Receipt::Unknown);
+}
+
+/// The dispatcher of a gateway that has missed frames waits before them, and offers them later.
+#[test]
+fn an_outbox_stays_behind_until_the_frames_from_before_its_connection_were_offered() {
+    let mut outbox = Outbox::new(true);
+    outbox.restore([at(9, 10)].into_iter(), [].into_iter());
+    outbox.expect_offers_until(9);
+    outbox.caught_up(9, None);
+    assert_eq!(outbox.receive(7), Receipt::Wait);
+    assert_eq!(offer(&mut outbox, at(9, 10)), Sending::Never);
+    outbox.caught_up(10, None);
+    assert_eq!(outbox.receive(7), Receipt::Unknown);
+}
+
+/// A PUBREL would let the client forget a message that the site sends again after the separation.
+#[test]
+fn an_unknown_pubrec_has_to_wait_while_the_claim_is_open() {
+    let mut outbox = Outbox::new(true);
+    outbox.set_on_hold(true);
+    assert_eq!(outbox.receive(7), Receipt::Wait);
+    outbox.set_on_hold(false);
     assert_eq!(outbox.receive(7), Receipt::Unknown);
 }
 
