@@ -24,8 +24,8 @@ type Key = (String, String);
 #[derive(Debug)]
 struct Raised {
     since_ms: i64,
-    /// The message without its digits, which change all the time.
-    without_digits: String,
+    /// The message without its figures, which change all the time.
+    without_figures: String,
     first_seen_ms: u64,
 }
 
@@ -44,11 +44,11 @@ impl AlarmLog {
         let mut lines = Vec::new();
         let mut before = std::mem::take(&mut self.raised);
         for alarm in alarms {
-            let without_digits = without_digits(&alarm.message);
+            let without_figures = without_figures(&alarm.message);
             let previous = before.remove(&key(alarm));
             if previous
                 .as_ref()
-                .is_none_or(|previous| previous.without_digits != without_digits)
+                .is_none_or(|previous| previous.without_figures != without_figures)
             {
                 lines.push(raised(alarm));
             }
@@ -56,7 +56,7 @@ impl AlarmLog {
                 previous.map_or((alarm.since_ms, now_ms), |k| (k.since_ms, k.first_seen_ms));
             let raised = Raised {
                 since_ms,
-                without_digits,
+                without_figures,
                 first_seen_ms,
             };
             self.raised.insert(key(alarm), raised);
@@ -79,8 +79,22 @@ fn key(alarm: &Alarm) -> Key {
     (alarm.code.clone(), alarm.about.clone())
 }
 
-fn without_digits(message: &str) -> String {
-    message.chars().filter(|c| !c.is_ascii_digit()).collect()
+/// The units of sizes and time spans, as `host::units` writes them.
+const UNITS: [&str; 11] = [
+    "B", "kB", "MB", "GB", "TB", "µs", "ms", "s", "min", "h", "d",
+];
+
+/// Removes digits, and the units that follow them. So `2 min` and `2 min 1 s` count as the same.
+fn without_figures(message: &str) -> String {
+    let mut kept = String::new();
+    let mut follows_digit = false;
+    for word in message.split(|c: char| !c.is_alphanumeric()) {
+        if !(follows_digit && UNITS.contains(&word)) {
+            kept.extend(word.chars().filter(|c| !c.is_ascii_digit()));
+        }
+        follows_digit = word.ends_with(|c: char| c.is_ascii_digit());
+    }
+    kept
 }
 
 fn raised(alarm: &Alarm) -> Line {
@@ -109,6 +123,8 @@ fn ended((code, subject): &Key, alarm: &Raised, now_ms: u64) -> Line {
 
 #[cfg(test)]
 mod tests {
+    use host::units::{show_bytes, show_count};
+
     use super::*;
 
     fn alarm(code: &str, message: &str) -> Alarm {
@@ -141,6 +157,19 @@ mod tests {
         let said = "alarm central.unreachable is over after 3 s";
         assert_eq!(texts(lines), [said]);
         assert!(log.handle_alarms(4000, &[]).is_empty());
+    }
+
+    #[test]
+    fn an_alarm_is_not_logged_again_because_a_figure_has_grown() {
+        let mut log = AlarmLog::default();
+        let mut lines = 0;
+        for step in 0..2000_u64 {
+            let figure = step * step * step;
+            let (age, bytes, count) = (show_age(figure), show_bytes(figure), show_count(figure));
+            let message = format!("for {age}, {count} messages ({bytes}) have waited");
+            lines += (log.handle_alarms(step, &[alarm("site.spooling", &message)])).len();
+        }
+        assert_eq!(lines, 1);
     }
 
     #[test]
