@@ -251,10 +251,17 @@ impl Commands {
         received: u32,
         cause: LossCause,
     ) -> Result<(), Refused> {
-        let (current, first_pending) = lock(&self.mailboxes).known(name).unzip();
+        let current = lock(&self.mailboxes).known(name).unzip().0;
         if current.as_ref().map_or(&[][..], |current| &current.filters) == filters {
             return Ok(());
         }
+        if self.has_skips(name) {
+            self.catch_up().await;
+        }
+        let ((current, first_pending), skips) = {
+            let mut mailboxes = lock(&self.mailboxes);
+            (mailboxes.known(name).unzip(), mailboxes.pending_skips(name))
+        };
         let unwanted = self.unwanted(name, filters).await;
         if filters.is_empty() {
             self.store(name, None).await?;
@@ -270,7 +277,11 @@ impl Commands {
             place: Some(from),
             done: current.map_or(0, |current| current.done).max(received),
         };
-        self.store(name, Some(session.clone())).await?;
+        let stored = Session {
+            done: session.done.saturating_sub(skips),
+            ..session.clone()
+        };
+        self.store(name, Some(stored)).await?;
         self.site.count_dropped(cause, None, unwanted);
         self.open_mailbox(name, session, from, starts);
         Ok(())

@@ -224,6 +224,16 @@ impl Mailboxes {
         Some((mailbox.session.clone(), mailbox.first().unwrap_or(start)))
     }
 
+    /// The number of commands that a device has executed, and that its position has yet to pass. The
+    /// shared scan must have reached the end of the log.
+    ///
+    /// A session that is stored meanwhile must not count them as done. Whoever reads it would take
+    /// them for new commands, because the device would not seem to be ahead.
+    pub fn pending_skips(&mut self, name: &str) -> u32 {
+        let is_in_range = |it: &&mut Mailbox| it.first().is_some_and(|at| at.frame <= it.skips_to);
+        self.of(name).filter(is_in_range).map_or(0, |it| it.skips)
+    }
+
     /// All mailboxes.
     pub fn iter(&mut self) -> impl Iterator<Item = &mut Mailbox> {
         self.by_id.values_mut()

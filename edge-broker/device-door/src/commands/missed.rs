@@ -83,6 +83,10 @@ impl Commands {
         };
         let moments: Vec<Instant> = all.iter().map(|(_, one)| one.made).collect();
         let starts = self.site.frames_at(trip, after, &moments).await;
+        // The shared scan begins with the first mailbox.
+        if !lock(&self.mailboxes).is_empty() {
+            self.catch_up().await;
+        }
         let mut stores = Vec::new();
         for ((name, _), start) in all.iter().zip(starts) {
             if let Some(request) = self.settle_one(name, start).await {
@@ -136,7 +140,8 @@ impl Commands {
             Some(_) => mailboxes.open(name, own.clone(), own.place?, starts),
             None => mailboxes.open(name, own, LogPosition::start_of(start + 1), Vec::new()),
         }
-        let session = mailboxes.of(name)?.session.clone();
+        let mut session = mailboxes.of(name)?.session.clone();
+        session.done = session.done.saturating_sub(mailboxes.pending_skips(name));
         Some(request_to_store(name, Some(session)))
     }
 }

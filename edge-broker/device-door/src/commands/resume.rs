@@ -109,7 +109,7 @@ impl Commands {
         Ok(())
     }
 
-    fn has_skips(&self, name: &str) -> bool {
+    pub(super) fn has_skips(&self, name: &str) -> bool {
         let mut mailboxes = lock(&self.mailboxes);
         mailboxes.of(name).is_some_and(|one| one.has_skips())
     }

@@ -97,6 +97,23 @@ fn commands_that_the_state_forgot_are_not_given_again() {
 
 /// The device had one command that waits in the backup, and more that came after the backup.
 #[test]
+fn skips_are_pending_while_their_commands_have_yet_to_be_read() {
+    let behind = |history| {
+        let mut boxes = boxes(0);
+        boxes.note_scanned(5, false);
+        boxes.open("a", session(&[SET], 0), LogPosition::start_of(3), vec![]);
+        boxes.resume("a", 2, history);
+        boxes.pending_skips("a")
+    };
+    assert_eq!(behind(History::Shared), 2);
+    assert_eq!(behind(History::Missed(2)), 0);
+    // There is nothing to read, so the next command is a new one for another gateway.
+    let mut boxes = boxes(0);
+    boxes.resume("a", 2, History::Shared);
+    assert_eq!(boxes.pending_skips("a"), 0);
+}
+
+#[test]
 fn after_a_restore_no_new_command_is_taken_for_one_that_was_carried_out() {
     for (received, is_new_one_read) in [(8, true), (8, false), (700, true)] {
         let mut boxes = boxes(5);
