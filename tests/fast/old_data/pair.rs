@@ -72,6 +72,7 @@ pub fn check(folder: &Path) {
     let at = leader_of_both(&both[0]);
     let (leader, follower) = (both.remove(at), both.remove(0));
 
+    await_missed(&leader, &follower);
     let mut reader = leader.connect(&Hello::v3("reader").persistent());
     let got = (0..2 * SHARED).map(|_| String::from_utf8(reader.receive().1).unwrap());
     assert_eq!(got.collect::<Vec<_>>(), numbers(2 * SHARED));
@@ -80,6 +81,15 @@ pub fn check(folder: &Path) {
 
     follower.kill9();
     expect_will(&leader, NAMES[1 - at], AGREED);
+}
+
+/// Waits until a gateway delivers what it has missed, as a message from the other one shows. Before
+/// that, its spool may overtake the last messages from before a blackout.
+fn await_missed(gateway: &Gateway, other: &Gateway) {
+    let mut watcher = gateway.subscriber(&Hello::v3("watcher"), "marker", 1);
+    let mut sender = other.connect(&Hello::v3("sender"));
+    sender.publish_acked("marker", b"1");
+    watcher.expect_message("marker", b"1", false);
 }
 
 fn numbers(count: usize) -> Vec<String> {
