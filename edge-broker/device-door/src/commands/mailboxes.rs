@@ -224,8 +224,8 @@ impl Mailboxes {
         Some((mailbox.session.clone(), mailbox.first().unwrap_or(start)))
     }
 
-    /// The number of commands that a device has executed, and that its position has yet to pass. The
-    /// shared scan must have reached the end of the log.
+    /// The number of commands that a device has executed, and that its position has yet to pass.
+    /// The shared scan must have reached the end of the log.
     ///
     /// A session that is stored meanwhile must not count them as done. Whoever reads it would take
     /// them for new commands, because the device would not seem to be ahead.
