@@ -243,6 +243,7 @@ impl PendingConnection<Stream> {
         let quota = lease_quota(hub, admitted).await?;
         let mut session = Session::default();
         session.access = Some(access.clone());
+        hub.retained.await_missed().await;
         let response = match within(STALL_TIMEOUT, hub.retained.lookup(topic, &hub.expiry)).await {
             Some(Ok(Some(message))) if !session.may_read(&message) => return Err(denied),
             Some(Ok(Some(message))) => Response {

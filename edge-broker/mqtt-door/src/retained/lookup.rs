@@ -1,6 +1,7 @@
 //! Looks up the retained message of one topic.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use edge_site::{LogPosition, Unpacked};
 
@@ -11,6 +12,9 @@ use crate::position::RETAINED_FRAME;
 
 /// A message can leave the spool or be compacted away while it is read, so a lookup tries again.
 const LOOKUPS_MAX: usize = 3;
+
+/// How long a reader waits for the end of a catch-up, before it gets the values from before it.
+const MISSED_WAIT: Duration = Duration::from_secs(1);
 
 /// A topic may have a retained message that cannot be read now.
 pub(crate) struct Unreadable;
@@ -24,6 +28,15 @@ impl Retained {
             Source::Memory(message) => Some(Message::clone(&message)),
             Source::Logged(offset) => self.message_at(offset).await,
             Source::Spooled(_) => None,
+        }
+    }
+
+    /// Waits briefly until the committed frames that this gateway has missed are released. At the
+    /// end of a catch-up, a client's own acknowledged message can be among them.
+    pub(crate) async fn await_missed(&self) {
+        if self.site.missed_after().is_some() && self.site.has_leader() {
+            let released = self.site.await_deliverable(self.site.committed_index());
+            door::within(MISSED_WAIT, released).await;
         }
     }
 
