@@ -240,9 +240,13 @@ fn check_with(upstream: &Upstream, folder: &Path, names: &[&str]) {
         assert!(values.iter().all(|value| whole.contains(value)));
         values.iter().map(|value| value[..5].to_owned()).collect()
     };
-    let at_central = numbers(central.values("readings"));
+    let at_central = numbers(arrived(central, "readings", NEW.end as usize));
     assert_eq!(at_central, numbers(readings(0..NEW.end)));
-    let at_the_broker = numbers(upstream.cloud.values("mqtt"));
+    let at_the_broker = numbers(arrived(
+        &upstream.cloud,
+        "mqtt",
+        (FORWARDED.end..NEW.end).len(),
+    ));
     assert_eq!(at_the_broker, numbers(readings(FORWARDED.end..NEW.end)));
     let status = leader.status();
     assert_eq!(status["forward"]["perhaps_twice"], 0, "{status:#}");
