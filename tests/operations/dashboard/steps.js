@@ -10,6 +10,7 @@ run(async ({ url, password, is_allowed }, open) => {
   async function stepsOf(name) {
     assert.ok(await button(name).isDisabled())
     await button('How to allow').click()
+    await dialog.waitFor() // Its script loads on demand, and `allTextContents` does not wait.
     const steps = await dialog.locator('.command').allTextContents()
     await button('Close', dialog).click()
     return steps
