@@ -10,9 +10,11 @@ mod texts;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use kafka_wire::Compression;
 use serde_json::Value;
 use test_support::gateway::{Gateway, Setup, program};
 use test_support::gateways::raises;
+use test_support::raw_kafka::topics::{batch_of, record};
 use test_support::{
     assert_contains, assert_contains_all, proved, reserved_address, scratch, wait_until,
 };
@@ -112,6 +114,32 @@ fn an_uplink_that_is_down_keeps_its_own_backlog_over_a_kill() {
     });
     assert!(lake.log_now("mqtt").is_none_or(|log| log.is_empty()));
     proved!("each of three uplinks has its own topics and backlog, also after kill -9");
+}
+
+/// An operator who sees no backlog may remove the gateway's card.
+#[test]
+fn a_message_counts_as_waiting_as_soon_as_it_is_acknowledged() {
+    let lake = format!(
+        "[[uplink]]\nname = 'lake'\nkafka = '{}'\n",
+        reserved_address()
+    );
+    let config = lake + &mqtt_uplink("cloud", reserved_address());
+    let gateway = Setup::fresh().config(&config).start();
+    publish(&gateway, &["first"]);
+    lacks(&gateway, "lake", 1);
+    lacks(&gateway, "cloud", 1);
+    let (mut client, batch) = (gateway.kafka(), batch_of(Compression::None, &[record("x")]));
+    let mut count = 1;
+    for topic in ["presses", "pumps", "valves"] {
+        client.create(topic, 1, &[("edge.forward", "true")]);
+        for _ in 0..10 {
+            client.produce(topic, &batch).unwrap();
+            count += 1;
+            let status: Value = serde_json::from_str(&gateway.get("/status").1).unwrap();
+            let waiting = |at: usize| &status["uplinks"][at]["waiting"];
+            assert_eq!([waiting(0), waiting(1)], [count, count], "{status}");
+        }
+    }
 }
 
 #[test]

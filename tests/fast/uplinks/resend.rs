@@ -6,13 +6,13 @@ mod newer;
 use std::ops::Range;
 use std::path::Path;
 
-use kafka_wire::{Compression, Record};
+use kafka_wire::Record;
 use test_support::bridged::{
     OUT, Subscriber, Upstream, dead_letters, numbered, publish_numbers, publisher,
 };
 use test_support::gateway::ask_on;
 use test_support::process::Process;
-use test_support::raw_kafka::topics::{batch_of, deleting, deleting_records, record};
+use test_support::raw_kafka::topics::{deleting, deleting_records};
 use test_support::relay::{Link, Relay};
 
 use super::*;

@@ -4,11 +4,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use door::background;
-use edge_site::state::INCARNATION_JUMP;
-use edge_site::{Cursor, CursorPhase, CursorStatus};
+use edge_site::{Cursor, CursorPhase, CursorStatus, Site};
 use host::machine;
 use smol::future::Boxed;
-use uplink::{CentralStatus, Credential, TopicState};
+use uplink::{CentralStatus, Credential, TopicState, TopicStatus, records_between};
 
 use super::{Part, Snapshot, site};
 use crate::report::{self, Alarm, Forward, Report, Topic, UplinkTopic};
@@ -34,7 +33,7 @@ impl Part for Uplinks {
             let cursor = cursors
                 .iter()
                 .find(|one| *one.name == *uplink.config.name());
-            add(uplink, cursor, snapshot, report);
+            add(&self.site, uplink, cursor, snapshot, report);
             if let Some(entry) = report.uplinks.last_mut() {
                 entry.notes.extend(uplink.config.unmatched(&topics));
             }
@@ -63,7 +62,7 @@ impl Part for Uplinks {
                 .iter()
                 .filter(|it| cursor.takes(&it.topic));
             uplink.topics = forwarded
-                .map(|it| topic_in_log(&cursor, &it.topic))
+                .map(|it| topic_in_log(&cursor, &it.topic, &[]))
                 .collect();
         }
         // Iterate in reverse, so that a topic shows the state of the first uplink that forwards it.
@@ -83,6 +82,7 @@ impl Part for Uplinks {
 
 /// Adds an uplink of the configuration, with its alarms.
 fn add(
+    site: &Site,
     uplink: &Uplink,
     cursor: Option<&CursorStatus>,
     snapshot: &Snapshot<'_>,
@@ -109,6 +109,8 @@ fn add(
         // Prefer the uplink's counts, because it sees acknowledgements before the log does. It has
         // no counts until it has started in the current term.
         if !entry.topics.is_empty() {
+            let cursor = site.cursor(config.name());
+            add_new_commits(&mut entry.topics, &live.status.topics, &cursor, snapshot);
             entry.waiting = entry.topics.iter().map(|topic| topic.waiting).sum();
         }
         entry.oldest_age_ms = entry.oldest_age_ms.filter(|_| entry.waiting > 0);
@@ -202,7 +204,7 @@ fn forward(entry: &report::Uplink, live: &uplink::Report, out_per_s: f64) -> For
     }
 }
 
-pub(crate) fn topic(status: &uplink::TopicStatus) -> UplinkTopic {
+pub(crate) fn topic(status: &TopicStatus) -> UplinkTopic {
     UplinkTopic {
         name: status.topic.clone(),
         remote_topic: status.central_topic.clone(),
@@ -213,13 +215,44 @@ pub(crate) fn topic(status: &uplink::TopicStatus) -> UplinkTopic {
     }
 }
 
-/// Describes a topic of an uplink that runs on another gateway. The remote name stays empty,
-/// because only that gateway knows it.
-fn topic_in_log(cursor: &Cursor, topic: &edge_site::Topic) -> UplinkTopic {
-    let marks = (0..topic.partitions).filter_map(|at| cursor.marks(topic.partition(at)));
-    let behind = marks.filter_map(|it| Some(it.committed_end - it.forwarded?));
-    // Offsets skip `INCARNATION_JUMP` after a data loss, and that gap holds no records.
-    let waiting = behind.map(|it| (it.max(0) % INCARNATION_JUMP) as u64).sum();
+/// Adds the records and topics that the uplink does not know yet. It learns of a commit a few
+/// milliseconds later, and would show no backlog just after a message was acknowledged. `topics`
+/// describes `live`, in the same order.
+fn add_new_commits(
+    topics: &mut Vec<UplinkTopic>,
+    live: &[TopicStatus],
+    cursor: &Cursor,
+    snapshot: &Snapshot<'_>,
+) {
+    let places: HashMap<&str, usize> = live.iter().map(|it| &*it.topic).zip(0..).collect();
+    let all = snapshot.site.topics.iter().map(|it| &it.topic);
+    for topic in all.filter(|it| cursor.takes(it)) {
+        let Some(&at) = places.get(&*topic.name) else {
+            topics.push(topic_in_log(cursor, topic, &[]));
+            continue;
+        };
+        let in_log = topic_in_log(cursor, topic, &live[at].forwarded);
+        topics[at].waiting = topics[at].waiting.max(in_log.waiting);
+        if live[at].state == TopicState::Idle {
+            topics[at].state = in_log.state;
+        }
+    }
+}
+
+/// Describes a topic from the log. The remote name stays empty, because only a running uplink knows
+/// it. `acknowledged` has each partition's progress at that uplink, which the log may still lack.
+fn topic_in_log(
+    cursor: &Cursor,
+    topic: &edge_site::Topic,
+    acknowledged: &[(u32, i64)],
+) -> UplinkTopic {
+    let acknowledged: HashMap<u32, i64> = acknowledged.iter().copied().collect();
+    let behind = |at: u32| {
+        let marks = cursor.marks(topic.partition(at))?;
+        let mark = marks.forwarded.max(acknowledged.get(&at).copied())?;
+        Some(records_between(mark, marks.committed_end))
+    };
+    let waiting = (0..topic.partitions).filter_map(behind).sum();
     let state = match waiting {
         0 => TopicState::Idle,
         _ => TopicState::Waiting,
