@@ -366,10 +366,20 @@ fn live(mut person: Person, stage: &Stage) -> Person {
     person
 }
 
+/// Whether no client has reached this gateway from this port before. A recording tells connections
+/// apart by their ports, and the kernel may hand one out again within seconds.
+fn is_first_use(gateway: SocketAddr, port: u16) -> bool {
+    static USED: Mutex<BTreeSet<(SocketAddr, u16)>> = Mutex::new(BTreeSet::new());
+    USED.lock().unwrap().insert((gateway, port))
+}
+
 /// A connection, if the gateway is there.
 fn connect(person: &mut Person, stage: &Stage) -> Option<Client> {
     let address = *stage.address.lock().unwrap();
     let mut client = Client::dial(address).ok()?;
+    if !is_first_use(address, client.port()) {
+        return None;
+    }
     let answer = client.greet(&person.part.hello()).ok()?;
     let Packet::Connack {
         session_present,
