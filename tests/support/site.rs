@@ -99,7 +99,7 @@ impl Gateways {
         move |one, other| wires.are_whole(one, other)
     }
 
-    /// The one that leads; waits until all that are not cut off know it.
+    /// The one that leads; waits until all that are not cut off know it and have its heartbeat.
     pub fn leader(&self) -> usize {
         let until = Instant::now() + TIMEOUT;
         loop {
@@ -111,7 +111,8 @@ impl Gateways {
             let leads = there.iter().find(|(_, site)| site.lead().is_here);
             if let Some((number, leader)) = leads {
                 let is_known = |site: &Site| site.lead().gateway == Some(leader.store_id());
-                if there.iter().all(|(_, site)| is_known(site)) {
+                let is_heard = |site: &Site| is_known(site) && site.has_leader();
+                if there.iter().all(|(_, site)| is_heard(site)) {
                     return *number;
                 }
             }

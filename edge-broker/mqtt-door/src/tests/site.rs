@@ -412,6 +412,8 @@ fn while_nobody_leads_clients_come_and_their_messages_are_kept() {
     device.expect_silence(1500);
     plant.gateways.heal();
     assert_eq!(device.packet()[0], 0x50);
+    // A gateway without a leader would serve a provisional session, and close the connection later.
+    plant.gateways.leader();
     let (mut hmi, was_there) = c.returning("hmi");
     assert!(was_there);
     assert_eq!(payloads(&mut hmi), ["the topic is there", "1", "2"]);
