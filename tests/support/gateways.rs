@@ -92,6 +92,9 @@ impl Network {
             }
             !second_leads
         });
+        // Writes can succeed before the first heartbeat after the jump. Until that comes, the other
+        // gateway counts as silent for eight days, and no QoS 0 message is relayed to it.
+        all.iter().for_each(|it| hears_all(it, N));
         all.try_into().ok().unwrap()
     }
 
@@ -271,6 +274,16 @@ fn all_have(gateway: &Gateway, count: usize, flag: &str) {
         let members = members(gateway);
         let all = members.iter().all(|one| one[flag] == true);
         all && members.len() == count
+    });
+}
+
+/// Waits until this gateway has had a heartbeat from each other member within the last second.
+fn hears_all(gateway: &Gateway, count: usize) {
+    let is_recent = |one: &Value| one["silent_ms"].as_u64().is_some_and(|ms| ms < 1000);
+    wait_until("a heartbeat from each member", AGREED, || {
+        let members = members(gateway);
+        let mut others = members.iter().filter(|one| one["is_self"] != true);
+        members.len() == count && others.all(is_recent)
     });
 }
 
