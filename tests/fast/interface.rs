@@ -5,7 +5,7 @@
 //! needs no edit. A release adds its own facts to the list:
 //!
 //! ```text
-//! EDGE_RECORD=0.8 cargo test --workspace --test fast interface::
+//! EDGE_RECORD=0.9 cargo test --workspace --test fast interface::
 //! ```
 //!
 //! The public Rust items are checked by `tests/run api`.

@@ -5,9 +5,9 @@ use std::process::Command;
 
 use test_support::scratch_root;
 
-/// The commits of the versions 0.7.0 back to 0.2.0.
-pub const RELEASED: [&str; 6] = [
-    "686cd9ac", "2cf190c8", "68e5f4f5", "665590da", "73b519c", "03b1873",
+/// The commits of the versions 0.8.0 back to 0.2.0.
+pub const RELEASED: [&str; 7] = [
+    "ec5545fb", "686cd9ac", "2cf190c8", "68e5f4f5", "665590da", "73b519c", "03b1873",
 ];
 
 /// The program of a commit. It is built once, and kept in the build folder.
