@@ -10,7 +10,7 @@ jobs:
       matrix:
         command:
           - .ci/run --full
-          - tests/run api
+          - tests/run fixtures
           - tests/run package
           - tests/run arm pi
           - tests/run simulation-long

@@ -7,8 +7,6 @@
 //! ```text
 //! EDGE_RECORD=0.9 cargo test --workspace --test fast interface::
 //! ```
-//!
-//! The public Rust items are checked by `tests/run api`.
 
 mod answers;
 mod commands;

@@ -148,7 +148,7 @@ fn a_commit_that_is_not_fit_is_refused_before_anything_is_built() {
             "run edge-broker/package/order",
         ),
         ("export FAILS=old_data::".into(), "of data and interface"),
-        ("export FAILS='run api'".into(), "of the libraries failed"),
+        ("export FAILS=fixtures".into(), "recording fixtures failed"),
         ("export FAILS=.ci/run".into(), "the run of all tests failed"),
     ];
     let repository = Repository::new();
@@ -298,7 +298,8 @@ fn a_release_is_made_in_steps_that_hand_on_only_their_folders() {
     repository.ask(&step("files"));
     let calls = fs::read_to_string(repository.path("calls")).unwrap();
     assert_eq!(calls.matches("zigbuild").count(), 8, "{calls}");
-    assert_contains_all(&calls, &["run api", ".ci/run --full", "tests/run package"]);
+    let runs = ["run fixtures", ".ci/run --full", "tests/run package"];
+    assert_contains_all(&calls, &runs);
     let ask =
         |script: &str| repository.ask(&format!("cd target/cross/edge-broker-1.2.3\n{script}"));
     assert_eq!(ask("sha256sum --check SHA256SUMS").lines().count(), 15);
