@@ -15,6 +15,7 @@ jobs:
           - tests/run arm pi
           - tests/run simulation-long
           - tests/run lan-long
+          - tests/run last-word
           - tests/run interop-long rabbitmq seaweedfs
           - tests/run kafka-long device-long operations-long
           - tests/run crash-long year-long
