@@ -23,6 +23,7 @@ use test_support::lan::{CLIENTS, Lan, REFEREE};
 use test_support::load::{Load, Plan};
 use test_support::machines::{AGE, Machines};
 use test_support::recording::{Folder, Recording};
+use test_support::settle::{View, settle};
 use test_support::shim::{Shim, SyncFaults};
 use test_support::{eventually, scratch, wait_until};
 
@@ -252,18 +253,14 @@ impl Plant {
         })
     }
 
-    /// Waits until all gateways see each other, and each decides with the others.
+    /// Waits until all gateways run, and the site has settled.
+    #[track_caller]
     pub fn wait_until_whole(&self) {
-        let count = self.places.len();
-        wait_until("all gateways belong together", 2 * AGREED, || {
-            let is_whole = |gateway: &Gateway| {
-                let members = members(gateway);
-                let votes = members.iter().filter(|one| one["votes"] == true).count();
-                votes == count && members.iter().any(|one| one["leads"] == true)
-            };
-            let whole = self.running().filter(|(_, one)| is_whole(one)).count();
-            whole == count
-        });
+        let view = |place: &u8| match self.gateways.get(place) {
+            Some(running) => members(&running.gateway),
+            None => View::new(),
+        };
+        settle(|| self.places.iter().map(view).collect());
     }
 
     /// Devices publish at all gateways while `trouble` happens. Afterwards every log is compared

@@ -17,6 +17,7 @@ use crate::load::value;
 use crate::machines::Machines;
 use crate::mqtt::{Client, Hello};
 use crate::process::Process;
+use crate::settle::settle;
 use crate::{eventually, scratch, scratch_in_memory, wait_until};
 
 /// How long a site may take to agree on something.
@@ -76,25 +77,21 @@ impl Network {
         let all: [Gateway; N] = self.machines.aged(|| {
             let all = std::array::from_fn(|at| start(at as u8 + 1));
             found(&all);
-            all.iter().for_each(|it| all_have(it, N, "votes"));
+            settle(|| all.iter().map(members).collect());
             all
         });
-        all.iter().for_each(|it| all_have(it, N, "votes"));
         let mut all = Vec::from(all);
         // The jump of the clocks times the links out, and either gateway can win the election that
         // may follow. A gateway that stops transfers its leadership.
         wait_until("the first gateway leads", 2 * AGREED, || {
+            settle(|| all.iter().map(members).collect());
             let second_leads = N == 2 && leader_among(&all) == 1;
             if second_leads {
                 all.remove(1).stop();
                 all.push(start(2));
-                all.iter().for_each(both_vote);
             }
             !second_leads
         });
-        // Writes can succeed before the first heartbeat after the jump. Until that comes, the other
-        // gateway counts as silent for eight days, and no QoS 0 message is relayed to it.
-        all.iter().for_each(|it| hears_all(it, N));
         all.try_into().ok().unwrap()
     }
 
@@ -274,16 +271,6 @@ fn all_have(gateway: &Gateway, count: usize, flag: &str) {
         let members = members(gateway);
         let all = members.iter().all(|one| one[flag] == true);
         all && members.len() == count
-    });
-}
-
-/// Waits until this gateway has had a heartbeat from each other member within the last second.
-fn hears_all(gateway: &Gateway, count: usize) {
-    let is_recent = |one: &Value| one["silent_ms"].as_u64().is_some_and(|ms| ms < 1000);
-    wait_until("a heartbeat from each member", AGREED, || {
-        let members = members(gateway);
-        let mut others = members.iter().filter(|one| one["is_self"] != true);
-        members.len() == count && others.all(is_recent)
     });
 }
 

@@ -1,11 +1,11 @@
 //! Support for tests and benchmarks, internal to this project: processes, clients, load and faults.
 //!
 //! [`gateway`] starts, kills and asks the real program, and [`gateways`] makes a site of several.
-//! [`site`] is a site within one process. [`mqtt`] and [`raw_kafka`] are clients of our own,
-//! [`load`] knows what was acknowledged, and [`crowd`] has clients with sessions. [`shim`],
-//! [`recording`] and [`image`] make power cuts, [`clock`] another time, [`relay`] a bad link, and
-//! [`lan`] a network that can be cut. [`control`] judges commands and states. The tests of the
-//! doors use this package, so it needs no door.
+//! [`site`] is a site within one process, and [`settle`] waits until any site is ready. [`mqtt`]
+//! and [`raw_kafka`] are clients of our own, [`load`] knows what was acknowledged, and [`crowd`]
+//! has clients with sessions. [`shim`], [`recording`] and [`image`] make power cuts, [`clock`]
+//! another time, [`relay`] a bad link, and [`lan`] a network that can be cut. [`control`] judges
+//! commands and states. The tests of the doors use this package, so it needs no door.
 
 #![allow(missing_docs, clippy::unwrap_used, clippy::print_stdout)]
 
@@ -38,6 +38,7 @@ pub mod recording;
 pub mod relay;
 pub mod s3;
 pub mod sensor;
+pub mod settle;
 pub mod shim;
 pub mod site;
 pub mod small_disk;

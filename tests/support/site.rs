@@ -8,12 +8,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use edge_log::sim::MemDisk;
 use edge_log::{Checkpoint, Store};
 use edge_site::state::State;
-use edge_site::{Level, Member, Members, Site, SiteConfig};
+use edge_site::{Level, Member, MemberStatus, Members, Site, SiteConfig};
+use serde_json::json;
+
+use crate::eventually;
+use crate::settle::{View, settle};
 
 /// A site has a leader within this time, and everything else.
 pub const TIMEOUT: Duration = Duration::from_secs(10);
@@ -99,27 +103,38 @@ impl Gateways {
         move |one, other| wires.are_whole(one, other)
     }
 
-    /// The one that leads; waits until all that are not cut off know it and have its heartbeat.
+    /// The one that leads, once all that are not cut off have settled.
     pub fn leader(&self) -> usize {
-        let until = Instant::now() + TIMEOUT;
-        loop {
-            let cut = self.wires.cut.lock().unwrap().clone();
-            let there = self.sites.iter().enumerate();
-            let there: Vec<_> = there
-                .filter(|(_, site)| !cut.contains(&site.store_id()))
-                .collect();
-            let leads = there.iter().find(|(_, site)| site.lead().is_here);
-            if let Some((number, leader)) = leads {
-                let is_known = |site: &Site| site.lead().gateway == Some(leader.store_id());
-                let is_heard = |site: &Site| is_known(site) && site.has_leader();
-                if there.iter().all(|(_, site)| is_heard(site)) {
-                    return *number;
-                }
-            }
-            assert!(Instant::now() < until, "nobody leads the site");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        let cut = self.wires.cut.lock().unwrap().clone();
+        let is_there = |site: &Site| !cut.contains(&site.store_id());
+        eventually("a leader that is ready", TIMEOUT, || {
+            settle(|| {
+                let there = self.sites.iter().filter(|site| is_there(site));
+                there.map(|site| view(site, &cut)).collect()
+            });
+            let leads = |site: &Site| is_there(site) && site.lead().is_here;
+            self.sites.iter().position(leads)
+        })
     }
+}
+
+/// The members that are not cut off, as this gateway sees them.
+fn view(site: &Site, cut: &BTreeSet<u64>) -> View {
+    let mut members = smol::block_on(site.status()).members;
+    members.retain(|one| !cut.contains(&one.id));
+    let newest = members.iter().map(|one| one.applied_index).max();
+    let describe = |one: &MemberStatus| {
+        json!({
+            "name": one.name,
+            "is_self": one.is_self,
+            "leads": one.leads,
+            "votes": one.votes,
+            "silent_ms": one.silent_ms,
+            "behind": newest.unwrap_or(0) - one.applied_index,
+            "spools": one.spools,
+        })
+    };
+    members.iter().map(describe).collect()
 }
 
 impl Drop for Gateways {

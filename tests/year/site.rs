@@ -14,6 +14,7 @@ use test_support::gateways::{Referee, found, invite};
 use test_support::presence::PRESENCE;
 use test_support::process::Process;
 use test_support::secret_file;
+use test_support::settle::{self, View, settle};
 
 use crate::cable::Cable;
 use crate::streams::{CONTROL, Reader};
@@ -124,6 +125,8 @@ impl Site {
         site.write_files(settings);
         site.machines.iter_mut().for_each(Machine::start);
         found(site.running().map(Machine::gateway));
+        let view = |machine: &Machine| machine.members().unwrap_or_default();
+        settle(|| site.machines.iter().map(view).collect());
         site
     }
 
@@ -163,16 +166,18 @@ impl Site {
         Err(format!("no gateway leads in place of {absent}"))
     }
 
-    /// Whether the site would survive the failure of any one gateway.
+    /// Whether the site has settled, and would survive the failure of any one gateway.
     pub fn is_whole(&self) -> Result<(), String> {
-        for machine in self.machines.iter().filter(|_| self.machines.len() > 1) {
-            let members = machine.members()?;
-            let is_well = |it: &Value| it["may_fail"] == true && it["spools"] != true;
-            if members.len() != self.machines.len() || !members.iter().all(is_well) {
-                return Err(format!("{} sees {members:?}", machine.name));
-            }
+        if self.machines.len() == 1 {
+            return Ok(());
         }
-        Ok(())
+        let views = self.machines.iter().map(Machine::members);
+        let views = views.collect::<Result<Vec<View>, String>>()?;
+        settle::check(&views)?;
+        match views.iter().flatten().find(|it| it["may_fail"] != true) {
+            Some(member) => Err(format!("the site depends on {member}")),
+            None => Ok(()),
+        }
     }
 
     /// Whether the leader's file has this uplink.

@@ -302,7 +302,12 @@ impl World {
                 self.oracle.may_be_receiving(uplink, now);
             }
         }
+        let was_whole = self.site.is_whole().is_ok();
         self.skip(time);
+        if was_whole {
+            // The jump of the clocks times the links out.
+            self.until(|world, _| world.site.is_whole());
+        }
     }
 
     fn skip(&mut self, time: Duration) {

@@ -12,7 +12,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 use test_support::gateways::Referee;
 use test_support::lan::{Lan, REFEREE};
-use test_support::{eventually, tools};
+use test_support::settle::settle;
+use test_support::{tools, wait_until};
 
 use super::gateway::{self, Gateway, Setup, data};
 use crate::Options;
@@ -20,8 +21,6 @@ use crate::syncs::Syncs;
 
 /// A site agrees on something within this time, also on slow disks.
 const AGREED_MAX: Duration = Duration::from_secs(120);
-/// Then a gateway is gone for the others.
-const SILENT_MS: u64 = 1_000;
 /// Bytes of the SHA-256 at the end of a referee's file.
 const SUM_BYTES: usize = 32;
 
@@ -129,24 +128,14 @@ impl Site<'_> {
         status["members"].as_array().cloned().unwrap_or_default()
     }
 
-    /// Waits until every gateway hears all others, and none lacks anything. Then any may die.
+    /// Waits until the site has settled, and its referee knows that. Then any gateway may die.
     pub fn wait_whole(&self) {
-        let count = self.gateways.len();
-        let is_well = |one: &Value| {
-            let silent_ms = one["silent_ms"].as_u64().unwrap_or(u64::MAX);
-            one["votes"] == true && one["behind"] == 0 && silent_ms < SILENT_MS
-        };
-        let is_whole = |number: u8| {
-            let members = self.members(number);
-            members.len() == count && members.iter().all(is_well)
-        };
-        eventually("all gateways are there", AGREED_MAX, || {
-            let is_known = self
-                .referee
-                .as_ref()
-                .is_none_or(|it| knows_both(it.1.path()));
-            ((1..=count as u8).all(is_whole) && is_known).then_some(())
-        });
+        let numbers = 1..=self.gateways.len() as u8;
+        settle(|| numbers.clone().map(|it| self.members(it)).collect());
+        if let Some((_, folder)) = &self.referee {
+            let is_known = || knows_both(folder.path());
+            wait_until("the referee knows both", AGREED_MAX, is_known);
+        }
     }
 
     /// Ends a gateway with everything on its machine: nothing more comes from there, not even the
