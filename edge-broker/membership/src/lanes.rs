@@ -129,6 +129,9 @@ fn lane_of(message: &PeerMessage) -> Lane {
 
 /// Dispatches an event from a link to the core, the doors or the log transfers.
 pub fn hear(site: &Site, lanes: &Lanes, transfers: &LogTransfers, event: &Event) {
+    if let Event::Up { .. } = event {
+        site.note_link_opened();
+    }
     let Event::Message {
         peer,
         lane,

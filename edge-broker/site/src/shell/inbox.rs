@@ -78,6 +78,8 @@ pub(crate) enum Event {
     Fetched(Vec<Entry>),
     /// A message from the gateway with this store id.
     Heard(u64, PeerMessage),
+    /// A link to another gateway has opened.
+    LinkOpened,
     /// The referee's response, or why the request failed.
     Referee(Result<Line, String>),
     /// An operator has confirmed that the other gateways are off.

@@ -238,6 +238,7 @@ impl SiteThread {
             Event::Referee(answer) => self.core.handle_referee(now, answer),
             Event::Promote => self.core.promote_by_hand(now),
             Event::Heard(from, message) => self.handle_message_from(now, from, message),
+            Event::LinkOpened => self.core.handle_link_opened(),
             Event::Fetched(entries) => self.core.handle_fetched(now, entries),
             Event::Spooled(outcome) => self.core.handle_spooled(now, outcome),
             Event::SpoolRead(after, proposals) => {

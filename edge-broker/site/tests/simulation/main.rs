@@ -28,6 +28,7 @@ mod copying;
 mod damage;
 mod disks;
 mod growing;
+mod hellos;
 mod hours;
 mod images;
 mod kafka;

@@ -5,6 +5,9 @@
 //! while a gateway is copying the log and exchanges no Raft messages with the leader. All times are
 //! measured by this gateway's own clock.
 //!
+//! Only a hello counts as a sign of life. So one is also sent at once when a link opens or the
+//! leader changes, or a gateway that is back would seem absent until its next one.
+//!
 //! A hello includes the sender's *reign*: the number of times, according to its log, that an
 //! operator has promoted a gateway. A gateway with a lower reign than another has missed a
 //! promotion.
@@ -53,6 +56,8 @@ pub(super) struct Heartbeats {
     gateways: (u64, BTreeMap<u64, Member>),
     /// When the next hello is due.
     due_ms: u64,
+    /// The last leader that this gateway knew when it sent a hello, with its term.
+    greeted_leader: Option<(u64, u64)>,
     /// When a working leader was last seen, counting only time in which this process was running.
     leader_seen_ms: u64,
     /// Whether a Raft heartbeat or its response is about to be sent, so that a hello can share its
@@ -61,6 +66,11 @@ pub(super) struct Heartbeats {
 }
 
 impl Consensus {
+    /// Makes a hello due now.
+    pub fn hasten_hello(&mut self) {
+        self.heartbeats.due_ms = 0;
+    }
+
     /// Sends a hello to all other gateways if one is due. Returns control entries for the log.
     pub fn send_hellos<T>(
         &mut self,
@@ -70,6 +80,11 @@ impl Consensus {
         disk: &Disk,
         out: &mut Outbox<T>,
     ) -> Vec<Control> {
+        if let Some(leader) = self.leader()
+            && self.heartbeats.greeted_leader.replace(leader) != Some(leader)
+        {
+            self.hasten_hello();
+        }
         let piggybacks = std::mem::take(&mut self.heartbeats.can_piggyback);
         if now.mono_ms < self.heartbeats.due_ms && !piggybacks || self.raw.is_none() {
             return Vec::new();

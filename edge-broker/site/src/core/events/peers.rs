@@ -54,6 +54,11 @@ impl<T> SiteCore<T> {
         self.advance(now);
     }
 
+    /// Handles a new link to another gateway. The next tick sends a hello.
+    pub fn handle_link_opened(&mut self) {
+        self.consensus.hasten_hello();
+    }
+
     fn handle_raft(&mut self, now: Now, message: Message) {
         let (replica, consensus, out) = (&self.replica, &mut self.consensus, &mut self.out);
         if replica.halted.is_some() {

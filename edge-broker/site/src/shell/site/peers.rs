@@ -28,6 +28,11 @@ impl Site {
         self.shared().inbox.post(Event::Heard(from, message));
     }
 
+    /// Tells the core that a link to another gateway has opened, so that it sends a heartbeat now.
+    pub fn note_link_opened(&self) {
+        self.shared().inbox.post(Event::LinkOpened);
+    }
+
     /// Sets the callback that sends requests to the referee. Answer each request by calling
     /// `hear_referee`. Only a site with [`SiteConfig::referee`](crate::SiteConfig::referee) makes
     /// requests.
