@@ -2,9 +2,9 @@
 //! power cuts, cut cables, slow disks, wrong clocks. At the end every log is compared with the
 //! others, and with what the devices know.
 //!
-//! Needs root, `ip`, `nft`, `arping`, keepalived, `curl`, `mosquitto_pub`, paho-mqtt, and a C
-//! compiler for the shim. `tests/run lan` runs it; plain `cargo test` does not, because it takes
-//! minutes. `EDGE_SEED` repeats the draws of an earlier run.
+//! Needs root, `ip`, `nft`, `arping`, keepalived, `curl`, `mosquitto_pub`, kcat, paho-mqtt,
+//! and a C compiler for the shim. `tests/run lan` runs it; plain `cargo test` does not, because it
+//! takes minutes. `EDGE_SEED` repeats the draws of an earlier run.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
@@ -14,6 +14,7 @@ mod downgrade;
 mod faults;
 mod islands;
 mod keepalived;
+mod latest_offset;
 mod ledger;
 mod links;
 mod missed;

@@ -29,7 +29,7 @@ mod socket;
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use door::accounts::Accounts;
 use door::departures::{Departure, Departures};
@@ -37,6 +37,7 @@ use door::limits::SaidLately;
 use door::quota::QuotaChange;
 use door::{
     BindError, Endpoint, ListenerPlan, Listeners, Live, PendingConnections, background, lock,
+    within,
 };
 use edge_site::coordinator::Call;
 use edge_site::{Marks, Site, TopicPartition};
@@ -68,6 +69,9 @@ const SESSION_BYTES_MAX: usize = 16 << 20;
 
 /// The total number of partitions beyond which clients can create no topics or partitions.
 const PARTITIONS_MAX: usize = 10_000;
+
+/// How long a request waits for a leader to prove that it still leads.
+const PROOF_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Everything that the connections share.
 struct Door {
@@ -273,8 +277,23 @@ impl Door {
     /// Whether this gateway has all that the site had committed a moment ago. One that has just
     /// started, or whose link was down, must not tell a consumer that its offset does not exist.
     async fn is_caught_up(&self) -> bool {
-        let caught_up = self.site.call::<()>(Call::CatchUp).await.is_ok();
-        caught_up || self.site.lead().is_here && self.site.status().await.read_only
+        let site = &self.site;
+        let answers_itself = site.lead().is_here;
+        if site.call::<()>(Call::CatchUp).await.is_err() {
+            return site.lead().is_here && site.status().await.read_only;
+        }
+        if !answers_itself || site.is_on_its_own() {
+            return true;
+        }
+        // A leader that was paused or cut off may not know yet that it has a successor.
+        let has_missed_nothing = site.await_deliverable(u64::MAX);
+        within(PROOF_TIMEOUT, has_missed_nothing).await.is_some()
+    }
+
+    /// Whether the ends of this gateway's partitions may be told to clients. An end that is too
+    /// early would make old records look new.
+    async fn knows_ends(&self) -> bool {
+        self.is_caught_up().await || self.site.is_on_its_own()
     }
 
     fn marks(&self, tp: TopicPartition) -> Result<Marks, ErrorCode> {

@@ -21,7 +21,7 @@ pub async fn answer(
     _: i16,
     request: DeleteRecordsRequest,
 ) -> DeleteRecordsResponse {
-    client.door.is_caught_up().await;
+    let knows_ends = client.door.knows_ends().await;
     let mut response = DeleteRecordsResponse::default();
     for entry in unique_by(request.topics, |topic| topic.name.to_string()) {
         // Kafka Streams purges its own repartition topics as it runs, so write access is enough for
@@ -34,7 +34,7 @@ pub async fn answer(
         };
         let (topic, mut partitions) = (client.topic(&entry.name, action), Vec::new());
         for one in unique_by(entry.partitions, |one| one.partition_index) {
-            let start = trim(client, &topic, &one).await;
+            let start = trim(client, &topic, &one, knows_ends).await;
             partitions.push(DeleteRecordsPartitionResult {
                 partition_index: one.partition_index,
                 low_watermark: start.unwrap_or(-1),
@@ -53,6 +53,7 @@ async fn trim(
     client: &Client,
     topic: &Result<Arc<Topic>, ErrorCode>,
     request: &DeleteRecordsPartition,
+    knows_ends: bool,
 ) -> Result<i64, ErrorCode> {
     let (site, tp) = (client.site(), partition(topic, request.partition_index)?);
     if topic
@@ -63,8 +64,9 @@ async fn trim(
     }
     let marks = client.door.marks(tp)?;
     let start = match request.offset {
-        END => marks.committed_end,
         offset if (0..=marks.committed_end).contains(&offset) => offset,
+        END.. if !knows_ends => return Err(ErrorCode::LEADER_NOT_AVAILABLE),
+        END => marks.committed_end,
         _ => return Err(ErrorCode::OFFSET_OUT_OF_RANGE),
     };
     let hide_archived = || client.door.history.delete_below(tp, start, marks.start);

@@ -1,4 +1,7 @@
 //! ListOffsets: finds the start or end of a partition, or the first record at or after a timestamp.
+//!
+//! A gateway that is catching up refuses each answer that depends on the end, as a new leader of
+//! Kafka does (KIP-207). Clients ask again.
 
 use edge_site::{OnDamage, Site, TopicPartition};
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
@@ -17,15 +20,25 @@ const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 
+/// The first version whose clients know OFFSET_NOT_AVAILABLE.
+const NOT_AVAILABLE_VERSION: i16 = 5;
+
 /// How many bytes are read at once in the search for a timestamp.
 const READ_BYTES: usize = 64 << 10;
 
 /// An offset, and the time of its record or -1.
 type OffsetAndTime = Option<(i64, i64)>;
 
-pub async fn answer(client: &Client, _: i16, request: ListOffsetsRequest) -> ListOffsetsResponse {
-    // Try to catch up first. If the site has no leader, answer from this gateway's own state.
-    client.door.is_caught_up().await;
+pub async fn answer(
+    client: &Client,
+    version: i16,
+    request: ListOffsetsRequest,
+) -> ListOffsetsResponse {
+    let knows_ends = client.door.knows_ends().await;
+    let not_available = match version {
+        NOT_AVAILABLE_VERSION.. => ErrorCode::OFFSET_NOT_AVAILABLE,
+        _ => ErrorCode::LEADER_NOT_AVAILABLE,
+    };
     let (read_committed, mut response) =
         (request.isolation_level == 1, ListOffsetsResponse::default());
     for entry in unique_by(request.topics, |topic| topic.name.to_string()) {
@@ -33,6 +46,12 @@ pub async fn answer(client: &Client, _: i16, request: ListOffsetsRequest) -> Lis
         for one in unique_by(entry.partitions, |one| one.partition_index) {
             let tp = partition(&topic, one.partition_index);
             let found = async { find(client, tp?, one.timestamp, read_committed).await }.await;
+            let found = match found {
+                Ok(found) if !knows_ends && depends_on_end(one.timestamp, found) => {
+                    Err(not_available)
+                }
+                other => other,
+            };
             let (offset, timestamp) = found.ok().flatten().unwrap_or((-1, -1));
             partitions.push(ListOffsetsPartitionResponse {
                 partition_index: one.partition_index,
@@ -46,6 +65,15 @@ pub async fn answer(client: &Client, _: i16, request: ListOffsetsRequest) -> Lis
         response.topics.push(topic.with_partitions(partitions));
     }
     response
+}
+
+/// Whether records that this gateway lacks could change what was found for a timestamp.
+fn depends_on_end(time: i64, found: OffsetAndTime) -> bool {
+    match time {
+        LATEST | MAX_TIMESTAMP => true,
+        0.. => found.is_none(),
+        _ => false,
+    }
 }
 
 async fn find(

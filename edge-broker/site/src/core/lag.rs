@@ -17,6 +17,10 @@ use crate::model::Now;
 /// How long a proof lasts. Heartbeats come three times a second.
 const PROOF_MS: u64 = 1500;
 
+/// A gateway without a leader stops waiting for its site after this long. That outlasts an election
+/// and a switch port that forwards late, and is half of the time that Kafka's Java client waits.
+const ISLAND_MS: u64 = 30_000;
+
 /// At the time `at_ms`, the site had committed no more than `index`.
 #[derive(Clone, Copy)]
 pub(crate) struct SiteProgress {
@@ -91,6 +95,14 @@ impl Lag {
 }
 
 impl<T> SiteCore<T> {
+    /// Whether this gateway has no other log to wait for: it commits alone, or has long had no
+    /// leader. One that copies the log may have no leader either, but it hears the others.
+    pub(crate) fn is_on_its_own(&self) -> bool {
+        let consensus = &self.consensus;
+        let is_island = consensus.leaderless_ms() >= ISLAND_MS && !consensus.can_copy(ISLAND_MS);
+        self.is_alone() || is_island
+    }
+
     /// The newest knowledge of how far the site has come.
     pub(crate) fn site_progress(&self, now: Now) -> Option<SiteProgress> {
         if self.leads() || self.is_alone() {

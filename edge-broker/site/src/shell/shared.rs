@@ -1,7 +1,7 @@
 //! State that the two threads publish and every handle reads.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, MutexGuard};
 use std::time::Instant;
 
@@ -76,6 +76,8 @@ pub(crate) struct Shared {
     pub cursor_marks: CursorMarks,
     pub compacted_fill: Mutex<CompactedFill>,
     pub has_space: Mutex<bool>,
+    /// Whether this gateway has no other log to wait for.
+    pub is_on_its_own: AtomicBool,
     pub is_wear_budget_spent: Mutex<bool>,
     /// The records from a spool in the partitions that rules read.
     pub spooled_ranges: RwLock<SpooledRanges>,
@@ -152,6 +154,7 @@ impl Shared {
             cursor_marks: Default::default(),
             compacted_fill: Mutex::default(),
             has_space: Mutex::default(),
+            is_on_its_own: false.into(),
             is_wear_budget_spent: Mutex::default(),
             spooled_ranges: RwLock::default(),
             topics: RwLock::default(),

@@ -485,6 +485,8 @@ impl SiteThread {
         self.core
             .poll_copies(|copies| uncompressed.lock().add(copies));
         self.shared.publish_lead(self.core.lead());
+        let is_on_its_own = self.core.is_on_its_own();
+        (self.shared.is_on_its_own).store(is_on_its_own, Ordering::Release);
         self.shared.publish_spool_end(self.core.spool_end());
         let memory = &self.shared.memory;
         memory.window.set(self.core.window_bytes());

@@ -69,6 +69,14 @@ impl Consensus {
         needs_copy
     }
 
+    /// Whether this gateway is about to replace its log with a copy, or is doing so, and has heard
+    /// another gateway within this time.
+    pub fn can_copy(&self, heard_within_ms: u64) -> bool {
+        let wants_copy = self.catch_up.is_behind || self.catch_up.is_frozen();
+        let mut others = self.heartbeats.heard.keys();
+        wants_copy && others.any(|id| self.silent_ms(*id) < heard_within_ms)
+    }
+
     /// Records that another gateway is copying the log from this one.
     pub fn handle_copy_served(&mut self, now: Now) {
         self.catch_up.served_at_ms = Some(now.mono_ms);

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Site;
@@ -88,6 +89,12 @@ impl Site {
         let is_alive =
             |leader: u64| lead.is_here || self.silent_for(leader) < Duration::from_millis(AWAY_MS);
         lead.gateway.is_some_and(is_alive)
+    }
+
+    /// Whether this gateway commits alone, or has been cut off from its site for 30 seconds. Its
+    /// own log is then the best answer that a reader can get.
+    pub fn is_on_its_own(&self) -> bool {
+        self.shared().is_on_its_own.load(Ordering::Acquire)
     }
 
     /// Returns a watch for leader changes.
