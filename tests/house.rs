@@ -91,6 +91,7 @@ const CORES: &[&str] = &[
     "edge-broker/mqtt-door/src/protocol",
     "edge-broker/mqtt-door/src/retained/index",
     "edge-broker/mqtt-door/src/session/replica",
+    "edge-broker/mqtt-door/src/session/will/births",
     "bridge/src/upstream/arrivals",
     "bridge/src/upstream/iot_hub",
     "bridge/src/upstream/limits",

@@ -98,32 +98,45 @@ fn a_spooled_will_does_not_overwrite_a_birth_at_the_partner() {
         ("red-2", "status/late", 1),
         ("", "status/qos0", 0),
         ("plug", "status/fixed", 0),
-        ("twin-1", "status/twins", 1),
     ];
     let new = [
         ("red-3", "status/early", 1),
         ("red-4", "status/late", 1),
         ("", "status/qos0", 0),
         ("plug", "status/fixed", 0),
-        ("twin-2", "status/twins", 1),
     ];
-    let [early, late, qos_0, fixed, mut twin] = old.map(|one| announce(&plant, cut, one));
+    let [early, mut late, qos_0, fixed] = old.map(|one| announce(&plant, cut, one));
+    let timed = |place, id| {
+        let will = format!("offline since {id}");
+        let mut client = connect(
+            &plant,
+            place,
+            Hello::v3(id).will("status/timed", &will, 1, true),
+        );
+        client.retain_acked("status/timed", b"online");
+        client
+    };
+    let monday = timed(cut, "monday");
     plant.lan.set_plugged(cut, false);
     drop(early);
     near.ends_on("status/early", "offline");
     wait_until("the failover", AGREED, || leads(plant.gateway(partner)));
     let _back = new.map(|one| announce(&plant, partner, one));
+    let _tuesday = timed(partner, "tuesday");
     sleep(LATER);
-    // This one outlives the other's connect, so it is another device.
-    assert!(twin.is_alive());
-    drop((late, qos_0, fixed, twin));
+    assert!(late.is_alive());
+    drop((late, qos_0, fixed, monday));
     old.iter().for_each(|one| near.ends_on(one.1, "offline"));
+    near.ends_on("status/timed", "offline since monday");
 
     plant.lan.set_plugged(cut, true);
-    far.ends_on("status/twins", "offline");
+    wait_until("the will with a time", AGREED, || {
+        far.read();
+        far.got["status/timed"].contains(&"offline since monday".into())
+    });
     plant.wait_until_whole();
     let mut newcomers = [cut, partner].map(|place| Panel::at(&plant, place));
-    for (_, topic, _) in &new[..4] {
+    for (_, topic, _) in &new {
         near.ends_on(topic, "online");
         far.read();
         assert!(!far.got[*topic].contains(&"offline".into()), "{topic}");
@@ -131,14 +144,16 @@ fn a_spooled_will_does_not_overwrite_a_birth_at_the_partner() {
             .iter_mut()
             .for_each(|one| one.ends_on(topic, "online"));
     }
-    near.ends_on("status/twins", "offline");
+    for panel in [&mut near, &mut far].into_iter().chain(&mut newcomers) {
+        panel.ends_on("status/timed", "online");
+    }
     let status = plant.gateway(partner).status();
     assert_eq!(status["devices"]["wills_cancelled"], 3);
     proved!("a will from a spool does not overwrite the status of a client with a new id");
 }
 
 #[test]
-fn a_client_without_an_id_at_a_cut_off_gateway_is_made_to_announce_itself_again() {
+fn a_client_without_an_id_at_a_cut_off_gateway_ends_online() {
     let (plant, leader, cut) = pair();
     let script = ("", "status/script", 1);
     let mut far = Panel::at(&plant, leader);
@@ -150,12 +165,42 @@ fn a_client_without_an_id_at_a_cut_off_gateway_is_made_to_announce_itself_again(
     far.ends_on(script.1, "offline");
 
     plant.lan.set_plugged(cut, true);
-    stranded.until_closed(AGREED).unwrap();
-    let _back = announce(&plant, cut, script);
-    for place in [cut, leader] {
-        Panel::at(&plant, place).ends_on(script.1, "online");
-    }
+    // Its gateway repeats the birth, or has it connect again if its claim is checked first.
+    let mut back = None;
+    wait_until("it is online", AGREED, || {
+        if back.is_none() && !stranded.is_alive() {
+            back = Some(announce(&plant, cut, script));
+        }
+        let mut newcomer = connect(&plant, leader, Hello::v3(""));
+        newcomer.subscribe(&[(script.1, 0)]);
+        let (_, payload, is_retained) = newcomer.receive();
+        is_retained && payload == b"online"
+    });
+    Panel::at(&plant, cut).ends_on(script.1, "online");
     far.ends_on(script.1, "online");
+}
+
+#[test]
+fn a_cut_off_gateway_repeats_a_birth_by_itself() {
+    let (plant, _, cut) = pair();
+    let topic = "status/flows";
+    let start = |id| {
+        let will = format!("offline since {id}");
+        let mut client = connect(&plant, cut, Hello::v3(id).will(topic, &will, 1, true));
+        client.retain_acked(topic, b"online");
+        client
+    };
+    let mut near = Panel::at(&plant, cut);
+    let dead = start("monday");
+    plant.lan.set_plugged(cut, false);
+    let _back = start("tuesday");
+    drop(dead);
+    wait_until("the will", AGREED, || {
+        near.read();
+        near.got[topic].contains(&"offline since monday".into())
+    });
+    near.ends_on(topic, "online");
+    Panel::at(&plant, cut).ends_on(topic, "online");
 }
 
 #[test]

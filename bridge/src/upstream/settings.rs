@@ -145,7 +145,7 @@ impl Settings {
             delay_s: 0,
             publish,
             owner: None,
-            heard_ms: None,
+            heard: None,
         };
         Connect {
             version: dialect.version(),

@@ -297,7 +297,7 @@ async fn take_over_from(hub: Arc<Hub>, gone: u64) {
     }
     let wills = match gone {
         0 => Vec::new(),
-        _ => hub.wills.of_gateway(gone, &hub.sessions).await,
+        _ => hub.wills.of_gateway(gone).await,
     };
     if !adopted.is_empty() || !wills.is_empty() {
         let gateway = edge_site::node_id(gone);
@@ -309,10 +309,8 @@ async fn take_over_from(hub: Arc<Hub>, gone: u64) {
         );
     }
     for (client_id, will) in wills {
-        if is_elsewhere(&hub, &client_id).await || hub.clients.is_connected(&client_id) {
-            hub.wills.note_returned(&client_id);
-        }
-        if !hub.wills.is_awaited(&client_id) {
+        let is_back = is_elsewhere(&hub, &client_id).await || hub.clients.is_connected(&client_id);
+        if !hub.wills.take_awaited(&client_id) || is_back {
             continue;
         }
         // Note that the log may have this will from the failed gateway. `keep_will` returns a will

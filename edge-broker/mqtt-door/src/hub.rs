@@ -107,7 +107,7 @@ impl Hub {
             site.clone(),
             monitor.clone(),
             sessions.claims.clone(),
-            &retained,
+            retained.clone(),
         );
         let relay = Relay::new(
             site.clone(),

@@ -218,8 +218,6 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
     let release = async move { shared.sequencer.release_overdue().await };
     let maintain = async move { retained.maintain().await };
     let shared = clone_hub();
-    let sample_end_offsets = async move { shared.wills.sample_end_offsets().await };
-    let shared = clone_hub();
     let check_groups = async move { shared.sessions.check_idle_groups().await };
     vec![
         hub.spawn("bridge's housekeeping", run_housekeeping(clone_hub())),
@@ -244,7 +242,10 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
             cluster::release_missed(clone_hub()),
         ),
         hub.spawn("check of shared subscriptions", check_groups),
-        hub.spawn("watch over wills", sample_end_offsets),
+        hub.spawn(
+            "repeat of births",
+            publish::birth::repeat_births(clone_hub()),
+        ),
         hub.spawn("founding of a site", cluster::announce(clone_hub())),
         hub.spawn("wait for epochs", cluster::await_epochs(clone_hub())),
     ]
@@ -312,7 +313,7 @@ async fn run_housekeeping(hub: Arc<Hub>) {
         hub.relay.release();
         hub.subscriptions.forget_settled();
         cluster::detect_failed_gateways(&hub, &mut detector);
-        let mut wills = hub.wills.take_due(&hub.sessions).await;
+        let mut wills = hub.wills.take_due(&hub.sessions);
         wills.extend(hub.sessions.tick());
         for (client_id, will) in wills {
             door::spawn(send_due_will(hub.clone(), client_id, will)).detach();

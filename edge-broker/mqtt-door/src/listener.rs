@@ -364,10 +364,6 @@ impl<S: Transport> PendingConnection<S> {
         if let Some(will) = found.will {
             send_will(&hub, will, &client_id).await;
         }
-        if let Some(will) = &connect.will {
-            let (wills, has_session) = (&hub.wills, found.opened.is_present);
-            (wills.handle_connect(&client_id, will, has_session, &hub.sessions)).await;
-        }
         match is_will_stored {
             true => hub.wills.note_added(&client_id),
             false => hub.wills.keep(&client_id, connect.will.as_ref()).await,

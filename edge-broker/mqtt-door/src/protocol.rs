@@ -45,7 +45,9 @@ pub(crate) use self::session_state::{
     WantedRetained, text_bytes, will_bytes,
 };
 use crate::codec::encode_for;
-use crate::codec::packet::{Limit, Packet, Publish, QoS, Reason, Reply, Version, Violation, Will};
+use crate::codec::packet::{
+    Heard, Limit, Packet, Publish, QoS, Reason, Reply, Version, Violation, Will,
+};
 use crate::codec::topic::level_count;
 use crate::message::Delivery;
 
@@ -172,7 +174,9 @@ impl Protocol {
     /// Takes the will. Later calls return `None`.
     pub(crate) fn take_will(&mut self) -> Option<Will> {
         let mut will = self.session.take_will()?;
-        will.heard_ms = Some(self.last_packet_ms);
+        if let Some(Heard::Here { last_ms, .. }) = &mut will.heard {
+            *last_ms = self.last_packet_ms;
+        }
         Some(will)
     }
 

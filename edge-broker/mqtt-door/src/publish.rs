@@ -5,6 +5,7 @@
 //! ```
 
 mod batch;
+pub(crate) mod birth;
 pub(crate) mod discarded;
 pub(crate) mod large;
 pub(crate) mod numbered;
@@ -58,12 +59,16 @@ async fn send_fenced_will(hub: &Arc<Hub>, will: Will, client_id: &Bytes, unless_
     if !accounts.allows(owner, &id, Action::Write, Resource::Topic(topic)) {
         withhold(hub, &will.publish, client_id);
     } else if !hub.wills.judge.cancels(client_id, &will) {
-        let condition = hub.wills.condition(client_id, &will, &hub.retained);
+        let judge = &hub.wills.judge;
+        let (condition, mark) = (hub.wills.condition(client_id, &will), judge.mark(&will));
         let audience = Audience::OfWill {
             unless_away,
             condition: condition.as_deref(),
+            mark: mark.as_deref(),
         };
+        let owed = judge.note_will(client_id, &will).then(|| topic.clone());
         publish(hub, will.publish, client_id, audience).await;
+        owed.inspect(|topic| judge.request_birth(topic));
     }
     hub.wills.keep(client_id, None).await;
 }
@@ -84,7 +89,7 @@ fn withhold(hub: &Hub, will: &Publish, client_id: &Bytes) {
         .dropped_one(LossCause::NotPermitted, will, client_id);
 }
 
-/// Delivers a will and waits until it is stored. The wait for capacity is limited.
+/// Delivers a will or a birth, and waits until it is stored. The wait for capacity is limited.
 async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audience: Audience<'_>) {
     let levels_max = hub.config.get().mqtt.topic_levels_max;
     let levels = level_count(&publish.topic);
@@ -130,7 +135,8 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
         None => {
             hub.monitor.count_limit("mqtt.hold_s_max", 1);
             let what = format!("the store had no room within mqtt.hold_s_max, {timeout_s} s");
-            return count_lost_will(hub, &publish, client_id, LossCause::QueueLimit, &what);
+            let cause = LossCause::QueueLimit;
+            return count_lost(hub, &publish, client_id, audience, cause, &what);
         }
     };
     // The leader keeps out the will of a client that has connected to another gateway since.
@@ -144,7 +150,14 @@ async fn publish(hub: &Arc<Hub>, mut publish: Publish, client_id: &Bytes, audien
             TopicError::Refused(refused) => cause_of(refused),
             _ => LossCause::QueueLimit,
         };
-        count_lost_will(hub, &publish, client_id, cause, &error.to_string());
+        count_lost(
+            hub,
+            &publish,
+            client_id,
+            audience,
+            cause,
+            &error.to_string(),
+        );
     }
 }
 
@@ -184,12 +197,23 @@ fn goes_on(hub: &Hub, will: &Publish, client_id: &Bytes, error: &TopicError) -> 
     is_from_disk(error) && (hub.disk).may_skip_topic(&hub.router.routes(), &will.topic, client_id)
 }
 
-fn count_lost_will(hub: &Hub, will: &Publish, client_id: &Bytes, cause: LossCause, what: &str) {
+fn count_lost(
+    hub: &Hub,
+    lost: &Publish,
+    client_id: &Bytes,
+    audience: Audience,
+    cause: LossCause,
+    what: &str,
+) {
     if hub.monitor.should_log(client_id, "will") {
+        let kind = match audience {
+            Audience::OfBirth { .. } => "repeated birth",
+            _ => "will",
+        };
         let name = name(client_id);
-        log::warn!("the will of client {name} is not stored: {what}");
+        log::warn!("the {kind} of client {name} is not stored: {what}");
     }
-    hub.router.lost_one(cause, will, client_id);
+    hub.router.lost_one(cause, lost, client_id);
 }
 
 /// The position of a message that was stored without a connection.
@@ -226,12 +250,43 @@ pub(crate) enum Audience<'a> {
         unless_away: bool,
         /// Lets the leader leave the will out if its client has returned under another id.
         condition: Option<&'a str>,
+        /// Lets the gateway of such a client repeat its birth.
+        mark: Option<&'a str>,
+    },
+    /// The same subscribers, for a birth that is repeated.
+    OfBirth {
+        unless_away: bool,
     },
     /// All subscribers, for a message from an uplink. The remote broker discards the message once
     /// it is acknowledged, so it must reach at least the disk, whatever its route says.
     OfUplink,
     /// Only the clients with these NUL-separated ids. Such a message is not retained.
     Only(&'a [u8]),
+}
+
+impl<'a> Audience<'a> {
+    /// The changes by which the leader decides whether it stores the message.
+    fn fences(self, hub: &Hub, client_id: &Bytes) -> Vec<Change> {
+        let (unless_away, condition) = match self {
+            Audience::OfWill {
+                unless_away,
+                condition,
+                ..
+            } => (unless_away, condition),
+            Audience::OfBirth { unless_away } => (unless_away, None),
+            _ => return Vec::new(),
+        };
+        let fence = hub.sessions.claims.fence(0, client_id, unless_away);
+        let condition = condition.map(|condition| Change::condition(0, condition));
+        fence.into_iter().chain(condition).collect()
+    }
+
+    fn will_mark(self) -> Option<&'a str> {
+        match self {
+            Audience::OfWill { mark, .. } => mark,
+            _ => None,
+        }
+    }
 }
 
 /// Routes one message and submits it to the site, waiting for capacity. If the call is cancelled,
@@ -262,15 +317,7 @@ pub(crate) async fn submit(
     };
     let bytes = record.bytes();
     let mut request = AppendRequest::records(Vec::new(), level);
-    if let Audience::OfWill {
-        unless_away,
-        condition,
-    } = audience
-    {
-        let fence = hub.sessions.claims.fence(0, client_id, unless_away);
-        let condition = condition.map(|condition| Change::condition(0, condition));
-        request.changes.extend(fence.into_iter().chain(condition));
-    }
+    request.changes = audience.fences(hub, client_id);
     let records = 1 + usize::from(publish.retain);
     request.items = Items::with_capacity(records, records * (bytes + RETAINED_HEADERS_BYTES));
     request.items.push(target.partition, now_ms, record.parts());
@@ -278,6 +325,7 @@ pub(crate) async fn submit(
     if publish.retain && !matches!(audience, Audience::Only(_)) {
         let retained_topic = hub.retained.create_topic().await?;
         let record = hub.retained.record(&retained_topic, publish, client_id);
+        let record = record.of_will(audience.will_mark());
         let needs_own_append = bytes + record.bytes() > FRAME_BYTES_MAX;
         let mut apart = needs_own_append.then(new_guard);
         let number = apart.as_mut().unwrap_or(&mut guard).number();

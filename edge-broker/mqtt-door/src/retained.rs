@@ -45,7 +45,7 @@ pub(crate) use self::index::{Digest, Found, PageLimits, Source};
 use self::index::{PresenceRecord, RetainedIndex, Stamp};
 pub(crate) use self::listing::PAGE;
 pub use self::listing::{RetainedContent, RetainedInfo};
-pub(crate) use self::record::{RetainedRecord, level_of, refuse_together};
+pub(crate) use self::record::{RetainedRecord, WILL_MARK, level_of, refuse_together};
 use crate::message::expiry::Expiry;
 use crate::message::{MqttRecord, STAMP};
 use crate::metrics::Monitor;
@@ -130,7 +130,7 @@ impl Retained {
 
     /// Applies a committed frame to the index. It is called in log order, before the frame is
     /// delivered. `proposal` is the number of this gateway's proposal in the frame, or 0 for none.
-    /// Returns the frame's retained records, except those older than their topic's message.
+    /// Returns the frame's retained records, except the leader's copies of earlier ones.
     pub(crate) fn follow(&self, frame: &CommittedFrame, proposal: u64) -> Vec<Found> {
         let set_back = self.site.set_back();
         if let Some(site_ms) = set_back.monotonic_ms(frame.index, frame.site_time_ms) {
@@ -146,7 +146,10 @@ impl Retained {
         if let Some(log) = log.filter(|_| !found.is_empty()) {
             index.follow(log);
         }
-        found.iter().for_each(|one| index.apply(one, frame.index));
+        for one in &mut found {
+            index.apply(one, frame.index);
+            one.is_superseded = index.superseded.contains(&one.topic[..]);
+        }
         index.log_spooled(proposal, &found);
         let is_own = frame.last_append > 0 || frame.gateway == self.site.store_id();
         index.settle_values(&found, is_own.then_some(frame.last_append));
@@ -155,7 +158,7 @@ impl Retained {
             self.charge(&index);
             self.notify_presence(&index);
         }
-        found.retain(|one| !index.superseded.contains(&one.topic[..]));
+        found.retain(|one| !one.stamp.is_copy());
         let reached = index.frame;
         drop(index);
         let mut awaited = lock(&self.awaited);
@@ -235,10 +238,12 @@ fn decode_records(batch: &RecordBatch) -> Vec<Found> {
     let found = records.views().flatten().filter_map(|record| {
         let message = MqttRecord::new(record);
         let expiry_s = message.as_ref().and_then(MqttRecord::expiry_s);
-        let (mut stamp, mut mark) = (None, None);
+        let (mut stamp, mut mark, mut will_mark) = (None, None, None);
         for (name, text) in record.headers() {
             stamp = text.filter(|_| name == STAMP).and_then(Stamp::parse);
             mark = mark.or(text.filter(|_| name == PRESENCE));
+            let is_of_will = |text: &&[u8]| name == STAMP && text.starts_with(WILL_MARK.as_bytes());
+            will_mark = will_mark.or(text.filter(is_of_will));
         }
         let client = message.as_ref().map(|message| message.client_id);
         let presence = client.zip(mark).map(|(client, mark)| PresenceRecord {
@@ -247,6 +252,8 @@ fn decode_records(batch: &RecordBatch) -> Vec<Found> {
         });
         Some(Found {
             presence: presence.map(Box::new),
+            will_mark: records.bytes().slice_ref(will_mark.unwrap_or_default()),
+            is_superseded: false,
             stamp: stamp.unwrap_or_default(),
             offset: record.offset,
             is_message: record.value.is_some(),

@@ -133,7 +133,7 @@ fn convert_will(will: theirs::LastWill, properties: Option<theirs::LastWillPrope
         delay_s,
         publish,
         owner: None,
-        heard_ms: None,
+        heard: None,
     }
 }
 

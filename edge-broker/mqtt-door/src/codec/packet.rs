@@ -280,9 +280,25 @@ pub struct Will {
     /// The user who set the will, known once the client is logged in. Missing from wills stored by
     /// version 0.2.
     pub owner: Option<door::accounts::Identity>,
-    /// When its connection was last heard, in milliseconds since this gateway started. It is known
-    /// once that connection has ended, and is `None` if that was before the start.
-    pub heard_ms: Option<u64>,
+    /// When its connection was heard, if that is known.
+    pub heard: Option<Heard>,
+}
+
+/// When the connection of a will was heard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Heard {
+    /// This gateway has served it. The times are milliseconds since the gateway started.
+    Here {
+        /// When it started.
+        first_ms: u64,
+        /// When its last bytes came.
+        last_ms: u64,
+    },
+    /// Its gateway has failed, and the log has only its start.
+    Logged {
+        /// The site time of its start.
+        site_ms: i64,
+    },
 }
 
 /// PUBLISH, in both directions.

@@ -94,7 +94,7 @@ fn with_will(id: &'static str) -> Connect {
         keep_alive_s: 60,
         will: Some(Will {
             owner: None,
-            heard_ms: None,
+            heard: None,
             delay_s: 0,
             publish,
         }),

@@ -42,6 +42,9 @@ impl<S: Transport> Connection<S> {
     /// Delivers and acknowledges a publish without storing it.
     pub(super) fn take_without_disk(&mut self, now_ms: u64, publish: &Publish) -> Polled {
         let (hub, client_id) = (&self.hub, self.protocol.sender());
+        if publish.retain {
+            hub.wills.judge.note_published(client_id, publish);
+        }
         // A QoS 0 message that is not retained was delivered when it came in.
         if (publish.retain || publish.qos > QoS::AtMostOnce)
             && let Some(relief) = without_disk::deliver(hub, publish, client_id)

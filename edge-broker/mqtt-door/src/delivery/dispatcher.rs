@@ -136,7 +136,7 @@ impl Dispatcher {
                     .start_stored(&hub.site, &hub.retained, frame.index))
                 .await;
                 let values = hub.retained.follow(&frame, proposal);
-                hub.wills.follow(&frame, &values, &hub.retained);
+                hub.wills.follow(&frame, &values);
                 self.dispatch(hub, &frame, proposal).await;
                 if !needs_records(hub) {
                     frames.skip_pieces();

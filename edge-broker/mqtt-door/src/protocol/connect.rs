@@ -12,7 +12,7 @@ use super::refusals::Refusals;
 use super::{Protocol, TOPIC_ALIAS_MAX};
 use crate::codec::encode_for;
 use crate::codec::packet::{
-    ConnAck, Connect, Granted, Limit, Publish, Reason, Reply, Version, Violation,
+    ConnAck, Connect, Granted, Heard, Limit, Publish, Reason, Reply, Version, Violation, Will,
 };
 use crate::config::MqttConfig;
 use crate::message::string;
@@ -178,7 +178,11 @@ impl Protocol {
             granted: Some(granted),
         };
         encode_for(connect.version, &Reply::ConnAck(connack), &mut transmit);
-        session.set_will(connect.will);
+        let heard = Some(Heard::Here {
+            first_ms: now_ms,
+            last_ms: now_ms,
+        });
+        session.set_will(connect.will.map(|will| Will { heard, ..will }));
         let properties = connect.properties;
         let mut protocol = Protocol {
             session,

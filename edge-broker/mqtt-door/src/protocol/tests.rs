@@ -485,7 +485,7 @@ fn all_that_a_session_remembers_of_its_client_is_counted_and_given_back() {
     connect.client_id = Bytes::from(vec![b'c'; 1000]);
     connect.will = Some(Will {
         owner: None,
-        heard_ms: None,
+        heard: None,
         delay_s: 0,
         publish: Publish {
             topic: Bytes::from(vec![b't'; 30_000]),

@@ -38,9 +38,6 @@ pub(crate) async fn until_it_applies(hub: &Hub, topic: &Bytes, client_id: &Bytes
 pub(crate) fn deliver(hub: &Hub, publish: &Publish, client_id: &Bytes) -> Option<PauseEnd> {
     let order = &hub.sequencer.order;
     let retained = (publish.retain).then(|| AppendNumber::outside(order, Storage::Unwritten));
-    if publish.retain {
-        hub.wills.judge.note_published(client_id, publish);
-    }
     let message = Arc::new(unpinned(publish, client_id, wall_ms()));
     hub.sequencer.deliver_in_turn(message, retained)
 }

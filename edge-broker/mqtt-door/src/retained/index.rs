@@ -190,6 +190,10 @@ pub(crate) struct Found {
     pub(crate) payload_bytes: u32,
     pub(crate) stamp: Stamp,
     pub(crate) presence: Option<Box<PresenceRecord>>,
+    /// The mark of a will, or empty for any other message.
+    pub(crate) will_mark: Bytes,
+    /// Whether the index has turned out to have a newer message of the topic.
+    pub(crate) is_superseded: bool,
 }
 
 /// The position of a retained message.

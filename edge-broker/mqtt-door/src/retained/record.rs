@@ -51,10 +51,15 @@ pub(crate) fn refuse_together(outcome: &mut Result<Appended, Refused>, log: Opti
 /// The maximum size of a stamp header.
 const STAMP_BYTES: usize = 48;
 
+/// Begins the mark of a will, which has the times of its connection. The mark is a header before
+/// the stamp and with the stamp's name, so no version passes it on as a user property.
+pub(crate) const WILL_MARK: &str = "will ";
+
 /// The record of a retained message, with its stamp as the last header if it has one.
 pub(crate) struct RetainedRecord<'a> {
     record: AsRecord<'a>,
     presence_mark: Option<&'a str>,
+    will_mark: Option<&'a str>,
     stamp: Option<String>,
 }
 
@@ -65,6 +70,11 @@ impl<'a> RetainedRecord<'a> {
             presence_mark,
             ..self
         }
+    }
+
+    /// Adds the mark of a will, if this is one.
+    pub(crate) fn of_will(self, will_mark: Option<&'a str>) -> RetainedRecord<'a> {
+        RetainedRecord { will_mark, ..self }
     }
 
     /// The record's size in a batch of its own.
@@ -79,10 +89,11 @@ impl<'a> RetainedRecord<'a> {
             .as_ref()
             .map(|text| (STAMP, Some(text.as_bytes())));
         let mark = self.presence_mark.map(|it| (PRESENCE, Some(it.as_bytes())));
+        let will_mark = self.will_mark.map(|it| (STAMP, Some(it.as_bytes())));
         RecordParts {
             key: parts.key,
             value: parts.value,
-            headers: parts.headers.chain(mark).chain(stamp),
+            headers: parts.headers.chain(mark).chain(will_mark).chain(stamp),
         }
     }
 }
@@ -98,6 +109,7 @@ impl Retained {
         RetainedRecord {
             record: self.unstamped(topic, publish, client_id),
             presence_mark: None,
+            will_mark: None,
             stamp: self.stamp(&publish.topic).map(|stamp| stamp.to_string()),
         }
     }
@@ -112,6 +124,7 @@ impl Retained {
         RetainedRecord {
             record: self.unstamped(topic, &message.publish, &message.client_id),
             presence_mark: None,
+            will_mark: None,
             stamp: stamp.map(|stamp| stamp.to_string()),
         }
     }

@@ -37,16 +37,17 @@ impl Retained {
     }
 
     /// The site time, less the time since this gateway started.
-    pub(crate) fn site_offset_ms(&self) -> i64 {
+    fn site_offset_ms(&self) -> i64 {
         self.site_offset_ms.load(Ordering::Relaxed)
     }
 
-    /// Shares [`Retained::site_offset_ms`] with a part that must not keep the site alive.
+    /// Shares that offset with a part that must not keep the site alive.
     pub(crate) fn share_site_offset(&self) -> Arc<AtomicI64> {
         self.site_offset_ms.clone()
     }
 
-    fn site_ms(&self) -> i64 {
+    /// This gateway's estimate of the site time.
+    pub(crate) fn site_ms(&self) -> i64 {
         self.site_offset_ms() + self.monitor.now_ms() as i64
     }
 

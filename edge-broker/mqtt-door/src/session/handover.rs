@@ -279,15 +279,6 @@ impl SessionStore {
         found.await.unwrap_or_default()
     }
 
-    /// Discards the delayed will in a client's offline session.
-    pub(super) fn drop_will(&self, client_id: &Bytes) {
-        let mut known = lock(&self.known);
-        if let Some(away) = known.get_mut(client_id).and_then(|one| one.away.as_mut()) {
-            away.session.take_will();
-            away.charge();
-        }
-    }
-
     /// Handles the will of a client whose gateway has failed. Returns the will if it is due now,
     /// and otherwise stores it in the session until its delay is over.
     pub(crate) fn keep_will(&self, client_id: &Bytes, will: Will) -> Option<Will> {

@@ -6,8 +6,8 @@
 //! ```
 //! Otherwise a device that died in the power cut would stay "online" for ever, because only its
 //! will corrects its retained status. Clients reconnect gradually after a power cut, so they get a
-//! grace period. A client that returns under a new client id cancels its old will (see `returns`).
-//! However late a retained will is, it does not overwrite the status of such a client (`births`).
+//! grace period. However late a retained will is, it does not have the last word over a client that
+//! has returned under a new client id (`births`).
 //!
 //! In a site of several gateways, each is responsible for the wills of its own clients, and the
 //! record names that gateway. If it fails, `cluster` fetches its wills from this module.
@@ -16,26 +16,23 @@
 //! the client id, a NUL and the [`Identity`] of the client. Version 0.2 does not read the sender.
 
 mod births;
-mod cancel;
 mod deferred;
 mod judge;
-mod returns;
 
 use std::collections::{HashMap, HashSet};
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use door::accounts::Identity;
 use door::{lock, wall_ms};
 use edge_site::{
-    AckLevel, AppendRequest, Held, OnDamage, RecordView, Site, Topic, TopicError, TopicPartition,
+    AckLevel, AppendRequest, Held, OnDamage, RecordParts, RecordView, Site, Topic, TopicError,
+    TopicPartition,
 };
 
 use self::judge::Judge;
-use self::returns::Returns;
-use crate::codec::packet::{Publish, PublishProperties, Will};
-use crate::message::{AsRecord, MqttRecord};
+use crate::codec::packet::{Heard, Publish, PublishProperties, Will};
+use crate::message::{AsRecord, MqttRecord, STAMP};
 use crate::metrics::Monitor;
 use crate::protocol::{text_bytes, will_bytes};
 use crate::retained::Retained;
@@ -53,9 +50,6 @@ const DELAY_S: &[u8] = b"edge.will_delay_s";
 /// The second user property of a stored will, which holds the store id of its client's gateway.
 const GATEWAY: &[u8] = b"edge.gateway";
 
-/// A header on the tombstone of a cancelled will, which holds the client id that cancelled it.
-const CANCELLED_BY: &[u8] = b"edge.cancelled_by";
-
 const READ_BYTES_MAX: usize = 1 << 20;
 
 /// Tracks the wills that are stored in the log.
@@ -63,17 +57,16 @@ pub(crate) struct Wills {
     site: Site,
     monitor: Arc<Monitor>,
     claims: Arc<Claims>,
+    retained: Arc<Retained>,
     pub(crate) judge: Arc<Judge>,
     /// The wall clock at the start.
     started_ms: i64,
-    /// The end offset of `_wills` at startup.
-    startup_offset: AtomicI64,
     /// The clients that have a stored will. The will itself is held only if it predates the
     /// restart.
     stored: Mutex<HashMap<Bytes, Option<Box<Loaded>>>>,
     deferred: Mutex<HashMap<Bytes, deferred::Deferred>>,
-    returns: Mutex<Returns>,
-    progress: Mutex<cancel::Progress>,
+    /// The clients of a failed gateway whose wills are about to be sent, unless they return.
+    awaited: Mutex<HashSet<Bytes>>,
 }
 
 /// A will from before the restart, and the charge for its memory.
@@ -86,16 +79,6 @@ struct Logged {
     gateway: u64,
     /// The wall clock when it was stored.
     stored_ms: i64,
-    offset: i64,
-}
-
-/// The wills in the log, by client.
-struct Snapshot {
-    wills: HashMap<Bytes, Logged>,
-    /// The end offset of `_wills` when the gateway in question failed.
-    failed_at: i64,
-    /// The clients that had a will then.
-    known: HashSet<Bytes>,
 }
 
 impl Wills {
@@ -103,27 +86,26 @@ impl Wills {
         site: Site,
         monitor: Arc<Monitor>,
         claims: Arc<Claims>,
-        retained: &Retained,
+        retained: Arc<Retained>,
     ) -> Wills {
-        let judge = Arc::new(Judge::new(&site, monitor.clone(), retained));
+        let judge = Arc::new(Judge::new(&site, monitor.clone(), &retained));
         site.set_condition_judge(judge.clone());
         Wills {
             judge,
             site,
             monitor,
             claims,
+            retained,
             started_ms: wall_ms(),
-            startup_offset: AtomicI64::new(0),
             stored: Mutex::default(),
             deferred: Mutex::default(),
-            returns: Mutex::default(),
-            progress: Mutex::default(),
+            awaited: Mutex::default(),
         }
     }
 
     /// Stores or clears a client's will. Waits for space in the queue, but not for the disk.
     pub(crate) async fn keep(&self, client_id: &Bytes, will: Option<&Will>) {
-        lock(&self.returns).forget(client_id);
+        self.take_awaited(client_id);
         let was_stored = match will {
             Some(_) => lock(&self.stored).insert(client_id.clone(), None).is_some(),
             None => lock(&self.stored).remove(client_id).is_some(),
@@ -166,7 +148,7 @@ impl Wills {
 
     /// Records that the will of a connected client is stored or being stored.
     pub(crate) fn note_added(&self, client_id: &Bytes) {
-        lock(&self.returns).forget(client_id);
+        self.take_awaited(client_id);
         lock(&self.stored).insert(client_id.clone(), None);
     }
 
@@ -183,8 +165,16 @@ impl Wills {
             Some(publish) => AsRecord::of_client(publish, client_id, &sender),
             None => AsRecord::cleared(client_id),
         };
-        let items = &mut request.items;
-        items.push(to.partition(0), wall_ms(), record.parts());
+        // A will is stored when its connection starts.
+        let site_ms = will.map(|_| self.retained.site_ms().to_string());
+        let start = site_ms.as_ref().map(|text| (STAMP, Some(text.as_bytes())));
+        let parts = record.parts();
+        let parts = RecordParts {
+            key: parts.key,
+            value: parts.value,
+            headers: parts.headers.chain(start),
+        };
+        request.items.push(to.partition(0), wall_ms(), parts);
     }
 
     /// Records that the log may have a will for this client that another gateway stored.
@@ -194,9 +184,7 @@ impl Wills {
 
     /// Forgets the will of a client that has moved to another gateway.
     pub(crate) fn forget(&self, client_id: &Bytes) {
-        if lock(&self.stored).remove(client_id).is_some() {
-            lock(&self.returns).forget(client_id);
-        }
+        lock(&self.stored).remove(client_id);
     }
 
     /// Loads the wills of the clients that were connected when this gateway went down. In a site,
@@ -212,95 +200,71 @@ impl Wills {
         let others = others.await.unwrap_or_default();
         let is_alone = self.site.members().list.len() <= 1;
         if !is_reload {
-            self.startup_offset.store(self.end(), Ordering::Relaxed);
+            // The start of a stored will is in site time, which no frame has shown yet.
             let site_ms = self.site.ask(|state| state.monotonic_time_ms()).await;
-            self.judge.note_start(site_ms.unwrap_or_default());
+            self.retained
+                .note_site_time(site_ms.unwrap_or_default(), false);
         }
-        let mut ours = self.read(self.startup_offset.load(Ordering::Relaxed)).await;
-        ours.wills.retain(|client_id, logged| {
+        let mut ours = self.read().await;
+        ours.retain(|client_id, logged| {
             (is_alone || logged.gateway == own) && !others.contains(&client_id[..])
         });
         let mut stored = lock(&self.stored);
-        let is_gone =
-            |id: &Bytes, loaded: &mut Option<_>| loaded.is_some() && !ours.wills.contains_key(id);
-        for (client_id, _) in stored.extract_if(is_gone) {
-            lock(&self.returns).forget(&client_id);
-        }
-        ours.wills.retain(|client_id, logged| {
+        stored.retain(|client_id, loaded| loaded.is_none() || ours.contains_key(client_id));
+        ours.retain(|client_id, logged| {
             !stored.contains_key(client_id) && (!is_reload || logged.stored_ms < self.started_ms)
         });
-        self.await_returns(&ours);
-        for (client_id, Logged { will, .. }) in ours.wills {
+        for (client_id, Logged { will, .. }) in ours {
             let mut held = Held::of(self.site.memory().kept());
-            let own_bytes = size_of::<Loaded>() + returns::ENTRY_BYTES;
-            held.set(own_bytes + text_bytes(&client_id) + will_bytes(&will));
+            held.set(size_of::<Loaded>() + text_bytes(&client_id) + will_bytes(&will));
             stored.insert(client_id, Some(Box::new((will, held))));
         }
     }
 
-    /// Returns the wills of a failed gateway's clients. Each must be sent as long as
-    /// [`Wills::is_awaited`] is true for it.
-    pub(crate) async fn of_gateway(&self, gateway: u64, sessions: &SessionStore) -> Vec<DueWill> {
-        // The gateway was alive when it stored its last will, even if that was after it was last
-        // heard.
-        let heard_at = self.end_at_last_contact(gateway);
-        let mut failed_at = heard_at;
-        let advance = |_, record: RecordView| {
-            if logged(record).is_some_and(|logged| logged.gateway == gateway) {
-                failed_at = record.offset + 1;
-            }
-        };
-        self.each_record(heard_at, advance).await;
-        let mut theirs = self.read(failed_at).await;
-        theirs.wills.retain(|_, logged| logged.gateway == gateway);
-        self.await_returns(&theirs);
-        self.find_returns(theirs.failed_at, i64::MAX, sessions)
-            .await;
-        let heard_ms = Some(self.last_contact_ms(gateway));
-        let wills = theirs.wills.into_iter();
-        let wills = wills.map(|(id, Logged { will, .. })| (id, Will { heard_ms, ..will }));
-        wills.collect()
+    /// Returns the wills of a failed gateway's clients. Each must be sent if
+    /// [`Wills::take_awaited`] is true for it.
+    pub(crate) async fn of_gateway(&self, gateway: u64) -> Vec<DueWill> {
+        let mut theirs = self.read().await;
+        theirs.retain(|_, logged| logged.gateway == gateway);
+        lock(&self.awaited).extend(theirs.keys().cloned());
+        theirs.into_iter().map(|(id, it)| (id, it.will)).collect()
+    }
+
+    /// Stops awaiting a client of a failed gateway. False if it has been here meanwhile.
+    pub(crate) fn take_awaited(&self, client_id: &Bytes) -> bool {
+        let mut awaited = lock(&self.awaited);
+        let was_awaited = awaited.remove(client_id);
+        if awaited.is_empty() {
+            awaited.shrink_to_fit();
+        }
+        was_awaited
     }
 
     fn partition(&self) -> Option<TopicPartition> {
         Some(self.site.topics().get(TOPIC)?.partition(0))
     }
 
-    fn end(&self) -> i64 {
-        let marks = self.partition().and_then(|it| self.site.marks(it));
-        marks.map_or(0, |marks| marks.committed_end)
-    }
-
-    async fn read(&self, failed_at: i64) -> Snapshot {
-        let (mut wills, mut known) = (HashMap::new(), HashSet::new());
+    /// Reads the wills in the log, by client.
+    async fn read(&self) -> HashMap<Bytes, Logged> {
+        let mut wills = HashMap::new();
         let take = |client_id: Bytes, record: RecordView| {
-            let logged = logged(record);
-            match logged {
-                _ if record.offset >= failed_at => {}
-                Some(_) => drop(known.insert(client_id.clone())),
-                None => drop(known.remove(&client_id)),
-            }
-            match logged {
+            match logged(record) {
                 Some(logged) => wills.insert(client_id, logged),
                 None => wills.remove(&client_id),
             };
         };
-        self.each_record(0, take).await;
-        Snapshot {
-            wills,
-            failed_at,
-            known,
-        }
+        self.each_record(take).await;
+        wills
     }
 
-    /// Calls `visit` with the client id and record of each entry in `_wills` from offset `from` on.
-    async fn each_record(&self, from: i64, mut visit: impl FnMut(Bytes, RecordView)) {
+    /// Calls `visit` with the client id and record of each entry in `_wills`.
+    async fn each_record(&self, mut visit: impl FnMut(Bytes, RecordView)) {
         let Some(partition) = self.partition() else {
             return;
         };
         let marks = self.site.marks(partition).unwrap_or_default();
         let reader = self.site.partition_reader(partition, OnDamage::Skip);
-        let (mut at, end) = (marks.start.max(from), marks.committed_end);
+        let (mut at, end) = (marks.start, marks.committed_end);
         while at < end {
             let piece = match reader.read(at..end, READ_BYTES_MAX).await {
                 Ok(piece) => piece,
@@ -326,10 +290,8 @@ impl Wills {
 
     /// After the grace period, takes the wills of clients that have not reconnected since the
     /// restart. A will whose delay may not be over is moved to its session instead.
-    pub(crate) async fn take_due(&self, sessions: &SessionStore) -> Vec<DueWill> {
-        let is_due = self.monitor.now_ms() >= GRACE_MS;
-        self.follow_site(is_due, sessions).await;
-        if !is_due {
+    pub(crate) fn take_due(&self, sessions: &SessionStore) -> Vec<DueWill> {
+        if self.monitor.now_ms() < GRACE_MS {
             return Vec::new();
         }
         let mut stored = lock(&self.stored);
@@ -344,12 +306,15 @@ impl Wills {
 /// Decodes the will in a record, or returns `None` for a tombstone.
 fn logged(record: RecordView) -> Option<Logged> {
     let message = MqttRecord::new(record)?.message()?;
-    let (will, gateway) = from_publish(message.publish, owner(&message.client_id));
+    let (mut will, gateway) = from_publish(message.publish, owner(&message.client_id));
+    let start = record
+        .header(STAMP)
+        .and_then(|it| str::from_utf8(it).ok()?.parse().ok());
+    will.heard = start.map(|site_ms| Heard::Logged { site_ms });
     Some(Logged {
         will,
         gateway,
         stored_ms: message.stored_ms,
-        offset: record.offset,
     })
 }
 
@@ -393,7 +358,7 @@ fn from_publish(mut publish: Publish, owner: Option<Identity>) -> (Will, u64) {
             delay_s,
             publish,
             owner,
-            heard_ms: None,
+            heard: None,
         },
         gateway,
     )
@@ -414,7 +379,7 @@ mod tests {
             let is_empty = properties == PublishProperties::default();
             let will = Will {
                 delay_s: 30,
-                heard_ms: None,
+                heard: None,
                 owner: Identity::parse("password:anna"),
                 publish: Publish {
                     topic: "state".into(),

@@ -2,17 +2,19 @@
 //! record until it reaches the log itself.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::hash::{DefaultHasher, Hasher};
 
 use super::{Found, Logged, Moment, RetainedIndex, Source, Stamp, bytes_of};
 
-/// The hash of a payload.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Digest(u64);
+/// The hash of a payload or a name, which is the same on every kind of processor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Digest(pub(crate) u64);
 
 impl Digest {
     pub(crate) fn of(payload: &[u8]) -> Digest {
-        Digest(BuildHasherDefault::<DefaultHasher>::new().hash_one(payload))
+        let mut hasher = DefaultHasher::new();
+        hasher.write(payload);
+        Digest(hasher.finish())
     }
 }
 

@@ -35,9 +35,14 @@ impl Stamp {
         self.site_ms + tolerance_ms < other.site_ms
     }
 
+    /// Whether this is the stamp of a copy that the leader has rewritten.
+    pub(crate) fn is_copy(self) -> bool {
+        self.gateway == 0 && self.site_ms != 0
+    }
+
     /// Whether this is the stamp of the leader's copy of the message stamped `other`.
     pub(super) fn is_copy_of(self, other: Stamp) -> bool {
-        self.gateway == 0 && self.site_ms != 0 && self.site_ms == other.site_ms
+        self.is_copy() && self.site_ms == other.site_ms
     }
 
     /// Reads the text that `Display` writes.

@@ -1,43 +1,67 @@
-//! Decides whether a retained will is outdated by the birth of another client. Does no I/O.
+//! Decides what a retained will does to the birth of another client. Does no I/O.
 //!
-//! A *birth* is a retained message that a client publishes to the topic of its own will.
+//! A *birth* is a retained message that a client publishes to the topic of its own retained will.
 //!
 //! ```text
-//! nodered-3f2a   online ─── last heard                       its will is due: left out
-//! nodered-91c4                          connects ─ online ─────────────────────▶
+//! nodered-3f2a   connects ─ online ─── last heard                       its will is due
+//! nodered-91c4                                       connects ─ online ─────────────────▶
 //! ```
-//! A will is outdated if the topic's retained message is the birth of another client of the same
-//! user, which has connected since the will's connection was last heard and is still connected. All
-//! other wills are sent, because devices can share a user and a will topic.
+//! If the topic's value is the birth of a connected client of the same user, then:
+//!
+//! - A will that equals that client's own is left out, if that client connected later than the dead
+//!   one. It does not matter when the dead one was last heard, because a kernel can retransmit an
+//!   old packet after its program has connected again.
+//! - Any other will is sent, because machines can share a user and a topic. The birth is then
+//!   repeated, if that client connected after the dead one was last heard.
 //!
 //! Times are milliseconds since this gateway started. There is one entry for each connected client
-//! of the site that has a will. It holds only hashes, whose key is secret.
+//! of the site that has a retained will. Only those of this gateway hold more than hashes.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 
-use edge_site::heap::tree_bytes;
+use bytes::Bytes;
+use door::accounts::Identity;
+use edge_site::heap::{block_bytes, tree_bytes};
 
-use crate::codec::packet::Will;
+use crate::codec::packet::{Publish, QoS, Will};
+use crate::protocol::text_bytes;
+use crate::retained::Digest;
 
-/// The connected clients that have a will, and their births.
+/// A larger birth is not kept, and so is not repeated.
+const BIRTH_BYTES_MAX: usize = 16 << 10;
+
+/// The connected clients that have a retained will, and their births.
 #[derive(Default)]
 pub(super) struct Births {
     hasher: RandomState,
     /// The connections by client id.
     connected: BTreeMap<u64, Connected>,
-    /// The topics whose retained message is a birth, each with the id of its client.
-    topics: BTreeMap<u64, u64>,
+    /// The topics whose value is a birth, or is about to be one again.
+    topics: BTreeMap<u64, Holder>,
+    /// The memory that the connections take outside their table.
+    heap_bytes: usize,
 }
 
 struct Connected {
     source: Source,
     since_ms: i64,
-    user: u64,
+    user: Digest,
     /// The topic and the payload of its will.
     topic: u64,
-    payload: u64,
+    payload: Digest,
+    owner: Option<Identity>,
     has_had_birth: bool,
+    /// Its last birth and the time of that, if it is a client of this gateway.
+    birth: Option<Box<(Birth, i64)>>,
+}
+
+/// The client whose birth is the value of a topic.
+struct Holder {
+    client: u64,
+    payload: Digest,
+    /// The highest QoS of the wills after which the birth has yet to be repeated.
+    owed: Option<QoS>,
 }
 
 /// How this gateway knows of a connection.
@@ -49,19 +73,49 @@ pub(super) enum Source {
     Log,
 }
 
+/// A birth that can be published again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Birth {
+    pub(crate) client_id: Bytes,
+    pub(crate) publish: Publish,
+}
+
+/// The connection that has left a will.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Dead {
+    pub(super) user: Digest,
+    /// When it started, and when it was last heard.
+    pub(super) first_ms: i64,
+    pub(super) last_ms: i64,
+}
+
 /// A retained will that is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Due<'a> {
     pub(super) client_id: &'a [u8],
-    pub(super) user: &'a str,
     pub(super) topic: &'a [u8],
-    /// When its connection was last heard.
-    pub(super) heard_ms: i64,
+    pub(super) payload: Digest,
+    pub(super) dead: Dead,
 }
 
-/// The user of a will in its stored form.
-pub(super) fn user_of(will: &Will) -> &str {
-    will.owner.as_ref().map_or("", |owner| owner.as_str())
+pub(super) fn user_of(will: &Will) -> Digest {
+    let user = will.owner.as_ref().map_or("", |owner| owner.as_str());
+    Digest::of(user.as_bytes())
+}
+
+impl Connected {
+    fn replaces(&self, due: Due) -> bool {
+        self.payload == due.payload && self.since_ms >= due.dead.first_ms
+    }
+
+    fn heap_bytes(&self) -> usize {
+        let owner = self.owner.as_ref();
+        let birth = self.birth.as_deref().map_or(0, |(birth, _)| {
+            let texts = text_bytes(&birth.client_id) + 2 * text_bytes(b"");
+            block_bytes(size_of::<(Birth, i64)>()) + texts + birth.publish.bytes()
+        });
+        birth + owner.map_or(0, |owner| block_bytes(owner.as_str().len()))
+    }
 }
 
 impl Births {
@@ -79,15 +133,23 @@ impl Births {
             return;
         }
         self.remove(client);
-        let Some(will) = will else { return };
+        let Some(will) = will.filter(|will| will.publish.retain) else {
+            return;
+        };
         let connected = Connected {
             source,
             since_ms,
-            user: self.hash(user_of(will).as_bytes()),
+            user: user_of(will),
             topic: self.hash(&will.publish.topic),
-            payload: self.hash(&will.publish.payload),
+            payload: Digest::of(&will.publish.payload),
+            owner: match source {
+                Source::Local(_) => will.owner.clone(),
+                Source::Log => None,
+            },
             has_had_birth: false,
+            birth: None,
         };
+        self.heap_bytes += connected.heap_bytes();
         self.connected.insert(client, connected);
     }
 
@@ -99,44 +161,123 @@ impl Births {
         }
     }
 
-    /// Handles a topic's new retained message. Returns whether it is a connection's first birth.
-    pub(super) fn handle_retained(&mut self, sender: &[u8], topic: &[u8], payload: &[u8]) -> bool {
+    /// Handles a topic's new value, unless that is a will. Returns whether it is a birth.
+    pub(super) fn handle_value(&mut self, sender: &[u8], topic: &[u8], payload: &[u8]) -> bool {
         if self.connected.is_empty() {
             return false;
         }
         let (client, topic) = (self.hash(sender), self.hash(topic));
-        // The will of an earlier connection of the same client is no birth.
-        let is_birth = |one: &&mut Connected| {
-            one.topic == topic && one.payload != self.hasher.hash_one(payload)
-        };
-        let Some(connected) = self.connected.get_mut(&client).filter(is_birth) else {
+        // A client can say itself that it is offline.
+        let author = self.connected.get(&client);
+        let author = author.filter(|one| one.topic == topic && !payload.is_empty());
+        let author = author.map(|one| (one, Digest::of(payload)));
+        let Some((author, payload)) = author.filter(|(one, payload)| one.payload != *payload)
+        else {
             self.topics.remove(&topic);
             return false;
         };
-        self.topics.insert(topic, client);
-        !std::mem::replace(&mut connected.has_had_birth, true)
+        // The last packet of an old connection can be its birth, which then changes nothing.
+        let holder = self.topics.get(&topic).filter(|it| it.payload == payload);
+        let holder = holder.and_then(|it| self.connected.get(&it.client));
+        if !holder.is_some_and(|one| one.user == author.user && one.since_ms > author.since_ms) {
+            let owed = None;
+            self.topics.insert(
+                topic,
+                Holder {
+                    client,
+                    payload,
+                    owed,
+                },
+            );
+        }
+        true
     }
 
-    pub(super) fn is_outdated(&self, due: Due) -> bool {
-        let Some(client) = self.topics.get(&self.hash(due.topic)) else {
+    /// Handles a retained publish of a client here, before it is stored. Returns whether it is the
+    /// first birth of its connection.
+    pub(super) fn handle_publish(&mut self, sender: &[u8], publish: &Publish, now_ms: i64) -> bool {
+        if self.connected.is_empty() {
+            return false;
+        }
+        let is_birth = self.handle_value(sender, &publish.topic, &publish.payload);
+        let (client, topic) = (self.hash(sender), self.hash(&publish.topic));
+        let is_on_topic = |one: &&mut Connected| one.topic == topic && one.source != Source::Log;
+        let Some(connected) = self.connected.get_mut(&client).filter(is_on_topic) else {
             return false;
         };
-        let is_successor = |one: &Connected| {
-            one.user == self.hash(due.user.as_bytes()) && one.since_ms >= due.heard_ms
+        self.heap_bytes -= connected.heap_bytes();
+        connected.birth = (is_birth && publish.bytes() <= BIRTH_BYTES_MAX).then(|| {
+            let client_id = Bytes::copy_from_slice(sender);
+            let publish = publish.unpinned();
+            Box::new((Birth { client_id, publish }, now_ms))
+        });
+        self.heap_bytes += connected.heap_bytes();
+        is_birth && !std::mem::replace(&mut connected.has_had_birth, true)
+    }
+
+    pub(super) fn leaves_out(&self, due: Due) -> bool {
+        self.living(due).is_some_and(|one| one.replaces(due))
+    }
+
+    /// Handles a will that is sent. Returns whether this gateway owes a birth after it.
+    ///
+    /// This can be a will that was to be left out, if whoever judged it did not know of the birth
+    /// yet. One that `is_late` enters the log behind a newer value, which it does not replace.
+    pub(super) fn handle_will(&mut self, due: Due, qos: QoS, is_late: bool) -> bool {
+        let topic = self.hash(due.topic);
+        let outlives = |one: &&Connected| one.replaces(due) || one.since_ms >= due.dead.last_ms;
+        let Some(living) = self.living(due).filter(outlives) else {
+            if !is_late {
+                self.topics.remove(&topic);
+            }
+            return false;
         };
-        *client != self.hash(due.client_id) && self.connected.get(client).is_some_and(is_successor)
+        let is_kept = living.birth.is_some();
+        if let Some(holder) = self.topics.get_mut(&topic) {
+            holder.owed = holder.owed.max(Some(qos));
+        }
+        is_kept
+    }
+
+    /// Takes the birth that a topic is owed, and its user. It has the QoS of the will, so that it
+    /// reaches whoever gets the will.
+    pub(super) fn take_owed(
+        &mut self,
+        topic: &[u8],
+        now_ms: i64,
+    ) -> Option<(Birth, Option<Identity>)> {
+        let holder = self.topics.get_mut(&self.hasher.hash_one(topic))?;
+        let qos = holder.owed.take()?;
+        let connected = self.connected.get(&holder.client)?;
+        let (mut birth, at_ms) = connected.birth.as_deref()?.clone();
+        birth.publish.qos = qos;
+        let properties = birth.publish.properties.as_mut();
+        if let Some(expiry_s) = properties.and_then(|it| it.expiry_s.as_mut()) {
+            let left_s = i64::from(*expiry_s) - (now_ms - at_ms) / 1000;
+            *expiry_s = u32::try_from(left_s).ok().filter(|left_s| *left_s > 0)?;
+        }
+        Some((birth, connected.owner.clone()))
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        // Each connection has at most one birth.
+        // Each connection holds at most one topic.
         let count = self.connected.len();
-        tree_bytes::<(u64, Connected)>(count) + tree_bytes::<(u64, u64)>(count)
+        tree_bytes::<(u64, Connected)>(count) + tree_bytes::<(u64, Holder)>(count) + self.heap_bytes
+    }
+
+    /// The other client of a will's user whose birth is the value of its topic.
+    fn living(&self, due: Due) -> Option<&Connected> {
+        let client = self.topics.get(&self.hash(due.topic))?.client;
+        let connected = self.connected.get(&client)?;
+        (client != self.hash(due.client_id) && connected.user == due.dead.user).then_some(connected)
     }
 
     fn remove(&mut self, client: u64) {
-        if let Some(connected) = self.connected.remove(&client)
-            && self.topics.get(&connected.topic) == Some(&client)
-        {
+        let Some(connected) = self.connected.remove(&client) else {
+            return;
+        };
+        self.heap_bytes -= connected.heap_bytes();
+        if self.topics.get(&connected.topic).map(|it| it.client) == Some(client) {
             self.topics.remove(&connected.topic);
         }
     }
@@ -148,90 +289,143 @@ impl Births {
 
 #[cfg(test)]
 mod tests {
-    use door::accounts::Identity;
-
     use super::*;
-    use crate::codec::packet::Publish;
+    use crate::codec::packet::PublishProperties;
 
-    const OLD: Due = Due {
-        client_id: b"old",
-        user: "password:anna",
-        topic: b"state",
-        heard_ms: 10,
-    };
+    const ANNA: &str = "password:anna";
+    const QOS: QoS = QoS::AtLeastOnce;
+
+    fn retained(payload: &'static str) -> Publish {
+        Publish {
+            topic: "state".into(),
+            payload: payload.into(),
+            retain: true,
+            ..Publish::default()
+        }
+    }
+
+    /// A will of anna, whose connection was first and last heard at these times.
+    fn due(payload: &str, first_ms: i64, last_ms: i64) -> Due<'static> {
+        Due {
+            client_id: b"old",
+            topic: b"state",
+            payload: Digest::of(payload.as_bytes()),
+            dead: Dead {
+                user: Digest::of(ANNA.as_bytes()),
+                first_ms,
+                last_ms,
+            },
+        }
+    }
 
     fn connect(births: &mut Births, source: Source, since_ms: i64) {
         let will = Will {
             delay_s: 0,
-            heard_ms: None,
-            owner: Identity::parse(OLD.user),
-            publish: Publish {
-                topic: "state".into(),
-                payload: "down".into(),
-                ..Publish::default()
-            },
+            heard: None,
+            owner: Identity::parse(ANNA),
+            publish: retained("down"),
         };
         births.handle_connect(b"new", Some(&will), source, since_ms);
     }
 
-    fn announced(source: Source) -> Births {
+    /// A client of anna has connected here at 20, with the will "down", and is "up".
+    fn announced() -> Births {
         let mut births = Births::default();
-        connect(&mut births, source, 20);
-        assert!(!births.is_outdated(OLD));
-        assert!(births.handle_retained(b"new", b"state", b"up"));
-        assert!(!births.handle_retained(b"new", b"state", b"up"));
-        assert!(births.is_outdated(OLD));
+        connect(&mut births, Source::Local(2), 20);
+        assert!(!births.leaves_out(due("down", 5, 10)));
+        assert!(births.handle_publish(b"new", &retained("up"), 21));
+        assert!(!births.handle_publish(b"new", &retained("up"), 22));
         births
     }
 
     #[test]
-    fn a_birth_outdates_only_earlier_wills_of_other_clients_of_its_user() {
-        let births = announced(Source::Log);
-        let others = [
-            Due {
-                heard_ms: 21,
-                ..OLD
-            },
-            Due {
-                user: "password:bert",
-                ..OLD
-            },
-            Due {
-                topic: b"other",
-                ..OLD
-            },
-            Due {
-                client_id: b"new",
-                ..OLD
-            },
+    fn an_equal_will_is_judged_by_its_start_and_another_one_by_its_last_packet() {
+        let mut of_bert = due("down", 5, 10);
+        of_bert.dead.user = Digest::of(b"password:bert");
+        let (mut own, mut elsewhere) = (due("down", 5, 10), due("down", 5, 10));
+        (own.client_id, elsewhere.topic) = (b"new", b"other");
+        // Whether it is left out, and whether the birth follows it if it is sent.
+        let cases = [
+            (due("down", 5, 10), true, true),
+            (due("down", 5, 30), true, true),
+            (due("down", 25, 30), false, false),
+            (due("gone", 5, 10), false, true),
+            (due("gone", 5, 30), false, false),
+            (of_bert, false, false),
+            (own, false, false),
+            (elsewhere, false, false),
         ];
-        for due in others {
-            assert!(!births.is_outdated(due), "{due:?}");
+        for (due, is_left_out, is_repeated) in cases {
+            let mut births = announced();
+            assert_eq!(births.leaves_out(due), is_left_out, "{due:?}");
+            assert_eq!(births.handle_will(due, QOS, false), is_repeated, "{due:?}");
+            assert_eq!(births.take_owed(b"state", 40).is_some(), is_repeated);
+            assert_eq!(births.take_owed(b"state", 40), None);
         }
     }
 
     #[test]
     fn a_birth_counts_until_it_is_overwritten_or_its_connection_ends() {
-        let changes: [fn(&mut Births); 4] = [
-            |births| _ = births.handle_retained(b"third", b"state", b"up"),
-            |births| _ = births.handle_retained(b"new", b"state", b"down"),
-            |births| births.handle_end(b"new", Source::Log),
-            |births| connect(births, Source::Local(1), 30),
+        let changes: [fn(&mut Births); 6] = [
+            |births| _ = births.handle_value(b"third", b"state", b"up"),
+            |births| _ = births.handle_publish(b"new", &retained("down"), 30),
+            |births| _ = births.handle_publish(b"new", &retained(""), 30),
+            |births| _ = births.handle_will(due("gone", 5, 30), QOS, false),
+            |births| births.handle_end(b"new", Source::Local(2)),
+            |births| connect(births, Source::Local(3), 30),
         ];
         for change in changes {
-            let mut births = announced(Source::Log);
+            let mut births = announced();
+            assert!(births.handle_will(due("gone", 5, 10), QOS, false));
+            assert!(births.leaves_out(due("down", 5, 10)));
             change(&mut births);
-            assert!(!births.is_outdated(OLD) && births.topics.is_empty());
+            assert!(!births.leaves_out(due("down", 5, 10)) && births.topics.is_empty());
+            assert_eq!(births.take_owed(b"state", 40), None);
         }
     }
 
     #[test]
+    fn a_late_will_leaves_the_birth_in_place() {
+        let mut births = announced();
+        assert!(!births.handle_will(due("gone", 5, 30), QOS, true));
+        assert!(births.leaves_out(due("down", 5, 10)));
+    }
+
+    #[test]
+    fn a_repeated_birth_has_the_qos_of_the_will_and_the_rest_of_its_expiry() {
+        let mut births = announced();
+        let mut birth = retained("up");
+        birth.properties = Some(Box::new(PublishProperties {
+            expiry_s: Some(60),
+            ..PublishProperties::default()
+        }));
+        births.handle_publish(b"new", &birth, 1000);
+        let mut repeat_at = |now_ms| {
+            births.handle_will(due("gone", 5, 10), QOS, false);
+            births.handle_will(due("gone", 5, 10), QoS::AtMostOnce, false);
+            let publish = births.take_owed(b"state", now_ms)?.0.publish;
+            Some((publish.qos, publish.properties?.expiry_s?))
+        };
+        assert_eq!(repeat_at(21_000), Some((QOS, 40)));
+        assert_eq!(repeat_at(61_000), None);
+    }
+
+    #[test]
+    fn the_birth_of_a_client_elsewhere_is_left_to_its_gateway() {
+        let mut births = Births::default();
+        connect(&mut births, Source::Log, 20);
+        assert!(births.handle_value(b"new", b"state", b"up"));
+        assert!(!births.handle_will(due("gone", 5, 10), QOS, false));
+        assert!(births.leaves_out(due("down", 5, 10)));
+    }
+
+    #[test]
     fn only_its_own_end_removes_a_local_connection() {
-        let mut births = announced(Source::Local(2));
-        connect(&mut births, Source::Log, 5);
+        let mut births = announced();
+        connect(&mut births, Source::Log, 1);
         births.handle_end(b"new", Source::Log);
         births.handle_end(b"new", Source::Local(1));
-        assert!(births.is_outdated(OLD));
+        assert!(births.leaves_out(due("down", 5, 10)));
         births.handle_end(b"new", Source::Local(2));
         assert_eq!(births.held_bytes(), 0);
     }

@@ -1,35 +1,48 @@
-//! Keeps [`Births`] up to date, and cancels the wills that are outdated by it.
+//! Keeps [`Births`] up to date, and judges retained wills by it.
 //!
-//! A retained will is judged twice. Its own gateway judges it when it is due, so that no subscriber
-//! gets it. But that gateway may be cut off, or behind the log. So in a site the will carries a
-//! condition, by which the leader judges it again as it enters the log.
+//! ```text
+//! the will's gateway     leaves an equal will out, so that no subscriber gets it
+//! the leader             does the same, because that gateway may have been cut off or behind
+//! the birth's gateway    finds any other will in the log, and repeats the birth
+//! ```
+//! Only the gateway of the living client can put the birth in order with that client's later
+//! messages and its will. It also mends an equal will that the other two have let through.
+//!
+//! So a will carries a *mark*, with the user and the times of its connection: in its condition for
+//! the leader, and in its record in `_retained`. Times that leave the gateway are site times.
 //!
 //! The clients of this gateway are reported as they act. Those of other gateways are learnt from
 //! `_wills` and `_retained`. A client with a delayed will counts as connected to another gateway
 //! until that will is sent.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use bytes::Bytes;
+use door::accounts::Identity;
 use door::lock;
 use edge_site::{CommittedFrame, ConditionJudge, Held, Site, Unpacked};
+use smol::channel::{Receiver, Sender};
 
-use super::births::{Births, Due, Source, user_of};
+use super::births::{Birth, Births, Dead, Due, Source, user_of};
 use super::{Wills, logged};
-use crate::codec::packet::{Publish, Will};
+use crate::codec::packet::{Heard, Publish, QoS, Will};
 use crate::message::name;
 use crate::metrics::Monitor;
-use crate::retained::{Found, Retained};
+use crate::retained::{Digest, Found, Retained, WILL_MARK};
 
-/// Cancels outdated wills, for this gateway and for the leader.
+/// Judges retained wills, for this gateway and for the leader.
 pub(crate) struct Judge {
     monitor: Arc<Monitor>,
     births: Mutex<Births>,
     held: Mutex<Held>,
     /// The site time, less the time since this gateway started.
     site_offset_ms: Arc<AtomicI64>,
-    /// The site time of the last frame before this gateway started.
-    start_site_ms: AtomicI64,
+    /// The topics that may be owed a birth, at most one for each client of this gateway.
+    owed: Mutex<BTreeSet<Bytes>>,
+    /// Signals when `owed` is not empty.
+    wakeup: (Sender<()>, Receiver<()>),
 }
 
 impl Judge {
@@ -39,17 +52,14 @@ impl Judge {
             births: Mutex::default(),
             held: Mutex::new(Held::of(site.memory().kept())),
             site_offset_ms: retained.share_site_offset(),
-            start_site_ms: AtomicI64::new(0),
+            owed: Mutex::default(),
+            wakeup: smol::channel::bounded(1),
         }
-    }
-
-    pub(super) fn note_start(&self, site_ms: i64) {
-        self.start_site_ms.store(site_ms, Ordering::Relaxed);
     }
 
     /// Records that a client has connected here, and uses the mailbox with this id.
     pub(crate) fn note_connected(&self, client_id: &[u8], will: Option<&Will>, mailbox: u64) {
-        let (source, now_ms) = (Source::Local(mailbox), self.monitor.now_ms() as i64);
+        let (source, now_ms) = (Source::Local(mailbox), self.now_ms());
         self.change(|births| births.handle_connect(client_id, will, source, now_ms));
     }
 
@@ -61,22 +71,17 @@ impl Judge {
     /// Records a client's retained publish before it is stored. Returns whether it is the first
     /// birth of its connection.
     pub(crate) fn note_published(&self, client_id: &[u8], publish: &Publish) -> bool {
-        lock(&self.births).handle_retained(client_id, &publish.topic, &publish.payload)
+        let now_ms = self.now_ms();
+        self.change(|births| births.handle_publish(client_id, publish, now_ms))
     }
 
-    /// Whether a will that is due is outdated. If so, it is counted as cancelled.
+    /// Whether a will that is due is left out. If so, it is counted as cancelled.
     pub(crate) fn cancels(&self, client_id: &[u8], will: &Will) -> bool {
-        let due = Due {
-            client_id,
-            user: user_of(will),
-            topic: &will.publish.topic,
-            heard_ms: will.heard_ms.map_or(i64::MIN, |heard_ms| heard_ms as i64),
-        };
-        will.publish.retain && self.cancels_due(due)
+        will.publish.retain && self.cancels_due(self.due(client_id, will))
     }
 
     fn cancels_due(&self, due: Due) -> bool {
-        if !lock(&self.births).is_outdated(due) {
+        if !lock(&self.births).leaves_out(due) {
             return false;
         }
         self.monitor.counters.wills_cancelled.add(1);
@@ -84,89 +89,191 @@ impl Judge {
             let (client, topic) = (name(due.client_id), name(due.topic));
             log::info!(
                 "the will of client {client} is cancelled, because its user is back under another \
-                 client id and has published to {topic}"
+                 client id with the same will, and has published to {topic}"
             );
         }
         true
     }
 
-    fn change(&self, change: impl FnOnce(&mut Births)) {
+    /// Records a will that is about to be sent. Returns whether a birth has to follow it. That does
+    /// not wait for the will to reach the log, which takes long at a gateway that is cut off.
+    pub(crate) fn note_will(&self, client_id: &[u8], will: &Will) -> bool {
+        let (due, qos) = (self.due(client_id, will), will.publish.qos);
+        will.publish.retain && lock(&self.births).handle_will(due, qos, false)
+    }
+
+    /// Has the birth of a topic repeated, if it is still owed.
+    pub(crate) fn request_birth(&self, topic: &[u8]) {
+        lock(&self.owed).insert(Bytes::copy_from_slice(topic));
+        // If the channel is full, a wake-up is already pending.
+        let _ = self.wakeup.0.try_send(());
+    }
+
+    /// Waits for topics whose birth is requested.
+    pub(crate) async fn requested_births(&self) -> BTreeSet<Bytes> {
+        let _ = self.wakeup.1.recv().await;
+        std::mem::take(&mut lock(&self.owed))
+    }
+
+    /// Takes the birth that a topic is owed now, and its user.
+    pub(crate) fn take_owed(&self, topic: &[u8]) -> Option<(Birth, Option<Identity>)> {
+        lock(&self.births).take_owed(topic, self.now_ms())
+    }
+
+    /// The mark of a will, if it is retained.
+    pub(crate) fn mark(&self, will: &Will) -> Option<String> {
+        let dead = self.dead(will);
+        let times = [dead.first_ms, dead.last_ms];
+        let [first_ms, last_ms] = times.map(|ms| ms.saturating_add(self.offset_ms()));
+        let mark = || format!("{WILL_MARK}{first_ms} {last_ms} {}", dead.user.0);
+        will.publish.retain.then(mark)
+    }
+
+    fn parse_mark(&self, mark: &[u8]) -> Option<Dead> {
+        let fields = str::from_utf8(mark).ok()?.strip_prefix(WILL_MARK)?;
+        let mut fields = fields.split(' ');
+        Some(Dead {
+            first_ms: self.local_ms(fields.next()?.parse().ok()?),
+            last_ms: self.local_ms(fields.next()?.parse().ok()?),
+            user: Digest(fields.next()?.parse().ok()?),
+        })
+    }
+
+    /// Reads the text that [`Wills::condition`] writes.
+    fn parse_condition<'c>(&self, condition: &'c str) -> Option<Due<'c>> {
+        let mut fields = condition.splitn(4, '\0');
+        Some(Due {
+            dead: self.parse_mark(fields.next()?.as_bytes())?,
+            payload: Digest(fields.next()?.parse().ok()?),
+            client_id: fields.next()?.as_bytes(),
+            topic: fields.next()?.as_bytes(),
+        })
+    }
+
+    fn due<'w>(&self, client_id: &'w [u8], will: &'w Will) -> Due<'w> {
+        Due {
+            client_id,
+            topic: &will.publish.topic,
+            payload: Digest::of(&will.publish.payload),
+            dead: self.dead(will),
+        }
+    }
+
+    fn dead(&self, will: &Will) -> Dead {
+        let (first_ms, last_ms) = match will.heard {
+            Some(Heard::Here { first_ms, last_ms }) => (first_ms as i64, last_ms as i64),
+            Some(Heard::Logged { site_ms }) => (self.local_ms(site_ms), self.local_ms(site_ms)),
+            None => (i64::MIN, i64::MIN),
+        };
+        Dead {
+            user: user_of(will),
+            first_ms,
+            last_ms,
+        }
+    }
+
+    /// Handles a committed record of `_retained`.
+    fn follow_value(&self, found: &Found) {
+        let Some(dead) = self.parse_mark(&found.will_mark) else {
+            if !found.is_superseded {
+                lock(&self.births).handle_value(&found.sender, &found.topic, &found.payload);
+            }
+            return;
+        };
+        let due = Due {
+            client_id: &found.sender,
+            topic: &found.topic,
+            payload: Digest::of(&found.payload),
+            dead,
+        };
+        let qos = match (found.was_live, found.is_exactly_once) {
+            (true, _) => QoS::AtMostOnce,
+            (_, true) => QoS::ExactlyOnce,
+            _ => QoS::AtLeastOnce,
+        };
+        let is_owed = lock(&self.births).handle_will(due, qos, found.is_superseded);
+        if is_owed {
+            self.request_birth(&found.topic);
+        }
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Births) -> T) -> T {
         let mut births = lock(&self.births);
-        change(&mut births);
-        lock(&self.held).set(births.held_bytes());
+        let before = births.held_bytes();
+        let outcome = change(&mut births);
+        if births.held_bytes() != before {
+            lock(&self.held).set(births.held_bytes());
+        }
+        outcome
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.monitor.now_ms() as i64
+    }
+
+    fn offset_ms(&self) -> i64 {
+        self.site_offset_ms.load(Ordering::Relaxed)
+    }
+
+    /// Converts a site time to the time since this gateway started.
+    fn local_ms(&self, site_ms: i64) -> i64 {
+        site_ms.saturating_sub(self.offset_ms())
     }
 }
 
 impl ConditionJudge for Judge {
     fn leaves_out(&self, condition: &str) -> bool {
-        let Some(mut due) = parse(condition) else {
-            return false;
-        };
-        let offset_ms = self.site_offset_ms.load(Ordering::Relaxed);
-        due.heard_ms = due.heard_ms.saturating_sub(offset_ms);
-        self.cancels_due(due)
+        let due = self.parse_condition(condition);
+        due.is_some_and(|due| self.cancels_due(due))
     }
-}
-
-/// Reads the text that [`Wills::condition`] writes. Its time is site time.
-fn parse(condition: &str) -> Option<Due<'_>> {
-    let mut fields = condition.strip_prefix("will\0")?.splitn(4, '\0');
-    Some(Due {
-        heard_ms: fields.next()?.parse().ok()?,
-        client_id: fields.next()?.as_bytes(),
-        topic: fields.next()?.as_bytes(),
-        user: fields.next()?,
-    })
 }
 
 impl Wills {
     /// The condition by which the leader of a site judges a will, if the will is retained.
-    pub(crate) fn condition(
-        &self,
-        client_id: &[u8],
-        will: &Will,
-        retained: &Retained,
-    ) -> Option<String> {
-        if !will.publish.retain || !self.claims.has_epochs() {
+    pub(crate) fn condition(&self, client_id: &[u8], will: &Will) -> Option<String> {
+        if !self.claims.has_epochs() {
             return None;
         }
-        let heard_ms = match will.heard_ms {
-            Some(heard_ms) => heard_ms as i64 + retained.site_offset_ms(),
-            None => self.judge.start_site_ms.load(Ordering::Relaxed),
-        };
+        let (mark, payload) = (self.judge.mark(will)?, Digest::of(&will.publish.payload).0);
         let client = String::from_utf8_lossy(client_id);
-        let (topic, user) = (String::from_utf8_lossy(&will.publish.topic), user_of(will));
-        Some(format!("will\0{heard_ms}\0{client}\0{topic}\0{user}"))
+        let topic = String::from_utf8_lossy(&will.publish.topic);
+        Some(format!("{mark}\0{payload}\0{client}\0{topic}"))
     }
 
-    /// Learns the connections and births in a committed frame. `values` are its retained records.
-    pub(crate) fn follow(&self, frame: &CommittedFrame, values: &[Found], retained: &Retained) {
+    /// Learns the connections, births and wills in a committed frame. `values` are its retained
+    /// records.
+    pub(crate) fn follow(&self, frame: &CommittedFrame, values: &[Found]) {
         if self.site.members().list.len() > 1 {
-            self.follow_connections(frame, retained.site_offset_ms());
+            self.follow_connections(frame);
         }
-        for one in values {
-            lock(&self.judge.births).handle_retained(&one.sender, &one.topic, &one.payload);
-        }
+        values.iter().for_each(|one| self.judge.follow_value(one));
     }
 
-    fn follow_connections(&self, frame: &CommittedFrame, offset_ms: i64) {
+    fn follow_connections(&self, frame: &CommittedFrame) {
         let (wills, own) = (self.partition(), self.site.store_id());
         for (_, batch) in frame.batches.iter().filter(|(tp, _)| Some(*tp) == wills) {
-            let set_back = self.site.set_back();
-            let site_ms = set_back.monotonic_ms(frame.index, frame.site_time_ms);
-            // A connection whose time is unknown counts as one from before the start.
-            let since_ms = site_ms.map_or(i64::MIN, |site_ms| site_ms - offset_ms);
             let unpacked = Unpacked::new(batch, 0);
             for record in unpacked.records().filter_map(|(_, record)| record.ok()) {
                 let client_id = record.key.unwrap_or_default();
                 let foreign = logged(record).filter(|logged| logged.gateway != own);
                 self.judge.change(|births| match &foreign {
                     Some(logged) => {
+                        // A will that was stored without a time has that of its frame.
+                        let since_ms = match logged.will.heard {
+                            Some(_) => self.judge.dead(&logged.will).first_ms,
+                            None => self.frame_ms(frame),
+                        };
                         births.handle_connect(client_id, Some(&logged.will), Source::Log, since_ms);
                     }
                     None => births.handle_end(client_id, Source::Log),
                 });
             }
         }
+    }
+
+    fn frame_ms(&self, frame: &CommittedFrame) -> i64 {
+        let set_back = self.site.set_back();
+        let site_ms = set_back.monotonic_ms(frame.index, frame.site_time_ms);
+        site_ms.map_or(i64::MIN, |site_ms| self.judge.local_ms(site_ms))
     }
 }
