@@ -6,12 +6,14 @@ use std::ops::Range;
 use std::time::Duration;
 
 use kafka_wire::protocol::ErrorCode;
+use rustix::process::Signal;
 use test_support::gateway::{Gateway, Setup};
 use test_support::load::{self, Insist};
 use test_support::mqtt::{Client, Hello, SOON};
 use test_support::raw_kafka::groups::Member;
+use test_support::recording::Folder;
 use test_support::small_disk::SmallDisk;
-use test_support::{assert_contains, proved, reserved_address, wait_until};
+use test_support::{assert_contains, proved, reserved_address, scratch, wait_until};
 
 const PAYLOAD_BYTES: usize = 40_000;
 
@@ -86,14 +88,29 @@ fn await_alarm(gateway: &Gateway, code: &str) {
     wait_until(code, SOON, || gateway.alarm(code).is_some());
 }
 
+/// Whether a kill at this moment would leave nothing waiting for the valve. A gateway on a copy of
+/// the folder shows that, because the running one also knows positions that it has not stored yet.
+fn is_position_stored(gateway: &Gateway, disk: &SmallDisk, valve: &Hello) -> bool {
+    gateway.signal(Signal::STOP);
+    let files = Folder::read(&disk.at.join("data"));
+    gateway.signal(Signal::CONT);
+    let folder = scratch();
+    let data = folder.path().join("data");
+    files.write(&data);
+    let copy = Setup::on(&data).config(STORAGE).start();
+    let mut valve = copy.connect(valve);
+    (copy.connect(&Hello::v3("probe"))).publish_acked("valve", b"probe");
+    valve.receive().1 == b"probe"
+}
+
 #[test]
 fn the_house_goes_on_in_the_space_of_its_history() {
     let disk = SmallDisk::mount(192);
     let setup = setup(&disk, LEAK_RULE);
     let mut gateway = setup.start();
     (gateway.connect(&Hello::v5("door"))).retain_acked("door", b"closed");
-    let valve = Hello::v3("valve").persistent();
-    gateway.subscriber(&valve, "valve", 1).disconnect();
+    let session = Hello::v3("valve").persistent();
+    gateway.subscriber(&session, "valve", 1).disconnect();
     store(&gateway, 0..HISTORY);
     let before = settled_log_bytes(&gateway);
     let foreign = disk.fill_up_to(30 << 20);
@@ -102,7 +119,7 @@ fn the_house_goes_on_in_the_space_of_its_history() {
     for _ in 0..2 {
         store(&gateway, end..end + HISTORY);
         end += HISTORY;
-        let mut valve = gateway.connect(&valve);
+        let mut valve = gateway.connect(&session);
         (gateway.connect(&Hello::v3("cellar"))).publish_acked("cellar", b"{}");
         valve.expect_message("valve", b"OFF", false);
         valve.disconnect();
@@ -111,6 +128,10 @@ fn the_house_goes_on_in_the_space_of_its_history() {
         assert!((before / 2..=before).contains(&now), "{before}, then {now}");
         assert!(oldest(&gateway, end) > end - HISTORY);
         assert_eq!(gateway.status()["ledger"]["entries"], serde_json::json!([]));
+        // A command that waits again after the kill would keep all later history from being reused.
+        wait_until("the valve's position is stored", 3 * SOON, || {
+            is_position_stored(&gateway, &disk, &session)
+        });
         gateway.kill9();
         gateway = setup.start();
     }
