@@ -89,6 +89,7 @@ const CORES: &[&str] = &[
     "edge-broker/mqtt-door/src/position",
     "edge-broker/mqtt-door/src/presence/table",
     "edge-broker/mqtt-door/src/protocol",
+    "edge-broker/mqtt-door/src/qos0/copying",
     "edge-broker/mqtt-door/src/retained/index",
     "edge-broker/mqtt-door/src/session/replica",
     "edge-broker/mqtt-door/src/session/will/births",

@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
 mod disk_full;
+mod full_follower;
 mod full_leader;
 mod light;
 mod other_user;

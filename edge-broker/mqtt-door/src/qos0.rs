@@ -2,6 +2,7 @@
 //!
 //! Lock order: the queue of messages that wait, the subscriptions, the index of retained messages.
 
+mod copying;
 pub(crate) mod relay;
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};

@@ -20,10 +20,11 @@ use door::{lock, wall_ms};
 use edge_site::{Compression, LossCause, RecordBatch, Site, Unpacked};
 use kafka_wire::BatchBuilder;
 
+use super::copying::{Copying, Progress};
 use crate::codec::packet::Publish;
 use crate::message::{AsRecord, Message, MqttRecord, travels_via_log};
 use crate::metrics::Monitor;
-use crate::order::{AppendFrames, ORDER_TIMEOUT_MS};
+use crate::order::AppendFrames;
 use crate::retained::Moment;
 use crate::router::Router;
 use crate::subscription::Subscriptions;
@@ -41,9 +42,6 @@ const LARGE_BYTES: usize = 16 << 10;
 
 /// Nothing is relayed to a gateway that has been silent for longer, and no loss is counted.
 const SILENT_MAX: Duration = Duration::from_secs(1);
-
-/// A copy fills the link, so that heartbeats can be late. After this silence it has broken off.
-const COPY_SILENT_MAX: Duration = Duration::from_secs(5);
 
 /// Sends a message to the gateway with this store id. Returns false if the message was dropped.
 type Forwarder = dyn Fn(u64, Bytes) -> bool + Send + Sync;
@@ -66,10 +64,7 @@ struct Waiting {
     queue: VecDeque<Relayed>,
     small_bytes: usize,
     large_bytes: usize,
-    /// When this gateway was last copying or delivering what it had missed, and the frame that it
-    /// had delivered then. Timeouts begin after that.
-    copying_ms: u64,
-    copying_frame: u64,
+    copying: Copying,
 }
 
 /// A message of another gateway that waits for a frame.
@@ -182,13 +177,15 @@ impl Relay {
         let topic = &message.publish.topic;
         let mut queue = waiting.queue.iter();
         let is_first = !queue.any(|one| one.message.publish.topic == *topic);
-        if is_first && after_frame <= waiting.delivered {
+        let now_ms = self.monitor.now_ms();
+        let is_due = after_frame <= waiting.delivered || waiting.copying.is_overdue(now_ms, now_ms);
+        if is_first && is_due {
             // Deliver under the lock, so that a later message cannot overtake this one.
             return self.deliver(Arc::new(message));
         }
         waiting.push(Relayed {
             after_frame,
-            since_ms: self.monitor.now_ms(),
+            since_ms: now_ms,
             message: Arc::new(message),
         });
         while let Some(oldest) = waiting.take_excess() {
@@ -207,32 +204,34 @@ impl Relay {
         let mut waiting = lock(&self.waiting);
         waiting.delivered = index;
         waiting.frames.note(index, last_append);
+        let is_empty = waiting.queue.is_empty();
         drop(waiting);
-        self.release();
+        if !is_empty {
+            self.release();
+        }
     }
 
-    /// Whether this gateway copies what it has missed, and so is about to deliver older messages.
-    fn is_copying(&self) -> bool {
+    fn progress(&self, delivered: u64) -> Progress {
         let (members, own) = (self.site.members(), self.site.store_id());
-        let is_heard = |id: &u64| *id != own && self.site.silent_for(*id) < COPY_SILENT_MAX;
-        self.site.missed_after().is_some() && members.list.keys().any(is_heard)
+        let others = members.list.keys().filter(|id| **id != own);
+        let silent = others.map(|id| self.site.silent_for(*id)).min();
+        Progress {
+            is_behind: self.site.missed_after().is_some(),
+            silent: silent.unwrap_or(Duration::MAX),
+            committed: self.site.committed_index(),
+            delivered,
+        }
     }
 
-    /// Delivers the waiting messages whose frame has been delivered, or that have timed out.
+    /// Delivers the waiting messages whose frame has been delivered, or that have timed out. Runs
+    /// at least once a second.
     pub(crate) fn release(&self) {
         let mut waiting = lock(&self.waiting);
         let (delivered, now_ms) = (waiting.delivered, self.monitor.now_ms());
-        if waiting.queue.is_empty() {
-            return;
-        }
-        let is_recent = now_ms < waiting.copying_ms + ORDER_TIMEOUT_MS;
-        if self.is_copying() || is_recent && waiting.copying_frame < delivered {
-            (waiting.copying_ms, waiting.copying_frame) = (now_ms, delivered);
-        }
-        let copying_ms = waiting.copying_ms;
+        (waiting.copying).handle_progress(now_ms, self.progress(delivered));
+        let copying = waiting.copying;
         let is_due = |one: &Relayed| {
-            let since_ms = one.since_ms.max(copying_ms);
-            one.after_frame <= delivered || now_ms >= since_ms.saturating_add(ORDER_TIMEOUT_MS)
+            one.after_frame <= delivered || copying.is_overdue(now_ms, one.since_ms)
         };
         if !waiting.queue.iter().any(is_due) {
             return;
