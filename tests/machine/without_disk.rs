@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{Network, both_vote, sees_lead};
-use test_support::mqtt::{Client, End, Hello, Packet, SOON};
+use test_support::mqtt::{Client, End, Hello, Packet, SOON, frame, string, subscribe};
 use test_support::shim::{Shim, SyncFaults};
 use test_support::small_disk::SmallDisk;
 use test_support::{assert_contains, assert_contains_all, scratch, wait_until};
@@ -218,6 +218,106 @@ fn a_full_card_has_a_refused_session_subscribe_again() {
 #[test]
 fn a_read_only_card_has_a_refused_session_subscribe_again() {
     has_a_refused_session_subscribe_again(Fault::ReadOnly);
+}
+
+/// Connects a client whose session must be present.
+fn resume(gateway: &Gateway, id: &str) -> Client {
+    let (client, is_present) = Client::resume(gateway.mqtt(), &Hello::v3(id).persistent());
+    assert!(is_present, "{id} has filters and a queue");
+    client
+}
+
+fn await_storing(gateway: &Gateway) -> Client {
+    let mut device = reporter(gateway);
+    wait_until("it stores again", TIMEOUT, || {
+        answer(&mut device, "probe", b"") == 0
+    });
+    device
+}
+
+fn keeps_a_session_with_a_refused_filter(fault: Fault) {
+    let mut card = Card::new(fault, "");
+    let gateway = card.start();
+    for id in ["soon", "late", "changing", "leaving"] {
+        let hello = Hello::v3(id).persistent();
+        gateway.subscriber(&hello, &format!("{id}/old"), 1).leave();
+    }
+    reporter(&gateway).publish_acked("soon/old", b"queued");
+    let gateway = card.fail(gateway);
+    let [mut soon, mut late] = ["soon", "late"].map(|id| resume(&gateway, id));
+    assert_eq!(soon.subscribe(&[("soon/new", 1)]), [0x80]);
+    assert_eq!(late.subscribe(&[("late/new", 1)]), [0x80]);
+
+    // Each of these costs one connection, and not every one.
+    let mut changing = resume(&gateway, "changing");
+    changing.send(&subscribe(4, 1, &[("changing/old", 2)]));
+    assert_eq!(changing.until_closed(TIMEOUT), Ok(Vec::new()));
+    let mut changing = resume(&gateway, "changing");
+    assert_eq!(changing.subscribe(&[("changing/old", 2)]), [2]);
+    let mut leaving = resume(&gateway, "leaving");
+    leaving.send(&frame(
+        0xa2,
+        &[&[0, 1], &string("leaving/old")[..]].concat(),
+    ));
+    assert_eq!(leaving.until_closed(TIMEOUT), Ok(Vec::new()));
+    let mut leaving = resume(&gateway, "leaving");
+    assert_eq!(leaving.subscribe(&[("leaving/new", 1)]), [0x80]);
+
+    card.mend();
+    for client in [&mut soon, &mut late, &mut leaving] {
+        client.until_closed(TIMEOUT).unwrap();
+    }
+    let mut device = await_storing(&gateway);
+    let mut soon = resume(&gateway, "soon");
+    device.publish_acked("soon/new", b"ON");
+    soon.expect_message("soon/old", b"queued", false);
+    soon.expect_message("soon/new", b"ON", false);
+    let (mut leaving, is_present) =
+        Client::resume(gateway.mqtt(), &Hello::v3("leaving").persistent());
+    assert!(!is_present, "nothing is left of it");
+    assert_eq!(leaving.subscribe(&[("leaving/new", 1)]), [1]);
+    device.publish_acked("leaving/old", b"OFF");
+    device.publish_acked("leaving/new", b"ON");
+    leaving.expect_message("leaving/new", b"ON", false);
+    gateway.kill9();
+
+    let gateway = card.start();
+    let mut late = resume(&gateway, "late");
+    reporter(&gateway).publish_acked("late/new", b"ON");
+    late.expect_message("late/new", b"ON", false);
+}
+
+#[test]
+fn a_full_card_keeps_a_session_with_a_refused_filter() {
+    keeps_a_session_with_a_refused_filter(Fault::Full);
+}
+
+#[test]
+fn a_read_only_card_keeps_a_session_with_a_refused_filter() {
+    keeps_a_session_with_a_refused_filter(Fault::ReadOnly);
+}
+
+/// The reserve of a full card still takes changes of sessions.
+#[test]
+fn a_refused_filter_outlasts_a_restart_on_a_card_that_is_still_full() {
+    let disk = SmallDisk::mount(192);
+    let config = "[storage]\nfree_bytes_min = '32MiB'\n";
+    let setup = Setup::on(&disk.at.join("data")).config(config);
+    let gateway = setup.start();
+    (gateway.subscriber(&Hello::v3("gate").persistent(), "old", 1)).leave();
+    disk.fill_up_to(10_000_000);
+    let mut device = reporter(&gateway);
+    wait_until("it is full", TIMEOUT, || {
+        answer(&mut device, "probe", b"") == QUOTA_EXCEEDED
+    });
+    let mut gate = resume(&gateway, "gate");
+    assert_eq!(gate.subscribe(&[("new", 1)]), [0x80]);
+    gateway.stop();
+
+    let gateway = setup.start();
+    let mut gate = resume(&gateway, "gate");
+    reporter(&gateway).publish("new", b"OPEN", 0, false);
+    gate.expect_message("new", b"OPEN", false);
 }
 
 /// Checks all that goes on without the disk, and all that waits for it. Returns a new persistent

@@ -107,9 +107,8 @@ impl DiskState {
         self.may_skip(routes.ack(&decision), when_full)
     }
 
-    /// Whether changes of subscriptions of this size may be acknowledged before they are stored.
+    /// Whether changes of subscriptions of this size may wait for the disk.
     pub(crate) fn admits_changes(&self, bytes: usize) -> bool {
-        self.may_go_on()
-            && self.changes_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= CHANGES_BYTES_MAX
+        self.changes_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= CHANGES_BYTES_MAX
     }
 }

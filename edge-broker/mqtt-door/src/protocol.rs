@@ -104,6 +104,8 @@ pub(crate) struct Protocol {
     aliases_out: Aliases,
     acks: AckQueue,
     pending_acks: VecDeque<(u64, PendingAck)>,
+    /// The subscriptions that the disk has refused, and that begin when the connection ends.
+    postponed: Vec<Subscription>,
     /// The steps whose session changes have been stored, and that the shell must now apply.
     ready: Vec<Step>,
     pings_answered_ahead: u32,

@@ -118,13 +118,16 @@ impl<S> Connection<S> {
         }
         let mut session = self.protocol.take_session();
         std::mem::take(&mut self.retained).park(&mut session);
-        Some(Box::new(PersistentSession {
+        let mut persistent = Box::new(PersistentSession {
             pending_acks: self.protocol.take_pending_acks(),
             session,
             mailbox: self.mailbox.clone(),
             taken,
             ended: self.ended.take().map(|it| *it).into_iter().collect(),
-        }))
+        });
+        let postponed = PendingAck::SubAck(0, Vec::new(), self.protocol.take_postponed());
+        persistent.settle(&self.hub, postponed, true);
+        Some(persistent)
     }
 
     /// Gives up appends that found no capacity in time. QoS 0 messages are counted, because nobody

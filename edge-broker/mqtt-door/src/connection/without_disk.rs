@@ -126,16 +126,22 @@ impl<S: Transport> Connection<S> {
         let changes = pending.changes_except(is_same);
         let client = string(self.protocol.client_id());
         let bytes = changes.len() * (CHANGE_BYTES + client.len()) + pending.filter_bytes();
-        if changes.is_empty() || hub.disk.admits_changes(bytes) {
+        let is_noted = changes.is_empty() || hub.disk.admits_changes(bytes);
+        let is_granted = changes.is_empty() || is_noted && hub.disk.may_go_on();
+        // A note is written as soon as the disk takes anything, which a full one often still does.
+        if is_noted {
             (changes.into_iter()).for_each(|change| hub.site.note_client(&client, change));
+        }
+        let mut outcome = Ok(());
+        if is_granted {
             self.protocol.send_pending_ack(pending);
         } else {
-            self.protocol.refuse_for_disk(now_ms, pending, is_same)?;
+            outcome = (self.protocol).refuse_for_disk(now_ms, pending, is_noted, is_same);
         }
         for step in self.protocol.take_ready() {
             self.apply_subscription_step(step);
         }
         self.hub.sessions.note_if_void(self.protocol.session());
-        Ok(())
+        outcome
     }
 }

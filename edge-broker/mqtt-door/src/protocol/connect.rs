@@ -209,6 +209,7 @@ impl Protocol {
             aliases_out: Aliases::new(properties.topic_alias_max),
             acks: AckQueue::default(),
             pending_acks: VecDeque::new(),
+            postponed: Vec::new(),
             ready: Vec::new(),
             pings_answered_ahead: 0,
             refusals: Refusals::default(),

@@ -221,16 +221,24 @@ impl Protocol {
     }
 
     /// Refuses the new filters of a SUBSCRIBE that the disk has not taken, and grants those for
-    /// which `is_same` is true. Few clients try again by themselves, so the connection ends once
-    /// there is space, and the next one is told that it has no session.
+    /// which `is_same` is true. `is_noted` means that the log gets the change once it can.
+    ///
+    /// Few clients try again by themselves, so the connection ends once there is space. Many
+    /// subscribe only if they are told of no session, which is untrue of one that has other
+    /// filters. Such a session therefore gets the refused filters when the connection ends.
     pub(crate) fn refuse_for_disk(
         &mut self,
         now_ms: u64,
         pending: PendingAck,
+        is_noted: bool,
         is_same: impl Fn(&Subscription) -> bool,
     ) -> Result<(), Close> {
         let PendingAck::SubAck(pkid, mut reasons, granted) = pending else {
-            return self.fail_pending_ack(pending).map_or(Ok(()), Err);
+            // The session has lost these filters, so a second attempt would not find them.
+            if let PendingAck::UnsubAck(_, _, removed) = pending {
+                self.ready.push(Step::Unsubscribe(removed));
+            }
+            return Err(not_stored());
         };
         let (mut kept, mut removed, mut is_changed) = (Vec::new(), Vec::new(), false);
         let of_granted = reasons.iter_mut().filter(|reason| !reason.is_error());
@@ -240,13 +248,21 @@ impl Protocol {
                 *reason = Reason::QUOTA_EXCEEDED;
                 self.session.unsubscribe(&filter);
                 removed.push(filter);
-            } else {
-                is_changed |= !is_same(&subscription);
+            } else if is_same(&subscription) {
                 kept.push(subscription);
+                continue;
+            } else {
+                is_changed = true;
+            }
+            if !is_noted || !self.postpone(subscription) {
+                self.session.lacks_subscriptions = true;
             }
         }
         self.ready.push(Step::Unsubscribe(removed));
-        self.session.lacks_subscriptions = true;
+        if self.session.filters().len() == 0 && self.session.marks.is_empty() {
+            self.postponed.clear();
+            self.session.lacks_subscriptions = true;
+        }
         // The old subscription would go on delivering after a refusal of its new options.
         if is_changed {
             return Err(not_stored());
@@ -254,6 +270,31 @@ impl Protocol {
         self.space_check_at_ms = Some(now_ms + SPACE_CHECK_MS);
         self.send_pending_ack(PendingAck::SubAck(pkid, reasons, kept));
         Ok(())
+    }
+
+    /// Keeps a refused subscription until the connection ends. False if the limits forbid it.
+    fn postpone(&mut self, subscription: Subscription) -> bool {
+        let filter = &subscription.filter.filter;
+        self.forget_postponed(filter);
+        let (mut count, mut bytes) = self.session.filters_with(filter);
+        for one in self.postponed.iter().filter(|one| one.is_new) {
+            (count, bytes) = (count + 1, bytes + one.filter.filter.len());
+        }
+        let fits = self.limits.check_filter(filter, count, bytes).is_ok();
+        self.postponed.extend(fits.then_some(subscription));
+        fits
+    }
+
+    /// Forgets a postponed subscription, and returns whether there was one.
+    pub(super) fn forget_postponed(&mut self, filter: &Bytes) -> bool {
+        let count = self.postponed.len();
+        self.postponed.retain(|one| one.filter.filter != *filter);
+        self.postponed.len() < count
+    }
+
+    /// Takes the subscriptions that begin now that the connection has ended.
+    pub(crate) fn take_postponed(&mut self) -> Vec<Subscription> {
+        std::mem::take(&mut self.postponed)
     }
 
     pub(crate) fn send_pending_ack(&mut self, pending: PendingAck) {

@@ -46,6 +46,7 @@ impl Protocol {
                 reasons.push(reason);
                 continue;
             }
+            self.forget_postponed(&filter.filter);
             let is_shared = filter.filter.starts_with(b"$share/");
             if is_shared {
                 filter.qos = filter.qos.min(GROUP_QOS);
@@ -104,7 +105,8 @@ impl Protocol {
         let mut reasons = Vec::with_capacity(filters.len());
         let mut removed = Vec::new();
         for filter in filters {
-            if self.session.unsubscribe(&filter) {
+            let was_postponed = self.forget_postponed(&filter);
+            if self.session.unsubscribe(&filter) || was_postponed {
                 reasons.push(Reason::SUCCESS);
                 removed.push(filter);
             } else {
