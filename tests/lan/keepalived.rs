@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::Ipv4Addr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
@@ -21,10 +21,10 @@ use test_support::{proved, scratch, tools, wait_until};
 use crate::plant::Plant;
 use crate::update::RELEASED_PROGRAMS;
 
-const SHIPPED_FILE: &str = include_str!("../../configs/keepalived.conf");
+pub const SHIPPED_FILE: &str = include_str!("../../configs/keepalived.conf");
 const RELEASED_FILE: &str = include_str!("keepalived/released.conf");
 
-const SHARED: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 10);
+pub const SHARED: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 10);
 const HOLDER: u8 = 1;
 const STANDBY: u8 = 2;
 
@@ -39,6 +39,20 @@ where = "topic = 'oven/temp'"
 publish = "'cmnd/fan/POWER'"
 payload = "'ON'"
 "#;
+
+/// Starts keepalived at a gateway with the text of a `keepalived.conf`. Its files go to `folder`.
+pub fn keepalived_at(lan: &Lan, place: u8, file: &str, folder: &Path) -> Process {
+    let path = |kind: &str| folder.join(format!("gw{place}.{kind}"));
+    let text = file.replace("192.168.10.", "10.77.0.");
+    fs::write(path("conf"), text).unwrap();
+    let mut command = lan.command(place, "keepalived");
+    command.args(["--dont-fork", "--log-console", "--no-syslog", "--vrrp"]);
+    command.arg("--use-file").arg(path("conf"));
+    command.arg("--pid").arg(path("pid"));
+    command.arg("--vrrp_pid").arg(path("vrrp"));
+    command.env("no_proxy", "*");
+    Process::merged(&mut command)
+}
 
 struct Pair {
     keepalived: BTreeMap<u8, Process>,
@@ -73,16 +87,9 @@ impl Pair {
     }
 
     fn start_keepalived(&mut self, place: u8) {
-        let path = |kind: &str| self.folder.path().join(format!("gw{place}.{kind}"));
-        let text = self.files[&place].replace("192.168.10.", "10.77.0.");
-        fs::write(path("conf"), text).unwrap();
-        let mut command = self.plant.lan.command(place, "keepalived");
-        command.args(["--dont-fork", "--log-console", "--no-syslog", "--vrrp"]);
-        command.arg("--use-file").arg(path("conf"));
-        command.arg("--pid").arg(path("pid"));
-        command.arg("--vrrp_pid").arg(path("vrrp"));
-        command.env("no_proxy", "*");
-        self.keepalived.insert(place, Process::merged(&mut command));
+        let (lan, file) = (&self.plant.lan, self.files[&place]);
+        let process = keepalived_at(lan, place, file, self.folder.path());
+        self.keepalived.insert(place, process);
     }
 
     fn stop_keepalived(&mut self, place: u8) {

@@ -14,6 +14,7 @@ mod downgrade;
 mod faults;
 mod islands;
 mod keepalived;
+mod last_word;
 mod latest_offset;
 mod ledger;
 mod links;

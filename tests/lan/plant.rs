@@ -96,11 +96,16 @@ impl Plant {
         }
         plant.machines.begin_earlier();
         (1..=count).for_each(|place| plant.start(place));
-        found(plant.running().map(|(_, gateway)| gateway));
-        plant.wait_until_whole();
+        // A single gateway founds no site.
+        if count > 1 {
+            found(plant.running().map(|(_, gateway)| gateway));
+            plant.wait_until_whole();
+        }
         let gateways = plant.running().map(|(_, gateway)| gateway);
         plant.machines.run_for(AGE, gateways);
-        plant.wait_until_whole();
+        if count > 1 {
+            plant.wait_until_whole();
+        }
         plant
     }
 

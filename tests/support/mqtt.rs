@@ -449,6 +449,12 @@ impl Client {
         self.until_closed(SOON).unwrap();
     }
 
+    /// Ends the connection with a reset, so that the kernel drops what it has not delivered yet.
+    pub fn reset(self) {
+        net::sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO))
+            .expect("a socket option");
+    }
+
     /// Waits for a packet that fits; others stay for later.
     pub fn wait(&mut self, fits: impl Fn(&Packet) -> bool) -> Packet {
         self.try_wait(SOON, fits)
