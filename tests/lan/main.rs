@@ -15,6 +15,7 @@ mod faults;
 mod islands;
 mod keepalived;
 mod last_word;
+mod late_commands;
 mod latest_offset;
 mod ledger;
 mod links;
