@@ -68,6 +68,7 @@ mod session_age;
 mod signals;
 mod skipped_acks;
 mod transactions;
+mod unacknowledged;
 mod unstored;
 mod uplinks;
 mod verify;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use test_support::gateway::Gateway;
-use test_support::mqtt::{Client, Hello, Packet, SOON, frame, string};
+use test_support::gateway::{Gateway, Setup};
+use test_support::mqtt::{Client, Hello, Packet, SOON, unsubscribe};
 
 const STATE: &str = "line/1/state";
 const COUNT: &str = "line/1/count";
@@ -121,13 +121,14 @@ fn a_client_that_subscribes_in_each_short_connection_gets_all_retained_messages(
     assert_eq!(topics.len(), 20);
 }
 
-fn unsubscribe(filter: &str) -> Vec<u8> {
-    frame(0xa2, &[&[0x7f, 0][..], &string(filter)].concat())
+fn give_up(client: &mut Client, filter: &str) {
+    client.send(&unsubscribe(4, 0x7f00, filter));
+    client.wait(|packet| matches!(packet, Packet::Unsuback { .. }));
 }
 
 /// Lets 1,000 counts wait for the panel under `line/+/count`, among messages for nobody.
-fn gateway_with_waiting_counts() -> (Gateway, Client) {
-    let gateway = Gateway::fresh();
+fn gateway_with_waiting_counts(setup: &Setup) -> (Gateway, Client) {
+    let gateway = setup.start();
     let mut client = gateway.connect(&panel());
     client.subscribe(&[("line/+/count", 1), ("line/2/#", 1), ("end", 1)]);
     client.leave();
@@ -152,11 +153,12 @@ fn counts_received(client: &mut Client, device: &mut Client) -> u64 {
 
 #[test]
 fn messages_that_wait_for_a_filter_which_is_given_up_arrive_or_are_counted() {
-    for (new_filter, acknowledges) in [("line/#", true), ("line/#", false), ("other", true)] {
-        let (gateway, mut device) = gateway_with_waiting_counts();
-        let mut client = gateway.subscriber(&panel(), new_filter, 1);
-        client.send(&unsubscribe("line/+/count"));
-        client.wait(|packet| matches!(packet, Packet::Unsuback { .. }));
+    // A filter that matches only after a break does not bring them back.
+    for (new_filter, acknowledges) in [("other", true), ("other", false), ("line/#", false)] {
+        let (gateway, mut device) = gateway_with_waiting_counts(&Setup::fresh());
+        let mut client = gateway.connect(&panel());
+        give_up(&mut client, "line/+/count");
+        client.subscribe(&[(new_filter, 1)]);
         if !acknowledges {
             client.leave();
             client = gateway.connect(&panel());
@@ -168,12 +170,52 @@ fn messages_that_wait_for_a_filter_which_is_given_up_arrive_or_are_counted() {
 }
 
 #[test]
+fn messages_wait_while_any_filter_matches_them() {
+    for (filters, restarts) in [
+        (&["line/#"][..], false),
+        (&["line/#"], true),
+        (&["line/#", "+/1/#"], false),
+        (&["line/#", "+/1/#"], true),
+    ] {
+        let setup = Setup::fresh();
+        let (mut gateway, mut device) = gateway_with_waiting_counts(&setup);
+        let mut client = gateway.connect(&panel());
+        let mut old_filter = "line/+/count";
+        for filter in filters {
+            client.subscribe(&[(filter, 1)]);
+            give_up(&mut client, old_filter);
+            old_filter = filter;
+        }
+        if restarts {
+            gateway.kill9();
+            gateway = setup.start();
+            device = gateway.connect(&Hello::v3("device"));
+            client = gateway.connect(&panel());
+        }
+        assert_eq!(counts_received(&mut client, &mut device), 1000);
+        gateway.expect_counted("unsubscribed", 0);
+    }
+}
+
+#[test]
+fn messages_are_counted_once_when_their_last_filter_is_given_up() {
+    let (gateway, mut device) = gateway_with_waiting_counts(&Setup::fresh());
+    let mut client = gateway.subscriber(&panel(), "line/#", 1);
+    give_up(&mut client, "line/+/count");
+    give_up(&mut client, "line/#");
+    let received = counts_received(&mut client, &mut device);
+    assert!(received < 1000);
+    gateway.expect_counted("unsubscribed", 1000 - received);
+}
+
+#[test]
 fn messages_are_counted_when_a_client_leaves_right_behind_its_unsubscribe() {
-    let (gateway, mut device) = gateway_with_waiting_counts();
+    let (gateway, mut device) = gateway_with_waiting_counts(&Setup::fresh());
     let mut client = gateway.connect(&panel());
-    client.send(&[unsubscribe("line/+/count"), vec![0xe0, 0]].concat());
-    client.until_closed(SOON).unwrap();
+    client.send(&[unsubscribe(4, 1, "line/+/count"), vec![0xe0, 0]].concat());
+    let packets = client.until_closed(SOON).unwrap();
+    let sent = packets.iter().filter(|it| it.is_publish()).count() as u64;
     let mut client = gateway.connect(&panel());
-    assert_eq!(counts_received(&mut client, &mut device), 0);
-    gateway.expect_counted("unsubscribed", 1000);
+    assert_eq!(counts_received(&mut client, &mut device), sent);
+    gateway.expect_counted("unsubscribed", 1000 - sent);
 }

@@ -129,6 +129,7 @@ fn separate(plant: &mut Plant) {
 
 /// Ends the cut, and publishes a mark behind all that has waited in the spool.
 fn reunite(plant: &mut Plant) {
+    sleep(QUIET);
     plant.rejoin(2);
     flush(plant);
     panel(1).publish_acked(MARK, b"mark");

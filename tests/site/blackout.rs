@@ -59,6 +59,11 @@ fn received_across_blackout(before_blackout: Duration) -> Vec<String> {
     eventually("the spool is in the log", AGREED, || {
         follower.log_now("mqtt").filter(|log| log.len() == SENT + 2)
     });
+    let last = (SENT - 1).to_string();
+    if !got.contains(&last) {
+        got.extend(read_until(&mut historian, &last, connect));
+        got.extend(read_until(&mut historian, "new", connect));
+    }
     // The gateway compares its sessions with the log in this time.
     sleep(Duration::from_secs(1));
     publish("plant/mark", b"end");

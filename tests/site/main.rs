@@ -31,6 +31,7 @@ mod removal;
 mod returning;
 mod stopping;
 mod transactions;
+mod unacknowledged;
 mod unequal;
 mod updating;
 mod work_queue;

@@ -1,4 +1,4 @@
-//! After a cut, a subscriber ends on the message of each MQTT topic that is last in the log.
+//! After a cut, a subscriber ends on the newest message of each MQTT topic.
 
 use rustix::process::Signal;
 use test_support::gateway::Gateway;
@@ -17,7 +17,7 @@ fn subscriber(gateway: &Gateway, id: &str, filter: &str) -> Client {
 }
 
 #[test]
-fn a_subscriber_ends_on_the_last_message_of_the_log() {
+fn a_subscriber_ends_on_the_newest_message() {
     let network = Network::new();
     let (first, second) = network.pair("");
     first.kill9();
@@ -56,13 +56,17 @@ fn a_subscriber_ends_on_the_last_message_of_the_log() {
     wait_until("the log has the spool", AGREED, || {
         second.log_now("mqtt").is_some_and(|log| log.len() == 7)
     });
+    let mut readers = [panel, Client::resume(second.mqtt(), &kept).0, late];
+    for reader in &mut readers[..2] {
+        reader.expect_message("plant/valve", b"open", false);
+        reader.expect_message("plant/valve", b"closed", false);
+    }
     second
         .connect(&Hello::v3("last"))
         .publish_acked("plant/valve", b"end");
-    assert_eq!(until_end(&mut panel), ["open", "closed"]);
-    assert_eq!(until_end(&mut late), [""; 0]);
-    let rest = until_end(&mut Client::resume(second.mqtt(), &kept).0);
-    assert_eq!(rest, ["open", "closed"]);
+    for reader in &mut readers {
+        assert_eq!(until_end(reader), [""; 0]);
+    }
 }
 
 #[test]

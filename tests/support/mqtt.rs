@@ -568,6 +568,15 @@ pub fn subscribe(version: u8, id: u16, filters: &[(&str, u8)]) -> Vec<u8> {
     frame(0x82, &body)
 }
 
+/// An UNSUBSCRIBE packet for one filter.
+pub fn unsubscribe(version: u8, id: u16, filter: &str) -> Vec<u8> {
+    let properties: &[u8] = if version == 5 { &[0] } else { &[] };
+    frame(
+        0xa2,
+        &[&id.to_be_bytes(), properties, &string(filter)].concat(),
+    )
+}
+
 /// A frame: first byte, length, body.
 pub fn frame(first: u8, body: &[u8]) -> Vec<u8> {
     let mut out = vec![first];

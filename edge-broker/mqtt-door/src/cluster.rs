@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use door::{lock, within};
-use edge_site::state::{ClientChange, SessionMove};
+use edge_site::state::{ClientChange, DeliveryChange, SessionMove};
 use edge_site::{AckLevel, AppendRequest, Change};
 
 use self::absence::Absence;
@@ -147,20 +147,23 @@ async fn hand_over(hub: &Arc<Hub>, client_id: &Bytes, view: &View, to: u64, ends
     let sessions = &hub.sessions;
     let (mut position, will) = sessions.prepare_handover(client_id);
     let is_exact = view.is_confirmed() && view.basis.is_some();
+    let mut changes = Vec::new();
     if !is_exact || sessions.is_in_use(client_id) {
         position = view.logged.map_or(position, |logged| logged.position);
+    } else if let Some(acknowledged) = sessions.acknowledged(client_id) {
+        changes.push(ClientChange::Delivery(DeliveryChange::Acknowledged(
+            acknowledged,
+        )));
     }
     settle_will(hub, client_id, will, view, ends).await;
     // Use an append request, because a change sent with `note_client` could overtake the will.
     let mut request = AppendRequest::records(Vec::new(), AckLevel::Disk);
-    let (client, handed_over) = (
-        String::from_utf8_lossy(client_id),
-        ClientChange::HandedOver {
-            to,
-            place: position,
-        },
-    );
-    request.changes = vec![Change::client(None, &client, handed_over)];
+    changes.push(ClientChange::HandedOver {
+        to,
+        place: position,
+    });
+    let client = String::from_utf8_lossy(client_id);
+    request.changes = vec![Change::client_in_order(&client, changes)];
     // If it is refused, the other gateway takes the session after a while.
     within(CLOSE_TIMEOUT, hub.site.append(request)).await;
 }

@@ -4,7 +4,7 @@
 //!   socket ─read─▶ frames ─▶ protocol ─▶ batcher ─▶ Site::append ─▶ tickets
 //!   socket ◀─write─ transmit ◀─ acks in order ◀──────────────────────────┘
 //!                      ▲
-//!                      └─ mailbox (live, committed), catch-up, spool, retained
+//!                      └─ mailbox (live, committed), catch-up, spool, retained, owed
 //! ```
 //!
 //! Everything is polled in one task, without an allocation or a lock per message. The socket is
@@ -23,6 +23,7 @@ mod close;
 mod logs;
 mod memory;
 mod outbound;
+mod owed;
 mod precedence;
 mod rate_limit;
 mod reload;
@@ -50,6 +51,7 @@ use self::backpressure::Permits;
 use self::batcher::{Batch, Batcher, Sent};
 use self::blocked::{Blocked, BlockedAppend, is_delivery_ack};
 pub(crate) use self::memory::footprint;
+use self::owed::Repeater;
 use self::precedence::Precedence;
 use self::rate_limit::RateLimits;
 pub(crate) use self::reload::{ListenerPolicy, Origin};
@@ -128,6 +130,8 @@ pub(crate) struct Connection<S> {
     precedence: Option<Box<Precedence>>,
     /// The filters that the client gave up while messages were under way to it.
     ended: Option<Box<EndedFilters>>,
+    /// Set while the client may be owed the newest message of some topic.
+    repeater: Option<Box<Repeater>>,
     rate_limits: Option<Box<RateLimits>>,
     /// The quota throttle, which is created when the client first publishes under a quota.
     throttle: Option<Box<Throttle>>,
@@ -222,6 +226,7 @@ impl<S: Transport> Connection<S> {
             live_in_a_row: 0,
             precedence: None,
             ended: None,
+            repeater: None,
             rate_limits: None,
             throttle: None,
             takeover: None,

@@ -39,6 +39,7 @@ use crate::qos0::relay::Relay;
 use crate::read_ahead::ReadRequests;
 use crate::retained::Retained;
 use crate::router::Router;
+use crate::search::SearchRequests;
 use crate::session::SessionStore;
 use crate::session::clients::Clients;
 use crate::session::will::Wills;
@@ -70,6 +71,7 @@ pub(crate) struct Hub {
     pub(crate) sequencer: Sequencer,
     pub(crate) sys: Sys,
     pub(crate) requests: ReadRequests,
+    pub(crate) searches: SearchRequests,
     pub(crate) rule_triggers: OnceLock<Arc<dyn RuleTriggers>>,
     read_turns: Arc<Semaphore>,
     submit: Waker,
@@ -144,6 +146,7 @@ impl Hub {
             sys: Sys::default(),
             rule_triggers: OnceLock::new(),
             requests: ReadRequests::default(),
+            searches: SearchRequests::default(),
             read_turns: Arc::new(Semaphore::new(READS_MAX)),
         };
         hub.set_presence(&hub.config.get());

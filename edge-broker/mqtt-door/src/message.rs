@@ -17,6 +17,7 @@ pub(crate) mod produced;
 
 use std::borrow::Cow;
 use std::fmt;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -46,6 +47,21 @@ pub struct Message {
     pub stored_ms: i64,
     /// As in [`MqttRecord::proposal`].
     pub proposal: u64,
+    /// Set if the message entered the log well after it was accepted.
+    pub late: Option<Box<LateMessage>>,
+}
+
+/// A message of a late frame, which newer ones may precede in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LateMessage {
+    pub(crate) frame: u64,
+    /// The store id of the gateway that accepted it, and the number of its proposal there.
+    pub(crate) gateway: u64,
+    pub(crate) proposal: u64,
+    /// The messages up to this frame are older.
+    pub(crate) seen: u64,
+    /// Whether subscribers can have had it from that gateway's spool.
+    pub(crate) is_spoolable: bool,
 }
 
 impl Message {
@@ -76,9 +92,11 @@ pub(crate) struct Delivery {
     pub(crate) message: Arc<Message>,
     pub(crate) qos: QoS,
     pub(crate) retain: bool,
-    /// Whether the message is sent even if the client has had it from the spool, because an older
-    /// one of its topic has come from the log since.
-    pub(crate) is_redelivered: bool,
+    /// Whether the message is a job of a shared subscription.
+    pub(crate) is_job: bool,
+    /// If the message was in the spool when the client subscribed, so that the client got it as a
+    /// retained one, the first frame of that subscription.
+    pub(crate) known_from: Option<NonZeroU64>,
     pub(crate) subscription_ids: Vec<u32>,
     /// The position of the record in the log, or `None` for a live message. The position of a
     /// retained message has no frame.
@@ -118,12 +136,16 @@ impl Lease {
     pub(crate) fn done(&self) {
         self.is_done.store(true, Ordering::Relaxed);
     }
+
+    pub(crate) fn is_done(&self) -> bool {
+        self.is_done.load(Ordering::Relaxed)
+    }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
         if let Some(end) = self.end.take() {
-            end(self.is_done.load(Ordering::Relaxed));
+            end(self.is_done());
         }
     }
 }
@@ -135,6 +157,12 @@ impl fmt::Debug for Lease {
 }
 
 impl Delivery {
+    /// A quick check that returns false only if no client has had the message from a spool.
+    #[inline]
+    pub(crate) fn may_be_known(&self) -> bool {
+        self.message.proposal != 0 || self.message.late.is_some()
+    }
+
     /// The size of the delivery, with all of its message.
     pub(crate) fn bytes(&self) -> usize {
         ENTRY_BYTES + self.message.bytes() + size_of_val(&self.subscription_ids[..])
@@ -385,6 +413,8 @@ pub struct MqttRecord<'r> {
     /// The number of this gateway's proposal that contains the record, or 0 if subscribers cannot
     /// get it from the spool.
     pub(crate) proposal: u64,
+    /// Set if its frame is late.
+    pub(crate) late: Option<&'r LateMessage>,
     /// The NUL-separated ids of the only clients that get the message, if it is restricted.
     pub only_for: Option<&'r [u8]>,
     is_retained: bool,
@@ -420,6 +450,7 @@ impl<'r> MqttRecord<'r> {
             was_live: false,
             is_exactly_once: false,
             proposal: 0,
+            late: None,
             only_for: None,
             is_retained: false,
             kind: Kind::Published,
@@ -481,11 +512,36 @@ impl<'r> MqttRecord<'r> {
     }
 
     fn copied(&self, arena: &mut Arena) -> Option<Message> {
-        match self.kind {
-            Kind::Published => copied(&self.record, self.proposal, arena),
-            Kind::Produced => Some(produced::copied(&self.record, &self.topic, arena)),
-            _ => Some(self.copied_for_bridge(arena)),
-        }
+        let mut message = match self.kind {
+            Kind::Published => copied(&self.record, self.proposal, arena)?,
+            Kind::Produced => produced::copied(&self.record, &self.topic, arena),
+            _ => self.copied_for_bridge(arena),
+        };
+        message.late = self.lateness();
+        Some(message)
+    }
+
+    #[inline]
+    fn lateness(&self) -> Option<Box<LateMessage>> {
+        self.late.map(|late| {
+            Box::new(LateMessage {
+                is_spoolable: self.is_spoolable(),
+                ..*late
+            })
+        })
+    }
+
+    /// Whether subscribers get the message from a spool while it waits there.
+    pub(crate) fn is_spoolable(&self) -> bool {
+        self.kind != Kind::Produced && !self.was_live && !self.is_exactly_once
+    }
+
+    pub(crate) fn payload(&self) -> &[u8] {
+        self.record.value.unwrap_or_default()
+    }
+
+    pub(crate) fn is_retained(&self) -> bool {
+        self.is_retained
     }
 
     /// Whether its only headers are the topic and the client id.
@@ -507,24 +563,13 @@ impl<'r> MqttRecord<'r> {
             client_id: other.client_id.clone(),
             stored_ms: self.record.timestamp_ms,
             proposal: self.proposal,
+            late: self.lateness(),
         })
-    }
-
-    /// Whether subscribers can get the message from this gateway's spool, which only QoS 1 allows.
-    pub(crate) fn is_deliverable_from_spool(&self) -> bool {
-        self.proposal != 0
-    }
-
-    /// The payload, if the message was published with the retain flag.
-    pub(crate) fn retained_payload(&self) -> Option<&[u8]> {
-        self.is_retained
-            .then(|| self.record.value.unwrap_or_default())
     }
 
     /// Whether other gateways deliver it from the log, though it was published at QoS 0.
     pub(crate) fn travels_via_log(&self) -> bool {
-        let payload = self.record.value.unwrap_or_default();
-        travels_via_log(self.is_retained, &self.topic, payload)
+        travels_via_log(self.is_retained, &self.topic, self.payload())
     }
 }
 
@@ -573,6 +618,7 @@ fn copied(record: &RecordView, proposal: u64, arena: &mut Arena) -> Option<Messa
         client_id: Bytes::new(),
         stored_ms: record.timestamp_ms,
         proposal,
+        late: None,
     };
     message.publish.qos = QoS::AtLeastOnce;
     for (name, value) in headers.by_ref() {
@@ -620,6 +666,7 @@ pub(crate) fn unpinned(publish: &Publish, client_id: &Bytes, stored_ms: i64) -> 
         client_id: client_id.clone(),
         stored_ms,
         proposal: 0,
+        late: None,
     }
 }
 

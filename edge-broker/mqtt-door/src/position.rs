@@ -7,9 +7,10 @@
 pub(crate) mod acknowledged;
 pub(crate) mod backlog;
 pub(crate) mod counts;
-pub(crate) mod last_spooled;
 pub(crate) mod log_cursor;
 pub(crate) mod mark;
+pub(crate) mod newest;
+pub(crate) mod owed;
 pub(crate) mod progress;
 mod recount;
 mod removals;

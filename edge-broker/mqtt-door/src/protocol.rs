@@ -91,6 +91,8 @@ pub(crate) struct Protocol {
     ack_timeout: AckTimeout,
     keep_alive_ms: u64,
     last_packet_ms: u64,
+    /// Whether any packet has followed the CONNECT.
+    has_spoken: bool,
     /// Since when a refused MQTT 3 publish has been left unacknowledged for lack of capacity.
     held_since_ms: Option<u64>,
     /// When to check whether the disk has space again for that publish, or for a subscription.
@@ -176,7 +178,9 @@ impl Protocol {
     /// Takes the will. Later calls return `None`.
     pub(crate) fn take_will(&mut self) -> Option<Will> {
         let mut will = self.session.take_will()?;
-        if let Some(Heard::Here { last_ms, .. }) = &mut will.heard {
+        if let Some(Heard::Here { first_ms, last_ms }) = &mut will.heard {
+            // A gateway that hung can read a CONNECT long after its client has gone elsewhere.
+            *first_ms = if self.has_spoken { *first_ms } else { 0 };
             *last_ms = self.last_packet_ms;
         }
         Some(will)
@@ -203,6 +207,7 @@ impl Protocol {
     /// Handles a packet from the client.
     pub(crate) fn handle_packet(&mut self, now_ms: u64, packet: Packet) -> Step {
         self.last_packet_ms = now_ms;
+        self.has_spoken = true;
         if let Packet::PubAck(..) | Packet::PubRec(..) | Packet::PubComp(_) = packet {
             self.ack_timeout.handle_answer();
         }

@@ -27,11 +27,12 @@ use edge_site::{
 
 use crate::codec::packet::{Publish, QoS, Will};
 use crate::codec::topic::level_count;
+use crate::digest::Digest;
 use crate::hub::Hub;
 use crate::message::{AsRecord, name};
 use crate::order::{AppendNumber, OrderGuard, Storage};
 use crate::protocol::{RIGHTS, TOPIC_LEVELS_MAX};
-use crate::retained::{Digest, Retained, level_of};
+use crate::retained::{Retained, level_of};
 use crate::router::cause_of;
 
 /// The approximate extra size of a retained record compared with the message's own record.

@@ -41,11 +41,12 @@ use kafka_wire::DECOMPRESSED_BYTES_MAX;
 use smol::channel::{Receiver, Sender};
 
 pub use self::index::Moment;
-pub(crate) use self::index::{Digest, Found, PageLimits, Source};
+pub(crate) use self::index::{Found, PageLimits, Source};
 use self::index::{PresenceRecord, RetainedIndex, Stamp};
 pub(crate) use self::listing::PAGE;
 pub use self::listing::{RetainedContent, RetainedInfo};
 pub(crate) use self::record::{RetainedRecord, WILL_MARK, level_of, refuse_together};
+use crate::digest::Digest;
 use crate::message::expiry::Expiry;
 use crate::message::{MqttRecord, STAMP};
 use crate::metrics::Monitor;
@@ -134,7 +135,7 @@ impl Retained {
     pub(crate) fn follow(&self, frame: &CommittedFrame, proposal: u64) -> Vec<Found> {
         let set_back = self.site.set_back();
         if let Some(site_ms) = set_back.monotonic_ms(frame.index, frame.site_time_ms) {
-            self.note_site_time(site_ms, false);
+            self.note_site_time(site_ms);
         }
         let log = self.topic().map(|topic| topic.id);
         let batches = frame.batches.iter();
@@ -142,15 +143,23 @@ impl Retained {
         let mut found: Vec<_> = batches
             .flat_map(|(_, batch)| decode_records(batch))
             .collect();
+        // The leader's copies keep the times of their originals.
+        for one in found.iter_mut().filter(|one| one.stamp.gateway != 0) {
+            one.late_ms = frame.late.map(|late| late.accepted_ms);
+        }
         let mut index = self.index();
         if let Some(log) = log.filter(|_| !found.is_empty()) {
             index.follow(log);
         }
         for one in &mut found {
-            index.apply(one, frame.index);
-            one.is_superseded = index.superseded.contains(&one.topic[..]);
+            one.is_superseded = !index.apply(one, frame.index);
         }
         index.log_spooled(proposal, &found);
+        for one in found.iter().filter(|one| !one.was_live) {
+            if index.is_replaced_at_qos_0(&one.topic) {
+                index.note_discarded(&one.topic, Digest::of(&one.payload));
+            }
+        }
         let is_own = frame.last_append > 0 || frame.gateway == self.site.store_id();
         index.settle_values(&found, is_own.then_some(frame.last_append));
         index.pass(frame.index, frame.last_append);
@@ -255,6 +264,7 @@ fn decode_records(batch: &RecordBatch) -> Vec<Found> {
             will_mark: records.bytes().slice_ref(will_mark.unwrap_or_default()),
             is_superseded: false,
             stamp: stamp.unwrap_or_default(),
+            late_ms: None,
             offset: record.offset,
             is_message: record.value.is_some(),
             was_live: message.as_ref().is_some_and(|message| message.was_live),

@@ -13,6 +13,7 @@
 mod claims;
 pub(crate) mod clients;
 mod cursors;
+mod deliveries;
 mod handover;
 mod import;
 mod leader;
@@ -21,7 +22,6 @@ mod listing;
 mod memory;
 mod owners;
 mod recovery;
-mod repeats;
 mod replica;
 mod shared_subscription;
 mod unread;
@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use door::lock;
-use edge_site::state::ClientChange;
+use edge_site::state::{ClientChange, DeliveryChange};
 use edge_site::{Held, LossCause, Refused, Site};
 use smol::channel::Sender;
 
@@ -79,7 +79,7 @@ pub(crate) struct SessionStore {
     /// Dropped messages that can only be counted by reading the log.
     unread: unread::Unread,
     cursors: cursors::Cursors,
-    repeats: repeats::AllRepeats,
+    strays: deliveries::Strays,
     /// The delayed wills of sessions that were ended since the last tick.
     evicted_wills: Mutex<Vec<DueWill>>,
 }
@@ -175,7 +175,7 @@ impl SessionStore {
             groups: Groups::default(),
             last_leaves: Mutex::default(),
             cursors: Mutex::default(),
-            repeats: Mutex::default(),
+            strays: deliveries::Strays::default(),
             evicted_wills: Mutex::default(),
             awaited: Mutex::default(),
             next_id: AtomicU64::new(1),
@@ -286,7 +286,6 @@ impl SessionStore {
     /// Ends a session and counts its queued messages as dropped. Returns how many are known so far.
     fn end(&self, mailbox: &Arc<Mailbox>, session: &Session, cause: LossCause) -> u64 {
         let queued = self.discard(mailbox, session, cause);
-        self.forget_repeats(&session.client_id);
         lock(&self.known).remove(&session.client_id);
         queued
     }
@@ -302,7 +301,6 @@ impl SessionStore {
     fn release(&self, mailbox: &Mailbox, session: &Session) {
         let position = self.resume_frame(mailbox);
         mailbox.close();
-        self.pass_repeats(mailbox, position);
         self.subscriptions.keep_starts(&mailbox.client_id, position);
         self.leave_groups_for(None, mailbox.id, session.filters());
         let filters = self.subscriptions.leave(mailbox.id, session.filters());
@@ -356,6 +354,7 @@ impl SessionStore {
         let earlier = taken.frames.iter().copied().chain(unacknowledged);
         let dispatching = || self.subscriptions.dispatching();
         mailbox.leave(earlier, taken.passed, dispatching);
+        self.keep_progress(&mut session, mailbox);
         let since_ms = self.monitor.now_ms() as i64;
         if let Some(known) = lock(&self.known).get_mut(&client_id) {
             known.away = Some(self.hold_away(session, since_ms));
@@ -363,6 +362,17 @@ impl SessionStore {
         self.detach(mailbox);
         self.site
             .note_client(&string(&client_id), ClientChange::Left);
+    }
+
+    /// Keeps what the client of a session that has just left has had beyond its position.
+    fn keep_progress(&self, session: &mut Session, mailbox: &Arc<Mailbox>) {
+        session.owed.take_if(|owed| owed.is_empty());
+        mailbox.lock().log.handle_in_flight(session.owed_from());
+        let first = mailbox.first_frame().unwrap_or(u64::MAX);
+        let acknowledged = session.outbox.acknowledged();
+        let beyond = acknowledged.filter(|it| it.next.frame >= first);
+        mailbox.lock().set_acknowledged(beyond);
+        self.subscriptions.keep_unanswered(mailbox);
     }
 
     /// Records a session's new expiry in the log, unless another gateway owns it by now.
@@ -471,7 +481,6 @@ impl SessionStore {
             }
         }
         self.forget_old_cursors();
-        self.forget_old_repeats();
         wills
     }
 
@@ -502,6 +511,10 @@ impl SessionStore {
         let mut known = lock(&self.known);
         for (client_id, entry) in known.iter_mut() {
             let position = update.handle_session(entry.mailbox.first_frame(), entry.floor);
+            if let Some(acknowledged) = entry.mailbox.lock().poll_acknowledged() {
+                let change = ClientChange::Delivery(DeliveryChange::Acknowledged(acknowledged));
+                self.site.note_client(&string(client_id), change);
+            }
             if position != entry.position {
                 entry.position = position;
                 changed.push((string(client_id), position.own()));

@@ -10,22 +10,19 @@
 //!
 //! Delivery from the spool has these limits:
 //!
-//! - A subscriber may get a spooled message again if its gateway restarts, if it moves to another
-//!   gateway, or if it stays offline for ten minutes after the gateways have reconnected. So may a
-//!   shared subscription that was served on both sides of a network partition.
-//! - A gateway tracks up to 28,000 MQTT topics in its spool. Beyond that, subscribers may get the
-//!   rest of the spool again.
+//! - A subscriber may get a spooled message again if its gateway restarts. So may a shared
+//!   subscription that was served on both sides of a network partition.
 //! - If the leader refuses to create a topic that spooled messages need, for example because of
 //!   `topics.count_max`, they go to `mqtt` with a warning.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use door::lock;
 use edge_site::{Held, ReadError, Site, SpooledProposal};
 
-use crate::position::last_spooled::LastMessages;
 use crate::position::spooled_ranges::SpooledRanges;
 
 /// The size limit of the cache of recent proposals. A single proposal may exceed it.
@@ -47,7 +44,6 @@ pub(crate) struct Spool {
 struct Recent {
     proposals: Proposals,
     bytes: usize,
-    last: LastMessages,
     numbers: SpooledRanges,
     held: Held,
 }
@@ -58,11 +54,7 @@ impl Recent {
             self.bytes -= bytes_of(oldest);
             self.proposals.pop_front();
         }
-        self.charge();
-    }
-
-    fn charge(&mut self) {
-        self.held.set(self.bytes + self.last.held_bytes());
+        self.held.set(self.bytes);
     }
 }
 
@@ -79,7 +71,6 @@ impl Spool {
         let recent = Recent {
             proposals: Proposals::new(),
             bytes: 0,
-            last: LastMessages::default(),
             numbers: SpooledRanges::default(),
             held: Held::of(site.memory().doors()),
         };
@@ -116,6 +107,11 @@ impl Spool {
         lock(&self.recent).numbers.contains_any(from, to)
     }
 
+    /// The runs of these proposals that were dispatched from the spool.
+    pub(crate) fn dispatched_within(&self, all: &RangeInclusive<u64>) -> Vec<RangeInclusive<u64>> {
+        lock(&self.recent).numbers.within(all)
+    }
+
     /// The last proposal that the log has at this moment. Its frame may not be dispatched yet.
     pub(crate) async fn committed(&self) -> u64 {
         let own = self.site.store_id();
@@ -128,42 +124,8 @@ impl Spool {
     /// Records that all frames up to that of this proposal are dispatched.
     pub(crate) fn note_logged(&self, proposal: u64) {
         if self.logged.fetch_max(proposal, Ordering::SeqCst) < self.dispatched() {
-            let mut recent = lock(&self.recent);
-            if !self.is_ahead() {
-                recent.last.handle_all_logged(proposal);
-            }
-            recent.trim(|_, oldest| oldest.number <= proposal);
+            lock(&self.recent).trim(|_, oldest| oldest.number <= proposal);
         }
-    }
-
-    /// Records that a message of a proposal is about to be dispatched, or was delivered live.
-    pub(crate) fn note_message(&self, topic: &[u8], proposal: u64, was_live: bool) {
-        let mut recent = lock(&self.recent);
-        recent
-            .last
-            .handle_spooled(topic, proposal, was_live, self.logged());
-        recent.charge();
-    }
-
-    /// Records that a frame is about to deliver a message ahead of those in the spool.
-    pub(crate) fn note_overtaking(&self, topic: &[u8], frame: u64) {
-        lock(&self.recent)
-            .last
-            .handle_overtaking(topic, frame, self.logged());
-    }
-
-    /// See [`LastMessages::overtaken_in`]. The proposal 0 means that the message was not spooled.
-    #[inline]
-    pub(crate) fn overtaken_in(&self, topic: &[u8], proposal: u64) -> Option<u64> {
-        if proposal == 0 {
-            return None;
-        }
-        lock(&self.recent).last.overtaken_in(topic, proposal)
-    }
-
-    /// Whether the topic's last spooled message has QoS 0 and has not reached the log yet.
-    pub(crate) fn ends_at_qos_0(&self, topic: &[u8]) -> bool {
-        self.is_ahead() && lock(&self.recent).last.ends_at_qos_0(topic, self.logged())
     }
 
     /// Adds a proposal that is about to be dispatched.

@@ -6,6 +6,7 @@
 //! Lock order: the subscriptions, then the index of retained messages or one mailbox.
 
 mod early;
+pub(crate) mod ended;
 mod listing;
 pub(crate) mod mailbox;
 mod missed;
@@ -14,13 +15,14 @@ pub(crate) mod shared;
 mod starting;
 pub(crate) mod sys;
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::num::NonZeroU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use door::Trie;
-use edge_site::heap::slot_bytes;
+use edge_site::heap::{slot_bytes, tree_bytes};
 use edge_site::{Held, LogPosition, Site};
 
 use self::early::DeliveredEarly;
@@ -45,6 +47,8 @@ pub(crate) struct Subscriptions {
     spool: Arc<Spool>,
     tree: RwLock<Tree>,
     pub(crate) delivered_early: DeliveredEarly,
+    /// Whether the tree has ever had unanswered messages, so that most gateways never look.
+    has_unanswered: AtomicBool,
     /// Incremented on every change, so that data derived from the subscriptions can be cached.
     version: AtomicU64,
     /// The frame that the live dispatcher is delivering. Sessions that are catching up compare
@@ -62,6 +66,8 @@ struct Tree {
     /// New subscriptions whose frame the dispatcher has not passed yet, by session id and filter.
     starting: BTreeMap<(u64, Bytes), Starting>,
     recent: RecentSubscriptions,
+    /// The unacknowledged messages of the sessions that have ended filters, with their session ids.
+    unanswered: BTreeSet<(LogPosition, u64)>,
     /// The tree's charge against the memory budget.
     held: Held,
 }
@@ -71,11 +77,13 @@ impl Tree {
     fn charge(&mut self) {
         let mailboxes = self.mailboxes.len() * slot_bytes::<(u64, Arc<Mailbox>)>();
         let subscriptions = self.subscribers.held_bytes() + self.recent.held_bytes();
-        self.held.set(subscriptions + mailboxes);
+        let unanswered = tree_bytes::<(LogPosition, u64)>(self.unanswered.len());
+        self.held.set(subscriptions + mailboxes + unanswered);
     }
 }
 
 /// One subscription in the tree.
+#[derive(Clone)]
 struct Subscriber {
     qos: QoS,
     no_local: bool,
@@ -88,14 +96,39 @@ struct Subscriber {
     since_proposal: u64,
     /// Whether the log has a later start for the subscription than its client was promised.
     is_stored_late: bool,
+    /// The number of filters that its session had given up when it began.
+    generation: u32,
 }
 
 impl Subscriber {
-    /// Whether a frame's messages of a topic are for this subscription of a session.
-    #[inline]
-    fn wants_frame(&self, frame: u64, topic: &[u8], mailbox: &Mailbox) -> bool {
-        self.since.frame < frame && !mailbox.floor.covers(frame, topic, self.is_stored_late)
+    fn new(subscription: &Subscription, start: (Moment, u64), generation: u32) -> Subscriber {
+        let filter = &subscription.filter;
+        Subscriber {
+            qos: filter.qos,
+            no_local: filter.no_local,
+            retain_as_published: filter.retain_as_published,
+            subscription_id: subscription.subscription_id,
+            since: start.0,
+            since_proposal: start.1,
+            is_stored_late: false,
+            generation,
+        }
     }
+
+    /// Whether a message of this frame came after the subscription began. `proposal` is 0 unless
+    /// the message was in this gateway's spool.
+    #[inline]
+    fn is_after_start(&self, frame: u64, proposal: u64) -> bool {
+        self.since.frame < frame && !(1..=self.since_proposal).contains(&proposal)
+    }
+}
+
+/// Why a message concerns a subscription.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Interest {
+    New,
+    /// The client got it from the spool, as a retained message.
+    Known,
 }
 
 impl Subscriptions {
@@ -105,6 +138,7 @@ impl Subscriptions {
             mailboxes: HashMap::new(),
             starting: BTreeMap::new(),
             recent: RecentSubscriptions::default(),
+            unanswered: BTreeSet::new(),
             held: Held::of(site.memory().kept()),
         };
         Subscriptions {
@@ -113,6 +147,7 @@ impl Subscriptions {
             spool,
             tree: RwLock::new(tree),
             delivered_early: DeliveredEarly::default(),
+            has_unanswered: AtomicBool::new(false),
             version: AtomicU64::new(0),
             dispatching: AtomicU64::new(0),
             dispatched: AtomicU64::new(0),
@@ -167,7 +202,7 @@ impl Subscriptions {
             proposal,
         };
         self.note_recent(&mut tree, mailbox, subscription, (start, retained_at));
-        self.insert(&mut tree, mailbox, subscription, (now, proposal));
+        self.insert(&mut tree, mailbox, subscription, (now, proposal), None);
         now.at_frame(retained_at)
     }
 
@@ -190,16 +225,19 @@ impl Subscriptions {
     ) {
         let mut tree = self.tree_mut();
         let start = (Moment::after(since.frame), since.proposal);
-        self.insert(&mut tree, mailbox, subscription, start);
+        let generation = mailbox.generation_at(since.frame);
+        self.insert(&mut tree, mailbox, subscription, start, Some(generation));
         mailbox.add_unscanned_proposals(self.spool.logged() + 1, self.spool.dispatched());
     }
 
+    /// Adds or replaces a subscription. Only a restored one brings its `generation`.
     fn insert(
         &self,
         tree: &mut Tree,
         mailbox: &Arc<Mailbox>,
         subscription: &Subscription,
         now: (Moment, u64),
+        generation: Option<u32>,
     ) {
         let filter = &subscription.filter;
         let key = (mailbox.id, filter.filter.clone());
@@ -210,17 +248,20 @@ impl Subscriptions {
             starting.subscription = subscription.clone();
             starting.is_acknowledged = true;
         }
-        let replaced = tree.subscribers.remove(&filter.filter, mailbox.id);
-        let is_stored_late = replaced.as_ref().is_some_and(|one| one.is_stored_late);
-        let (since, since_proposal) = replaced.map_or(now, |one| (one.since, one.since_proposal));
-        let subscriber = Subscriber {
-            qos: filter.qos,
-            no_local: filter.no_local,
-            retain_as_published: filter.retain_as_published,
-            subscription_id: subscription.subscription_id,
-            since,
-            since_proposal,
-            is_stored_late,
+        let subscriber = match tree.subscribers.remove(&filter.filter, mailbox.id) {
+            Some(old) => Subscriber {
+                is_stored_late: old.is_stored_late,
+                ..Subscriber::new(
+                    subscription,
+                    (old.since, old.since_proposal),
+                    old.generation,
+                )
+            },
+            None => {
+                mailbox.toggle_filter(&filter.filter, now.1);
+                let current = mailbox.generation.load(Ordering::Relaxed);
+                Subscriber::new(subscription, now, generation.unwrap_or(current))
+            }
         };
         let entry = tree.mailboxes.entry(mailbox.id);
         entry.or_insert_with(|| mailbox.clone());
@@ -252,19 +293,31 @@ impl Subscriptions {
         session: u64,
         filters: impl Iterator<Item = &'a Bytes>,
     ) -> Vec<(&'a Bytes, Since)> {
-        let mut tree = self.tree_mut();
+        let removed = self.take_out(&mut self.tree_mut(), session, filters);
+        let beginning = |(filter, old): (_, Subscriber)| {
+            let (frame, proposal) = (old.since.frame, old.since_proposal);
+            (filter, Since { frame, proposal })
+        };
+        removed.into_iter().map(beginning).collect()
+    }
+
+    fn take_out<'a>(
+        &self,
+        tree: &mut Tree,
+        session: u64,
+        filters: impl Iterator<Item = &'a Bytes>,
+    ) -> Vec<(&'a Bytes, Subscriber)> {
         let remove = |filter: &'a Bytes| {
             tree.starting.remove(&(session, filter.clone()));
             let removed = tree.subscribers.remove(filter, session)?;
-            if !tree.recent.is_empty()
-                && let Some(mailbox) = tree.mailboxes.get(&session)
-            {
-                let key = (mailbox.client_id.clone(), filter.clone());
-                tree.recent.handle_unsubscribed(&key, session);
+            if let Some(mailbox) = tree.mailboxes.get(&session) {
+                mailbox.toggle_filter(filter, self.spool.dispatched());
+                if !tree.recent.is_empty() {
+                    let key = (mailbox.client_id.clone(), filter.clone());
+                    tree.recent.handle_unsubscribed(&key, session);
+                }
             }
-            let frame = removed.since.frame;
-            let proposal = removed.since_proposal;
-            Some((filter, Since { frame, proposal }))
+            Some((filter, removed))
         };
         let removed: Vec<_> = filters.filter_map(remove).collect();
         // If nothing changed, the dispatcher need not recompute the set of wanted topics.
@@ -283,7 +336,9 @@ impl Subscriptions {
     ) -> Vec<(&'a Bytes, Since)> {
         let removed = self.remove(session, filters);
         let mut tree = self.tree_mut();
-        tree.mailboxes.remove(&session);
+        if let Some(mailbox) = tree.mailboxes.remove(&session) {
+            tree.forget_unanswered(&mailbox);
+        }
         tree.charge();
         removed
     }
@@ -321,7 +376,8 @@ impl Subscriptions {
         moment: Moment,
         make: impl FnOnce() -> Arc<Message>,
     ) -> Option<PauseEnd> {
-        let wants = |one: &Subscriber, _: &Mailbox| (!one.since.includes(moment)).then_some(false);
+        let wants =
+            |one: &Subscriber, _: &Mailbox| (!one.since.includes(moment)).then_some(Interest::New);
         let receivers = self.receivers(topic, client_id, None, wants);
         if receivers.is_empty() {
             return None;
@@ -337,7 +393,7 @@ impl Subscriptions {
         client_id: &[u8],
         messages: impl Iterator<Item = Arc<Message>>,
     ) -> Option<PauseEnd> {
-        let receivers = self.receivers(topic, client_id, None, |_, _| Some(false));
+        let receivers = self.receivers(topic, client_id, None, |_, _| Some(Interest::New));
         if receivers.is_empty() {
             return None;
         }
@@ -400,35 +456,87 @@ impl Subscriptions {
         position: LogPosition,
         record: &MqttRecord,
     ) -> Option<Delivery> {
-        let receivers = self.receivers_of_record(position.frame, record, Some(session));
+        let receivers = self.receivers_of_record(position, record, Some(session));
         let receiver = receivers.first()?;
         let message = Arc::new(record.message()?);
         Some(receiver.delivery(&message, Some(position)))
     }
 
-    /// Finds the sessions that get the message of a record in a frame. If `only` is set, no other
-    /// session is considered.
-    pub(crate) fn receivers_of_record(
+    /// Builds the delivery of a record that a session is to get once more, or returns `None` if the
+    /// message must not be repeated.
+    pub(crate) fn repeat_for(
+        &self,
+        session: u64,
+        position: LogPosition,
+        record: &MqttRecord,
+    ) -> Option<Delivery> {
+        let receivers = self.subscribers_of(position.frame, record, Some(session));
+        let message = Arc::new(record.message()?);
+        let delivery = receivers.first()?.delivery(&message, Some(position));
+        let is_once_at_most = message.publish.qos == QoS::AtMostOnce && !record.is_retained();
+        (delivery.qos != QoS::ExactlyOnce && !is_once_at_most).then_some(delivery)
+    }
+
+    /// Finds the sessions that get the message of a record, or have had it in any way. A retained
+    /// message is the topic's value even if it predates a subscription.
+    pub(crate) fn subscribers_of(
         &self,
         frame: u64,
         record: &MqttRecord,
         only: Option<u64>,
     ) -> Vec<Receiver> {
+        let wants = |one: &Subscriber, mailbox: &Mailbox| {
+            let is_wanted = record.is_retained() || one.is_after_start(frame, record.proposal);
+            (is_wanted || mailbox.has_kept(frame, record, one)).then_some(Interest::New)
+        };
+        self.audience_of(record, only, wants)
+    }
+
+    /// Finds the sessions that get the message of a record in the log or the spool. If `only` is
+    /// set, no other session is considered.
+    pub(crate) fn receivers_of_record(
+        &self,
+        position: LogPosition,
+        record: &MqttRecord,
+        only: Option<u64>,
+    ) -> Vec<Receiver> {
+        let frame = position.frame;
+        if self.delivered_early.has(frame, record) {
+            return Vec::new();
+        }
+        let wants = |one: &Subscriber, mailbox: &Mailbox| {
+            if mailbox.floor.covers(frame, one.is_stored_late) {
+                return None;
+            }
+            if one.is_after_start(frame, record.proposal) || mailbox.has_kept(frame, record, one) {
+                return Some(Interest::New);
+            }
+            let is_logged_later = (one.since.frame + 1..u64::MAX).contains(&frame);
+            (is_logged_later && record.is_retained()).then_some(Interest::Known)
+        };
+        let mut all = self.audience_of(record, only, wants);
+        if self.has_unanswered.load(Ordering::Relaxed) {
+            for receiver in self.tree().unanswered_by(position, record) {
+                let id = receiver.mailbox.id;
+                if only.is_none_or(|only| only == id) && all.iter().all(|it| it.mailbox.id != id) {
+                    all.push(receiver);
+                }
+            }
+        }
+        all
+    }
+
+    /// Like `receivers`, for a record.
+    fn audience_of(
+        &self,
+        record: &MqttRecord,
+        only: Option<u64>,
+        wants: impl Fn(&Subscriber, &Mailbox) -> Option<Interest>,
+    ) -> Vec<Receiver> {
         // A record written through another door may not have a valid MQTT topic.
         if std::str::from_utf8(&record.topic).is_err() || check_name(&record.topic).is_err() {
             return Vec::new();
         }
-        if self.delivered_early.has(frame, record) {
-            return Vec::new();
-        }
-        let overtaken_in = self.spool.overtaken_in(&record.topic, record.proposal);
-        let wants = |one: &Subscriber, mailbox: &Mailbox| {
-            let wants_frame = |frame| one.wants_frame(frame, &record.topic, mailbox);
-            let is_redelivered = overtaken_in.is_some_and(wants_frame);
-            let is_earlier = (1..=one.since_proposal).contains(&record.proposal);
-            let is_wanted = wants_frame(frame) && (!is_earlier || is_redelivered);
-            is_wanted.then_some(is_redelivered)
-        };
         let mut all = self.receivers(&record.topic, record.client_id, only, wants);
         if record.only_for.is_some() {
             all.retain(|one| record.is_for(&one.mailbox.client_id));
@@ -438,13 +546,13 @@ impl Subscriptions {
 
     /// Finds the sessions that receive a message. Each appears once, with its overlapping
     /// subscriptions merged. `wants` returns `None` for a subscription that does not get the
-    /// message, and otherwise [`Delivery::is_redelivered`].
+    /// message.
     fn receivers(
         &self,
         topic: &[u8],
         client_id: &[u8],
         only: Option<u64>,
-        wants: impl Fn(&Subscriber, &Mailbox) -> Option<bool>,
+        wants: impl Fn(&Subscriber, &Mailbox) -> Option<Interest>,
     ) -> Vec<Receiver> {
         let mut all: Vec<Receiver> = Vec::new();
         let tree = self.tree();
@@ -452,19 +560,17 @@ impl Subscriptions {
             let Some(mailbox) = tree.mailboxes.get(&session) else {
                 return;
             };
-            let Some(is_redelivered) = wants(subscriber, mailbox) else {
+            let Some(interest) = wants(subscriber, mailbox) else {
                 return;
             };
             if subscriber.no_local && mailbox.client_id == client_id {
                 return;
             }
-            all.push(Receiver {
-                mailbox: mailbox.clone(),
-                qos: subscriber.qos,
-                retain_as_published: subscriber.retain_as_published,
-                is_redelivered,
-                subscription_ids: subscriber.subscription_id.into_iter().collect(),
-            });
+            let mut receiver = Receiver::new(mailbox, subscriber);
+            if interest == Interest::Known {
+                receiver.known_from = NonZeroU64::new(subscriber.since.frame + 1);
+            }
+            all.push(receiver);
         };
         match only {
             Some(session) => tree.subscribers.matches_of(session, topic, add),
@@ -483,11 +589,22 @@ pub(crate) struct Receiver {
     pub(crate) mailbox: Arc<Mailbox>,
     qos: QoS,
     retain_as_published: bool,
-    is_redelivered: bool,
+    /// As in [`Delivery::known_from`].
+    known_from: Option<NonZeroU64>,
     subscription_ids: Vec<u32>,
 }
 
 impl Receiver {
+    fn new(mailbox: &Arc<Mailbox>, subscriber: &Subscriber) -> Receiver {
+        Receiver {
+            mailbox: mailbox.clone(),
+            qos: subscriber.qos,
+            retain_as_published: subscriber.retain_as_published,
+            known_from: None,
+            subscription_ids: subscriber.subscription_id.into_iter().collect(),
+        }
+    }
+
     /// Builds a delivery at the lower of the published and the subscribed QoS. The retain flag is
     /// cleared unless the subscription has Retain As Published.
     #[inline]
@@ -496,7 +613,8 @@ impl Receiver {
             message: message.clone(),
             qos: self.qos.min(message.publish.qos),
             retain: self.retain_as_published && message.publish.retain,
-            is_redelivered: self.is_redelivered,
+            is_job: false,
+            known_from: self.known_from,
             subscription_ids: match self.subscription_ids.is_empty() {
                 true => Vec::new(),
                 false => self.subscription_ids.clone(),
@@ -516,7 +634,7 @@ fn merge_overlapping(all: &mut Vec<Receiver>) {
         }
         kept.qos = kept.qos.max(next.qos);
         kept.retain_as_published |= next.retain_as_published;
-        kept.is_redelivered |= next.is_redelivered;
+        kept.known_from = kept.known_from.min(next.known_from);
         kept.subscription_ids.append(&mut next.subscription_ids);
         true
     });

@@ -37,6 +37,7 @@ pub use model::age::Moment;
 pub use model::append::{
     AckLevel, AppendRequest, Appended, Change, Now, RefusedRecord, TryAppendError, Urgency,
 };
+pub use model::arrival::Late;
 pub use model::clock::{ClockTrust, Mends};
 pub use model::committed_frame::{CommittedFrame, LogPosition, Unpacked};
 #[doc(hidden)]

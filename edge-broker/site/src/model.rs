@@ -9,6 +9,7 @@
 
 pub mod age;
 pub mod append;
+pub(crate) mod arrival;
 pub mod clients;
 pub mod clock;
 pub(crate) mod clock_steps;

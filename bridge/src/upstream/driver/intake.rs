@@ -112,7 +112,7 @@ async fn admit(shared: &Shared, messages: Vec<Incoming>) -> Vec<Publish> {
                         publish: publish.clone(),
                         client_id: sender.clone(),
                         stored_ms: wall_ms(),
-                        proposal: 0,
+                        ..Message::default()
                     })
             } else {
                 shared.local.retained_message(topic).await

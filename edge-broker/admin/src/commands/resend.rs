@@ -130,7 +130,7 @@ async fn prepare_write(app: &App) -> Result<(), Refused> {
     }
     let stored = app.uplinks.store_progress().await;
     stored.map_err(Refused::unavailable)?;
-    app.site.raise_level().await;
+    app.site.raise_level(Level::RESEND).await;
     let level = app.site.ask(|state| state.level).await;
     if level.map_err(Refused::unavailable)? < Level::RESEND {
         let text = "the log still has the format of a version that cannot send again";

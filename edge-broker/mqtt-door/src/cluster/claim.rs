@@ -140,15 +140,19 @@ impl Arrival<'_> {
             None => None,
         };
         let (request, has_will) = self.append_request(view, start);
+        let began_ms = hub.monitor.now_ms();
         let claim = self.propose(request, view.seen).await.ok()?;
         hub.sessions.claims.set_claim(client_id, claim);
         hub.wills.cancel_deferred(client_id);
         let basis = match claim {
-            None => self.confirmed_basis(start).await,
+            None => self.confirmed_basis(start, began_ms).await,
             Some(_) => self.unconfirmed_basis(start).await,
         };
         if let Some(replaced) = replaced {
             hub.sessions.restore_fetched(client_id, &replaced, basis);
+        }
+        if claim.is_some() && start == SessionStart::Resume {
+            hub.sessions.note_resending(client_id, view.seen);
         }
         let is_certain = claim.is_none() && view.has_epochs;
         Some(Claimed {
@@ -211,12 +215,12 @@ impl Arrival<'_> {
         }
     }
 
-    async fn confirmed_basis(&self, start: SessionStart) -> Basis {
+    async fn confirmed_basis(&self, start: SessionStart, began_ms: u64) -> Basis {
         let view = self.hub.sessions.view(self.client_id).await;
         let basis = Basis::Held(view.logged.map_or(0, |logged| logged.epoch.since));
         self.hub.sessions.refresh_position(self.client_id, &view);
         // A retained message of the client has to count as later than its last will.
-        self.hub.retained.note_site_time(view.site_ms, true);
+        self.hub.retained.note_round_trip(view.site_ms, began_ms);
         await_dispatcher(self.hub).await;
         let is_exact = view.basis.is_some() && view.is_confirmed();
         if start == SessionStart::Resume && !is_exact {

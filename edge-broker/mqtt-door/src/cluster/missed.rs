@@ -34,14 +34,14 @@ pub(crate) async fn release_missed(hub: Arc<Hub>) {
 
 /// Lets the dispatcher deliver the frames after `after`, up to the end of a round trip.
 async fn release(hub: &Arc<Hub>, after: u64, trip: &RoundTrip) {
-    hub.retained.note_site_time(trip.site_ms, trip.is_complete);
+    match trip.is_complete {
+        true => (hub.retained).note_round_trip(trip.site_ms, hub.monitor.now_ms()),
+        false => hub.retained.note_site_time(trip.site_ms),
+    }
     // The task that follows the moves may not have seen the last ones yet.
     if let Some(moves) = poll_once(hub.site.watch_sessions().next()).await {
         handle_moves(hub, moves);
     }
-    hub.sessions
-        .find_newest_repeats(after, trip.committed)
-        .await;
     drop_outdated_copies(hub, trip.is_complete).await;
 
     let mut moments = hub.subscriptions.unsettled();

@@ -98,7 +98,6 @@ async fn check(hub: Arc<Hub>, client_id: Bytes, round: u64) {
     match view.logged.filter(|_| is_here && view.is_confirmed()) {
         Some(logged) => {
             sessions.refresh_position(client_id, &view);
-            sessions.forget_repeats(client_id);
             sessions.set_basis(client_id, Basis::Held(logged.epoch.since));
             if !logged.is_away && !hub.clients.is_connected(client_id) {
                 // The connection ended when this gateway last stopped. Session expiry counts from

@@ -289,7 +289,7 @@ pub struct Will {
 pub enum Heard {
     /// This gateway has served it. The times are milliseconds since the gateway started.
     Here {
-        /// When it started.
+        /// When it started, or 0 if no packet has followed its CONNECT.
         first_ms: u64,
         /// When its last bytes came.
         last_ms: u64,

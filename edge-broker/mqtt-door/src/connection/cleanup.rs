@@ -63,7 +63,7 @@ impl<S: Transport> Connection<S> {
 
 impl<S> Connection<S> {
     fn unsubscribe(&mut self) {
-        (self.catch_up, self.spool) = (None, None);
+        (self.catch_up, self.spool, self.repeater) = (None, None, None);
         self.retained = RetainedStream::default();
         let session = self.protocol.session();
         self.hub
@@ -112,6 +112,8 @@ impl<S> Connection<S> {
             passed: catch_up.map_or(0, |catch_up| catch_up.passed()),
         };
         self.spool = None;
+        self.settle_answered();
+        self.repeater = None;
         for subscription in &self.protocol.session().shared {
             let filter = &subscription.filter.filter;
             crate::delivery::shared::leave(&self.hub, filter, self.mailbox.id);
@@ -190,7 +192,7 @@ impl Cleanup {
                 ended,
                 ..
             } = *persistent;
-            let with_progress = |ended| (ended, session.outbox.progress());
+            let with_progress = |ended| (ended, session.outbox.progress().ignoring_sent());
             let counts: Vec<_> = ended.into_iter().map(with_progress).collect();
             self.hub.sessions.keep(session, &mailbox, &taken);
             // Only now does the backlog have the frames of the messages that were under way.
@@ -301,7 +303,7 @@ impl PersistentSession {
                 }
             }
             PendingAck::UnsubAck(_, _, removed) if is_stored => {
-                let ended = EndedFilters::remove(&hub.subscriptions, mailbox.id, &removed);
+                let ended = EndedFilters::remove(&hub.subscriptions, mailbox, &removed);
                 self.ended.push(ended);
                 hub.sessions.leave_groups(mailbox.id, removed.iter());
             }

@@ -12,9 +12,11 @@
 //! | retained messages on their way to it | a page of topics, and `MESSAGES_BYTES_MAX` (2) | yes |
 //! | large payloads in any of these | as above | once for all clients, by `payloads` |
 //! | filters that it gave up | `ENDED_FILTERS_MAX` filters | yes |
+//! | the newest messages that it is owed | one frame | yes |
 //! | its topic aliases | `TOPIC_ALIAS_MAX` topics | yes |
 //! | cached routes of its MQTT topics | `CACHED_TOPICS_MAX` entries (3) | yes |
 //! | the connection itself, TLS and WebSocket | `footprint` | as a connection |
+//! | topics on which it may be owed a message | `owed::TOPICS_MAX` | as stored state |
 //! | its will | a CONNECT, `CONNECT_BYTES_MAX` | as stored state |
 //! | its subscriptions | `subscription_bytes_max` | as stored state |
 //! | QoS 2 packet ids that await its PUBREL | 65,535 | as stored state |
@@ -36,6 +38,7 @@ use door::rights::Rights;
 use door::{Layers, Stream};
 use edge_site::heap::block_bytes;
 
+use super::owed::Repeater;
 use super::{Connection, InFlightAppend, READ_BYTES, Transport};
 use crate::delivery::catch_up::{CatchUp, SpoolReader};
 use crate::session::EndedFilters;
@@ -96,6 +99,7 @@ impl<S: Transport> Connection<S> {
             + self.catch_up.as_deref().map_or(0, CatchUp::held_bytes)
             + self.spool.as_deref().map_or(0, SpoolReader::held_bytes)
             + self.retained.held_bytes()
+            + self.repeater.as_deref().map_or(0, Repeater::held_bytes)
             + self.ended.as_deref().map_or(0, EndedFilters::held_bytes)
             + protocol.alias_bytes()
             + self.batcher.heap_bytes()

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use edge_site::LossCause;
-use edge_site::state::ClientChange;
+use edge_site::state::{Acknowledged, ClientChange};
 
 use super::retained::RetainedStream;
 use super::{Connection, Polled, Transport};
@@ -161,6 +161,9 @@ impl<S: Transport> Connection<S> {
             self.refresh_retained();
             return Ok(true);
         }
+        if let Some((resent, next_frame)) = contents.take_resent() {
+            self.protocol.owed().handle_resent(resent, next_frame);
+        }
         SpoolReader::keep_in(&mut self.spool, || contents.first_spooled().is_some());
         let is_in_proposal = SpoolReader::is_delivering(self.spool.as_deref());
         let mut progress = !is_in_proposal && self.deliver_queued(&mut contents);
@@ -168,6 +171,7 @@ impl<S: Transport> Connection<S> {
             // Update the cursor under the lock, so that the session's position accounts for the
             // messages that just left the queue.
             contents.log.handle_in_flight(self.cursor());
+            contents.set_acknowledged(self.acknowledged());
         }
         let is_idle = self.catch_up.is_none() && !contents.has_spooled_in_flight();
         if is_idle && contents.next_qos(None).is_none() {
@@ -180,8 +184,19 @@ impl<S: Transport> Connection<S> {
             drop(contents);
             self.catch_up = from.map(|from| Box::new(CatchUp::new(&self.hub, from)));
             progress |= self.catch_up.is_some();
+            if mailbox.has_ended() {
+                self.hub.subscriptions.pass_ended(&mailbox);
+            }
         }
         Ok(progress)
+    }
+
+    /// The client's progress, if the session's position alone would not tell what it lacks.
+    #[inline]
+    fn acknowledged(&self) -> Option<Acknowledged> {
+        let session = self.protocol.session();
+        let is_held = session.outbox.has_gap() || session.owed_from().is_some();
+        (is_held || self.mailbox.has_ended()).then(|| session.outbox.acknowledged())?
     }
 
     /// Delivers queued messages while the client can accept more. Returns whether any left the
@@ -196,7 +211,7 @@ impl<S: Transport> Connection<S> {
             && self.protocol.can_send(qos)
             && let Some(mail) = contents.pop_uncounted()
         {
-            if !contents.is_repeat(&mail) {
+            if !self.skip_known(&mail, contents) {
                 self.deliver_live_one(mail);
             }
             self.note_dequeued(contents);
@@ -221,7 +236,7 @@ impl<S: Transport> Connection<S> {
     /// messages get a fair share of the in-flight window and the transmit buffer.
     fn is_live_turn(&self) -> bool {
         let has_share = self.live_in_a_row < LIVE_IN_A_ROW_MAX || !self.may_send_retained();
-        has_share && !self.has_retained_first()
+        has_share && !self.has_retained_first() && !self.has_too_many_doubts()
     }
 
     fn deliver_live_one(&mut self, mail: Delivery) {
@@ -246,16 +261,22 @@ impl<S: Transport> Connection<S> {
         if !hub.expiry.apply(&hub.site, &hub.monitor, &mut mail) {
             return self.count_dropped(LossCause::Expired, &mail);
         }
-        if !mail.message.publish.is_accepted() && !self.make_acceptable(&mut mail) {
-            return self.count_dropped(LossCause::ControlCharacters, &mail);
+        match self.send(&mut mail) {
+            Ok(()) => self.note_sent(&mail),
+            Err(cause) => self.count_dropped(cause, &mail),
         }
-        match self.protocol.deliver(&mail) {
-            Ok(()) => {
-                self.hub.monitor.counters.publishes_out.add(1);
-                self.mailbox.metrics.sent.add_one();
-            }
-            Err(TooLarge) => self.count_dropped(LossCause::TooLarge, &mail),
+    }
+
+    /// Writes a message for the client, or returns why the client cannot take it.
+    #[inline]
+    pub(super) fn send(&mut self, mail: &mut Delivery) -> Result<(), LossCause> {
+        if !mail.message.publish.is_accepted() && !self.make_acceptable(mail) {
+            return Err(LossCause::ControlCharacters);
         }
+        (self.protocol.deliver(mail)).map_err(|TooLarge| LossCause::TooLarge)?;
+        self.hub.monitor.counters.publishes_out.add(1);
+        self.mailbox.metrics.sent.add_one();
+        Ok(())
     }
 
     /// Counts a message that the client may not read.
@@ -326,8 +347,10 @@ impl<S: Transport> Connection<S> {
             let cursor = self.protocol.cursor();
             let session = self.protocol.session();
             // The session already lacks a filter whose UNSUBSCRIBE waits for the log. Its messages
-            // are delivered until then, because only later ones are counted.
-            let lacks_filter = self.protocol.is_unsubscribing();
+            // are delivered until then, because only later ones are counted. It can also lack the
+            // filter of a message that has to be sent again.
+            let lacks_filter = self.protocol.is_unsubscribing()
+                || self.mailbox.has_ended() && session.outbox.has_unsent();
             let may_want = |topic: &[u8]| lacks_filter || session.may_want(topic);
             let hub = &self.hub;
             let filters_max = if lacks_filter { 0 } else { usize::MAX };
@@ -370,6 +393,12 @@ impl<S: Transport> Connection<S> {
             && let Some(catch_up) = &mut self.catch_up
         {
             return catch_up.put_back(mail);
+        }
+        if mail.may_be_known() {
+            let mailbox = self.mailbox.clone();
+            if self.skip_known(&mail, &mailbox.lock()) {
+                return;
+            }
         }
         self.deliver_live_one(mail);
     }

@@ -43,6 +43,7 @@ impl<S: Transport> Connection<S> {
             progress |= self.poll_catch_up(cx);
             progress |= self.poll_spool(cx);
             progress |= self.poll_retained(cx);
+            progress |= self.poll_owed(cx);
         }
         Ok(progress)
     }

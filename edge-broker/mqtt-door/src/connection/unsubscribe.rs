@@ -1,12 +1,11 @@
 //! Ends subscriptions, and has the messages counted that the client misses because of that.
 //!
 //! ```text
-//! acknowledged   sent or queued                    still in the log       UNSUBSCRIBE
-//!                arrive, or are counted when       are counted at once
-//!                the connection ends
+//! acknowledged   sent       queued                        still in the log       UNSUBSCRIBE
+//!                are sent   arrive, or are counted when   are counted at once
+//!                again      the connection ends
 //! ```
-//! A session holds positions and not messages. Once a filter is gone, nothing tells the messages
-//! that waited for it from others, so they are not read from the log any more.
+//! A message that another filter of the session matches is not dropped (`subscription::ended`).
 
 use bytes::Bytes;
 use edge_site::LogPosition;
@@ -22,17 +21,19 @@ impl<S: Transport> Connection<S> {
     /// Removes subscriptions whose end has been acknowledged to the client.
     pub(super) fn end_subscriptions(&mut self, filters: &[Bytes]) {
         let (hub, id) = (self.hub.clone(), self.mailbox.id);
-        let mut ended = EndedFilters::remove(&hub.subscriptions, id, filters);
+        let mut ended = EndedFilters::remove(&hub.subscriptions, &self.mailbox, filters);
         hub.sessions.leave_groups(id, filters.iter());
         filters.iter().for_each(|it| self.retained.remove(it));
         self.catch_up.iter_mut().for_each(|it| it.forget_share());
         if ended.filters.is_empty() {
             return;
         }
-        let contents = self.mailbox.lock();
+        let mut contents = self.mailbox.lock();
+        contents.set_acknowledged(self.protocol.session().outbox.acknowledged());
         let has_queued = contents.queued() > 0;
         let unread = contents.log.unread_from();
         drop(contents);
+        hub.subscriptions.keep_unanswered(&self.mailbox);
         if let Some(unread) = self
             .catch_up
             .as_deref()
@@ -40,7 +41,7 @@ impl<S: Transport> Connection<S> {
             .or(unread)
         {
             let progress = self.protocol.session().outbox.progress();
-            let progress = progress.ignoring_before(unread);
+            let progress = progress.ignoring_sent().ignoring_before(unread);
             hub.sessions
                 .count_unsubscribed(&self.mailbox, &ended, progress);
             ended.before = ended.before.min(unread);

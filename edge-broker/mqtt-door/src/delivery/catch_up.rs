@@ -59,8 +59,6 @@ pub(crate) struct CatchUp {
     admission: Admission,
     /// Whether the session's position is as certain as it can be, so that `found` may be returned.
     may_deliver: bool,
-    /// Whether the session reads from a position that the site has not confirmed.
-    is_unconfirmed: bool,
     /// The delay before retrying after a read error, or before the claim is checked again.
     pause: Option<smol::Timer>,
     /// The last removal of each topic that was reported as a gap.
@@ -121,9 +119,11 @@ fn missed_before(hub: &Hub, frame: &CommittedFrame) -> Option<u64> {
 }
 
 /// Counts a message whose topic was deleted before the session had it.
-fn count_deleted(hub: &Hub, partition: TopicPartition) {
-    hub.router
-        .dropped(LossCause::RemovedUnread, Some(partition), 1);
+fn count_deleted(hub: &Hub, mailbox: &Mailbox, delivery: &Delivery) {
+    if !mailbox.lock().is_repeat(delivery) {
+        let partition = delivery.position.map(|at| at.partition);
+        hub.router.dropped(LossCause::RemovedUnread, partition, 1);
+    }
 }
 
 impl CatchUp {
@@ -139,7 +139,6 @@ impl CatchUp {
             found_bytes: 0,
             admission: Admission::default(),
             may_deliver: false,
-            is_unconfirmed: false,
             pause: None,
             gaps: BTreeMap::new(),
         }
@@ -167,9 +166,6 @@ impl CatchUp {
                 std::task::ready!(self.poll_claim(hub, mailbox, cx));
             }
             if let Some(delivery) = self.take_found() {
-                if self.is_unconfirmed {
-                    self.note_if_unconfirmed(hub, mailbox, &delivery);
-                }
                 return Poll::Ready(CatchUpStep::Delivery(delivery));
             }
             if mailbox.lock().has_spooled_in_flight() {
@@ -209,7 +205,6 @@ impl CatchUp {
     fn poll_claim(&mut self, hub: &Hub, mailbox: &Mailbox, cx: &mut Context) -> Poll<()> {
         while let Some(claim) = hub.sessions.claims.claim_of(&mailbox.client_id) {
             if claim == OpenClaim::Refused || !hub.sessions.expects_leader() {
-                self.is_unconfirmed = true;
                 break;
             }
             (self.pause).get_or_insert_with(|| smol::Timer::after(CLAIM_POLL));
@@ -217,14 +212,6 @@ impl CatchUp {
         }
         self.may_deliver = true;
         Poll::Ready(())
-    }
-
-    #[cold]
-    fn note_if_unconfirmed(&mut self, hub: &Hub, mailbox: &Mailbox, delivery: &Delivery) {
-        self.is_unconfirmed = hub.sessions.claims.claim_of(&mailbox.client_id).is_some();
-        if self.is_unconfirmed {
-            hub.sessions.note_unconfirmed(mailbox, delivery);
-        }
     }
 
     /// Returns the step for those of these removals that were not reported yet.
@@ -297,12 +284,12 @@ impl CatchUp {
             if at.frame == frame {
                 self.read.handle_message();
             }
-            if at.frame < frame || mailbox.lock().is_repeat(&delivery) {
-                // The backlog does not have that frame, or the client has had the message.
+            if at.frame < frame {
+                // The backlog does not have that frame.
             } else if table.by_id(topic).is_some() {
                 self.add_found(delivery);
             } else if !hub.sessions.has_counted(mailbox, topic) {
-                count_deleted(hub, at.partition);
+                count_deleted(hub, mailbox, &delivery);
             }
         }
         let mut passed = frame;
@@ -373,8 +360,7 @@ impl CatchUp {
                     self.read.handle_message();
                 }
                 match delivery {
-                    Some(delivery) if mailbox.lock().is_repeat(&delivery) => {}
-                    Some(_) if is_deleted => count_deleted(hub, first.partition),
+                    Some(delivery) if is_deleted => count_deleted(hub, mailbox, &delivery),
                     Some(delivery) => self.add_found(delivery),
                     None => {}
                 }

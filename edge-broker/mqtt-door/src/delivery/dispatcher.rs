@@ -160,11 +160,10 @@ impl Dispatcher {
     }
 
     async fn dispatch(&mut self, hub: &Hub, frame: &CommittedFrame, proposal: u64) {
-        // Do this before `set_dispatching`, which lets sessions that catch up read the frame.
-        let outdated = match hub.spool.is_ahead() {
-            true => spool::note_overtaking(hub, frame, proposal),
-            false => Vec::new(),
-        };
+        if frame.late.is_some() {
+            // The receipts for its messages precede it, and sessions that catch up need them, too.
+            hub.sessions.follow_strays().await;
+        }
         hub.subscriptions.set_dispatching(frame.index);
         self.refresh_interest(hub);
         let start = LogPosition::start_of(frame.index);
@@ -193,9 +192,6 @@ impl Dispatcher {
                 burst = Burst::default();
                 smol::future::yield_now().await;
             }
-        }
-        for (topic, payload) in outdated {
-            hub.retained.index().note_discarded(&topic, payload);
         }
     }
 
@@ -246,7 +242,7 @@ async fn deliver_batch(hub: &Hub, decoded: &DecodedBatch<'_>, is_foreign: bool, 
     let mut run = Run::default();
     for (position, record) in decoded.messages(is_foreign) {
         burst.count += 1;
-        if record.was_live && hub.spool.ends_at_qos_0(&record.topic) {
+        if record.was_live && hub.retained.is_replaced_at_qos_0(&record.topic) {
             continue;
         }
         if !run.accepts(&record) {
@@ -254,7 +250,7 @@ async fn deliver_batch(hub: &Hub, decoded: &DecodedBatch<'_>, is_foreign: bool, 
             run = Run {
                 // Reuse the allocation of the previous run, which is now empty.
                 records: run.records,
-                ..Run::of(hub, position.frame, &record)
+                ..Run::of(hub, position, &record)
             };
         }
         run.add(position, record);
@@ -308,14 +304,14 @@ struct Run<'r> {
 }
 
 impl<'r> Run<'r> {
-    fn of(hub: &Hub, frame: u64, first: &MqttRecord<'r>) -> Run<'r> {
+    fn of(hub: &Hub, position: LogPosition, first: &MqttRecord<'r>) -> Run<'r> {
         Run {
             topic: first.topic.clone(),
             client_id: first.client_id,
             only_for: first.only_for,
             was_live: first.was_live,
             proposal: first.proposal,
-            receivers: hub.subscriptions.receivers_of_record(frame, first, None),
+            receivers: hub.subscriptions.receivers_of_record(position, first, None),
             ..Run::default()
         }
     }

@@ -222,6 +222,7 @@ fn read_log(
         cx,
     ) {
         Poll::Pending => return false,
+        Poll::Ready(CatchUpStep::Delivery(mail)) if group.mailbox.lock().is_repeat(&mail) => {}
         Poll::Ready(CatchUpStep::Delivery(mail)) => group.give_unless_finished(&mail),
         Poll::Ready(CatchUpStep::Live) => *catch_up = None,
         Poll::Ready(CatchUpStep::MailFirst) => {}

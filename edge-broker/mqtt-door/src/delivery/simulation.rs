@@ -33,6 +33,8 @@ enum Event {
     Connect,
     Disconnect,
     Send,
+    /// A session looks up the newest message of a topic on which it is in doubt.
+    SendNewest,
     Acknowledge,
     /// A worker finishes a job after its group has stopped distributing.
     AcknowledgeLate,
@@ -54,13 +56,14 @@ enum Event {
 }
 
 /// The events of every run, each with its weight.
-const COMMON: [(Event, u32); 9] = [
+const COMMON: [(Event, u32); 10] = [
     (Event::Publish, 10),
     (Event::CommitSpooled, 15),
     (Event::DispatchFrame, 14),
     (Event::DispatchSpool, 20),
     (Event::Connect, 5),
     (Event::Send, 50),
+    (Event::SendNewest, 10),
     (Event::Acknowledge, 25),
     (Event::Count, 20),
     (Event::Heal, 3),
@@ -131,6 +134,7 @@ fn handle(gateway: &mut Gateway, event: Event, session: usize, rng: &mut Rng) {
         Event::Connect => gateway.connect(session),
         Event::Disconnect => gateway.disconnect(session),
         Event::Send => gateway.send(session),
+        Event::SendNewest => gateway.send_newest(session),
         Event::Acknowledge => gateway.acknowledge(session, rng),
         Event::AcknowledgeLate => gateway.acknowledge_late(session),
         Event::CleanStart => gateway.clean_start(session, rng),

@@ -40,6 +40,7 @@ impl<'r> MqttRecord<'r> {
             was_live: false,
             is_exactly_once: false,
             proposal: 0,
+            late: None,
             only_for: None,
             is_retained: is_trusted && view.is_retained(),
             kind: view.kind(),
@@ -83,6 +84,7 @@ pub(super) fn copied(record: &RecordView, topic: &[u8], arena: &mut Arena) -> Me
         client_id: Bytes::from_static(PRODUCER),
         stored_ms: record.timestamp_ms,
         proposal: 0,
+        late: None,
     }
 }
 

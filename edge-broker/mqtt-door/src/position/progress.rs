@@ -47,6 +47,12 @@ impl Progress {
         self
     }
 
+    /// Treats the messages that were sent as delivered, because they will be sent again.
+    pub(crate) fn ignoring_sent(mut self) -> Progress {
+        self.unacknowledged.clear();
+        self
+    }
+
     /// Counts the messages in flight, so that a later pass over the log leaves them out.
     pub(crate) fn count_in_flight(&mut self) -> u64 {
         self.counted = std::mem::take(&mut self.unacknowledged);

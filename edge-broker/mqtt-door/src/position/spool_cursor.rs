@@ -8,7 +8,7 @@
 //! ```
 
 use std::collections::HashMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use door::filter_matches;
@@ -85,6 +85,11 @@ impl SpoolCursor {
         self.taken.end = proposal + 1;
         self.waiting.pass(proposal);
         starts_anew
+    }
+
+    /// The proposals that were delivered last, without a break.
+    pub(crate) fn taken(&self) -> RangeInclusive<u64> {
+        self.taken.start..=self.taken.end.saturating_sub(1)
     }
 
     pub(crate) fn has_taken_any(&self) -> bool {

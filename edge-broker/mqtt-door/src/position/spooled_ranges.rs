@@ -8,7 +8,7 @@
 //! committed. They then arrive after higher numbers from the spool, and no subscriber has had them.
 
 use std::collections::VecDeque;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 /// The maximum number of ranges. Each outage adds one, and the messages of an evicted range may be
 /// delivered twice.
@@ -37,5 +37,15 @@ impl SpooledRanges {
     pub(crate) fn contains_any(&self, from: u64, to: u64) -> bool {
         let at = self.0.partition_point(|range| range.end <= from);
         self.0.get(at).is_some_and(|range| range.start <= to)
+    }
+
+    /// The parts of `numbers` that are there.
+    pub(crate) fn within(&self, numbers: &RangeInclusive<u64>) -> Vec<RangeInclusive<u64>> {
+        let (from, to) = (*numbers.start(), *numbers.end());
+        let parts = self
+            .0
+            .iter()
+            .map(|it| from.max(it.start)..=to.min(it.end - 1));
+        parts.filter(|part| !part.is_empty()).collect()
     }
 }

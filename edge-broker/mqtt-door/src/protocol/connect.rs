@@ -201,6 +201,7 @@ impl Protocol {
             ack_timeout: AckTimeout::new(now_ms),
             keep_alive_ms: u64::from(keep_alive_s) * 1500,
             last_packet_ms: now_ms,
+            has_spoken: false,
             held_since_ms: None,
             space_check_at_ms: None,
             withholds_acks: false,

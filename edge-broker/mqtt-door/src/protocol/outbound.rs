@@ -8,6 +8,7 @@ use super::{Protocol, Step};
 use crate::codec::packet::{QoS, Reason, Reply};
 use crate::codec::{Alias, Delivered, encode_publish, encode_publish_head, publish_bytes};
 use crate::message::Delivery;
+use crate::position::owed::Owed;
 use crate::protocol::Sending;
 
 /// The packet exceeds the client's maximum size.
@@ -203,9 +204,23 @@ impl Protocol {
         Some(denied)
     }
 
-    /// The oldest frame with a message that was taken from the mailbox but not yet acknowledged.
+    /// The oldest frame with a message that was taken from the mailbox but not yet acknowledged, or
+    /// after which the client may be owed the newest one.
     pub(crate) fn cursor(&self) -> Option<u64> {
-        self.session.cursor().map(|at| at.frame)
+        let unacknowledged = self.session.cursor().map(|at| at.frame);
+        unacknowledged
+            .into_iter()
+            .chain(self.session.owed_from())
+            .min()
+    }
+
+    /// The session's doubts, which exist from now on.
+    pub(crate) fn owed(&mut self) -> &mut Owed {
+        self.session.owed.get_or_insert_default()
+    }
+
+    pub(crate) fn forget_owed(&mut self) {
+        self.session.owed = None;
     }
 
     /// Records that the session has reached the dispatcher, and that its messages in the frames

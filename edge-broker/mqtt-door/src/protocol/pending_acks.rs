@@ -9,7 +9,7 @@
 //! connection has no such changes, and is answered at once.
 
 use bytes::Bytes;
-use edge_site::state::{ClientChange, RetainedBy, Subscribed};
+use edge_site::state::{ClientChange, DeliveryChange, RetainedBy, Subscribed};
 
 use super::timers::SPACE_CHECK_MS;
 use super::{Close, Protocol, Step};
@@ -47,8 +47,17 @@ fn subscribed(subscription: &Subscription) -> ClientChange {
     ClientChange::Subscribed(filter.into_owned(), subscribed)
 }
 
-fn unsubscribed(filter: &Bytes) -> ClientChange {
-    ClientChange::Unsubscribed(String::from_utf8_lossy(filter).into())
+/// The session changes that end a subscription.
+fn unsubscribed(filter: &Bytes) -> Vec<ClientChange> {
+    let filter = String::from_utf8_lossy(filter).into_owned();
+    let mut changes = Vec::new();
+    if !filter.starts_with("$share/") {
+        changes.push(ClientChange::Delivery(DeliveryChange::Ending(
+            filter.clone(),
+        )));
+    }
+    changes.push(ClientChange::Unsubscribed(filter));
+    changes
 }
 
 impl PendingAck {
@@ -63,7 +72,7 @@ impl PendingAck {
                 .filter(|it| !is_same(it))
                 .map(subscribed)
                 .collect(),
-            PendingAck::UnsubAck(_, _, removed) => removed.iter().map(unsubscribed).collect(),
+            PendingAck::UnsubAck(_, _, removed) => removed.iter().flat_map(unsubscribed).collect(),
             _ => Vec::new(),
         }
     }
@@ -121,10 +130,17 @@ impl Protocol {
         removed: Vec<Bytes>,
     ) -> Step {
         let logged = removed.iter().filter(|one| self.is_logged(one));
-        let changes: Vec<_> = logged.map(unsubscribed).collect();
+        let mut changes: Vec<_> = logged.flat_map(unsubscribed).collect();
         if changes.is_empty() {
             self.reply(&Reply::UnsubAck(pkid, reasons));
             return Step::Unsubscribe(removed);
+        }
+        // Without its filter, only this tells that an unacknowledged message has to be sent again.
+        let acknowledged = self.session.outbox.acknowledged();
+        if let Some(acknowledged) = acknowledged.filter(|it| !it.open.is_empty()) {
+            changes.push(ClientChange::Delivery(DeliveryChange::Acknowledged(
+                acknowledged,
+            )));
         }
         Step::Change(changes, PendingAck::UnsubAck(pkid, reasons, removed))
     }

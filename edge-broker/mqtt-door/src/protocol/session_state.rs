@@ -36,6 +36,7 @@ pub(crate) use self::outbox::{Outbox, Receipt, Sending};
 pub(crate) use self::retained::{RetainedRest, WantedRetained};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter, Will};
 use crate::message::Message;
+use crate::position::owed::Owed;
 
 /// A subscription as it was granted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,6 +115,8 @@ pub(crate) struct Session {
     pub(crate) marks: HashMap<u16, Mark>,
     /// Messages on their way to the client.
     pub(crate) outbox: Outbox,
+    /// The topics on which the client may be owed the newest message.
+    pub(crate) owed: Option<Box<Owed>>,
     /// The subscriptions whose retained messages have not all been delivered. Only persistent
     /// sessions track this.
     pub(crate) wants_retained: Vec<WantedRetained>,
@@ -324,10 +327,17 @@ impl Session {
         self.outbox.cursor()
     }
 
+    /// The oldest frame that holds the position because the client may be owed a message.
+    #[inline]
+    pub(crate) fn owed_from(&self) -> Option<u64> {
+        self.owed.as_deref().and_then(Owed::first_frame)
+    }
+
     /// Parks the session after its connection has ended. Messages in flight are sent again on the
     /// next one.
     pub(crate) fn park(&mut self) {
         self.outbox.park();
+        self.owed.iter_mut().for_each(|it| it.handle_disconnect());
         self.taken_from = None;
         self.shrink();
         // The client resends its PUBREL, whether or not the release was stored.

@@ -12,9 +12,10 @@
 use std::sync::Arc;
 
 use crate::codec::packet::QoS;
+use crate::digest::Digest;
 use crate::hub::Hub;
 use crate::message::Message;
-use crate::retained::{Digest, Moment};
+use crate::retained::Moment;
 
 /// Starts the corrections that have become necessary. Runs once a second.
 pub(crate) fn correct_subscribers(hub: &Arc<Hub>) {

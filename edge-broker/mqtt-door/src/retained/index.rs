@@ -31,9 +31,9 @@ use edge_site::state::RetainedBy;
 
 pub(crate) use self::in_memory::Allowance;
 use self::in_memory::InMemory;
-pub(crate) use self::spooled::Digest;
 use self::spooled::Spooled;
 pub(crate) use self::stamp::Stamp;
+use crate::digest::Digest;
 use crate::message::Message;
 use crate::order::AppendNumber;
 
@@ -189,6 +189,8 @@ pub(crate) struct Found {
     pub(crate) payload: Bytes,
     pub(crate) payload_bytes: u32,
     pub(crate) stamp: Stamp,
+    /// When its gateway accepted it, if its frame is late.
+    pub(crate) late_ms: Option<i64>,
     pub(crate) presence: Option<Box<PresenceRecord>>,
     /// The mark of a will, or empty for any other message.
     pub(crate) will_mark: Bytes,
@@ -418,10 +420,11 @@ impl RetainedIndex {
         };
         let is_later = found.offset > offset;
         let is_superseded = match is_later {
-            true => found.stamp.is_older_than(stamp),
+            true => found.stamp.is_late_for(stamp, found.late_ms),
             false => stamp.is_older_than(found.stamp),
         };
-        if is_superseded {
+        // A gateway that starts has only the stamps. If these mislead, the leader writes a copy.
+        if is_superseded || is_later && found.stamp.is_older_than(stamp) {
             self.superseded.insert(found.topic[..].into());
         } else if is_later {
             self.superseded.remove(&found.topic[..]);
@@ -429,10 +432,11 @@ impl RetainedIndex {
         is_later != is_superseded
     }
 
-    /// Applies a record of `_retained` that was committed with this frame.
-    pub(crate) fn apply(&mut self, found: &Found, frame: u64) {
+    /// Applies a record of `_retained` that was committed with this frame. Returns false if its
+    /// topic has a newer one.
+    pub(crate) fn apply(&mut self, found: &Found, frame: u64) -> bool {
         if !self.replaces(found) {
-            return;
+            return false;
         }
         let (append, entry) = (self.append, self.entry(&found.topic));
         let logged = entry.next_logged(found, frame, append);
@@ -453,6 +457,7 @@ impl RetainedIndex {
             self.entry(&found.topic).logged = None;
             self.remove_if_empty(&found.topic);
         }
+        true
     }
 
     /// Records that all frames up to `frame` and all appends up to `last_append` have been applied.
@@ -604,6 +609,7 @@ impl Entry {
             site_ms: found
                 .stamp
                 .site_ms
+                .max(found.late_ms.unwrap_or(0))
                 .max(current.map_or(0, |one| one.site_ms)),
             gateway: found.stamp.gateway,
         }

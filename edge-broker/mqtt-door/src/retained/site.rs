@@ -27,13 +27,18 @@ const COPIES_BYTES_MAX: usize = 128 << 10;
 
 impl Retained {
     /// Updates the estimate of the site time from a frame's time, which excludes backward clock
-    /// steps. The estimate can only advance, unless the frame was just committed (`is_fresh`).
-    pub(crate) fn note_site_time(&self, site_ms: i64, is_fresh: bool) {
+    /// steps. The estimate can only advance.
+    pub(crate) fn note_site_time(&self, site_ms: i64) {
         let offset_ms = site_ms - self.monitor.now_ms() as i64;
-        match is_fresh {
-            true => self.site_offset_ms.store(offset_ms, Ordering::Relaxed),
-            false => _ = self.site_offset_ms.fetch_max(offset_ms, Ordering::Relaxed),
-        }
+        self.site_offset_ms.fetch_max(offset_ms, Ordering::Relaxed);
+    }
+
+    /// The same for a frame that was proposed after `began_ms`, so the estimate can also go back. If
+    /// the gateway has hung since then, the frame's time is old, and does not pull the estimate.
+    pub(crate) fn note_round_trip(&self, site_ms: i64, began_ms: u64) {
+        let upper_ms = site_ms - began_ms as i64;
+        self.site_offset_ms.fetch_min(upper_ms, Ordering::Relaxed);
+        self.note_site_time(site_ms);
     }
 
     /// The site time, less the time since this gateway started.
@@ -85,7 +90,7 @@ impl Retained {
             .site
             .ask(|state| (state.monotonic_time_ms(), state.has_epochs()));
         let (site_ms, has_stamps) = query.await.unwrap_or_default();
-        self.note_site_time(site_ms, false);
+        self.note_site_time(site_ms);
         self.has_stamps.store(has_stamps, Ordering::Relaxed);
         self.index().keeps_cleared = has_stamps;
     }

@@ -37,6 +37,11 @@ impl Retained {
         self.charge(&index);
     }
 
+    /// Whether subscribers here have had a newer message of the topic at QoS 0 than the log has.
+    pub(crate) fn is_replaced_at_qos_0(&self, topic: &[u8]) -> bool {
+        self.spool.is_ahead() && self.index().is_replaced_at_qos_0(topic)
+    }
+
     /// The current moment, and the last proposal whose messages are visible.
     pub(crate) fn now_with_proposal(&self) -> (Moment, u64) {
         let index = self.index();

@@ -7,7 +7,7 @@
 use edge_site::{CommittedFrame, LogPosition, RecordBatch, RecordView, TopicTable, Unpacked};
 use routes::{Kind, Routes, View, Viewer};
 
-use crate::message::MqttRecord;
+use crate::message::{LateMessage, MqttRecord};
 use crate::spool::Spool;
 
 /// A batch, unpacked from a position on.
@@ -21,6 +21,7 @@ pub(crate) struct DecodedBatch<'b> {
     /// The number of this gateway's proposal that contained the batch, or 0 if the batch is from
     /// another gateway or the number is not needed.
     proposal: u64,
+    late: Option<LateMessage>,
 }
 
 impl<'b> DecodedBatch<'b> {
@@ -40,6 +41,13 @@ impl<'b> DecodedBatch<'b> {
             arrived_ms: frame.site_time_ms,
             viewer: Some(routes.viewer(name, batch.is_of_client())),
             proposal: 0,
+            late: frame.late.map(|late| LateMessage {
+                frame: frame.index,
+                gateway: frame.gateway,
+                proposal: late.proposal,
+                seen: late.seen,
+                is_spoolable: false,
+            }),
         }
     }
 
@@ -59,6 +67,7 @@ impl<'b> DecodedBatch<'b> {
             arrived_ms: 0,
             viewer: None,
             proposal,
+            late: None,
         }
     }
 
@@ -82,6 +91,12 @@ impl<'b> DecodedBatch<'b> {
         &self,
         is_foreign: bool,
     ) -> impl Iterator<Item = (LogPosition, MqttRecord<'_>)> {
+        self.all_messages()
+            .filter(move |(_, found)| !found.was_live || is_foreign && found.travels_via_log())
+    }
+
+    /// The messages with their positions, whatever their QoS.
+    pub(crate) fn all_messages(&self) -> impl Iterator<Item = (LogPosition, MqttRecord<'_>)> {
         let first = self.first;
         self.unpacked.records().filter_map(move |(offset, record)| {
             let record = record.inspect_err(|error| {
@@ -91,8 +106,7 @@ impl<'b> DecodedBatch<'b> {
                 );
             });
             let found = self.message(record.ok()?)?;
-            let is_deliverable = !found.was_live || is_foreign && found.travels_via_log();
-            is_deliverable.then_some((LogPosition { offset, ..first }, found))
+            Some((LogPosition { offset, ..first }, found))
         })
     }
 
@@ -118,10 +132,10 @@ impl<'b> DecodedBatch<'b> {
         if view.kind() == Kind::Produced {
             // Expiry counts from the arrival, because the producer's timestamp is arbitrary.
             view.record.timestamp_ms = self.arrived_ms;
-            return MqttRecord::of(view);
         }
         let mut found = MqttRecord::of(view)?;
-        if !found.was_live && !found.is_exactly_once {
+        found.late = self.late.as_ref();
+        if found.is_spoolable() {
             found.proposal = self.proposal;
         }
         Some(found)

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use door::lock;
-use edge_site::state::{ClientChange, ClientSession};
+use edge_site::state::{Acknowledged, ClientChange, ClientSession};
 use edge_site::{AckLevel, AppendRequest, Change, Refused, Ticket};
 use smol::channel::bounded;
 
@@ -73,9 +73,6 @@ impl SessionStore {
     pub(crate) fn set_basis(&self, client_id: &Bytes, basis: Basis) {
         if let Some(one) = lock(&self.known).get_mut(client_id) {
             one.basis = basis;
-            if matches!(basis, Basis::Held(_)) {
-                (one.mailbox.needs_all_missed).store(false, Ordering::Relaxed);
-            }
         }
     }
 
@@ -126,9 +123,7 @@ impl SessionStore {
         if !is_in_sync {
             clients = Vec::from_iter(known.keys().filter(|id| filter_of(id).is_none()).cloned());
         }
-        let may_be_dropped =
-            |one: &SessionEntry| !one.mailbox.needs_all_missed.load(Ordering::Relaxed);
-        clients.retain(|client_id| known.get(client_id).is_some_and(may_be_dropped));
+        clients.retain(|client_id| known.contains_key(client_id));
         clients
     }
 
@@ -217,6 +212,13 @@ impl SessionStore {
             ..self.copy_of(client_id, fetched, basis, 0)
         };
         lock(&self.known).insert(client_id.clone(), known);
+        self.strays.has_new_copy.store(true, Ordering::Relaxed);
+    }
+
+    /// What the client of a session has acknowledged beyond its position.
+    pub(crate) fn acknowledged(&self, client_id: &Bytes) -> Option<Acknowledged> {
+        let known = lock(&self.known);
+        known.get(client_id)?.mailbox.lock().acknowledged().cloned()
     }
 
     /// The position of a session that is about to be handed over, and its delayed will. The session

@@ -15,7 +15,9 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use door::lock;
-use edge_site::state::{ClientChange, ClientSession, Clients, RetainedBy, Subscribed};
+use edge_site::state::{
+    Acknowledged, ClientChange, ClientSession, Clients, RetainedBy, Subscribed,
+};
 use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition, TopicTable};
 
 use super::{Basis, Fetched, SessionEntry, SessionStore};
@@ -140,7 +142,9 @@ impl SessionStore {
 
     /// The first frame that may have a queued message for a session.
     fn first_frame(&self, persistent: &ClientSession) -> u64 {
-        let since = persistent.subscriptions.values().map(|one| one.since);
+        let ended = persistent.deliveries.iter().flat_map(|it| &it.ended);
+        let all = (persistent.subscriptions.values()).chain(ended.map(|it| &it.subscribed));
+        let since = all.map(|one| one.since);
         first_frame(persistent.place, self.mark.load(Ordering::Relaxed), since)
     }
 
@@ -183,6 +187,10 @@ impl SessionStore {
         };
         mailbox.floor.set(floor);
         let mut session = Session::new(client_id.clone(), persistent.expiry_s);
+        for ended in persistent.deliveries.iter().flat_map(|it| &it.ended) {
+            let one = subscription(&ended.filter, &ended.subscribed);
+            mailbox.restore_ended(&one, ended.subscribed.since, ended.until);
+        }
         for (filter, subscribed) in &persistent.subscriptions {
             let one = subscription(filter, subscribed);
             let since = subscribed.since;
@@ -200,10 +208,23 @@ impl SessionStore {
         let mut first = self
             .first_frame(persistent)
             .max(known_position.unwrap_or(0));
-        first = first.min(self.restore_repeats(&mailbox).unwrap_or(first));
-        for filter in session.filters() {
-            let start = self.subscriptions.restore_start(&mailbox, filter);
-            first = start.map_or(first, |after| first.min(after + 1));
+        let restore_start = |filter| self.subscriptions.restore_start(&mailbox, filter);
+        let earlier_start = session.filters().filter_map(restore_start).min();
+        let mut next_frame = first;
+        if let Some(after) = earlier_start {
+            // What the client has acknowledged elsewhere says nothing about that subscription.
+            first = first.min(after + 1);
+        } else if let Some(acknowledged) = acknowledged_from(persistent, first) {
+            session.outbox.restore_acknowledged(acknowledged, first);
+            mailbox
+                .lock()
+                .set_acknowledged(session.outbox.acknowledged());
+            self.subscriptions.keep_unanswered(&mailbox);
+            next_frame = acknowledged.next.frame + 1;
+        }
+        mailbox.continue_cursor_at(next_frame);
+        if let Some(stored) = &persistent.deliveries {
+            mailbox.load_strays(stored, next_frame);
         }
         mailbox.prepend_unscanned(first, dispatching);
         self.detach(&mailbox);
@@ -305,10 +326,10 @@ impl SessionStore {
         let routes = self.router.routes_at(frame.index);
         for (first, batch) in frame.batches_from(start, is_ordinary) {
             let decoded = DecodedBatch::committed(&routes, topics, frame, first, batch);
-            for (_, record) in decoded.messages(false) {
+            for (position, record) in decoded.messages(false) {
                 let receivers = self
                     .subscriptions
-                    .receivers_of_record(frame.index, &record, None);
+                    .receivers_of_record(position, &record, None);
                 for receiver in receivers {
                     if let Some(backlog) = found.get_mut(&receiver.mailbox.id) {
                         let bytes = record.delivery_bytes() as u64;
@@ -318,6 +339,12 @@ impl SessionStore {
             }
         }
     }
+}
+
+/// What the client of a stored session has acknowledged, unless that all lies before a frame.
+fn acknowledged_from(persistent: &ClientSession, frame: u64) -> Option<&Acknowledged> {
+    let acknowledged = persistent.deliveries.as_ref()?.acknowledged.as_ref();
+    acknowledged.filter(|it| it.next.frame >= frame)
 }
 
 /// Restores the unfinished QoS 2 exchanges in both directions.

@@ -394,9 +394,9 @@ impl SessionStore {
             let is_deleted = topics.by_id(first.partition.topic).is_none();
             for (position, record) in decoded.messages(false) {
                 let subscriptions = &self.subscriptions;
-                for receiver in subscriptions.receivers_of_record(frame.index, &record, only) {
+                for receiver in subscriptions.receivers_of_record(position, &record, only) {
                     for count in counts.get_mut(&receiver.mailbox.id).into_iter().flatten() {
-                        if self.is_for(&count.search().purpose, position, &record) {
+                        if self.is_for(count, position, &record) {
                             let bytes = record.delivery_bytes() as u64;
                             count.handle_message(position, bytes, is_deleted);
                         }
@@ -408,13 +408,12 @@ impl SessionStore {
 
     /// Whether a message that matches a count's subscriptions belongs to it. After an UNSUBSCRIBE,
     /// another subscription of the session may still bring the message.
-    fn is_for(&self, purpose: &Purpose, position: LogPosition, record: &MqttRecord) -> bool {
-        let Purpose::Unsubscribed { session, before } = *purpose else {
+    fn is_for(&self, count: &Count, position: LogPosition, record: &MqttRecord) -> bool {
+        let Purpose::Unsubscribed { session, before } = count.search().purpose else {
             return true;
         };
-        let subscriptions = &self.subscriptions;
-        let others = subscriptions.receivers_of_record(position.frame, record, Some(session));
-        position < before && others.is_empty()
+        let holder = count.session();
+        position < before && !(self.subscriptions).has_outlasted(holder, session, position, record)
     }
 
     async fn finish(&self, count: Count) {

@@ -202,8 +202,7 @@ impl Wills {
         if !is_reload {
             // The start of a stored will is in site time, which no frame has shown yet.
             let site_ms = self.site.ask(|state| state.monotonic_time_ms()).await;
-            self.retained
-                .note_site_time(site_ms.unwrap_or_default(), false);
+            self.retained.note_site_time(site_ms.unwrap_or_default());
         }
         let mut ours = self.read().await;
         ours.retain(|client_id, logged| {

@@ -25,12 +25,13 @@
 
 mod backpressure;
 mod floor;
+mod known;
 mod metrics;
 mod spooled;
 mod unread;
 
 use std::collections::{HashSet, VecDeque};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Waker};
 
@@ -40,6 +41,7 @@ use edge_site::{Gauge, LogPosition};
 use self::backpressure::Backpressure;
 pub(crate) use self::backpressure::PauseEnd;
 use self::floor::Floor;
+use self::known::Known;
 use self::metrics::ClientMetrics;
 pub(crate) use self::spooled::{InFlight, Spooled};
 use crate::codec::packet::QoS;
@@ -80,9 +82,12 @@ pub(crate) struct Mailbox {
     /// Whether the mailbox notes frames instead of queueing messages. Readable without the lock.
     is_noting: AtomicBool,
     pub(crate) floor: Floor,
-    /// Whether the client may have gone back to old messages on too many topics to remember them
-    /// (`session::repeats`).
-    pub(crate) needs_all_missed: AtomicBool,
+    /// Whether the session has given up filters whose messages may still wait.
+    pub(super) has_ended: AtomicBool,
+    /// The number of filters that the session has given up.
+    pub(super) generation: AtomicU32,
+    /// A digest of the session's filters.
+    filters: AtomicU32,
     /// Whether missed frames may have changed retained values that the client has.
     has_stale_retained: AtomicBool,
     /// The bytes that the session's connection holds outside the mailbox.
@@ -115,7 +120,8 @@ pub(crate) struct Contents {
     pub(crate) log: LogCursor,
     /// The session's position in the spool. `None` until the spool has a message for it.
     spool: Option<Box<Spooled>>,
-    /// The memory of the backlog and the spool cursor, as charged to `all_bytes`.
+    known: Option<Box<Known>>,
+    /// The memory of the backlog and the two parts above, as charged to `all_bytes`.
     backlog_bytes: usize,
     /// The bytes of queued live QoS 0 messages, excluding large ones.
     qos_0_bytes: usize,
@@ -175,6 +181,7 @@ impl Mailbox {
             queue: VecDeque::new(),
             log: LogCursor::new(),
             spool: None,
+            known: None,
             backlog_bytes: 0,
             qos_0_bytes: 0,
             logged_qos_0_bytes: 0,
@@ -192,7 +199,9 @@ impl Mailbox {
             contents: Mutex::new(contents),
             is_noting: AtomicBool::new(false),
             floor: Floor::default(),
-            needs_all_missed: AtomicBool::new(false),
+            has_ended: AtomicBool::new(false),
+            generation: AtomicU32::new(0),
+            filters: AtomicU32::new(0),
             has_stale_retained: AtomicBool::new(false),
             external_bytes: AtomicUsize::new(0),
             metrics: ClientMetrics::default(),
@@ -377,6 +386,12 @@ impl Mailbox {
         flag.load(Ordering::Relaxed) && flag.swap(false, Ordering::AcqRel)
     }
 
+    /// Whether the session has given up filters whose messages may still wait.
+    #[inline]
+    pub(crate) fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::Relaxed)
+    }
+
     /// Whether the mailbox notes frames instead of queueing messages.
     pub(crate) fn is_noting(&self) -> bool {
         self.is_noting.load(Ordering::Acquire)
@@ -476,7 +491,7 @@ impl Mailbox {
         let mut contents = self.lock();
         contents.log.handle_connect();
         if let Some(spooled) = &mut contents.spool {
-            spooled.rewind();
+            spooled.handle_connect();
         }
     }
 
@@ -634,7 +649,8 @@ impl Contents {
     /// Updates the backlog's charge against the memory budget.
     pub(crate) fn count_backlog(&mut self) {
         let spool = self.spool.as_deref().map_or(0, Spooled::held_bytes);
-        let bytes = self.log.backlog().held_bytes() + spool;
+        let known = self.known.as_deref().map_or(0, Known::held_bytes);
+        let bytes = self.log.backlog().held_bytes() + spool + known;
         self.all_bytes.add(bytes);
         let before = std::mem::replace(&mut self.backlog_bytes, bytes);
         self.all_bytes.sub(before);
@@ -669,13 +685,11 @@ impl Contents {
         Some(delivery)
     }
 
-    /// Whether the client has already received this message from the spool and does not need it
-    /// again.
+    /// Whether this message of the log was delivered while it was in this gateway's spool.
     pub(crate) fn is_repeat(&self, delivery: &Delivery) -> bool {
         let message = &delivery.message;
-        delivery.position.is_some()
-            && self.has_received(message.proposal, &message.publish.topic)
-            && !delivery.is_redelivered
+        let has_received = self.has_received(message.proposal, &message.publish.topic);
+        delivery.position.is_some() && (has_received || delivery.known_from.is_some())
     }
 
     fn is_crowded(&self) -> bool {

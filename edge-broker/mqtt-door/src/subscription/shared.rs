@@ -467,6 +467,7 @@ impl Member {
             retain: filter.retain_as_published && publish.retain,
             subscription_ids: self.subscription.subscription_id.into_iter().collect(),
             position: None,
+            is_job: true,
             ..delivery.clone()
         }
     }

@@ -78,12 +78,17 @@ impl Subscriptions {
             };
             if since > starting.after {
                 let live = tree.subscribers.remove(&key.1, key.0);
+                let generation = live.as_ref().map(|it| it.generation);
+                if live.is_some() {
+                    starting.mailbox.toggle_filter(&key.1, 0);
+                }
                 let mut start = live.map_or_else(
                     || retained.now_with_proposal(),
                     |it| (it.since, it.since_proposal),
                 );
                 start.0.frame = start.0.frame.min(since);
-                self.insert(&mut tree, &starting.mailbox, &starting.subscription, start);
+                let (mailbox, subscription) = (&starting.mailbox, &starting.subscription);
+                self.insert(&mut tree, mailbox, subscription, start, generation);
             } else if !is_acknowledged {
                 // Keep waiting, unless the subscription was acknowledged from the spool. In that
                 // case it is live long before it is stored.

@@ -420,7 +420,7 @@ fn while_nobody_leads_clients_come_and_their_messages_are_kept() {
 }
 
 #[test]
-fn after_a_cut_each_kind_of_session_ends_on_the_last_message_of_the_log() {
+fn after_a_cut_a_session_ends_on_the_newest_message_and_no_job_is_repeated() {
     let plant = Plant::open(3);
     let leader = plant.gateways.leader();
     let [a, b] = [leader, (leader + 1) % 3].map(|number| &plant.doors[number]);
@@ -437,8 +437,9 @@ fn after_a_cut_each_kind_of_session_ends_on_the_last_message_of_the_log() {
     away.leave();
     plant.gateways.heal();
     worker.stream.set_read_timeout(Some(3 * TIMEOUT)).unwrap();
-    assert_eq!(payloads(&mut worker), ["open", "closed"]);
+    assert_eq!(payloads(&mut worker), ["open"]);
     assert_eq!(payloads(&mut b.returning("away").0), ["open", "closed"]);
+    worker.expect_silence(500);
 }
 
 /// The client goes from one gateway to the other, and every 25th time they do not hear each other.

@@ -14,7 +14,9 @@ mod linger;
 mod notes;
 mod provisional;
 mod queue;
+mod receipts;
 mod refusal;
+mod site_time;
 mod spool;
 mod uncommitted;
 mod withdrawal;
@@ -26,16 +28,25 @@ use self::linger::Linger;
 pub use self::linger::{Backlog, Gathering};
 use self::notes::Notes;
 use self::provisional::Provisional;
-use self::queue::AppendQueue;
+use self::queue::{AppendQueue, QueuedAppend};
+use self::receipts::Receipts;
+use self::site_time::SiteTime;
 use self::spool::SpoolState;
 use self::uncommitted::{Next, OwnProposal, Uncommitted};
 use super::{Disk, FRAME_BYTES_MAX, Outbox, Replica};
+use crate::model::arrival::Arrival;
 use crate::model::proposal::BOOT_SHIFT;
-use crate::model::{Now, Proposal, Recent};
+use crate::model::{AppendRequest, Applied, Change, Level, Now, Proposal, Recent};
 
 /// A proposal that has waited this long is submitted like one from the spool, because newer
 /// messages may have overtaken it. That happens while the disk hangs, and with it the spool.
 const LATE_MS: u64 = 3000;
+
+/// A request that was queued for this much longer than usual counts as accepted when it arrived.
+const QUEUED_MS: u64 = 250;
+
+/// The requests of such a proposal have arrived within this time.
+const SHARED_MS: u64 = 100;
 
 /// Holds this gateway's appends and notes (control entries) until they are committed.
 pub struct Appender<T> {
@@ -52,6 +63,8 @@ pub struct Appender<T> {
     /// below 7.
     unmarked_drops: Recent,
     clock: Clock,
+    site_time: SiteTime,
+    receipts: Receipts,
 }
 
 impl<T> Appender<T> {
@@ -66,6 +79,8 @@ impl<T> Appender<T> {
             notes: Notes::default(),
             unmarked_drops: Recent::default(),
             clock: Clock::default(),
+            site_time: SiteTime::default(),
+            receipts: Receipts::default(),
         }
     }
 
@@ -123,8 +138,14 @@ impl<T> Appender<T> {
         replica: &Replica,
         disk: &Disk,
     ) -> bool {
+        let state = &replica.state;
         let number = self.uncommitted.number();
         let mut proposal = replica.empty_proposal(number, now.mono_ms);
+        proposal.arrival = self.arrival(now, replica);
+        // Requests that have waited keep their own times, so they do not share one with newer ones.
+        let until_ms = proposal
+            .arrival
+            .map_or(u64::MAX, |it| it.boot_ms + SHARED_MS);
         proposal.notes.extend(self.take_clock_note(now, replica));
         proposal.notes.extend(self.take_notes(replica));
         let mut senders = Vec::new();
@@ -143,13 +164,17 @@ impl<T> Appender<T> {
         while !disk.no_space()
             && compress_bytes > 0
             && let Some(next) = self.pending.queue.front()
-            && (senders.is_empty() || bytes + next.bytes <= FRAME_BYTES_MAX)
+            && let fits = bytes + next.bytes <= FRAME_BYTES_MAX
+            && next.arrived_ms() <= until_ms
+            && (senders.is_empty() || fits)
             && let Some(waiting) = self.pending.pop()
         {
             bytes += waiting.bytes;
             compress_bytes = compress_bytes.saturating_sub(waiting.request.items.bytes());
             last_append = waiting.number;
-            proposal.requests.push(waiting.request);
+            proposal
+                .requests
+                .push(downgraded(waiting.request, state.level));
             senders.push(waiting.sender);
         }
         self.pending.refresh();
@@ -166,22 +191,83 @@ impl<T> Appender<T> {
         compress_bytes == 0
     }
 
+    /// The arrival of the next proposal, if another gateway can have accepted newer messages.
+    fn arrival(&self, now: Now, replica: &Replica) -> Option<Arrival> {
+        let (state, config) = (&replica.state, &replica.config.site);
+        if state.level < Level::DELIVERIES || state.members.list.len() < 2 {
+            return None;
+        }
+        let has_waited = |first: &&QueuedAppend<T>| {
+            let usual_ms = match first.request.relaxed {
+                true => config.commit_interval_ms_relaxed,
+                false => config.commit_interval_ms_max,
+            };
+            now.mono_ms > first.arrived_ms() + usual_ms + QUEUED_MS
+        };
+        let (boot_ms, seen) = match self.pending.queue.front().filter(has_waited) {
+            Some(first) => (first.arrived_ms(), first.seen),
+            None => (now.mono_ms, state.applied_index),
+        };
+        Some(self.site_time.arrival(boot_ms, seen, state))
+    }
+
     /// Returns the next proposal for the leader, and the number of its predecessor. A proposal that
     /// is only in the spool has to be read from there first.
-    pub fn next_proposal(&mut self, now: Now, out: &mut Outbox<T>) -> Option<(u64, Arc<Proposal>)> {
-        match self.uncommitted.next() {
-            Next::Proposal(after, own)
-                if own.proposal.number <= self.uncommitted.last_spooled()
-                    || now.mono_ms >= own.arrived_ms + LATE_MS =>
-            {
-                let mut proposal = Proposal::clone(&own.proposal);
-                proposal.left_spool_ms = Some(now.wall_ms);
-                return Some((after, Arc::new(proposal)));
+    pub fn next_proposal(
+        &mut self,
+        now: Now,
+        replica: &Replica,
+        out: &mut Outbox<T>,
+    ) -> Option<(u64, Arc<Proposal>)> {
+        let (after, own) = match self.uncommitted.next() {
+            Next::Proposal(after, own) => (after, own),
+            Next::Spooled(after) => {
+                self.read_spool(after, out);
+                return None;
             }
-            Next::Proposal(after, own) => return Some((after, own.proposal.clone())),
-            Next::Spooled(after) => self.read_spool(after, out),
-            Next::Nothing => {}
+            Next::Nothing => return None,
+        };
+        let number = own.proposal.number;
+        let has_waited =
+            number <= self.uncommitted.last_spooled() || now.mono_ms >= own.arrived_ms + LATE_MS;
+        let receipts = self.receipts.poll_for(now, number);
+        let is_fresh = |it: Arrival| it.is_exact && now.mono_ms <= it.boot_ms + QUEUED_MS;
+        let is_timed = own.proposal.arrival.is_none_or(is_fresh);
+        if !has_waited && is_timed && receipts.is_empty() {
+            return Some((after, own.proposal.clone()));
         }
-        None
+        let mut proposal = Proposal::clone(&own.proposal);
+        proposal.left_spool_ms = has_waited.then_some(now.wall_ms);
+        proposal.notes.extend(receipts);
+        if let Some(arrival) = &mut proposal.arrival
+            && proposal.boot_id == replica.config.boot_id
+        {
+            arrival.waited_ms = now.mono_ms.checked_sub(arrival.boot_ms);
+        }
+        Some((after, Arc::new(proposal)))
     }
+
+    /// Follows the site time, after a frame has been applied.
+    pub fn note_frame(&mut self, now: Now, applied: &Applied, replica: &Replica) {
+        let site_ms = replica.state.monotonic_time_ms();
+        if let Some(built) = applied.built_at
+            && (built.store_id, built.boot_id) == (replica.store_id, replica.config.boot_id)
+        {
+            self.site_time.handle_own_frame(now, site_ms, built.boot_ms);
+        }
+        self.site_time.handle_frame(now, site_ms);
+    }
+}
+
+/// Takes the changes out of a request that a site at this level cannot read.
+fn downgraded(mut request: AppendRequest, level: Level) -> AppendRequest {
+    if level < Level::NEWEST {
+        let downgrade = |Change { item, entry }| {
+            let entry = entry.downgraded_to(level)?;
+            Some(Change { item, entry })
+        };
+        let changes = std::mem::take(&mut request.changes).into_iter();
+        request.changes = changes.filter_map(downgrade).collect();
+    }
+    request
 }

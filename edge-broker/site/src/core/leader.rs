@@ -35,6 +35,7 @@ pub use self::frame_builder::Proposed;
 pub use self::proposer::Proposer;
 use self::spans::OpenSpans;
 use self::submissions::Submissions;
+pub use self::submissions::was_held_up;
 pub use self::topics::{PendingTopics, Planned, TopicIds};
 use super::append::Backlog;
 use super::rpc::{TopicRequester, UNAVAILABLE};

@@ -78,6 +78,7 @@ impl<T> Outbox<T> {
                 gateway: applied.gateway,
                 site_time_ms: applied.site_time_ms,
                 last_append,
+                late: applied.late,
                 batches: applied.batches,
             }));
         }

@@ -239,6 +239,7 @@ impl Replica {
             notes: Vec::new(),
             requests: Vec::new(),
             left_spool_ms: None,
+            arrival: None,
         }
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! These types are plain data. `core` processes the requests.
 
+use std::num::NonZeroU32;
+
 use edge_log::TopicPartition;
 use kafka_wire::{Record, RecordBatch};
 
@@ -72,6 +74,10 @@ pub struct AppendRequest {
     /// topic rejects is then refused on its own and listed in [`Appended::refused`]. A refusal of
     /// the whole request is still an error.
     pub apart: bool,
+    /// When the site's inbox was offered the request, as the low bits of the milliseconds since
+    /// boot.
+    #[doc(hidden)]
+    pub offered_at: Option<NonZeroU32>,
 }
 
 /// Determines which commits of other senders make a request wait, so that it shares the next one.
@@ -90,6 +96,17 @@ pub enum Urgency {
 }
 
 impl AppendRequest {
+    /// Records when the request is first offered, in milliseconds since boot.
+    pub(crate) fn note_offered(&mut self, mono_ms: u64) {
+        self.offered_at = self.offered_at.or(NonZeroU32::new(mono_ms as u32));
+    }
+
+    /// How long before `mono_ms` the request was first offered.
+    pub(crate) fn waited_ms(&self, mono_ms: u64) -> u64 {
+        let waited = |at: NonZeroU32| (mono_ms as u32).wrapping_sub(at.get()).cast_signed();
+        u64::try_from(self.offered_at.map_or(0, waited)).unwrap_or(0)
+    }
+
     /// Creates a request that appends unbatched records at an acknowledgement level. It is not
     /// relaxed.
     pub fn records(items: Vec<(TopicPartition, Record)>, level: AckLevel) -> Self {
@@ -101,6 +118,7 @@ impl AppendRequest {
             in_log: false,
             relaxed: false,
             apart: false,
+            offered_at: None,
         }
     }
 

@@ -14,6 +14,7 @@
 //!
 //! In a site of several gateways each session belongs to one of them: see `moves` and `epochs`.
 
+mod delivery;
 mod epochs;
 mod moves;
 
@@ -22,6 +23,11 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::delivery::ChangeFrame;
+pub use self::delivery::{
+    Acknowledged, Deliveries, DeliveryChange, ENDED_BYTES_MAX, EndedFilter, LoggedReceipt, Resent,
+    SpoolReceipt, SpooledWills,
+};
 use self::epochs::Epochs;
 pub use self::epochs::{Epoch, SessionStart};
 pub(crate) use self::moves::MoveNotice;
@@ -53,6 +59,9 @@ pub struct ClientSession {
     /// gateway.
     #[serde(skip)]
     pub gateway: u64,
+    /// What is known beyond the position, stored from level 11 on.
+    #[serde(skip)]
+    pub deliveries: Option<Box<Deliveries>>,
 }
 
 /// A subscription.
@@ -152,6 +161,8 @@ pub enum ClientChange {
         /// The last frame that the gateway had applied when it decided on those changes.
         seen: u64,
     },
+    /// Changes what is known about the deliveries. It applies before the entry's other changes.
+    Delivery(DeliveryChange),
 }
 
 impl ClientChange {
@@ -161,6 +172,7 @@ impl ClientChange {
             ClientChange::Owner(_) | ClientChange::Fence { .. } => Level::SEVENTH,
             ClientChange::Claimed { .. } | ClientChange::Requested { .. } => Level::SEVENTH,
             ClientChange::Unclaimed { .. } => Level::SEVENTH,
+            ClientChange::Delivery(_) => Level::DELIVERIES,
             change if change.moves() => Level::FOURTH,
             _ => Level::THIRD,
         }
@@ -192,6 +204,12 @@ impl ClientChange {
                 if let [.., Kept(_), Kept(_)] = changes[..] {
                     changes.swap_remove(changes.len() - 2);
                 }
+            }
+            ClientChange::Delivery(DeliveryChange::Acknowledged(_)) => {
+                use DeliveryChange::Acknowledged;
+                changes.retain(|change| !matches!(change, ClientChange::Delivery(Acknowledged(_))));
+                // At the front it keeps no other changes from being merged.
+                return changes.insert(0, self.clone());
             }
             Left if changes.last() == Some(self) => return,
             Ended => {
@@ -225,6 +243,9 @@ pub struct Clients {
     /// The heap memory used by the sessions, their ids and their owners.
     #[serde(skip)]
     session_bytes: usize,
+    /// See [`Clients::last_stray`].
+    #[serde(skip)]
+    last_stray: u64,
 }
 
 /// The stored fields of [`Clients`], in their order.
@@ -245,6 +266,7 @@ impl From<StoredClients> for Clients {
             marks: BTreeMap::new(),
             owners: BTreeMap::new(),
             epochs: Epochs::default(),
+            last_stray: 0,
         }
     }
 }
@@ -254,12 +276,13 @@ impl ClientSession {
     pub fn held_bytes(&self) -> usize {
         let filters = self.subscriptions.keys();
         self.node_bytes()
+            + self.deliveries_bytes()
             + filters
                 .map(|filter| block_bytes(filter.len()))
                 .sum::<usize>()
     }
 
-    /// Like `held_bytes`, but without the texts of its filters.
+    /// Like `held_bytes`, but without its deliveries and the texts of its filters.
     fn node_bytes(&self) -> usize {
         tree_bytes::<(String, Subscribed)>(self.subscriptions.len())
             + tree_bytes::<u16>(self.unreleased.len())

@@ -16,6 +16,8 @@ use edge_log::{TopicId, TopicPartition};
 use kafka_wire::{BatchError, DECOMPRESSED_BYTES_MAX, RecordBatch, RecordView, RecordsBytes};
 use serde::{Deserialize, Serialize};
 
+use crate::model::arrival::Late;
+
 /// A frame as it was committed: the batches of all partitions in log order.
 #[derive(Clone, Debug)]
 pub struct CommittedFrame {
@@ -31,6 +33,8 @@ pub struct CommittedFrame {
     /// appends are in this frame or an earlier one, or were refused. The value is 0, meaning
     /// unknown, for a frame that was read from disk.
     pub last_append: u64,
+    /// Set if the gateway accepted the records well before this frame.
+    pub late: Option<Late>,
     /// Batches with their final offsets.
     pub batches: Vec<(TopicPartition, RecordBatch)>,
 }

@@ -19,6 +19,7 @@ use edge_log::{TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use crate::model::age::Moment;
+use crate::model::arrival::Late;
 use crate::model::clients::ClientChange;
 use crate::model::clock::ClockTrust;
 use crate::model::coordinated::Decision;
@@ -275,6 +276,8 @@ pub enum Control {
     /// Changes the uplinks' selections or the records that are to be sent again.
     #[doc(hidden)]
     Resend(ResendChange),
+    /// The frame's requests were accepted earlier. This entry precedes their changes.
+    Late(Late),
 }
 
 impl Control {
@@ -310,6 +313,7 @@ impl Control {
             Control::Moved(_) => Level::NINTH,
             Control::SetBack { .. } => Level::AGES,
             Control::Resend(_) => Level::RESEND,
+            Control::Late(_) => Level::DELIVERIES,
         }
     }
 
@@ -325,10 +329,19 @@ impl Control {
         }
     }
 
-    /// Converts an entry that counts a loss into a form that a site at `level` can read, using the
-    /// closest cause that all gateways know. Other entries are returned unchanged.
-    pub(crate) fn downgraded_to(self, level: Level) -> Control {
-        match self {
+    /// Converts an entry into a form that a site at `level` can read. A loss gets the closest cause
+    /// that all gateways know, and a session loses its changes of deliveries. Returns `None` if
+    /// nothing is left.
+    pub(crate) fn downgraded_to(self, level: Level) -> Option<Control> {
+        let entry = match self {
+            Control::Client {
+                client,
+                mut changes,
+            } if level < Level::DELIVERIES => {
+                changes.retain(|change| !matches!(change, ClientChange::Delivery(_)));
+                changes.first()?;
+                Control::Client { client, changes }
+            }
             Control::Shed {
                 cause,
                 topic,
@@ -344,7 +357,8 @@ impl Control {
                 count,
             },
             other => other,
-        }
+        };
+        Some(entry)
     }
 
     /// Merges a later entry into this one. Returns false if they cannot be merged.

@@ -40,8 +40,10 @@ impl Level {
     pub(crate) const JOURNAL: Level = Level(10);
     /// Adds cursors for archives and HTTP uplinks.
     pub(crate) const SINKS: Level = Level(10);
+    /// Marks late frames, and stores what MQTT sessions have had beyond their positions.
+    pub(crate) const DELIVERIES: Level = Level(11);
     /// The level of this program.
-    pub const NEWEST: Level = Level::AGES;
+    pub const NEWEST: Level = Level::DELIVERIES;
 }
 
 impl Default for Level {

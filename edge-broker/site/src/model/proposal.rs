@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize, Serializer};
 pub(crate) use self::provisional::{FALLBACK, Settings};
 use crate::model::age::Moment;
 use crate::model::append::{AckLevel, AppendRequest, Change};
+use crate::model::arrival::Arrival;
 use crate::model::control::Control;
 use crate::model::items::{Items, PackedItem};
 pub use crate::model::omission::{LeftOut, Why};
@@ -47,10 +48,14 @@ pub(crate) struct Proposal {
     /// when it was submitted. It travels in place of the site time, which is otherwise 0 and which
     /// older versions ignore.
     pub left_spool_ms: Option<i64>,
+    /// When the requests arrived. Only a site of several gateways at level 11 or above needs it.
+    pub arrival: Option<Arrival>,
 }
 
 /// First byte of a request; control entries begin with their level, which is at least 1.
 const REQUEST: u8 = 0;
+/// First byte of an [`Arrival`].
+const ARRIVAL: u8 = u8::MAX;
 
 impl Proposal {
     /// Returns when the gateway built this proposal.
@@ -75,6 +80,10 @@ impl Proposal {
         };
         let bytes: usize = self.requests.iter().map(AppendRequest::bytes).sum();
         let mut frame = FrameBuilder::with_capacity(&header, bytes + 4096);
+        if let Some(arrival) = &self.arrival {
+            // Serialising plain data into memory fails only on a bug of ours.
+            frame.push_control(&postcard::to_extend(arrival, vec![ARRIVAL]).unwrap_or_default());
+        }
         let notes = self.notes.iter();
         notes.for_each(|note| frame.push_control(&note.encode()));
         for request in &self.requests {
@@ -95,11 +104,16 @@ impl Proposal {
             notes: Vec::new(),
             requests: Vec::new(),
             left_spool_ms: (header.site_time_ms != 0).then_some(header.site_time_ms),
+            arrival: None,
         };
         for item in frame.items() {
             match item {
                 Item::Control(bytes) if bytes.first() == Some(&REQUEST) => {
                     proposal.requests.push(unpack(&bytes)?);
+                }
+                Item::Control(bytes) if bytes.first() == Some(&ARRIVAL) => {
+                    let arrival = postcard::from_bytes(&bytes[1..]);
+                    proposal.arrival = Some(arrival.map_err(|_| unreadable())?);
                 }
                 Item::Control(bytes) => {
                     let note = Control::decode(&bytes).map_err(ApplyError::Control)?;

@@ -52,4 +52,12 @@ impl SetBack {
     pub fn monotonic_ms(&self, index: u64, site_time_ms: i64) -> Option<i64> {
         (index >= self.index).then(|| site_time_ms.saturating_add(self.total_ms))
     }
+
+    /// Like `monotonic_ms`, for any frame. One before an earlier step than the latest can seem
+    /// newer than it is.
+    pub fn ordering_ms(&self, index: u64, site_time_ms: i64) -> i64 {
+        let before_step = || site_time_ms.saturating_add(self.total_ms - self.by_ms);
+        let monotonic_ms = self.monotonic_ms(index, site_time_ms);
+        monotonic_ms.unwrap_or_else(before_step)
+    }
 }

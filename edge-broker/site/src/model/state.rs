@@ -49,9 +49,12 @@ pub use self::stored::UnknownCheckpoint;
 pub use self::topic::TopicState;
 pub use self::transactions::{Aborted, Transactions};
 pub use self::writers::{Writer, Writers, Written};
+use super::clients::ChangeFrame;
 pub(crate) use super::clients::MoveNotice;
 pub use super::clients::{
-    ClientChange, ClientSession, Clients, Epoch, RetainedBy, SessionMove, SessionStart, Subscribed,
+    Acknowledged, ClientChange, ClientSession, Clients, Deliveries, DeliveryChange,
+    ENDED_BYTES_MAX, EndedFilter, Epoch, LoggedReceipt, Resent, RetainedBy, SessionMove,
+    SessionStart, SpoolReceipt, SpooledWills, Subscribed,
 };
 pub use super::coordinated::{
     Assignor, Committed, Consumer, Consumers, ConsumersChange, Coordinated, Decision, Generation,
@@ -62,6 +65,7 @@ pub(crate) use super::coordinated::{map_bytes, row_bytes};
 pub use super::members::{Member, Members, Reached, Role};
 pub use super::sessions::{Session, Sessions};
 use crate::model::age::{Ages, Moment};
+use crate::model::arrival::Late;
 use crate::model::clock::{ClockTrust, Clocks, Stretch};
 use crate::model::collect::CollectTree;
 use crate::model::control::{Control, Level};
@@ -153,6 +157,10 @@ pub struct Applied {
     pub touched: Vec<TopicPartition>,
     /// Site time of the frame.
     pub site_time_ms: i64,
+    /// When the frame's proposal was built, unless the frame has no time of its own.
+    pub(crate) built_at: Option<Moment>,
+    /// The mark of a late frame.
+    pub(crate) late: Option<Late>,
     /// The timestamp corrections changed.
     pub mends_changed: bool,
     /// Whether a gateway joined, left or changed its role, or the referee's `Line` changed.
@@ -223,6 +231,7 @@ impl State {
                 self.site_time_ms = self.site_time_ms.max(header.site_time_ms);
                 let (at, idle_ms) = proposed_at(&header, &items);
                 self.ages.note(index, at, idle_ms);
+                applied.built_at = (header.site_time_ms != 0).then(|| Moment::of(&header));
                 self.apply_items(&header, items, &mut applied);
             }
             decoded => applied.foreign_term = decoded.is_some(),
@@ -366,11 +375,13 @@ impl State {
             Control::Session { client, session } => self.sessions.set(by, client, session),
             Control::Looked { to, waiting } => self.sessions.looked(by, to, &waiting),
             Control::Client { client, changes } => {
-                applied
-                    .moves
-                    .extend(self.change_client(by, &client, changes));
+                self.change_client(by, &client, changes, applied)
             }
-            Control::Delivered { to, places } => self.clients.looked(by, to, places),
+            Control::Delivered { to, places } => {
+                self.clients.looked(by, to, places);
+                (self.clients).pass_deliveries(by, self.applied_index, &self.intake);
+            }
+            Control::Late(late) => applied.late = Some(late),
             // See `proposed_at`.
             Control::HandedIn { .. } | Control::Resumed { .. } => {}
             Control::SetBack { by_ms } => self.set_time_back(header.site_time_ms, by_ms, applied),
@@ -441,12 +452,30 @@ impl State {
         by: u64,
         client: &str,
         changes: Vec<ClientChange>,
-    ) -> Vec<MoveNotice> {
-        let index = self.applied_index;
-        match self.has_epochs() {
-            true => self.clients.change_in_epoch(by, client, changes, index),
-            false => self.clients.change_by(by, client, changes, index),
+        applied: &mut Applied,
+    ) {
+        let (index, site_ms) = (self.applied_index, self.monotonic_time_ms());
+        let frame = ChangeFrame {
+            by,
+            index,
+            site_ms,
+            accepted_ms: applied.late.map_or(site_ms, |late| late.accepted_ms),
+        };
+        let mut others = Vec::new();
+        for change in changes {
+            match change {
+                ClientChange::Delivery(change) => {
+                    self.clients.change_delivery(client, change, frame)
+                }
+                other => others.push(other),
+            }
         }
+        let notices = if self.has_epochs() {
+            self.clients.change_in_epoch(by, client, others, index)
+        } else {
+            self.clients.change_by(by, client, others, index)
+        };
+        applied.moves.extend(notices);
     }
 
     fn note_numbered(&mut self, writer: Writer, span: (i64, i64), partitions: Vec<TopicPartition>) {

@@ -10,9 +10,10 @@ use edge_log::{Entry, Frame, Item};
 use kafka_wire::RecordBatch;
 
 use self::transactions::ReadCommitted;
-use crate::model::FrameReadError;
+use crate::model::arrival::Late;
 use crate::model::commits::Commits;
 use crate::model::committed_frame::CommittedFrame;
+use crate::model::{Control, FrameReadError, Level};
 use crate::shell::frame_cache::{Found, WithProposal};
 use crate::shell::notify::Listener;
 use crate::shell::shared::Shared;
@@ -164,11 +165,25 @@ fn frame_of(entry: &Entry, own_store_id: u64) -> Option<WithProposal> {
         gateway: header.store_id,
         site_time_ms: header.site_time_ms,
         last_append: 0,
+        late: frame.items().find_map(|item| late_of(&item)),
         batches: batches.collect(),
     };
     // `first_intake` is the number of the frame's proposal.
     let own_proposal = (header.store_id == own_store_id).then_some(header.first_intake);
     (!frame.batches.is_empty()).then(|| (Arc::new(frame), own_proposal.unwrap_or(0)))
+}
+
+/// The mark of a late frame, if this item is that. Entries of other levels are not decoded.
+fn late_of(item: &Item) -> Option<Late> {
+    match item {
+        Item::Control(bytes) if bytes.first() == Some(&Level::DELIVERIES.0) => {
+            match Control::decode(bytes) {
+                Ok(Control::Late(late)) => Some(late),
+                _ => None,
+            }
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]

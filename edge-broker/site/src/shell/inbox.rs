@@ -23,6 +23,7 @@ use self::hold::Hold;
 use crate::core::coordinator::{Call, Outcome};
 use crate::core::{Gathering, PeerMessage, SiteOp};
 use crate::model::append::Urgency;
+use crate::model::clients::SpoolReceipt;
 use crate::model::cursor::{CommittedPlans, PlanError, PlanRequest};
 use crate::model::memory::Gauge;
 use crate::model::notes::NoteQueue;
@@ -32,6 +33,7 @@ use crate::model::{
 };
 use crate::shell::jobs::ImportJob;
 use crate::shell::lock::Mutex;
+use crate::shell::site_thread::read_mono_ms;
 use crate::shell::ticket::{Spender, Ticket, TicketSpender, ticket};
 
 /// Outcome of a topic operation.
@@ -90,6 +92,8 @@ pub(crate) enum Event {
     SpoolRead(u64, Result<Vec<Bytes>, ReadError>),
     /// This many spooled proposals were lost.
     SpoolLost(u64),
+    /// Receipts for spooled messages, each with its client and its age in milliseconds.
+    Receipts(Vec<(String, SpoolReceipt, u64)>),
     Query(Query),
     /// The keys of a compacted partition that the core wanted.
     Keys(Box<crate::core::compacted_keys::ReadKeys>),
@@ -190,7 +194,8 @@ impl Inbox {
 
     /// Submits a request, and resolves once the queue has accepted it. If the future is dropped
     /// earlier, nothing is submitted.
-    pub fn enter(&self, request: AppendRequest) -> Enter<'_> {
+    pub fn enter(&self, mut request: AppendRequest) -> Enter<'_> {
+        request.note_offered(read_mono_ms());
         let bytes = request.bytes();
         Enter {
             inbox: self,
@@ -203,9 +208,10 @@ impl Inbox {
     /// Submits a request without waiting for free space in the queue.
     pub fn try_enter(
         &self,
-        request: AppendRequest,
+        mut request: AppendRequest,
         linger: Linger,
     ) -> Result<Ticket, TryAppendError> {
+        request.note_offered(read_mono_ms());
         let bytes = request.bytes();
         let state = self.lock();
         if let Some(refused) = state.closed.clone() {

@@ -40,6 +40,7 @@ pub use self::start::NAME_FILE;
 use self::start::{boot_id, check, former_name, panic_message, replay, report_of, spawn};
 use crate::core::compacted_keys::CompactedFill;
 use crate::core::{CoreConfig, SiteCore, SiteOp};
+use crate::model::clients::SpoolReceipt;
 use crate::model::memory::Memory;
 use crate::model::{
     ClientChange, ClockTrust, Control, Correction, LinkMonth, LinkUse, LossCause, Marks, OpenError,
@@ -443,6 +444,12 @@ impl Site {
             to,
             places: positions,
         });
+    }
+
+    /// Records that MQTT clients have had messages from this gateway's spool, so many milliseconds
+    /// ago. The receipts enter the log ahead of those messages.
+    pub fn note_receipts(&self, receipts: Vec<(String, SpoolReceipt, u64)>) {
+        self.shared().inbox.post(Event::Receipts(receipts));
     }
 
     fn note(&self, entry: Control) {

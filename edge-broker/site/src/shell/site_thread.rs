@@ -37,12 +37,22 @@ pub(crate) fn read_clocks_with_sleep() -> Now {
     read_clocks_by(ClockId::Boottime)
 }
 
-fn read_clocks_by(clock: ClockId) -> Now {
+/// Reads only the uptime of [`read_clocks`].
+pub(crate) fn read_mono_ms() -> u64 {
+    read_uptime_ms(ClockId::Monotonic)
+}
+
+fn read_uptime_ms(clock: ClockId) -> u64 {
     let since_boot = clock_gettime(clock);
+    since_boot.tv_sec as u64 * 1000 + since_boot.tv_nsec as u64 / 1_000_000
+}
+
+fn read_clocks_by(clock: ClockId) -> Now {
+    let mono_ms = read_uptime_ms(clock);
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
     let machine_ms = since_1970.map_or(0, |since| since.as_millis() as i64);
     Now {
-        mono_ms: since_boot.tv_sec as u64 * 1000 + since_boot.tv_nsec as u64 / 1_000_000,
+        mono_ms,
         wall_ms: (DATE_SOURCE.get()).map_or(machine_ms, |source| (source.correct)(machine_ms)),
     }
 }
@@ -225,6 +235,7 @@ impl SiteThread {
             }
             Event::Call(spender, call) => self.core.handle_call(now, Waiter::Call(spender), call),
             Event::Plan(spender, plan) => self.core.handle_plan(now, Waiter::Plan(spender), plan),
+            Event::Receipts(receipts) => self.core.handle_receipts(now, receipts),
             Event::PlansWanted(spender, cursor) => self.plans_wanted.push((spender, cursor)),
             Event::Persisted(number, outcome, us) => {
                 self.persist_us.add(us);

@@ -8,11 +8,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use edge_site::state::SpooledWills;
 use edge_site::{LogPosition, ReadError, SpooledProposal};
 use smol::future::Boxed;
 
 use super::{PAUSE, SPARSE_BYTES, piece_bytes_max};
+use crate::codec::packet::Publish;
 use crate::codec::packet::QoS;
+use crate::digest::Digest;
 use crate::hub::Hub;
 use crate::message::{Delivery, Lease};
 use crate::payloads::Shortage;
@@ -30,7 +33,9 @@ const MISSED_POLL: Duration = Duration::from_millis(100);
 /// Reads the spool for one session.
 #[derive(Default)]
 pub(crate) struct SpoolReader {
-    reading: Option<Boxed<(u64, Result<Proposals, ReadError>)>>,
+    reading: Option<Boxed<Read>>,
+    /// The last proposal that the log had at the last read, if the session was ahead then.
+    committed: u64,
     /// The proposals read ahead, which are all that the spool has from the requested one up to
     /// `read_to`.
     ahead: Proposals,
@@ -41,6 +46,13 @@ pub(crate) struct SpoolReader {
     /// Deliveries from the current proposal that have not been returned yet.
     found: VecDeque<Delivery>,
     pause: Option<smol::Timer>,
+}
+
+struct Read {
+    /// The last proposal that was dispatched before the read.
+    dispatched: u64,
+    committed: u64,
+    proposals: Result<Proposals, ReadError>,
 }
 
 /// The proposal that is being delivered.
@@ -116,24 +128,19 @@ impl SpoolReader {
             self.pause = None;
         }
         if let Some(reading) = &mut self.reading {
-            let (dispatched, read) = ready!(reading.as_mut().poll(cx));
-            self.handle_read(hub, mailbox, dispatched, read);
+            let read = ready!(reading.as_mut().poll(cx));
+            self.handle_read(hub, mailbox, read);
             return Poll::Ready(());
         }
         self.poll_proposal(hub, mailbox)
     }
 
-    fn handle_read(
-        &mut self,
-        hub: &Hub,
-        mailbox: &Mailbox,
-        dispatched: u64,
-        read: Result<Proposals, ReadError>,
-    ) {
+    fn handle_read(&mut self, hub: &Hub, mailbox: &Mailbox, read: Read) {
         self.reading = None;
-        match read {
+        self.committed = read.committed;
+        match read.proposals {
             Ok(proposals) => {
-                self.read_to = proposals.back().map_or(dispatched, |last| last.number);
+                self.read_to = proposals.back().map_or(read.dispatched, |last| last.number);
                 self.ahead = proposals;
             }
             Err(error) => {
@@ -163,16 +170,21 @@ impl SpoolReader {
             return Poll::Pending;
         };
         self.ahead.retain(|proposal| proposal.number >= number);
+        // A session from another gateway can be beyond the frames that this one has dispatched.
+        let is_ahead = mailbox.floor.position() > next_frame;
         if number > self.read_to {
-            self.read(hub, number);
+            self.read(hub, number, is_ahead);
+        } else if is_ahead && number <= self.committed {
+            // Only the log can tell whether its client has had this proposal, and newer messages.
+            self.pause = Some(smol::Timer::after(MISSED_POLL));
         } else if is_log_first {
             self.pause = Some(smol::Timer::after(DISPATCH_POLL));
         } else if let Some(proposal) = self.ahead.pop_front_if(|first| first.number == number) {
             self.taken = number;
-            self.current = Some(Current::new(
-                proposal,
-                contents.take_spooled(number, logged),
-            ));
+            let in_flight = contents.take_spooled(number, logged);
+            let next_frame = next_frame.max(mailbox.floor.position());
+            contents.note_taken(next_frame, hub.monitor.now_ms());
+            self.current = Some(Current::new(proposal, in_flight));
         } else {
             let next = self.ahead.front();
             let absent_to = next.map_or(self.read_to, |one| one.number - 1);
@@ -185,15 +197,46 @@ impl SpoolReader {
         Poll::Ready(())
     }
 
-    fn read(&mut self, hub: &Hub, number: u64) {
+    fn read(&mut self, hub: &Hub, number: u64, is_ahead: bool) {
         let spool = hub.spool.clone();
         let dispatched = hub.spool.dispatched();
-        let read = async move { (dispatched, spool.read(number, SPARSE_BYTES).await) };
+        let read = async move {
+            Read {
+                dispatched,
+                committed: if is_ahead { spool.committed().await } else { 0 },
+                proposals: spool.read(number, SPARSE_BYTES).await,
+            }
+        };
         self.reading = Some(Box::pin(read));
     }
 
     /// Finds as many deliveries as may be in memory at once. Returns the proposal if it has more.
     fn find_piece(
+        &mut self,
+        hub: &Hub,
+        mailbox: &Mailbox,
+        may_want: impl Fn(&[u8]) -> bool,
+        current: Current,
+    ) -> Option<Current> {
+        let (mut wills, number) = (SpooledWills::new(), current.proposal.number);
+        let known = self.found.len();
+        let rest = self.find_deliveries(hub, mailbox, may_want, current);
+        for Delivery { message, .. } in self.found.range(known..) {
+            let Publish {
+                topic,
+                payload,
+                retain,
+                ..
+            } = &message.publish;
+            if *retain && hub.retained.index().is_spooled_will(topic, number) {
+                wills.insert(Digest::of(topic).0, Digest::of(payload).0);
+            }
+        }
+        hub.sessions.note_spooled_wills(&mailbox.client_id, wills);
+        rest
+    }
+
+    fn find_deliveries(
         &mut self,
         hub: &Hub,
         mailbox: &Mailbox,

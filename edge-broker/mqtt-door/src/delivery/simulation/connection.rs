@@ -13,6 +13,8 @@ use crate::codec::packet::QoS;
 use crate::message::Lease;
 use crate::position::acknowledged::Acknowledged;
 use crate::position::log_cursor::{NextRead, Reading};
+use crate::position::newest::Search;
+use crate::position::owed::{Cause, Owed};
 use crate::position::progress::Progress;
 use crate::protocol::{self, Sending};
 
@@ -37,6 +39,25 @@ impl Sent {
         }
     }
 
+    fn owed(&mut self) -> Option<&mut Owed> {
+        match self {
+            Sent::Client(session) => session.owed.as_deref_mut(),
+            Sent::Group(_) => None,
+        }
+    }
+
+    fn owed_from(&self) -> Option<u64> {
+        match self {
+            Sent::Client(session) => session.owed_from(),
+            Sent::Group(_) => None,
+        }
+    }
+
+    /// Whether the client is owed no message.
+    pub(super) fn is_settled(&self) -> bool {
+        self.owed_from().is_none()
+    }
+
     /// Returns the packet id under which a message is sent, or `None` if the client has it.
     fn send(&mut self, position: Option<LogPosition>) -> Option<u16> {
         match self {
@@ -54,6 +75,9 @@ impl Sent {
 
     pub(super) fn acknowledge(&mut self, message: &InFlight) {
         message.lease.iter().for_each(Lease::done);
+        if let Some((owed, number)) = self.owed().zip(message.doubt) {
+            owed.handle_settled(message.message.topic(), number);
+        }
         match (self, message.position) {
             (Sent::Client(session), _) => session.outbox.acknowledge(message.pkid),
             (Sent::Group(acknowledged), Some(at)) => acknowledged.handle_finished(at),
@@ -74,6 +98,8 @@ pub(super) struct InFlight {
     /// A message from the log has a position, and one from the spool has a lease.
     pub(super) position: Option<LogPosition>,
     lease: Option<Lease>,
+    /// The number of the doubt that it answers, if it is sent again.
+    doubt: Option<u64>,
     pkid: u16,
 }
 
@@ -99,21 +125,74 @@ pub(super) struct Hub<'a> {
 impl Connection {
     /// Sends one message, or reads one frame or proposal.
     pub(super) fn step(&mut self, session: &mut Session, hub: &mut Hub) {
-        if self.in_flight.len() >= session.settings.window {
-            return;
-        }
         if let Some((message, lease)) = self.spooled.pop_front() {
             // The backlog counts it, too, when its frame is committed.
             hub.reader.allow_surplus(message);
             self.send(session, hub, message, None, Some(lease));
+            (session.sent.owed().into_iter())
+                .for_each(|it| it.handle_in_order(message.topic(), None));
         } else if let Some(record) = self.found.pop_front() {
-            self.send(session, hub, record.message, Some(record.position), None);
+            self.send_logged(session, hub, &record);
         } else if self.reading.is_some() {
             self.catch_up(session, hub);
         } else if !self.send_queued(session, hub) {
             self.start_reading(session, hub);
         }
-        (session.mailbox.lock().log).handle_in_flight(self.cursor(session));
+    }
+
+    /// Looks up the newest message for the oldest doubt, and sends it if it is owed.
+    pub(super) fn send_newest(&mut self, session: &mut Session, hub: &mut Hub) {
+        let Some(owed) = session.sent.owed() else {
+            return;
+        };
+        owed.advance();
+        let Some((topic, doubt)) = owed.open().min_by_key(|(_, doubt)| doubt.number) else {
+            return;
+        };
+        let (number, mut search) = (doubt.number, Search::new(topic, doubt.clone()));
+        let records = hub.log.read(0, hub.log.committed);
+        for record in records.filter(|it| it.message.topic() == topic) {
+            search.handle_message(record.candidate(hub.dispatcher.spooled_as(&record) > 0));
+        }
+        let newest = search.owed().map(|at| hub.log.record_at(at));
+        let Some(newest) = newest.filter(|it| session.subscription.matches(it)) else {
+            return owed.handle_settled(topic, number);
+        };
+        owed.handle_answered(topic);
+        (session.mailbox.lock()).note_resent_from(newest.position.frame);
+        hub.reader.handle_sent_again(newest.message);
+        self.in_flight.push_back(InFlight {
+            message: newest.message,
+            position: None,
+            lease: None,
+            doubt: Some(number),
+            // The outbox would make a message of the log wait for its packet id.
+            pkid: 0,
+        });
+    }
+
+    /// Sends a record of the log, unless the client has had it from the spool.
+    fn send_logged(&mut self, session: &mut Session, hub: &mut Hub, record: &Record) {
+        let (message, frame) = (record.message, record.position.frame);
+        let detour = hub.dispatcher.detour(&session.mailbox.lock(), record);
+        if detour.is_none() {
+            self.send(session, hub, message, Some(record.position), None);
+        }
+        let Sent::Client(client) = &mut session.sent else {
+            return;
+        };
+        let first = record.seen.map_or(frame, |seen| seen + 1);
+        let cause = Cause {
+            frame,
+            frames: first..=frame.max(client.outbox.last_frame()),
+            is_in_log: true,
+        };
+        let owed = client.owed.get_or_insert_default();
+        match (detour, record.seen) {
+            (Some(detour), _) => owed.handle_skipped(message.topic(), detour, cause),
+            (None, Some(_)) => owed.handle_late(message.topic(), message.payload(), cause),
+            (None, None) => owed.handle_in_order(message.topic(), Some(frame)),
+        }
     }
 
     fn send(
@@ -126,13 +205,14 @@ impl Connection {
     ) {
         if let Some(pkid) = session.sent.send(position) {
             match position {
-                Some(at) => (hub.reader).handle_sent_from_log(&hub.log.record_at(at), hub.log),
+                Some(at) => (hub.reader).handle_sent_from_log(&hub.log.record_at(at)),
                 None => hub.reader.handle_sent_from_spool(message),
             }
             self.in_flight.push_back(InFlight {
                 message,
                 position,
                 lease,
+                doubt: None,
                 pkid,
             });
         }
@@ -150,7 +230,8 @@ impl Connection {
             Sent::Group(_) => self.in_flight.iter().filter_map(|it| it.position).min(),
         };
         let found = self.found.front().map(|record| record.position);
-        found.into_iter().chain(sent).map(|at| at.frame).min()
+        let frames = found.into_iter().chain(sent).map(|at| at.frame);
+        frames.chain(session.sent.owed_from()).min()
     }
 
     /// Takes the next message from the mailbox's queue. Returns false if none is due.
@@ -160,17 +241,13 @@ impl Connection {
             return false;
         }
         let position = contents.pop().unwrap().position.unwrap();
-        let record = hub.log.record_at(position);
-        let is_repeat = hub.dispatcher.is_repeat(&contents, &record);
         drop(contents);
-        if !is_repeat {
-            self.send(session, hub, record.message, Some(position), None);
-        }
+        self.send_logged(session, hub, &hub.log.record_at(position));
         true
     }
 
     /// Begins to catch up from the log, or else takes the next proposal from the spool.
-    fn start_reading(&mut self, session: &mut Session, hub: &Hub) {
+    fn start_reading(&mut self, session: &mut Session, hub: &mut Hub) {
         let mut contents = session.mailbox.lock();
         if !contents.has_spooled_in_flight() {
             self.reading = session.mailbox.reads_from(&mut contents).map(Reading::new);
@@ -191,6 +268,8 @@ impl Connection {
             return contents.pass_spooled(next - 1);
         }
         let in_flight = contents.take_spooled(number, logged);
+        contents.note_taken(hub.dispatcher.frame + 1, 0);
+        hub.reader.handle_taken(hub.dispatcher.frame);
         for &message in messages {
             if session.subscription.wants(message) {
                 self.spooled.push_back((message, in_flight.lease(number)));
@@ -233,9 +312,7 @@ impl Connection {
         for record in hub.log.read(frame, frame) {
             if record.position >= reading.from() && session.subscription.matches(&record) {
                 reading.handle_message();
-                if !hub.dispatcher.is_repeat(&session.mailbox.lock(), &record) {
-                    self.found.push_back(record);
-                }
+                self.found.push_back(record);
             }
         }
         reading.handle_passed(frame);
@@ -246,6 +323,7 @@ impl Connection {
         for unacknowledged in &self.in_flight {
             match unacknowledged.position {
                 Some(at) => reader.handle_log_interrupted(&log.record_at(at), log),
+                None if unacknowledged.doubt.is_some() => reader.handle_interrupted(),
                 None => reader.handle_spool_interrupted(unacknowledged.message, log),
             }
         }
@@ -271,6 +349,7 @@ impl Connection {
         let frames = found.iter().map(|at| at.frame).chain(unacknowledged);
         let passed = self.reading.map_or(0, |reading| reading.passed());
         session.mailbox.leave(frames, passed, || dispatching);
+        (session.mailbox.lock().log).handle_in_flight(session.sent.owed_from());
         let in_flight = self.in_flight.into_iter();
         in_flight.filter(|it| it.position.is_some()).collect()
     }

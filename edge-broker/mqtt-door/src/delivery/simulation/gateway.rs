@@ -10,15 +10,15 @@ use fastrand::Rng;
 
 use super::connection::{Connection, Hub, InFlight, Sent};
 use super::log::{Log, Message, Record};
-use super::oracle::Oracle;
+use super::oracle::{Oracle, Reader};
 use crate::codec::packet::QoS;
 use crate::message::Delivery;
 use crate::payloads::Payloads;
 use crate::position::acknowledged::Acknowledged;
 use crate::position::backlog::{Backlog, BacklogLimits, SPANS_MAX};
 use crate::position::counts::{self, Count, Finished, Pass};
-use crate::position::last_spooled::LastMessages;
 use crate::position::mark::{MarkUpdate, Recorded, first_frame};
+use crate::position::owed::Detour;
 use crate::position::progress::Progress;
 use crate::position::spool_cursor::{DroppedCopy, Since};
 use crate::position::spooled_ranges::SpooledRanges;
@@ -97,24 +97,21 @@ pub(super) struct Dispatcher {
     pub(super) logged: u64,
     spooled: u64,
     numbers: SpooledRanges,
-    last: LastMessages,
 }
 
 impl Dispatcher {
     /// The proposal of a record if that was dispatched from the spool, or else 0.
-    fn spooled_as(&self, record: &Record) -> u64 {
+    pub(super) fn spooled_as(&self, record: &Record) -> u64 {
         match record.proposal <= self.spooled && self.numbers.contains(record.proposal) {
             true => record.proposal,
             false => 0,
         }
     }
 
-    /// Whether a session has had this record from the spool, and does not need it again.
-    pub(super) fn is_repeat(&self, contents: &Contents, record: &Record) -> bool {
-        let proposal = self.spooled_as(record);
-        let topic = [record.message.mqtt_topic];
-        contents.has_received(proposal, &topic)
-            && self.last.overtaken_in(&topic, proposal).is_none()
+    /// If a session has had this record from the spool, returns when.
+    pub(super) fn detour(&self, contents: &Contents, record: &Record) -> Option<Detour> {
+        let own = u64::from(true);
+        contents.spool_detour(self.spooled_as(record), &[record.message.mqtt_topic], own)
     }
 }
 
@@ -199,23 +196,11 @@ impl Gateway {
         let dispatcher = &mut self.dispatcher;
         dispatcher.frame += 1;
         let records: Vec<Record> = self.log.read(dispatcher.frame, dispatcher.frame).collect();
-        let was_ahead = dispatcher.spooled > dispatcher.logged;
-        for record in &records {
-            if was_ahead && dispatcher.spooled_as(record) == 0 {
-                let topic = [record.message.mqtt_topic];
-                dispatcher
-                    .last
-                    .handle_overtaking(&topic, dispatcher.frame, dispatcher.logged);
-            }
-        }
         for record in &records {
             self.deliver(record, rng);
         }
         let dispatcher = &mut self.dispatcher;
         dispatcher.logged = self.log.last_proposal_in(dispatcher.frame);
-        if was_ahead && dispatcher.spooled <= dispatcher.logged {
-            dispatcher.last.handle_all_logged(dispatcher.logged);
-        }
         true
     }
 
@@ -239,7 +224,7 @@ impl Gateway {
             match mailbox.note([(record.position, 1)].into_iter(), &limits) {
                 Some(0) => {}
                 Some(dropped) => {
-                    let first_left = mailbox.first_frame().unwrap();
+                    let first_left = mailbox.lock().log.unread_from().unwrap().frame;
                     let reader = &mut self.oracle.0[session.reader];
                     reader.handle_dropped(dropped, first_left);
                     if counted_readers.contains(&session.reader) {
@@ -277,8 +262,6 @@ impl Gateway {
         dispatcher.spooled = *number;
         dispatcher.numbers.push(*number);
         for message in messages {
-            let topic = [message.mqtt_topic];
-            (dispatcher.last).handle_spooled(&topic, *number, false, dispatcher.logged);
             for session in &self.sessions {
                 if session.subscription.wants(*message) {
                     session.mailbox.note_spooled(*number);
@@ -318,6 +301,14 @@ impl Gateway {
     }
 
     pub(super) fn send(&mut self, index: usize) {
+        self.step(index, Connection::step);
+    }
+
+    pub(super) fn send_newest(&mut self, index: usize) {
+        self.step(index, Connection::send_newest);
+    }
+
+    fn step(&mut self, index: usize, step: fn(&mut Connection, &mut Session, &mut Hub)) {
         let Some(mut connection) = self.sessions[index].connection.take() else {
             return;
         };
@@ -329,7 +320,10 @@ impl Gateway {
             counts: &self.counts,
             reader: &mut self.oracle.0[session.reader],
         };
-        connection.step(session, &mut hub);
+        if connection.in_flight.len() < session.settings.window {
+            step(&mut connection, session, &mut hub);
+            (session.mailbox.lock().log).handle_in_flight(connection.cursor(session));
+        }
         session.connection = Some(connection);
         if session.mailbox.lock().log.is_live() {
             session.unanswered.clear();
@@ -390,6 +384,11 @@ impl Gateway {
         let removed = self.log.remove(topic, to);
         let Some(last) = removed.last() else { return };
         self.removed.insert(topic, last.position.frame);
+        // The newest message of a topic may be among them.
+        self.oracle
+            .0
+            .iter_mut()
+            .for_each(Reader::handle_interrupted);
         for reader in self.counted_readers() {
             // A count that is under way misses them, even if the client has had them meanwhile.
             for record in &removed {
@@ -503,7 +502,10 @@ impl Gateway {
         session.stored_position = Recorded::Own(session.floor);
         self.load(index, known_position.unwrap_or(0));
         if let Some(spooled) = spooled {
-            self.sessions[index].mailbox.continue_cursor(*spooled);
+            let mailbox = &self.sessions[index].mailbox;
+            mailbox.continue_cursor(*spooled);
+            mailbox.floor.set(self.sessions[index].floor);
+            mailbox.continue_cursor_at(mailbox.first_frame().unwrap_or(next_frame));
         }
     }
 
@@ -537,7 +539,7 @@ impl Gateway {
             if !session.subscription.matches(&record) || !there.handle_read(record.position) {
                 continue;
             }
-            reader.handle_sent_from_log(&record, &self.log);
+            reader.handle_sent_from_log(&record);
             reader.allow_repeat(record.message);
             if rng.u8(..4) > 0 {
                 there.handle_finished(record.position);
@@ -665,6 +667,7 @@ impl Gateway {
             let mut steps = 0;
             while !self.sessions[index].is_idle() {
                 self.send(index);
+                self.send_newest(index);
                 self.acknowledge(index, rng);
                 steps += 1;
                 assert!(steps < 1000, "session {index} is stuck: {self}");
@@ -688,7 +691,7 @@ impl Session {
         let contents = self.mailbox.lock();
         let is_waiting = contents.queued() > 0 || contents.first_spooled().is_some();
         let is_sending = self.connection.as_ref().is_some_and(Connection::is_sending);
-        contents.log.is_live() && !is_waiting && !is_sending
+        contents.log.is_live() && !is_waiting && !is_sending && self.sent.is_settled()
     }
 }
 

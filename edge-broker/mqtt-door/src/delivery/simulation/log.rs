@@ -4,6 +4,9 @@ use std::collections::HashMap;
 
 use edge_site::{LogPosition, TopicId, TopicPartition};
 
+use crate::digest::Digest;
+use crate::position::newest::Candidate;
+
 /// The number of MQTT topics. Each has a state, which its newest message sets.
 pub(super) const MQTT_TOPICS: u8 = 4;
 /// The topics of the log. With these ids and at most `MESSAGES_MAX` offsets, no two messages get
@@ -13,11 +16,21 @@ const MESSAGES_MAX: usize = 96;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Message {
-    /// The messages of a run are numbered from 0.
+    /// The messages of a run are numbered from 0. The number is also its payload and its time.
     pub(super) id: usize,
     pub(super) mqtt_topic: u8,
     /// Whether it has entered through this gateway.
     pub(super) is_local: bool,
+}
+
+impl Message {
+    pub(super) fn topic(self) -> Digest {
+        Digest::of(&[self.mqtt_topic])
+    }
+
+    pub(super) fn payload(self) -> Digest {
+        Digest::of(&self.id.to_le_bytes())
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +39,25 @@ pub(super) struct Record {
     pub(super) position: LogPosition,
     /// The proposal of this gateway that brought it, or 0 if it came through another gateway.
     pub(super) proposal: u64,
+    /// If it has waited in the spool, the last frame that this gateway had when it came.
+    pub(super) seen: Option<u64>,
+    /// The number of the newest message at the time of its frame.
+    logged_at: usize,
     pub(super) is_removed: bool,
+}
+
+impl Record {
+    pub(super) fn candidate(&self, was_spooled_here: bool) -> Candidate {
+        Candidate {
+            position: self.position,
+            payload: self.message.payload(),
+            gateway: u64::from(self.message.is_local),
+            proposal: self.proposal,
+            was_spooled_here,
+            logged_ms: self.logged_at as i64,
+            late_ms: self.seen.map(|_| self.message.id as i64),
+        }
+    }
 }
 
 #[derive(Default)]
@@ -38,6 +69,8 @@ pub(super) struct Log {
     pub(super) is_cut_off: bool,
     /// Every proposal that was ever spooled, with its number.
     pub(super) spool: Vec<(u64, Vec<Message>)>,
+    /// For each of them, the last frame that this gateway had when it came.
+    seen: HashMap<u64, u64>,
     /// The number of entries of `spool` that the site has committed.
     spool_committed: usize,
     last_proposal: u64,
@@ -58,6 +91,7 @@ impl Log {
         };
         self.last_proposal += 1;
         if self.is_cut_off || self.has_spooled() {
+            self.seen.insert(self.last_proposal, self.committed);
             self.spool.push((self.last_proposal, messages));
         } else {
             self.commit(&messages, self.last_proposal);
@@ -119,6 +153,8 @@ impl Log {
                 message,
                 position,
                 proposal,
+                seen: self.seen.get(&proposal).copied(),
+                logged_at: self.published - 1,
                 is_removed: false,
             });
         }

@@ -3,7 +3,7 @@
 //! It knows nothing of positions or backlogs. Its only excuses are those of `docs/guarantees.md`,
 //! and of "Limits of the counts" in `docs/ledger.md`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use edge_site::TopicId;
 
@@ -27,6 +27,12 @@ pub(super) struct Reader {
     sent: Vec<Message>,
     /// How many of them were sent before the session was last loaded.
     sent_before_load: usize,
+    /// The message that was sent last on each MQTT topic.
+    last_sent: BTreeMap<u8, Message>,
+    was_interrupted: bool,
+    /// The last frame that was dispatched when it last took a proposal from the spool.
+    taken_after: Option<u64>,
+    has_repeated: bool,
     /// The messages that were sent from the spool, and not from the log since.
     spooled: Vec<Message>,
     /// The ids of the messages that a fault allows to be sent once more.
@@ -54,6 +60,10 @@ impl Oracle {
             dropped_before: 0,
             sent: Vec::new(),
             sent_before_load: 0,
+            last_sent: BTreeMap::new(),
+            was_interrupted: false,
+            taken_after: None,
+            has_repeated: false,
             spooled: Vec::new(),
             repeatable: BTreeSet::new(),
             late: BTreeSet::new(),
@@ -86,25 +96,53 @@ impl Reader {
         self.spooled.push(message);
     }
 
-    /// A message that the client has had from the spool comes again if the log may have overtaken
-    /// it.
-    pub(super) fn handle_sent_from_log(&mut self, record: &Record, log: &Log) {
-        let message = record.message;
-        let has_overtaken = |other: &Record| {
-            let is_unspooled = !other.message.is_local || self.late.contains(&other.message.id);
-            let is_earlier = other.position < record.position;
-            is_unspooled && is_earlier && other.message.mqtt_topic == message.mqtt_topic
-        };
-        if self.spooled.contains(&message) && log.records.iter().any(has_overtaken) {
-            self.allow_repeat(message);
+    pub(super) fn handle_sent_from_log(&mut self, record: &Record) {
+        self.spooled.retain(|other| *other != record.message);
+        self.check_sent(record.message);
+    }
+
+    /// Panics unless a message that is sent once more is the newest that the client was sent, and
+    /// another one of its topic has come after it. After a fault, the gateway may not know that.
+    pub(super) fn handle_sent_again(&mut self, message: Message) {
+        // The session's limit may have dropped and counted it before.
+        self.allow_surplus(message);
+        let last = self.last_sent.insert(message.mqtt_topic, message);
+        let is_newer = |it: &&Message| it.mqtt_topic == message.mqtt_topic && it.id > message.id;
+        let newer = self.sent.iter().find(is_newer);
+        // Once a frame was sent again, all later ones count as possibly sent after the spool.
+        let is_unplaced = self.spooled.contains(&message) && self.has_repeated;
+        self.has_repeated = true;
+        assert!(
+            self.was_interrupted || is_unplaced || last != Some(message),
+            "{message:?} is repeated without a cause"
+        );
+        assert!(
+            self.was_interrupted || newer.is_none() || self.spooled.contains(newer.unwrap()),
+            "{message:?} is repeated after {newer:?}"
+        );
+    }
+
+    /// Records that the session takes a proposal from the spool after this frame. The gateway does
+    /// not remember between which proposals it has sent a frame.
+    pub(super) fn handle_taken(&mut self, frame: u64) {
+        if self
+            .taken_after
+            .replace(frame)
+            .is_some_and(|it| it != frame)
+        {
+            self.handle_interrupted();
         }
-        self.spooled.retain(|other| *other != message);
-        self.check_sent(message);
+    }
+
+    /// Records a fault after which the gateway may not know what the client has had last.
+    pub(super) fn handle_interrupted(&mut self) {
+        self.was_interrupted = true;
     }
 
     /// Panics if a message is repeated without a fault, or if it comes for the first time after a
     /// newer one of its topic that has entered through the same gateway.
     fn check_sent(&mut self, message: Message) {
+        self.last_sent.insert(message.mqtt_topic, message);
         if self.sent.contains(&message) {
             let is_allowed = self.repeatable.remove(&message.id);
             return assert!(is_allowed, "{message:?} is repeated without a fault");
@@ -151,6 +189,7 @@ impl Reader {
 
     /// Records a fault after which a message may be sent again, if it has been sent.
     pub(super) fn allow_repeat(&mut self, message: Message) {
+        self.handle_interrupted();
         if self.sent.contains(&message) {
             self.repeatable.insert(message.id);
         }
@@ -159,6 +198,7 @@ impl Reader {
     /// Records that the session is loaded from the log, which may have an old position. From there
     /// on it gets messages again, and also those that its limit had dropped.
     pub(super) fn handle_loaded(&mut self) {
+        self.handle_interrupted();
         self.sent_before_load = self.sent.len();
         self.repeatable.extend(self.sent.iter().map(|it| it.id));
     }
@@ -281,10 +321,14 @@ impl Reader {
 
     fn check_states(&self, index: usize, owed: &[Record]) {
         for mqtt_topic in 0..MQTT_TOPICS {
-            let newest = owed.iter().rfind(|it| it.message.mqtt_topic == mqtt_topic);
+            let of_topic = owed.iter().filter(|it| it.message.mqtt_topic == mqtt_topic);
+            let newest = of_topic.clone().max_by_key(|it| it.message.id);
+            // Only when the session comes to a spooled message in the log does it learn its place.
+            let is_unplaced = |it: &Record| self.may_miss(it) && self.spooled.contains(&it.message);
             let last = self.received.iter().rfind(|it| it.mqtt_topic == mqtt_topic);
             if let Some(newest) = newest
                 && !self.may_miss(newest)
+                && !of_topic.clone().any(is_unplaced)
             {
                 assert_eq!(
                     last,

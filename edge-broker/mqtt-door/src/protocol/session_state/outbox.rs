@@ -19,6 +19,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use edge_site::heap::{block_bytes, tree_bytes};
+use edge_site::state::Acknowledged;
 use edge_site::{LogPosition, TopicPartition};
 
 use crate::codec::packet::QoS;
@@ -52,6 +53,8 @@ pub(crate) struct Outbox {
     /// Messages up to this frame may have been sent before a restart or by another gateway. The log
     /// does not record which, so all are marked as duplicates.
     sent_until: u64,
+    /// The last frame with a message that the client has acknowledged ahead of an earlier one.
+    overtaken_in: u64,
     /// Whether the retained messages of subscriptions from an earlier connection count as repeats.
     repeats_retained: bool,
 }
@@ -163,6 +166,10 @@ const LOGGED_IDS: u64 = 97;
 /// since no window is larger.
 const OVERTAKES_MAX: u32 = 4096;
 
+/// The log remembers this many open messages of a session. What the client has acknowledged beyond
+/// them comes again after a restart or a move.
+const OPEN_MAX: usize = 1024;
+
 /// Derives the packet id for a persistent session from a message's position. Consecutive messages
 /// in a partition get different ids.
 pub(crate) fn packet_id(position: LogPosition) -> u16 {
@@ -219,6 +226,52 @@ impl Outbox {
             lease: None,
         }));
         self.is_behind = true;
+    }
+
+    /// Restores which messages from the frame `from` on the client has. Call `restore` first.
+    pub(crate) fn restore_acknowledged(&mut self, acknowledged: &Acknowledged, from: u64) {
+        self.next = Some(acknowledged.next);
+        let open = acknowledged.open.iter();
+        for &position in open.filter(|at| at.frame >= from && !self.received.contains(at)) {
+            self.queue.push_back(Sent {
+                number: 0,
+                pkid: packet_id(position),
+                qos: QoS::AtLeastOnce,
+                stage: Stage::Held,
+                overtakes: 0,
+                position: Some(position),
+                lease: None,
+            });
+        }
+    }
+
+    /// Which messages of the log the client of a persistent session has acknowledged.
+    pub(crate) fn acknowledged(&self) -> Option<Acknowledged> {
+        let mut next = self.next?;
+        let mut open: Vec<_> = self
+            .queue
+            .iter()
+            .filter_map(Sent::position_in_log)
+            .collect();
+        open.sort_unstable();
+        if let Some(&first_left_out) = open.get(OPEN_MAX) {
+            next = first_left_out;
+            open.truncate(OPEN_MAX);
+        }
+        Some(Acknowledged { next, open })
+    }
+
+    /// Whether the client has acknowledged a message after one that it has left open.
+    pub(crate) fn has_gap(&self) -> bool {
+        self.overtaken_in > 0
+            && self
+                .cursor()
+                .is_some_and(|at| at.frame <= self.overtaken_in)
+    }
+
+    /// The frame of the last message that a persistent session has sent from the log, or 0.
+    pub(crate) fn last_frame(&self) -> u64 {
+        self.next.map_or(0, |next| next.frame)
     }
 
     /// Records that the session comes from the log, and its client may have got messages up to this
@@ -303,7 +356,7 @@ impl Outbox {
     }
 
     fn send_by_position(&mut self, position: LogPosition, sent: Sent) -> Sending {
-        let pkid = packet_id(position);
+        let (pkid, qos) = (packet_id(position), sent.qos);
         let is_new = self.pass(Some(position));
         let is_match = |one: &Sent| one.position == Some(position);
         let at = match self.queue.iter().position(is_match) {
@@ -320,6 +373,10 @@ impl Outbox {
                 self.queue.len() - 1
             }
         };
+        // The log does not say at which QoS an open message was sent.
+        if self.queue[at].stage == Stage::Held {
+            self.queue[at].qos = qos;
+        }
         self.send_at(at, position)
     }
 
@@ -464,6 +521,8 @@ impl Outbox {
         };
         self.overtake(at);
         if let Some(sent) = self.queue.remove(at) {
+            let frame = sent.position.map_or(0, |at| at.frame);
+            self.overtaken_in = self.overtaken_in.max(frame);
             self.in_flight -= usize::from(sent.stage.is_in_flight());
             sent.lease.inspect(|lease| lease.done());
         }
@@ -634,6 +693,12 @@ impl Outbox {
         for sent in parked.filter(|sent| sent.stage == Stage::Parked) {
             sent.position.take_if(|at| !is_retained(*at));
         }
+    }
+
+    /// Whether a message of an earlier connection has yet to be sent again.
+    pub(crate) fn has_unsent(&self) -> bool {
+        let mut queue = self.queue.iter();
+        queue.any(|sent| sent.stage <= Stage::Parked && sent.position_in_log().is_some())
     }
 
     /// Whether a retained message is in flight.

@@ -2,21 +2,9 @@
 //! record until it reaches the log itself.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hasher};
 
 use super::{Found, Logged, Moment, RetainedIndex, Source, Stamp, bytes_of};
-
-/// The hash of a payload or a name, which is the same on every kind of processor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Digest(pub(crate) u64);
-
-impl Digest {
-    pub(crate) fn of(payload: &[u8]) -> Digest {
-        let mut hasher = DefaultHasher::new();
-        hasher.write(payload);
-        Digest(hasher.finish())
-    }
-}
+use crate::digest::Digest;
 
 /// The newest record of a topic in the spool.
 pub(super) struct Spooled {
@@ -24,6 +12,9 @@ pub(super) struct Spooled {
     since: Moment,
     /// False if the record clears its topic.
     is_message: bool,
+    /// The message was published at QoS 0.
+    was_live: bool,
+    is_will: bool,
     stamp: Stamp,
     payload: Digest,
 }
@@ -54,6 +45,8 @@ impl RetainedIndex {
                 proposal,
                 since: ahead.map_or(now, |ahead| ahead.since),
                 is_message: found.is_message,
+                was_live: found.was_live,
+                is_will: !found.will_mark.is_empty(),
                 stamp: found.stamp,
                 payload: Digest::of(&found.payload),
             };
@@ -101,6 +94,20 @@ impl RetainedIndex {
     /// that the spool will replace without their notice.
     pub(crate) fn note_discarded(&mut self, topic: &[u8], payload: Digest) {
         self.discarded.insert(topic.into(), payload);
+    }
+
+    /// Whether the spool has a message at QoS 0 that will replace a topic's logged record.
+    /// Subscribers here have had it at once, and do not get it from the log.
+    pub(crate) fn is_replaced_at_qos_0(&self, topic: &[u8]) -> bool {
+        let logged = || self.entries.get(topic).and_then(|it| it.logged.as_ref());
+        let spooled = self.spooled.get(topic);
+        spooled.is_some_and(|it| it.was_live && it.is_newer_than(logged()))
+    }
+
+    /// Whether the newest record of a topic in the spool is a will of this proposal.
+    pub(crate) fn is_spooled_will(&self, topic: &[u8], proposal: u64) -> bool {
+        let spooled = self.spooled.get(topic);
+        spooled.is_some_and(|it| it.is_will && it.proposal == proposal)
     }
 
     /// Takes the topics of the messages that were discarded since the last call.

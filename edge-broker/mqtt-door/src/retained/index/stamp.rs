@@ -3,9 +3,8 @@
 //! A message from a spool can enter the log hours after a newer one of its topic. Its stamp shows
 //! that, and the newer one stays the retained message.
 //!
-//! Current subscribers still receive the older message last. A gateway that restarts while cut off
-//! does not know how long it was down, so its messages count as older than those published
-//! elsewhere meanwhile.
+//! A gateway that restarts while it is cut off does not know how long it was down, so its stamps
+//! are too early. The mark of a late frame corrects that.
 
 use std::fmt;
 
@@ -33,6 +32,15 @@ impl Stamp {
             _ => TOLERANCE_MS,
         };
         self.site_ms + tolerance_ms < other.site_ms
+    }
+
+    /// Like `is_older_than`, for a message whose frame may say when it was accepted. That time is
+    /// the one by which subscribers get the newest message, so it needs no tolerance.
+    pub(super) fn is_late_for(self, other: Stamp, accepted_ms: Option<i64>) -> bool {
+        match accepted_ms {
+            Some(ms) => self.gateway != other.gateway && self.site_ms.max(ms) < other.site_ms,
+            None => self.is_older_than(other),
+        }
     }
 
     /// Whether this is the stamp of a copy that the leader has rewritten.

@@ -2,42 +2,38 @@
 //!
 //! The count needs the old subscriptions, so a closed mailbox holds them until the log is read.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use edge_site::LogPosition;
 
 use super::{Purpose, Search};
-use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};
 use crate::position::progress::Progress;
-use crate::protocol::{Subscription, text_bytes};
 use crate::session::SessionStore;
 use crate::subscription::Subscriptions;
+use crate::subscription::ended::{Ended, EndedList};
 use crate::subscription::mailbox::Mailbox;
 
 /// Filters that a session no longer has.
 pub(crate) struct EndedFilters {
-    /// Each filter, with the frame after which its messages began.
-    pub(crate) filters: Vec<(Bytes, u64)>,
+    pub(crate) filters: Vec<Ended>,
     /// Only their messages before this position are to be counted.
     pub(crate) before: LogPosition,
 }
 
 impl EndedFilters {
     /// Removes filters of a session from the subscriptions. Shared ones are left out.
-    pub(crate) fn remove(all: &Subscriptions, session: u64, filters: &[Bytes]) -> EndedFilters {
-        let removed = all.remove(session, filters.iter()).into_iter();
-        // A filter is copied, because a slice would keep the whole read buffer alive.
-        let removed = removed.map(|(filter, since)| (Bytes::copy_from_slice(filter), since.frame));
+    pub(crate) fn remove(
+        all: &Subscriptions,
+        mailbox: &Mailbox,
+        filters: &[Bytes],
+    ) -> EndedFilters {
         EndedFilters {
-            filters: removed.collect(),
+            filters: all.end(mailbox, filters),
             before: LogPosition::start_of(all.dispatching() + 1),
         }
     }
 
     pub(crate) fn held_bytes(&self) -> usize {
-        let texts = self.filters.iter().map(|(filter, _)| text_bytes(filter));
-        texts.sum::<usize>() + self.filters.capacity() * size_of::<(Bytes, u64)>()
+        self.filters.iter().map(Ended::held_bytes).sum()
     }
 }
 
@@ -50,9 +46,12 @@ impl SessionStore {
         ended: &EndedFilters,
         progress: Progress,
     ) {
-        let Some(since) = ended.filters.iter().map(|(_, since)| *since).min() else {
+        let Some(since) = ended.filters.iter().map(Ended::since).min() else {
             return;
         };
+        // They may have inherited messages from filters that ended before them.
+        let inherited = mailbox.lock().ended().and_then(EndedList::since);
+        let since = inherited.map_or(since, |inherited| inherited.min(since));
         let from = progress.first_lacking().frame.max(since + 1);
         let unread = mailbox
             .lock()
@@ -66,29 +65,11 @@ impl SessionStore {
                 session: mailbox.id,
                 before: ended.before,
             },
-            filters: ended.filters.iter().map(|it| it.0.clone()).collect(),
+            filters: ended.filters.iter().map(|it| it.filter.clone()).collect(),
         };
-        self.count_abandoned(self.holder_of(mailbox, ended), unread, progress, search);
-    }
-
-    /// Creates a closed mailbox that has the ended subscriptions of a session.
-    fn holder_of(&self, mailbox: &Mailbox, ended: &EndedFilters) -> Arc<Mailbox> {
         let holder = self.mailbox(&mailbox.client_id);
         holder.close();
-        for (filter, since) in &ended.filters {
-            let subscription = Subscription {
-                filter: SubscribeFilter {
-                    filter: filter.clone(),
-                    qos: QoS::AtLeastOnce,
-                    no_local: false,
-                    retain_as_published: false,
-                    retain_handling: RetainHandling::Never,
-                },
-                subscription_id: None,
-                is_new: false,
-            };
-            self.subscriptions.restore(&holder, &subscription, *since);
-        }
-        holder
+        self.subscriptions.revive(&holder, mailbox, &ended.filters);
+        self.count_abandoned(holder, unread, progress, search);
     }
 }

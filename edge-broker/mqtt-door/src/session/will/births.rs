@@ -25,8 +25,8 @@ use door::accounts::Identity;
 use edge_site::heap::{block_bytes, tree_bytes};
 
 use crate::codec::packet::{Publish, QoS, Will};
+use crate::digest::Digest;
 use crate::protocol::text_bytes;
-use crate::retained::Digest;
 
 /// A larger birth is not kept, and so is not repeated.
 const BIRTH_BYTES_MAX: usize = 16 << 10;

@@ -28,9 +28,10 @@ use smol::channel::{Receiver, Sender};
 use super::births::{Birth, Births, Dead, Due, Source, user_of};
 use super::{Wills, logged};
 use crate::codec::packet::{Heard, Publish, QoS, Will};
+use crate::digest::Digest;
 use crate::message::name;
 use crate::metrics::Monitor;
-use crate::retained::{Digest, Found, Retained, WILL_MARK};
+use crate::retained::{Found, Retained, WILL_MARK};
 
 /// Judges retained wills, for this gateway and for the leader.
 pub(crate) struct Judge {

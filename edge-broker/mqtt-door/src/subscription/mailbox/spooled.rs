@@ -5,13 +5,16 @@
 //! The session's position in the log therefore never passes a message that the client lacks, and a
 //! crash can repeat messages but not lose them.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 
 use super::{Contents, Mailbox, Waiting, wake};
+use crate::digest::Digest;
 use crate::message::Lease;
+use crate::position::owed::{Detour, Strays};
 use crate::position::spool_cursor::SpoolCursor;
 
 /// The value of [`InFlight::failed`] while no delivery has failed. It is above every proposal.
@@ -22,6 +25,24 @@ const NONE_FAILED: u64 = u64::MAX;
 pub(crate) struct Spooled {
     pub(crate) cursor: SpoolCursor,
     in_flight: Arc<InFlight>,
+    /// Where the session stood in the log when it took its proposals.
+    taken_at: Option<TakenAt>,
+    /// A receipt covers no proposal before this one, because the filters have changed there.
+    receipt_from: u64,
+    /// The last proposal for which the log was given a receipt.
+    receipt_to: u64,
+}
+
+/// Relates the proposals that a session has taken to its messages from the log.
+#[derive(Clone, Copy)]
+struct TakenAt {
+    /// The session's next frame when it took the first proposal, and when it took the last.
+    first: u64,
+    last: u64,
+    /// When the connection took its first proposal after the frames before `last`. Whatever the
+    /// site has accepted since then reaches the client after the proposals.
+    since_ms: u64,
+    is_same_connection: bool,
 }
 
 /// The messages from the spool that the client has not acknowledged.
@@ -55,8 +76,9 @@ impl InFlight {
 }
 
 impl Spooled {
-    /// Moves the cursor back so that failed deliveries are pending again.
-    pub(super) fn rewind(&mut self) {
+    /// Moves the cursor back for a new connection, so that failed deliveries are pending again.
+    pub(super) fn handle_connect(&mut self) {
+        (self.taken_at.iter_mut()).for_each(|at| at.is_same_connection = false);
         let failed = self.in_flight.failed.swap(NONE_FAILED, Ordering::SeqCst);
         self.cursor.rewind(failed);
     }
@@ -103,7 +125,51 @@ impl Mailbox {
         self.change_spooled(|spooled| {
             spooled.cursor.continue_from(earlier.cursor);
             spooled.in_flight = earlier.in_flight;
+            spooled.taken_at = earlier.taken_at;
+            // A new receipt speaks only for this copy and its filters.
+            spooled.receipt_from = *spooled.cursor.taken().end() + 1;
         });
+    }
+
+    /// Records that a copy which continues an earlier cursor reads the log from this frame on.
+    /// Another gateway may have sent the frames from the session's floor on meanwhile.
+    pub(crate) fn continue_cursor_at(&self, frame: u64) {
+        let mut contents = self.lock();
+        if let Some(at) = contents.spool.as_mut().and_then(|it| it.taken_at.as_mut()) {
+            at.first = at.first.min(frame).min(self.floor.position());
+            at.last = frame;
+        }
+    }
+
+    /// Records that a filter was added or removed, with effect after this proposal.
+    pub(crate) fn toggle_filter(&self, filter: &[u8], proposal: u64) {
+        (self.filters).fetch_xor(Digest::of(filter).short(), Ordering::Relaxed);
+        if let Some(spooled) = &mut self.lock().spool {
+            spooled.receipt_from = spooled.receipt_from.max(proposal + 1);
+        }
+    }
+
+    /// A digest of the session's filters.
+    pub(crate) fn filters(&self) -> u32 {
+        self.filters.load(Ordering::Relaxed)
+    }
+
+    /// Returns the proposals that the client has acknowledged if there are new ones, and the time
+    /// after which all messages of the site reach it later than those.
+    pub(crate) fn poll_receipt(&self) -> Option<(RangeInclusive<u64>, u64)> {
+        let mut contents = self.lock();
+        let is_settled = !contents.has_spooled_in_flight();
+        let spooled = contents.spool.as_mut().filter(|_| is_settled)?;
+        let taken = spooled.cursor.taken();
+        let first = spooled.receipt_from.max(*taken.start());
+        let failed = spooled.in_flight.failed.load(Ordering::SeqCst);
+        let last = *taken.end().min(&(failed - 1));
+        let since_ms = spooled.taken_at?.since_ms;
+        if last < first || last <= spooled.receipt_to {
+            return None;
+        }
+        spooled.receipt_to = last;
+        Some((first..=last, since_ms))
     }
 
     fn change_spooled(&self, change: impl FnOnce(&mut Spooled)) {
@@ -151,12 +217,63 @@ impl Contents {
     pub(crate) fn take_spooled(&mut self, proposal: u64, logged: u64) -> Arc<InFlight> {
         let spooled = self.spool.get_or_insert_default();
         if spooled.cursor.take(proposal, logged) {
+            spooled.taken_at = None;
             // Earlier failed deliveries have since been repeated from the log.
             let forget = |failed: u64| (failed <= logged).then_some(NONE_FAILED);
             let failed = &spooled.in_flight.failed;
             let _ = failed.fetch_update(Ordering::SeqCst, Ordering::SeqCst, forget);
         }
         spooled.in_flight.clone()
+    }
+
+    /// Records when the owner took a proposal, and that it had sent the frames before `next_frame`.
+    pub(crate) fn note_taken(&mut self, next_frame: u64, now_ms: u64) {
+        let Some(spooled) = &mut self.spool else {
+            return;
+        };
+        let is_same = |at: &TakenAt| at.is_same_connection && at.last >= next_frame;
+        if !spooled.taken_at.as_ref().is_some_and(is_same) {
+            let earlier = spooled.taken_at;
+            spooled.taken_at = Some(TakenAt {
+                first: earlier.map_or(next_frame, |at| at.first),
+                last: earlier.map_or(next_frame, |at| at.last.max(next_frame)),
+                since_ms: now_ms,
+                is_same_connection: true,
+            });
+        }
+    }
+
+    /// Whether the client has had a proposal after `logged` from the spool.
+    pub(crate) fn has_taken_after(&self, logged: u64) -> bool {
+        (self.spool.as_ref()).is_some_and(|it| *it.cursor.taken().end() > logged)
+    }
+
+    /// Records that the frames from this one on may have been sent again after the proposals.
+    pub(crate) fn note_resent_from(&mut self, frame: u64) {
+        if let Some(at) = self.spool.as_mut().and_then(|it| it.taken_at.as_mut()) {
+            at.first = at.first.min(frame);
+        }
+    }
+
+    /// If the client has received this logged message from the spool of this gateway, which has the
+    /// store id `own`, returns how that relates to its other messages.
+    pub(crate) fn spool_detour(&self, proposal: u64, topic: &[u8], own: u64) -> Option<Detour> {
+        let spooled = self
+            .spool
+            .as_ref()
+            .filter(|_| self.has_received(proposal, topic))?;
+        let at = spooled.taken_at;
+        Some(Detour {
+            strays: Strays::Spooled {
+                gateway: own,
+                proposals: spooled.cursor.taken(),
+            },
+            unsure_from: at.map_or(0, |at| at.first),
+            sure_from: at.map_or(u64::MAX, |at| at.last),
+            sure_after_ms: i64::MAX,
+            receipt_in: None,
+            may_be_replaced: false,
+        })
     }
 
     /// Whether the client has already received this logged message from the spool.

@@ -32,9 +32,10 @@ impl<T> Appender<T> {
     }
 
     /// Queues or refuses a request, given its size and the verdict of [`judge`](Self::judge).
+    /// `seen` is the last frame that is applied.
     pub fn enqueue(
         &mut self,
-        now: Now,
+        (now, seen): (Now, u64),
         ticket: T,
         mut request: AppendRequest,
         (bytes, verdict): (usize, Verdict),
@@ -65,6 +66,7 @@ impl<T> Appender<T> {
             sender,
             bytes,
             since_ms: now.mono_ms,
+            seen,
         });
     }
 

@@ -9,6 +9,7 @@ use alarm_codes::AlarmCode;
 
 use super::Appender;
 use crate::core::{Outbox, Replica};
+use crate::model::clients::SpoolReceipt;
 use crate::model::notes::NoteQueue;
 use crate::model::{Control, Level, LossCause, Now};
 
@@ -41,6 +42,11 @@ impl<T> Appender<T> {
         self.notes.push(now, entry);
     }
 
+    /// Queues a receipt, which overtakes the spool.
+    pub fn add_receipt(&mut self, client: String, receipt: SpoolReceipt, received_ms: u64) {
+        self.receipts.add(client, receipt, received_ms);
+    }
+
     /// Queues notes from other parts of the core. They must not include `Control::Dropped`.
     pub fn add_notes(&mut self, now: Now, entries: impl IntoIterator<Item = Control>) {
         entries
@@ -56,7 +62,9 @@ impl<T> Appender<T> {
         let queue = std::mem::take(&mut self.notes).queue;
         let entries = queue.into_entries().into_iter();
         let level = replica.state.level;
-        entries.map(|entry| entry.downgraded_to(level)).collect()
+        entries
+            .filter_map(|entry| entry.downgraded_to(level))
+            .collect()
     }
 
     /// Tracks a drop locally if the format level is below 7, where the log cannot record that the

@@ -15,6 +15,16 @@ pub(super) struct QueuedAppend<T> {
     pub(super) bytes: usize,
     pub(super) since_ms: u64,
     pub(super) urgency: Urgency,
+    /// The last frame that was applied when the append was queued.
+    pub(super) seen: u64,
+}
+
+impl<T> QueuedAppend<T> {
+    /// When the append reached the site, which can be before it was queued.
+    pub(super) fn arrived_ms(&self) -> u64 {
+        self.since_ms
+            .saturating_sub(self.request.waited_ms(self.since_ms))
+    }
 }
 
 /// Appends that are not in a frame yet.

@@ -207,8 +207,13 @@ impl<T> Appender<T> {
     }
 
     /// Allows a failed read to be retried after its delay, and updates the alarm for a failing
-    /// spool.
+    /// spool. Once the log has the spool, the receipts that are left become notes.
     pub fn check_spool(&mut self, now: Now, out: &mut Outbox<T>) {
+        self.receipts.handle_seen(self.uncommitted.seen());
+        if self.uncommitted.is_seen(self.uncommitted.last_spooled()) {
+            let receipts = self.receipts.drain(now);
+            self.add_notes(now, receipts);
+        }
         let spool = &mut self.spool;
         if spool.read_at_ms.take_if(|at| now.mono_ms >= *at).is_some() {
             spool.reads = false;

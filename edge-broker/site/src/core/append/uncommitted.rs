@@ -114,6 +114,11 @@ impl<T> Uncommitted<T> {
         self.proposals.insert(own.proposal.number, own);
     }
 
+    /// The number of the last proposal that the log has.
+    pub(super) fn seen(&self) -> u64 {
+        self.seen
+    }
+
     /// Whether the log has this proposal.
     pub(super) fn is_seen(&self, number: u64) -> bool {
         number <= self.seen

@@ -32,6 +32,9 @@ const HINT_INTERVAL_MS: u64 = 1000;
 /// A gateway that has sent no hello for this long is considered away.
 pub const AWAY_MS: u64 = 1000;
 
+/// After a silence of this length, a gateway's link may deliver old messages for as long again.
+const SILENCE_MS: u64 = 2000;
+
 /// The last hello of a gateway.
 #[derive(Clone, Debug)]
 pub struct Heard {
@@ -41,6 +44,8 @@ pub struct Heard {
     pub hello: Hello,
     /// When the hello arrived, counting only time in which this process was running.
     pub(super) uptime_ms: u64,
+    /// When the first hello after a long silence arrived, in milliseconds since boot.
+    back_at_ms: Option<u64>,
 }
 
 #[derive(Default)]
@@ -128,7 +133,12 @@ impl Consensus {
     /// promoted another one.
     pub fn handle_hello(&mut self, now: Now, from: u64, hello: Hello, replica: &Replica) -> bool {
         let is_deposed = hello.reign > replica.state.members.line.reign() && self.is_alone(replica);
+        let back_at_ms = self.heard(from).and_then(|last| {
+            let was_silent = now.mono_ms > last.at_ms + SILENCE_MS;
+            was_silent.then_some(now.mono_ms).or(last.back_at_ms)
+        });
         let heard = Heard {
+            back_at_ms,
             at_ms: now.mono_ms,
             hello,
             uptime_ms: self.elections.uptime_ms,
@@ -243,6 +253,14 @@ impl Consensus {
         let heard = others.map(|id| self.heard(*id).filter(|_| self.silent_ms(*id) < AWAY_MS));
         let levels = heard.map(|heard| heard.map(|heard| heard.hello.level));
         levels.min().flatten()
+    }
+
+    /// Whether a gateway's link is just coming back after a long silence.
+    pub fn is_returning(&self, now: Now, id: u64) -> bool {
+        self.heard(id).is_some_and(|heard| {
+            let is_just_back = |at_ms: u64| now.mono_ms < at_ms + SILENCE_MS;
+            now.mono_ms > heard.at_ms + SILENCE_MS || heard.back_at_ms.is_some_and(is_just_back)
+        })
     }
 
     /// The gateways that were heard within the last second.

@@ -53,6 +53,7 @@ impl<T> SiteCore<T> {
         self.disk.note_applied(entry.index, &applied);
         if !entry.data.is_empty() {
             self.replica.note_frame(now);
+            self.appender.note_frame(now, &applied, &self.replica);
         }
         let (replica, out) = (&self.replica, &mut self.out);
         self.consensus.note_applied(&applied, line, replica, out);

@@ -3,6 +3,7 @@
 use raft::eraftpb::Message;
 
 use crate::core::consensus::{LocalState, Step};
+use crate::core::leader::was_held_up;
 use crate::core::rpc::Requester;
 use crate::core::{Hello, Leader, PeerMessage, SiteCore};
 use crate::model::referee::Line;
@@ -30,6 +31,10 @@ impl<T> SiteCore<T> {
             }
             PeerMessage::HandIn { .. } if consensus.has_left(from, appender.is_persisted()) => {}
             PeerMessage::HandIn { .. } if !leads && !consensus.is_elected() => {}
+            // The gateway submits it again, with the receipts that it has collected meanwhile.
+            PeerMessage::HandIn { parcel, .. }
+                if consensus.is_returning(now, from)
+                    && was_held_up(&parcel, self.proposer.site_time_ms(now, replica), replica) => {}
             PeerMessage::HandIn { after, parcel } => {
                 let leader = self.leader.get_or_insert_with(Leader::new);
                 leader.handle_submission(now, from, (after, parcel), replica, consensus, out);

@@ -126,7 +126,7 @@ impl<T> SiteCore<T> {
             let outcome = leader.propose(now, &empty, replica, consensus, proposer, out);
             return outcome == Proposed::Frame;
         }
-        let Some((_, next)) = appender.next_proposal(now, out) else {
+        let Some((_, next)) = appender.next_proposal(now, replica, out) else {
             return false;
         };
         let uncommitted = appender.uncommitted_mut();

@@ -9,8 +9,9 @@ use crate::core::leader::{PendingTopics, Planned};
 use crate::core::rpc::{Requester, TopicRequester, UNAVAILABLE};
 use crate::core::{Gathering, Leader, SiteCore, SiteOp};
 use crate::model::append::Urgency;
+use crate::model::clients::SpoolReceipt;
 use crate::model::{
-    AppendRequest, ClockTrust, Control, LinkUse, LossCause, Now, Refused, Settings, Topic,
+    AppendRequest, ClockTrust, Control, Level, LinkUse, LossCause, Now, Refused, Settings, Topic,
     TopicError,
 };
 
@@ -46,7 +47,19 @@ impl<T> SiteCore<T> {
         let deleting = topics.map_or(&[][..], PendingTopics::deleting);
         let (bytes, appender, disk) = (request.bytes(), &mut self.appender, &mut self.disk);
         let verdict = appender.judge(&request, bytes, deleting, &self.replica, disk);
-        appender.enqueue(now, ticket, request, (bytes, verdict), disk, &mut self.out);
+        let at = (now, self.replica.state.applied_index);
+        appender.enqueue(at, ticket, request, (bytes, verdict), disk, &mut self.out);
+    }
+
+    /// Queues receipts for spooled messages, each with its client and its age.
+    pub fn handle_receipts(&mut self, now: Now, receipts: Vec<(String, SpoolReceipt, u64)>) {
+        if self.replica.state.level < Level::DELIVERIES {
+            return;
+        }
+        for (client, receipt, age_ms) in receipts {
+            let received_ms = now.mono_ms.saturating_sub(age_ms);
+            self.appender.add_receipt(client, receipt, received_ms);
+        }
     }
 
     /// Queues a note, which is a control entry that no sender waits for.

@@ -7,11 +7,15 @@
 
 use crate::core::Replica;
 use crate::model::age::Moment;
+use crate::model::arrival::Late;
 use crate::model::{ClockTrust, Control, Level, Now, Proposal};
 
 /// How far site time may be ahead of the wall clock before it is set back. The clocks of two
 /// gateways always differ a little.
 const AHEAD_MS_MAX: i64 = 2000;
+
+/// A frame is late if its requests arrived more than this before it.
+const LATE_MS: i64 = 100;
 
 /// The clock of this gateway's frames.
 #[derive(Default)]
@@ -20,6 +24,8 @@ pub(super) struct SiteClock {
     /// applied by then.
     last: Option<FrameTime>,
     is_clock_trusted: bool,
+    /// The site time, without any step back, to which a new date last made it jump.
+    jumped_to_ms: i64,
 }
 
 /// The time at which a frame is proposed.
@@ -32,6 +38,10 @@ pub(super) struct FrameTime {
     idle_ms: u64,
     /// How far site time goes back with this frame.
     set_back_ms: i64,
+    /// The site time without any step back.
+    monotonic_ms: i64,
+    /// As in [`SiteClock`], with this frame.
+    jumped_to_ms: i64,
     /// Whether the leader has applied all frames of earlier terms.
     is_ready: bool,
     level: Level,
@@ -45,11 +55,16 @@ impl SiteClock {
     /// Returns the current site time, taking into account this leader's frames that are not applied
     /// yet.
     pub fn site_ms(&self, now: Now, replica: &Replica) -> i64 {
+        self.continued_ms(now, replica).max(now.wall_ms)
+    }
+
+    /// The site time as it would be if it did not follow the date.
+    fn continued_ms(&self, now: Now, replica: &Replica) -> i64 {
         let (base_ms, passed_ms) = match self.last_in(replica.state.applied_term) {
             Some(last) => (last.site_ms, now.mono_ms.saturating_sub(last.at.boot_ms)),
             None => (replica.state.site_time_ms, replica.idle_ms(now)),
         };
-        base_ms.saturating_add_unsigned(passed_ms).max(now.wall_ms)
+        base_ms.saturating_add_unsigned(passed_ms)
     }
 
     /// The time of a frame that is proposed now.
@@ -71,8 +86,20 @@ impl SiteClock {
         let may_go_back = self.is_clock_trusted && replica.state.level >= Level::AGES;
         let goes_back = may_go_back && ahead_ms > AHEAD_MS_MAX;
         let set_back_ms = if goes_back { ahead_ms } else { 0 };
+        let went_back_ms = match self.last_in(term) {
+            Some(last) => last.monotonic_ms - last.site_ms,
+            None => replica.state.monotonic_time_ms() - replica.state.site_time_ms,
+        };
+        let monotonic_ms = site_ms.saturating_add(went_back_ms);
+        let jumps = site_ms.saturating_sub(self.continued_ms(now, replica)) > AHEAD_MS_MAX;
         FrameTime {
             term,
+            monotonic_ms,
+            jumped_to_ms: if jumps {
+                monotonic_ms
+            } else {
+                self.jumped_to_ms
+            },
             site_ms: site_ms - set_back_ms,
             set_back_ms,
             at: replica.empty_proposal(0, now.mono_ms).built_at(),
@@ -95,6 +122,7 @@ impl SiteClock {
                 "site time goes back only as far as the log says"
             );
         }
+        self.jumped_to_ms = time.jumped_to_ms;
         self.last = time.is_ready.then_some(*time);
     }
 
@@ -111,7 +139,28 @@ impl FrameTime {
         let resumed = (idle_ms > 0).then_some(Control::Resumed { idle_ms });
         let by_ms = self.set_back_ms;
         let set_back = (by_ms > 0).then_some(Control::SetBack { by_ms });
-        let entries = [submitted, resumed, set_back].into_iter().flatten();
+        let late = self.lateness(proposal).map(Control::Late);
+        let entries = [submitted, resumed, set_back, late].into_iter().flatten();
         entries.filter(|entry| entry.level() <= self.level)
+    }
+
+    /// The mark for the frame of a proposal whose requests have waited.
+    fn lateness(&self, proposal: &Proposal) -> Option<Late> {
+        let arrival = proposal.arrival?;
+        let mut accepted_ms = arrival.site_ms;
+        // The gateway's estimate is the better one, because the proposal can wait on its way, too.
+        // But it knows nothing of the time for which the gateway was down, or of a new date.
+        if let Some(waited_ms) = arrival.waited_ms {
+            let by_wait_ms = self.monotonic_ms.saturating_sub_unsigned(waited_ms);
+            if !arrival.is_exact || (accepted_ms..=by_wait_ms).contains(&self.jumped_to_ms) {
+                accepted_ms = accepted_ms.max(by_wait_ms);
+            }
+        }
+        let late = Late {
+            proposal: proposal.number,
+            seen: arrival.seen,
+            accepted_ms,
+        };
+        (self.monotonic_ms.saturating_sub(accepted_ms) > LATE_MS).then_some(late)
     }
 }

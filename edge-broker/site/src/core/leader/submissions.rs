@@ -23,6 +23,9 @@ use crate::model::{ApplyError, Now, Proposal, node_id};
 /// The limit for proposals that come before a new leader is ready for them.
 const EARLY_BYTES_MAX: usize = 4 << 20;
 
+/// A proposal that was on its way for longer than this has outlasted an outage of its link.
+const HELD_UP_MS: i64 = 1500;
+
 #[derive(Default)]
 pub(super) struct Submissions {
     /// The number of the last proposal accepted from each gateway in this term.
@@ -85,6 +88,18 @@ impl Submissions {
     pub(super) fn waiting(&self) -> (usize, Option<u64>) {
         (self.bytes, self.since_ms)
     }
+}
+
+/// Whether a proposal that arrives at the site time `site_ms` has waited in a link that was down.
+pub fn was_held_up(data: &Bytes, site_ms: i64, replica: &Replica) -> bool {
+    let state = &replica.state;
+    let now_ms = site_ms + state.monotonic_time_ms() - state.site_time_ms;
+    let proposal = Proposal::decode(data.clone()).ok();
+    let arrival = proposal.and_then(|it| it.arrival).filter(|it| it.is_exact);
+    arrival.is_some_and(|it| {
+        let sent_ms = (it.site_ms).saturating_add_unsigned(it.waited_ms.unwrap_or(0));
+        now_ms.saturating_sub(sent_ms) > HELD_UP_MS
+    })
 }
 
 impl<T> Leader<T> {

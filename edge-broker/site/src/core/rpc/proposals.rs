@@ -35,7 +35,7 @@ impl<T> Rpc<T> {
         while appender.uncommitted().has_next()
             && appender.uncommitted().may_send()
             && !appender.is_next_unbound()
-            && let Some((after, next)) = appender.next_proposal(now, out)
+            && let Some((after, next)) = appender.next_proposal(now, replica, out)
         {
             let parcel = next.encode();
             out.send_to(to, PeerMessage::HandIn { after, parcel });

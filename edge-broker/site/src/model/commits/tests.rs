@@ -59,6 +59,7 @@ impl Log {
             gateway: 1,
             site_time_ms: 0,
             last_append: 0,
+            late: None,
             batches: batches.map(|batch| (TP, batch.clone())).collect(),
         }
     }

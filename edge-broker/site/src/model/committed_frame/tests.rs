@@ -41,6 +41,7 @@ fn frame(batches: Vec<(TopicPartition, RecordBatch)>) -> CommittedFrame {
         gateway: 1,
         site_time_ms: 0,
         last_append: 0,
+        late: None,
         batches,
     }
 }

@@ -40,6 +40,13 @@ fn proposal() -> Proposal {
         }],
         requests: vec![request],
         left_spool_ms: Some(11),
+        arrival: Some(Arrival {
+            seen: 12,
+            site_ms: 13,
+            is_exact: true,
+            boot_ms: 14,
+            waited_ms: Some(15),
+        }),
     }
 }
 
@@ -48,6 +55,7 @@ fn a_proposal_comes_out_as_it_went_in() {
     let (before, after) = (proposal(), Proposal::decode(proposal().encode()).unwrap());
     assert_eq!((after.store_id, after.number), (7, 10));
     assert_eq!(after.left_spool_ms, Some(11));
+    assert_eq!(after.arrival, before.arrival);
     assert_eq!(after.notes, before.notes);
     let written = |proposal: &Proposal| -> Vec<_> {
         let items = proposal.requests[0].items.written();

@@ -80,6 +80,9 @@ impl Serialize for Parts<'_> {
             out.serialize_element(&(&state.cursors().late, ages.set_back))?;
             out.serialize_element(state.resend())?;
         }
+        if state.level >= Level::DELIVERIES {
+            out.serialize_element(&(clients.deliveries(), clients.last_stray()))?;
+        }
         out.end()
     }
 }
@@ -130,6 +133,8 @@ impl State {
         state.sessions.jumps = take_or_default(&mut rest)?;
         (state.ledger.cursors.late, state.ages.set_back) = take_or_default(&mut rest)?;
         state.ledger.cursors.resend = take_or_default(&mut rest)?;
+        let (deliveries, last_stray) = take_or_default(&mut rest)?;
+        state.clients.set_deliveries(deliveries, last_stray);
         for (topic, topic_settings) in state.topics.values_mut().zip(topic_settings) {
             topic.config.given = topic_settings;
         }

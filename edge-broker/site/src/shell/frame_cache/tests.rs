@@ -27,6 +27,7 @@ fn frame(index: u64, base: i64) -> CommittedFrame {
         gateway: 1,
         site_time_ms: 0,
         last_append: 0,
+        late: None,
         batches,
     }
 }

@@ -312,6 +312,7 @@ mod tests {
             notes: Vec::new(),
             requests: vec![request.clone(); 2],
             left_spool_ms: None,
+            arrival: None,
         };
         for count in [2, 3] {
             let dir = folder.path().join(count.to_string());

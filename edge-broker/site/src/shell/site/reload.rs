@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::Site;
 use super::start::check_uplinks;
 use crate::model::conditions::ConditionJudge;
-use crate::model::{OpenError, SiteConfig};
+use crate::model::{Level, OpenError, SiteConfig};
 use crate::shell::inbox::Event;
 use crate::shell::jobs::Job;
 
@@ -14,11 +14,14 @@ use crate::shell::jobs::Job;
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Site {
-    /// Raises the log's format level now, instead of an hour after a software update, and waits for
-    /// the commit. It does nothing at a follower, or while any gateway of the site is not known to
-    /// be updated.
+    /// If the log's format level is below `needed`, raises it now instead of an hour after an
+    /// update, and waits for the commit. It does nothing at a follower, or while any gateway of the
+    /// site is not known to be updated.
     #[doc(hidden)]
-    pub async fn raise_level(&self) {
+    pub async fn raise_level(&self, needed: Level) {
+        if self.ask(move |state| state.level >= needed).await == Ok(true) {
+            return;
+        }
         let (sender, receiver) = smol::channel::bounded(1);
         self.shared().inbox.post(Event::LevelNeeded(sender));
         let is_rising = receiver.recv().await == Ok(true);
@@ -63,7 +66,7 @@ impl Site {
         let selected = |it: &SiteConfig| it.selections.clone().map(|it| it.uplinks);
         if old.cursors() != config.cursors() || selected(&old) != selected(&config) {
             // The log needs the new format level to track the records that such a change abandons.
-            self.raise_level().await;
+            self.raise_level(Level::RESEND).await;
         }
         *shared.own_cursors.write() = config.cursors();
         *shared.current_config.write() = config.clone();

@@ -1,0 +1,55 @@
+//! The requests of sessions that may be owed the newest messages of some topics, and the answers.
+//!
+//! `delivery::newest` serves the requests.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+
+use edge_site::LogPosition;
+use edge_site::state::Resent;
+use smol::channel::Sender;
+
+use crate::digest::Digest;
+use crate::position::owed::Doubt;
+
+/// The requests that wait for a pass over the log. A connection has one at most.
+pub(crate) type SearchRequests = Mutex<Waiting>;
+
+#[derive(Default)]
+pub(crate) struct Waiting {
+    pub(crate) requests: Vec<SearchRequest>,
+    pub(crate) is_searching: bool,
+}
+
+pub(crate) struct SearchRequest {
+    pub(crate) session: u64,
+    /// The doubts, by topic.
+    pub(crate) doubts: Vec<(Digest, Doubt)>,
+    /// Resent messages whose topics are wanted, and the frame at which to begin.
+    pub(crate) resent: Option<(Resent, u64)>,
+    pub(crate) answer: Sender<Findings>,
+}
+
+/// The answer to a request.
+#[derive(Default)]
+pub(crate) struct Findings {
+    /// Each doubt, with the position of the message that the client is owed.
+    pub(crate) doubts: Vec<(DoubtId, Option<LogPosition>)>,
+    pub(crate) resent: Option<ResentTopics>,
+}
+
+/// Names one doubt of a session.
+#[derive(Clone, Copy)]
+pub(crate) struct DoubtId {
+    pub(crate) topic: Digest,
+    pub(crate) number: u64,
+}
+
+/// The topics of resent messages.
+pub(crate) struct ResentTopics {
+    pub(crate) noted_in: u64,
+    /// For each topic, the first frame that can have its newest message.
+    pub(crate) topics: HashMap<Digest, u64>,
+    /// The frame at which the search has to go on, because it has found too many.
+    pub(crate) unread_from: Option<u64>,
+}
