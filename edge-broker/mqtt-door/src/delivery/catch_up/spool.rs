@@ -34,7 +34,7 @@ const MISSED_POLL: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(crate) struct SpoolReader {
     reading: Option<Boxed<Read>>,
-    /// The last proposal that the log had at the last read, if the session was ahead then.
+    /// The last proposal that the log had at the last read, if the dispatcher was behind then.
     committed: u64,
     /// The proposals read ahead, which are all that the spool has from the requested one up to
     /// `read_to`.
@@ -170,15 +170,13 @@ impl SpoolReader {
             return Poll::Pending;
         };
         self.ahead.retain(|proposal| proposal.number >= number);
-        // A session from another gateway can be beyond the frames that this one has dispatched.
-        let is_ahead = mailbox.floor.position() > next_frame;
         if number > self.read_to {
-            self.read(hub, number, is_ahead);
-        } else if is_ahead && number <= self.committed {
-            // Only the log can tell whether its client has had this proposal, and newer messages.
-            self.pause = Some(smol::Timer::after(MISSED_POLL));
+            self.read(hub, number, !has_all_frames);
         } else if is_log_first {
             self.pause = Some(smol::Timer::after(DISPATCH_POLL));
+        } else if number <= self.committed {
+            // The leader may have left a message out, or the client may have had it elsewhere.
+            self.pause = Some(smol::Timer::after(MISSED_POLL));
         } else if let Some(proposal) = self.ahead.pop_front_if(|first| first.number == number) {
             self.taken = number;
             let in_flight = contents.take_spooled(number, logged);
@@ -197,13 +195,17 @@ impl SpoolReader {
         Poll::Ready(())
     }
 
-    fn read(&mut self, hub: &Hub, number: u64, is_ahead: bool) {
+    fn read(&mut self, hub: &Hub, number: u64, is_behind: bool) {
         let spool = hub.spool.clone();
         let dispatched = hub.spool.dispatched();
         let read = async move {
             Read {
                 dispatched,
-                committed: if is_ahead { spool.committed().await } else { 0 },
+                committed: if is_behind {
+                    spool.committed().await
+                } else {
+                    0
+                },
                 proposals: spool.read(number, SPARSE_BYTES).await,
             }
         };

@@ -90,6 +90,8 @@ impl Mailbox {
     /// id `own`, the spool cursor knows better.
     pub(crate) fn follow_strays(&self, stored: &Deliveries, own: u64, next_frame: u64) {
         let mut contents = self.lock();
+        let had_to = contents.acknowledged().map_or(0, |it| it.next.frame);
+        let next_frame = next_frame.max(had_to + 1);
         contents.change_known(|known| {
             let loaded: Vec<_> = known
                 .receipts
@@ -159,12 +161,14 @@ impl Contents {
     pub(crate) fn detour_of(&self, delivery: &Delivery, own: u64, filters: u32) -> Option<Detour> {
         let message = &delivery.message;
         if let Some(first_frame) = delivery.known_from {
+            // The subscription may have got the retained value of a missed frame afterwards.
+            let missed_from = message.late.as_ref().map_or(u64::MAX, |late| late.seen + 1);
             return Some(Detour {
                 strays: Strays::Spooled {
                     gateway: own,
                     proposals: 1..=message.proposal,
                 },
-                unsure_from: first_frame.get(),
+                unsure_from: first_frame.get().min(missed_from),
                 sure_from: first_frame.get(),
                 sure_after_ms: i64::MAX,
                 receipt_in: None,
