@@ -190,13 +190,14 @@ impl<'h> Pass<'h> {
             count += 1;
             let topic = Digest::of(&record.topic);
             if let Some(searches) = self.searches.get_mut(&topic) {
-                let is_spoolable = record.is_spoolable();
+                let is_early = record.is_spoolable() || record.was_live;
                 let message = Candidate {
                     position,
                     payload: Digest::of(record.payload()),
                     gateway: frame.gateway,
-                    proposal: u64::from(is_spoolable) * late_proposal.unwrap_or(own_proposal),
+                    proposal: u64::from(is_early) * late_proposal.unwrap_or(own_proposal),
                     was_spooled_here: record.proposal > 0,
+                    was_live: record.was_live,
                     logged_ms,
                     late_ms: frame.late.map(|late| late.accepted_ms),
                 };

@@ -16,10 +16,12 @@ pub(crate) struct Candidate {
     pub(crate) payload: Digest,
     /// The store id of the gateway that accepted it.
     pub(crate) gateway: u64,
-    /// The number of its proposal there, or 0 if no client can have had it from the spool.
+    /// The number of its proposal there, or 0 if no client can have had it before its commit.
     pub(crate) proposal: u64,
     /// Whether this gateway has dispatched it from its spool.
     pub(crate) was_spooled_here: bool,
+    /// It has QoS 0, so the subscribers at its gateway have had it at once.
+    pub(crate) was_live: bool,
     /// The site time of its frame.
     pub(crate) logged_ms: i64,
     /// When it was accepted, if its frame is late.
@@ -31,8 +33,15 @@ impl Candidate {
         self.late_ms.unwrap_or(self.logged_ms)
     }
 
-    /// Whether the client has acknowledged it from a spool on this detour.
+    /// Whether the client has had it on this detour, before it was in the log.
     fn was_had_on(&self, detour: &Detour) -> bool {
+        if let Strays::Spooled { gateway, proposals } = &detour.strays
+            && self.was_live
+        {
+            // No proposal is taken for such a message, so it can lie beyond the last one.
+            let is_here = detour.receipt_in.is_none() && self.proposal >= *proposals.start();
+            return *gateway == self.gateway && (is_here || proposals.contains(&self.proposal));
+        }
         let was_spooled = match detour.receipt_in {
             Some(_) => self.late_ms.is_some(),
             None => self.was_spooled_here,

@@ -33,8 +33,8 @@ impl Retained {
         self.site_offset_ms.fetch_max(offset_ms, Ordering::Relaxed);
     }
 
-    /// The same for a frame that was proposed after `began_ms`, so the estimate can also go back. If
-    /// the gateway has hung since then, the frame's time is old, and does not pull the estimate.
+    /// The same for a frame that was proposed after `began_ms`, so the estimate can also go back.
+    /// If the gateway has hung since then, the frame's time is old, and does not pull the estimate.
     pub(crate) fn note_round_trip(&self, site_ms: i64, began_ms: u64) {
         let upper_ms = site_ms - began_ms as i64;
         self.site_offset_ms.fetch_min(upper_ms, Ordering::Relaxed);

@@ -54,6 +54,7 @@ impl Record {
             gateway: u64::from(self.message.is_local),
             proposal: self.proposal,
             was_spooled_here,
+            was_live: false,
             logged_ms: self.logged_at as i64,
             late_ms: self.seen.map(|_| self.message.id as i64),
         }

@@ -20,6 +20,7 @@ fn timely(frame: u64, payload: &str) -> Candidate {
         gateway: B,
         proposal: 0,
         was_spooled_here: false,
+        was_live: false,
         logged_ms: frame as i64 * 10,
         late_ms: None,
     }
@@ -147,6 +148,14 @@ fn a_message_that_came_ahead_of_its_receipt_or_was_never_spooled_may_have_been_t
     assert_eq!(owed_frame(&after_skipped(3, 9, i64::MAX), &log), None);
     log[0].was_spooled_here = false;
     assert_eq!(owed_frame(&after_skipped(3, 9, i64::MAX), &log), Some(9));
+}
+
+#[test]
+fn a_message_at_qos_0_has_come_in_its_place_among_those_from_the_spool() {
+    let mut log = [late(8, "OPEN", 30), late(9, "CLOSE", 40)];
+    log[0].was_spooled_here = false;
+    log[0].was_live = true;
+    assert_eq!(owed_frame(&after_skipped(3, 3, i64::MAX), &log), None);
 }
 
 #[test]
