@@ -108,7 +108,7 @@ impl Plant {
                 self.clock(follower).set_right();
             }
         }
-        self.wait_until_whole();
+        self.wait_until_whole_under_load();
     }
 
     /// Lets time pass until each device has new acknowledgements, too. Nobody copies what these

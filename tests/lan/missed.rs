@@ -192,10 +192,11 @@ fn no_old_command(absence: Absence) {
     of_anonymous.extend(until(&mut anonymous, "end"));
     let mut got = vec![of_anonymous];
     got.extend(reading.map(|thread| thread.join().unwrap()));
-    // The newest message of a topic comes again if older ones of a backlog have followed it.
-    let of_backlog = got.last_mut().unwrap();
-    of_backlog.sort();
-    of_backlog.dedup_by(|one, other| one == other && one == "own");
+    // The log does not tell whether these sessions had the old commands before "own", or after it.
+    for of_session in &mut got[5..=6] {
+        of_session.sort();
+        of_session.dedup_by(|one, other| one == other && one == "own");
+    }
     for device in [&mut pump, &mut new_pump] {
         let mut commands = obey_until(device, 2, "end");
         commands.pop();

@@ -261,11 +261,25 @@ impl Plant {
     /// Waits until all gateways run, and the site has settled.
     #[track_caller]
     pub fn wait_until_whole(&self) {
+        settle(|| self.views());
+    }
+
+    /// The same, except for the spools. While devices go on publishing over a link with a long
+    /// delay, a spool gets new messages as fast as it loses old ones.
+    pub fn wait_until_whole_under_load(&self) {
+        settle(|| {
+            let mut views = self.views();
+            (views.iter_mut().flatten()).for_each(|member| member["spools"] = false.into());
+            views
+        });
+    }
+
+    fn views(&self) -> Vec<View> {
         let view = |place: &u8| match self.gateways.get(place) {
             Some(running) => members(&running.gateway),
             None => View::new(),
         };
-        settle(|| self.places.iter().map(view).collect());
+        self.places.iter().map(view).collect()
     }
 
     /// Devices publish at all gateways while `trouble` happens. Afterwards every log is compared

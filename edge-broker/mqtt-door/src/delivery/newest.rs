@@ -201,7 +201,11 @@ impl<'h> Pass<'h> {
                     logged_ms,
                     late_ms: frame.late.map(|late| late.accepted_ms),
                 };
-                (searches.iter_mut()).for_each(|(_, search)| search.handle_message(message));
+                for (request, search) in searches {
+                    let only = Some(self.requests[*request].session);
+                    let receivers = || hub.subscriptions.subscribers_of(frame.index, record, only);
+                    search.handle_message(message, || !receivers().is_empty());
+                }
             }
             if has_resent && !record.was_live {
                 self.note_resent(frame, logged_ms, topic, record);

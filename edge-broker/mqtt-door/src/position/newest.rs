@@ -107,8 +107,9 @@ impl Search {
         &self.doubt
     }
 
-    /// Takes the topic's next message in the order of the log.
-    pub(crate) fn handle_message(&mut self, message: Candidate) {
+    /// Takes the topic's next message in the order of the log. `is_for_session` tells whether a
+    /// subscription of the session takes it.
+    pub(crate) fn handle_message(&mut self, message: Candidate, is_for_session: impl Fn() -> bool) {
         if !self.doubt.frames.contains(&message.position.frame) {
             return;
         }
@@ -118,6 +119,9 @@ impl Search {
         let LastSent::Around(detour) = &self.doubt.last else {
             return;
         };
+        if !is_for_session() {
+            return;
+        }
         if message.was_had_on(detour) {
             self.strays = Payloads::One(message.payload);
             if detour.receipt_in > Some(message.position.frame) {

@@ -31,7 +31,7 @@ mod spooled;
 mod unread;
 
 use std::collections::{HashSet, VecDeque};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Waker};
 
@@ -88,6 +88,8 @@ pub(crate) struct Mailbox {
     pub(super) generation: AtomicU32,
     /// A digest of the session's filters.
     filters: AtomicU32,
+    /// The last proposal that was dispatched from the spool when the filters changed.
+    filters_after: AtomicU64,
     /// Whether missed frames may have changed retained values that the client has.
     has_stale_retained: AtomicBool,
     /// The bytes that the session's connection holds outside the mailbox.
@@ -202,6 +204,7 @@ impl Mailbox {
             has_ended: AtomicBool::new(false),
             generation: AtomicU32::new(0),
             filters: AtomicU32::new(0),
+            filters_after: AtomicU64::new(0),
             has_stale_retained: AtomicBool::new(false),
             external_bytes: AtomicUsize::new(0),
             metrics: ClientMetrics::default(),

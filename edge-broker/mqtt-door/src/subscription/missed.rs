@@ -99,6 +99,7 @@ impl Subscriptions {
         }
         let start = restored.start?;
         mailbox.floor.except_up_to(stored_after);
+        mailbox.note_filter_start(start.proposal);
         tree.change(mailbox.id, filter, |one| {
             one.since = Moment::after(start.frame);
             one.since_proposal = start.proposal;

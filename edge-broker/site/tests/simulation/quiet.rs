@@ -28,6 +28,11 @@ fn quiet(gateways: usize, settings: &[(&str, &str)]) -> (Site, TopicPartition) {
     }
     alter(&mut site, "mqtt", settings);
     site.load(3000);
+    // The network loses messages, so a request can take long to reach the leader.
+    let is_logged = |site: &Site, number| site.queued(number) == 0 && !site.core(number).spools();
+    assert!(site.until(MINUTE_MS, |site| {
+        (0..gateways).all(|it| is_logged(site, it))
+    }));
     site.run(2000);
     let tp = site.core(0).topics().get("mqtt").unwrap().partition(0);
     site.checker.expires(tp);

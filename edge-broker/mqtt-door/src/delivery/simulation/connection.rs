@@ -152,7 +152,8 @@ impl Connection {
         let (number, mut search) = (doubt.number, Search::new(topic, doubt.clone()));
         let records = hub.log.read(0, hub.log.committed);
         for record in records.filter(|it| it.message.topic() == topic) {
-            search.handle_message(record.candidate(hub.dispatcher.spooled_as(&record) > 0));
+            let message = record.candidate(hub.dispatcher.spooled_as(&record) > 0);
+            search.handle_message(message, || session.subscription.matches(&record));
         }
         let newest = search.owed().map(|at| hub.log.record_at(at));
         let Some(newest) = newest.filter(|it| session.subscription.matches(it)) else {
@@ -320,6 +321,7 @@ impl Connection {
 
     /// Tells the oracle which messages may come again if the connection ends now.
     pub(super) fn allow_repeats(&self, reader: &mut Reader, log: &Log) {
+        reader.handle_disconnect();
         for unacknowledged in &self.in_flight {
             match unacknowledged.position {
                 Some(at) => reader.handle_log_interrupted(&log.record_at(at), log),

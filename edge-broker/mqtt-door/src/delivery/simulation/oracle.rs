@@ -134,6 +134,11 @@ impl Reader {
         }
     }
 
+    /// Records a disconnect, after which the gateway does not know what has followed the spool.
+    pub(super) fn handle_disconnect(&mut self) {
+        self.was_interrupted |= !self.spooled.is_empty();
+    }
+
     /// Records a fault after which the gateway may not know what the client has had last.
     pub(super) fn handle_interrupted(&mut self) {
         self.was_interrupted = true;
@@ -326,7 +331,10 @@ impl Reader {
             // Only when the session comes to a spooled message in the log does it learn its place.
             let is_unplaced = |it: &Record| self.may_miss(it) && self.spooled.contains(&it.message);
             let last = self.received.iter().rfind(|it| it.mqtt_topic == mqtt_topic);
+            // Nothing in the log shows that a removed message has come after the spool.
+            let is_hidden = |it: &Record| it.is_removed && last == Some(&it.message);
             if let Some(newest) = newest
+                && !(self.spooled.contains(&newest.message) && of_topic.clone().any(is_hidden))
                 && !self.may_miss(newest)
                 && !of_topic.clone().any(is_unplaced)
             {

@@ -49,7 +49,8 @@ fn cause(frame: u64) -> Cause {
 fn owed_frame(owed: &Owed, log: &[Candidate]) -> Option<u64> {
     let (_, doubt) = owed.open().next().unwrap();
     let mut search = Search::new(digest("gate"), doubt.clone());
-    log.iter().for_each(|it| search.handle_message(*it));
+    log.iter()
+        .for_each(|it| search.handle_message(*it, || true));
     search.owed().map(|at| at.frame)
 }
 

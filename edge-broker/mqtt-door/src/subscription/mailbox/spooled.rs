@@ -27,7 +27,7 @@ pub(crate) struct Spooled {
     in_flight: Arc<InFlight>,
     /// Where the session stood in the log when it took its proposals.
     taken_at: Option<TakenAt>,
-    /// A receipt covers no proposal before this one, because the filters have changed there.
+    /// A receipt covers no proposal before this one, because an earlier copy has taken it.
     receipt_from: u64,
     /// The last proposal for which the log was given a receipt.
     receipt_to: u64,
@@ -144,9 +144,12 @@ impl Mailbox {
     /// Records that a filter was added or removed, with effect after this proposal.
     pub(crate) fn toggle_filter(&self, filter: &[u8], proposal: u64) {
         (self.filters).fetch_xor(Digest::of(filter).short(), Ordering::Relaxed);
-        if let Some(spooled) = &mut self.lock().spool {
-            spooled.receipt_from = spooled.receipt_from.max(proposal + 1);
-        }
+        self.note_filter_start(proposal);
+    }
+
+    /// Records that some filter gets nothing up to this proposal, so that no receipt may cover it.
+    pub(crate) fn note_filter_start(&self, proposal: u64) {
+        self.filters_after.fetch_max(proposal, Ordering::Relaxed);
     }
 
     /// A digest of the session's filters.
@@ -161,7 +164,8 @@ impl Mailbox {
         let is_settled = !contents.has_spooled_in_flight();
         let spooled = contents.spool.as_mut().filter(|_| is_settled)?;
         let taken = spooled.cursor.taken();
-        let first = spooled.receipt_from.max(*taken.start());
+        let filters_from = self.filters_after.load(Ordering::Relaxed) + 1;
+        let first = spooled.receipt_from.max(filters_from).max(*taken.start());
         let failed = spooled.in_flight.failed.load(Ordering::SeqCst);
         let last = *taken.end().min(&(failed - 1));
         let since_ms = spooled.taken_at?.since_ms;
@@ -383,6 +387,16 @@ mod tests {
         mailbox.attach();
         assert_eq!(mailbox.lock().next_spooled(), Some(19));
         assert_eq!(had(&mailbox, "a"), [17, 18]);
+    }
+
+    #[test]
+    fn a_receipt_covers_no_proposal_from_before_a_subscription() {
+        let mailbox = noted(&[]);
+        mailbox.toggle_filter(b"heat", 17);
+        mailbox.note_spooled(18);
+        take(&mailbox).done();
+        mailbox.lock().note_taken(1, 0);
+        assert_eq!(mailbox.poll_receipt(), Some((18..=18, 0)));
     }
 
     #[test]
