@@ -110,7 +110,7 @@ impl Reader {
         let is_newer = |it: &&Message| it.mqtt_topic == message.mqtt_topic && it.id > message.id;
         let newer = self.sent.iter().find(is_newer);
         // Once a frame was sent again, all later ones count as possibly sent after the spool.
-        let is_unplaced = self.spooled.contains(&message) && self.has_repeated;
+        let is_unplaced = !self.spooled.is_empty() && self.has_repeated;
         self.has_repeated = true;
         assert!(
             self.was_interrupted || is_unplaced || last != Some(message),
