@@ -317,6 +317,16 @@ fn sessions(bench: &mut Bench) {
             );
         }
         bench.leave(40);
+        // The open messages reach the site's state a moment later, and belong to this kind.
+        let are_noted = |state: &edge_site::state::State| {
+            let sessions = state.clients.iter();
+            sessions.filter(|(_, it)| it.deliveries.is_some()).count() >= 40
+        };
+        eventually("the log has them", TIMEOUT, || {
+            smol::block_on(bench.site.ask(are_noted))
+                .unwrap()
+                .then_some(())
+        });
     });
     bench.measure("backlogs", |bench| {
         bench.absent(200, |_, _| vec!["news".into()]);

@@ -42,10 +42,10 @@ impl SessionStore {
     }
 
     /// Records that a client is sent retained wills from the spool. The leader may leave them out,
-    /// and then nothing else in the log tells another gateway of them.
-    pub(crate) fn note_spooled_wills(&self, client_id: &Bytes, wills: SpooledWills) {
+    /// and then nothing else in the log tells another gateway of them. Newer messages of their
+    /// topics come after the frame `seen`.
+    pub(crate) fn note_spooled_wills(&self, client_id: &Bytes, wills: SpooledWills, seen: u64) {
         if !wills.is_empty() && self.knows(client_id) {
-            let seen = self.site.deliverable_index();
             self.append_resending(client_id, seen + 1..=seen, seen, wills);
         }
     }

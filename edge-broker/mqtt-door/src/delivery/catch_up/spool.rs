@@ -221,7 +221,7 @@ impl SpoolReader {
         current: Current,
     ) -> Option<Current> {
         let (mut wills, number) = (SpooledWills::new(), current.proposal.number);
-        let known = self.found.len();
+        let (known, mut seen) = (self.found.len(), hub.site.deliverable_index());
         let rest = self.find_deliveries(hub, mailbox, may_want, current);
         for Delivery { message, .. } in self.found.range(known..) {
             let Publish {
@@ -232,9 +232,13 @@ impl SpoolReader {
             } = &message.publish;
             if *retain && hub.retained.index().is_spooled_will(topic, number) {
                 wills.insert(Digest::of(topic).0, Digest::of(payload).0);
+                // A gateway that has caught up can have the birth while the will still waits.
+                let newer_in = hub.retained.index().outdated_in(topic);
+                seen = newer_in.map_or(seen, |frame| seen.min(frame.saturating_sub(1)));
             }
         }
-        hub.sessions.note_spooled_wills(&mailbox.client_id, wills);
+        hub.sessions
+            .note_spooled_wills(&mailbox.client_id, wills, seen);
         rest
     }
 

@@ -110,6 +110,13 @@ impl RetainedIndex {
         spooled.is_some_and(|it| it.is_will && it.proposal == proposal)
     }
 
+    /// The frame of a topic's logged record, if that is newer than the one in the spool.
+    pub(crate) fn outdated_in(&self, topic: &[u8]) -> Option<u64> {
+        let logged = self.entries.get(topic)?.logged.as_ref()?;
+        let is_outdated = !self.spooled.get(topic)?.is_newer_than(Some(logged));
+        is_outdated.then_some(logged.since.frame)
+    }
+
     /// Takes the topics of the messages that were discarded since the last call.
     pub(crate) fn take_discarded(&mut self) -> BTreeMap<Box<[u8]>, Digest> {
         std::mem::take(&mut self.discarded)
