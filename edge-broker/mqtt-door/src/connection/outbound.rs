@@ -442,6 +442,7 @@ impl<S: Transport> Connection<S> {
                 Poll::Ready(Some(mail)) => {
                     self.retained.note_sent(&mail, self.protocol.session());
                     self.note_retained_sent();
+                    self.note_retained_value(&mail);
                     self.deliver(mail);
                 }
                 Poll::Ready(None) => {}

@@ -124,6 +124,15 @@ impl<S: Transport> Connection<S> {
         }
     }
 
+    /// Takes note if a retained value from the log follows one from the spool. After a restart, the
+    /// spooled one can turn out to be the newer one when it enters the log.
+    pub(super) fn note_retained_value(&self, mail: &Delivery) {
+        let topic = &mail.message.publish.topic;
+        if self.hub.spool.is_ahead() && self.hub.retained.index().outdated_in(topic).is_some() {
+            (self.mailbox.lock()).change_known(|known| known.has_replaced_spooled = true);
+        }
+    }
+
     /// Skips a message that the client has had before it entered the log. Returns whether it did.
     #[inline]
     pub(super) fn skip_known(&mut self, mail: &Delivery, contents: &Contents) -> bool {

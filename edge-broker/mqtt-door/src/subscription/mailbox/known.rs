@@ -24,6 +24,8 @@ pub(crate) struct Known {
     resent: Option<(Resent, u64)>,
     /// The frame of the last note about resent messages that has come here.
     resent_noted_in: u64,
+    /// The client was sent a retained value from the log, while the spool had one for its topic.
+    pub(crate) has_replaced_spooled: bool,
 }
 
 impl Known {
@@ -36,7 +38,8 @@ impl Known {
     }
 
     fn is_empty(&self) -> bool {
-        let has_strays = !self.receipts.is_empty() || self.resent_noted_in > 0;
+        let has_strays =
+            !self.receipts.is_empty() || self.resent_noted_in > 0 || self.has_replaced_spooled;
         self.acknowledged.is_none() && self.ended.is_empty() && !has_strays
     }
 
@@ -162,7 +165,12 @@ impl Contents {
         let message = &delivery.message;
         if let Some(first_frame) = delivery.known_from {
             // The subscription may have got the retained value of a missed frame afterwards.
-            let missed_from = message.late.as_ref().map_or(u64::MAX, |late| late.seen + 1);
+            let is_replaced = self
+                .known
+                .as_ref()
+                .is_some_and(|it| it.has_replaced_spooled);
+            let late = message.late.as_ref().filter(|_| is_replaced);
+            let missed_from = late.map_or(u64::MAX, |late| late.seen + 1);
             return Some(Detour {
                 strays: Strays::Spooled {
                     gateway: own,
