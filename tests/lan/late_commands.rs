@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::plant::Plant;
 use crate::sessions::site::{flush, wait_until_ready};
-use test_support::gateways::{AGREED, leads};
+use test_support::gateways::{AGREED, leads, members};
 use test_support::lan::{CLIENTS, Lan};
 use test_support::mqtt::{Client, End, Hello, Packet};
 use test_support::{eventually, proved, wait_until};
@@ -122,8 +122,11 @@ fn pair() -> Plant {
 fn separate(plant: &mut Plant) {
     flush(plant);
     plant.cut_off(2);
-    wait_until("only gw1 leads", AGREED, || {
-        leads(plant.gateway(1)) && !leads(plant.gateway(2))
+    // A client that comes before then is served provisionally, and may be disconnected.
+    wait_until("gw1 goes on alone", AGREED, || {
+        let first = plant.gateway(1);
+        let is_alone = members(first).iter().any(|it| it["votes"] == false);
+        is_alone && leads(first) && !leads(plant.gateway(2))
     });
 }
 
