@@ -43,7 +43,11 @@ struct Panel {
 
 impl Panel {
     fn at(plant: &Plant, place: u8) -> Panel {
-        let mut client = connect(plant, place, Hello::v3(""));
+        Panel::with(plant, place, Hello::v3(""))
+    }
+
+    fn with(plant: &Plant, place: u8, hello: Hello) -> Panel {
+        let mut client = connect(plant, place, hello);
         client.subscribe(&[("status/#", 1)]);
         let got = BTreeMap::new();
         Panel { client, got }
@@ -150,6 +154,35 @@ fn a_spooled_will_does_not_overwrite_a_birth_at_the_partner() {
     let status = plant.gateway(partner).status();
     assert_eq!(status["devices"]["wills_cancelled"], 3);
     proved!("a will from a spool does not overwrite the status of a client with a new id");
+}
+
+#[test]
+fn a_session_that_moves_gets_no_will_that_the_leader_has_left_out() {
+    let (plant, cut, partner) = pair();
+    let plug = ("plug", "status/plug", 1);
+    let old = announce(&plant, cut, plug);
+    let mut near = Panel::at(&plant, cut);
+    let session = || Hello::v3("panel").persistent();
+    let mut moving = Panel::with(&plant, partner, session());
+    plant.lan.set_plugged(cut, false);
+    wait_until("the failover", AGREED, || leads(plant.gateway(partner)));
+    // The will is the last message that this gateway accepts.
+    drop(old);
+    near.ends_on("status/plug", "offline");
+    sleep(LATER);
+    let _back = announce(&plant, partner, plug);
+    plant.lan.set_plugged(cut, true);
+    plant.wait_until_whole();
+    near.ends_on("status/plug", "online");
+    moving.ends_on("status/plug", "online");
+
+    moving.client = connect(&plant, cut, session());
+    for mark in ["first", "second"] {
+        sleep(LATER);
+        connect(&plant, partner, Hello::v3("")).publish_acked("status/mark", mark.as_bytes());
+        moving.ends_on("status/mark", mark);
+    }
+    assert!(!moving.got["status/plug"].contains(&"offline".into()));
 }
 
 #[test]

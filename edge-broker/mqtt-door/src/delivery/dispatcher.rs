@@ -33,7 +33,7 @@ use crate::message::{MqttRecord, messages_of};
 use crate::router::DecodedBatch;
 use crate::subscription::Receiver;
 use crate::subscription::mailbox::{PUSH_BYTES_MAX, Source};
-use smol::future::or;
+use smol::future::{or, pending};
 
 /// A disk that cannot be read is tried again after this time.
 const RETRY: Duration = Duration::from_secs(1);
@@ -60,14 +60,29 @@ pub(crate) async fn run(hub: Arc<Hub>, mut frames: FrameReader, caught_up: Arc<S
     while is_running {
         let grown = async {
             spool.grown().await;
-            None
+            Work::Spool
         };
-        let next = async { Some(dispatcher.next(&hub, &mut frames).await) };
-        is_running = match or(grown, next).await {
-            Some(read) => dispatcher.handle(&hub, read, &mut frames).await,
-            None => dispatcher.follow_spool(&hub, &mut frames, &spool).await,
+        let next = async { Work::Frame(dispatcher.next(&hub, &mut frames).await) };
+        let tick = async {
+            if !hub.spool.is_ahead() {
+                pending::<()>().await;
+            }
+            door::tick::next().await;
+            Work::PassLogged
+        };
+        is_running = match or(grown, or(next, tick)).await {
+            Work::Frame(read) => dispatcher.handle(&hub, read, &mut frames).await,
+            Work::Spool => dispatcher.follow_spool(&hub, &mut frames, &spool).await,
+            Work::PassLogged => dispatcher.pass_logged(&hub, &mut frames).await,
         };
     }
+}
+
+/// What wakes the dispatcher.
+enum Work {
+    Frame(Result<Arc<CommittedFrame>, FrameReadError>),
+    Spool,
+    PassLogged,
 }
 
 /// Whether records have to be inspected, either for subscribers or to count misrouted ones.

@@ -34,7 +34,7 @@ const MISSED_POLL: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(crate) struct SpoolReader {
     reading: Option<Boxed<Read>>,
-    /// The last proposal that the log had at the last read, if the dispatcher was behind then.
+    /// The last proposal that the log had at the last read, if that may be beyond `logged`.
     committed: u64,
     /// The proposals read ahead, which are all that the spool has from the requested one up to
     /// `read_to`.
@@ -171,7 +171,8 @@ impl SpoolReader {
         };
         self.ahead.retain(|proposal| proposal.number >= number);
         if number > self.read_to {
-            self.read(hub, number, !has_all_frames);
+            let may_be_logged = !has_all_frames || hub.site.lead().gateway.is_some();
+            self.read(hub, number, may_be_logged);
         } else if is_log_first {
             self.pause = Some(smol::Timer::after(DISPATCH_POLL));
         } else if number <= self.committed {
@@ -195,13 +196,13 @@ impl SpoolReader {
         Poll::Ready(())
     }
 
-    fn read(&mut self, hub: &Hub, number: u64, is_behind: bool) {
+    fn read(&mut self, hub: &Hub, number: u64, may_be_logged: bool) {
         let spool = hub.spool.clone();
         let dispatched = hub.spool.dispatched();
         let read = async move {
             Read {
                 dispatched,
-                committed: if is_behind {
+                committed: if may_be_logged {
                     spool.committed().await
                 } else {
                     0

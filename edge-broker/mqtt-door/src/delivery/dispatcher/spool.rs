@@ -44,6 +44,17 @@ impl Dispatcher {
         true
     }
 
+    /// Ends the delivery from the spool for all proposals that the log has. No frame tells of one
+    /// whose messages the leader has left out. Returns false if the site stops.
+    pub(super) async fn pass_logged(&mut self, hub: &Hub, frames: &mut FrameReader) -> bool {
+        let proposal = hub.spool.committed().await;
+        let is_running = self.drain(hub, frames).await;
+        if self.missed.is_none() {
+            hub.spool.note_logged(proposal);
+        }
+        is_running
+    }
+
     /// Delivers all frames that are committed, up to missed ones. Returns false if the site stops.
     async fn drain(&mut self, hub: &Hub, frames: &mut FrameReader) -> bool {
         while let Some(read) = self.next_committed(hub, frames).await.transpose() {
