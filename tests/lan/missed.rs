@@ -355,6 +355,60 @@ fn a_device_that_wakes_often_at_an_island_gets_all_commands_afterwards() {
     assert_eq!(obey_until(&mut pump, 2, "stop"), commands);
 }
 
+/// A pair with two retained values, a client at gw1, and a device that asks for retained messages.
+fn pair_with_setpoints() -> (Plant, Client, Sensor<'static>) {
+    let plant = Plant::new(2, SETTINGS);
+    plant.lan.entrance(CLIENTS)();
+    let mut sender = Client::connect(Lan::door(1), &Hello::v3("sender"));
+    (plant.gateway(1)).ask(&[
+        "device", "add", "pump", "--key", KEY_HEX, "--allow", COMMANDS,
+    ]);
+    sender.retain_acked("cmd/limit", b"80");
+    sender.retain_acked("cmd/speed", b"3");
+    let mut pump = Sensor::new("pump");
+    pump.client.subscribe(COMMANDS).unwrap();
+    (plant, sender, pump)
+}
+
+#[test]
+fn retained_messages_at_an_island_that_restarts_cost_a_device_no_command() {
+    let (mut plant, mut sender, mut pump) = pair_with_setpoints();
+    pump.drive_until(device_door(1), |it| it.client.is_open());
+    pump.cut();
+    // gw2 learns that the session is committed.
+    sleep(Duration::from_millis(500));
+    plant.stop(2);
+    let commands = ["slow", "fast", "stop"];
+    for command in commands {
+        sender.publish_acked("cmd/pump", command.as_bytes());
+    }
+    Absence::LatePort.open_doors(&mut plant);
+    pump.client.request_retained();
+    assert_eq!(obey_until(&mut pump, 2, "3"), ["80", "3"]);
+    pump.cut();
+    plant.stop(2);
+    plant.start(2);
+    Absence::LatePort.end(&plant);
+    plant.wait_until_whole();
+    assert_eq!(obey_until(&mut pump, 2, "stop"), commands);
+}
+
+#[test]
+fn a_device_at_an_island_learns_of_a_retained_message_that_was_cleared_meanwhile() {
+    let (mut plant, mut sender, mut pump) = pair_with_setpoints();
+    // gw2 learns that the values are committed.
+    sleep(Duration::from_millis(500));
+    plant.stop(2);
+    sender.retain_acked("cmd/limit", b"");
+    sender.retain_acked("cmd/speed", b"5");
+    sleep(Duration::from_secs(2));
+    Absence::LatePort.open_doors(&mut plant);
+    pump.client.request_retained();
+    assert_eq!(obey_until(&mut pump, 2, "3"), ["80", "3"]);
+    Absence::LatePort.end(&plant);
+    assert_eq!(obey_until(&mut pump, 2, "5"), ["", "5"]);
+}
+
 #[test]
 fn a_session_to_which_an_island_repeats_a_command_ends_on_the_newest() {
     let mut plant = Plant::new(2, "");

@@ -19,7 +19,7 @@ const PAYLOAD_BYTES_MAX: usize = 4000;
 
 /// How many commands a device in a site may be ahead of its stored session. A device that reports
 /// more is counting from a different session.
-const SITE_AHEAD_MAX: u32 = 8;
+pub const SITE_AHEAD_MAX: u32 = 8;
 
 /// The memory limit for the queued commands of all devices together.
 const BYTES_MAX: usize = 4 << 20;

@@ -14,6 +14,7 @@ use edge_site::{Held, Refused};
 use firmware_client::wire::up::RetainedRequest;
 
 use super::Commands;
+use super::mailboxes::{SITE_AHEAD_MAX, is_matched};
 
 /// The most retained messages that a device gets for one filter.
 const TOPICS_MAX: usize = 64;
@@ -27,13 +28,23 @@ pub struct Retained {
 /// The topics whose retained messages a device has not confirmed.
 pub(super) struct PendingTopics {
     topics: BTreeSet<String>,
+    /// The topics that a gateway which lacked frames has listed. The device may have a value of
+    /// them that the site has cleared.
+    unsure: BTreeSet<String>,
     held: Held,
 }
 
 impl PendingTopics {
+    /// The next topic, and whether it is an unsure one.
+    fn first(&self) -> Option<(String, bool)> {
+        let topic = self.topics.first()?;
+        Some((topic.clone(), self.unsure.contains(topic)))
+    }
+
     fn charge(&mut self) {
         let bytes = |topic: &String| size_of::<String>() + block_bytes(topic.len());
-        self.held.set(self.topics.iter().map(bytes).sum());
+        let all = self.topics.iter().chain(&self.unsure);
+        self.held.set(all.map(bytes).sum());
     }
 }
 
@@ -55,10 +66,24 @@ impl Commands {
             }
             topics.extend(found.rows.into_iter().map(|row| row.topic));
         }
+        let is_deferred = self.deferred_after(name).is_some();
+        let mut retained = lock(&self.retained);
+        let mut unsure = BTreeSet::new();
+        if is_deferred {
+            let earlier = retained.remove(name).into_iter().flat_map(|it| it.unsure);
+            let earlier = earlier.filter(|topic| is_matched(filters, topic));
+            unsure.extend(earlier.take(TOPICS_MAX * filters.len()));
+            unsure.append(&mut topics);
+            topics.clone_from(&unsure);
+        }
         let held = Held::of(self.site.memory().doors());
-        let mut pending = PendingTopics { topics, held };
+        let mut pending = PendingTopics {
+            topics,
+            unsure,
+            held,
+        };
         pending.charge();
-        lock(&self.retained).insert(name.to_owned(), pending);
+        retained.insert(name.to_owned(), pending);
     }
 
     /// Whether a device has asked for retained messages when it last connected.
@@ -83,8 +108,10 @@ impl Commands {
     /// The next retained message for a device. All older commands are in its mailbox by then.
     pub(super) async fn next_retained(&self, name: &str) -> Option<Retained> {
         loop {
-            let topic = lock(&self.retained).get(name)?.topics.first()?.clone();
-            if let Some(payload) = self.bridge.retained_payload(&topic).await {
+            let (topic, is_unsure) = lock(&self.retained).get(name)?.first()?;
+            let payload = self.bridge.retained_payload(&topic).await;
+            // An empty message tells the device that the topic is cleared.
+            if let Some(payload) = payload.or(is_unsure.then(Vec::new)) {
                 self.catch_up().await;
                 return Some(Retained { topic, payload });
             }
@@ -107,10 +134,11 @@ impl Commands {
 
     /// Reserves a command id for a retained message. The reservation is stored first. Otherwise,
     /// after a crash, the id that the device reports would be mistaken for that of a queued
-    /// command.
+    /// command. A deferred session cannot be stored, so its id is too far ahead for that mistake.
     pub async fn reserve_id(&self, name: &str) -> Result<u32, Refused> {
         let (session, first) = lock(&self.mailboxes).known(name).ok_or(Refused::Unknown)?;
-        let (position, done) = (Some(first), session.done + 1);
+        let gap = self.deferred_after(name).map_or(0, |_| SITE_AHEAD_MAX);
+        let (position, done) = (Some(first), session.done + gap + 1);
         self.store(
             name,
             Some(Session {
