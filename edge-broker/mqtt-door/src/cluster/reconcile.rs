@@ -94,6 +94,8 @@ async fn check(hub: Arc<Hub>, client_id: Bytes, round: u64) {
         return;
     }
     let view = sessions.view(client_id).await;
+    let own = view.logged.filter(|logged| logged.is_ours);
+    (hub.wills).note_claims_decided(client_id, own.map(|logged| logged.epoch.claimed));
     let is_here = view.basis.is_some() || hub.clients.is_served(client_id);
     match view.logged.filter(|_| is_here && view.is_confirmed()) {
         Some(logged) => {

@@ -17,6 +17,8 @@ pub(super) struct Deferred {
     due_ms: u64,
     /// A claim after this frame belongs to a later connection.
     seen: u64,
+    /// The claim of the will's own connection may still be on its way to the log.
+    has_open_claim: bool,
     _held: Held,
 }
 
@@ -34,9 +36,20 @@ impl Wills {
             will,
             due_ms: self.monitor.now_ms() + wait_s * 1000,
             seen,
+            has_open_claim: self.claims.claim_of(client_id).is_some(),
             _held: held,
         };
         lock(&self.deferred).insert(client_id.clone(), deferred);
+    }
+
+    /// Records that the log has decided on all claims of this gateway for a client. `claimed_in` is
+    /// the frame of the last one, if the session is here. That claim is no sign of a return.
+    pub(crate) fn note_claims_decided(&self, client_id: &Bytes, claimed_in: Option<u64>) {
+        if let Some(deferred) = lock(&self.deferred).get_mut(client_id)
+            && std::mem::take(&mut deferred.has_open_claim)
+        {
+            deferred.seen = deferred.seen.max(claimed_in.unwrap_or(0));
+        }
     }
 
     pub(crate) fn is_deferred(&self, client_id: &Bytes) -> bool {
