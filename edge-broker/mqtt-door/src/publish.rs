@@ -32,7 +32,7 @@ use crate::hub::Hub;
 use crate::message::{AsRecord, name};
 use crate::order::{AppendNumber, OrderGuard, Storage};
 use crate::protocol::{RIGHTS, TOPIC_LEVELS_MAX};
-use crate::retained::{Retained, level_of};
+use crate::retained::{BIRTH_MARK, Retained, level_of};
 use crate::router::cause_of;
 
 /// The approximate extra size of a retained record compared with the message's own record.
@@ -285,6 +285,7 @@ impl<'a> Audience<'a> {
     fn will_mark(self) -> Option<&'a str> {
         match self {
             Audience::OfWill { mark, .. } => mark,
+            Audience::OfBirth { .. } => Some(BIRTH_MARK),
             _ => None,
         }
     }

@@ -45,7 +45,7 @@ pub(crate) use self::index::{Found, PageLimits, Source};
 use self::index::{PresenceRecord, RetainedIndex, Stamp};
 pub(crate) use self::listing::PAGE;
 pub use self::listing::{RetainedContent, RetainedInfo};
-pub(crate) use self::record::{RetainedRecord, WILL_MARK, level_of, refuse_together};
+pub(crate) use self::record::{BIRTH_MARK, RetainedRecord, WILL_MARK, level_of, refuse_together};
 use crate::digest::Digest;
 use crate::message::expiry::Expiry;
 use crate::message::{MqttRecord, STAMP};
@@ -248,11 +248,13 @@ fn decode_records(batch: &RecordBatch) -> Vec<Found> {
         let message = MqttRecord::new(record);
         let expiry_s = message.as_ref().and_then(MqttRecord::expiry_s);
         let (mut stamp, mut mark, mut will_mark) = (None, None, None);
+        let mut is_repeated_birth = false;
         for (name, text) in record.headers() {
             stamp = text.filter(|_| name == STAMP).and_then(Stamp::parse);
             mark = mark.or(text.filter(|_| name == PRESENCE));
             let is_of_will = |text: &&[u8]| name == STAMP && text.starts_with(WILL_MARK.as_bytes());
             will_mark = will_mark.or(text.filter(is_of_will));
+            is_repeated_birth |= name == STAMP && text == Some(BIRTH_MARK.as_bytes());
         }
         let client = message.as_ref().map(|message| message.client_id);
         let presence = client.zip(mark).map(|(client, mark)| PresenceRecord {
@@ -262,6 +264,7 @@ fn decode_records(batch: &RecordBatch) -> Vec<Found> {
         Some(Found {
             presence: presence.map(Box::new),
             will_mark: records.bytes().slice_ref(will_mark.unwrap_or_default()),
+            is_repeated_birth,
             is_superseded: false,
             stamp: stamp.unwrap_or_default(),
             late_ms: None,

@@ -194,6 +194,7 @@ pub(crate) struct Found {
     pub(crate) presence: Option<Box<PresenceRecord>>,
     /// The mark of a will, or empty for any other message.
     pub(crate) will_mark: Bytes,
+    pub(crate) is_repeated_birth: bool,
     /// Whether the index has turned out to have a newer message of the topic.
     pub(crate) is_superseded: bool,
 }

@@ -54,6 +54,8 @@ const STAMP_BYTES: usize = 48;
 /// Begins the mark of a will, which has the times of its connection. The mark is a header before
 /// the stamp and with the stamp's name, so no version passes it on as a user property.
 pub(crate) const WILL_MARK: &str = "will ";
+/// The mark of a birth that a gateway repeats, which stands in the place of that of a will.
+pub(crate) const BIRTH_MARK: &str = "birth";
 
 /// The record of a retained message, with its stamp as the last header if it has one.
 pub(crate) struct RetainedRecord<'a> {
@@ -72,7 +74,7 @@ impl<'a> RetainedRecord<'a> {
         }
     }
 
-    /// Adds the mark of a will, if this is one.
+    /// Adds the mark of a will or of a repeated birth, if this is one.
     pub(crate) fn of_will(self, will_mark: Option<&'a str>) -> RetainedRecord<'a> {
         RetainedRecord { will_mark, ..self }
     }

@@ -193,6 +193,31 @@ impl Births {
         true
     }
 
+    /// Handles a birth that a gateway has repeated. Returns whether this gateway owes one after it.
+    ///
+    /// That gateway may not have known yet that a later connection has announced itself.
+    pub(super) fn handle_repeat(
+        &mut self,
+        sender: &[u8],
+        topic: &[u8],
+        payload: &[u8],
+        qos: QoS,
+    ) -> bool {
+        let author = self.connected.get(&self.hash(sender));
+        let since_ms = author.map_or(i64::MIN, |one| one.since_ms);
+        if let Some(holder) = self.topics.get_mut(&self.hasher.hash_one(topic))
+            && let Some(successor) = self.connected.get(&holder.client)
+            && successor.since_ms > since_ms
+        {
+            if holder.payload != Digest::of(payload) {
+                holder.owed = holder.owed.max(Some(qos));
+            }
+            return holder.owed.is_some() && successor.birth.is_some();
+        }
+        self.handle_value(sender, topic, payload);
+        false
+    }
+
     /// Handles a retained publish of a client here, before it is stored. Returns whether it is the
     /// first birth of its connection.
     pub(super) fn handle_publish(&mut self, sender: &[u8], publish: &Publish, now_ms: i64) -> bool {
@@ -362,6 +387,28 @@ mod tests {
             assert_eq!(births.take_owed(b"state", 40).is_some(), is_repeated);
             assert_eq!(births.take_owed(b"state", 40), None);
         }
+    }
+
+    #[test]
+    fn a_repeated_birth_of_an_earlier_connection_is_followed_by_that_of_its_successor() {
+        let will = Will {
+            delay_s: 0,
+            heard: None,
+            owner: Identity::parse(ANNA),
+            publish: retained("down"),
+        };
+        // The start of the connection whose birth is repeated, and that birth.
+        for (since_ms, birth, is_owed) in
+            [(5, "up at 5", true), (5, "up", false), (25, "up", false)]
+        {
+            let mut births = announced();
+            births.handle_connect(b"old", Some(&will), Source::Log, since_ms);
+            let owes = births.handle_repeat(b"old", b"state", birth.as_bytes(), QOS);
+            assert_eq!(owes, is_owed);
+            assert_eq!(births.take_owed(b"state", 40).is_some(), is_owed);
+            assert_eq!(births.leaves_out(due("down", since_ms, 30)), since_ms < 20);
+        }
+        assert!(!announced().handle_repeat(b"new", b"state", b"up", QOS));
     }
 
     #[test]

@@ -175,26 +175,33 @@ impl Judge {
 
     /// Handles a committed record of `_retained`.
     fn follow_value(&self, found: &Found) {
-        let Some(dead) = self.parse_mark(&found.will_mark) else {
-            if !found.is_superseded {
-                lock(&self.births).handle_value(&found.sender, &found.topic, &found.payload);
-            }
-            return;
-        };
-        let due = Due {
-            client_id: &found.sender,
-            topic: &found.topic,
-            payload: Digest::of(&found.payload),
-            dead,
-        };
+        let (sender, topic, payload) = (&found.sender, &found.topic, &found.payload);
         let qos = match (found.was_live, found.is_exactly_once) {
             (true, _) => QoS::AtMostOnce,
             (_, true) => QoS::ExactlyOnce,
             _ => QoS::AtLeastOnce,
         };
-        let is_owed = lock(&self.births).handle_will(due, qos, found.is_superseded);
+        let mut births = lock(&self.births);
+        let is_owed = match self.parse_mark(&found.will_mark) {
+            Some(dead) => {
+                let due = Due {
+                    client_id: sender,
+                    topic,
+                    payload: Digest::of(payload),
+                    dead,
+                };
+                births.handle_will(due, qos, found.is_superseded)
+            }
+            None if found.is_superseded => false,
+            None if found.is_repeated_birth => births.handle_repeat(sender, topic, payload, qos),
+            None => {
+                births.handle_value(sender, topic, payload);
+                false
+            }
+        };
+        drop(births);
         if is_owed {
-            self.request_birth(&found.topic);
+            self.request_birth(topic);
         }
     }
 
