@@ -86,7 +86,7 @@ fn the_lines_of_certificate_keep_the_listener_that_is_open() {
         let text = file.to_owned() + &gateway.command("certificate");
         assert_eq!(
             listeners(&text, "allow_anonymous"),
-            json!([[":0", "yes"], [":8883", "loopback"]])
+            json!([[":0", "yes"], [":8883", "auto"]])
         );
         assert_eq!(text.contains("without --mqtt"), file.is_empty());
         let text = text + &gateway.command("certificate client esp");

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use test_support::gateway::Gateway;
+use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Client, Hello, Packet, SOON};
 use test_support::{assert_contains_all, eventually};
 
@@ -21,7 +21,7 @@ fn returning(gateway: &Gateway, id: &str) -> (Client, bool) {
 
 #[test]
 fn people_see_who_is_connected_who_is_away_and_what_waits() {
-    let gateway = Gateway::fresh();
+    let gateway = Setup::fresh().local_anonymous().start();
     let (mut hmi, _) = returning(&gateway, "hmi");
     hmi.subscribe(&[("plant/#", 1), ("$share/w/jobs/+", 1)]);
     hmi.disconnect();

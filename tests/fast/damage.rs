@@ -80,7 +80,7 @@ fn a_standing_alarm_says_to_check_the_users_after_a_removal_is_lost() {
     let gateway = Gateway::start(folder.path());
     gateway.add_user("dismissed", "");
     gateway.stop();
-    let gateway = Gateway::start(folder.path());
+    let gateway = Setup::on(folder.path()).local_anonymous().start();
     journal::fill(&gateway, folder.path(), "a");
     gateway.command("user remove dismissed");
     journal::fill(&gateway, folder.path(), "a");

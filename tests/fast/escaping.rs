@@ -44,7 +44,7 @@ fn tail_prints_one_line_for_a_message_and_the_same_data_as_json() {
 
 #[test]
 fn no_list_and_no_error_prints_supplied_text_as_it_is() {
-    let gateway = Gateway::fresh();
+    let gateway = Setup::fresh().local_anonymous().start();
     let mut client = gateway.connect(&Hello::v3(FORGED).persistent());
     client.retain_acked(FORGED, FORGED.as_bytes());
     client.subscribe(&[(&format!("{FORGED}/x"), 1)]);

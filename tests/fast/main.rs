@@ -9,6 +9,7 @@ mod accounts;
 mod acting;
 mod advice;
 mod age;
+mod anonymous;
 mod backlog;
 mod bridge;
 mod bridged_rules;

@@ -69,7 +69,10 @@ fn a_connect_of_mqtt_3_1_has_fewer_rules_for_its_flags() {
 fn an_empty_user_name_is_none() {
     let listener = "[[mqtt.listener]]\naddress = \"127.0.0.1:0\"\n";
     let listeners = format!("{listener}{listener}allow_anonymous = \"no\"\n");
-    let gateway = Setup::fresh().listeners(&listeners).start();
+    let gateway = Setup::fresh()
+        .local_anonymous()
+        .listeners(&listeners)
+        .start();
     gateway.add_user("anna", "");
     gateway.command("group set anonymous --subscribe public");
     for (version, not_authorized) in [(4, 5), (5, 0x87)] {
@@ -217,7 +220,7 @@ fn a_new_subscriber_gets_the_clients_that_are_connected_now() {
 
 #[test]
 fn a_topic_that_begins_with_an_underscore_is_an_ordinary_one() {
-    let gateway = Gateway::fresh();
+    let gateway = Setup::fresh().local_anonymous().start();
     gateway.add_user("anna", "");
     let mut client = gateway.connect(&Hello::v3("plug"));
     for topic in ["_status", "_users", "_retained"] {

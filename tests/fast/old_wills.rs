@@ -101,7 +101,9 @@ impl Machine {
         let dir = scratch();
         let clocks = Clocks::up_for(&dir.path().join("clocks"), DAY);
         Machine {
-            setup: Setup::on(&dir.path().join("data")).clock(&clocks),
+            setup: Setup::on(&dir.path().join("data"))
+                .local_anonymous()
+                .clock(&clocks),
             clocks,
             _dir: dir,
         }

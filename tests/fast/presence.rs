@@ -20,7 +20,9 @@ fn settings(more: &str) -> String {
 }
 
 fn without_delay() -> Setup {
-    Setup::fresh().config(&settings("presence_delay_s = 0"))
+    Setup::fresh()
+        .local_anonymous()
+        .config(&settings("presence_delay_s = 0"))
 }
 
 /// A client that is not closed when time jumps.
@@ -117,7 +119,9 @@ fn a_client_that_died_in_the_power_cut_is_offline_two_minutes_after_the_start() 
     needs_uptime!();
     let folder = scratch();
     let clocks = Clocks::up_for(&folder.path().join("clocks"), DAY);
-    let setup = Setup::on(&folder.path().join("data")).clock(&clocks);
+    let setup = Setup::on(&folder.path().join("data"))
+        .local_anonymous()
+        .clock(&clocks);
     let setup = setup.config(&settings(""));
     let gateway = setup.start();
     let password = gateway.add_user("anna", "--publish a");

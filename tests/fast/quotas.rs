@@ -31,6 +31,7 @@ impl Plant {
         let folder = scratch();
         let clocks = Clocks::up_for(&folder.path().join("clocks"), DAY);
         let gateway = Setup::on(&folder.path().join("data"))
+            .local_anonymous()
             .clock(&clocks)
             .start();
         Plant {
@@ -338,7 +339,7 @@ fn a_quota_is_inherited_changes_no_right_and_survives_a_restore() {
     let line = format!("filed:$7$101${}${}==", "A".repeat(16), "A".repeat(86));
     let passwords = secret_file(&folder.path().join("passwords"), &line);
     let settings = format!("[mqtt]\npassword_file = {passwords:?}");
-    let gateway = Setup::fresh().config(&settings).start();
+    let gateway = Setup::fresh().local_anonymous().config(&settings).start();
     gateway.command("group set default --messages-per-s 1000 --connections 9");
     gateway.command("group set anonymous --publish-bytes-per-s 1MiB");
     assert_contains_all(
@@ -382,7 +383,7 @@ fn a_quota_is_inherited_changes_no_right_and_survives_a_restore() {
     gateway.ask(&["backup", &backup, "--state"]);
     let data = folder.path().join("data");
     ask_on(&data, &["restore", &backup]);
-    let restored = Setup::on(&data).config(&settings).start();
+    let restored = Setup::on(&data).local_anonymous().config(&settings).start();
     assert_eq!(limits(&restored), expected);
     restored.command("user remove anna");
     restored.command("group remove default");
@@ -395,7 +396,7 @@ fn a_quota_is_inherited_changes_no_right_and_survives_a_restore() {
 
 #[test]
 fn a_throttled_client_gets_its_commands_through_a_window_of_one() {
-    let gateway = Gateway::fresh();
+    let gateway = Setup::fresh().local_anonymous().start();
     let password = gateway.add_user("anna", "");
     let mut sender = gateway.connect(&Hello::v5("sender"));
     for qos in [1, 2] {

@@ -48,7 +48,10 @@ fn open(dir: &Path) -> Gateway {
     let plain = "[[mqtt.listener]]\naddress = \"127.0.0.1:0\"\n";
     let files = certificate_lines(dir);
     let listeners = format!("{plain}{plain}websocket = true\nallow_anonymous = \"no\"\n{files}");
-    Setup::on(dir).listeners(&listeners).start()
+    Setup::on(dir)
+        .local_anonymous()
+        .listeners(&listeners)
+        .start()
 }
 
 /// A folder with the page and MQTT.js.

@@ -19,7 +19,8 @@ const LISTENER: &str = "[[mqtt.listener]]\naddress = \"127.0.0.1:0\"\n";
 const ALL: &str = "--publish # --subscribe #";
 
 fn setup(more: &str) -> Setup {
-    Setup::fresh().listeners(&format!("{more}\n{LISTENER}{LISTENER}http = true\n"))
+    let listener = format!("{LISTENER}allow_anonymous = \"loopback\"\n");
+    Setup::fresh().listeners(&format!("{more}\n{listener}{listener}http = true\n"))
 }
 
 /// The start of a URL, with or without a login.

@@ -163,7 +163,7 @@ fn paho_works_in_both_versions() {
 #[test]
 fn paho_sees_presence_and_stays_connected_while_it_is_throttled() {
     let settings = format!("[mqtt]\n{PRESENCE}presence_delay_s = 0");
-    let gateway = Setup::fresh().config(&settings).start();
+    let gateway = Setup::fresh().config(&settings).local_anonymous().start();
     let password = gateway.add_user("anna", "--messages-per-s 20");
     let script = concat!(
         env!("CARGO_MANIFEST_DIR"),

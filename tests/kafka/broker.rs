@@ -17,7 +17,9 @@ pub struct Broker {
 impl Broker {
     pub fn start() -> Broker {
         let folder = scratch();
-        let gateway = Setup::on(&folder.path().join("data")).start();
+        let gateway = Setup::on(&folder.path().join("data"))
+            .local_anonymous()
+            .start();
         Broker {
             address: gateway.kafka_address().to_string(),
             gateway,

@@ -51,7 +51,7 @@ impl Card {
     }
 
     fn start(&self) -> Gateway {
-        let setup = Setup::on(&self.disk.at.join("data"));
+        let setup = Setup::on(&self.disk.at.join("data")).local_anonymous();
         setup.config(&self.config).start()
     }
 

@@ -237,7 +237,10 @@ fn expect_gone(gateway: &Gateway, fields: &Value, words: &str) -> Value {
 
 #[test]
 fn clients_of_all_doors_are_listed_while_they_are_there_and_when_they_are_gone() {
-    let gateway = Setup::fresh().args(&["--device", "127.0.0.1:0"]).start();
+    let gateway = Setup::fresh()
+        .local_anonymous()
+        .args(&["--device", "127.0.0.1:0"])
+        .start();
     let password = gateway.add_user("anna", "");
     gateway.command(&format!("device add press-7 --key {KEY_HEX}"));
     let mut mqtt = gateway.connect(&Hello::v5("hmi").login("anna", &password));
@@ -287,7 +290,7 @@ fn clients_of_all_doors_are_listed_while_they_are_there_and_when_they_are_gone()
 
 #[test]
 fn refusals_are_listed_as_text_and_their_flood_hides_no_departure() {
-    let gateway = Gateway::fresh();
+    let gateway = Setup::fresh().local_anonymous().start();
     gateway.add_user("anna", "");
     let login = [
         "-Xsecurity.protocol=SASL_PLAINTEXT",

@@ -19,10 +19,10 @@ pub use self::browser::overview_alarms;
 const ACTIONS: &str = "[admin]\nactions = true";
 
 fn with_actions() -> Gateway {
-    Setup::fresh().config(ACTIONS).start()
+    Setup::fresh().local_anonymous().config(ACTIONS).start()
 }
 
-fn link(gateway: &Gateway) -> String {
+pub fn link(gateway: &Gateway) -> String {
     gateway.json("dashboard")["link"].as_str().unwrap().into()
 }
 

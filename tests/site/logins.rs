@@ -62,7 +62,8 @@ fn the_users_of_the_site_keep_their_rights_and_quotas() {
     for gateway in [&first, &second] {
         wait_until("the new user", AGREED, || may_connect(gateway, &scale));
         assert!(may_publish(gateway, &sensor, "plant/temp"));
-        assert!(may_publish(gateway, &Hello::v5("script"), "plant/temp"));
+        // The rights that the joining gateway gave to `anonymous` do not open the site.
+        assert!(!may_connect(gateway, &Hello::v5("script")));
         assert!(!may_publish(gateway, &anna, "hall/temp"));
         assert!(may_publish(gateway, &scale, "lab/weight"));
         assert!(!may_publish(gateway, &scale, "hall/temp"));

@@ -124,6 +124,12 @@ impl Setup {
         self
     }
 
+    /// Keeps its first MQTT and Kafka listeners open to this machine, although it has users.
+    pub fn local_anonymous(self) -> Setup {
+        self.env("EDGE_BROKER_MQTT__LISTENER__ALLOW_ANONYMOUS", "loopback")
+            .env("EDGE_BROKER_KAFKA__LISTENER__ALLOW_ANONYMOUS", "loopback")
+    }
+
     /// Lets it act as the version whose newest format level is this one.
     pub fn at_level(self, level: edge_site::Level) -> Setup {
         let less = edge_site::Level::NEWEST.0 - level.0;

@@ -313,7 +313,7 @@ pub struct UserInfo {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<String>,
     /// Whether this is the first user. From now on, clients cannot connect with an unknown user
-    /// name.
+    /// name, or by default without one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_first: bool,
     /// An example of a topic that the user may publish to. Only set in the response to `AddUser`.

@@ -25,6 +25,7 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crate::Anonymous;
 use crate::passwords::{PASSWORD_BYTES_MAX, Stored};
 use crate::rights::{Action, Dollar, Origin, Proof, Realm, Resource, Rights, Rules};
 pub use access::Access;
@@ -65,8 +66,8 @@ pub struct Login<'a> {
     /// The name in a verified certificate. If present, it identifies the user, and `user` and
     /// `password` are ignored.
     pub certificate: Option<&'a str>,
-    /// Whether the listener admits clients without a user name.
-    pub anonymous: bool,
+    /// Whether the listener admits this client without a user name. See [`Anonymous::for_peer`].
+    pub anonymous: Anonymous,
     /// The address that wrong passwords are counted against, or `None` for a local socket.
     pub address: Option<IpAddr>,
 }
@@ -85,6 +86,9 @@ pub struct Denied {
 pub enum Why {
     /// The listener does not admit clients without a user name.
     NoName,
+    /// The client has not logged in, and its listener admits such clients only until there are
+    /// users.
+    NeedsLogin,
     /// The client gave a user name, but no users exist.
     NoUsers,
     /// No user has this name. The client gets the same response as for a wrong password.
@@ -110,6 +114,10 @@ impl Why {
     pub fn words(self) -> &'static str {
         match self {
             Why::NoName => "clients without a user name may not connect there",
+            Why::NeedsLogin => {
+                "this gateway has users, so give the client one with edge-broker user add, or set \
+                 allow_anonymous = \"loopback\" in its listener"
+            }
             Why::NoUsers => "there are no users yet",
             Why::UnknownUser => "there is no user of this name",
             Why::WrongPassword => "the password is wrong",
@@ -125,7 +133,7 @@ impl Why {
     /// The setting or command with which an operator can resolve the refusal.
     pub fn decided_by(self) -> &'static str {
         match self {
-            Why::NoName => "mqtt.listener.allow_anonymous",
+            Why::NoName | Why::NeedsLogin => "mqtt.listener.allow_anonymous",
             Why::NoUsers | Why::UnknownUser => "edge-broker user add",
             Why::WrongPassword | Why::NoPassword | Why::NoScramKeys => "edge-broker user password",
             Why::NoScram => "sasl.mechanism of the client",
@@ -216,6 +224,16 @@ impl Accounts {
         self.lock().clone()
     }
 
+    /// What a listener's policy for anonymous clients amounts to with the present accounts. It is
+    /// never `Auto`.
+    pub fn in_effect(&self, anonymous: Anonymous) -> Anonymous {
+        match anonymous {
+            Anonymous::Auto if self.lock().needs_logins() => Anonymous::No,
+            Anonymous::Auto => Anonymous::Loopback,
+            policy => policy,
+        }
+    }
+
     /// Authenticates a client, and returns its rights or why it may not connect.
     ///
     /// Passwords with a slow hash are checked one at a time on a background thread. A check that
@@ -244,21 +262,26 @@ impl Accounts {
             realm,
             claimed: claimed.map(Into::into),
             is_from_realm_file: false,
+            is_guest: !is_proved && login.anonymous == Anonymous::Auto,
         };
         let user = user.filter(|_| is_proved);
         Ok(Arc::new(self.rights(user, login.client_id, proof, origin)))
     }
 
     /// Recomputes a client's rights. `None` means that the connection must end, because its account
-    /// was removed or locked or its password has changed.
+    /// was removed or locked, its password has changed, or it has no login and now needs one.
     pub fn renew(&self, rights: &Rights) -> Option<Arc<Rights>> {
-        self.renew_at(rights.origin.realm, rights)
+        self.renew_at(rights.origin.realm, rights.origin.is_guest, rights)
     }
 
     /// Like `renew`, but uses the files of `realm`, which need not be the one in which the client
     /// logged in.
-    fn renew_at(&self, realm: Realm, rights: &Rights) -> Option<Arc<Rights>> {
-        let tables = self.tables().at(realm)?;
+    fn renew_at(&self, realm: Realm, is_guest: bool, rights: &Rights) -> Option<Arc<Rights>> {
+        let tables = self.tables();
+        if is_guest && tables.needs_logins() {
+            return None;
+        }
+        let tables = tables.at(realm)?;
         let is_password_unchanged = match (rights.user(), rights.proof) {
             (Some(user), Proof::Password(fingerprint)) => {
                 let stored = tables.password_of(user);
@@ -271,6 +294,7 @@ impl Accounts {
             realm,
             claimed: rights.origin.claimed.clone().filter(|_| realm.trusts_names),
             is_from_realm_file: false,
+            is_guest,
         };
         let (user, client_id) = (rights.user(), rights.client_id());
         is_admitted.then(|| Arc::new(self.rights(user, client_id, rights.proof, origin)))
@@ -368,7 +392,13 @@ impl Accounts {
     }
 
     async fn authenticate(&self, realm: Realm, login: &Login<'_>) -> Result<Proof, Why> {
-        let tables = self.tables().at(realm).ok_or(Why::NotReady)?;
+        let tables = self.tables();
+        let as_anonymous = |why| match login.anonymous {
+            Anonymous::No => Err(why),
+            Anonymous::Auto if tables.needs_logins() => Err(Why::NeedsLogin),
+            _ => Ok(Proof::Nothing),
+        };
+        let tables = tables.at(realm).ok_or(Why::NotReady)?;
         if tables.is_unread {
             return Err(Why::NotReady);
         }
@@ -376,9 +406,9 @@ impl Accounts {
             return tables.check_name(name).map(|()| Proof::Certificate);
         }
         let Some(name) = login.user else {
-            return allow(login.anonymous, Why::NoName);
+            return as_anonymous(Why::NoName);
         };
-        let needs_proof = match realm.trusts_names && login.anonymous {
+        let needs_proof = match realm.trusts_names && as_anonymous(Why::NoName).is_ok() {
             true => tables.lacks_users || tables.knows(name) || name.len() > CLAIMED_BYTES_MAX,
             false => tables.has_passwords(),
         };
@@ -386,9 +416,7 @@ impl Accounts {
             true => self.authenticate_by_password(&tables, name, login).await,
             // Many devices, such as those running Tasmota, send a user name even where none is
             // needed.
-            false => tables
-                .check_name(name)
-                .and(allow(login.anonymous, Why::NoUsers)),
+            false => tables.check_name(name).and(as_anonymous(Why::NoUsers)),
         }
     }
 
@@ -442,13 +470,6 @@ impl Accounts {
 impl fmt::Debug for Accounts {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "Accounts({} users)", self.tables().users.len())
-    }
-}
-
-fn allow(is_allowed: bool, why: Why) -> Result<Proof, Why> {
-    match is_allowed {
-        true => Ok(Proof::Nothing),
-        false => Err(why),
     }
 }
 

@@ -19,8 +19,11 @@ const NEEDS_CLIENT_CA: &str =
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Anonymous {
-    /// Programs on this machine.
+    /// Programs on this machine, until the gateway has users or a password file. See
+    /// [`Accounts::in_effect`](crate::accounts::Accounts::in_effect).
     #[default]
+    Auto,
+    /// Programs on this machine.
     Loopback,
     /// Everybody who can reach the listener.
     Yes,
@@ -29,18 +32,18 @@ pub enum Anonymous {
 }
 
 settings::names!(Anonymous {
+    Auto = "auto",
     Loopback = "loopback",
     Yes = "yes",
     No = "no",
 });
 
 impl Anonymous {
-    /// Whether a client without a user name is admitted.
-    pub fn takes(self, is_local: bool) -> bool {
+    /// The policy for one client, which is `No` if the client is too far away.
+    pub fn for_peer(self, is_local: bool) -> Anonymous {
         match self {
-            Anonymous::Loopback => is_local,
-            Anonymous::Yes => true,
-            Anonymous::No => false,
+            Anonymous::Auto | Anonymous::Loopback if !is_local => Anonymous::No,
+            policy => policy,
         }
     }
 }

@@ -123,11 +123,14 @@ impl Client {
         if before.config.advertised != self.listener.config.advertised {
             self.advertised = advertised(&self.listener, self.connected_to);
         }
-        let is_anonymous = self.access.as_ref().is_some_and(|it| it.user().is_none());
-        if is_anonymous && !self.listener.takes_anonymous(self.peer) {
-            let what = "it has to log in from now on, see kafka.listener.allow_anonymous";
-            return Err(Closed::ByGateway(what, String::new()));
-        }
+        let Some(access) = self.access.as_mut().filter(|it| it.user().is_none()) else {
+            return Ok(());
+        };
+        let anonymous = self.listener.anonymous_for(self.peer);
+        let moved = access.moved_to(access.realm(), anonymous);
+        let moved = moved.filter(|_| anonymous != door::Anonymous::No);
+        let what = "it has to log in from now on, see kafka.listener.allow_anonymous";
+        *access = moved.ok_or(Closed::ByGateway(what, String::new()))?;
         Ok(())
     }
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use door::{Layers, Tls};
+use door::{Anonymous, Layers, Tls};
 
 use crate::settings::KafkaListener;
 
@@ -23,8 +23,8 @@ impl Listener {
     }
 
     /// Whether a client from this address may connect anonymously.
-    pub(super) fn takes_anonymous(&self, peer: SocketAddr) -> bool {
+    pub(super) fn anonymous_for(&self, peer: SocketAddr) -> Anonymous {
         let is_local = peer.ip().to_canonical().is_loopback();
-        self.config.allow_anonymous.takes(is_local)
+        self.config.allow_anonymous.for_peer(is_local)
     }
 }

@@ -50,9 +50,11 @@ settings::listener! {
              If it is empty, the listener does not use TLS.";
     } with TLS of "kafka.listener" {
         #[serde(with = "settings::text")]
-        allow_anonymous: Anonymous = Anonymous::Loopback, Choice(Anonymous::NAMES),
+        allow_anonymous: Anonymous = Anonymous::Auto, Choice(Anonymous::NAMES),
             "From where clients may connect without SASL or a certificate. \"loopback\" means only \
-             from this machine, \"yes\" from anywhere, and \"no\" from nowhere.";
+             from this machine, \"yes\" from anywhere, and \"no\" from nowhere. \"auto\" is \
+             \"loopback\" until a user or a password file exists, and then \"no\", unless the \
+             group anonymous has been given rights.";
         #[serde(with = "settings::text")]
         list_gateways: ListGateways = ListGateways::Auto, Choice(ListGateways::NAMES),
             "Whether the site's other gateways are listed as brokers, which some clients need for \

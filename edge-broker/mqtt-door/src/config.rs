@@ -209,9 +209,11 @@ settings::listener! {
              restart.";
     } with TLS of "mqtt.listener" {
         #[serde(with = "settings::text")]
-        allow_anonymous: Anonymous = Anonymous::Loopback, Choice(Anonymous::NAMES),
+        allow_anonymous: Anonymous = Anonymous::Auto, Choice(Anonymous::NAMES),
             "From where clients may connect without a user name. \"loopback\" means only from this \
-             machine, \"yes\" from anywhere, and \"no\" from nowhere.";
+             machine, \"yes\" from anywhere, and \"no\" from nowhere. \"auto\" is \"loopback\" \
+             until a user or a password file exists, and then \"no\", unless the group anonymous \
+             has been given rights.";
         password_file: String = String::new(), Text,
             "A password file that this listener uses instead of mqtt.password_file. If it is \
              empty, mqtt.password_file applies. With \"none\", the listener uses no file.";

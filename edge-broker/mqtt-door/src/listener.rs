@@ -450,7 +450,7 @@ impl<S: Transport> PendingConnection<S> {
             password: connect.password.as_deref(),
             client_id: &String::from_utf8_lossy(client_id),
             certificate: self.peer.identity.as_deref(),
-            anonymous: self.anonymous.takes(self.peer.is_local),
+            anonymous: self.anonymous.for_peer(self.peer.is_local),
             address: self.peer.network_address(),
         };
         let accounts = &self.hub.accounts;

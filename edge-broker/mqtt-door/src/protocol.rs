@@ -383,6 +383,11 @@ impl Protocol {
         if access.is_none_or(|access| access.renew()) {
             return Ok(());
         }
+        if self.session.access.as_ref().is_some_and(|it| it.is_guest()) {
+            let why = door::accounts::Why::NeedsLogin;
+            let close = Close::gateway(Reason::NOT_AUTHORIZED, why.words());
+            return Err(close.by(Limit::of(why.decided_by())));
+        }
         let what = "its user is gone or locked, or has another password";
         Err(Close::gateway(Reason::NOT_AUTHORIZED, what).by(Limit::of(RIGHTS)))
     }

@@ -100,7 +100,8 @@ pub const GROUP_SET: &str = "\
 Two groups cover clients that have no rules of their own. Until you set their rules, their members
 may use every topic:
   default      users without filters and groups, and names in certificates
-  anonymous    clients without a user name, where they may connect
+  anonymous    clients without a user name, where they may connect. Once a user exists, this
+               machine's programs need a login, unless you give this group rights.
 
 Each flag replaces the previous list, and '' empties it. Each user of a group has its quota in full.
 

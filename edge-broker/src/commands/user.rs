@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 
 use admin::api::{
-    AddUser, ByName, Change, NewPassword, Password, SetUser, Setting, UserInfo, path,
+    AddUser, ByName, Change, GroupInfo, NewPassword, Password, SetUser, Setting, UserInfo, path,
 };
-use door::accounts::DEFAULT;
+use door::accounts::{ANONYMOUS, DEFAULT};
 use door::quota::{Limit, Quota};
 use door::rights::Rules;
 use host::failure::Failure;
@@ -55,8 +55,8 @@ fn add(args: &AddUserArgs) -> Result<ExitCode, Failure> {
     })
 }
 
-/// Returns the note shown after the first user is added, because adding a user does not disable
-/// anonymous access.
+/// Returns the note shown after the first user is added, which says what becomes of clients without
+/// a login.
 fn anonymous_note(common: &Common) -> Result<String, Failure> {
     let settings: Vec<Setting> = common.gateway()?.ask(path::SETTINGS, &())?;
     let has = |value: &str| {
@@ -64,16 +64,29 @@ fn anonymous_note(common: &Common) -> Result<String, Failure> {
             .iter()
             .any(|it| it.key.ends_with(".allow_anonymous") && it.value == value)
     };
-    let rest = match (has("yes"), has("loopback")) {
+    let groups: Vec<GroupInfo> = common.gateway()?.ask(path::GROUPS, &())?;
+    let has_rights = groups.iter().any(|it| {
+        it.name == ANONYMOUS && !(it.rules.publish.is_empty() && it.rules.subscribe.is_empty())
+    });
+    let rest = match (has("yes"), has("loopback") || has("auto") && has_rights) {
         (true, _) => {
             "can still connect from\nanywhere. Once every device has a login, remove \
              --allow-anonymous or\nallow_anonymous = \"yes\""
         }
-        (_, true) => "can still connect from this\nmachine",
+        (_, true) => "can still connect from this\nmachine (allow_anonymous)",
+        _ if has("auto") => {
+            "are refused, also on this\nmachine. Give each local program a user, or set \
+             allow_anonymous = \"loopback\"\nin its [[mqtt.listener]] or [[kafka.listener]]"
+        }
         _ => "cannot connect",
     };
+    let closed = if has("auto") && !has_rights && (has("yes") || has("loopback")) {
+        "Listeners that do not set allow_anonymous refuse them.\n"
+    } else {
+        ""
+    };
     Ok(format!(
-        "\nUser names are now checked. Clients without one {rest}.\n"
+        "\nUser names are now checked. Clients without one {rest}.\n{closed}"
     ))
 }
 

@@ -14,7 +14,7 @@ use super::schema::{SECTIONS, keys_in};
 const FILES: [&str; 2] = ["password_file", "acl_file"];
 
 /// The values of `allow_anonymous`, the strictest first.
-const ANONYMOUS: [&str; 3] = ["no", "loopback", "yes"];
+const ANONYMOUS: [&str; 4] = ["no", "auto", "loopback", "yes"];
 
 /// The keys of one section, with their values as text.
 type Keys = BTreeMap<String, String>;
@@ -82,7 +82,7 @@ fn overlay_listener(listener: &mut Table, section: &str, keys: &Keys) {
             .map(|it| &**it)
             .or(all_known.then_some(default))
     };
-    if let Some(anonymous) = value("allow_anonymous", "loopback") {
+    if let Some(anonymous) = value("allow_anonymous", "auto") {
         restrict_anonymous(listener, anonymous);
     }
     if value("trust_user_names", "false").is_some_and(|trusts| trusts != "true")
@@ -192,7 +192,7 @@ mod tests {
         };
         let config = Config::from_texts(texts, &Source::BuiltIn, &ServeArgs::default());
         let listeners = config.unwrap().bridge.mqtt.listener;
-        assert_eq!(listeners[0].allow_anonymous.as_str(), "loopback");
+        assert_eq!(listeners[0].allow_anonymous.as_str(), "auto");
     }
 
     #[test]
@@ -205,7 +205,7 @@ mod tests {
             ("allow_anonymous", "allow_anonymus", ["yes", "yes"]),
             ("'yes'", "'no'", ["no", "yes"]),
             ("'yes'", "noo", ["no", "yes"]),
-            (line, "", ["loopback", "yes"]),
+            (line, "", ["auto", "yes"]),
             (&first, "", ["no", "yes"]),
             (GOOD, "", ["yes", "yes"]),
         ];

@@ -112,7 +112,8 @@ pub const DIFFERENCES: &[&str] = &[
 /// The note if the Kafka door stays on, because Mosquitto let every local client use every topic.
 pub const KAFKA_OPEN: &str = "\
 Programs on this machine can also read, write and delete topics as Kafka clients, at
-localhost:9092. To turn that off, set address = \"\" in [[kafka.listener]].";
+localhost:9092. They need a login there once a user or a password file exists. To turn that
+listener off, set address = \"\" in [[kafka.listener]].";
 
 /// The note if the Kafka door is turned off.
 pub const KAFKA_OFF: &str = "\

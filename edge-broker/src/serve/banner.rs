@@ -143,10 +143,10 @@ fn access_note(
     }
     let is_loopback = address.is_none_or(|address| address.ip().is_loopback());
     let others = match anonymous {
-        Anonymous::Yes | Anonymous::Loopback if is_loopback => "this machine only",
-        Anonymous::Yes => "open to everyone, without a login",
-        Anonymous::Loopback => "other machines must log in",
         Anonymous::No => "every client must log in",
+        _ if is_loopback => "this machine only",
+        Anonymous::Yes => "open to everyone, without a login",
+        Anonymous::Auto | Anonymous::Loopback => "other machines must log in",
     };
     match certificate {
         None => others.into(),
@@ -179,9 +179,10 @@ pub fn print_doors(config: &Config, app: &App, doors: &Doors, is_verbose: bool) 
         let twin = SocketAddr::from((Ipv4Addr::LOCALHOST, address.port())).to_string();
         is_verbose || !(address.is_ipv6() && address.ip().is_loopback() && all.contains(&twin))
     };
+    let accounts = &app.users.accounts;
     for door in app.bridge.open_doors() {
         if door.address.is_none_or(|it| is_shown(it, &doors.mqtt)) {
-            let rules = (door.anonymous, door.client_certificate);
+            let rules = (accounts.in_effect(door.anonymous), door.client_certificate);
             noted_row(
                 "mqtt",
                 &client_url(&door.url),
@@ -216,7 +217,7 @@ pub fn print_doors(config: &Config, app: &App, doors: &Doors, is_verbose: bool) 
         let who = access_note(
             Some(door.address),
             tls,
-            (config.allow_anonymous, certificate),
+            (accounts.in_effect(config.allow_anonymous), certificate),
         );
         let layer = if tls.is_some() { " with TLS" } else { "" };
         noted_row(

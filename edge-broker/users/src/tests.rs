@@ -14,7 +14,7 @@ fn is_in(users: &Users) -> bool {
         password: Some(b"k7qm2"),
         client_id: "c",
         certificate: None,
-        anonymous: false,
+        anonymous: door::Anonymous::No,
         address: None,
     };
     smol::block_on(users.accounts.login(login)).is_ok()

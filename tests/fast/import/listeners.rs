@@ -129,7 +129,7 @@ fn no_name_is_trusted_while_the_password_file_may_lack_a_user() {
              trust_user_names = true\n",
             file.display()
         );
-        let setup = Setup::on(&dir.path().join("data"));
+        let setup = Setup::on(&dir.path().join("data")).local_anonymous();
         let _gateway = setup.listeners(&listener).start();
         let code = |name| Client::connack_code(address, &Hello::v3("c").login(name, "wrong"));
         assert_eq!([code("anna"), code("bert")], [4, code_of_bert], "{users:?}");

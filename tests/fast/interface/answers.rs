@@ -74,7 +74,10 @@ pub fn observe(released_routes: &Facts) -> Facts {
     };
     let central = Gateway::start(&folder.path().join("central"));
     central.ask(&["topic", "set", "mqtt", "max.message.bytes=1024"]);
-    let setup = member(1).config(CONFIG).args(&["--device", "127.0.0.1:0"]);
+    let setup = member(1)
+        .local_anonymous()
+        .config(CONFIG)
+        .args(&["--device", "127.0.0.1:0"]);
     let gateway = setup.central(&central.kafka_address().to_string()).start();
 
     add_routes(&mut facts, &gateway, released_routes);

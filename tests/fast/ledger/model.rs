@@ -537,7 +537,9 @@ impl Model {
 
 #[test]
 fn every_acknowledged_message_is_delivered_or_waits_or_is_counted() {
-    let setup = Setup::fresh().config(&format!("{SMALL_STORE}{ROUTES}"));
+    let setup = Setup::fresh()
+        .local_anonymous()
+        .config(&format!("{SMALL_STORE}{ROUTES}"));
     let setup = setup.args(&["--device", "127.0.0.1:0"]);
     let setup = setup.central(&reserved_address().to_string());
     let mut model = Model::new(setup, setting("LEDGER_SEED", 1));

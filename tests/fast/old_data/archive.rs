@@ -81,7 +81,7 @@ pub fn notes(folder: &Path) -> Value {
 /// Retention and timeouts count the time since the boot, not the date. Without this, a machine that
 /// has been up for long would find the open transaction of a fixture timed out.
 pub fn after_a_boot(data: &Path) -> Setup {
-    let (setup, words) = (Setup::on(data), boot_command());
+    let (setup, words) = (Setup::on(data).local_anonymous(), boot_command());
     match can_boot() {
         true => setup.under(&words),
         false => setup,

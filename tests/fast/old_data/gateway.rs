@@ -116,6 +116,7 @@ pub fn check_will(folder: &Path) {
     let clocks = Clocks::up_for(&folder.join("clocks"), Duration::from_secs(1));
     let config = CONFIG.split("[central]").next().unwrap();
     let gateway = Setup::on(&folder.join("data"))
+        .local_anonymous()
         .config(config)
         .clock(&clocks)
         .start();

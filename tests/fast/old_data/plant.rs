@@ -21,7 +21,9 @@ const CONFIG: &str = "[site]\nname = 'north'\n[topics]\n'retention.ms' = -1\n\
     [[uplink]]\nname = 'usb'\nfolder = '/proc/self/cwd/usb'\ntopics = ['readings']\n";
 
 fn start(folder: &Path) -> Gateway {
-    let setup = Setup::on(&folder.join("data")).config(CONFIG);
+    let setup = Setup::on(&folder.join("data"))
+        .local_anonymous()
+        .config(CONFIG);
     setup
         .under(&["env", "-C", folder.to_str().unwrap()])
         .start()

@@ -120,7 +120,7 @@ fn a_user_that_is_narrowed_keeps_the_denials_of_the_default_group() {
 
 #[test]
 fn a_change_counts_for_the_very_next_message() {
-    let gateway = Gateway::fresh();
+    let gateway = Setup::fresh().local_anonymous().start();
     let anna = User::add(&gateway, "anna", "--publish # --subscribe #");
     let mut client = anna.mqtt(&gateway, "c");
     client.subscribe(&[("in/#", 1)]);

@@ -34,7 +34,10 @@ fn a_will_from_before_a_power_cut_is_checked_when_it_is_sent() {
     needs_uptime!();
     let folder = scratch();
     let clocks = Clocks::up_for(&folder.path().join("clocks"), DAY);
-    let setup = Setup::fresh().config(IGNORE).clock(&clocks);
+    let setup = Setup::fresh()
+        .local_anonymous()
+        .config(IGNORE)
+        .clock(&clocks);
     let gateway = setup.start();
     let wills = [
         ("narrow", "valve/7/set"),
@@ -65,7 +68,7 @@ fn jobs_wait_for_an_absent_worker_while_a_member_may_not_read_them() {
         (IGNORE, "--subscribe other"),
         ("", "--subscribe # --deny jobs/+"),
     ] {
-        let gateway = Setup::fresh().config(config).start();
+        let gateway = Setup::fresh().local_anonymous().config(config).start();
         let worker = User::add(&gateway, "worker", "--subscribe jobs/#").returning("worker");
         subscribe_and_leave(&gateway, &worker, JOBS);
         send(&gateway, &["jobs/1", "jobs/2"]);
@@ -80,7 +83,7 @@ fn jobs_wait_for_an_absent_worker_while_a_member_may_not_read_them() {
 #[test]
 fn a_job_waits_only_if_some_member_may_read_it_and_holds_up_no_other() {
     let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Setup::on(dir.path()).local_anonymous().start();
     let worker = User::add(&gateway, "worker", "--subscribe # --deny jobs/nobody");
     let other = User::add(&gateway, "other", "--subscribe # --deny jobs/+");
     subscribe_and_leave(&gateway, &worker.returning("worker"), JOBS);
@@ -98,7 +101,7 @@ fn a_job_waits_only_if_some_member_may_read_it_and_holds_up_no_other() {
 #[test]
 fn more_jobs_wait_than_fit_into_memory() {
     const COUNT: usize = 200;
-    let gateway = Gateway::fresh();
+    let gateway = Setup::fresh().local_anonymous().start();
     let worker = User::add(&gateway, "worker", "").returning("worker");
     subscribe_and_leave(&gateway, &worker, JOBS);
     let other = User::add(&gateway, "other", "--subscribe # --deny jobs/+");
@@ -117,7 +120,7 @@ fn more_jobs_wait_than_fit_into_memory() {
 #[test]
 fn what_a_user_loses_when_another_takes_its_client_id_is_counted_and_logged() {
     for clean in [true, false] {
-        let gateway = Gateway::fresh();
+        let gateway = Setup::fresh().local_anonymous().start();
         let a = User::add(&gateway, "a", "--subscribe a/#");
         let b = User::add(&gateway, "b", "--subscribe b/#");
         subscribe_and_leave(&gateway, &b.returning("hmi"), "b/#");
@@ -136,7 +139,9 @@ fn what_a_user_loses_when_another_takes_its_client_id_is_counted_and_logged() {
 
 #[test]
 fn a_session_that_is_bound_to_its_user_is_refused_to_others() {
-    let setup = Setup::fresh().config("[mqtt]\nbind_sessions_to_users = true");
+    let setup = Setup::fresh()
+        .local_anonymous()
+        .config("[mqtt]\nbind_sessions_to_users = true");
     let gateway = setup.start();
     let [a, b] = ["a", "b"].map(|name| User::add(&gateway, name, ""));
     let mut owner = gateway.connect(&b.returning("hmi"));

@@ -47,7 +47,7 @@ fn routes() -> Vec<(String, Value)> {
 fn with_dead_letter(central: &Gateway) -> Gateway {
     central.command("topic set mqtt max.message.bytes=1024");
     let keys = format!("{ACTIONS}\n[central]\ntopic = \"{{topic}}\"\ndrain_jitter_s = 0");
-    let setup = Setup::fresh().config(&keys);
+    let setup = Setup::fresh().local_anonymous().config(&keys);
     let gateway = setup.central(&central.kafka_address().to_string()).start();
     gateway.command(&format!("publish --mqtt --retain recipe {SECRET}"));
     let mut random = fastrand::Rng::with_seed(1);

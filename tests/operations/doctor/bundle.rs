@@ -87,7 +87,11 @@ fn no_planted_secret_is_in_the_bundle() {
     );
     fs::write(&file, &text).unwrap();
     let flags = ["--config", file.to_str().unwrap()];
-    let gateway = Setup::on(&dir).usual_ports().args(&flags).start();
+    let gateway = Setup::on(&dir)
+        .local_anonymous()
+        .usual_ports()
+        .args(&flags)
+        .start();
     let of_user = gateway.add_user("press", "");
     let device = gateway.json("device add oven");
     let mut client = gateway.connect(&Hello::v5("press"));
@@ -148,7 +152,11 @@ fn anonymous_replaces_each_name_by_the_same_stand_in() {
          [[mqtt.listener]]\naddress = \"127.0.0.1:0\"\n{}",
         certificate_lines(&dir)
     );
-    let gateway = Setup::on(&dir).config(&settings).listeners(&door).start();
+    let gateway = Setup::on(&dir)
+        .local_anonymous()
+        .config(&settings)
+        .listeners(&door)
+        .start();
     gateway.add_user("acme-anna", "--publish acme/#");
     gateway
         .connect(&Hello::v5("acme-press"))

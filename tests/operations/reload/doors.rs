@@ -98,6 +98,12 @@ fn a_listener_that_stays_takes_its_new_settings() {
 fn connected_clients_get_the_rights_of_the_new_files_or_go() {
     let plant = Plant::new();
     let gateway = plant.start("");
+    let open = DOORS.replace("address =", "allow_anonymous = 'loopback'\naddress =");
+    let reload = |text: &str| {
+        fs::write(plant.file(), text).unwrap();
+        gateway.ask(&["reload"]);
+    };
+    reload(&open);
     let password = gateway.add_user("anna", "--publish # --subscribe #");
     let mut anna = gateway.connect(&Hello::v3("anna").login("anna", &password));
     let mut nameless = gateway.subscriber(&Hello::v5("nameless"), "$share/g/open/#", 1);
@@ -106,15 +112,13 @@ fn connected_clients_get_the_rights_of_the_new_files_or_go() {
     for (name, filter) in [("first", "open/#"), ("second", "open/b")] {
         let acl = plant.path(name);
         fs::write(&acl, format!("topic readwrite {filter}\n")).unwrap();
-        plant.reload(&gateway, &format!("acl_file = {acl:?}"));
+        reload(&format!("{open}acl_file = {acl:?}"));
         let id = nameless.publish("secret", b"x", 1, false);
         assert_eq!(nameless.reason_of(id, SOON), Ok(0x87));
         anna.publish_acked("open/b", name.as_bytes());
         nameless.expect_message("open/b", name.as_bytes(), false);
     }
-    let closed = DOORS.replace("address =", "allow_anonymous = 'no'\naddress =");
-    fs::write(plant.file(), closed).unwrap();
-    gateway.ask(&["reload"]);
+    reload(&open.replace("loopback", "no"));
     assert!(is_closed(&mut nameless) && anna.is_alive());
     kafka.send(12, &metadata_of("mqtt"));
     assert_eq!(kafka.frame(SOON).err(), Some(raw_kafka::End::Closed));

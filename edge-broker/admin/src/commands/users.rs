@@ -9,10 +9,10 @@
 mod example;
 
 use door::accounts::{ANONYMOUS, DEFAULT, Group, User};
-use door::background;
 use door::passwords::{PASSWORD_BYTES_MAX, draw};
 use door::quota::{Holder, Limit, QuotaChange};
 use door::rights::{Realm, Rules};
+use door::{Anonymous, background};
 use edge_site::TopicError;
 use host::nearest::suggest;
 use hyper::StatusCode;
@@ -51,10 +51,17 @@ pub async fn add(app: &App, mut request: AddUser) -> Result<UserInfo, Refused> {
         ..User::default()
     };
     apply(app, request.change, &mut user).await?;
-    let had_passwords = app.users.accounts.tables().has_passwords();
+    let accounts = &app.users.accounts;
+    let checks = || {
+        (
+            accounts.tables().has_passwords(),
+            accounts.in_effect(Anonymous::Auto),
+        )
+    };
+    let before = checks();
     let added = store_with_password(app, name, user, request.password, quota).await?;
     Ok(UserInfo {
-        is_first: !had_passwords && added.has_password,
+        is_first: checks() != before,
         ..added
     })
 }

@@ -156,7 +156,7 @@ impl Logins {
             password: Some(password.as_bytes()),
             client_id: "",
             certificate: None,
-            anonymous: false,
+            anonymous: door::Anonymous::No,
             address: Some(address),
         };
         let denied = match Access::log_in(&app.users.accounts, login).await {

@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use super::{Accounts, Denied, Login};
+use crate::Anonymous;
 use crate::rights::{Action, Realm, Resource, Rights};
 
 /// A client's renewable rights. Dereferences to [`Rights`].
@@ -79,11 +80,25 @@ impl Access {
         renewed.is_some()
     }
 
-    /// Returns the client's access after its listener has switched to another realm, or `None` if
-    /// its login is not valid there.
-    pub fn moved_to(&self, realm: Realm) -> Option<Access> {
-        let version = self.accounts.version();
-        let rights = self.accounts.renew_at(realm, &self.rights)?;
+    /// Whether the client came without a login, and may stay only until the gateway has users.
+    pub fn is_guest(&self) -> bool {
+        self.rights.origin.is_guest
+    }
+
+    /// Whether these rights were made for a listener with such settings.
+    pub fn is_at(&self, realm: Realm, anonymous: Anonymous) -> bool {
+        self.realm() == realm && self.is_guest() == self.would_be_guest(anonymous)
+    }
+
+    fn would_be_guest(&self, anonymous: Anonymous) -> bool {
+        self.user().is_none() && anonymous == Anonymous::Auto
+    }
+
+    /// Returns the client's access after the settings of its listener have changed, or `None` if
+    /// its login is not valid with those.
+    pub fn moved_to(&self, realm: Realm, anonymous: Anonymous) -> Option<Access> {
+        let (version, is_guest) = (self.accounts.version(), self.would_be_guest(anonymous));
+        let rights = self.accounts.renew_at(realm, is_guest, &self.rights)?;
         Some(Access::new(&self.accounts, rights, version))
     }
 

@@ -182,7 +182,7 @@ mod tests {
             password: None,
             client_id: "",
             certificate: None,
-            anonymous: true,
+            anonymous: crate::Anonymous::Yes,
             address: None,
         };
         let done = challenge.finish(&accounts, &login, &format!("{without_proof},p={proof}"));

@@ -78,6 +78,7 @@ impl Identity {
 
     pub(super) fn origin(&self) -> Origin {
         Origin {
+            is_guest: false,
             realm: self.realm(),
             claimed: self.claimed().map(Into::into),
             is_from_realm_file: false,

@@ -198,6 +198,18 @@ impl Tables {
         !self.decoys.is_empty() || self.passwords.is_some()
     }
 
+    /// Whether the owner has asked for logins, by a user or by a password file at any listener, and
+    /// has given the group `anonymous` no rights. A removed user counts, because a removal must not
+    /// let anybody in.
+    pub(super) fn needs_logins(&self) -> bool {
+        let has_file = |files: &Files| files.passwords.is_some();
+        let has_logins = !self.users.is_empty()
+            || self.passwords.is_some()
+            || self.realms.values().any(has_file);
+        let anonymous = self.groups.get(ANONYMOUS).map(|group| &group.rules);
+        has_logins && anonymous.is_none_or(|it| it.publish.is_empty() && it.subscribe.is_empty())
+    }
+
     /// The password of a user. An added user takes precedence over an entry in the password file.
     pub(super) fn password_of(&self, name: &str) -> Option<&Stored> {
         match self.users.get(name) {

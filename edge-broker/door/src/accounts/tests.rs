@@ -57,7 +57,7 @@ const NOBODY: Login<'static> = Login {
     password: None,
     client_id: "c1",
     certificate: None,
-    anonymous: true,
+    anonymous: Anonymous::Yes,
     address: None,
 };
 
@@ -85,7 +85,7 @@ fn a_name_counts_once_there_are_users() {
     let rights = login(&accounts, by("DVES_USER", "DVES_PASS")).unwrap();
     assert_eq!(rights.user(), None);
     let far = |login| Login {
-        anonymous: false,
+        anonymous: Anonymous::No,
         ..login
     };
     assert_eq!(why(&accounts, far(NOBODY)), Some(Why::NoName));
@@ -347,7 +347,7 @@ fn a_claimed_name_is_no_user() {
     assert_eq!(Identity::of(&bert).user(), None);
     let long = "b".repeat(CLAIMED_BYTES_MAX + 1);
     let far = Login {
-        anonymous: false,
+        anonymous: Anonymous::No,
         ..by("bert", "")
     };
     for refused in [by("anna", ""), by("press", ""), by(&long, ""), far] {

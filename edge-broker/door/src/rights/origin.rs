@@ -61,4 +61,6 @@ pub(crate) struct Origin {
     /// Whether the user comes from the realm's own password file, and so differs from users of the
     /// same name elsewhere.
     pub(crate) is_from_realm_file: bool,
+    /// Whether the client came without a login, and may stay only until logins are needed.
+    pub(crate) is_guest: bool,
 }

@@ -57,8 +57,8 @@ impl Announcement {
                 address: SocketAddr::new(ip, bound.port()),
                 advertised: advertised.clone(),
                 has_tls: !config.cert_file.is_empty(),
-                takes_local_anonymous: config.allow_anonymous.takes(true),
-                takes_remote_anonymous: config.allow_anonymous.takes(false),
+                takes_local_anonymous: config.allow_anonymous != door::Anonymous::No,
+                takes_remote_anonymous: config.allow_anonymous == door::Anonymous::Yes,
             }));
         }
         endpoints.truncate(ENDPOINTS_MAX);

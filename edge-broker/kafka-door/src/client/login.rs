@@ -42,12 +42,20 @@ pub enum Sasl {
     Failed(String),
 }
 
+const NEEDS_LOGIN: &str = "this gateway has users, so it has to log in by SASL, as a user of \
+                           edge-broker user add; or set \
+                           kafka.listener.allow_anonymous = \"loopback\"";
+
 impl Client {
     /// Whether the client has completed SASL or does not need it.
     pub fn needs_no_sasl(&self) -> bool {
         self.access.is_some()
             || self.certificate.is_some()
-            || self.listener.takes_anonymous(self.peer)
+            || self
+                .door
+                .accounts
+                .in_effect(self.listener.anonymous_for(self.peer))
+                != door::Anonymous::No
     }
 
     /// Whether the next frame is a SASL message without a Kafka header, as after SaslHandshake v0.
@@ -62,7 +70,11 @@ impl Client {
     pub async fn admit(&mut self) -> Result<(), Closed> {
         self.refresh_listener()?;
         if let Some(access) = &mut self.access {
-            let what = "its user is gone, locked, or has another password";
+            let what = if access.is_guest() {
+                NEEDS_LOGIN
+            } else {
+                "its user is gone, locked, or has another password"
+            };
             return (access.renew().then_some(())).ok_or(Closed::ByGateway(what, String::new()));
         }
         if !matches!(self.sasl, Sasl::Idle) {
@@ -82,6 +94,7 @@ impl Client {
                             kafka.listener.allow_anonymous";
                 Closed::ByGateway(what, String::new())
             }
+            Why::NeedsLogin => Closed::ByGateway(NEEDS_LOGIN, String::new()),
             _ => Closed::ByGateway("its login failed", denied.to_string()),
         })?;
         let what = "its user has too many connections, see edge-broker user list";
@@ -159,7 +172,7 @@ impl Client {
             password: None,
             client_id: &self.id,
             certificate: None,
-            anonymous: self.listener.takes_anonymous(self.peer),
+            anonymous: self.listener.anonymous_for(self.peer),
             address: Some(self.peer.ip()).filter(|ip| !ip.is_loopback()),
         }
     }

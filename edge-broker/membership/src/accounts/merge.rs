@@ -129,6 +129,11 @@ fn has_passwords(accounts: &Accounts) -> bool {
     accounts.any(|(id, account)| id.0 != Kind::Device && account.credential.is_some())
 }
 
+fn has_users(accounts: &Accounts) -> bool {
+    let mut kinds = accounts.keys().map(|id| id.0);
+    kinds.any(|kind| matches!(kind, Kind::User | Kind::FileUser))
+}
+
 fn warning(text: &str, names: &[String], fix: &str) -> Option<JoinWarning> {
     (!names.is_empty()).then(|| JoinWarning {
         text: format!("{text}: {}", names.join(", ")),
@@ -171,12 +176,15 @@ pub fn warnings(own: &Accounts, site: &Accounts, adds_own: bool) -> Vec<JoinWarn
             changed.push(clients);
         }
     }
-    let checks_names = has_passwords(&after) && !(has_passwords(own) && has_passwords(site));
+    let is_new = |has: fn(&Accounts) -> bool| has(&after) && !(has(own) && has(site));
+    let checks_names = is_new(has_passwords) || is_new(has_users);
     let names = checks_names.then(|| JoinWarning {
         text: "only one side has users so far: after the join, every gateway refuses a client \
-               that sends an unknown user name"
+               that sends an unknown user name, and by default also one that sends none"
             .to_owned(),
-        fix: "if a client does that, add its name first: edge-broker user add NAME".to_owned(),
+        fix: "give such a client a user first, with edge-broker user add NAME; for local clients \
+              without a name, you can also set allow_anonymous = \"loopback\" in their listener"
+            .to_owned(),
     });
     let stopped = warning("these logins will stop working", &stopped, LOGIN_FIX);
     let changed = warning("these clients will get other rights", &changed, RIGHTS_FIX);

@@ -71,13 +71,14 @@ impl<S: Transport> Connection<S> {
             return Err(Close::gateway(Reason::SERVER_SHUTTING_DOWN, what));
         };
         let refusal = |what, key| Close::gateway(Reason::NOT_AUTHORIZED, what).by(Limit::of(key));
-        if access.user().is_none() && !anonymous.takes(origin.is_local) {
+        let anonymous = anonymous.for_peer(origin.is_local);
+        if access.user().is_none() && self.hub.accounts.in_effect(anonymous) == Anonymous::No {
             let what = "clients without a user name may no longer connect there";
             return Err(refusal(what, "mqtt.listener.allow_anonymous"));
         }
-        if access.realm() != realm {
+        if !access.is_at(realm, anonymous) {
             let what = "its login is no good by the new files of its listener";
-            let moved = access.moved_to(realm);
+            let moved = access.moved_to(realm, anonymous);
             self.apply_access(moved.ok_or_else(|| refusal(what, RIGHTS))?);
         }
         Ok(())

@@ -151,11 +151,13 @@ impl PendingConnection<Stream> {
         }
         let login = request.login.clone();
         let is_named = login.is_some() || self.peer.identity.is_some();
-        if !is_named && !self.anonymous.takes(self.peer.is_local) {
+        let anonymous = self.anonymous.for_peer(self.peer.is_local);
+        if !is_named && self.hub.accounts.in_effect(anonymous) == Anonymous::No {
             // Many clients log in only after this challenge, so it does not count as a failed
             // login.
             if should_log(&self.hub, &self.peer, NO_LOGIN) {
-                log::info!("HTTP client at {} is asked to {NO_LOGIN}", self.peer);
+                let (peer, key) = (&self.peer, "mqtt.listener.allow_anonymous");
+                log::info!("HTTP client at {peer} is asked to {NO_LOGIN} ({key})");
             }
             return Some(Err(Response::text(401, &NO_LOGIN)));
         }

@@ -34,7 +34,7 @@ pub(crate) async fn log_in(
 
 fn reason(why: Why) -> Reason {
     match why {
-        Why::NoName => Reason::NOT_AUTHORIZED,
+        Why::NoName | Why::NeedsLogin => Reason::NOT_AUTHORIZED,
         why if why.is_temporary() => Reason::SERVER_BUSY,
         _ => Reason::BAD_LOGIN,
     }

@@ -25,6 +25,12 @@ const WITHHOLD_COPIES: &str = "
 withhold_copies = true
 ";
 
+const LOGINS: &str = r#"
+# Every client must log in. To create a user: edge-broker user add NAME
+# To let in programs on this machine without one, and whatever a proxy here
+# passes on, add this to a listener: allow_anonymous = "loopback"
+"#;
+
 const SOURCE_HEADERS: &str = r#"
 # Each message names its site in a header. That costs 40 to 60 bytes a message.
 # On a metered link, give each site its own topics instead:
@@ -50,7 +56,7 @@ pub fn configuration(args: &InitArgs, data: &Path) -> String {
         text += &format!("\n[storage]\ndir = {}\n", path(data));
     }
     text += WITHHOLD_COPIES;
-    text += "\n# Other machines must log in. To create a user: edge-broker user add NAME\n";
+    text += LOGINS;
     text += &match args.tls {
         true => format!(
             "[[mqtt.listener]]\naddress = \":8883\"\n{tls}\n\
@@ -157,6 +163,8 @@ MQTT       {scheme}://{host}:{port}
 Dashboard  {dashboard}
            user {admin}, password {admin_password}
            {note}
+
+Programs on this machine must log in too, unless you set allow_anonymous.
 
 {start}
 Then publish from any machine{copy}:

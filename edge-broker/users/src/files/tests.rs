@@ -61,7 +61,7 @@ impl Stand {
             password: Some(b"secret"),
             client_id: "c",
             certificate: None,
-            anonymous: false,
+            anonymous: door::Anonymous::No,
             address: None,
         };
         let rights = smol::block_on(self.accounts.login(login));
