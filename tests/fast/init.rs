@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use test_support::gateway::{Gateway, Setup, command_on};
 use test_support::mqtt::Hello;
 use test_support::page::Tab;
+use test_support::raw_kafka::topics::{batch, deleting, fetching};
 use test_support::{assert_contains, assert_contains_all, scratch};
 
 const PACKAGED: &str = include_str!("../../edge-broker/package/edge-broker.toml");
@@ -57,6 +58,32 @@ fn its_logins_work_whether_the_gateway_was_running_or_not_and_survive_a_second_r
             .log_in(&admin)
             .ok("messages/search", &json!({}));
         assert_contains(&found.to_string(), "home/temp");
+    }
+}
+
+#[test]
+fn its_device_user_has_no_rights_at_the_kafka_door() {
+    for is_running in [false, true] {
+        let folder = scratch();
+        let folder = folder.path();
+        fs::write(file(folder), PACKAGED).unwrap();
+        let running = is_running.then(|| start(folder));
+        let password = summary(&init(folder, ""))["password"].take();
+        let password = password.as_str().unwrap();
+        drop(running);
+
+        let gateway = start(folder);
+        let hello = Hello::v3("esp").login("sensor", password);
+        let mut device = gateway.subscriber(&hello, "#", 0);
+        device.publish_acked("home/temp", b"21.5");
+        device.expect_message("home/temp", b"21.5", false);
+        gateway.command("topic create orders");
+        let mut client = gateway.kafka().log_in("sensor", password);
+        client.ask(5, &deleting("orders"));
+        assert_contains(&gateway.command("topic list"), "orders");
+        assert!(client.produce("orders", &batch(&["1"])).is_err());
+        let fetched = client.fetched(&fetching("mqtt", 0));
+        assert_ne!(fetched.error_code, 0);
     }
 }
 

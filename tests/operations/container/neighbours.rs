@@ -25,7 +25,10 @@ fn a_kafka_client_beside_the_gateway_of_the_compose_file_reads_with_a_login() {
         let name = "EDGE_BROKER_KAFKA__LISTENER__ADVERTISED";
         let container = Container::new().with(name, &compose_value(name, gateway_host));
         let _gateway = container.start();
-        let said = container.run("user add sensor");
+        let (_, add) = block("user add reader")
+            .rsplit_once("edge-broker ")
+            .unwrap();
+        let said = container.run(&add.trim().replace('\'', ""));
         let password = said.lines().nth(2).unwrap();
         container.run("publish plant/press1/temp 71.3");
         let names = format!("edge-broker {}", compose_value("aliases", gateway_host));

@@ -17,6 +17,9 @@ pub const DEVICE_USER: &str = "sensor";
 /// The user name for the dashboard.
 pub const ADMIN: &str = "admin";
 
+/// All that a Kafka client can have a right to.
+const KAFKA: &str = "$kafka/#";
+
 /// A hint on how to add users and a certificate to a gateway that is already set up.
 pub const EXTEND_HINT: &str = "to extend it, see edge-broker user add and edge-broker certificate";
 
@@ -47,6 +50,9 @@ pub fn add(
 ) -> Result<[Option<String>; 2], Failure> {
     let (mut device, mut admin) = (User::default(), User::default());
     device.groups.push(DEFAULT.to_owned());
+    // Filters of its own would take it out of `default`, and so override an ACL file.
+    device.rules.deny_publish = vec![KAFKA.to_owned()];
+    device.rules.deny_subscribe = vec![KAFKA.to_owned()];
     admin.rules.subscribe = vec!["$admin/#".to_owned(), "#".to_owned()];
     if let Some(gateway) = gateway {
         return Ok([
@@ -75,6 +81,8 @@ fn add_via_gateway(gateway: &Gateway, name: &str, user: User) -> Result<Option<S
         change: Change {
             groups: Some(user.groups),
             subscribe: Some(user.rules.subscribe),
+            deny_publish: Some(user.rules.deny_publish),
+            deny_subscribe: Some(user.rules.deny_subscribe),
             ..Change::default()
         },
         password: Password::Draw,
