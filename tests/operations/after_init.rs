@@ -187,8 +187,8 @@ fn the_list_of_users_tells_an_administrator_from_a_sensor() {
     );
 }
 
-/// Runs `init` on a host of this name. Returns the site's name, and whether there was a warning.
-fn init_on_host(host: &str, flags: &[&str], input: Stdio) -> (String, bool) {
+/// Runs `init` on a host of this name. Returns the site's name.
+fn init_on_host(host: &str, flags: &[&str], input: Stdio) -> String {
     let home = scratch();
     let script = r#"hostname "$0" && exec "$@""#;
     let mut init = program_under(&["unshare", "--uts", "sh", "-c", script, host].map(String::from));
@@ -198,16 +198,17 @@ fn init_on_host(host: &str, flags: &[&str], input: Stdio) -> (String, bool) {
     assert!(out.status.success(), "{out:?}");
     let text = fs::read_to_string(home.path().join(FILE)).unwrap();
     let name = text.lines().find_map(|it| it.strip_prefix("name = "));
-    let has_warned = String::from_utf8_lossy(&out.stderr).contains("init --name NAME");
-    (name.unwrap().replace('"', ""), has_warned)
+    name.unwrap().replace('"', "")
 }
 
 #[test]
-fn a_stock_host_name_is_made_unique_on_a_terminal_and_gets_a_warning_in_a_script() {
+fn a_stock_host_name_is_made_unique_on_a_terminal_and_in_a_script() {
     let in_script = |host, flags| init_on_host(host, flags, Stdio::null());
-    assert_eq!(in_script("raspberrypi", &[]), ("raspberrypi".into(), true));
-    assert_eq!(in_script("barn", &[]), ("barn".into(), false));
-    assert!(!in_script("raspberrypi", &["--name", "barn"]).1);
+    let first = in_script("raspberrypi", &["--yes"][..]);
+    assert!(first.starts_with("raspberrypi-"), "{first}");
+    assert_ne!(first, in_script("raspberrypi", &["--yes"]));
+    assert_eq!(in_script("barn", &[]), "barn");
+    assert_eq!(in_script("raspberrypi", &["--name", "pi"]), "pi");
 
     let on_terminal = |host| {
         let (mut keyboard, port) = test_support::sensor::serial_line();
@@ -215,7 +216,7 @@ fn a_stock_host_name_is_made_unique_on_a_terminal_and_gets_a_warning_in_a_script
         options.custom_flags(rustix::fs::OFlags::NOCTTY.bits().cast_signed());
         let terminal = options.read(true).open(port).unwrap();
         keyboard.write_all(b"\n\n\n\n").unwrap();
-        init_on_host(host, &[], terminal.into()).0
+        init_on_host(host, &[], terminal.into())
     };
     assert_eq!(on_terminal("barn"), "barn");
     let first = on_terminal("raspberrypi");

@@ -23,7 +23,7 @@ Examples:
 pub struct InitArgs {
     #[command(flatten)]
     pub common: Common,
-    /// Name of the site [default: the host name]
+    /// Name of the site [default: the host name, with a suffix if many machines have it]
     #[arg(long)]
     pub name: Option<String>,
     /// User name for devices [default: sensor]

@@ -50,7 +50,11 @@ pub fn run(mut args: InitArgs) -> Result<ExitCode, Failure> {
         if has_terminal() && !args.yes && !args.common.json {
             interview(&mut args)?;
         }
-        text = text::configuration(&args, &data);
+        let name = match &args.name {
+            Some(name) => name.clone(),
+            None => name::proposal(&membership::name_of_host())?,
+        };
+        text = text::configuration(&args, &name, &data);
     } else {
         logins::check_single(report.as_ref().map_or(0, |it| it.members.len()))?;
         check_needs_no_file(&args)?;
@@ -74,12 +78,6 @@ pub fn run(mut args: InitArgs) -> Result<ExitCode, Failure> {
         true => write_and(&file, &text, template, add_users)?,
         false => add_users()?,
     };
-    // A script may rely on the host name, so it only gets a warning.
-    if args.name.is_none()
-        && let Some(warning) = name::warning(&site, &shell_word(&file))
-    {
-        super::tell(&warning);
-    }
     if let Some(warning) = container::volume_warning(&data) {
         super::tell(&format!("warning: {warning}\n"));
     }

@@ -13,22 +13,11 @@ fn is_stock(host: &str) -> bool {
     STOCK_NAMES.split(' ').any(|name| name == host)
 }
 
-/// The name to propose for the site: that of the host, made unique if many machines have it.
+/// The default name of the site: that of the host, made unique if many machines have it.
 pub fn proposal(host: &str) -> Result<String, Failure> {
     if !is_stock(host) {
         return Ok(host.to_owned());
     }
     let [a, b, c] = door::random().map_err(Failure::io)?;
     Ok(format!("{host}-{a:02x}{b:02x}{c:02x}"))
-}
-
-/// The warning for a site that was named after its host without a question, if it needs one.
-pub fn warning(site: &str, file: &str) -> Option<String> {
-    is_stock(site).then(|| {
-        format!(
-            "warning: the site is named {site}, like many other machines, and sites of one name \
-             run each other's commands\n  fix: before you start it, set a unique site.name in \
-             {file}; in a script, use init --name NAME\n"
-        )
-    })
 }

@@ -44,11 +44,11 @@ const PREFIX_EXAMPLE: &str = r##"
 "##;
 
 /// The text of the configuration file.
-pub fn configuration(args: &InitArgs, data: &Path) -> String {
+pub fn configuration(args: &InitArgs, name: &str, data: &Path) -> String {
     let path = |path: &Path| toml_string(&path.to_string_lossy());
     let [cert, key] = ["tls/server.crt", "tls/server.key"].map(|it| path(&data.join(it)));
     let tls = format!("cert_file = {cert}\nkey_file = {key}\n");
-    let name = toml_string(&args.name.clone().unwrap_or_else(membership::name_of_host));
+    let name = toml_string(name);
     let mut text = FIRST_CONFIG.replace("sudo edge-broker reload", "edge-broker reload     ");
     text += "\n# Sites that forward to the same server need different names.\n";
     text += &format!("[site]\nname = {name}\n");
