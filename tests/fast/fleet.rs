@@ -234,7 +234,8 @@ fn texts_from_a_site_stay_text() {
     );
     let record = json!({
         "name": "a", "version": text, "settings": text, "alarms": [text], "devices": u64::MAX,
-        "alarm_texts": [{"code": text, "message": text, "fix": text}], "interval_s": u64::MAX,
+        "alarm_texts": [{"code": text}, {"code": "storage.full", "message": text, "fix": text}],
+        "interval_s": u64::MAX,
     });
     let office = Office::with_records(&[&record.to_string()]);
     let [list, shown, json] =
@@ -249,7 +250,7 @@ fn texts_from_a_site_stay_text() {
         assert!(!output.contains("\nState ok"), "{output}");
     }
     assert!(!page.contains("<b>"), "{page}");
-    assert_eq!(page.matches("&lt;b>").count(), 6, "{page}");
+    assert_eq!(page.matches("&lt;b>").count(), 7, "{page}");
     assert_contains(
         &metrics,
         r#"digest="<b>\\u{1b}[2J\\u{9b}\\u{202e}\"\\\\nState"#,

@@ -54,6 +54,7 @@ mod old_files;
 mod old_wills;
 mod presence;
 mod private;
+mod public_status;
 mod quiet_topics;
 mod quotas;
 mod reconnects;

@@ -50,6 +50,7 @@ use crate::api::{Earlier, Setting, Ticket};
 use crate::http::{self, Body, Peer, Refused, parse};
 use crate::level::Level;
 use crate::report::Report;
+use crate::status::public;
 
 /// The maximum number of rows in one response.
 const ROWS_MAX: usize = 100;
@@ -273,8 +274,15 @@ impl Dashboard {
     ) -> Result<Value, Refused> {
         match name {
             "status" => {
+                let visitor = self.logins.visitor(visit, headers);
                 let status = match &visit.app {
-                    Ok(app) => without_secrets(app, lists::overview(&*self.report(app).await)),
+                    Ok(app) => {
+                        let mut report = self.report(app).await;
+                        if !visitor.is_some_and(|it| it.has(Level::View)) {
+                            report = Arc::new(public::report(Report::clone(&report)));
+                        }
+                        without_secrets(app, lists::overview(&report))
+                    }
                     Err(starting) => lists::overview(starting),
                 };
                 Ok(json!({ "status": status, "login": self.logins.describe(visit, headers) }))

@@ -8,6 +8,7 @@ pub mod fallbacks;
 pub mod forecast;
 pub mod members;
 pub mod peers;
+pub mod public;
 pub mod rates;
 pub mod rule_clocks;
 pub mod uplink_alarms;

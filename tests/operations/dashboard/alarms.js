@@ -9,6 +9,7 @@ run(async (urls, open) => {
     // The page shares a report that is up to two seconds old, and must not miss an alarm that has just begun.
     const { alarms } = await (await fetch(new URL('status', url))).json()
     await page.locator('.flow').waitFor()
+    if (url.includes('#ticket')) await page.getByText('Log out').waitFor()
     for (const { code } of alarms) {
       const shown = page.locator('.alarm .code', { hasText: code }).first()
       await shown.waitFor({ timeout: 6000 }).catch(() => 'It has ended meanwhile.')

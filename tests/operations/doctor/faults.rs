@@ -16,7 +16,7 @@ use test_support::small_disk::SmallDisk;
 use test_support::{assert_contains, proved, reserved_address, scratch, tools, wait_until};
 
 use super::{Findings, follow};
-use crate::dashboard::overview_alarms;
+use crate::dashboard::{link, overview_alarms};
 
 /// The outcome, the check and words of a fault's line, and the code and words of its alarm.
 type Fault = [&'static str; 5];
@@ -109,7 +109,7 @@ fn ten_faults_are_each_named_in_one_line_and_on_the_overview() {
     for (gateway, dir, faults) in &all {
         is_named(gateway, dir, faults);
     }
-    let urls = all.iter().map(|it| format!("http://{}/", it.0.http()));
+    let urls = all.iter().map(|it| link(it.0));
     let overviews = overview_alarms(&urls.collect::<Vec<_>>());
     for ((.., faults), shown) in all.iter().zip(overviews) {
         for [.., code, words] in *faults {

@@ -9,9 +9,10 @@ use host::failure::Failure;
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 
-use super::{Progress, Reader, page::page};
+use super::{Progress, Reader, Row, page::page};
 use crate::http::{self, Body, Refused, full, respond};
 use crate::server::hosts;
+use crate::status::public;
 use crate::{dashboard, metrics};
 
 /// Starts listening for the rest of the program's life, and returns the bound addresses. `names`
@@ -42,6 +43,18 @@ async fn handle(shared: Arc<(Reader, Vec<String>)>, request: Request<Incoming>) 
     response
 }
 
+/// The rows without any text that came from a server, because this port has no login.
+fn public_rows(reader: &Reader) -> Vec<Row> {
+    let mut rows = reader.rows();
+    for alarm in rows.iter_mut().flat_map(|it| &mut it.record.alarm_texts) {
+        if let Some(meaning) = public::replacement(&alarm.code, &alarm.message) {
+            alarm.message = meaning;
+            alarm.fix = "for the cause and the remedy: edge-broker fleet --show GATEWAY".to_owned();
+        }
+    }
+    rows
+}
+
 async fn answer(
     reader: &Reader,
     names: &[String],
@@ -50,20 +63,25 @@ async fn answer(
     let (path, headers) = (request.uri().path(), request.headers());
     let host = headers.get("host").and_then(|it| it.to_str().ok());
     hosts::check(path, host.unwrap_or("localhost"), names)?;
-    let (progress, ok_response) = (reader.progress(), |kind, text: String| {
-        respond(StatusCode::OK, kind, full(text))
-    });
+    let progress = match reader.progress() {
+        Progress::Failed(failure) => Progress::Failed(Failure {
+            message: "central cannot be read; for the cause, run edge-broker fleet".to_owned(),
+            ..failure
+        }),
+        progress => progress,
+    };
+    let ok_response = |kind, text: String| respond(StatusCode::OK, kind, full(text));
     let missing = || Refused::not_found("there are /, /fleet.json and /metrics");
     match (path, &progress) {
         ("/", _) => Ok(ok_response(
             "text/html; charset=utf-8",
-            page(&reader.rows(), &progress, reader.warning()),
+            page(&public_rows(reader), &progress, reader.warning()),
         )),
         ("/style.css" | "/icon.svg", _) => dashboard::file(path, headers).await.ok_or_else(missing),
         // Old records would make every gateway look silent.
         (_, Progress::Failed(failure)) => Err(Refused::unavailable(&failure.message)),
         (_, Progress::Reading(_)) => Err(Refused::unavailable("the records are still being read")),
-        ("/fleet.json", _) => http::ok(&reader.rows()),
+        ("/fleet.json", _) => http::ok(&public_rows(reader)),
         ("/metrics", _) => Ok(ok_response(
             metrics::CONTENT_TYPE,
             super::metrics::text(&reader.rows()),

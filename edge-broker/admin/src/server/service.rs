@@ -19,6 +19,7 @@ use crate::App;
 use crate::api::{BODY_BYTES_MAX, Ticket, path};
 use crate::dashboard::{self, Visit};
 use crate::http::{Body, Peer, Refused, body, full, json, ok, parse, respond};
+use crate::status::public;
 
 /// The listener on which a request arrived.
 #[derive(Debug, Clone, Copy)]
@@ -140,14 +141,13 @@ async fn route(
         (_, "/health") => Ok(probe_response(health(app).await)),
         (_, "/ready") => Ok(probe_response(app.ready(asks_caught_up(&request)).await)),
         (_, "/metrics") => Ok(metrics(app).await),
+        (Door::Socket, path::STATUS) => ok(&board.explained(app.report().await)),
         (_, path::STATUS) => {
-            let report = app.report().await;
-            match door {
-                Door::Http(..) if dashboard::has_secrets(app) => {
-                    ok(&dashboard::without_secrets(app, serde_json::json!(report)))
-                }
-                Door::Http(..) => ok(&report),
-                _ => ok(&board.explained(report)),
+            let report = public::report(app.report().await);
+            if dashboard::has_secrets(app) {
+                ok(&dashboard::without_secrets(app, serde_json::json!(report)))
+            } else {
+                ok(&report)
             }
         }
         (Door::Http(..), _) => Err(Refused::not_found(format!("nothing here: {name}"))

@@ -79,12 +79,15 @@ pub fn add_commands(alarms: &mut Vec<Alarm>, label: &Label, failure: &TopicFailu
     }
 }
 
+/// The beginning of a clock alarm that goes on with the server's refusal.
+pub const SIGNED_LOGIN: &str = "a signed login needs the right time";
+
 /// Turns authentication alarms into clock alarms. This is for uplinks that sign their logins with
 /// the time, while the clock is not set.
 pub fn blame_clock(alarms: &mut [Alarm], uplink: &str) {
     let is_auth = |alarm: &&mut Alarm| alarm.code == AlarmCode::CentralAuth.as_str();
     for alarm in alarms.iter_mut().filter(is_auth) {
-        let message = format!("a signed login needs the right time: {}", alarm.message);
+        let message = format!("{SIGNED_LOGIN}: {}", alarm.message);
         let fix = "set the clock (timedatectl); until then messages wait";
         *alarm = Alarm::new(AlarmCode::ClockUnsynced, alarm.since_ms, message, fix).about(uplink);
     }
