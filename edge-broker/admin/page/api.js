@@ -55,12 +55,9 @@ export async function logIn(proof) {
 	sessionStorage.setItem(TOKEN, (await ask('login', proof)).token)
 }
 
-/** Returns whether there was a token. */
-export function forgetToken() {
-	const had = TOKEN in sessionStorage
-	sessionStorage.removeItem(TOKEN)
-	return had
-}
+export const hasToken = () => TOKEN in sessionStorage
+
+export const forgetToken = () => sessionStorage.removeItem(TOKEN)
 
 export const shared = {
 	/** The last answer. Pages are not asked for their view before there is one. */

@@ -1,12 +1,15 @@
 // The frame of all pages: navigation, the verdict, the login, and the poll every two seconds.
 
-import { Refusal, ask, forgetToken, logIn, shared } from './api.js'
+import { Refusal, ask, forgetToken, hasToken, logIn, shared } from './api.js'
 import { byId, h, render, submitted } from './dom.js'
-import { age } from './format.js'
+import { age, quoted } from './format.js'
 import * as overview from './overview.js'
 import { button, capital, field, icon, loading, problem, prose } from './parts.js'
 
 const POLL_MS = 2000
+
+/** Tells the next load of the page that the login has ended by itself. */
+const ENDED = `ended ${location.pathname}`
 
 /** The level that each page needs. @type {Map<string, Level | null>} */
 const PAGES = new Map([
@@ -31,8 +34,13 @@ const busy = new Set()
 /** The reason why the last poll failed. @type {Refusal | null} */
 let failure = null
 /** @type {Refusal | null} */
-let loginRefusal = null
+let loginRefusal =
+	ENDED in sessionStorage
+		? new Refusal('your login has ended', ['that happens after 12 hours, at a restart, or when the user is changed'])
+		: null
+sessionStorage.removeItem(ENDED)
 let isLoggingIn = false
+let isDiscarded = false
 let answeredAt = 0
 let [timer, turn] = [0, 0]
 
@@ -42,20 +50,39 @@ function isLocked(page) {
 	return page === 'login' || Boolean(level && !shared.login.levels.includes(level))
 }
 
+/**
+ * Blanks the page and loads it anew, so that no module, dialog or pending request keeps anything of
+ * one login for the next.
+ * @param {string} fragment
+ */
+function discard(fragment) {
+	isDiscarded = true
+	document.body.replaceChildren()
+	history.replaceState(null, '', `#${fragment}`)
+	location.reload()
+}
+
+/** The address loses its filters and search words, which belong to the login. */
+function endLogin() {
+	forgetToken()
+	discard(shared.fragment.page)
+}
+
 async function poll() {
 	clearTimeout(timer)
 	const own = ++turn
 	const answer = await ask('status').catch(Refusal.of)
-	if (own !== turn) return
+	if (own !== turn || isDiscarded) return
 	failure = answer instanceof Refusal ? answer : null
 	if (!(answer instanceof Refusal)) {
 		// A new version brings new scripts.
 		if (answeredAt && answer.status.version !== shared.status.version) return location.reload()
-		if (!answer.login.logged_in && !isLoggingIn && forgetToken()) {
-			loginRefusal = new Refusal('your login has ended', [
-				'that happens after 12 hours, at a restart, or when the user is changed'
-			])
+		if (!answer.login.logged_in && !isLoggingIn && hasToken()) {
+			sessionStorage.setItem(ENDED, '')
+			return endLogin()
 		}
+		const isLost = (/** @type {Level} */ level) => !answer.login.levels.includes(level)
+		if (!isLoggingIn && shared.login.levels.some(isLost)) return discard(shared.fragment.page)
 		Object.assign(shared, answer)
 		answeredAt = Date.now()
 		loadPage()
@@ -90,18 +117,23 @@ async function enter(proof) {
 	draw()
 	loginRefusal = (await logIn(proof).catch(Refusal.of)) ?? null
 	const page = shared.fragment.page
-	if (!loginRefusal && page === 'login') location.replace('#overview')
+	// A page that is opened with a ticket holds nothing yet.
+	if (!loginRefusal && answeredAt) {
+		// A link that was opened before the login still leads to its target.
+		const target = shared.login.logged_in ? page : location.hash.slice(1)
+		return discard(page === 'login' ? 'overview' : target)
+	}
 	if (loginRefusal && !isLocked(page)) location.replace('#login')
 	await poll()
 	isLoggingIn = false
 	draw()
 }
 
-/** Loading the page anew leaves nothing of the user's in the tab. */
 async function leave() {
+	document.body.replaceChildren()
+	isDiscarded = true
 	await ask('logout').catch(() => null)
-	forgetToken()
-	location.reload()
+	endLogin()
 }
 
 function navigate() {
@@ -185,7 +217,7 @@ function loginForm() {
 		h('code', 'admin.cert_file'),
 		'), and this connection is not encrypted. A reverse proxy has to connect to the gateway with HTTPS, too.'
 	)
-	const user = login.user?.replace(/.*[^\w.-].*/, name => `'${name.replaceAll("'", "'\\''")}'`)
+	const user = login.user && quoted(login.user)
 	const [purpose, command] =
 		user && level
 			? ['To grant it', `edge-broker user set ${user} --add --subscribe '$admin/${level}'`]
@@ -203,6 +235,7 @@ function loginForm() {
 }
 
 function draw() {
+	if (isDiscarded) return
 	const { page } = shared.fragment
 	const [tone, word, sentence] = verdict()
 	const part = shared.status.node && !isLocked(page) ? loaded.get(page) : undefined
@@ -233,6 +266,8 @@ function draw() {
 
 Object.assign(shared, { draw, refresh: poll })
 addEventListener('hashchange', navigate)
+// The browser may have kept this page for its Back button while the login ended in a later one.
+addEventListener('pageshow', event => event.persisted && discard(location.hash.slice(1)))
 document.addEventListener('visibilitychange', () => document.hidden || poll())
 navigate()
 draw()

@@ -24,7 +24,7 @@ pub fn run(script: &str, input: &Value) -> Value {
     serde_json::from_str(&tools::stdout_of(&mut node)).unwrap()
 }
 
-/// The alarms on the Overview at each URL, each as `CODE message fix`. It needs no login.
+/// The alarms on the Overview at each URL or link, each as `CODE message fix`.
 pub fn overview_alarms(urls: &[String]) -> Vec<Vec<String>> {
     serde_json::from_value(run("alarms.js", &json!(urls))).unwrap()
 }
@@ -59,6 +59,21 @@ fn each_page_at_each_level_shows_hostile_names_as_text_behind_a_proxy() {
     assert_eq!(gateway.values("mqtt")[3], "from the page");
     assert_eq!(gateway.json("retained")["total"], 0);
     assert!(!client.is_alive());
+}
+
+#[test]
+fn the_next_user_of_a_tab_finds_nothing_of_the_last_one() {
+    let gateway = Gateway::fresh();
+    gateway.command("publish --retain office/code vault-4711");
+    gateway.command("publish --retain home/temp 21.5");
+    let add = |name, filter| {
+        gateway.add_user(name, &format!("--subscribe $admin/# --subscribe {filter}"))
+    };
+    let passwords = json!({ "admin": add("admin", "#"), "anna": add("anna", "home/#") });
+    run(
+        "handover.js",
+        &json!({ "url": url(&gateway), "passwords": passwords }),
+    );
 }
 
 #[test]
@@ -116,7 +131,9 @@ fn the_overview_shows_an_alarm_with_its_fix() {
         .start();
     gateway.command("publish --mqtt plant/press 1");
     let alarm = test_support::gateways::raises(&gateway, "central.unreachable");
-    let lines = overview_alarms(&[url(&gateway)]).remove(0).join("\n");
+    let shown = overview_alarms(&[link(&gateway), url(&gateway)]);
+    let [lines, public] = [0, 1].map(|at| shown[at].join("\n"));
+    test_support::assert_contains_all(&public, &["does not answer", "edge-broker status"]);
     let fix = alarm["fix"].as_str().unwrap();
     test_support::assert_contains_all(&lines, &["central.unreachable", &central, &fix[1..]]);
 }
