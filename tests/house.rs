@@ -21,7 +21,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("alarm-codes", ""),
     ("durable", ""),
     ("door", "durable settings"),
-    ("edge-log", "durable kafka-wire"),
+    ("edge-log", "durable kafka-wire settings"),
     ("edge-site", "alarm-codes edge-log kafka-wire settings"),
     // Of the site it knows the line of a referee, and nothing else.
     ("peers", "door durable edge-site"),

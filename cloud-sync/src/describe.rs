@@ -223,8 +223,8 @@ impl Grants {
         };
         format!(
             "kafka-acls.sh --bootstrap-server {} --add --allow-principal {} {right}",
-            self.address,
-            quoted(&format!("User:{user}"))
+            door::shell_word(&self.address),
+            door::shell_word(format!("User:{user}"))
         )
     }
 
@@ -233,19 +233,10 @@ impl Grants {
     /// cover all topics.
     fn edge_broker_command(&self) -> String {
         let account = match &self.user {
-            Some(user) => format!("user set {}", quoted(user)),
+            Some(user) => format!("user set {}", door::shell_word(user)),
             None if self.has_certificate => "user set NAME_IN_THE_CERTIFICATE".into(),
             None => "group set anonymous".into(),
         };
         format!("edge-broker {account} --publish '#' --subscribe '$kafka/topic/*'")
-    }
-}
-
-/// Quotes `word` for a shell, if necessary.
-fn quoted(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || ".:_-@".contains(c);
-    match word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
     }
 }

@@ -12,7 +12,7 @@ use admin::api::Setting;
 use admin::check::CheckedSite;
 use admin::client::Gateway;
 use admin::report::Report;
-use doctor::{Examination, FileFindings, Line, Listener, Seen, State, Subject, Task, quoted};
+use doctor::{Examination, FileFindings, Line, Listener, Seen, State, Subject, Task};
 use door::{Anonymous, ClientCertificate};
 use edge_site::StoreConfig;
 use host::machine::Medium;
@@ -101,7 +101,9 @@ fn rejection_line(source: &Source, rejection: &Rejection) -> Line {
         .first()
         .and_then(|it| it.nearest.as_ref());
     let nearest = nearest.map_or(String::new(), |key| format!("did you mean {key}? "));
-    let file = source.path().map(|file| quoted(absolute(file).display()));
+    let file = source
+        .path()
+        .map(|file| door::shell_word(absolute(file).display()));
     let command = format!("edge-broker check-config {}", file.unwrap_or_default());
     let fix = match failure.fixes.is_empty() {
         true => format!(
@@ -123,7 +125,7 @@ fn comparison_line(source: &Source, config: &Config, running: &Config) -> Line {
         "{source} differs from the running settings, in {}",
         keys.join(", ")
     );
-    let data = quoted(absolute(&running.storage.dir).display());
+    let data = door::shell_word(absolute(&running.storage.dir).display());
     match changes.iter().any(|change| change.needs_restart) {
         true => Line::warn(CHECK, detail, "restart the gateway"),
         false => Line::warn(

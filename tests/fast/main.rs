@@ -57,6 +57,7 @@ mod private;
 mod public_status;
 mod quiet_topics;
 mod quotas;
+mod quoting;
 mod reconnects;
 mod refusals;
 mod restarts;

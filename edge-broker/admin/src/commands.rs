@@ -76,7 +76,10 @@ pub async fn create(app: &App, spec: TopicSpec) -> Result<TopicInfo, Refused> {
         let refused = Refused::bad_request(text);
         return Err(match suggestion {
             "" => refused.fix("choose a name that begins with a letter or a digit"),
-            suggestion => refused.fix(format!("edge-broker topic create {suggestion}")),
+            name => refused.fix(format!(
+                "edge-broker topic create {}",
+                door::shell_word(name)
+            )),
         });
     }
     let created = app
@@ -365,7 +368,8 @@ pub fn no_such_topic(site: &edge_site::Site, name: &str) -> Refused {
 /// Like `no_such_topic`, but for a command that also has `--mqtt`. An MQTT topic with one level
 /// looks like the name of a topic.
 pub fn no_topic_to_read(site: &edge_site::Site, command: &str, name: &str) -> Refused {
-    let fix = format!("if it is an MQTT topic: edge-broker {command} --mqtt '{name}/#'");
+    let filter = door::shell_word(format!("{name}/#"));
+    let fix = format!("if it is an MQTT topic: edge-broker {command} --mqtt {filter}");
     no_such_topic(site, name).fix(fix)
 }
 

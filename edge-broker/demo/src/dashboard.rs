@@ -72,6 +72,6 @@ async fn link_text(spec: &GatewaySpec) -> io::Result<String> {
          dashboard:\n\n  {}\n\nThe link works once, and for a minute. For another one:\n\n  \
          edge-broker dashboard --data {}\n",
         ticket.link(&format!("http://{}", ticket.address)),
-        spec.data().display()
+        door::shell_word(spec.data().display())
     ))
 }

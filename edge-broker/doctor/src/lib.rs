@@ -25,7 +25,7 @@ mod user;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub use line::{Examination, Line, Outcome, quoted};
+pub use line::{Examination, Line, Outcome};
 pub use seen::Seen;
 pub use subject::{Configuration, FileFindings, Listener, Settings, State, Subject, command};
 pub use task::Task;

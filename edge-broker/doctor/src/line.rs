@@ -157,16 +157,6 @@ impl fmt::Display for Examination {
     }
 }
 
-/// Quotes a word for the shell if necessary, so that a remedy can be pasted.
-pub fn quoted(word: impl fmt::Display) -> String {
-    let word = word.to_string();
-    let is_plain = |letter: char| letter.is_alphanumeric() || "/._-:@+,=".contains(letter);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word,
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -184,10 +174,14 @@ mod tests {
 
     #[test]
     fn a_path_cannot_inject_a_line_or_a_shell_command() {
-        let line = Line::fail("serial", "/dev/a\nok \x1b[2J", quoted("/it's; here"));
+        let line = Line::fail(
+            "serial",
+            "/dev/a\nok \x1b[2J",
+            door::shell_word("/it's; here"),
+        );
         let text = line.to_string();
         assert_eq!(text.lines().count(), 2, "{text}");
         assert!(!text.contains('\x1b'));
-        assert_eq!(line.fix, r"'/it'\''s; here'");
+        assert_eq!(line.fix, r#""/it's; here""#);
     }
 }

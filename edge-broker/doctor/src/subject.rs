@@ -7,7 +7,6 @@ use admin::report::Report;
 use admin::uplinks::UplinkConfig;
 use edge_site::StoreConfig;
 
-use crate::line::quoted;
 use crate::seen::Seen;
 
 /// A gateway, whether it runs or not.
@@ -138,8 +137,8 @@ impl Subject {
 
 /// Formats a shell-quoted `edge-broker` command line for a data folder and a configuration file.
 pub fn command(arguments: &str, data: &Path, config: Option<&Path>) -> String {
-    let config = config.map(|file| format!(" --config {}", quoted(file.display())));
-    let data = quoted(data.display());
+    let config = config.map(|file| format!(" --config {}", door::shell_word(file.display())));
+    let data = door::shell_word(data.display());
     format!(
         "edge-broker {arguments} --data {data}{}",
         config.unwrap_or_default()

@@ -81,6 +81,7 @@ pub use pki::pem::{certificates, private_key};
 pub use random::random;
 pub use reactor::{spawn, wake_after_turn};
 pub use refused::Refused;
+pub use settings::shell_word;
 pub use signal::Signal;
 #[doc(hidden)]
 pub use socket::recheck_sockets;

@@ -13,11 +13,13 @@ mod listener;
 mod names;
 mod pattern;
 mod privacy;
+mod shell;
 mod table;
 mod template;
 mod units;
 
 pub use formats::{number, size, some_text, text};
+pub use shell::shell_word;
 pub use table::{Applies, Key, Kind, Outside, Settings};
 pub use template::{Piece, pieces};
 pub use units::{exact_bytes, parse_bytes, parse_duration_ms};

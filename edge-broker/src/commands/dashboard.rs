@@ -77,7 +77,11 @@ fn links(ticket: &Ticket, address: SocketAddr, machine: &str, user: Option<&str>
     let user = user.map(|user| format!("{user}@")).unwrap_or_default();
     Links {
         link: ticket.link(&format!("{scheme}://localhost:{port}")),
-        ssh: format!("ssh -N -L {port}:{inside} {user}{machine}"),
+        ssh: format!(
+            "ssh -N -L {} {}",
+            door::shell_word(format!("{port}:{inside}")),
+            door::shell_word(format!("{user}{machine}"))
+        ),
         network_link: needs_tls.then(|| ticket.link(&format!("https://{outside}"))),
         needs_tunnel,
         valid_s: ticket.valid_s,

@@ -74,17 +74,17 @@ fn replaced_rights_note(before: &[GroupInfo], group: &GroupInfo) -> String {
 
 /// Describes the result of `group remove`. `stays` means that the group is still listed afterwards.
 fn removed(group: &GroupInfo, stays: bool) -> String {
-    let name = &group.name;
+    let (name, word) = (&group.name, door::shell_word(&group.name));
     match group.users.as_slice() {
         _ if group.has_only_quota => format!("removed the quota of {name}\n"),
         _ if stays && (name == DEFAULT || name == ANONYMOUS) => format!(
             "{name} allows nothing now. To let its members use every topic:\n  edge-broker group \
-             set {name} --publish '#' --subscribe '#' --deny ''\n"
+             set {word} --publish '#' --subscribe '#' --deny ''\n"
         ),
         _ if stays => format!(
             "{name} allows nothing now. Its denials stay, because its members would gain rights \
-             without them. To lift them:\n  edge-broker group set {name} --deny '' && edge-broker \
-             group remove {name}\n"
+             without them. To lift them:\n  edge-broker group set {word} --deny '' && edge-broker \
+             group remove {word}\n"
         ),
         [] => format!("removed {name}\n"),
         users => format!(

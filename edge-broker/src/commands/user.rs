@@ -10,6 +10,7 @@ use admin::api::{
 use door::accounts::{ANONYMOUS, DEFAULT};
 use door::quota::{Limit, Quota};
 use door::rights::Rules;
+use door::shell_word;
 use host::failure::Failure;
 use host::table::{Table, counted};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
@@ -110,7 +111,7 @@ fn set(args: &SetUserArgs) -> Result<ExitCode, Failure> {
         missing("--group", &before.groups, &user.groups) + &removed(&before.rules, &user.rules);
     let mut text = format!("{}\n", line(&user));
     if !lost.is_empty() {
-        let (old_rights, name) = (rights(&before), quoted(&user.name));
+        let (old_rights, name) = (rights(&before), shell_word(&user.name));
         text += &format!(
             "\nThis replaced its rights, which were: {old_rights}\n\
              To put back what was removed:\n  edge-broker user set {name} --add{lost}\n"
@@ -145,7 +146,8 @@ pub(super) fn removed(old: &Rules, new: &Rules) -> String {
 
 fn missing(flag: &str, old: &[String], new: &[String]) -> String {
     let gone = old.iter().filter(|it| !new.contains(it));
-    gone.map(|it| format!(" {flag} {}", quoted(it))).collect()
+    gone.map(|it| format!(" {flag} {}", shell_word(it)))
+        .collect()
 }
 
 fn new_password(common: &Common, name: &str, file: Option<&str>) -> Result<ExitCode, Failure> {
@@ -220,14 +222,17 @@ fn mqtt_example(user: &UserInfo, password: &str) -> Option<String> {
     let id = user
         .client_id
         .as_deref()
-        .map(|id| format!(" -i {}", quoted(id)));
-    let (door, name) = (connect_flags(&user.addresses), quoted(&user.name));
+        .map(|id| format!(" -i {}", shell_word(id)));
+    let (door, name) = (connect_flags(&user.addresses), shell_word(&user.name));
     let login = format!("{door}{} -u {name} -P {password}", id.unwrap_or_default());
     Some(match &user.topic {
-        Some(topic) => format!("mosquitto_pub{login} -q 1 -t {} -m hello", quoted(topic)),
+        Some(topic) => format!(
+            "mosquitto_pub{login} -q 1 -t {} -m hello",
+            shell_word(topic)
+        ),
         None => format!(
             "mosquitto_sub{login} -v -t {}",
-            quoted(user.filter.as_ref()?)
+            shell_word(user.filter.as_ref()?)
         ),
     })
 }
@@ -242,8 +247,7 @@ fn kafka_example(user: &UserInfo, password: &str) -> Option<String> {
     let (protocol, address) = doors.min_by_key(|(protocol, _)| *protocol == "SASL_SSL")?;
     let address = match address.parse::<SocketAddr>().ok()? {
         any if any.ip().is_unspecified() => format!("localhost:{}", any.port()),
-        _ if address.starts_with('[') => quoted(address),
-        _ => address.to_owned(),
+        _ => shell_word(address),
     };
     let trust = match protocol {
         "SASL_SSL" => " -X ssl.ca.location=ca.crt",
@@ -252,7 +256,7 @@ fn kafka_example(user: &UserInfo, password: &str) -> Option<String> {
     Some(format!(
         "kcat -b {address} -L -X security.protocol={protocol}{trust} \\\n    \
          -X sasl.mechanism=SCRAM-SHA-256 -X sasl.username={} -X sasl.password={password}",
-        quoted(&user.name)
+        shell_word(&user.name)
     ))
 }
 
@@ -274,15 +278,6 @@ fn connect_flags(doors: &[String]) -> String {
     match address.port() {
         1883 => format!("{host}{tls_flags}"),
         port => format!("{host} -p {port}{tls_flags}"),
-    }
-}
-
-/// Quotes a word for the shell, if necessary.
-fn quoted(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-@%+".contains(letter);
-    match word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
     }
 }
 

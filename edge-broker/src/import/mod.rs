@@ -118,12 +118,7 @@ pub fn database_command(file: &Path, data: &Path) -> String {
 
 /// Quotes a path for the shell, with control characters escaped.
 pub fn shell_word(path: &Path) -> String {
-    let word = door::escape(&path.to_string_lossy()).into_owned();
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-".contains(letter);
-    match word.chars().all(is_plain) {
-        true => word,
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
+    door::shell_word(path.display())
 }
 
 fn host_name() -> String {

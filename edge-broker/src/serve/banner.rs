@@ -253,6 +253,7 @@ pub fn print_next_step(config: &Config, app: &App) {
         print(&format!(
             "The file {file} in this folder is not read. To use it, run:"
         ));
+        let file = door::shell_word(file);
         print(&format!("  edge-broker serve --config {file}"));
     }
     let is_closed = doors.is_empty() && unread.is_none();

@@ -76,7 +76,8 @@ pub async fn kick(app: &App, request: Kick) -> Result<Kicked, Refused> {
             .fix("edge-broker clients")
             .fix("edge-broker sessions"),
         _ => refused.fix(format!(
-            "to end the session that waits for it: edge-broker kick '{name}' --forget"
+            "to end the session that waits for it: edge-broker kick {} --forget",
+            door::shell_word(name)
         )),
     })
 }

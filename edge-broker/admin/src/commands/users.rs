@@ -12,7 +12,7 @@ use door::accounts::{ANONYMOUS, DEFAULT, Group, User};
 use door::passwords::{PASSWORD_BYTES_MAX, draw};
 use door::quota::{Holder, Limit, QuotaChange};
 use door::rights::{Realm, Rules};
-use door::{Anonymous, background};
+use door::{Anonymous, background, shell_word};
 use edge_site::TopicError;
 use host::nearest::suggest;
 use hyper::StatusCode;
@@ -37,6 +37,7 @@ pub async fn add(app: &App, mut request: AddUser) -> Result<UserInfo, Refused> {
     let before = app.users.users.get(name).await.map_err(registry_error)?;
     if before.is_some_and(|user| !user.is_tombstone()) {
         let text = format!("this user already exists: {name}");
+        let name = shell_word(name);
         return Err(Refused::conflict(text)
             .fix(format!(
                 "for more rights: edge-broker user set {name} --add --publish FILTER"
@@ -304,6 +305,7 @@ async fn stored_user(app: &App, name: &str) -> Result<User, Refused> {
     }
     if let Some(found) = app.users.of_files().iter().find(|one| one.name == name) {
         let text = format!("this user is defined in the file of {}: {name}", found.key);
+        let name = shell_word(name);
         return Err(Refused::conflict(text)
             .fix("change it there with mosquitto_passwd; the gateway follows within seconds")
             .fix(format!(
@@ -326,7 +328,8 @@ async fn apply(app: &App, change: Change, user: &mut User) -> Result<(), Refused
         let is_known = |name: &&String| existing.contains_key(*name) || name.as_str() == DEFAULT;
         if let Some(name) = groups.iter().find(|name| !is_known(name)) {
             return Err(unknown("group", name, existing.keys()).fix(format!(
-                "to make it: edge-broker group set {name} --publish FILTER"
+                "to make it: edge-broker group set {} --publish FILTER",
+                shell_word(name)
             )));
         }
         user.groups.clone_from(groups);

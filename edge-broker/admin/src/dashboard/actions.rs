@@ -159,10 +159,10 @@ async fn publish(app: &App, visitor: &Visitor, request: PublishRequest) -> Resul
 
 fn may_not_publish(visitor: &Visitor, topics: &str) -> Refused {
     let text = format!("{visitor} may not publish to {topics:.256?}");
-    let user = visitor.user().unwrap_or_default().replace('\'', r"'\''");
+    let user = door::shell_word(visitor.user().unwrap_or_default());
     Refused::new(StatusCode::FORBIDDEN, text)
         .fix("its rules are shown by: edge-broker user list")
         .fix(format!(
-            "to add one: edge-broker user set '{user}' --add --publish FILTER"
+            "to add one: edge-broker user set {user} --add --publish FILTER"
         ))
 }

@@ -8,7 +8,7 @@ use host::machine;
 use host::units::show_day;
 
 use super::files::is_uplink_key;
-use crate::line::{Line, Outcome, quoted};
+use crate::line::{Line, Outcome};
 use crate::subject::{Listener, Settings, Subject};
 
 const CHECK: &str = "certificate";
@@ -69,7 +69,7 @@ fn read(key: &str, path: &str, subject: &Subject, settings: &Settings) -> Option
     let listener = listeners.find(|it| Some(&*it.section) == section);
     let file = Path::new(path);
     let is_generated = file.ends_with("server.crt") && file.with_file_name("ca.key").exists();
-    let folder = quoted(file.parent()?.display());
+    let folder = door::shell_word(file.parent()?.display());
     Some(Certificate {
         key: key.to_owned(),
         path: path.to_owned(),
@@ -101,7 +101,7 @@ fn judge(certificate: &Certificate, now_ms: i64, own_addresses: &[IpAddr]) -> Li
         }
         if let Some((problem, host)) = name_problem(names, listener, own_addresses) {
             (outcome, detail) = (outcome.max(Outcome::Warn), format!("{detail}; {problem}"));
-            flag = host.map_or(flag, |host| format!(" --name {}", quoted(host)));
+            flag = host.map_or(flag, |host| format!(" --name {}", door::shell_word(host)));
         }
     }
     let fix = match (outcome, &certificate.renewal) {

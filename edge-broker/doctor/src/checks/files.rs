@@ -5,7 +5,7 @@ use std::path::Path;
 use alarm_codes::AlarmCode;
 use host::table::counted;
 
-use crate::line::{Line, quoted};
+use crate::line::Line;
 use crate::subject::{FileFindings, Settings, State, Subject};
 use crate::user::{READ, User};
 
@@ -60,7 +60,7 @@ fn denied(key: &str, path: &str, user: &User) -> Line {
         false => format!(
             "let that user enter its folder, and: sudo chown {} {}",
             user.name,
-            quoted(path)
+            door::shell_word(path)
         ),
     };
     let detail = format!("user {} may not read {key}: {path}", user.name);
@@ -86,7 +86,7 @@ fn judge(findings: FileFindings, files: &[(String, String)], reported: &[&str]) 
         let path = path.map_or("", |(_, path)| path);
         // In a container, a chmod alone would make the file unreadable.
         let fix = match key.ends_with(".key_file") && door::is_exposed(path) && !door::is_image() {
-            true => format!("sudo chmod 600 {}", quoted(path)),
+            true => format!("sudo chmod 600 {}", door::shell_word(path)),
             false => format!("correct the file, or name another one in {key}"),
         };
         unusable(&key, path, message, fix)

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use crate::line::{Line, quoted};
+use crate::line::Line;
 use crate::seen::Holder;
 use crate::subject::{Settings, State, Subject};
 use crate::user::{READ, User, WRITE, group_name};
@@ -103,7 +103,7 @@ fn judge(path: &str, port: Option<&Port>, user: &User) -> Line {
 
 /// The remedy for a port that the gateway's user may not open.
 fn permission_fix(port: &Port, user: &User) -> String {
-    let device = quoted(port.device.display());
+    let device = door::shell_word(port.device.display());
     match &port.group {
         Some(group) if user.is_service => format!(
             "run sudo systemctl edit edge-broker, enter SupplementaryGroups={group} below \

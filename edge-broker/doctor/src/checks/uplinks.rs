@@ -11,7 +11,7 @@ use admin::uplinks::UplinkConfig;
 use host::units::show_count;
 
 use super::files::CREDENTIALS;
-use crate::line::{Line, Outcome, quoted};
+use crate::line::{Line, Outcome};
 use crate::subject::{Settings, State, Subject};
 
 const CHECK: &str = "uplink";
@@ -90,7 +90,7 @@ fn connected(uplink: &UplinkConfig, forward: &Forward) -> Line {
 }
 
 fn details_hint(name: &str, subject: &Subject) -> String {
-    let command = subject.command(&format!("uplink check {}", quoted(name)));
+    let command = subject.command(&format!("uplink check {}", door::shell_word(name)));
     format!("see every step: {command}")
 }
 

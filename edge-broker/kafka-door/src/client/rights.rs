@@ -131,7 +131,7 @@ impl std::fmt::Display for Resource<'_> {
             Resource::Transaction(id) => ("publish", "transaction/", id),
             Resource::Cluster => ("publish", "cluster", ""),
         };
-        let name = name.escape_debug().to_string();
-        write!(out, "--{flag} '$kafka/{kind}{name:.249}'")
+        let right = door::shell_word(format!("$kafka/{kind}{name:.249}"));
+        write!(out, "--{flag} {right}")
     }
 }

@@ -73,7 +73,7 @@ fn permission_error(text: &str, path: &Path) -> DiskError {
     let folder = path.ancestors().find(is_data_folder);
     let folder = folder.or_else(|| path.ancestors().find(is_visible));
     let folder = folder.unwrap_or(path);
-    let folder = folder.display();
+    let folder = settings::shell_word(folder.display());
     let (owner_name, own_name) = (user_name(owner), user_name(our_uid));
     let remedy = match owner == our_uid {
         true => format!("look at its mode and attributes: ls -l, lsattr {folder}"),
