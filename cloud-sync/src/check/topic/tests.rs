@@ -66,7 +66,7 @@ fn a_good_topic_is_one_line() {
 fn a_missing_right_comes_with_the_command_that_grants_it() {
     let without =
         |right: Operation| worst(|it| it.operations = Some(0xdf8 ^ 1 << right as i32), None);
-    let grant = r"--add --allow-principal 'User:o'\''neil' --operation Write --topic s.t";
+    let grant = r#"--add --allow-principal "User:o'neil" --operation Write --topic s.t"#;
     expect(&without(Operation::Write), "Failed", grant);
     expect(
         &without(Operation::Read),
