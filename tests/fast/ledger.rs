@@ -4,6 +4,7 @@ mod adopted;
 mod books;
 mod model;
 mod prompts;
+mod spared;
 
 use self::books::*;
 use test_support::burst::{PUBLISHERS, received_of_burst};

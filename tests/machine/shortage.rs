@@ -1,19 +1,20 @@
 //! Another program has filled the filesystem of a single gateway, which goes on in the space of the
 //! history that nobody needs.
 
+mod reserve;
+mod waiting;
+
 use std::fs;
 use std::ops::Range;
 use std::time::Duration;
 
 use kafka_wire::protocol::ErrorCode;
-use rustix::process::Signal;
 use test_support::gateway::{Gateway, Setup};
 use test_support::load::{self, Insist};
 use test_support::mqtt::{Client, Hello, SOON};
 use test_support::raw_kafka::groups::Member;
-use test_support::recording::Folder;
 use test_support::small_disk::SmallDisk;
-use test_support::{assert_contains, proved, reserved_address, scratch, wait_until};
+use test_support::{assert_contains, proved, reserved_address, wait_until};
 
 const PAYLOAD_BYTES: usize = 40_000;
 
@@ -88,24 +89,26 @@ fn await_alarm(gateway: &Gateway, code: &str) {
     wait_until(code, SOON, || gateway.alarm(code).is_some());
 }
 
-/// Whether a kill at this moment would leave nothing waiting for the valve. A gateway on a copy of
-/// the folder shows that, because the running one also knows positions that it has not stored yet.
-fn is_position_stored(gateway: &Gateway, disk: &SmallDisk, valve: &Hello) -> bool {
-    gateway.signal(Signal::STOP);
-    let files = Folder::read(&disk.at.join("data"));
-    gateway.signal(Signal::CONT);
-    let folder = scratch();
-    let data = folder.path().join("data");
-    files.write(&data);
-    let copy = Setup::on(&data).config(STORAGE).start();
-    let mut valve = copy.connect(valve);
-    (copy.connect(&Hello::v3("probe"))).publish_acked("valve", b"probe");
-    valve.receive().1 == b"probe"
+/// Insists that the ledger counts all that is gone from the topic `mqtt`, and that no reader has
+/// missed anything.
+fn assert_only_history_was_dropped(gateway: &Gateway) {
+    wait_until("the ledger counts what is gone", SOON, || {
+        let status = gateway.status();
+        let entries = status["ledger"]["entries"].as_array().unwrap();
+        assert!(
+            entries.iter().all(|it| it["cause"] == "storage_full"),
+            "{entries:?}"
+        );
+        let of_topic = entries.iter().filter(|it| it["topic"] == "mqtt");
+        let counted: i64 = of_topic.filter_map(|it| it["count"].as_i64()).sum();
+        counted == gateway.log("mqtt")[0].offset
+    });
+    assert_eq!(gateway.alarm("messages.dropped"), None);
 }
 
 #[test]
 fn the_house_goes_on_in_the_space_of_its_history() {
-    let disk = SmallDisk::mount(192);
+    let disk = SmallDisk::card(192);
     let setup = setup(&disk, LEAK_RULE);
     let mut gateway = setup.start();
     (gateway.connect(&Hello::v5("door"))).retain_acked("door", b"closed");
@@ -127,11 +130,7 @@ fn the_house_goes_on_in_the_space_of_its_history() {
         let now = settled_log_bytes(&gateway);
         assert!((before / 2..=before).contains(&now), "{before}, then {now}");
         assert!(oldest(&gateway, end) > end - HISTORY);
-        assert_eq!(gateway.status()["ledger"]["entries"], serde_json::json!([]));
-        // A command that waits again after the kill would keep all later history from being reused.
-        wait_until("the valve's position is stored", 3 * SOON, || {
-            is_position_stored(&gateway, &disk, &session)
-        });
+        assert_only_history_was_dropped(&gateway);
         gateway.kill9();
         gateway = setup.start();
     }
@@ -148,7 +147,7 @@ fn the_house_goes_on_in_the_space_of_its_history() {
 
 #[test]
 fn half_of_the_history_stays_if_the_other_program_takes_all_that_is_freed() {
-    let disk = SmallDisk::mount(192);
+    let disk = SmallDisk::card(192);
     let setup = setup(&disk, "");
     let mut gateway = setup.start();
     store(&gateway, 0..HISTORY);
@@ -182,7 +181,7 @@ fn what_somebody_still_needs_stays() {
     let rule =
         "[[rule]]\nname = 'copy'\nfrom = 'mqtt'\nto = 'copies'\nstart = 'now'\nwhere = 'TRUE'";
     for reader in ["history", "$share/workers/history", "group", &uplink, rule] {
-        let disk = SmallDisk::mount(192);
+        let disk = SmallDisk::card(192);
         let mut gateway = setup(&disk, "").start();
         store(&gateway, 0..NEEDED_FROM);
         let session = Hello::v3("reader").persistent();
@@ -205,9 +204,19 @@ fn what_somebody_still_needs_stays() {
         disk.fill_up_to(30 << 20);
         let end = store_until_refused(&gateway, HISTORY, || ());
         let first = oldest(&gateway, end);
-        assert!((1..=NEEDED_FROM).contains(&first), "{first} for {reader}");
+        let is_session = reader.ends_with("history");
+        // A session still gets its messages in a slice whose others have left the topic.
+        assert!(
+            first > 0 && (is_session || first <= NEEDED_FROM),
+            "{first} for {reader}"
+        );
         await_alarm(&gateway, "storage.full");
-        if reader.ends_with("history") {
+        if is_session {
+            let holder = match reader {
+                "history" => "wait for the client reader",
+                _ => "wait for the subscription $share/workers/history",
+            };
+            assert_contains(&gateway.alarm("storage.full").unwrap().to_string(), holder);
             let mut client = gateway.connect(&session);
             for number in NEEDED_FROM..end {
                 let value = load::value(1, number, PAYLOAD_BYTES);
@@ -221,7 +230,7 @@ fn what_somebody_still_needs_stays() {
 
 #[test]
 fn the_ledger_does_not_advise_a_larger_log_for_a_full_filesystem() {
-    let disk = SmallDisk::mount(192);
+    let disk = SmallDisk::card(192);
     let gateway = setup(&disk, "").start();
     store(&gateway, 0..1);
     disk.fill_up_to(30 << 20);

@@ -18,6 +18,15 @@ pub struct SmallDisk {
 impl SmallDisk {
     /// ext4 in a file where the machine has loop devices, memory otherwise.
     pub fn mount(mib: u64) -> SmallDisk {
+        SmallDisk::mount_with(mib, &["-m", "0"])
+    }
+
+    /// Like `mount`, but formatted as an SD card is, with 5 % of its blocks reserved for root.
+    pub fn card(mib: u64) -> SmallDisk {
+        SmallDisk::mount_with(mib, &["-m", "5", "-b", "4096"])
+    }
+
+    fn mount_with(mib: u64, format: &[&str]) -> SmallDisk {
         assert!(
             tools::may_mount(),
             "needs root to mount a filesystem; start it through tests/run"
@@ -27,7 +36,7 @@ impl SmallDisk {
         fs::create_dir(&at).unwrap();
         File::create(&image).unwrap().set_len(mib << 20).unwrap();
         let (at_text, image_text) = (at.to_str().unwrap(), image.to_str().unwrap());
-        let made = tools::run("mkfs.ext4", &["-q", "-m", "0", image_text])
+        let made = tools::run("mkfs.ext4", &[format, &["-q", image_text]].concat())
             .status
             .success();
         let options = ["-o", "loop,errors=remount-ro", image_text, at_text];
@@ -55,6 +64,17 @@ impl SmallDisk {
         let file = File::create(&path).unwrap();
         let taken = free.saturating_sub(left_bytes);
         rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, taken).unwrap();
+        path
+    }
+
+    /// Takes all room, and so much of root's reserve, or all that root can get of it.
+    pub fn overdraw(&self, bytes: u64) -> PathBuf {
+        let path = self.fill_up_to(0);
+        let file = File::options().write(true).open(&path).unwrap();
+        let end = file.metadata().unwrap().len();
+        // What was allocated before a failure stays.
+        let taken = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), end, bytes);
+        assert!(matches!(taken, Ok(()) | Err(rustix::io::Errno::NOSPC)));
         path
     }
 
@@ -89,7 +109,8 @@ impl SmallDisk {
         tools::output_of("mount", &["-o", "loop,errors=remount-ro", image, at]);
     }
 
-    fn free(&self) -> u64 {
+    /// The bytes that every user may take.
+    pub fn free(&self) -> u64 {
         let stat = rustix::fs::statvfs(&self.at).unwrap();
         stat.f_bavail * stat.f_frsize
     }

@@ -56,12 +56,15 @@ impl Coverage {
         for (&topic, stored) in &state.topics {
             let is_ordinary = !is_internal(&stored.name);
             let all = (0..).zip(&stored.partitions);
-            let wanted = all.filter(|(_, it)| it.start < it.end && !(is_ordinary && state_only));
-            for (partition, marks) in wanted {
+            for (partition, marks) in all.filter(|_| !(is_ordinary && state_only)) {
                 let tp = TopicPartition { topic, partition };
+                let next = state.first_stored(tp);
+                if next >= marks.end {
+                    continue;
+                }
                 let expected = Partition {
                     is_ordinary,
-                    next: marks.start,
+                    next,
                     end: marks.end,
                     filled: state.filled_offsets(tp),
                     records: 0,

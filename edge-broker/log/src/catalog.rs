@@ -18,7 +18,7 @@ pub use terms::join_terms;
 use crate::pause::Pause;
 use crate::report::packed_bytes;
 use crate::slice_index::{FrameLocation, SliceIndex, Summary, note_frame};
-use crate::{EntryKind, PartitionSpan, SliceInfo, TopicPartition};
+use crate::{EntryKind, KeptBatches, PartitionSpan, SliceInfo, TopicPartition};
 
 /// One slice.
 #[derive(Debug)]
@@ -119,6 +119,8 @@ pub struct Catalog {
     parts: HashMap<TopicPartition, Vec<Part>>,
     /// The start offset of each partition.
     starts: Arc<BTreeMap<TopicPartition, i64>>,
+    /// The batches that stay in the partitions that are thinned.
+    pub kept: Arc<KeptBatches>,
     /// For each partition, the last frame from which retention has deleted records since the store
     /// was opened.
     taken: BTreeMap<TopicPartition, u64>,

@@ -15,6 +15,8 @@ pub struct StoreConfig {
     pub bytes_max: u64,
     /// The free space that the store leaves on the filesystem for other programs.
     pub free_bytes_min: u64,
+    /// Whether a small store may use a part of `free_bytes_min`.
+    pub may_use_reserve: bool,
     /// The size of a file that is deleted when the filesystem is full. 0 means no such file.
     pub ballast_bytes: u64,
     /// How many keys compaction tracks at a time. Each takes 29 bytes of memory while it runs. With
@@ -39,6 +41,7 @@ impl Default for StoreConfig {
             raft_window_bytes: 64 << 20,
             bytes_max: 8 << 30,
             free_bytes_min: 512 << 20,
+            may_use_reserve: false,
             ballast_bytes: 32 << 20,
             compaction_keys_max: 56 << 10,
         }

@@ -79,6 +79,11 @@ pub trait Disk: Send + Sync + Sized + 'static {
     }
     /// Free bytes of the filesystem.
     fn free_bytes(&self) -> u64;
+    /// The bytes that are missing from the filesystem's reserve for root. Space that is freed
+    /// refills that first, and does not show in `free_bytes`.
+    fn overdrawn_bytes(&self) -> u64 {
+        0
+    }
     /// Bytes handed to the device so far.
     fn device_bytes(&self) -> u64;
     /// Monotonic milliseconds.

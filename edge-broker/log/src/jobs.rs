@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rescue::rescue;
+pub use rewrite::Removed;
 use rewrite::rewrite;
 
 use crate::compaction::filter::Filter;
@@ -18,7 +19,9 @@ use crate::compaction::pass::Pass;
 use crate::journal::{self, Journal};
 use crate::shared::{Held, Shared};
 use crate::slice_index::{self, Locations, SliceIndex, Summary};
-use crate::{Checkpoint, Disk, DiskError, LostRange, TopicPartition, checkpoint, identity};
+use crate::{
+    Checkpoint, Disk, DiskError, KeptBatches, LostRange, TopicPartition, checkpoint, identity,
+};
 
 /// A piece of work. Numbers of new slices are given by the store.
 pub enum Job {
@@ -47,6 +50,7 @@ pub enum Job {
         sources: Vec<Source>,
         number: u64,
         starts: Arc<BTreeMap<TopicPartition, i64>>,
+        kept: Arc<KeptBatches>,
         /// Set for compaction, which also removes superseded records.
         filter: Option<Arc<Filter>>,
     },
@@ -103,11 +107,7 @@ pub enum Outcome<D: Disk> {
     Rewritten {
         old: Vec<u64>,
         copied: Option<(u64, Box<Summary>)>,
-        /// For each partition, the last frame from which records below its start offset were
-        /// removed.
-        taken: BTreeMap<TopicPartition, u64>,
-        /// The last frame of each partition from which compaction removed records.
-        compacted: BTreeMap<TopicPartition, u64>,
+        removed: Removed,
     },
     Checkpoint {
         checkpoint: Checkpoint,
@@ -217,8 +217,9 @@ pub fn run<D: Disk>(shared: &Shared<D>, job: Job) -> Outcome<D> {
             sources,
             number,
             starts,
+            kept,
             filter,
-        } => rewrite(shared, sources, *number, starts, filter.as_deref()),
+        } => rewrite(shared, sources, *number, (starts, kept), filter.as_deref()),
         Job::SaveFile { name, bytes } => {
             let saved = shared.disk.replace_file(name, bytes);
             saved.map(|()| Outcome::Saved)

@@ -28,6 +28,7 @@ mod identity;
 mod import;
 mod jobs;
 mod journal;
+mod kept;
 mod loss;
 mod opened;
 mod pack;
@@ -62,9 +63,10 @@ pub use frame::{
     FrameHeader, Item,
 };
 pub use import::Import;
+pub use kept::{Kept, KeptBatches};
 pub use reader::{FramesLeft, Reader, Snapshot, SnapshotError};
 pub use report::{
-    Durable, LostRange, Maintained, PartitionSpan, Recovery, Removal, SliceInfo, Usage,
+    Durable, LostRange, Maintained, PartitionSpan, Recovery, Removal, Shortage, SliceInfo, Usage,
 };
 pub use sled_disk::{SledDisk, SledFile, SledSlice};
 pub use store::{Store, Sweep};

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::frame::{FRAME_HEADER_BYTES, FrameBuilder, FrameHeader, item_locations};
-use crate::{TopicPartition, slice_index};
+use crate::{KeptBatches, TopicPartition, slice_index};
 
 /// Whether a batch lies below the start of its partition. A partition without one is gone.
 pub fn is_dead(
@@ -17,6 +17,12 @@ pub fn is_dead(
 ) -> bool {
     let start = starts.get(&partition).copied().unwrap_or(i64::MAX);
     slice_index::batch_location(batch).is_none_or(|found| found.next_offset() <= start)
+}
+
+/// Whether a batch lies in the thinned range of its partition, and is not one of those that stay.
+pub fn is_thinned(partition: TopicPartition, batch: &[u8], kept: &KeptBatches) -> bool {
+    let found = kept.get(&partition).zip(slice_index::batch_location(batch));
+    found.is_some_and(|(kept, it)| kept.bytes_of(it.base_offset..it.next_offset()) == Some(0))
 }
 
 /// The data of an entry with only those batches that `keep` adds; `None` when nothing is left.

@@ -181,6 +181,15 @@ impl SliceInfo {
     }
 }
 
+/// The sizes of a store whose filesystem is below its minimum of free space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Shortage {
+    /// The store's size at the start of the shortage, or the size that it has grown to since.
+    pub peak_bytes: u64,
+    /// The size that the store may have, which is more only while a small store may grow.
+    pub limit_bytes: u64,
+}
+
 /// The space usage and statistics of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
@@ -199,6 +208,12 @@ pub struct Usage {
     /// Whether the filesystem is below its minimum of free space, or has reported that it is full,
     /// so that nothing can be appended.
     pub filesystem_full: bool,
+    /// Whether appends may use the space that the store frees in a shortage.
+    pub reuses_space: bool,
+    /// The current shortage of a store that reuses space.
+    pub shortage: Option<Shortage>,
+    /// The bytes that the store has to free before the filesystem lets it append again.
+    pub debt_bytes: u64,
     /// The ballast file is in place.
     pub ballast: bool,
     /// Every slice, oldest first.

@@ -13,9 +13,9 @@
 
 mod shortage;
 
-use self::shortage::Shortage;
+use self::shortage::{Fill, Tracker};
 use crate::pause::Pause;
-use crate::{Disk, DiskError, StoreConfig};
+use crate::{Disk, DiskError, Shortage, StoreConfig};
 
 const BALLAST: &str = "ballast";
 
@@ -24,7 +24,6 @@ const BALLAST: &str = "ballast";
 pub struct DiskSpace {
     bytes_max: u64,
     reserve_bytes: u64,
-    slice_bytes: u64,
     wanted_bytes: u64,
     free_bytes_min: u64,
     ballast_bytes: u64,
@@ -34,9 +33,11 @@ pub struct DiskSpace {
     ballast_pause: Pause,
     used_bytes: u64,
     free_bytes: u64,
+    /// See [`Disk::overdrawn_bytes`].
+    overdrawn_bytes: u64,
     /// Set when the filesystem reports that it is full, until there is space again.
     full: bool,
-    shortage: Shortage,
+    shortage: Tracker,
 }
 
 impl DiskSpace {
@@ -45,7 +46,6 @@ impl DiskSpace {
         let mut space = DiskSpace {
             bytes_max: 0,
             reserve_bytes: 0,
-            slice_bytes: config.slice_bytes,
             wanted_bytes: 0,
             free_bytes_min: config.free_bytes_min,
             ballast_bytes: config.ballast_bytes,
@@ -53,8 +53,9 @@ impl DiskSpace {
             ballast_pause: Pause::default(),
             used_bytes: 0,
             free_bytes: 0,
+            overdrawn_bytes: 0,
             full: false,
-            shortage: Shortage::load(disk),
+            shortage: Tracker::load(disk, config),
         };
         space.set_limit(config);
         if space.ballast_bytes == 0 && space.has_ballast() {
@@ -78,9 +79,34 @@ impl DiskSpace {
         self.check_shortage();
     }
 
-    /// The store's size at the start of the current shortage.
-    pub fn shortage_bytes(&self) -> Option<u64> {
-        self.shortage.start_bytes()
+    /// See [`DiskSpace::allow_reuse`].
+    pub fn may_reuse(&self) -> bool {
+        self.shortage.may_reuse()
+    }
+
+    /// The current shortage, if the store may reuse space.
+    pub fn shortage(&self) -> Option<Shortage> {
+        self.shortage.current(self.fill())
+    }
+
+    /// The size at which a slice is closed, which is smaller for a small log in a shortage.
+    pub fn slice_bytes(&self) -> u64 {
+        self.shortage.slice_bytes(self.fill())
+    }
+
+    /// The bytes that the store has to free before the filesystem lets it append again.
+    pub fn debt_bytes(&self) -> u64 {
+        let wanted_bytes = self.free_bytes_min + self.overdrawn_bytes;
+        let until_spare = wanted_bytes.saturating_sub(self.free_bytes);
+        let until_reuse = self.shortage.debt_bytes(self.fill(), self.overdrawn_bytes);
+        until_spare.min(until_reuse.unwrap_or(u64::MAX))
+    }
+
+    fn fill(&self) -> Fill {
+        Fill {
+            used_bytes: self.used_bytes,
+            free_bytes: self.free_bytes,
+        }
     }
 
     /// Whether the shortage's file is up to date.
@@ -96,7 +122,7 @@ impl DiskSpace {
     /// Begins a shortage if the filesystem has nothing to spare.
     fn check_shortage(&mut self) {
         if self.full || self.spare_bytes() < FILE_BYTES_PER_BYTE {
-            self.shortage.begin(self.used_bytes);
+            self.shortage.handle_short(self.fill());
         }
     }
 
@@ -115,7 +141,7 @@ impl DiskSpace {
     }
 
     fn reusable_bytes(&self) -> u64 {
-        (self.shortage).reusable_bytes(self.used_bytes, self.free_bytes, self.slice_bytes)
+        self.shortage.usable_bytes(self.fill())
     }
 
     /// Removes the ballast once it is no longer configured.
@@ -132,6 +158,16 @@ impl DiskSpace {
     /// Reads the filesystem's free space, and recreates the ballast if twice its size is free.
     pub fn refresh<D: Disk>(&mut self, disk: &D) {
         self.free_bytes = disk.free_bytes();
+        self.overdrawn_bytes = 0;
+        if self.free_bytes == 0 {
+            if self.may_reuse() {
+                // The ballast goes before any message. A write need not fail first, as root's
+                // does not.
+                self.release_ballast(disk);
+                self.free_bytes = disk.free_bytes();
+            }
+            self.overdrawn_bytes = disk.overdrawn_bytes();
+        }
         let spare = self.spare_bytes();
         if self.ballast_bytes > 0 && !self.has_ballast() && spare > 2 * self.ballast_bytes {
             self.create_ballast(disk);
@@ -179,6 +215,10 @@ impl DiskSpace {
     pub fn give_up_ballast<D: Disk>(&mut self, disk: &D) {
         self.full = true;
         self.check_shortage();
+        self.release_ballast(disk);
+    }
+
+    fn release_ballast<D: Disk>(&mut self, disk: &D) {
         if self.has_ballast() && disk.remove_file(BALLAST).is_ok() {
             log::warn!(
                 "the filesystem is full, free space on it (df -h); the gateway gave up its reserve \
@@ -220,7 +260,7 @@ impl DiskSpace {
 
     /// Whether the filesystem is full, or takes appends only because the store frees space.
     pub fn is_filesystem_short(&self) -> bool {
-        self.filesystem_full() || self.shortage_bytes().is_some()
+        self.filesystem_full() || self.shortage().is_some()
     }
 
     /// Whether the ballast file exists.

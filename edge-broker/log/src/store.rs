@@ -238,6 +238,13 @@ impl<D: Disk> Store<D> {
         self.upkeep.check_again();
     }
 
+    /// Sets the batches that stay in the partitions that are thinned. The others in those ranges
+    /// are removed without a [`Removal`](crate::Removal), so no reader may need them.
+    pub fn set_kept(&mut self, kept: crate::KeptBatches) {
+        self.shared.catalog_mut().set_kept(kept);
+        self.upkeep.check_again();
+    }
+
     /// Sets which partitions are compacted, and up to where. Everything below that point must be
     /// committed and applied.
     pub fn set_compaction(&mut self, to: &BTreeMap<TopicPartition, CompactTo>) {
@@ -282,13 +289,6 @@ impl<D: Disk> Store<D> {
         self.upkeep.check_again();
     }
 
-    /// The store's size when the filesystem ran short of space, if it still is and reuse is
-    /// allowed.
-    #[doc(hidden)]
-    pub fn shortage_bytes(&self) -> Option<u64> {
-        self.space.shortage_bytes()
-    }
-
     /// The settings of this store with the smallest limit of the site.
     pub(crate) fn smallest_config(&self) -> StoreConfig {
         StoreConfig {
@@ -308,8 +308,7 @@ impl<D: Disk> Store<D> {
     /// Size of raft's window.
     pub(crate) fn window_bytes(&self) -> u64 {
         let wanted = self.config.raft_window_bytes.max(self.keep_bytes);
-        // In a shortage, the size at its start is the limit.
-        let bytes_max = self.shortage_bytes().unwrap_or(u64::MAX);
+        let bytes_max = self.space.shortage().map_or(u64::MAX, |it| it.peak_bytes);
         wanted.min(bytes_max.min(self.smallest_config().bytes_max) / 4)
     }
 
@@ -337,6 +336,9 @@ impl<D: Disk> Store<D> {
             own_bytes_left: self.space.own_bytes_left(),
             free_bytes: disk.free_bytes(),
             filesystem_full: self.space.filesystem_full(),
+            reuses_space: self.space.may_reuse(),
+            shortage: self.space.shortage(),
+            debt_bytes: self.space.debt_bytes(),
             ballast: self.space.has_ballast(),
             slices: catalog.infos(|entry| !protected.contains(&entry.number) && !held.hides(entry)),
             device_bytes_written: disk.device_bytes(),

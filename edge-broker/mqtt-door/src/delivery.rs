@@ -14,3 +14,4 @@ pub(crate) mod newest;
 pub(crate) mod shared;
 #[cfg(test)]
 mod simulation;
+pub(crate) mod waiting;

@@ -237,6 +237,10 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
             "late writes of retained messages",
             publish::without_disk::write_retained(clone_hub()),
         ),
+        hub.spawn(
+            "search for old messages",
+            delivery::waiting::run(clone_hub()),
+        ),
         hub.spawn("moves of sessions", cluster::follow(clone_hub())),
         hub.spawn("check of sessions", cluster::reconcile(clone_hub())),
         hub.spawn(

@@ -29,7 +29,7 @@ pub use shell::{copy, spool};
 pub use crate::core::SiteCore;
 pub use crate::core::compacted_keys::CompactedFill;
 pub use crate::core::fetch_session::{FetchSession, Wanted};
-pub use edge_log::{Durations, StoreConfig, TopicId, TopicPartition};
+pub use edge_log::{Durations, Kept, StoreConfig, TopicId, TopicPartition};
 pub use kafka_wire::{
     BatchError, Compression, Header, Record, RecordBatch, RecordParts, RecordView, record_bytes,
 };
@@ -73,6 +73,8 @@ pub use model::topics::{
     Topic, TopicConfig, TopicSetting, TopicTable, TopicWhenFull, Values, WhenFull,
     check_partitions, check_topic_name, is_internal,
 };
+#[doc(hidden)]
+pub use model::waiting::Waiting;
 pub use shell::damaged_read::{Reading, next_readable, read_up_to_damage};
 pub use shell::frame_reader::FrameReader;
 #[doc(hidden)]
@@ -82,7 +84,7 @@ pub use shell::site::{
     Site, SpoolWatch,
 };
 #[doc(hidden)]
-pub use shell::site::{OnDamage, PartitionReader, Piece, RoundTrip};
+pub use shell::site::{OnDamage, PartitionReader, Piece, RoundTrip, SearchWatch};
 #[doc(hidden)]
 pub use shell::site_thread::DateSource;
 pub use shell::ticket::Ticket;

@@ -45,6 +45,7 @@ pub(crate) mod spooled_ranges;
 pub mod state;
 pub mod status;
 pub mod topics;
+pub(crate) mod waiting;
 
 pub(crate) use self::{
     append::*, clock::*, config::*, control::*, error::*, ledger::*, link_usage::*, proposal::*,

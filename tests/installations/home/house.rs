@@ -259,10 +259,11 @@ impl House {
 
     fn fill_card(&mut self) {
         self.expect_faulty_card();
-        let foreign = self.installation.card.fill_up_to(8 << 20);
-        self.live_without_card("storage.full");
+        // This is less than the gateway leaves to other programs, but a small log may use half.
+        let foreign = self.installation.card.fill_up_to(20 << 20);
+        self.live_without_card("storage.shortage");
         self.cut_power();
-        self.live_without_card("storage.full");
+        self.live_without_card("storage.shortage");
         fs::remove_file(foreign).unwrap();
         self.await_working_card();
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::{Catalog, SliceEntry};
 use crate::slice_index::BatchLocation;
-use crate::{PartitionSpan, TopicPartition};
+use crate::{KeptBatches, PartitionSpan, TopicPartition};
 
 /// A partition's part of one slice.
 #[derive(Clone, Copy, Debug)]
@@ -20,6 +20,8 @@ pub struct Part {
     pub(super) next_offset: i64,
     pub(super) bytes: u64,
     pub(super) max_timestamp_ms: i64,
+    /// The bytes that stay, if the whole part is thinned.
+    kept_bytes: Option<u64>,
 }
 
 /// The live and total bytes of a slice's batches. They are updated whenever a part or a start
@@ -53,7 +55,8 @@ pub(super) fn start_of(starts: &BTreeMap<TopicPartition, i64>, partition: TopicP
 
 impl Part {
     fn live(&self, start: i64) -> u64 {
-        self.bytes_between(start, i64::MAX)
+        let thinned = self.kept_bytes.filter(|_| start < self.next_offset);
+        thinned.unwrap_or_else(|| self.bytes_between(start, i64::MAX))
     }
 
     /// Estimates the part's bytes for the offsets `from..to`, in proportion to its offset range.
@@ -107,6 +110,7 @@ pub(super) fn grow_part(
             part.first_offset = part.first_offset.min(batch.base_offset);
             part.next_offset = batch.next_offset();
             part.bytes += u64::from(batch.len);
+            part.kept_bytes = None;
             part.max_timestamp_ms = part.max_timestamp_ms.max(batch.max_timestamp_ms);
             slice_bytes.add(part, start);
         }
@@ -117,6 +121,7 @@ pub(super) fn grow_part(
                 next_offset: batch.next_offset(),
                 bytes: u64::from(batch.len),
                 max_timestamp_ms: batch.max_timestamp_ms,
+                kept_bytes: None,
             };
             slice_bytes.add(&part, start);
             parts.push(part);
@@ -127,12 +132,14 @@ pub(super) fn grow_part(
 impl Catalog {
     pub(super) fn add_part(&mut self, slice: u64, span: &PartitionSpan) {
         let parts = self.parts.entry(span.partition).or_default();
+        let kept = self.kept.get(&span.partition);
         let part = Part {
             slice,
             first_offset: span.first_offset,
             next_offset: span.next_offset,
             bytes: span.bytes,
             max_timestamp_ms: span.max_timestamp_ms,
+            kept_bytes: kept.and_then(|it| it.bytes_of(span.first_offset..span.next_offset)),
         };
         let at = parts.partition_point(|other| other.slice < slice);
         parts.insert(at, part);
@@ -186,6 +193,25 @@ impl Catalog {
         self.starts = starts;
     }
 
+    /// Sets the batches that stay in the partitions that are thinned.
+    pub fn set_kept(&mut self, all: KeptBatches) {
+        for (partition, parts) in &mut self.parts {
+            let (kept, start) = (all.get(partition), start_of(&self.starts, *partition));
+            if kept == self.kept.get(partition) {
+                continue;
+            }
+            for part in parts {
+                let before = part.live(start);
+                let offsets = part.first_offset..part.next_offset;
+                part.kept_bytes = kept.and_then(|it| it.bytes_of(offsets));
+                if let Some(entry) = self.slices.get_mut(&part.slice) {
+                    entry.bytes.live = entry.bytes.live - before + part.live(start);
+                }
+            }
+        }
+        self.kept = Arc::new(all);
+    }
+
     /// The numbers of the slices that have records below the start of a partition.
     pub fn with_dead_records(&self) -> BTreeSet<u64> {
         let dead = self.parts.iter().flat_map(|(partition, parts)| {
@@ -196,10 +222,12 @@ impl Catalog {
         entries.map(|entry| entry.number).collect()
     }
 
-    /// Records that retention dropped a whole slice, with its records of every partition.
+    /// Records that retention dropped a whole slice, with its records of every partition. Records
+    /// that were only thinned out are not noted, because no reader misses them.
     pub fn note_dropped(&mut self, number: u64) {
         let last_index = self.get(number).map_or(0, SliceEntry::last_index);
-        let parts = self.parts_of(number);
+        let mut parts = self.parts_of(number);
+        parts.retain(|part| part.first_offset < start_of(&self.starts, part.partition));
         for part in parts {
             self.note_taken([(part.partition, last_index)]);
             self.note_removal(part.partition, last_index);

@@ -12,29 +12,42 @@ use crate::compaction::filter::{Filter, Remainder};
 use crate::compaction::markers::Emptied;
 use crate::copy::{self, Plan};
 use crate::opened::Opened;
-use crate::reduce::{is_dead, reduced};
+use crate::reduce::{is_dead, is_thinned, reduced};
 use crate::scan::Found;
 use crate::shared::Shared;
 use crate::slice_index::SliceIndex;
 use crate::value::{FLAG_REDUCED, Values, read_frame};
-use crate::{Disk, DiskError, TopicPartition};
+use crate::{Disk, DiskError, KeptBatches, TopicPartition};
+
+/// For each partition that has lost records in a rewrite, the last frame that they were in.
+#[derive(Default)]
+pub struct Removed {
+    /// The records below the start offset.
+    pub taken: BTreeMap<TopicPartition, u64>,
+    /// The records that compaction removed.
+    pub compacted: BTreeMap<TopicPartition, u64>,
+    /// The records between the batches that stay in a thinned range.
+    pub thinned: BTreeMap<TopicPartition, u64>,
+}
+
+/// The start offsets, and the batches that stay in thinned ranges.
+type Live<'a> = (&'a BTreeMap<TopicPartition, i64>, &'a KeptBatches);
 
 /// Copies the live batches of the sources' frames, in write order.
 pub fn rewrite<D: Disk>(
     shared: &Shared<D>,
     sources: &[Source],
     number: u64,
-    starts: &BTreeMap<TopicPartition, i64>,
+    live: Live<'_>,
     filter: Option<&Filter>,
 ) -> Result<Outcome<D>, DiskError> {
     let old = sources.iter().map(|source| source.number).collect();
     let opened = open_all(shared, sources)?;
-    let (taken, compacted) = (RefCell::default(), RefCell::default());
-    let emptied = RefCell::default();
+    let (removed, emptied) = (RefCell::default(), RefCell::default());
     let filter = filter.map(|filter| (filter, &emptied));
     let mut frames = opened.iter().flat_map(|(source, index, slice)| {
         let frames = read_all(slice, index).filter(move |frame| is_alive(shared, source, frame));
-        let reduce = |frame| reduce(frame, starts, filter, &taken, &compacted);
+        let reduce = |frame| reduce(frame, live, filter, &removed);
         frames.filter_map(move |frame| frame.map(reduce).transpose())
     });
     let copied = match plan(sources, number) {
@@ -46,8 +59,7 @@ pub fn rewrite<D: Disk>(
     Ok(Outcome::Rewritten {
         old,
         copied,
-        taken: taken.into_inner(),
-        compacted: compacted.into_inner(),
+        removed: removed.into_inner(),
     })
 }
 
@@ -114,19 +126,20 @@ fn read_all<'a, V: Values>(
 }
 
 /// Returns the frame without control entries and dead batches, or `None` if nothing is left.
-/// Records the frame's index in `taken` for each partition with a batch below its start offset, and
-/// in `compacted` for each that compaction reduced.
 fn reduce(
     mut frame: Found,
-    starts: &BTreeMap<TopicPartition, i64>,
+    (starts, kept): Live<'_>,
     filter: Option<(&Filter, &RefCell<Emptied>)>,
-    taken: &RefCell<BTreeMap<TopicPartition, u64>>,
-    compacted: &RefCell<BTreeMap<TopicPartition, u64>>,
+    removed: &RefCell<Removed>,
 ) -> Option<Found> {
     let (index, term) = (frame.envelope.index, frame.envelope.term);
     frame.data = reduced(&frame.data, term, |partition, batch, builder| {
         if is_dead(partition, batch, starts) {
-            taken.borrow_mut().insert(partition, index);
+            removed.borrow_mut().taken.insert(partition, index);
+            return;
+        }
+        if is_thinned(partition, batch, kept) {
+            removed.borrow_mut().thinned.insert(partition, index);
             return;
         }
         let remainder =
@@ -136,7 +149,7 @@ fn reduce(
             Remainder::Part(remainder) => builder.push_batch(partition, remainder.bytes()),
             Remainder::Nothing => {}
         }
-        compacted.borrow_mut().insert(partition, index);
+        removed.borrow_mut().compacted.insert(partition, index);
     })?;
     frame.envelope.data_bytes = frame.data.len() as u32;
     frame.envelope.flags |= FLAG_REDUCED;

@@ -13,6 +13,7 @@
 mod barrier;
 mod denied;
 mod files;
+mod free_space;
 mod in_place;
 mod leaves;
 mod raw;
@@ -45,6 +46,7 @@ pub struct SledDisk {
     /// Whether this is a read-only view, which refuses every write.
     is_view: bool,
     has_barrier: AtomicBool,
+    free_space: free_space::FreeSpace,
     in_place: in_place::InPlace,
     io: written::DeviceCounter,
 }
@@ -109,6 +111,7 @@ impl SledDisk {
             _lock: lock,
             is_view: false,
             has_barrier: AtomicBool::new(barrier::exists(dir)),
+            free_space: free_space::FreeSpace::new(),
             in_place: in_place::InPlace::default(),
             io: written::DeviceCounter::new(dir),
         }
@@ -413,7 +416,11 @@ impl Disk for SledDisk {
     }
 
     fn free_bytes(&self) -> u64 {
-        rustix::fs::statvfs(&self.dir).map_or(u64::MAX, |stat| stat.f_bavail * stat.f_frsize)
+        self.free_space.measure(&self.dir).0
+    }
+
+    fn overdrawn_bytes(&self) -> u64 {
+        self.free_space.measure(&self.dir).1
     }
 
     fn device_bytes(&self) -> u64 {

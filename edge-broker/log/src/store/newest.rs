@@ -30,7 +30,7 @@ pub(crate) struct Active<D: Disk> {
 
 impl<D: Disk> Store<D> {
     pub(super) fn roll_if_full(&mut self) {
-        let limit = self.config.slice_bytes;
+        let limit = self.space.slice_bytes();
         if self
             .active
             .as_ref()

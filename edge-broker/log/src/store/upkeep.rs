@@ -152,7 +152,7 @@ impl<D: Disk> Store<D> {
 
     /// Ends a shortage that is over, and saves its start or its end.
     fn maintain_shortage(&mut self, now_ms: u64) {
-        if self.space.shortage_bytes().is_some() && self.upkeep.running.is_none() {
+        if self.space.shortage().is_some() && self.upkeep.running.is_none() {
             // A job may just have changed the free space.
             self.space.refresh(&self.shared.disk);
             self.space.check_relief();

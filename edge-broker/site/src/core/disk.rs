@@ -9,6 +9,7 @@ mod expiry;
 mod free_space;
 mod sweep;
 mod usage;
+mod waiting;
 mod write_queue;
 
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ use self::free_space::SpaceWait;
 use self::sweep::Sweeps;
 #[cfg(test)]
 pub use self::usage::{FILESYSTEM_FULL_FIX, STORE_FULL_FIX};
+use self::waiting::Search;
 pub use self::write_queue::Persisted;
 use self::write_queue::{LAZY_MS, WriteQueue};
 use super::Replica;
@@ -65,8 +67,7 @@ pub struct Disk {
     /// The bytes that cannot be deleted yet.
     pinned_bytes: u64,
     filesystem_full: bool,
-    /// The log's size when the filesystem ran short of space, while a single gateway reuses space.
-    shortage_bytes: Option<u64>,
+    search: Search,
     /// Whether the filesystem is read-only.
     read_only: bool,
     /// A description of the last loss that was found.

@@ -12,8 +12,10 @@
 //!               then topics that say refuse are refused
 //! filesystem    1. only; unforwarded data is never dropped for somebody else's files, neither when
 //!               it is full nor when it has less left than the store wants
-//! shortage      a single gateway first deletes what nobody needs, see `history`       no loss
+//! shortage      a single gateway first deletes what nobody needs, see `history`
 //! ```
+//! All of these but expiry pass over the small topics that matter most, see `spared`.
+//!
 //! A full store deletes nothing from a compacted topic, even if central has it, because such a
 //! topic holds current state. A `compact,delete` topic expires only by its own settings.
 //! `compacted` keeps such topics within their share.
@@ -33,13 +35,14 @@
 pub(crate) mod expiry;
 pub(crate) mod forecast;
 mod history;
+mod spared;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use edge_log::{PartitionSpan, SliceInfo, TopicPartition, Usage};
 
 pub use self::expiry::Expired;
-use self::history::History;
+pub(crate) use self::history::{Reuse, frames_to_search};
 use crate::core::compaction;
 use crate::model::age::Moment;
 use crate::model::{
@@ -67,11 +70,16 @@ pub struct Situation<'a> {
     pub waited: bool,
 }
 
+/// New start offsets, each with a cause if the unforwarded records below it count as lost.
+pub type Moves = BTreeMap<TopicPartition, (i64, Option<LossCause>)>;
+
 /// The planner's output.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// The new start offsets, each with a cause if the unforwarded records below it count as lost.
-    pub moves: BTreeMap<TopicPartition, (i64, Option<LossCause>)>,
+    /// The starts below which all records are deleted.
+    pub moves: Moves,
+    /// The starts below which only the messages that wait for sessions stay.
+    pub thinned: Moves,
     /// Whether the store is full, so that the plan must not wait for the next frame.
     pub urgent: bool,
     /// Whether topics set to `refuse` reject appends, because too little space can be freed.
@@ -95,47 +103,28 @@ pub fn plan(situation: &Situation<'_>) -> Plan {
 /// Like `plan`, for a store that closes slices before they reach `slice_bytes`. Such a slice
 /// expires only once it would have been full, so closing it early does not make an uplink lose
 /// records. `obsolete_bytes` are the stored records of compacted topics that newer ones replace.
-/// With `history_bytes_min`, records that nobody needs may be deleted until the log has that size.
+/// `reuse` is set for a store that goes on in its own space when the filesystem is full.
 pub(crate) fn plan_for_slices(
     situation: &Situation<'_>,
     slice_bytes: u64,
     obsolete_bytes: u64,
-    history_bytes_min: Option<u64>,
+    reuse: Option<Reuse<'_>>,
 ) -> Plan {
     let mut planner = Planner {
         situation,
+        reuse,
         plan: Plan::default(),
         freed_bytes: 0,
         ends: ends_of_overwritten(situation),
+        spared: HashSet::new(),
     };
     planner.expire(slice_bytes);
     planner.plan.kept_bytes = planner.pinned_bytes();
     let usage = situation.usage;
-    let shortfall = |left_bytes| situation.wanted_bytes.saturating_sub(left_bytes);
-    let lacking = shortfall(usage.append_bytes_left);
+    let lacking = (situation.wanted_bytes).saturating_sub(usage.append_bytes_left);
     if lacking > 0 || usage.filesystem_full {
         planner.plan.urgent = true;
-        planner.freed_bytes = planner.dead_bytes();
-        if let Some(bytes_min) = history_bytes_min {
-            planner.take_history(lacking, History::Delivered, bytes_min);
-            planner.take_history(lacking, History::All, bytes_min);
-        }
-        planner.take(lacking, Reach::Delivered);
-        // The shortfall against the store's own size limit. Only this justifies dropping
-        // undelivered records.
-        let own_lacking = match usage.filesystem_full {
-            true => 0,
-            false => shortfall(usage.own_bytes_left + planner.compacted_soon_bytes(obsolete_bytes)),
-        };
-        let mut reach = Reach::Delivered;
-        if own_lacking > 0 {
-            planner.take(own_lacking, Reach::Overdue);
-            planner.take(own_lacking, Reach::Oldest);
-            reach = Reach::Oldest;
-        }
-        planner.plan.refuse = planner.freed_bytes + planner.droppable_soon_bytes(reach) < lacking;
-        planner.plan.harms = planner.harms();
-        planner.plan.makes_room = planner.freed_bytes > 0;
+        planner.make_room(lacking, obsolete_bytes);
     }
     planner.plan
 }
@@ -149,12 +138,16 @@ enum Reach {
     Oldest,
 }
 
+#[derive(Clone)]
 struct Planner<'a> {
     situation: &'a Situation<'a>,
+    reuse: Option<Reuse<'a>>,
     plan: Plan,
     freed_bytes: u64,
     /// The result of `ends_of_overwritten`, by slice number and partition.
     ends: HashMap<(u64, TopicPartition), i64>,
+    /// The parts that are not deleted for lack of space, by slice number and partition.
+    spared: HashSet<(u64, TopicPartition)>,
 }
 
 /// The records of one partition in one slice.
@@ -163,6 +156,20 @@ struct Part<'a> {
     span: &'a PartitionSpan,
     /// Offset after its last record that is not overwritten.
     next_offset: i64,
+}
+
+impl Part<'_> {
+    fn key(&self) -> (u64, TopicPartition) {
+        (self.slice.number, self.span.partition)
+    }
+}
+
+/// Raises a partition's start in a plan.
+fn add_move(moves: &mut Moves, tp: TopicPartition, start: i64, loss: Option<LossCause>) {
+    let entry = moves.entry(tp).or_insert((start, loss));
+    entry.0 = entry.0.max(start);
+    // A full store also takes records that retention would not have taken.
+    entry.1 = entry.1.max(loss);
 }
 
 /// Whether any of the slice was not overwritten by later slices.
@@ -218,19 +225,51 @@ impl<'a> Planner<'a> {
         Some((topic, topic.partitions.get(tp.partition as usize)?))
     }
 
-    /// The start offset of a partition under the plan so far.
-    fn start(&self, tp: TopicPartition, marks: &PartitionState) -> i64 {
-        self.plan
-            .moves
-            .get(&tp)
-            .map_or(marks.start, |&(start, _)| start)
+    /// The first offset of a partition that the store keeps under the plan so far.
+    fn first_stored(&self, tp: TopicPartition) -> i64 {
+        let planned = self.plan.moves.get(&tp).map_or(0, |it| it.0);
+        planned.max(self.situation.state.first_stored(tp))
     }
 
-    fn move_to(&mut self, tp: TopicPartition, start: i64, loss: Option<LossCause>) {
-        let entry = self.plan.moves.entry(tp).or_insert((start, loss));
-        entry.0 = entry.0.max(start);
-        // A full store also takes records that retention would not have taken.
-        entry.1 = entry.1.max(loss);
+    /// Frees `lacking` bytes as far as the reason for the lack allows.
+    fn make_room(&mut self, lacking: u64, obsolete_bytes: u64) {
+        let Situation {
+            usage,
+            wanted_bytes,
+            ..
+        } = *self.situation;
+        // The shortfall against the store's own size limit. Only this justifies dropping
+        // undelivered records.
+        let own_shortfall = |soon_bytes: u64| {
+            let left_bytes = usage.own_bytes_left + soon_bytes;
+            u64::from(!usage.filesystem_full) * wanted_bytes.saturating_sub(left_bytes)
+        };
+        self.freed_bytes = self.dead_bytes();
+        self.spared = self.parts_to_spare();
+        let mut held_back_bytes = 0;
+        if usage.filesystem_full || own_shortfall(0) < lacking {
+            held_back_bytes = self.yield_to_other_files(lacking);
+        }
+        if own_shortfall(0) > 0 {
+            self.take(own_shortfall(0), Reach::Delivered);
+        }
+        let own_lacking = own_shortfall(self.compacted_soon_bytes(obsolete_bytes));
+        let mut reach = Reach::Delivered;
+        if own_lacking > 0 {
+            reach = Reach::Oldest;
+            self.take(own_lacking, Reach::Overdue);
+            self.take(own_lacking, reach);
+            if self.freed_bytes + self.droppable_soon_bytes(reach) < own_lacking {
+                // No append is refused for the sake of a record that has another copy.
+                let spared = std::mem::take(&mut self.spared);
+                self.take(own_lacking, Reach::Delivered);
+                self.spared = spared;
+            }
+        }
+        let soon_bytes = self.droppable_soon_bytes(reach) + held_back_bytes;
+        self.plan.refuse = self.freed_bytes + soon_bytes < lacking;
+        self.plan.harms = self.harms();
+        self.plan.makes_room = self.freed_bytes > 0;
     }
 
     /// Returns the bytes that are dead but still on disk, and will be freed without further action.
@@ -278,7 +317,10 @@ impl<'a> Planner<'a> {
     /// Whether the uplinks have delivered `part` and its topic is not compacted.
     fn is_delivered(&self, topic: &TopicState, part: &Part<'_>) -> bool {
         let released = self.delivery(part.span.partition).released;
-        !topic.config.cleanup_policy.compacts() && released >= Some(self.start_without(part))
+        // What is left below the start waits for sessions, and may have no other copy.
+        !topic.config.cleanup_policy.compacts()
+            && released >= Some(self.start_without(part))
+            && !self.is_below_start(part)
     }
 
     /// Whether a full store may drop records of a topic that are not delivered.
@@ -306,7 +348,7 @@ impl<'a> Planner<'a> {
     /// Whether `part` lies below the planned start offset or its topic has been deleted.
     fn is_dead(&self, part: &Part<'_>) -> bool {
         match self.lookup(part.span.partition) {
-            Some((_, marks)) => part.next_offset <= self.start(part.span.partition, marks),
+            Some(_) => part.next_offset <= self.first_stored(part.span.partition),
             None => true,
         }
     }
@@ -314,12 +356,8 @@ impl<'a> Planner<'a> {
     /// The bytes that the store would free in one slice under the plan so far, if the parts
     /// selected by `also_deleted` were deleted too.
     fn freed_in_slice(&self, parts: &[Part<'_>], also_deleted: impl Fn(&Part<'_>) -> bool) -> u64 {
-        let is_live = |part: &&Part<'_>| !self.is_dead(part) && !also_deleted(part);
-        let live = parts
-            .iter()
-            .filter(is_live)
-            .map(|part| part.span.bytes)
-            .sum();
+        let staying = parts.iter().filter(|part| !also_deleted(part));
+        let live = staying.map(|part| self.live_bytes(part)).sum();
         let slice = parts.first().map(|part| part.slice);
         slice.map_or(0, |slice| slice.packed_bytes(slice.freed_bytes(live)))
     }
@@ -345,8 +383,9 @@ impl<'a> Planner<'a> {
             let by_time = by_time.min(spared.unwrap_or(i64::MAX));
             let by_bytes = expired_by_bytes(topic.config.retention_bytes, marks, &parts);
             let start = state.cursors().boundary_below(tp, by_time.max(by_bytes));
-            if start > marks.start {
-                self.move_to(tp, start, loss_by_expiry(state, tp, forwarding));
+            if start > state.first_stored(tp) {
+                let loss = loss_by_expiry(state, tp, forwarding);
+                add_move(&mut self.plan.moves, tp, start, loss);
             }
         }
     }
@@ -418,6 +457,9 @@ impl<'a> Planner<'a> {
             state, forwarding, ..
         } = *self.situation;
         let (topic, _) = self.lookup(part.span.partition)?;
+        if self.spared.contains(&part.key()) {
+            return None;
+        }
         if !self.is_delivered(topic, part) {
             if reach >= Reach::Overdue && self.is_too_old(topic, part) {
                 return Some(loss_by_expiry(state, part.span.partition, forwarding));
@@ -447,7 +489,8 @@ impl<'a> Planner<'a> {
             let deleted = parts.iter().filter(|part| !self.is_dead(part));
             let deleted: Vec<_> = deleted.filter_map(|p| Some((p, loss(p)?))).collect();
             for (part, loss) in deleted {
-                self.move_to(part.span.partition, self.start_without(part), loss);
+                let start = self.start_without(part);
+                add_move(&mut self.plan.moves, part.span.partition, start, loss);
             }
             self.freed_bytes += after - before;
         }

@@ -34,8 +34,8 @@ settings::settings! {
              most 8GiB.";
         #[serde(with = "settings::size")]
         free_bytes_min: Option<u64> = None, BytesAuto(0, TIB),
-            "The disk space that the gateway always leaves free for other programs. \"auto\" means \
-             5 % of the filesystem, but at most 512MiB.",
+            "The disk space that the gateway leaves free for other programs. \"auto\" means 5 % of \
+             the filesystem, but at most 512MiB, and lets a small log use a part of that.",
             needs restart;
         #[serde(with = "settings::text")]
         when_full: WhenFull = WhenFull::DropOldest, Choice(WhenFull::NAMES),
@@ -275,6 +275,7 @@ impl SiteConfig {
                 raft_window_bytes: storage.raft_window_bytes,
                 bytes_max: storage.bytes_max.unwrap_or(store.bytes_max),
                 free_bytes_min: storage.free_bytes_min.unwrap_or(store.free_bytes_min),
+                may_use_reserve: storage.free_bytes_min.is_none(),
                 compaction_keys_max: compaction_keys_within(memory_bytes),
                 ..store
             },

@@ -278,6 +278,15 @@ pub enum Control {
     Resend(ResendChange),
     /// The frame's requests were accepted earlier. This entry precedes their changes.
     Late(Late),
+    /// The records below the new start offsets were deleted early, because the filesystem was full.
+    /// Those that wait for sessions stay in their frames, until another entry moves a start over
+    /// them.
+    Thinned {
+        /// New start of each partition.
+        starts: Vec<(TopicPartition, i64)>,
+        /// The cause under which unforwarded records count as lost, if they do.
+        loss: Option<LossCause>,
+    },
 }
 
 impl Control {
@@ -313,7 +322,7 @@ impl Control {
             Control::Moved(_) => Level::NINTH,
             Control::SetBack { .. } => Level::AGES,
             Control::Resend(_) => Level::RESEND,
-            Control::Late(_) => Level::DELIVERIES,
+            Control::Late(_) | Control::Thinned { .. } => Level::DELIVERIES,
         }
     }
 

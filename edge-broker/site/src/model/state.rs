@@ -204,13 +204,22 @@ impl State {
             .get_mut(tp.partition as usize)
     }
 
-    /// Start offsets of all partitions, for the store.
+    /// The first offset of a partition that the store has to keep. It is below the start if
+    /// messages wait there for sessions, which read them from their frames.
+    pub fn first_stored(&self, tp: TopicPartition) -> i64 {
+        let kept_from = self.holes.kept_from.get(&tp).copied();
+        kept_from.unwrap_or_else(|| self.partition(tp).map_or(0, |marks| marks.start))
+    }
+
+    /// The first stored offsets of all partitions, for the store.
     pub fn starts(&self) -> BTreeMap<TopicPartition, i64> {
         let starts = self.topics.iter().flat_map(|(&topic, state)| {
             let all = (0..).zip(&state.partitions);
             all.map(move |(partition, marks)| (TopicPartition { topic, partition }, marks.start))
         });
-        starts.collect_tree()
+        let mut starts: BTreeMap<_, _> = starts.collect_tree();
+        starts.extend(&self.holes.kept_from);
+        starts
     }
 
     /// Applies one entry's data; an error leaves the state as it was.
@@ -352,6 +361,7 @@ impl State {
                 loss,
                 is_awaited,
             } => self.overwrite(starts, loss, is_awaited, applied),
+            Control::Thinned { starts, loss } => self.thin(starts, loss, applied),
             Control::Forwarded { progress } => self.move_marks(CENTRAL, progress, applied),
             Control::CursorsDeclared { .. } | Control::Cursor { .. } | Control::Planned { .. } => {
                 self.apply_to_cursors(control, applied);
@@ -377,10 +387,7 @@ impl State {
             Control::Client { client, changes } => {
                 self.change_client(by, &client, changes, applied)
             }
-            Control::Delivered { to, places } => {
-                self.clients.looked(by, to, places);
-                (self.clients).pass_deliveries(by, self.applied_index, &self.intake);
-            }
+            Control::Delivered { to, places } => self.note_delivered(by, to, places),
             Control::Late(late) => applied.late = Some(late),
             // See `proposed_at`.
             Control::HandedIn { .. } | Control::Resumed { .. } => {}
@@ -396,6 +403,11 @@ impl State {
                 trust,
             } => applied.mends_changed |= self.note_clock(header, boot_ms, offset_ms, trust),
         }
+    }
+
+    fn note_delivered(&mut self, by: u64, to: u64, places: Vec<(String, Option<u64>)>) {
+        self.clients.looked(by, to, places);
+        (self.clients).pass_deliveries(by, self.applied_index, &self.intake);
     }
 
     fn apply_to_ledger(&mut self, control: &Control) {

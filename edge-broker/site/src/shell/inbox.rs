@@ -74,8 +74,9 @@ pub(crate) enum Event {
     PlansWanted(PlansSpender, String),
     Persisted(u64, Result<Durable, PersistError>, u64),
     CheckpointSaved(u64, Result<(), PersistError>),
-    /// The store's usage, and its size at the start of a shortage if there is one.
-    Report(Box<Usage>, Option<u64>),
+    Report(Box<Usage>),
+    /// The messages that were found to wait for sessions.
+    Waiting(Box<crate::model::waiting::Waiting>),
     Maintained(Box<Maintained>),
     Fetched(Vec<Entry>),
     /// A message from the gateway with this store id.

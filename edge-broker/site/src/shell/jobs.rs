@@ -24,6 +24,7 @@ pub(crate) enum Job {
     },
     Checkpoint(Checkpoint),
     Starts(BTreeMap<TopicPartition, i64>),
+    Kept(edge_log::KeptBatches),
     Compaction(BTreeMap<TopicPartition, CompactTo>),
     Sweep(edge_log::Sweep),
     Fetch(Fetch),

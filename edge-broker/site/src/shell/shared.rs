@@ -1,6 +1,7 @@
 //! State that the two threads publish and every handle reads.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, MutexGuard};
 use std::time::Instant;
@@ -123,6 +124,10 @@ pub(crate) struct Shared {
     pub copied_index: AtomicU64,
     /// Notified when `copied_index` or central's progress in a partition changes.
     pub progressed: Notify,
+    /// The frames that the MQTT door has to search for waiting messages.
+    pub search: Mutex<Option<Range<u64>>>,
+    /// Notified with each report while there are such frames, and once after that.
+    pub search_due: Notify,
     pub open: OpenReport,
 }
 
@@ -185,6 +190,8 @@ impl Shared {
             progressed: Notify::default(),
             copied_index: 0.into(),
             turned: Notify::default(),
+            search: Mutex::default(),
+            search_due: Notify::default(),
             open,
             config,
         }

@@ -18,6 +18,7 @@ mod reload;
 mod removals;
 mod spool_reader;
 mod start;
+mod waiting;
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -38,6 +39,7 @@ pub use self::peers::{LeadWatch, MembersWatch, SessionsWatch};
 pub use self::spool_reader::{SpoolWatch, SpooledProposal};
 pub use self::start::NAME_FILE;
 use self::start::{boot_id, check, former_name, panic_message, replay, report_of, spawn};
+pub use self::waiting::SearchWatch;
 use crate::core::compacted_keys::CompactedFill;
 use crate::core::{CoreConfig, SiteCore, SiteOp};
 use crate::model::clients::SpoolReceipt;

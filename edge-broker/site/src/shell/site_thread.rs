@@ -80,8 +80,6 @@ pub(crate) struct SiteThread {
     pub core: SiteCore<Waiter>,
     pub shared: Arc<Shared>,
     pub jobs: Arc<Jobs>,
-    /// Whether the store has been told that it may reuse space in a shortage.
-    pub may_reuse: bool,
     /// The uptime at the last clock check, and the wall time of the boot as computed then.
     pub last_clock_check: Option<(u64, i64)>,
     /// The requester of an accepted copy of the log, which waits for its import job.
@@ -244,7 +242,8 @@ impl SiteThread {
             Event::CheckpointSaved(index, outcome) => {
                 self.core.handle_checkpoint_saved(now, index, &outcome);
             }
-            Event::Report(usage, shortage_bytes) => self.handle_report(now, *usage, shortage_bytes),
+            Event::Report(usage) => self.handle_report(now, *usage),
+            Event::Waiting(found) => self.core.handle_waiting(*found),
             Event::Maintained(maintained) => self.core.handle_maintained(now, &maintained),
             Event::Referee(answer) => self.core.handle_referee(now, answer),
             Event::Promote => self.core.promote_by_hand(now),
@@ -296,18 +295,18 @@ impl SiteThread {
         }
     }
 
-    fn handle_report(&mut self, now: Now, usage: Usage, shortage_bytes: Option<u64>) {
-        if self.may_reuse != self.core.is_single() {
-            self.may_reuse = !self.may_reuse;
-            self.jobs.post(Job::Reuse(self.may_reuse));
+    fn handle_report(&mut self, now: Now, mut usage: Usage) {
+        if usage.reuses_space != self.core.is_single() {
+            self.jobs.post(Job::Reuse(!usage.reuses_space));
+            (usage.reuses_space, usage.shortage) = (false, None);
         }
-        self.core.handle_shortage(shortage_bytes);
         self.shared.recent().forget_before(usage.first_index);
         let limit_before = self.core.site_bytes_max();
         self.core.handle_disk_report(now, usage);
         if self.core.site_bytes_max() != limit_before {
             self.jobs.post(Job::SiteLimit(self.core.site_bytes_max()));
         }
+        self.follow_search();
         self.release_after_burst(now);
         while let Some(step) = self.core.poll_sweep() {
             self.jobs.post(Job::Sweep(step));
@@ -320,6 +319,18 @@ impl SiteThread {
         *self.shared.is_wear_budget_spent.lock() = left_bytes.is_some_and(|it| it <= 0);
         if let Some(left) = self.core.take_wear_note(now) {
             self.jobs.post(Job::WearNote(left));
+        }
+    }
+
+    /// Tells the MQTT door which frames to search, and the store which batches to keep.
+    fn follow_search(&mut self) {
+        let wanted = self.core.frames_to_search();
+        let before = std::mem::replace(&mut *self.shared.search.lock(), wanted.clone());
+        if wanted.or(before).is_some() {
+            self.shared.search_due.wake_all();
+        }
+        if let Some(kept) = self.core.poll_kept() {
+            self.jobs.post(Job::Kept(kept));
         }
     }
 

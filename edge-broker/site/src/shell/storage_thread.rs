@@ -107,8 +107,7 @@ fn report<D: Disk>(store: &Store<D>, reported_at: &mut Instant, shared: &Shared)
 }
 
 fn post_report<D: Disk>(store: &Store<D>, shared: &Shared) {
-    let report = Event::Report(Box::new(store.usage()), store.shortage_bytes());
-    shared.inbox.post(report);
+    shared.inbox.post(Event::Report(Box::new(store.usage())));
 }
 
 /// Adds proposals to the spool, creating it on first use.
@@ -189,6 +188,7 @@ fn execute<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job
         }
         Job::Checkpoint(checkpoint) => store.save_checkpoint_later(checkpoint),
         Job::Starts(starts) => store.set_starts(&starts),
+        Job::Kept(kept) => store.set_kept(kept),
         Job::Compaction(to) => store.set_compaction(&to),
         Job::Sweep(step) => store.sweep(step),
         Job::Fetch(fetch) => {

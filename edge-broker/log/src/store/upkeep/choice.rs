@@ -108,7 +108,7 @@ impl<D: Disk> Store<D> {
         let Some(active) = self.active.as_ref().filter(|_| self.next.is_none()) else {
             return false;
         };
-        let used_percent = active.stored_bytes * 100 / self.config.slice_bytes;
+        let used_percent = active.stored_bytes * 100 / self.space.slice_bytes();
         let catalog = self.shared.catalog();
         used_percent >= PREPARE_AT_PERCENT || catalog.slices().any(|e| self.needs_sealing(e))
     }
@@ -120,7 +120,7 @@ impl<D: Disk> Store<D> {
         let blocks = journal::blocks(disk, &self.config);
         let bytes = (blocks * disk.block_bytes()) as u64;
         let is_useful =
-            self.commits_until_journal == 0 && active.stored_bytes < self.config.slice_bytes;
+            self.commits_until_journal == 0 && active.stored_bytes < self.space.slice_bytes();
         let fits = || self.space.refuses(2 * bytes).is_none() && !self.space.filesystem_full();
         (disk.has_barrier() && is_useful && fits()).then_some(Job::CreateJournal {
             number: active.number,

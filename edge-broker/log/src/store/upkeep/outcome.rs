@@ -3,14 +3,12 @@
 //!
 //! This runs on the storage thread, whichever thread ran the job.
 
-use std::collections::BTreeMap;
-
 use super::gone::take_out;
 use super::held::partitions_in;
 use super::retention::raise_first_index;
-use crate::jobs::{Job, Outcome};
+use crate::jobs::{Job, Outcome, Removed};
 use crate::slice_index::Summary;
-use crate::{Disk, DiskError, LostRange, Store, TopicPartition};
+use crate::{Disk, DiskError, LostRange, Store};
 
 /// The slice number and summary of a copy, or `None` if there was nothing to copy.
 type Copied = Option<(u64, Box<Summary>)>;
@@ -68,9 +66,8 @@ impl<D: Disk> Store<D> {
             Outcome::Rewritten {
                 old,
                 copied,
-                taken,
-                compacted,
-            } => self.note_rewritten(&old, copied, &taken, &compacted),
+                removed,
+            } => self.note_rewritten(&old, copied, &removed),
             Outcome::Compacted(pass) => self.upkeep.compacting.take_back(pass),
             Outcome::CheckpointCopied { index } => {
                 self.covered_index = index;
@@ -110,14 +107,10 @@ impl<D: Disk> Store<D> {
 
     /// Replaces the `old` slices by their copy in the catalogue. The removals are published under
     /// the same lock, so that a reader finds either the records or their removal.
-    fn note_rewritten(
-        &mut self,
-        old: &[u64],
-        copied: Copied,
-        taken: &BTreeMap<TopicPartition, u64>,
-        compacted: &BTreeMap<TopicPartition, u64>,
-    ) {
-        let reduced = || taken.keys().chain(compacted.keys()).copied().collect();
+    fn note_rewritten(&mut self, old: &[u64], copied: Copied, removed: &Removed) {
+        // No reader misses thinned records, but a snapshot that began earlier expects them.
+        let missed = || removed.taken.iter().chain(&removed.compacted);
+        let reduced = || missed().chain(&removed.thinned).map(|it| *it.0).collect();
         let copied = self.measured(copied);
         let mut catalog = self.shared.catalog_mut();
         catalog.copies += 1;
@@ -131,8 +124,8 @@ impl<D: Disk> Store<D> {
         if let Some((number, summary, file_bytes)) = copied {
             catalog.add(number, *summary, None, file_bytes);
         }
-        catalog.note_taken(taken.clone());
-        for (partition, index) in taken.iter().chain(compacted) {
+        catalog.note_taken(removed.taken.clone());
+        for (partition, index) in missed() {
             catalog.note_removal(*partition, *index);
         }
     }

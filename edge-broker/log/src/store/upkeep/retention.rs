@@ -117,6 +117,7 @@ impl<D: Disk> Store<D> {
             sources,
             number: self.take_number(),
             starts,
+            kept: Arc::clone(&self.shared.catalog().kept),
             filter,
         })
     }

@@ -81,15 +81,20 @@ impl Disk {
         out: &mut Outbox<T>,
     ) {
         let Some(since_ms) = self.space_wait.since_ms else {
+            if planned.urgent && self.usage.shortage.is_some() {
+                // The slices of a small log fill up faster than checkpoints become due.
+                self.cover_slices(replica, out);
+            }
             return;
         };
         let uncovered = self.cover_slices(replica, out);
         let usage = &self.usage;
-        let may_free = planned.makes_room || usage.compacting || usage.closing || uncovered;
+        let is_busy = usage.compacting || usage.closing || self.search.is_behind();
+        let may_free = planned.makes_room || is_busy || uncovered;
         let space_wait = &mut self.space_wait;
         space_wait.has_given_up = !may_free || now.mono_ms >= since_ms + WAIT_MS_MAX;
         space_wait.check_at_ms = (!space_wait.has_given_up).then_some(now.mono_ms + POLL_MS);
-        if self.shortage_bytes.is_some() {
+        if usage.shortage.is_some() {
             // The store can reuse what retention frees, so appends wait as they do for a full log.
             self.filesystem_full = space_wait.has_given_up && usage.filesystem_full;
         }

@@ -4,7 +4,7 @@ use alarm_codes::AlarmCode;
 use edge_log::{StoreConfig, Usage};
 
 use super::Disk;
-use crate::core::retention::{Plan, Situation, plan_for_slices};
+use crate::core::retention::{Plan, Reuse, Situation, plan_for_slices};
 use crate::core::{Outbox, Output, Replica, Room, compaction};
 use crate::model::Now;
 
@@ -16,16 +16,14 @@ pub const FILESYSTEM_FULL_FIX: &str =
 
 const SHORTAGE_FIX: &str = "delete other files on the filesystem (df -h)";
 
+const SESSION_FIX: &str = "if that client will not return, delete its session with edge-broker kick \
+                           --forget, or edge-broker device revoke";
+
 /// The approximate time that another gateway needs to free deleted records and report its new
 /// usage.
 const FREEING_MS: u64 = 1000;
 
 impl Disk {
-    /// Notes the log's size at the start of the filesystem's shortage, before a usage report.
-    pub fn handle_shortage(&mut self, shortage_bytes: Option<u64>) {
-        self.shortage_bytes = shortage_bytes;
-    }
-
     /// Handles a usage report, and returns the plan of what retention may delete.
     pub fn handle_usage<T>(
         &mut self,
@@ -42,9 +40,10 @@ impl Disk {
         self.schedule_checkpoint(now);
         self.filesystem_full = self.usage.filesystem_full;
         let mut wanted_bytes = replica.config.site.store.wanted_bytes();
-        if let Some(shortage_bytes) = self.shortage_bytes {
+        self.update_search(replica);
+        if let Some(shortage) = self.usage.shortage {
             // A small log must not lose much of its history only to have space in advance.
-            wanted_bytes = wanted_bytes.min(shortage_bytes / 32 + 1);
+            wanted_bytes = wanted_bytes.min(shortage.limit_bytes / 32 + 1);
         }
         let planned = self.plan(now, &self.usage, wanted_bytes, replica);
         self.full = planned.refuse;
@@ -63,22 +62,20 @@ impl Disk {
             waited: self.space_wait.has_waited(now),
         };
         let slice_bytes = replica.config.site.store.slice_bytes;
-        let history_bytes_min = self.history_bytes_min(replica);
-        plan_for_slices(
-            &situation,
-            slice_bytes,
-            self.obsolete_bytes(),
-            history_bytes_min,
-        )
+        let reuse = usage.reuses_space.then(|| Reuse {
+            history_bytes_min: self.history_bytes_min(replica),
+            waiting: &self.search.found,
+        });
+        plan_for_slices(&situation, slice_bytes, self.obsolete_bytes(), reuse)
     }
 
     /// The size down to which a shortage may delete records that nobody needs. None are deleted
     /// while the log lacks an uplink or a rule of the configuration, which may need them.
     fn history_bytes_min(&self, replica: &Replica) -> Option<u64> {
-        let shortage_bytes = self.shortage_bytes?;
+        let peak_bytes = self.usage.shortage?.peak_bytes;
         let configs = replica.declared_cursors();
         let is_undeclared = configs.is_some_and(|it| replica.state.cursors().differ_from(&it));
-        (!is_undeclared).then_some(shortage_bytes.div_ceil(2))
+        (!is_undeclared).then_some(peak_bytes.div_ceil(2))
     }
 
     /// Sets the smallest log size limit among the other members.
@@ -188,14 +185,14 @@ impl Disk {
     fn alarm_full<T>(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         // A log that is within its own limit does harm only because of the filesystem.
         let is_within_limit = self.usage.own_bytes_left > self.usage.append_bytes_left;
-        let shortage_harms = self.shortage_bytes.is_some() && self.harms && is_within_limit;
+        let shortage_harms = self.usage.shortage.is_some() && self.harms && is_within_limit;
         if self.filesystem_full || shortage_harms {
             let text = format!(
                 "the filesystem is full: {} MB free, {} MB are reserved for other programs",
                 megabytes(self.usage.free_bytes),
                 megabytes(replica.config.site.store.free_bytes_min)
             );
-            out.raise(now, AlarmCode::StorageFull, text, FILESYSTEM_FULL_FIX);
+            self.raise_with_session(now, AlarmCode::StorageFull, text, FILESYSTEM_FULL_FIX, out);
         } else if self.is_stuck() || self.harms {
             let text = format!(
                 "the store is full: {} of {} MB used, {} MB free on the filesystem",
@@ -213,19 +210,39 @@ impl Disk {
     fn alarm_shortage<T>(&self, now: Now, out: &mut Outbox<T>) {
         let is_reusing = !self.filesystem_full && self.usage.append_bytes_left > 0;
         let is_waiting = self.no_space() && !self.is_stuck();
-        match self.shortage_bytes {
-            Some(bytes) if is_reusing => {
+        match self.usage.shortage {
+            Some(shortage) if is_reusing => {
                 let text = format!(
                     "the filesystem is nearly full, so the log stays below {} MB, and its oldest \
                      messages are deleted early",
-                    megabytes(bytes) + 1
+                    megabytes(shortage.limit_bytes) + 1
                 );
-                out.raise(now, AlarmCode::StorageShortage, text, SHORTAGE_FIX);
+                self.raise_with_session(now, AlarmCode::StorageShortage, text, SHORTAGE_FIX, out);
             }
             // The alarm stays as it is until the wait for space has ended.
             Some(_) if is_waiting => {}
             _ => out.clear(AlarmCode::StorageShortage),
         }
+    }
+
+    /// Raises an alarm about the filesystem, which names the session that holds the most space.
+    fn raise_with_session<T>(
+        &self,
+        now: Now,
+        code: AlarmCode,
+        text: String,
+        fix: &str,
+        out: &mut Outbox<T>,
+    ) {
+        let Some((session, bytes)) = &self.search.found.largest else {
+            return out.raise(now, code, text, fix);
+        };
+        let size = match megabytes(*bytes) {
+            0 => format!("{} kB", bytes.div_ceil(1000)),
+            megabytes => format!("{megabytes} MB"),
+        };
+        let text = format!("{text}; {size} of old messages wait for {session}");
+        out.raise(now, code, text, &format!("{fix}; {SESSION_FIX}"));
     }
 
     fn days_left(&mut self, now: Now) -> String {

@@ -1,12 +1,15 @@
 //! Events from the storage thread: finished writes and reads, reports of usage, and damage.
 
+use std::ops::Range;
+
 use bytes::Bytes;
-use edge_log::{Durable, Entry, Maintained, PersistError, ReadError, Usage};
+use edge_log::{Durable, Entry, KeptBatches, Maintained, PersistError, ReadError, Usage};
 
 use crate::core::compacted_keys::ReadKeys;
 use crate::core::disk::Loss;
 use crate::core::{KeysWanted, Leader, SiteCore};
 use crate::model::holes::Span;
+use crate::model::waiting::Waiting;
 use crate::model::{Control, LossCause, Now, holes};
 
 impl<T> SiteCore<T> {
@@ -66,11 +69,19 @@ impl<T> SiteCore<T> {
         !self.consensus.has_peers() && self.replica.state.members.list.len() <= 1
     }
 
-    /// Handles the store's size at the start of a shortage, which comes with each usage report.
-    pub(crate) fn handle_shortage(&mut self, shortage_bytes: Option<u64>) {
-        let is_single = self.is_single();
-        self.disk
-            .handle_shortage(shortage_bytes.filter(|_| is_single));
+    /// The frames in which the messages that wait for sessions have to be known.
+    pub(crate) fn frames_to_search(&self) -> Option<Range<u64>> {
+        self.disk.frames_to_search()
+    }
+
+    /// Handles what a search has found so far.
+    pub(crate) fn handle_waiting(&mut self, found: Waiting) {
+        self.disk.handle_waiting(found, &mut self.out);
+    }
+
+    /// The argument for [`edge_log::Store::set_kept`], if it has changed.
+    pub(crate) fn poll_kept(&mut self) -> Option<KeptBatches> {
+        self.disk.poll_kept(&self.replica)
     }
 
     /// Handles the store's usage report, which drives retention and the response to a full disk.

@@ -32,10 +32,11 @@ pub struct Expired {
 
 /// The partitions that have records which will expire, each with its `retention.ms`.
 pub(crate) fn expiring(state: &State) -> impl Iterator<Item = (TopicPartition, u64)> {
-    let has_records = |marks: &PartitionState| marks.records_between(marks.start, marks.end) > 0;
+    let has_records =
+        |tp, marks: &PartitionState| marks.records_between(state.first_stored(tp), marks.end) > 0;
     state.topics.iter().flat_map(move |(&id, topic)| {
         let all = partitions_of(id, topic.partitions.len()).zip(&topic.partitions);
-        let non_empty = all.filter(move |(_, marks)| has_records(marks));
+        let non_empty = all.filter(move |(tp, marks)| has_records(*tp, marks));
         non_empty.filter_map(move |(tp, _)| Some((tp, topic.config.expires_after_ms()?)))
     })
 }
@@ -44,7 +45,7 @@ pub(crate) fn expiring(state: &State) -> impl Iterator<Item = (TopicPartition, u
 pub(crate) fn candidates(state: &State, now: Moment, forwarding: bool) -> Vec<Expired> {
     let candidate = |(partition, retention_ms)| {
         let index = state.ages.newest_older_than(retention_ms, now)?;
-        let offset = state.partition(partition)?.start;
+        let offset = state.first_stored(partition);
         (offset < first_protected_offset(state, partition, now, forwarding)).then_some(Expired {
             partition,
             index,
@@ -66,7 +67,7 @@ pub(crate) fn plan(state: &State, now: Moment, forwarding: bool, found: &[Expire
         let start = state.cursors().boundary_below(tp, start);
         let is_old = state.ages.age_ms(one.index, now) > retention_ms;
         let loss = loss_by_expiry(state, tp, forwarding);
-        (is_old && start > state.partition(tp)?.start).then_some((tp, (start, loss)))
+        (is_old && start > state.first_stored(tp)).then_some((tp, (start, loss)))
     };
     Plan {
         moves: found.iter().filter_map(new_start).collect_tree(),

@@ -4,6 +4,7 @@ mod cursors;
 mod history;
 mod overdue;
 mod quiet;
+mod spared;
 
 use edge_log::TopicId;
 

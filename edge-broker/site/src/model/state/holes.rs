@@ -38,6 +38,10 @@ pub struct Holes {
     lost: Vec<LostOffsets>,
     /// Topics that were compacted at any time.
     compacted: BTreeSet<TopicId>,
+    /// [`State::first_stored`] of the partitions in which it is below the start. Stored from log
+    /// level 11 on.
+    #[serde(skip)]
+    pub(super) kept_from: BTreeMap<TopicPartition, i64>,
 }
 
 /// The most lost ranges that are remembered. Older ones are dropped, but the ledger still counts
@@ -89,6 +93,7 @@ impl Holes {
     /// Forgets a deleted topic.
     pub fn forget(&mut self, topic: TopicId) {
         self.compacted.remove(&topic);
+        self.kept_from.retain(|tp, _| tp.topic != topic);
     }
 }
 

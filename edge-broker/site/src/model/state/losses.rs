@@ -67,6 +67,22 @@ impl State {
         }
     }
 
+    /// Moves the start offsets of partitions, but lets the store keep what it has below them.
+    pub(super) fn thin(
+        &mut self,
+        starts: Vec<(TopicPartition, i64)>,
+        loss: Option<LossCause>,
+        applied: &mut Applied,
+    ) {
+        for (tp, start) in starts {
+            let kept_from = self.first_stored(tp);
+            self.move_start(tp, start, loss, applied);
+            if kept_from < self.first_stored(tp) {
+                self.holes.kept_from.insert(tp, kept_from);
+            }
+        }
+    }
+
     /// Counts the unread records below an offset, which are about to be removed. Each counts once
     /// for every consumer group that has a committed offset in the partition and has not reached
     /// the record. Records that an archive still serves count only if they are deleted explicitly.

@@ -82,6 +82,7 @@ impl Serialize for Parts<'_> {
         }
         if state.level >= Level::DELIVERIES {
             out.serialize_element(&(clients.deliveries(), clients.last_stray()))?;
+            out.serialize_element(&state.holes.kept_from)?;
         }
         out.end()
     }
@@ -135,6 +136,7 @@ impl State {
         state.ledger.cursors.resend = take_or_default(&mut rest)?;
         let (deliveries, last_stray) = take_or_default(&mut rest)?;
         state.clients.set_deliveries(deliveries, last_stray);
+        state.holes.kept_from = take_or_default(&mut rest)?;
         for (topic, topic_settings) in state.topics.values_mut().zip(topic_settings) {
             topic.config.given = topic_settings;
         }

@@ -144,6 +144,12 @@ impl State {
             // Unseen dead letters still count as unseen after they are deleted.
             marks.forwarded = marks.start - unseen;
         }
+        let visible_from = marks.start;
+        if let Some(kept_from) = self.holes.kept_from.remove(&tp)
+            && to < visible_from
+        {
+            self.holes.kept_from.insert(tp, kept_from.max(to));
+        }
         self.transactions.move_start(tp, to);
         let ran_ms = self.ages.ran_until_last_ms();
         self.ledger.cursors.late.tidy(tp, ran_ms);

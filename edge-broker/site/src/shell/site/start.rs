@@ -128,8 +128,7 @@ pub(super) fn spawn<D: Disk>(
     (mut store, spool): (Store<D>, Option<Spool<D>>),
     shared: &Arc<Shared>,
 ) -> Result<Vec<JoinHandle<()>>, OpenError> {
-    let may_reuse = core.is_single();
-    store.allow_reuse(may_reuse);
+    store.allow_reuse(core.is_single());
     let jobs = shared.jobs.clone();
     let storage_shared = shared.clone();
     let storage = thread("storage", shared, move || {
@@ -140,7 +139,6 @@ pub(super) fn spawn<D: Disk>(
         core,
         shared: shared.clone(),
         jobs: jobs.clone(),
-        may_reuse,
         last_clock_check: None,
         copy_requester: None,
         plans_wanted: Vec::new(),
