@@ -122,9 +122,9 @@ fn busy_retained_output_does_not_displace_that_of_a_quiet_topic() {
     let keys = format!("select = '{fields}'\n{PLAIN_STORE}bytes_max = '512MiB'\n");
     let gateway = site("north", address, &keys).start();
     let mut device = publisher(gateway.mqtt());
-    device.retain_acked("dev/a", b"open");
+    device.retain_acked("dev/a", br#"{"p":"open"}"#);
     retain_large(&gateway, "dev/busy", 0);
-    device.retain_acked("dev/a", b"closed");
+    device.retain_acked("dev/a", br#"{"p":"closed"}"#);
     for id in 1..50 {
         retain_large(&gateway, "dev/busy", id);
     }
@@ -137,5 +137,6 @@ fn busy_retained_output_does_not_displace_that_of_a_quiet_topic() {
     let empty = Gateway::fresh();
     let mut there = Subscriber::new(empty.mqtt(), &["dev/a"]);
     let _relay = Relay::start(address, empty.mqtt(), Link::Far(Default::default()));
-    assert_eq!(there.receive(), "dev/a closed (retained)");
+    let closed = Vec::from_iter((0..8).map(|at| format!(r#""p{at}":"closed""#))).join(",");
+    assert_eq!(there.receive(), format!("dev/a {{{closed}}} (retained)"));
 }

@@ -73,7 +73,7 @@ fn the_recipes_of_the_manual_give_the_output_that_it_shows() {
         for rule in gateway.json("rule list").as_array().unwrap() {
             written.extend(output(&gateway, rule["to"].as_str().unwrap(), "%m %s"));
             assert_eq!(rule["warnings"], json!([]), "{name}");
-            assert_eq!(rule["unreadable"], 0, "{name}");
+            assert_eq!([&rule["unreadable"], &rule["skipped"]], [0, 0], "{name}");
         }
         assert_eq!(written, Vec::from_iter(expected.lines()), "{name}");
     }
@@ -108,7 +108,7 @@ fn select_keeps_every_digit_of_a_number() {
 fn where_and_a_deadband_read_plain_text() {
     let keys = "plain_text = true\nwhere = \"payload <> 'Offline'\"\ndeadband = { payload = 0 }";
     let payloads = [
-        "+ON", "ON\r\n", "Offline", "+OFF", "+", "+OFF", "+{cut", "+{cut",
+        "+ON", "ON\r\n", "Offline", "+OFF", "+", "+OFF", "{cut", "OFF",
     ];
     assert_writes(keys, &[&payloads]);
 }
@@ -162,20 +162,16 @@ fn a_list_becomes_one_message_for_each_element_up_to_its_limits() {
     let gateway = with_rule(keys).start();
     let mut expected = Vec::new();
     for (payload, elements) in [
-        (list(1000, 1, 0), Some(1000)),
-        (list(1000, 1, 0), Some(0)),
-        (list(0, 1, 0), Some(0)),
-        (list(1001, 2, 0), None),
-        (list(1, 1, 0), Some(1)),
-        (list(3, 1, 0), Some(2)),
-        (list(100, 2, 10_000), None),
-        (r#"{"values":7}"#.to_owned(), None),
+        (list(1000, 1, 0), 1000),
+        (list(1000, 1, 0), 0),
+        (list(0, 1, 0), 0),
+        (list(1001, 2, 0), 0),
+        (list(1, 1, 0), 0),
+        (list(100, 2, 10_000), 0),
+        (r#"{"values":7}"#.to_owned(), 0),
     ] {
         publish(&gateway, &[&format!("plant/a {payload}")]);
-        match elements {
-            Some(count) => expected.extend(vec![r#"{"v":1,"note":""}"#.to_owned(); count]),
-            None => expected.push(payload),
-        }
+        expected.extend(vec![r#"{"v":1,"note":""}"#.to_owned(); elements]);
     }
     let written = gateway.values("out");
     assert_eq!(written.len(), expected.len());
@@ -184,8 +180,22 @@ fn a_list_becomes_one_message_for_each_element_up_to_its_limits() {
     let first = "Channel1.Device1.Pump0.Flow  on tags/Channel1.Device1.Pump0.Flow";
     assert_contains_all(
         &tried,
-        &[first, "3 messages passed unchanged", "payload.values"],
+        &[
+            first,
+            "too long a list",
+            "1 message skipped",
+            "payload.values",
+        ],
     );
+
+    let thinning = "each = 'payload.values'\nkey = 'item.id'\ndeadband = { item.v = 0 }";
+    let gateway = with_rule(thinning).start();
+    let long = list(1001, 2, 0);
+    for payload in [&list(1, 1, 0), &long, &list(1, 1, 0)] {
+        publish(&gateway, &[&format!("plant/a {payload}")]);
+    }
+    let written = gateway.values("out");
+    assert!(written.len() == 3 && written[1] == long);
 }
 
 #[test]

@@ -44,22 +44,59 @@ fn a_deadband_remembers_its_last_values_across_a_kill() {
     has(
         &gateway,
         "temps",
-        &[
-            r#"{"temp":20}"#,
-            r#"{"temp":20.6}"#,
-            r#"{"temp":19.5}"#,
-            "OFF",
-        ],
+        &[r#"{"temp":20}"#, r#"{"temp":20.6}"#, r#"{"temp":19.5}"#],
     );
-    let lines = [
-        "temps   read 3   written 2",
-        "1 message passed unchanged: not JSON",
-    ];
+    let lines = ["temps   read 3   written 1", "1 message skipped: not JSON"];
     assert_contains_all(&gateway.command("status"), &lines);
     assert_contains(
         &gateway.get("/metrics").1,
         "edge_rule_read_records_total{rule=\"temps\"} 3",
     );
+}
+
+#[test]
+fn nothing_that_select_or_where_keeps_local_leaves_with_a_message_that_a_rule_cannot_read() {
+    let rule = |name: &str, keys: &str| {
+        format!("[[rule]]\nname = '{name}'\nfrom = 'raw'\nto = '{name}'\n{keys}\n")
+    };
+    let thin = "deadband = { payload.t = 1 }\nkeys_max = 1";
+    let rules = [
+        rule("chosen", &format!("select = 'payload.t'\n{thin}")),
+        rule("filtered", "where = 'payload.t < 5'"),
+        rule("thinned", thin),
+    ];
+    let gateway = Setup::fresh()
+        .config(&(RAW.to_owned() + &rules.concat()))
+        .start();
+    let mut press = gateway.connect(&Hello::v3("press"));
+    let input = [
+        ("plant/a", r#"{"t":1}"#),
+        ("plant/a", r#"{"t":NaN,"badge":7}"#),
+        ("plant/a", r#"{"badge":7}"#),
+        ("plant/a", r#"{"t":9}"#),
+        ("plant/b", r#"{"t":9,"badge":7}"#),
+        ("plant/a", ""),
+    ];
+    for (topic, payload) in input {
+        press.retain_acked(topic, payload.as_bytes());
+    }
+    wait_until("the rules have read all", TIME, || {
+        let rules = gateway.json("rule list");
+        (0..3).all(|at| rules[at]["read"] == 6)
+    });
+    assert_eq!(gateway.values("chosen"), [r#"{"t":1}"#, r#"{"t":9}"#, ""]);
+    assert_eq!(gateway.values("filtered"), [r#"{"t":1}"#, ""]);
+    assert_eq!(gateway.values("thinned"), input.map(|it| it.1));
+    assert_eq!(gateway.values("raw"), input.map(|it| it.1));
+    let causes = [
+        "chosen: 1 message skipped: not JSON",
+        "chosen: 1 message skipped: without the fields",
+        "chosen: 1 message skipped: more keys than keys_max",
+        "filtered: 1 message skipped: not JSON",
+    ];
+    assert_contains_all(&gateway.command("rule list"), &causes);
+    let metric = "edge_rule_skipped_records_total{rule=\"chosen\"} 3";
+    assert_contains(&gateway.get("/metrics").1, metric);
 }
 
 #[test]
@@ -166,8 +203,9 @@ fn a_rule_whose_output_is_refused_waits_and_loses_nothing() {
     publish(&gateway, &[20.0]);
     has(&gateway, "temps", &[r#"{"temp":20}"#]);
     gateway.command("topic set temps max.message.bytes=2000");
-    let large = "x".repeat(5000);
-    gateway.ask(&["publish", "plant/press1", &large]);
+    let large = format!(r#"{{"temp":"{}"}}"#, "x".repeat(5000));
+    let input = large.replace('}', r#","rpm":1}"#);
+    gateway.ask(&["publish", "plant/press1", &input]);
     publish(&gateway, &[30.0]);
     assert_contains(
         &raises(&gateway, "rule.stopped").to_string(),
@@ -202,7 +240,9 @@ fn check_config_names_the_line_and_the_column_of_a_mistake() {
 #[test]
 fn a_message_of_2_mb_stops_no_rule() {
     let window = "[[rule]]\nname = 'means'\nfrom = 'raw'\nto = 'means'\nwindow_s = 1\n\
-                  select = 'avg(payload.temp) AS temp'\n";
+                  select = 'avg(payload.temp) AS temp'\n\
+                  [[rule]]\nname = 'thin'\nfrom = 'raw'\nto = 'thin'\n\
+                  deadband = { payload.temp = 0.5 }\n";
     let gateway = Setup::fresh()
         .config(&format!("{RAW}{DEADBAND}{window}"))
         .start();
@@ -214,12 +254,13 @@ fn a_message_of_2_mb_stops_no_rule() {
         .connect(&Hello::v3("camera"))
         .retain_acked("plant/press1", large.as_bytes());
     publish(&gateway, &[30.0]);
-    has(
-        &gateway,
-        "temps",
-        &[r#"{"temp":20}"#, &large, r#"{"temp":30}"#],
-    );
-    wait_until("the window has passed it", TIME, || {
-        gateway.values("means").contains(&large)
+    wait_until("all rules have read all", TIME, || {
+        let rules = gateway.json("rule list");
+        (0..3).all(|at| rules[at]["read"] == 4)
     });
+    assert_eq!(
+        gateway.values("temps"),
+        [r#"{"temp":20}"#, r#"{"temp":30}"#]
+    );
+    assert!(gateway.values("thin")[1] == large && !gateway.values("means").contains(&large));
 }

@@ -42,7 +42,7 @@ settings::settings! {
              deadband.";
         plain_text: bool = false, Bool,
             "With true, a payload that is not JSON, such as ON, is read as a string. With false, \
-             such a message passes through unchanged.";
+             the rule cannot read such a message.";
         each: String = String::new(), Text,
             "An SQL expression for a list, such as \"payload.values\". Each element of the list is \
              then handled as a message of its own, and other expressions call it item. The list \
@@ -72,7 +72,8 @@ settings::settings! {
              windows off.";
         keys_max: usize = 10_000, Int(1, 1_000_000),
             "The number of keys that a deadband or the open windows can remember. Messages with \
-             further keys pass through unchanged.";
+             further keys are skipped if the rule has select or publish, and otherwise pass \
+             through unchanged.";
         #[serde(with = "settings::text")]
         start: CursorStart = CursorStart::Now, Choice(CursorStart::NAMES),
             "Where a new rule begins to read. \"now\" takes only new messages, and \"oldest\" also \

@@ -76,9 +76,9 @@ fn render_list(rules: &[Rule]) -> String {
 }
 
 /// Whether it makes sense to show a rule's savings. It does not if the rule's input is forwarded
-/// anyway, if it publishes to MQTT, or if it writes nothing because of missing or mistyped fields.
+/// anyway, if it publishes to MQTT, or if it writes nothing because it cannot read its input.
 fn has_savings(counts: &Counts, review: &Review) -> bool {
-    let drops_all = counts.written == 0 && counts.missing + counts.mistyped > 0;
+    let drops_all = counts.written == 0 && counts.missing + counts.mistyped + counts.skipped > 0;
     counts.read_bytes > 0 && !review.source_forwarded && !drops_all && !review.publishes
 }
 
@@ -93,6 +93,8 @@ pub(super) fn saved(counts: &Counts, review: &Review) -> String {
 
 /// Describes the messages that a rule passed on unchanged or dropped, followed by its warnings.
 pub(super) fn notes(counts: &Counts, review: &Review) -> impl Iterator<Item = String> {
+    let with_cause =
+        counts.skipped_unparsed + counts.skipped_incomplete + counts.skipped_over_limit;
     let causes = [
         (
             counts.unreadable,
@@ -104,7 +106,19 @@ pub(super) fn notes(counts: &Counts, review: &Review) -> impl Iterator<Item = St
             "passed unchanged: more keys than keys_max",
         ),
         (
-            counts.skipped,
+            counts.skipped_unparsed,
+            "skipped: not JSON (see plain_text), too deep or too large",
+        ),
+        (
+            counts.skipped_incomplete,
+            "skipped: without the fields of deadband, key or each",
+        ),
+        (
+            counts.skipped_over_limit,
+            "skipped: more keys than keys_max, too long a list, or too large a value for a window",
+        ),
+        (
+            counts.skipped.saturating_sub(with_cause),
             "skipped: not JSON (see plain_text), too large, a NULL result, a forbidden MQTT \
              topic, or more keys than keys_max",
         ),

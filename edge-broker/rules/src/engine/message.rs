@@ -19,8 +19,16 @@ use super::timers::Timers;
 use super::window::Windows;
 use crate::expr::{Row, Select, Value};
 
-/// The maximum length of an `each` list. A message with a longer one passes unchanged.
+/// The maximum length of an `each` list.
 const ELEMENTS_MAX: usize = 1000;
+
+/// Why a rule cannot work on a row.
+#[derive(Clone, Copy)]
+enum Obstacle {
+    Unparsed,
+    Incomplete,
+    OverLimit,
+}
 
 /// A message, and the parts of the engine that work on it.
 pub struct Message<'e> {
@@ -65,7 +73,8 @@ impl Message<'_> {
         } else if !self.shape.excludes_unread(&message) {
             match self.shape.list(&message) {
                 Some(list) => self.process_list(&message, list),
-                None => self.pass_unread(&message),
+                None if payload.is_none() => self.pass_or_skip(&message, Obstacle::Unparsed),
+                None => self.pass_or_skip(&message, Obstacle::Incomplete),
             }
         }
         let counts = &mut self.step.counts;
@@ -81,6 +90,9 @@ impl Message<'_> {
         });
         if list.len() <= ELEMENTS_MAX && self.fits(rows.clone()) {
             return rows.for_each(|row| self.take(&row));
+        }
+        if !self.may_pass(message) {
+            return self.skip(Obstacle::OverLimit);
         }
         // The message passes unchanged, so readers get newer values than the deadband knows.
         // Forgetting a key is safe at any time, so it need not be in the message's own step.
@@ -122,7 +134,7 @@ impl Message<'_> {
         self.step.counts.excluded = 0;
         let key = self.shape.key(input);
         if key.is_none() && self.shape.key.is_some() {
-            return self.pass_unread(input);
+            return self.pass_or_skip(input, Obstacle::Incomplete);
         }
         let row = keyed(input, key.as_deref());
         match self.reduce(&row) {
@@ -131,7 +143,8 @@ impl Message<'_> {
                 Some(select) => self.write(&row, Some(select.json(&row).into())),
                 None => self.write(&row, self.payload_of(&row)),
             },
-            Verdict::WithoutFields => self.pass_unread(input),
+            Verdict::WithoutFields => self.pass_or_skip(input, Obstacle::Incomplete),
+            Verdict::OverLimit if !self.may_pass(input) => self.skip(Obstacle::OverLimit),
             Verdict::OverLimit => {
                 self.step.counts.without_room = 1;
                 self.write(&row, self.payload_of(&row));
@@ -160,6 +173,36 @@ impl Message<'_> {
         ) {
             true => Verdict::Unchanged,
             false => Verdict::OverLimit,
+        }
+    }
+
+    /// Whether the unchanged payload of a row reveals nothing that `select` or `where` is to keep
+    /// on the site. The `select` of a window is with the windows.
+    fn may_pass(&self, row: &Row<'_>) -> bool {
+        let is_empty = self.view.record.value.is_none_or(<[u8]>::is_empty);
+        let selects = self.select.is_some() || self.windows.is_some();
+        is_empty || !selects && self.shape.is_decided(row)
+    }
+
+    fn pass_or_skip(&mut self, row: &Row<'_>, obstacle: Obstacle) {
+        if self.may_pass(row) {
+            self.pass_unread(row);
+        } else {
+            self.skip(obstacle);
+        }
+    }
+
+    /// Counts the message once, however many of its rows are skipped. The deadband keeps its last
+    /// values, because they are still the newest that readers have.
+    fn skip(&mut self, obstacle: Obstacle) {
+        let counts = &mut self.step.counts;
+        counts.excluded = 0;
+        if std::mem::replace(&mut counts.skipped, 1) == 0 {
+            match obstacle {
+                Obstacle::Unparsed => counts.skipped_unparsed = 1,
+                Obstacle::Incomplete => counts.skipped_incomplete = 1,
+                Obstacle::OverLimit => counts.skipped_over_limit = 1,
+            }
         }
     }
 

@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use crate::expr::{Expr, Row, Value};
 
 /// The largest payload that is parsed, because parsed JSON can take thirty times the memory. A
-/// larger one passes unread.
+/// larger one counts as unreadable.
 const PAYLOAD_BYTES_MAX: usize = 256 << 10;
 
 /// The longest key or MQTT topic that an expression may give.
@@ -54,6 +54,12 @@ impl Shape {
         self.filter
             .as_ref()
             .is_some_and(|it| it.excludes_unread(message))
+    }
+
+    /// Whether `where` could be decided for a row that it has not excluded.
+    pub fn is_decided(&self, row: &Row<'_>) -> bool {
+        let is_decided = |it: &Expr| it.is_evaluable(row) || it.truth_by_topic(row) == Some(true);
+        self.filter.as_ref().is_none_or(is_decided)
     }
 
     pub fn key<'a>(&'a self, row: &Row<'a>) -> Option<Cow<'a, str>> {

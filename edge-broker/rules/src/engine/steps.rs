@@ -41,9 +41,18 @@ pub struct Counts {
     /// Messages with a value that the rule could not use, such as text instead of a number.
     #[serde(default)]
     pub mistyped: u64,
-    /// Messages that the rule did not publish, because it could not read them or make their output.
+    /// Messages that gave no output, because the rule could not read them or make their output.
     #[serde(default)]
     pub skipped: u64,
+    /// Those that a rule with `to` has skipped because it could not parse their payload.
+    #[serde(default)]
+    pub skipped_unparsed: u64,
+    /// Those that it has skipped because they lack the values for `deadband`, `key` or `each`.
+    #[serde(default)]
+    pub skipped_incomplete: u64,
+    /// Those that it has skipped because of `keys_max`, or the limit of a list or a window.
+    #[serde(default)]
+    pub skipped_over_limit: u64,
     /// Messages that the rule did not publish, because they were older than `expiry_s`.
     #[serde(default)]
     pub expired: u64,
@@ -72,6 +81,9 @@ impl AddAssign for Counts {
         self.missing += more.missing;
         self.mistyped += more.mistyped;
         self.skipped += more.skipped;
+        self.skipped_unparsed += more.skipped_unparsed;
+        self.skipped_incomplete += more.skipped_incomplete;
+        self.skipped_over_limit += more.skipped_over_limit;
         self.expired += more.expired;
         self.excluded += more.excluded;
         self.superseded += more.superseded;

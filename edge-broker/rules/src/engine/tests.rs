@@ -137,7 +137,10 @@ fn what_a_rule_cannot_read_passes_and_is_counted() {
     config.filter = "key <> 'noise'".into();
     assert_eq!(assert_writes(&config, &lines).unreadable, 4);
     config.filter = "payload.t IS NOT NULL AND key <> 'noise'".into();
-    assert_writes(&config, &["+0 a ON", "1 a {}", "2 noise ON"]);
+    let counts = assert_writes(&config, &["0 a ON", "1 a {}", "2 noise ON", "+3 a "]);
+    assert_eq!((counts.skipped, counts.skipped_unparsed), (1, 1));
+    config.filter = "payload.event = 1 OR topic IS NULL".into();
+    assert_writes(&config, &[r#"+0 a {"event":1}"#, "+1 a ON"]);
 }
 
 #[test]
@@ -155,8 +158,8 @@ fn keys_beyond_the_limit_pass_until_an_old_one_makes_room() {
         },
         &["0 a {}", "1 b {}"],
     );
-    assert_eq!(output, ["1 b {}", r#"0 a {"n":1,"t":null}"#]);
-    assert_eq!(counts.without_room, 1);
+    assert_eq!(output, [r#"0 a {"n":1,"t":null}"#]);
+    assert_eq!((counts.without_room, counts.skipped_over_limit), (0, 1));
 }
 
 #[test]
@@ -165,12 +168,13 @@ fn a_late_message_joins_the_open_window_unless_the_clock_was_set_back() {
         r#"59 a {"t":-1}"#,
         "60 a {}",
         "59 a {}",
-        "61 a ON",
+        "61 a ",
+        "62 a ON",
         "5 a {}",
     ];
     let expected = [
         r#"50 a {"n":1,"t":-1}"#,
-        "61 a ON",
+        "61 a ",
         r#"60 a {"n":2,"t":null}"#,
         r#"0 a {"n":1,"t":null}"#,
     ];
@@ -211,7 +215,8 @@ fn no_step_outgrows_a_frame() {
         engine.handle_end();
         let steps: Vec<_> = std::iter::from_fn(|| engine.poll_step(true)).collect();
         assert!(steps.iter().all(|it| it.bytes <= steps::STEP_BYTES_MAX));
-        assert_eq!(steps.iter().map(|it| it.records.len()).sum::<usize>(), 3000);
+        let handled = steps.iter().map(|it| it.counts.written + it.counts.skipped);
+        assert_eq!(handled.sum::<u64>(), 3000);
     }
 }
 
