@@ -1,6 +1,7 @@
 //! Rules that publish, and their timers, as subscribers see them.
 
 mod delay;
+mod expiry;
 mod recipes;
 mod results;
 mod warnings;

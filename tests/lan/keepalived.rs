@@ -38,6 +38,7 @@ from = "mqtt"
 where = "topic = 'oven/temp'"
 publish = "'cmnd/fan/POWER'"
 payload = "'ON'"
+expiry_s = 60
 "#;
 
 /// Starts keepalived at a gateway with the text of a `keepalived.conf`. Its files go to `folder`.

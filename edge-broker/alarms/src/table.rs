@@ -69,6 +69,10 @@ alarms! {
         "A rule has a mistake in its SQL or cannot write its output, or the log has a rule that is \
          not in the configuration.",
         "None.", "Fix the cause that `status` names, or run `edge-broker rule forget NAME`.";
+    RuleExpiry = "rule.expiry", Warning, ShownWith("rule"),
+        "A rule that publishes without `retain` does not set `expiry_s`.",
+        "A subscriber that is away for a minute misses the rule's output.",
+        "Write [`expiry_s`](rules-reference.md#expiry) into the rule, and reload.";
     RuleClock = "rule.clock", Warning, ShownWith("rule"),
         "A gateway's clock is behind the leader's by more than half of a rule's `expiry_s`.",
         "Their messages to that gateway look old, so they may switch nothing.",

@@ -31,9 +31,10 @@ settings::settings! {
              \"'ON'\". It needs publish, and is used instead of select.";
         retain: bool = false, Bool,
             "With true, the output is published as a retained message. This needs publish.";
-        expiry_s: u64 = 60, Int(0, 2_592_000),
+        expiry_s: Option<u64> = None, Int(0, 2_592_000),
             "A rule with publish ignores input that is older than this. 0 means no limit, which \
-             suits alarms and states.";
+             suits alarms and states, and is the default with retain. Without retain, the key \
+             must be set.", unset "60";
         silence_s: u64 = 0, Int(0, 604_800),
             "When a key has had no message for this long, the rule publishes an extra output, for \
              which the SQL value silent is true. This needs publish. 0 turns it off.";

@@ -31,9 +31,12 @@ pub fn run(args: &CheckConfigArgs) -> Result<ExitCode, Failure> {
         Ok(config) if args.effective && args.common.json => print_json(&effective(&config)),
         Ok(config) if args.effective => print(&config.effective()),
         Ok(config) => {
-            let found = config.check_files();
+            let mut found = config.check_files();
+            found.problems.extend(config.missing_expiries(&[]));
+            let mut of_rules = config.rule_warnings();
+            of_rules.retain(|it| !found.problems.contains(it));
             let mut warnings = Vec::from_iter(found.warnings.into_iter().map(|(_, text)| text));
-            warnings.extend(config.rule_warnings().iter().map(ToString::to_string));
+            warnings.extend(of_rules.iter().map(ToString::to_string));
             report(args, &source, found.problems, &warnings)
         }
         Err(refused) => report(args, &source, refused.problems, &[]),

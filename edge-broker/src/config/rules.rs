@@ -2,6 +2,7 @@
 //! in rules.
 
 use routes::Routes;
+use rules::RuleConfig;
 use toml::{Table, Value};
 
 use super::{Config, KeyLocator, Problem, tolerated};
@@ -20,27 +21,41 @@ pub(super) fn table_to_list(table: &Table) -> Vec<String> {
 }
 
 impl Config {
-    /// The likely mistakes in the rules. They prevent nothing, and change no exit code.
+    /// The likely mistakes in the rules, none of which prevents a start.
     pub fn rule_warnings(&self) -> Vec<Problem> {
         let Ok(routes) = Routes::compile(&self.site.name, &self.bridge.routes) else {
             return Vec::new();
         };
         let mut all = Vec::new();
         for (position, rule) in self.rules.iter().enumerate() {
-            let section = format!("rule[{position}]");
-            let mut warnings = rule.warnings(&routes);
-            if !self.lines.contains_key(&format!("{section}.expiry_s")) {
-                warnings.extend(rule.warning_of_default_expiry());
-            }
-            for rules::Problem { key, reason } in warnings {
-                let path = format!("{section}.{key}");
-                let line = self.lines.get(&path).or(self.lines.get(&section));
-                let line = line.copied().unwrap_or(0);
-                let message = format!("in the rule {}, {key} {reason}", rule.name);
-                all.push(Problem::at(&self.source.to_string(), line, &path, message));
-            }
+            let warnings = rule
+                .warnings(&routes)
+                .into_iter()
+                .chain(rule.missing_expiry());
+            all.extend(warnings.map(|it| self.in_rule(position, it)));
         }
         all
+    }
+
+    /// The warnings for which `check-config` and `reload` refuse a rule. One that is `running`
+    /// already has an alarm, and must not stand in the way of another change.
+    pub fn missing_expiries(&self, running: &[RuleConfig]) -> Vec<Problem> {
+        let new = self
+            .rules
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| !running.contains(it));
+        new.filter_map(|(position, rule)| Some(self.in_rule(position, rule.missing_expiry()?)))
+            .collect()
+    }
+
+    fn in_rule(&self, position: usize, rules::Problem { key, reason }: rules::Problem) -> Problem {
+        let section = format!("rule[{position}]");
+        let path = format!("{section}.{key}");
+        let line = self.lines.get(&path).or(self.lines.get(&section));
+        let line = line.copied().unwrap_or(0);
+        let message = format!("in the rule {}, {key} {reason}", self.rules[position].name);
+        Problem::at(&self.source.to_string(), line, &path, message)
     }
 
     pub(super) fn rule_problems(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {

@@ -197,8 +197,15 @@ impl Reloader {
             rejection
         })?;
         let changed = answer.changes.first().map(|_| &new);
-        let problems =
-            changed.map(|new| [new.new_mistakes(running), new.new_file_problems(running)].concat());
+        let problems = changed.map(|new| {
+            let expiries = new.missing_expiries(&running.rules);
+            [
+                new.new_mistakes(running),
+                new.new_file_problems(running),
+                expiries,
+            ]
+            .concat()
+        });
         if let Some(problems) = problems.filter(|problems| !problems.is_empty()) {
             return Err(Refused { problems }.into());
         }

@@ -44,7 +44,7 @@ fn whole_file(plant: &Plant) -> String {
         format!("[[kafka.listener]]\naddress = '127.0.0.1:0'\n{door}"),
         "[site]\nname = 'north'\n[[device.serial]]\n".to_owned(),
         route("a/+", "a") + "forward = true\npriority = 'normal'\nwhen_full = 'inherit'\n",
-        "[[rule]]\nname = 'r'\nfrom = 'a'\nto = 'b'\nwhere = 'TRUE'\n".to_owned(),
+        "[[rule]]\nname = 'r'\nfrom = 'a'\nto = 'b'\nwhere = 'TRUE'\nexpiry_s = 60\n".to_owned(),
         format!("[central]\nbootstrap = ['{server}']\n{}", kafka("central")),
         format!(
             "[[uplink]]\nname = 'k'\nkafka = '{server}'\n{}",

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use alarm_codes::AlarmCode;
 use edge_site::{CursorKind, CursorPhase, CursorStatus, Site};
 use host::table::counted;
-use rules::{Review, RuleState, Rules, rule_name};
+use rules::{Review, RuleConfig, RuleState, Rules, rule_name};
 use smol::future::Boxed;
 
 use super::{Part, Snapshot, site};
@@ -26,6 +26,7 @@ impl Part for RulesPart {
                 Alarm::new(AlarmCode::RuleStopped, since_ms, message, fix).about(name)
             });
             report.alarms.extend(alarm);
+            report.alarms.extend(expiry_alarm(&config, now_ms));
             site::add_losses(&mut report.ledger, &cursor.ledger, &cursor.name);
             let review = state.map(|it| Review::of(&self.1, &it.config, &it.counts, &it.warnings));
             report.rules.push(report::Rule {
@@ -43,6 +44,18 @@ impl Part for RulesPart {
     fn stop(self: Arc<Self>) -> Boxed<()> {
         Box::pin(async move { self.0.set(&[]) })
     }
+}
+
+/// The alarm for a rule that runs although it lacks `expiry_s`.
+fn expiry_alarm(config: &RuleConfig, now_ms: i64) -> Option<Alarm> {
+    let (name, mistake) = (&config.name, config.missing_expiry()?);
+    let seconds = config.expiry_s_in_force();
+    let message = format!("an outage of {seconds} seconds drops the output of the rule {name}");
+    let fix = format!(
+        "its {} {}; then run edge-broker reload",
+        mistake.key, mistake.reason
+    );
+    Some(Alarm::new(AlarmCode::RuleExpiry, now_ms, message, fix).about(name))
 }
 
 /// If the rule has stopped, returns when it stopped, the cause and the remedy.

@@ -12,9 +12,12 @@ const BEHIND_MS_MIN: u64 = 5000;
 /// The leader's alarm about a `gateway` whose clock is `behind_ms` behind its own.
 pub fn alarm(gateway: &str, behind_ms: i64, rules: &[RuleConfig], now_ms: i64) -> Option<Alarm> {
     let behind_ms = u64::try_from(behind_ms).ok()?;
-    let expiring = rules.iter().filter(|it| it.publishes() && it.expiry_s > 0);
-    let rule = expiring.min_by_key(|it| it.expiry_s)?;
-    if behind_ms < BEHIND_MS_MIN.max(rule.expiry_s * 1000 / 2) {
+    let expiring = rules
+        .iter()
+        .filter(|it| it.publishes() && it.expiry_s_in_force() > 0);
+    let rule = expiring.min_by_key(|it| it.expiry_s_in_force())?;
+    let expiry_ms = rule.expiry_s_in_force() * 1000;
+    if behind_ms < BEHIND_MS_MIN.max(expiry_ms / 2) {
         return None;
     }
     let message = format!(
@@ -22,7 +25,7 @@ pub fn alarm(gateway: &str, behind_ms: i64, rules: &[RuleConfig], now_ms: i64) -
          look older than {}",
         show_age(behind_ms),
         rule.name,
-        show_age(rule.expiry_s * 1000)
+        show_age(expiry_ms)
     );
     let fix = format!("run timedatectl set-ntp true here and at {gateway}, or set their clocks");
     Some(Alarm::new(AlarmCode::RuleClock, now_ms, message, fix).about(gateway))

@@ -16,6 +16,9 @@ const KEYS: [&str; 6] = [
     "hold_s",
 ];
 
+/// The default of `expiry_s` up to version 0.8. A rule that lacks the key still starts with it.
+const FORMER_EXPIRY_S: u64 = 60;
+
 pub(super) const EXAMPLE: &str = "as in publish = \"'alarm/' || topic\"";
 
 impl RuleConfig {
@@ -24,10 +27,31 @@ impl RuleConfig {
         is_set(&self.publish)
     }
 
-    /// Returns the rule's keys as JSON. For a rule that does not publish, they are those of version
-    /// 0.5.
+    /// The `expiry_s` with which the rule runs.
+    pub fn expiry_s_in_force(&self) -> u64 {
+        let default = if self.retain { 0 } else { FORMER_EXPIRY_S };
+        self.expiry_s.unwrap_or(default)
+    }
+
+    /// The mistake of a rule that needs `expiry_s`, because no value suits both an alarm and a
+    /// command.
+    pub fn missing_expiry(&self) -> Option<Problem> {
+        let is_missing = self.publishes() && !self.retain && self.expiry_s.is_none();
+        is_missing.then(|| Problem {
+            key: "expiry_s",
+            reason: format!(
+                "is not set: write expiry_s = 0 for an alarm or a state, which must arrive after \
+                 any outage, or expiry_s = {FORMER_EXPIRY_S} for a command, which must not come \
+                 late"
+            ),
+        })
+    }
+
+    /// Returns the rule's keys as JSON, as earlier versions have them for the same file. For a rule
+    /// that does not publish, they are those of version 0.5.
     pub fn to_json(&self) -> Json {
         let mut all = json!(self);
+        all["expiry_s"] = self.expiry_s.unwrap_or(FORMER_EXPIRY_S).into();
         if let Some(keys) = all.as_object_mut().filter(|_| !self.publishes()) {
             KEYS.iter().for_each(|key| drop(keys.remove(*key)));
         }
@@ -81,7 +105,11 @@ impl RuleConfig {
     /// Checks that the settings are compatible with each other.
     pub(super) fn check_publishing(&self) -> Result<(), Problem> {
         if !self.publishes() {
-            let (own, default) = (json!(self), json!(RuleConfig::default()));
+            let (mut own, default) = (json!(self), json!(RuleConfig::default()));
+            // A file from `check-config --effective` of version 0.8 has this in every rule.
+            if self.expiry_s == Some(FORMER_EXPIRY_S) {
+                own["expiry_s"] = Json::Null;
+            }
             return match KEYS[1..].iter().find(|key| own[**key] != default[**key]) {
                 Some(key) => wrong(key, format!("needs publish instead of to, {EXAMPLE}")),
                 None => Ok(()),
@@ -136,7 +164,7 @@ impl RuleConfig {
         }
         Ok(Some(Publishing {
             retain: self.retain,
-            expiry_ms: self.expiry_s * 1000,
+            expiry_ms: self.expiry_s_in_force() * 1000,
             reads_payload: !fields.is_empty(),
             delay: match (self.silence_s, self.hold_s) {
                 (0, 0) => Delay::None,

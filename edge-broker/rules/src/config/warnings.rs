@@ -26,17 +26,6 @@ impl RuleConfig {
         warnings
     }
 
-    /// The warning for a rule whose section does not name `expiry_s`.
-    pub fn warning_of_default_expiry(&self) -> Option<Problem> {
-        let reason = format!(
-            "is not set, so an outage of {0} seconds drops the rule's output: write expiry_s = 0 \
-             for an alarm or a state, or expiry_s = {0} for a command that must not come late",
-            self.expiry_s
-        );
-        let key = "expiry_s";
-        self.publishes().then_some(Problem { key, reason })
-    }
-
     /// In SQL, a condition that cannot be decided leads to `ELSE`, which may switch a machine on.
     fn untested_condition(&self, rule: &Rule) -> Option<Problem> {
         if !self.publishes() || self.window_s > 0 {

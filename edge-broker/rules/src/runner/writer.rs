@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use door::{lock, wall_ms};
 use edge_site::{
-    AckLevel, AppendRequest, Change, CursorMove, RecordView, Refused, RulePlace, Site, Topic,
-    TopicError, TopicId, TopicPartition,
+    AckLevel, AppendRequest, Change, CursorMove, LossCause, RecordView, Refused, RulePlace, Site,
+    Topic, TopicError, TopicId, TopicPartition,
 };
 use kafka_wire::Bytes;
 use routes::RuleMessage;
@@ -135,7 +135,11 @@ impl<'a> Writer<'a> {
     /// Records in the checkpoint that the stored state now belongs to `config`.
     pub async fn adopt(&mut self, config: &RuleConfig) -> Result<(), Interruption> {
         self.checkpoint.topics = self.topic_ids();
-        self.checkpoint.config = config.to_json().to_string();
+        let in_force = RuleConfig {
+            expiry_s: Some(config.expiry_s_in_force()),
+            ..config.clone()
+        };
+        self.checkpoint.config = in_force.to_json().to_string();
         if self.checkpoint.encode() != self.committed {
             self.store(Step::default(), false).await?;
         }
@@ -204,7 +208,15 @@ impl<'a> Writer<'a> {
             return Ok(());
         }
         let stays_in_flight = request.relaxed;
-        let storing = Box::pin(publish(self.shared, messages, request, counts));
+        let (shared, site, from) = (self.shared, self.site, self.from.id);
+        let storing = Box::pin(async move {
+            publish(shared, messages, request, counts).await?;
+            if counts.expired > 0 {
+                let cursor = site.cursor(&cursor_name(&shared.config.name));
+                cursor.count_dropped(LossCause::Expired, Some(from), counts.expired);
+            }
+            Ok(())
+        });
         if stays_in_flight {
             self.in_flight = Some(storing);
             return future::poll_once(self.committed()).await.unwrap_or(Ok(()));
