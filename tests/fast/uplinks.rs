@@ -3,6 +3,7 @@
 mod abandoned;
 mod blocked;
 mod fallbacks;
+mod influx_answers;
 mod resend;
 mod skipping;
 mod texts;

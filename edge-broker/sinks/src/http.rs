@@ -10,6 +10,7 @@ mod config;
 mod headers;
 mod influx;
 mod poster;
+mod refusal;
 mod resend;
 mod secrets;
 mod server;
@@ -136,7 +137,10 @@ impl Http {
         }
         if expired > 0 {
             let (name, messages) = (self.sink.label.name(), counted(expired, "message"));
-            log::warn!("uplink {name}: the server's retention policy has dropped {messages}");
+            log::warn!(
+                "uplink {name}: the server's retention policy has dropped {messages}, as too old \
+                 or outside its write window"
+            );
             (self.sink.cursor).count_dropped(LossCause::Expired, None, expired);
         }
         answer

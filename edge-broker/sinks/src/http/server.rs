@@ -16,6 +16,7 @@ use super::body::Body;
 use super::config::HttpConfig;
 use super::headers::{self, HEADERS_FILE, Headers};
 use super::poster::Answer;
+use super::refusal::{self, expired_points};
 use super::secrets::parts_of_path;
 use crate::link::{check_connection, retry_after_ms};
 use crate::schedule::{Denied, Fault, FaultKind};
@@ -75,7 +76,7 @@ impl Server {
     }
 
     /// Posts a body and classifies the response. Also returns the number of points that InfluxDB
-    /// dropped as too old.
+    /// dropped for their time.
     pub async fn post(&self, body: Body) -> (Answer, u64) {
         let (response, mut server_message) = match self.send("POST", body.clone()).await {
             Ok(answered) => answered,
@@ -179,10 +180,8 @@ impl Server {
     /// Formats the status and the server's reason. Secrets are redacted, because some servers echo
     /// a token or the URL.
     fn describe(&self, response: &Response, headers: &Headers) -> String {
-        let text = response.text();
-        let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
-        let reason = json["message"].as_str().or(json["error"].as_str());
-        let mut reason = Vec::from_iter(reason.unwrap_or(&text).split_whitespace()).join(" ");
+        let reason = refusal::reason(&response.text());
+        let mut reason = Vec::from_iter(reason.split_whitespace()).join(" ");
         let (path, query) = self
             .url
             .path
@@ -264,21 +263,6 @@ impl Server {
             ..Fault::new(kind, Problem::new(alarm, message, remedy))
         }
     }
-}
-
-/// Parses the number of points that InfluxDB dropped because of retention. It reports this only if
-/// it has stored all other points of the request.
-fn expired_points(server_message: &str) -> Option<u64> {
-    let (_, reason) = server_message.split_once("partial write: ")?;
-    let digits = match reason.strip_prefix("dropped ") {
-        Some(rest) => rest.split_once(" points outside retention policy")?.0,
-        None => reason.strip_prefix("points beyond retention policy dropped=")?,
-    };
-    digits
-        .split(|it: char| !it.is_ascii_digit())
-        .next()?
-        .parse()
-        .ok()
 }
 
 /// Parses the start of the retention period from an error of InfluxDB Cloud.
