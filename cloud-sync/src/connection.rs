@@ -232,6 +232,13 @@ impl Connection {
         self.ask(version, message).await
     }
 
+    /// Waits until the idle connection ends, and returns its idle time in milliseconds. Bytes that
+    /// nobody has asked for also end it. Cancel-safe.
+    pub async fn closed(&mut self) -> u64 {
+        let _ = self.reader.next().await;
+        self.lease.used_at.elapsed().as_millis() as u64
+    }
+
     async fn renew_if_expired(&mut self) -> Result<(), ConnectError> {
         if !self.lease.admits_request() {
             *self = self.lease.renew().await?;

@@ -40,7 +40,7 @@ use crate::{
     event::Event,
     forwarder::{
         Forwarder,
-        types::{Accepts, Class, ControlAnswer, LinkId, LocalTopic, Ms, Settings},
+        types::{Accepts, Class, LinkId, LocalTopic, Ms, Settings},
     },
     mapping::TopicTemplate,
     packing::PackThread,
@@ -170,6 +170,8 @@ pub(crate) struct Driver {
     template: Option<TopicTemplate>,
     dialer: Arc<Dialer>,
     control: Arc<AsyncMutex<ControlLink>>,
+    /// The task of the latest query. Once that is answered, it watches the idle connection.
+    query: Option<Task<()>>,
     events: Sender<Event>,
     links: HashMap<LinkId, LinkTask>,
     topics: Option<Arc<TopicTable>>,
@@ -208,6 +210,7 @@ pub(crate) fn prepare(
         template: TopicTemplate::parse(&config.topic).ok(),
         dialer: Arc::new(shared.dialer.clone()),
         control: Arc::new(AsyncMutex::new(ControlLink::new(&config.bootstrap))),
+        query: None,
         memory: Held::of(site.memory().forwarder()),
         config,
         site,
@@ -353,19 +356,17 @@ impl Driver {
                 number,
                 outcome,
             } => core.handle_read(tp, number, outcome, now),
-            Event::Control(answer) => {
-                if let ControlAnswer::Failed(error) = &answer {
-                    log::debug!("query to the cluster: {error}");
-                }
-                core.handle_control_answer(answer, now);
-            }
+            Event::Control(answer) => core.handle_control_answer(answer, now),
             Event::Connected(link) => core.handle_connected(link, now),
             Event::Disconnected(link, error) => {
-                if let Some(error) = &error {
-                    log::debug!("broker {} ({:?}): {error}", link.node, link.class);
+                match &error {
+                    Some(error) => log::debug!("broker {} ({:?}): {error}", link.node, link.class),
+                    None => core.handle_idle_link_close(link, now),
                 }
                 core.handle_disconnected(link, error, now);
             }
+            Event::IdleClosed(idle_ms) => core.handle_idle_close(idle_ms, now),
+            Event::Reported(error, took_ms) => core.handle_reported(error, took_ms, now),
             Event::Expired(link) => core.handle_expired(link, now),
             Event::Transmitted(link, number) => core.handle_transmitted(link, number, now),
             Event::Answered {

@@ -16,6 +16,10 @@ pub(crate) enum Event {
     Control(ControlAnswer),
     Connected(LinkId),
     Disconnected(LinkId, Option<ConnectError>),
+    /// The connection for queries or for status records has ended after this idle time.
+    IdleClosed(Ms),
+    /// A status record was tried. It has the error if central did not answer, and the time taken.
+    Reported(Option<ConnectError>, Ms),
     /// The connection's lease has expired. All requests written to it were answered.
     Expired(LinkId),
     /// The peer's TCP stack has acknowledged all requests up to this number.

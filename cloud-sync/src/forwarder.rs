@@ -29,6 +29,7 @@ mod continuity;
 mod corruption;
 mod creation;
 mod doubt;
+mod idle;
 mod inquiry;
 mod intake;
 mod invariants;
@@ -60,7 +61,7 @@ use std::{
 };
 
 use edge_site::{TopicId, TopicPartition};
-use uplink::Backoff;
+use uplink::{Backoff, IdleCloses};
 
 use self::{
     ask::QueryState,
@@ -104,6 +105,7 @@ pub(crate) struct Forwarder {
     queries: QueryState,
     /// Whether central is reachable.
     reach: Reach,
+    closes: IdleCloses,
     tokens: TokenBucket,
     waits: Backoff,
     outputs: VecDeque<Output>,
@@ -169,6 +171,7 @@ impl Forwarder {
             inquiries: BTreeMap::new(),
             queries: QueryState::new(),
             reach: Reach::new(now),
+            closes: IdleCloses::default(),
             tokens: TokenBucket::default(),
             outputs: VecDeque::new(),
             dirty: true,

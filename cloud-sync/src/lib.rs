@@ -155,11 +155,10 @@ impl CloudSync {
 
     /// Returns a handle to the status topic in this uplink's cluster.
     pub fn status_topic(&self, config: &CentralConfig) -> StatusTopic {
-        StatusTopic::of(
-            config,
-            self.shared.dialer.clone(),
-            self.shared.clock.clone(),
-        )
+        let (dialer, clock) = (self.shared.dialer.clone(), self.shared.clock.clone());
+        let mut topic = StatusTopic::of(config, dialer, clock);
+        topic.forwarder = Some(self.events.clone());
+        topic
     }
 
     /// Returns a `Resender` that sends records to this uplink's cluster again. It connects on

@@ -25,6 +25,8 @@ pub struct TopicFailure {
     /// The alarm code if the connection failed, or `None` if central responded.
     pub code: Option<&'static str>,
     is_denied: bool,
+    /// The error, if the connection failed.
+    pub(crate) unanswered: Option<Box<ConnectError>>,
 }
 
 impl TopicFailure {
@@ -35,6 +37,7 @@ impl TopicFailure {
             hint,
             code: None,
             is_denied: false,
+            unanswered: None,
         }
     }
 
@@ -92,6 +95,7 @@ impl RemoteTopic {
         TopicFailure {
             code: Some(error.alarm_code()),
             is_denied: error.is_denied,
+            unanswered: Some(Box::new(error.clone())),
             ..TopicFailure::new(error.describe(label), error.hint_for(label))
         }
     }

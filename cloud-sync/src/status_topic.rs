@@ -5,17 +5,19 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use door::wall_ms;
 use edge_site::{CleanupPolicy, Compression, Record, RecordView, Unpacked};
 use kafka_wire::BatchBuilder;
+use smol::channel::Sender;
 use uplink::{Label, clock::ServerClock};
 
 use crate::{
     CentralConfig,
     call::CallError,
     connection::{Connection, Dialer},
+    event::Event,
     fetch::{self, END, FIRST, Partition},
     forwarder::types::NewTopic,
     producer,
@@ -40,6 +42,8 @@ pub struct StatusTopic {
     leader: Option<(Connection, Partition)>,
     /// Tracks central's clock, using the append times of the records written.
     clock: Arc<ServerClock>,
+    /// The forwarder, which learns from this connection whether an idle central still runs.
+    pub(crate) forwarder: Option<Sender<Event>>,
 }
 
 /// An event for a reader of the topic.
@@ -78,11 +82,39 @@ impl StatusTopic {
             topic,
             leader: None,
             clock,
+            forwarder: None,
         }
+    }
+
+    /// Watches the idle connection between two records, and never returns. Cancel-safe.
+    #[doc(hidden)]
+    pub async fn watch(&mut self) -> Infallible {
+        if let Some((leader, _)) = &mut self.leader {
+            let idle_ms = leader.closed().await;
+            self.leader = None;
+            if let Some(forwarder) = &self.forwarder {
+                let _ = forwarder.try_send(Event::IdleClosed(idle_ms));
+            }
+        }
+        std::future::pending().await
     }
 
     /// Writes a gateway's status record, or deletes it if `value` is `None`.
     pub async fn write(&mut self, key: &str, value: Option<Vec<u8>>) -> Result<(), TopicFailure> {
+        let began = Instant::now();
+        let outcome = self.append(key, value).await;
+        if let Some(forwarder) = &self.forwarder {
+            let error = outcome
+                .as_ref()
+                .err()
+                .and_then(|it| it.unanswered.as_deref().cloned());
+            let took_ms = began.elapsed().as_millis() as u64;
+            let _ = forwarder.send(Event::Reported(error, took_ms)).await;
+        }
+        outcome
+    }
+
+    async fn append(&mut self, key: &str, value: Option<Vec<u8>>) -> Result<(), TopicFailure> {
         let mut builder = BatchBuilder::new(Compression::None);
         builder.push(&Record {
             timestamp_ms: wall_ms(),

@@ -3,6 +3,7 @@
 mod abandoned;
 mod blocked;
 mod fallbacks;
+mod idle;
 mod influx_answers;
 mod resend;
 mod skipping;

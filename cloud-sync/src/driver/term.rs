@@ -116,6 +116,7 @@ impl Driver {
     pub(super) fn end_term(&mut self) {
         self.links.clear();
         self.tasks.clear();
+        self.query = None;
         let control = ControlLink::new(&self.config.bootstrap);
         self.control = Arc::new(AsyncMutex::new(control));
         self.topics = None;

@@ -8,6 +8,7 @@ use test_support::site::{self, Gateways};
 
 use super::*;
 use crate::CloudSync;
+use crate::forwarder::types::ControlAnswer;
 
 fn shared() -> Shared {
     let config = CentralConfig {

@@ -15,7 +15,9 @@ use uplink::dead_letter;
 
 use super::{Driver, Event, LinkTask, notes::log_note};
 use crate::{
-    forwarder::types::{Control, LinkId, Note, Output, PartitionNote, ReadOutcome, ReadRequest},
+    forwarder::types::{
+        Control, ControlAnswer, LinkId, Note, Output, PartitionNote, ReadOutcome, ReadRequest,
+    },
     packing::{PackThread, Packing},
     producer::{self, Request},
 };
@@ -103,10 +105,23 @@ impl Driver {
             self.control.clone(),
             self.events.clone(),
         );
-        self.spawn(async move {
-            let answer = control.lock().await.ask(&dialer, &query).await;
+        let work = async move {
+            let mut control = control.lock().await;
+            let answer = control.ask(&dialer, &query).await;
+            if let ControlAnswer::Failed(error) = &answer {
+                log::debug!("query to the cluster: {error}");
+            }
             let _ = events.send(Event::Control(answer)).await;
-        });
+            if let Some((_, connection)) = &mut control.connection {
+                let idle_ms = connection.closed().await;
+                control.connection = None;
+                let _ = events.send(Event::IdleClosed(idle_ms)).await;
+            }
+        };
+        let shared = self.shared.clone();
+        let work = async move { shared.guard.run("forwarder's task", work).await };
+        // Dropping the task of the previous query frees the connection.
+        self.query = Some(background::spawn(work));
     }
 
     fn read(&mut self, request: ReadRequest) {

@@ -251,6 +251,10 @@ impl Forwarder {
         if self.queries.tries.denial.is_current() {
             self.links.values_mut().for_each(Link::retry_denied);
         }
+        if self.queries.tries.any() {
+            // Central is back, and the next status record may be minutes away.
+            self.reach.forget(Source::Report, now);
+        }
         self.queries.tries = Tries::default();
         self.queries.not_before = 0;
         self.note_reached(Source::Control, now);
@@ -299,6 +303,7 @@ impl Forwarder {
         if error.is_early() {
             self.queries.turn = 0;
         }
+        self.closes.handle_failure();
         self.note_unreached(Source::Control, error, now);
     }
 

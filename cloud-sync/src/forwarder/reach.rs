@@ -16,6 +16,8 @@ pub(crate) enum Source {
     /// The cluster answers, but gives no producer id.
     Producer,
     Link(LinkId),
+    /// The last status record found no broker that answers it.
+    Report,
 }
 
 /// The current failures, and the time of the latest response.
@@ -68,6 +70,10 @@ impl Reach {
         if self.failing.remove(&source).is_some() && self.failing.is_empty() {
             self.since = now;
         }
+    }
+
+    pub fn is_failing(&self, source: Source) -> bool {
+        self.failing.contains_key(&source)
     }
 
     /// Returns when the current period of health or of failure began.

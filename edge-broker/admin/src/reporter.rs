@@ -1,6 +1,7 @@
 //! Sends the gateway's status records through one uplink, periodically and whenever the alarms
 //! change.
 
+use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Instant;
@@ -9,6 +10,7 @@ use door::background::BoxFuture;
 use door::{background, lock};
 use smol::Task;
 use smol::channel::{Receiver, Sender, bounded};
+use smol::future::FutureExt;
 use uplink::{Backoff, Problem};
 
 use crate::report::Report;
@@ -40,6 +42,11 @@ pub trait Outlet: Send {
     /// certificate.
     fn denied_wait_ms(&self) -> Option<u64> {
         None
+    }
+
+    /// Watches the outlet's own connection between two records. The future is dropped for each.
+    fn watch(&mut self) -> BoxFuture<'_, Infallible> {
+        Box::pin(std::future::pending())
     }
 
     /// Sends the record of the gateway with this name.
@@ -116,7 +123,11 @@ async fn send_when_due(
     let started = Instant::now();
     let mut schedule = Schedule::new(fastrand::u64(..));
     let now_ms = || started.elapsed().as_millis() as u64;
-    while let Ok(record) = records.recv().await {
+    loop {
+        let watch = async { match outlet.watch().await {} };
+        let Ok(record) = records.recv().or(watch).await else {
+            return;
+        };
         if wants_retry.swap(false, Ordering::Relaxed) && outlet.denied_wait_ms().is_some() {
             schedule.due_ms = 0;
         }

@@ -13,6 +13,7 @@ use routes::RoutesNow;
 use smol::Timer;
 use smol::channel::{Receiver, Sender, bounded};
 use smol::future::FutureExt;
+use uplink::http::Closes;
 use uplink::resend::Gate;
 use uplink::{Alarm, Guard, Label, Meter, Ms, Protocol, Report, leadership};
 
@@ -272,12 +273,23 @@ impl Sink {
         self.stopping.poll(&context).is_ready()
     }
 
-    /// Waits for the deadline, or until a commit or a command wakes the uplink.
-    pub(crate) async fn wait(&self, until: Option<Ms>) {
+    /// Waits for the deadline, or until a commit, a command or the end of the connection wakes the
+    /// uplink.
+    pub(crate) async fn wait(&self, until: Option<Ms>, closes: Option<&Closes>) {
         let link_at = lock(&self.accounting).link_recorded_at + RECORD_LINK_MS;
         let until = until.map_or(link_at, |until| until.min(link_at));
         let time = Duration::from_millis(until.saturating_sub(self.now()));
-        within(time, self.wake.1.recv()).await;
+        let closed = async {
+            let Some(closes) = closes else {
+                return std::future::pending().await;
+            };
+            let idle_ms = closes.next().await;
+            self.schedule().handle_idle_close(idle_ms, self.now());
+        };
+        let woken = async {
+            let _ = self.wake.1.recv().await;
+        };
+        within(time, woken.or(closed)).await;
         if self.now() >= link_at {
             self.record_link();
         }

@@ -112,7 +112,7 @@ impl Http {
                     let written = self.write_dead_letter(tp, offset, reason).await;
                     poster.handle_dead_letter(&mut sink.schedule(), written, sink.now());
                 }
-                Action::Wait(until) => sink.wait(until).await,
+                Action::Wait(until) => sink.wait(until, Some(&self.server.closes)).await,
             }
             sink.record_progress();
             smol::future::yield_now().await;

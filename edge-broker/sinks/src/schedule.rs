@@ -12,8 +12,8 @@ use alarm_codes::AlarmCode;
 use edge_site::{Marks, Priority, StorageStatus, Topic, TopicId, TopicPartition};
 use uplink::http::Unanswered;
 use uplink::{
-    Alarm, Backoff, CentralStatus, ConnectError, DENIED_MS_MAX, Denial, Failure, Label, Ms,
-    Problem, Report, Stage, TopicState, TopicStatus, Tries, records_between,
+    Alarm, Backoff, CentralStatus, ConnectError, DENIED_MS_MAX, Denial, Failure, IdleCloses, Label,
+    Ms, Problem, Report, Stage, TopicState, TopicStatus, Tries, records_between,
 };
 
 const RETRY_MS_MIN: Ms = 250;
@@ -193,6 +193,7 @@ pub(crate) struct Schedule {
     failure: Option<(Failure, bool)>,
     changed_at: Ms,
     is_probed: bool,
+    closes: IdleCloses,
     has_answered: bool,
     clock_awaited_since: Option<Ms>,
     delivered: Vec<Part>,
@@ -507,6 +508,17 @@ impl Schedule {
         }
     }
 
+    /// Handles the end of a connection that was idle for `idle_ms`. During a failure, the next try
+    /// has its time already.
+    pub fn handle_idle_close(&mut self, idle_ms: Ms, now: Ms) {
+        if self.failure.is_none()
+            && let Some(at) = self.closes.handle_close(idle_ms, now)
+        {
+            self.is_probed = false;
+            self.pause_until(at);
+        }
+    }
+
     /// Records that the server has accepted a batch.
     pub fn handle_accepted(&mut self, now: Ms) {
         self.handle_answered(now);
@@ -538,6 +550,9 @@ impl Schedule {
         let is_early = fault.kind == FaultKind::Early;
         let is_denied = fault.denied == Some(Denied::Login);
         self.tries.failed(is_early, is_denied, now);
+        if batch_bytes.is_none() {
+            self.closes.handle_failure();
+        }
         let wait_ms = self.backoff.wait_after(self.tries, is_early);
         self.not_before = now + wait_ms.max(fault.retry_after_ms);
         (self.is_probed, self.successes) = (self.is_probed && fault.is_response, 0);

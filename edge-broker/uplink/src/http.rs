@@ -6,15 +6,17 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use door::background::{self, BoxFuture};
+use door::lock;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Bytes, Frame, Incoming};
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
+use smol::channel::{Receiver, Sender, bounded};
 use smol::future::FutureExt;
 use smol::stream::{self, Stream};
 use smol::{Task, Timer};
@@ -23,7 +25,7 @@ use time::{Date, Month};
 
 use crate::timeout::{stalled, transit_ms};
 use crate::url::Url;
-use crate::{ConnectError, Dialer, Stage, Traffic};
+use crate::{ConnectError, Dialer, Ms, Stage, Traffic};
 
 /// How long an idle connection is reused. After that, a router may have silently dropped it.
 const IDLE_MAX: Duration = Duration::from_secs(50);
@@ -53,12 +55,29 @@ pub struct Client {
     /// slow link.
     timeouts: u32,
     connection: Option<Connection>,
+    /// The idle time of the last connection, if it has ended by itself.
+    closes: (Sender<Ms>, Receiver<Ms>),
+}
+
+/// Tells when a client's idle connection ends, without borrowing the client.
+#[derive(Clone)]
+pub struct Closes(Receiver<Ms>);
+
+impl Closes {
+    /// Waits for such an end, and returns for how long the connection was idle. Cancel-safe.
+    pub async fn next(&self) -> Ms {
+        match self.0.recv().await {
+            Ok(idle_ms) => idle_ms,
+            Err(_) => std::future::pending().await,
+        }
+    }
 }
 
 struct Connection {
     sender: SendRequest<Body>,
     traffic: Arc<Traffic>,
-    used_at: Instant,
+    /// `None` during a request.
+    idle_since: Arc<Mutex<Option<Instant>>>,
     /// The task that drives the connection. Dropping it closes the socket.
     task: Task<()>,
 }
@@ -88,6 +107,8 @@ pub struct Response {
     pub body: Vec<u8>,
     /// Whether `body` is complete.
     pub is_whole: bool,
+    /// Whether the server has announced that it closes the connection.
+    is_last: bool,
 }
 
 /// A request that got no response.
@@ -190,7 +211,13 @@ impl Client {
             next_send_at: Instant::now(),
             timeouts: 0,
             connection: None,
+            closes: bounded(1),
         }
+    }
+
+    /// Returns the watcher of this client's idle connections.
+    pub fn closes(&self) -> Closes {
+        Closes(self.closes.1.clone())
     }
 
     /// Returns the client's dialer.
@@ -243,8 +270,12 @@ impl Client {
     }
 
     fn idle_connection(&mut self) -> Option<Connection> {
+        // What follows tells more about the server than an earlier close.
+        let _ = self.closes.1.try_recv();
+        let is_fresh =
+            |it: &Connection| lock(&it.idle_since).is_some_and(|at| at.elapsed() < IDLE_MAX);
         let idle = self.connection.take();
-        idle.filter(|it| !it.task.is_finished() && it.used_at.elapsed() < IDLE_MAX)
+        idle.filter(|it| !it.task.is_finished() && is_fresh(it))
     }
 
     async fn dial(&self) -> Result<Connection, ConnectError> {
@@ -254,12 +285,20 @@ impl Client {
         let stream = FuturesIo::new(dialed.stream);
         let handshake = builder.max_buf_size(2 * CHUNK_BYTES).handshake(stream);
         let (sender, connection) = handshake.await.map_err(|it| self.error(&it))?;
+        let idle_since = Arc::new(Mutex::new(Some(Instant::now())));
+        let (since, closes) = (idle_since.clone(), self.closes.0.clone());
+        let run = async move {
+            // During a request, errors are reported through the response future.
+            drop(connection.await);
+            if let Some(since) = lock(&since).take() {
+                let _ = closes.force_send(since.elapsed().as_millis() as Ms);
+            }
+        };
         Ok(Connection {
             sender,
             traffic: dialed.traffic,
-            used_at: Instant::now(),
-            // Connection errors are reported through the response future.
-            task: background::spawn(async move { drop(connection.await) }),
+            idle_since,
+            task: background::spawn(run),
         })
     }
 
@@ -269,6 +308,7 @@ impl Client {
         request: &Request,
     ) -> Result<Response, Unanswered> {
         let (begun, bytes) = (Instant::now(), request.body.len());
+        *lock(&connection.idle_since) = None;
         let traffic = connection.traffic.clone();
         let transit = Duration::from_millis(transit_ms(bytes, self.timeouts));
         traffic.expect_silence(transit);
@@ -287,7 +327,10 @@ impl Client {
             Ok(response) if response.is_whole && body_sent => {
                 traffic.set_discard_at_close(false);
                 traffic.end_silence();
-                connection.used_at = Instant::now();
+                *lock(&connection.idle_since) = (!response.is_last).then(Instant::now);
+                if connection.task.is_finished() && !response.is_last {
+                    let _ = self.closes.0.force_send(0);
+                }
                 self.connection = Some(connection);
                 if bytes >= CHUNK_BYTES && begun.elapsed() < self.timeout {
                     self.timeouts = 0;
@@ -323,7 +366,13 @@ impl Client {
         connection.sender.ready().await.map_err(failed)?;
         let sent = connection.sender.send_request(built);
         let (head, incoming) = sent.await.map_err(failed)?.into_parts();
+        let says = |word: &str| {
+            let value = head.headers.get("connection");
+            value.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(word.as_bytes()))
+        };
+        let is_old = head.version == hyper::Version::HTTP_10;
         let mut response = Response {
+            is_last: says("close") || is_old && !says("keep-alive"),
             status: head.status,
             headers: head.headers,
             body: Vec::new(),

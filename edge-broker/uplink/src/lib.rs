@@ -11,6 +11,7 @@
 //! | getting a bearer token | [`token`] |
 //! | knowing when a certificate or token ends | [`Credential`] |
 //! | waiting, and trying again | [`timeout`], [`pace`], [`Backoff`], [`Denial`] |
+//! | noticing that an idle server has stopped | [`IdleCloses`] |
 //! | comparing clocks with the server | [`clock`] |
 //! | counting bytes | [`Meter`] |
 //! | keeping records that are refused, and sending again | [`dead_letter`], [`resend`] |
@@ -22,6 +23,7 @@
 pub mod aws;
 pub mod check;
 pub mod clock;
+mod closes;
 mod credential;
 pub mod dead_letter;
 mod denial;
@@ -46,6 +48,7 @@ pub mod token;
 pub mod url;
 
 pub use crate::{
+    closes::IdleCloses,
     credential::{CERTIFICATE_NOTICE_MS, Credential},
     denial::{DENIED_MS_MAX, Denial},
     dialer::{Dialed, Dialer, Proxy, Stream, TCP_KEEP_ALIVE_S, TlsOptions},

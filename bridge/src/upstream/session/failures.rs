@@ -29,6 +29,9 @@ impl Session {
         let age_ms = now - connection.began_at;
         let had_messages = !self.window.is_empty();
         let was_too_slow = self.extend_keep_alive(connection, now);
+        if !matches!(end, End::Planned) {
+            self.reconnect.lost_at.get_or_insert(now);
+        }
         let (loss, outcome) = match end {
             End::Planned => (Loss::Expected, None),
             End::Closed(description) if !was_too_slow => {

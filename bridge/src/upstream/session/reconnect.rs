@@ -58,6 +58,8 @@ pub(super) struct Reconnect {
     errors: Vec<ConnectError>,
     pub(super) failure: Option<Failure>,
     pub(super) is_reachable: bool,
+    /// When a connection ended that the uplink did not end itself, if no new one works yet.
+    pub(super) lost_at: Option<Ms>,
     /// The time at which the broker became reachable, or ceased to be.
     pub(super) since: Ms,
     /// The number of consecutive short-lived connections that the broker closed. A takeover counts
@@ -126,6 +128,7 @@ impl Reconnect {
     /// Records that the connection is ready. Returns the length of the outage, if a failure had
     /// been reported.
     pub(super) fn handle_ready(&mut self, now: Ms) -> Option<Ms> {
+        self.lost_at = None;
         let down_ms = self.failure.take().map(|_| now - self.since);
         if !self.is_reachable {
             (self.is_reachable, self.since) = (true, now);

@@ -23,10 +23,11 @@ impl Session {
             .as_ref()
             .map(|_| reconnect.next_at.unwrap_or(now))
             .max(self.paused_until(now));
+        let lost_at = reconnect.lost_at.filter(|_| reconnect.is_reachable);
         let mut report = Report::new(CentralStatus {
             configured: true,
-            reachable: reconnect.is_reachable,
-            since_ms: now.saturating_sub(reconnect.since),
+            reachable: reconnect.is_reachable && lost_at.is_none(),
+            since_ms: now.saturating_sub(lost_at.unwrap_or(reconnect.since)),
             failure: reconnect.failure.clone(),
             next_try_ms: next_try.map(|at| at.saturating_sub(now)),
             records_forwarded: self.outbox.forwarded,

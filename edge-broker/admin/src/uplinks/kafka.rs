@@ -1,5 +1,6 @@
 //! The uplink to a Kafka cluster, with its commands and its status records.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use alarm_codes::AlarmCode;
@@ -197,6 +198,10 @@ impl Outlet for StatusOutlet {
     fn denied_wait_ms(&self) -> Option<u64> {
         let wait_ms = self.denial.wait_ms(self.denied_ms_max);
         self.denial.is_current().then_some(wait_ms)
+    }
+
+    fn watch(&mut self) -> BoxFuture<'_, Infallible> {
+        Box::pin(self.topic.watch())
     }
 
     /// Writes a record, and then releases the tasks that are waiting for the clock comparison.

@@ -15,7 +15,7 @@ use door::background::{self, BoxFuture};
 use door::wall_ms;
 use smol::lock::Mutex;
 use uplink::aws::{ALGORITHM, Keys, Signature, sha256};
-use uplink::http::{Client, Request, Response};
+use uplink::http::{Client, Closes, Request, Response};
 use uplink::timeout::ANSWER_TIMEOUT;
 use uplink::url::percent_encode;
 use uplink::{Label, Meter, Problem, quote};
@@ -45,6 +45,7 @@ pub(super) struct Bucket {
     location: Location,
     credentials_file: String,
     profile: String,
+    closes: Closes,
     session: Mutex<Session>,
 }
 
@@ -81,6 +82,7 @@ impl Bucket {
             label: label.clone(),
             credentials_file: config.archive.aws_credentials_file.clone(),
             profile: config.archive.aws_profile.clone(),
+            closes: client.closes(),
             session: Mutex::new(Session {
                 client,
                 skew_s: 0,
@@ -302,6 +304,10 @@ impl Target for Bucket {
         let address = format!("{}/{bucket}/{prefix}", self.location.url.server.host);
         let digest = sha256(address.as_bytes()).into_iter().take(8);
         digest.fold(0, |id, byte| id << 8 | u64::from(byte))
+    }
+
+    fn closes(&self) -> Option<&Closes> {
+        Some(&self.closes)
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>> {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use door::background::BoxFuture;
+use uplink::http::Closes;
 
 use super::name::{FileName, Name};
 use crate::schedule::Fault;
@@ -33,6 +34,11 @@ pub(crate) trait Target: Send + Sync {
 
     /// Checks that the archive is reachable and accepts the credentials.
     fn probe(&self) -> BoxFuture<'_, Result<(), Fault>>;
+
+    /// The watcher of the idle connection, if the archive is reached through one.
+    fn closes(&self) -> Option<&Closes> {
+        None
+    }
 
     fn stat<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Presence, Fault>>;
 

@@ -77,7 +77,7 @@ async fn write(archive: &Archive, committed: &CommittedPlans) {
                 writer.handle_indexed(&mut sink.schedule(), is_stored, sink.now());
             }
             Action::PerhapsTwice(records, cause) => sink.count_perhaps_twice(records, cause),
-            Action::Wait(until) => sink.wait(until).await,
+            Action::Wait(until) => sink.wait(until, store.closes()).await,
         }
         sink.record_progress();
         smol::future::yield_now().await;

@@ -8,9 +8,9 @@ use door::background::{self, BoxFuture};
 use smol::lock::Mutex;
 use uplink::check::{Check, Outcome, Step};
 use uplink::clock::ServerClock;
-use uplink::http::{Client, Request, Response};
+use uplink::http::{Client, Closes, Request, Response};
 use uplink::url::{Url, percent_decode, percent_encode};
-use uplink::{Label, Meter, Problem, Protocol, quote};
+use uplink::{ConnectError, Label, Meter, Problem, Protocol, Stage, quote};
 
 use super::body::Body;
 use super::config::HttpConfig;
@@ -26,6 +26,9 @@ const HEADERS_AGE_MAX: Duration = Duration::from_secs(10);
 /// Shorter parts of a header or the URL are not redacted. They cannot be secrets, and could occur
 /// in any error message.
 const SECRET_BYTES_MIN: usize = 6;
+/// A tunnel or a TCP proxy accepts a connection, and closes it within this time if its server is
+/// gone. A TLS handshake shows that without a wait.
+const PROXY_CLOSE_WAIT: Duration = Duration::from_millis(200);
 /// InfluxDB Cloud may refuse a whole request with this text. The request is then halved.
 const TOO_OLD: &str = "outside of the retention period";
 
@@ -37,6 +40,7 @@ pub(super) struct Server {
     headers_file: String,
     may_send_secrets: bool,
     session: Mutex<Session>,
+    pub closes: Closes,
     /// Receives the server's time from the `Date` header of InfluxDB's responses.
     pub clock: Arc<ServerClock>,
 }
@@ -59,6 +63,7 @@ impl Server {
             headers_file: config.http.headers_file.clone(),
             may_send_secrets: config.may_send_secrets(),
             clock: Arc::default(),
+            closes: client.closes(),
             session: Mutex::new(Session {
                 client,
                 headers: None,
@@ -72,7 +77,17 @@ impl Server {
             return self.send("POST", Body::default()).await.map(drop);
         }
         let connected = self.session.lock().await.client.connect().await;
-        connected.map_err(|error| Fault::unconnected(&error, &self.label))
+        connected.map_err(|error| Fault::unconnected(&error, &self.label))?;
+        if !self.url.is_https()
+            && door::within(PROXY_CLOSE_WAIT, self.closes.next())
+                .await
+                .is_some()
+        {
+            let address = self.url.server.to_string();
+            let error = ConnectError::new(Stage::Tcp, &address, "closed by the other side at once");
+            return Err(Fault::unconnected(&error, &self.label));
+        }
+        Ok(())
     }
 
     /// Posts a body and classifies the response. Also returns the number of points that InfluxDB
