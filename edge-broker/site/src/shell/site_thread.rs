@@ -18,7 +18,7 @@ use crate::model::{
     Aborted, FALLBACK, LinkMonth, Marks, Member, MemberStatus, Members, Now, SiteStatus,
     StorageStatus, SyncStatus, TopicStatus, WearStatus,
 };
-use crate::shell::inbox::{Drained, Event, PlansSpender, Waiter};
+use crate::shell::inbox::{Drained, Event, PlansSpender, Query, Waiter};
 use crate::shell::jobs::{ImportJob, Job, Jobs};
 use crate::shell::shared::Shared;
 
@@ -86,6 +86,8 @@ pub(crate) struct SiteThread {
     pub copy_requester: Option<Sender<ImportJob>>,
     /// Uplinks that wait for their committed plans.
     pub plans_wanted: Vec<(PlansSpender, String)>,
+    /// Queries wait until readers have the frames of the state that answers them.
+    pub queries: Vec<Query>,
     pub persist_us: Durations,
     pub burst: Burst,
     /// The link usage that was last published.
@@ -122,6 +124,9 @@ impl SiteThread {
             );
             self.check_lag(now);
             self.apply_outputs();
+            for query in self.queries.drain(..) {
+                query(self.core.state());
+            }
             self.answer_uplinks(now);
             for (name, error) in self.core.take_refused_topics() {
                 log::warn!("topic {name} cannot be created, messages go to {FALLBACK}: {error}");
@@ -255,7 +260,7 @@ impl SiteThread {
                 self.core.handle_spool_read(now, after, proposals)
             }
             Event::SpoolLost(count) => self.core.handle_spool_lost(now, count),
-            Event::Query(query) => query(self.core.state()),
+            Event::Query(query) => self.queries.push(query),
             Event::Keys(read) => self.handle_keys(now, *read),
             Event::Expired(found) => self.core.handle_expired(now, &found),
             Event::Missing(span) => self.core.handle_missing(now, span),

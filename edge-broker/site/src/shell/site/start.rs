@@ -142,6 +142,7 @@ pub(super) fn spawn<D: Disk>(
         last_clock_check: None,
         copy_requester: None,
         plans_wanted: Vec::new(),
+        queries: Vec::new(),
         persist_us: Durations::default(),
         burst: Default::default(),
         published_link: LinkMonth::default(),
