@@ -81,11 +81,11 @@ alarms! {
         "An uplink's server rejects a topic or one of its partitions.", "None.",
         "Fix the cause that `status` names, and then run `edge-broker uplink retry TOPIC`.";
     RouteFallback = "route.fallback", Failure, ShownWith("uplink"),
-        "Messages went to the topic `mqtt`, because their route gave no usable topic. So they miss \
-         an uplink, or leave the site despite `forward = false`.",
+        "Messages went to the topic `mqtt`, because no topic of their route could be created. So \
+         they miss an uplink.",
         "None.",
-        "Add a [route](concepts.md#routes) with a fixed topic for them. The alarm ends when the \
-         routes change or the gateway restarts.";
+        "Remove the cause that `status` names. The alarm ends when the \
+         [routes](concepts.md#routes) change or the gateway restarts.";
     LettersUnseen = "letters.unseen", Warning, ShownWith("letters"),
         "A server upstream rejected single messages for good, which are now in `_dead_letter`.",
         "None.",

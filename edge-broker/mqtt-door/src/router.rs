@@ -86,7 +86,6 @@ impl Router {
         let Some(fallback) = fallback else {
             return decision;
         };
-        self.note_fallback(routes, mqtt_topic, &fallback);
         if self.monitor.should_log(mqtt_topic, "fallback") {
             let mqtt_topic = String::from_utf8_lossy(mqtt_topic);
             let shown: String = mqtt_topic.chars().take(100).collect();
@@ -176,8 +175,8 @@ impl Router {
     /// Chooses a fallback for a message whose topic cannot be created, or returns `None` to refuse
     /// it.
     ///
-    /// A name from a template may be invalid, and any name may collide under Kafka's rules, as
-    /// `living_room.x` does with `living.room.x`. Such messages take the built-in default route.
+    /// There may be no room for a name from a template, and any name may collide under Kafka's
+    /// rules, as `living_room.x` does with `living.room.x`.
     fn decide_fallback(
         &self,
         routes: &Routes,
@@ -186,23 +185,35 @@ impl Router {
         error: &TopicError,
     ) -> Option<Decision> {
         self.count_topic_error(error);
-        let builtin = routes.decide_builtin(mqtt_topic);
+        let instead = routes.decide_instead(decision, mqtt_topic);
         let is_name_suspect = match error {
             TopicError::Refused(_) => false,
             TopicError::Collides { .. } => true,
             _ => decision.is_templated,
         };
-        let topic = &decision.topic;
-        if !is_name_suspect || builtin.topic == *topic {
+        let is_last = !instead.is_templated;
+        let (topic, other) = (&decision.topic, &instead.topic);
+        if !is_name_suspect || is_last && (other == topic || !self.suits(routes, decision, other)) {
             return None;
         }
-        self.note_fallback(routes, mqtt_topic, error);
-        if self.monitor.should_log(topic.as_bytes(), "fallback") {
-            log::warn!(
-                "topic {topic} cannot be created, so its messages go to the last route: {error}"
-            );
+        if is_last {
+            self.note_fallback(routes, mqtt_topic, error);
         }
-        Some(builtin)
+        if self.monitor.should_log(topic.as_bytes(), "fallback") {
+            log::warn!("topic {topic} cannot be created, so its messages go to {other}: {error}");
+        }
+        Some(instead)
+    }
+
+    /// Whether a topic of another route keeps local what has to stay local, and forwards what is
+    /// acknowledged only by central.
+    fn suits(&self, routes: &Routes, decision: &Decision, topic: &str) -> bool {
+        let topics = self.site.topics();
+        if topics.get(topic).is_none_or(|it| it.config.forward) {
+            !routes.keeps_local(decision)
+        } else {
+            routes.ack(decision) < AckLevel::Central
+        }
     }
 
     /// Counts a topic that a setting keeps from being created.

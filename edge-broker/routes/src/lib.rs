@@ -20,6 +20,7 @@ mod reverse;
 mod template;
 mod topic_settings;
 mod topic_template;
+mod unnamed;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -70,14 +71,16 @@ struct Route {
     ack: AckLevel,
     store_qos0: bool,
     retain_in_memory: bool,
+    /// Whether it takes the unnamed messages of the route before it.
+    is_hidden: bool,
 }
 
 /// The destination of one MQTT topic of one client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// The index of the matching route, which gives the acknowledgement level and the topic's
-    /// settings.
+    /// The index of the route that gives the topic's settings.
     route: usize,
+    ack: AckLevel,
     /// The topic of the log.
     pub topic: String,
     /// The key.
@@ -86,7 +89,7 @@ pub struct Decision {
     pub is_templated: bool,
 }
 
-/// Why a message went to the built-in route although another one matched.
+/// Why a message went to the topic for its route's unnamed messages.
 ///
 /// The decision is stateless, so if two MQTT topics would map to the same name, the same one gets
 /// it after every restart.
@@ -97,6 +100,8 @@ pub enum Fallback {
     Ambiguous(String),
     /// The template expands to an invalid topic name.
     NotAName(String),
+    /// The route has `forward = false`, and the name is that of another route's topic.
+    Taken(String),
 }
 
 /// A route, as far as it matters to a reader of one topic.
@@ -120,6 +125,12 @@ impl fmt::Display for Fallback {
                 write!(f, "{why}: {value:?}")
             }
             Fallback::NotAName(name) => write!(f, "its route makes no topic name of it: {name:?}"),
+            Fallback::Taken(name) => {
+                write!(
+                    f,
+                    "its route has forward = false, unlike that of the topic {name}"
+                )
+            }
         }
     }
 }
@@ -147,6 +158,8 @@ impl Routes {
         if !problems.is_empty() {
             return Err(problems);
         }
+        let mut settings = topic_settings::gather(configs).map_err(|conflict| vec![conflict])?;
+        let routes = unnamed::add(site, routes, &mut settings);
         let mut filters = Trie::default();
         for (at, route) in (0..).zip(&routes) {
             filters.insert(&route.filter, at, ());
@@ -157,14 +170,14 @@ impl Routes {
             filters,
             withholds_misrouted: false,
             withholds_copies: false,
-            settings: topic_settings::gather(configs).map_err(|conflict| vec![conflict])?,
+            settings,
         })
     }
 
     /// The acknowledgement level of the route that made a decision.
     #[inline]
     pub fn ack(&self, decision: &Decision) -> AckLevel {
-        self.routes[decision.route].ack
+        decision.ack
     }
 
     /// Whether any route has `store_qos0 = false`.
@@ -201,7 +214,8 @@ impl Routes {
     /// All routes in their order, for a reader of `topic`.
     #[doc(hidden)]
     pub fn summaries(&self, topic: &str) -> Vec<RouteSummary<'_>> {
-        let summaries = self.routes.iter().map(|route| RouteSummary {
+        let configured = self.routes.iter().filter(|route| !route.is_hidden);
+        let summaries = configured.map(|route| RouteSummary {
             filter: &route.filter,
             topic: route.topic.source(),
             leads_here: route.topic.may_make(topic),
@@ -210,9 +224,12 @@ impl Routes {
         summaries.collect()
     }
 
-    /// The topics that routes name literally, without placeholders.
+    /// The topics that routes name literally, without placeholders, and those for the unnamed
+    /// messages of routes with settings, which have to exist before there is no room for them.
     pub fn fixed_topics(&self) -> BTreeSet<&str> {
         let fixed = self.routes.iter().filter(|route| route.topic.is_fixed());
+        let has_settings = |route: &Route| self.settings.contains_key(route.topic.source());
+        let fixed = fixed.filter(|route| !route.is_hidden || has_settings(route));
         fixed.map(|route| route.topic.source()).collect()
     }
 
@@ -292,6 +309,7 @@ impl Routes {
             let key = route.key.expand_key(values);
             let decision = |topic, is_templated| Decision {
                 route: index,
+                ack: route.ack,
                 topic,
                 key,
                 is_templated,
@@ -300,8 +318,12 @@ impl Routes {
                 return (decision(route.topic.source().to_owned(), false), None);
             }
             return match topic_name(&route.topic, values) {
+                Ok(topic) if self.would_forward(route, &topic) => (
+                    self.decide_unnamed(index, mqtt_topic),
+                    Some(Fallback::Taken(topic)),
+                ),
                 Ok(topic) => (decision(topic, true), None),
-                Err(fallback) => (self.decide_builtin(mqtt_topic), Some(fallback)),
+                Err(fallback) => (self.decide_unnamed(index, mqtt_topic), Some(fallback)),
             };
         }
         (self.decide_builtin(mqtt_topic), None)
@@ -320,6 +342,7 @@ impl Routes {
         let route = self.routes.len() - 1;
         Decision {
             route,
+            ack: self.routes[route].ack,
             topic: self.routes[route].topic.source().to_owned(),
             key: mqtt_topic.clone(),
             is_templated: false,
@@ -394,6 +417,7 @@ fn compile_one(at: usize, config: &RouteConfig) -> Result<Route, Vec<RouteError>
             ack,
             store_qos0: config.store_qos0,
             retain_in_memory: config.retain_in_memory,
+            is_hidden: false,
         }),
         (ack, topic, key) => {
             let invalid = [ack.err(), topic.err(), key.err()];

@@ -4,6 +4,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use door::fits;
 use settings::{Piece, pieces};
 
+/// The length of the longest topic name.
+const NAME_BYTES_MAX: usize = 249;
+
 /// A compiled template.
 pub(super) struct Template {
     source: String,
@@ -54,6 +57,43 @@ impl Template {
                 .map(part)
                 .collect::<Result<_, String>>()?,
         })
+    }
+
+    /// The template `{mqtt_topic}`.
+    pub(super) fn mqtt_topic() -> Template {
+        Template {
+            source: "{mqtt_topic}".to_owned(),
+            parts: vec![Part::MqttTopic],
+        }
+    }
+
+    /// A fixed, valid topic name in the shape of this template. It has the names of the
+    /// placeholders, so that different templates, whose settings may differ, do not share it.
+    pub(super) fn unnamed(&self, site: &str) -> Template {
+        let text = |part: &Part| match part {
+            Part::Text(text) => String::from_utf8_lossy(text).into_owned(),
+            Part::Site => site.to_owned(),
+            Part::Client => "unnamed-client".to_owned(),
+            Part::MqttTopic => "unnamed-topic".to_owned(),
+            Part::Level(n) | Part::Levels(n) => format!("unnamed-{}", n + 1),
+        };
+        let legal = |letter: char| match letter {
+            '/' => '.',
+            'a'..='z' | 'A'..='Z' | '0'..='9' | '.' | '_' => letter,
+            _ => '-',
+        };
+        let whole: String = self.parts.iter().map(text).collect();
+        let letters = whole.trim_start_matches('_').chars();
+        let source: String = letters.map(legal).take(NAME_BYTES_MAX).collect();
+        Template {
+            parts: vec![Part::Text(Bytes::from(source.clone()))],
+            source,
+        }
+    }
+
+    /// Whether two messages can give different texts.
+    pub(super) fn depends_on_message(&self) -> bool {
+        self.parts.iter().any(Part::is_from_client)
     }
 
     /// Returns the template as it was written.

@@ -93,11 +93,11 @@ fn of_two_texts_that_make_one_name_the_one_with_slashes_has_it() {
             route("line/+/#", "{1}.{2}", "k"),
         ],
         &[
-            ("plant/a.b", "mqtt", "plant/a.b"),
+            ("plant/a.b", "unnamed-topic", "plant/a.b"),
             ("plant/a/b", "plant.a.b", "k"),
-            ("plant/a.b", "mqtt", "plant/a.b"),
+            ("plant/a.b", "unnamed-topic", "plant/a.b"),
             ("line/a/b/c", "a.b.c", "k"),
-            ("line/a.b/c", "mqtt", "line/a.b/c"),
+            ("line/a.b/c", "unnamed-1.unnamed-2", "line/a.b/c"),
         ],
     );
 }
@@ -121,20 +121,38 @@ fn a_slash_in_a_client_id_makes_no_name() {
     let routes = Routes::compile("n", &[route("+", "{client}", "k")]).unwrap();
     let (decision, fallback) =
         routes.decide(&Bytes::from_static(b"x"), &Bytes::from_static(b"hall/lamp"));
-    assert_eq!(decision.topic, "mqtt");
+    assert_eq!(decision.topic, "unnamed-client");
     assert!(matches!(fallback, Some(Fallback::NotAName(_))));
 }
 
 #[test]
-fn texts_that_make_no_name_go_to_the_built_in_route_and_say_so() {
+fn texts_that_make_no_name_go_to_a_topic_of_their_route_and_say_so() {
     let routes = Routes::compile("n", &[route("#", "{mqtt_topic}", "k")]).unwrap();
     let long = "x".repeat(250);
     for topic in ["ä/temp", "a b", "_retained", "/", long.as_str()] {
         let topic = Bytes::copy_from_slice(topic.as_bytes());
         let (decision, fallback) = routes.decide(&topic, &Bytes::new());
-        assert_eq!(decision.topic, "mqtt");
+        assert_eq!(decision.topic, "unnamed-topic");
         assert!(matches!(fallback, Some(Fallback::NotAName(_))), "{topic:?}");
     }
+}
+
+#[test]
+fn unnamed_messages_keep_the_level_and_the_settings_of_their_route() {
+    let config = RouteConfig {
+        ack: AckLevel::Site,
+        forward: Some(false),
+        ..route("a/+", "_{site} {1}", "k")
+    };
+    let routes = Routes::compile("n", &[config]).unwrap();
+    let (decision, _) = routes.decide(&Bytes::from_static(b"a/b"), &Bytes::new());
+    assert_eq!(decision.topic, "n-unnamed-1");
+    assert!(routes.keeps_local(&decision));
+    assert!(routes.fixed_topics().contains("n-unnamed-1"));
+    assert_eq!(routes.filters_into("n-unnamed-1"), ["a/+"]);
+    let last = routes.decide_instead(&decision, &decision.key);
+    assert_eq!((&*last.topic, routes.ack(&last)), ("mqtt", AckLevel::Site));
+    assert!(routes.values_for(&last).is_empty());
 }
 
 #[test]

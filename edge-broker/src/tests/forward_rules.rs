@@ -48,13 +48,14 @@ impl House {
         self.site.create_topic(name, None, &settings).await.unwrap();
     }
 
-    /// The topics that go to central; then it stops.
+    /// The topics that go to central, except the route's own for unnamed messages; then it stops.
     async fn forwarded(self) -> Vec<String> {
         let topics = self.site.topics();
         self.bridge.stop().await;
         self.site.stop().await;
         let going = topics.iter().filter(|topic| topic.config.forward);
-        going.map(|topic| topic.name.to_string()).collect()
+        let names = going.map(|topic| topic.name.to_string());
+        names.filter(|name| name != "plant.unnamed-1").collect()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Raises an alarm if a message that missed the topic of its route goes to other uplinks for that.
+//! Raises an alarm if a message that missed the topic of its route misses an uplink for that.
 
 use alarm_codes::AlarmCode;
 use bridge::{Bridge, RouteFallback};
@@ -19,8 +19,8 @@ pub fn alarms(
             "{:?} goes to the topic {} instead of {}, so {effect}: {}",
             fallback.mqtt_topic, fallback.topic, fallback.template, fallback.reason
         );
-        let fix = "add a [[route]] with a fixed topic for it above that route, and run \
-                   edge-broker reload; or remove the cause, and restart the gateway";
+        let fix = "remove the cause, and restart the gateway; or add a [[route]] to an existing \
+                   topic for it above that route, and run edge-broker reload";
         Some(Alarm::new(AlarmCode::RouteFallback, now_ms, message, fix).about(&fallback.template))
     };
     bridge.route_fallbacks().iter().filter_map(alarm).collect()
@@ -40,16 +40,8 @@ fn effect(
     // The intended topic has no valid name, but a pattern such as `iot.*` matches the template.
     let name = fallback.template.replace("{site}", &site.name());
     uplinks.iter().find_map(|uplink| {
-        let is_sent = uplink.takes(&actual.name, &actual.config);
-        if !is_sent && uplink.takes(&name, &intended) {
-            Some(format!("it does not reach {}", uplink.name))
-        } else if is_sent && actual.config.forward && !intended.forward {
-            Some(format!(
-                "it can reach {} despite forward = false",
-                uplink.name
-            ))
-        } else {
-            None
-        }
+        let is_missed =
+            !uplink.takes(&actual.name, &actual.config) && uplink.takes(&name, &intended);
+        is_missed.then(|| format!("it does not reach {}", uplink.name))
     })
 }

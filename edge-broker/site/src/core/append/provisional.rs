@@ -7,7 +7,7 @@
 //! ```
 //! The leader never sees a provisional topic. A proposal is bound to the real topic before it is
 //! submitted, and later proposals wait so that the order is preserved. If the leader refuses to
-//! create a topic, its records go to [`FALLBACK`], just as the door would have routed them.
+//! create a topic, its records go to [`FALLBACK`], unless that would forward what must stay local.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -132,12 +132,14 @@ impl<T> Appender<T> {
         {
             let (mut real, mut is_complete) = (BTreeMap::new(), true);
             for (id, name, settings) in own.proposal.provisional_topics() {
-                let choices = [(name, settings), (FALLBACK.to_owned(), Settings::new())];
+                let is_local = settings.get("edge.forward").is_some_and(|it| it == "false");
+                let may_fall_back =
+                    !is_local || table.get(FALLBACK).is_some_and(|it| !it.config.forward);
+                let fallback = may_fall_back.then(|| (FALLBACK.to_owned(), Settings::new()));
+                let mut choices = [(name, settings)].into_iter().chain(fallback);
                 let is_possible = |name: &str| table.get(name).is_some() || !refused.contains(name);
-                // If the fallback was refused too, the leader omits the records and the ledger
-                // counts them.
-                let Some((name, settings)) = choices.into_iter().find(|one| is_possible(&one.0))
-                else {
+                // Without a topic, the leader omits the records and the ledger counts them.
+                let Some((name, settings)) = choices.find(|one| is_possible(&one.0)) else {
                     continue;
                 };
                 if let Some(topic) = table.get(&name) {
