@@ -1,9 +1,9 @@
 //! The rule engine: turns a topic's records into outputs, and groups those into steps that each fit
 //! into one frame.
 //!
-//! A record passes unchanged if its payload cannot be read, or if its key would exceed `keys_max`.
-//! A rule may thus reduce less than it should, but never drops what it does not understand. A rule
-//! that publishes skips and counts such a record instead.
+//! A rule that only thins out its input passes a record unchanged if it cannot read the payload, or
+//! if the key would exceed `keys_max`. A rule that publishes, has `select`, or needs the payload
+//! for `where` skips and counts such a record instead.
 
 mod deadband;
 mod message;

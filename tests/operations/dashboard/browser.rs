@@ -93,7 +93,8 @@ fn the_overview_counts_what_subscribers_get_and_topics_leads_to_their_topics() {
 fn the_table_of_rules_shows_what_passed_and_their_faults_and_warnings() {
     let rules = "[[rule]]\nname = 'fast'\nfrom = 'mqtt'\nto = 'fast'\nwhere = 'payload > 80'\n\
                  [[rule]]\nname = 'lost'\nfrom = 'rwa'\nto = 'lost'\nwhere = 'TRUE'\n\
-                 [[rule]]\nname = 'act'\nfrom = 'mqtt'\npublish = 'topic'\npayload = 'NULL'";
+                 [[rule]]\nname = 'act'\nfrom = 'mqtt'\npublish = 'topic'\npayload = 'NULL'\n\
+                 expiry_s = 0";
     let gateway = test_support::gateway::Setup::fresh().config(rules).start();
     gateway.ask(&["publish", "plant/rate", "\"95.5\""]);
     test_support::wait_until("it is skipped", test_support::mqtt::SOON, || {
