@@ -58,7 +58,7 @@ fn what_a_route_names_is_so_from_the_next_start_on_and_the_rest_stays() {
 
 /// Central takes only one of the two, and the second was parked for ever.
 #[test]
-fn a_name_that_kafka_takes_for_another_one_goes_to_the_last_route() {
+fn a_name_that_kafka_takes_for_another_one_goes_to_the_unnamed_ones() {
     let routes = vec![route("#", "{mqtt_topic}")];
     let door = Door::with(|config| config.routes.clone_from(&routes));
     let mut client = door.client("dev7");
@@ -70,15 +70,22 @@ fn a_name_that_kafka_takes_for_another_one_goes_to_the_last_route() {
     let published = door
         .bridge
         .publish("living_room/x", "3".into(), Vec::new(), false);
-    assert_eq!(&*smol::block_on(published).unwrap().topic.name, "mqtt");
-    for (topic, count) in [("living.room.x", 2), ("hall_lamp.x", 2), ("mqtt", 3)] {
+    assert_eq!(
+        &*smol::block_on(published).unwrap().topic.name,
+        "unnamed-topic"
+    );
+    for (topic, count) in [
+        ("living.room.x", 2),
+        ("hall_lamp.x", 2),
+        ("unnamed-topic", 3),
+    ] {
         assert_eq!(door.records(topic).len(), count, "{topic}");
     }
     assert!(door.site.topics().get("living_room.x").is_none());
 }
 
 #[test]
-fn so_does_one_that_a_route_names_outright() {
+fn one_that_a_route_names_outright_goes_to_the_last_route() {
     let door = Door::with(|config| {
         config.routes = vec![route("a/#", "plant.a"), route("b/#", "plant_a")];
     });
