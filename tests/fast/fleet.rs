@@ -234,7 +234,10 @@ fn texts_from_a_site_stay_text() {
     );
     let record = json!({
         "name": "a", "version": text, "settings": text, "alarms": [text], "devices": u64::MAX,
-        "alarm_texts": [{"code": text}, {"code": "storage.full", "message": text, "fix": text}],
+        "alarm_texts": [
+            {"code": text, "message": text, "fix": text},
+            {"code": "storage.full", "message": text, "fix": text},
+        ],
         "interval_s": u64::MAX,
     });
     let office = Office::with_records(&[&record.to_string()]);

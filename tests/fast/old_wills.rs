@@ -101,9 +101,7 @@ impl Machine {
         let dir = scratch();
         let clocks = Clocks::up_for(&dir.path().join("clocks"), DAY);
         Machine {
-            setup: Setup::on(&dir.path().join("data"))
-                .local_anonymous()
-                .clock(&clocks),
+            setup: Setup::on(&dir.path().join("data")).clock(&clocks),
             clocks,
             _dir: dir,
         }
@@ -392,7 +390,7 @@ fn half_open_connections_and_delayed_wills_do_not_overwrite_a_later_birth() {
 #[test]
 fn a_will_is_sent_unless_all_signs_say_that_its_client_is_back() {
     let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Setup::on(dir.path()).local_anonymous().start();
     let password = gateway.add_user("anna", "--publish #");
     let device = |topic: &str| patient(Hello::v3("")).will(topic, "down", 1, true);
     let mut others = Vec::new();
