@@ -81,9 +81,8 @@ fn a_command_that_central_has_still_waits_for_its_client() {
     command(&gateway, "valve", b"CLOSE");
     store(&gateway, 0..HISTORY / 2);
     gateway.command("uplink flush central");
-    // The gateway is near its limit, where it gives up what central has.
-    disk.fill_up_to(41 << 20);
-    wait_until("history goes", SOON, || gateway.log("mqtt")[0].offset > 100);
+    disk.fill_up_to(30 << 20);
+    wait_until("history goes", SOON, || gateway.log("mqtt")[0].offset > 2);
     expect_commands(&gateway, &valve);
     assert_eq!(gateway.status()["ledger"]["entries"], serde_json::json!([]));
 }

@@ -16,8 +16,8 @@ pub const FILESYSTEM_FULL_FIX: &str =
 
 const SHORTAGE_FIX: &str = "delete other files on the filesystem (df -h)";
 
-const SESSION_FIX: &str = "if that client will not return, delete its session with edge-broker kick \
-                           --forget, or edge-broker device revoke";
+const SESSION_FIX: &str = "if that client will not return, delete its session with edge-broker \
+                           kick --forget, or edge-broker device revoke";
 
 /// The approximate time that another gateway needs to free deleted records and report its new
 /// usage.

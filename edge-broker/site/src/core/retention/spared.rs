@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `retention.ms = -1`, or a high priority | the whole topic |
 //! | an uplink, a rule or a consumer group lacks records | the topic from those on |
-//! | a session is behind | each topic from its position on, since the log does not say which it reads |
+//! | a session is behind | each topic from there on, as the log does not say which it reads |
 //!
 //! Claims are granted whole, the smallest first and those of sessions last, while they fit into a
 //! tenth of the log together. Each reaches to the end of its partitions, so no start has to move
