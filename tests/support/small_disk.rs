@@ -69,8 +69,9 @@ impl SmallDisk {
 
     /// Takes all room, and so much of root's reserve, or all that root can get of it.
     pub fn overdraw(&self, bytes: u64) -> PathBuf {
-        let path = self.fill_up_to(0);
-        let file = File::options().write(true).open(&path).unwrap();
+        let path = self.at.join("a-file-of-root");
+        let file = File::options().create(true).append(true).open(&path);
+        let (file, bytes) = (file.unwrap(), self.free() + bytes);
         let end = file.metadata().unwrap().len();
         // What was allocated before a failure stays.
         let taken = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), end, bytes);
@@ -109,8 +110,7 @@ impl SmallDisk {
         tools::output_of("mount", &["-o", "loop,errors=remount-ro", image, at]);
     }
 
-    /// The bytes that every user may take.
-    pub fn free(&self) -> u64 {
+    fn free(&self) -> u64 {
         let stat = rustix::fs::statvfs(&self.at).unwrap();
         stat.f_bavail * stat.f_frsize
     }

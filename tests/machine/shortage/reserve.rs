@@ -38,12 +38,16 @@ fn nothing_is_deleted_only_to_refill_the_reserve_of_root() {
         settled_log_bytes(&gateway);
         assert_eq!(oldest(&gateway, end), 0);
         gateway.kill9();
+        // The other program also takes the space of the ballast.
+        disk.overdraw(CARD_MIB << 20);
         gateway = setup.start();
     }
     fs::remove_file(foreign).unwrap();
     let mut device = gateway.connect(&Hello::v5("device"));
     wait_until("storing resumes", 3 * SOON, || is_stored(&mut device, end));
     assert_eq!(oldest(&gateway, end), 0);
+    settled_log_bytes(&gateway);
+    crate::lost_nothing(&gateway);
 }
 
 #[test]

@@ -142,6 +142,13 @@ impl<D: Disk> Recovering<D> {
         let mut frames = frames.into_iter().map(Ok);
         match DiskError::unless_denied(opened)? {
             Err(DiskError::ReadOnly) => built.list(number, file_bytes, frames)?,
+            Err(DiskError::Full) => {
+                // The slice is not damaged, but a write to it has failed, so upkeep copies it.
+                built.list(number, file_bytes, frames)?;
+                if let Some(entry) = built.catalog.get_mut(number) {
+                    entry.poisoned = true;
+                }
+            }
             Ok(slice) => {
                 built.list(number, file_bytes, frames)?;
                 built.held.push((number, Arc::clone(&slice)));
