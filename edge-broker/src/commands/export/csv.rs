@@ -160,6 +160,12 @@ impl Columns {
             && Columns::of(cells).is_some_and(|it| it.0 == self.0)
     }
 
+    /// Whether the file has all columns of an export, whose quotes are always right.
+    pub fn are_of_export(&self) -> bool {
+        let mut names = HEADING.trim_end().split(',');
+        names.all(|name| self.0.iter().any(|it| it == name))
+    }
+
     /// Parses a row into a message.
     pub fn read(&self, cells: &[String], unit: Option<TimeUnit>) -> Result<Row, Mistake> {
         self.check_count(cells)?;

@@ -40,6 +40,9 @@ pub const UNKNOWN_MAX: usize = 10;
 /// The maximum number of characters of an invalid value that an error quotes.
 const SHOWN_MAX: usize = 60;
 
+const JOINED_REMEDY: &str = "if a quote is data, double it and put quotes around its whole cell";
+const SPANNING_REMEDY: &str = "if these lines are one message, import it as JSON lines";
+
 /// A message as read from a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
@@ -241,7 +244,9 @@ impl<R: BufRead> Rows<R> {
             Some(Format::Csv(parser, columns)) => {
                 parser.skips_spaces = parser.is_spaced
                     || !columns.second_is_data() && self.lines.is_spaced(parser.separator);
-                let cells = self.lines.cells(parser)?;
+                let separator = parser.separator;
+                let is_row = |line: &[u8]| looks_like_row(line, separator, columns, self.unit);
+                let cells = self.lines.cells(parser, is_row)?;
                 if cells.iter().all(|it| it.trim().is_empty()) || columns.is_repeated_by(&cells) {
                     return Ok(None);
                 }
@@ -289,6 +294,17 @@ impl<R: BufRead> Rows<R> {
         let names = names.into_iter().filter(|name| !name.is_empty());
         self.unknown.extend(names.take(free_slots));
     }
+}
+
+/// Whether a line would be a message if its quotes meant nothing.
+fn looks_like_row(line: &[u8], separator: u8, columns: &Columns, unit: Option<TimeUnit>) -> bool {
+    if line.len() > HEADING_BYTES_MAX || columns.are_of_export() {
+        return false;
+    }
+    let cells = line.split(|byte| *byte == separator);
+    let text = |cell| String::from_utf8_lossy(cell).replace('"', "");
+    let cells: Vec<String> = cells.take(CELLS_MAX).map(text).collect();
+    columns.read(&cells, unit).is_ok()
 }
 
 fn no_heading() -> Failure {
@@ -364,11 +380,21 @@ impl<R: BufRead> Lines<R> {
     }
 
     /// Reads the cells of the row that begins in the current line. A quoted cell may span several
-    /// lines.
-    fn cells(&mut self, parser: &mut Parser) -> Result<Vec<String>, Failure> {
+    /// lines, but none that `is_row`: two stray quotes would join all rows between them.
+    fn cells(
+        &mut self,
+        parser: &mut Parser,
+        is_row: impl Fn(&[u8]) -> bool,
+    ) -> Result<Vec<String>, Failure> {
         let (first, mut cells, mut bytes) = (self.number, vec![Vec::new()], 0);
         parser.broken_cell = None;
+        let (mut begins_as_row, mut joined) = (false, None);
         while !self.split(parser, &mut cells)? && parser.broken_cell.is_none() {
+            if self.number == first {
+                begins_as_row = is_row(&self.text);
+            } else if joined.is_none() && is_row(&self.text) {
+                joined = Some(self.joined_row());
+            }
             bytes += self.text.len();
             if !self.advance()? || bytes + self.text.len() > ROW_BYTES_MAX {
                 let text = "its quotes are never closed; is the file cut?";
@@ -383,7 +409,24 @@ impl<R: BufRead> Lines<R> {
             );
             return Err(Mistake::new(&format!("cell {cell}"), &text).at(first));
         }
-        Ok(texts(cells))
+        // The last line has the cells behind the quoted one, so it alone may well look like a row.
+        if joined.is_none() && begins_as_row && is_row(&self.text) {
+            joined = Some(self.joined_row());
+        }
+        match joined {
+            Some(mistake) => Err(mistake.at(first).fix(JOINED_REMEDY).fix(SPANNING_REMEDY)),
+            None => Ok(texts(cells)),
+        }
+    }
+
+    /// The mistake that the current line is a row within a quoted cell.
+    fn joined_row(&self) -> Mistake {
+        let text = format!("they enclose line {}, which looks like a row", self.number);
+        Mistake::of(
+            "quotes",
+            &text,
+            String::from_utf8_lossy(&self.text).trim_end(),
+        )
     }
 
     /// Adds the line to the cells, the last of which is still open. Returns whether the row ends.

@@ -104,6 +104,39 @@ fn a_table_reads_the_same_however_it_was_saved() {
 }
 
 #[test]
+fn a_line_in_quotes_is_refused_only_if_it_looks_like_a_row() {
+    for (file, line) in [
+        ("time,value\nT,1\nT,\"belt stop\nT,3\nT,pipe 5\"\nT,6\n", 4),
+        ("time,value\nT,1\nT,\"belt stop\nT,pipe 5\"\n", 4),
+        ("time;value;key\r\nT;1;\r\nT;\"belt;a\r\n\r\nT;5\";b\r\n", 5),
+        ("value\ttime\n1\tT\n\"belt\tT\n5\"\tT\n", 4),
+    ] {
+        let error = read(file.replace('T', "2026-11-21").as_bytes()).unwrap_err();
+        let start = format!("line 3, quotes: they enclose line {line}, ");
+        assert!(error.starts_with(&start), "{file}: {error}");
+    }
+    for file in [
+        "time,value\nT,\"one,two\nthree,four\n\"\n",
+        "time,value\nT,\"a\nT,b,c\"\n",
+        "value,time\n\"two\nlines\",T\n",
+    ] {
+        let rows = read(file.replace('T', "2026-11-21").as_bytes());
+        assert_eq!(rows.map(|rows| rows.len()), Ok(1), "{file}");
+    }
+}
+
+#[test]
+fn an_export_may_have_rows_of_an_export_as_a_value() {
+    let inner = csv::row(&message(&Record::default())).repeat(3);
+    let record = Record {
+        value: Some(inner.into()),
+        ..Record::default()
+    };
+    let table = format!("{}{}", csv::HEADING, csv::row(&message(&record)));
+    assert_eq!(read(table.as_bytes()).unwrap()[0].record, record);
+}
+
+#[test]
 fn a_whole_number_may_have_a_point_or_quotes() {
     let expected = read(br#"{"timestamp_ms":5,"partition":3,"value":"x"}"#).unwrap();
     for saved in [
