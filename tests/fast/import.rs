@@ -183,7 +183,7 @@ fn a_limit_on_payloads_holds_closely_and_is_explained() {
 }
 
 #[test]
-fn a_line_whose_messages_mosquitto_did_not_queue_gets_a_warning_with_the_key_for_commands() {
+fn a_line_whose_messages_mosquitto_did_not_queue_gets_an_age_and_a_note_on_store_and_forward() {
     let dir = scratch();
     let file = dir.path().join("mosquitto.conf");
     for (options, is_queued) in [
@@ -206,11 +206,11 @@ fn a_line_whose_messages_mosquitto_did_not_queue_gets_a_warning_with_the_key_for
         let [made, warnings] =
             [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
         assert_eq!(warnings.contains("age_s_max"), !is_queued, "{options}");
-        assert_eq!(made.contains("age_s_max = 10"), !is_queued, "{options}");
-        assert!(!made.contains("\nage_s_max"), "{made}");
-        if !is_queued {
-            let (_, needs_you) = made.split_once("need you").unwrap();
-            assert_contains_all(needs_you, &["mosquitto.conf:3: topic W/#", "age_s_max"]);
-        }
+        assert_eq!(made.contains("\nage_s_max = 10"), !is_queued, "{options}");
+        assert_eq!(
+            made.contains("For store and forward"),
+            !is_queued,
+            "{options}"
+        );
     }
 }

@@ -57,13 +57,7 @@ fn import_config(common: &Common, file: &Path, secrets: &Path) -> Result<ExitCod
     imported.passwords.iter().try_for_each(save)?;
     let closed = "listeners that would grant more than Mosquitto did are closed";
     let off = "bridges that cannot be taken over as they are have their uplinks off";
-    let late = "lines that send old messages after an outage, unlike in Mosquitto, and need \
-                age_s_max if they carry commands";
-    let warnings = [
-        (closed, imported.closed),
-        (off, imported.bridges_off),
-        (late, imported.unqueued_lines),
-    ];
+    let warnings = [(closed, imported.closed), (off, imported.bridges_off)];
     for (what, count) in warnings {
         if count > 0 {
             // Warn on stderr, because stdout is usually redirected to a file.
@@ -71,6 +65,13 @@ fn import_config(common: &Common, file: &Path, secrets: &Path) -> Result<ExitCod
                 "warning: {what}: {count}\n  see \"need you\" at the end of the configuration\n"
             ));
         }
+    }
+    if imported.unqueued_lines > 0 {
+        tell(&format!(
+            "note: bridge lines that drop messages in an outage, as in Mosquitto: {}\n  for store \
+             and forward, remove age_s_max from those that carry only readings\n",
+            imported.unqueued_lines
+        ));
     }
     common.answer(&imported, |imported| imported.text.clone())
 }

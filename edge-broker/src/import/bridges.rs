@@ -65,16 +65,15 @@ pub fn take(draft: &mut Draft, lines: &[Line], machine: &Machine) {
         if blocks.iter().any(|other| block.relays_from(other)) {
             bridge.keys.add("relay", "true".into(), None);
         }
-        bridge.finish();
-        for topic in block.unqueued_outs(queues_qos0) {
-            draft.report_unsupported(topic.line, remarks::UNQUEUED);
-            draft.unqueued_lines += 1;
-        }
+        bridge.finish(queues_qos0);
         names.push(name);
     }
     if !blocks.is_empty() {
         let differences = [remarks::BACKLOG, remarks::CLIENT_ID];
         draft.differences.extend(differences.map(str::to_owned));
+    }
+    if draft.unqueued_lines > 0 {
+        draft.differences.push(remarks::UNQUEUED.to_owned());
     }
 }
 
@@ -224,11 +223,15 @@ impl Bridge<'_> {
     }
 
     /// Adds the TLS and topic subsections, and decides whether the uplink is enabled.
-    fn finish(self) {
+    fn finish(self, queues_qos0: bool) {
         let (block, draft) = (self.block, self.draft);
         let mut sections = vec![("[[uplink]]", self.keys)];
         sections.extend(tls(block, draft).map(|section| ("[uplink.tls]", section)));
-        sections.extend(block.outs().into_iter().map(Topic::out_section));
+        for topic in block.outs() {
+            let is_queued = block.queues(topic, queues_qos0);
+            sections.push(topic.out_section(is_queued));
+            draft.unqueued_lines += usize::from(!is_queued);
+        }
         sections.extend(block.ins().into_iter().map(Topic::in_section));
         let mut uplink = Uplink {
             sections,

@@ -151,14 +151,12 @@ impl<'l> Block<'l> {
         topics
     }
 
-    /// The outgoing topics whose messages Mosquitto drops while the bridge is down. `queues_qos0`
-    /// is its option `queue_qos0_messages`.
-    pub fn unqueued_outs(&self, queues_qos0: bool) -> Vec<&Topic<'l>> {
+    /// Whether Mosquitto keeps the messages of an outgoing topic while the bridge is down.
+    /// `queues_qos0` is its option `queue_qos0_messages`.
+    pub fn queues(&self, topic: &Topic, queues_qos0: bool) -> bool {
         let flag = |name| self.line(name).and_then(Line::flag);
         let is_clean = flag("local_cleansession").or(flag("cleansession")) == Some(true);
-        let mut topics = self.outs();
-        topics.retain(|topic| is_clean || topic.qos == 0 && !queues_qos0);
-        topics
+        !is_clean && (topic.qos > 0 || queues_qos0)
     }
 
     /// Whether the bridge subscribes to topics that it also publishes.

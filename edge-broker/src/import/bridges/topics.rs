@@ -5,6 +5,9 @@
 use crate::import::draft::{Section, quoted};
 use crate::import::source::Line;
 
+/// The `age_s_max` of a line whose messages Mosquitto did not queue. It allows for a slow link.
+const UNQUEUED_AGE_S: u32 = 10;
+
 /// A parsed `topic` line. If the pattern is empty, each prefix is a complete topic name.
 pub struct Topic<'l> {
     /// The line itself.
@@ -61,9 +64,14 @@ impl<'l> Topic<'l> {
         format!("{}{}", self.remote_prefix, self.pattern)
     }
 
-    /// The line as `[[uplink.out]]`.
-    pub fn out_section(&self) -> (&'static str, Section) {
-        ("[[uplink.out]]", self.section())
+    /// The line as `[[uplink.out]]`. `is_queued` says that Mosquitto kept its messages while the
+    /// bridge was down.
+    pub fn out_section(&self, is_queued: bool) -> (&'static str, Section) {
+        let mut section = self.section();
+        if !is_queued {
+            section.add("age_s_max", UNQUEUED_AGE_S.to_string(), None);
+        }
+        ("[[uplink.out]]", section)
     }
 
     /// The line as `[[uplink.in]]`.
