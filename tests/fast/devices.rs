@@ -1,6 +1,7 @@
 //! Devices with `firmware-client`: each message once and in order, whatever ends in between.
 
 mod central;
+mod history;
 mod old_copy;
 mod serial_ports;
 mod sessions;

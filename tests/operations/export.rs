@@ -113,7 +113,7 @@ fn both_formats_bring_every_byte_to_another_gateway() {
         let text = from.ask(&["export", "odd", "--format", format]);
         assert!(!text.contains('\x1b'), "{text:?}");
         let file = saved(dir.path(), format, &text);
-        let said = to.ask(&["import", "messages", &file, "--topic", format]);
+        let said = to.ask(&["import", "messages", &file, "--topic", format, "--publish"]);
         assert_contains_all(&said, &["stored 7 messages", "created"]);
         assert_eq!(by_kcat(&to, format), original, "{format}");
         let again = to.ask(&["export", format]);
@@ -320,12 +320,12 @@ fn a_file_with_a_mistake_stores_nothing() {
 }
 
 #[test]
-fn subscribers_get_imported_messages_once_and_nothing_is_retained() {
+fn with_publish_subscribers_get_imported_messages_once_and_nothing_is_retained() {
     let (from, to, dir) = (Gateway::fresh(), Gateway::fresh(), scratch());
     from.command("publish --retain hall/light on");
     let mut subscriber = to.subscriber(&Hello::v5("panel"), "hall/#", 1);
     let file = saved(dir.path(), "a", from.command("export mqtt"));
-    to.ask(&["import", "messages", &file]);
+    to.ask(&["import", "messages", &file, "--publish"]);
     subscriber.expect_message("hall/light", b"on", false);
     assert!(!to.command("retained").contains("hall/light"));
 

@@ -11,7 +11,9 @@
 
 use bytes::Bytes;
 use edge_site::Header;
-use edge_site::headers::{CLIENT_ID, INPUT_TOPIC, ORIGIN, READ_BY, RETAIN, RULE, TOPIC, VIA};
+use edge_site::headers::{
+    CLIENT_ID, IMPORTED, INPUT_TOPIC, ORIGIN, READ_BY, RETAIN, RULE, TOPIC, VIA,
+};
 
 use crate::is_mqtt_topic;
 use crate::view::{Origin, View};
@@ -86,7 +88,8 @@ pub struct Sources {
     /// The sender of the first message, as long as all messages came through uplinks. Once a local
     /// message is added, the row counts as local, and this field and `via` are cleared.
     uplink: Vec<u8>,
-    /// The `edge-via` header of the first message.
+    /// The `edge-via` header of the first message. Without `uplink`, it is [`IMPORTED`] as long as
+    /// all messages are imported history, and empty otherwise.
     via: Vec<u8>,
     /// The other input topics, or filters that cover them.
     inputs: Vec<Vec<u8>>,
@@ -102,6 +105,8 @@ impl Sources {
         if view.origin() == Origin::Uplink {
             sources.uplink = view.sender().unwrap_or_default().to_vec();
             sources.via = view.record.header(VIA).unwrap_or_default().to_vec();
+        } else if view.is_history() {
+            sources.via = IMPORTED.to_vec();
         }
         sources.add(view);
         sources
@@ -109,7 +114,8 @@ impl Sources {
 
     /// Adds another message of the row.
     pub fn add(&mut self, view: &View<'_>) {
-        if !self.uplink.is_empty() && view.origin() != Origin::Uplink {
+        let leaves_uplinks = !self.uplink.is_empty() && view.origin() != Origin::Uplink;
+        if leaves_uplinks || self.is_history() && !view.is_history() {
             self.uplink.clear();
             self.via.clear();
         }
@@ -127,6 +133,10 @@ impl Sources {
                 *nearest = widened(nearest, topic);
             }
         }
+    }
+
+    fn is_history(&self) -> bool {
+        self.uplink.is_empty() && self.via == IMPORTED
     }
 
     /// The MQTT topic of the first message.
@@ -156,7 +166,11 @@ impl Sources {
             push(INPUT_TOPIC, input);
         }
         push(CLIENT_ID, &self.uplink);
-        push(VIA, &self.via);
+        if self.is_history() {
+            push(IMPORTED, b"1");
+        } else {
+            push(VIA, &self.via);
+        }
         all
     }
 

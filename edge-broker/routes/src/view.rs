@@ -16,13 +16,18 @@
 //! its MQTT topic for all other readers. A dead letter without `mqtt.topic` is also guarded by the
 //! MQTT topic that it had in its original topic.
 //!
+//! Imported history has the header `edge-imported`. It keeps its MQTT topic, but is for no
+//! subscriber or bridge. The header only restricts, so it counts in a Kafka client's record too.
+//!
 //! The output row of a window has the origin `Uplink` only if all its messages came through
 //! uplinks.
 
 use std::borrow::Cow;
 
 use door::rights::Resource;
-use edge_site::headers::{CLIENT_ID, INPUT_TOPIC, ONLY_FOR, ORIGIN, READ_BY, RETAIN, RULE, TOPIC};
+use edge_site::headers::{
+    CLIENT_ID, IMPORTED, INPUT_TOPIC, ONLY_FOR, ORIGIN, READ_BY, RETAIN, RULE, TOPIC,
+};
 use edge_site::{COMMANDS_SENDER, RecordView};
 
 use crate::record::mqtt_topic;
@@ -245,6 +250,11 @@ impl<'r> View<'r> {
         self.is_withheld_copy || self.topic.is_none() && named_topic(&self.record).is_some()
     }
 
+    /// Whether the record is imported history, or was made of that.
+    pub fn is_history(&self) -> bool {
+        self.kind != Kind::Published && self.record.headers().any(|it| it.0 == IMPORTED)
+    }
+
     /// Whether an MQTT bridge may send the record.
     #[inline]
     pub fn is_for_bridges(&self) -> bool {
@@ -252,7 +262,7 @@ impl<'r> View<'r> {
             Kind::Published => true,
             Kind::Other => false,
             _ if self.is_withheld_copy => false,
-            _ => self.topic().is_some_and(|it| !it.starts_with(b"$")),
+            _ => self.topic().is_some_and(|it| !it.starts_with(b"$")) && !self.is_history(),
         }
     }
 

@@ -232,7 +232,8 @@ impl Engine {
     /// Processes the next record of a partition.
     pub fn handle_record(&mut self, mut now: Now, partition: u32, view: &View<'_>) {
         let record = &view.record;
-        if view.was_read_by(&self.cursor) || view.is_published_by_rule() {
+        let is_mute = self.outlet.is_some() && view.is_history();
+        if is_mute || view.was_read_by(&self.cursor) || view.is_published_by_rule() {
             return self.handle_read_to(partition, record.offset + 1);
         }
         if self.is_trial {

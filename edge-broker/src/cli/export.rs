@@ -102,6 +102,9 @@ pub struct ImportMessagesArgs {
     /// Store each message in the partition that its line names [default: by its key]
     #[arg(long)]
     pub keep_partitions: bool,
+    /// Also deliver the messages to MQTT subscribers, devices and rules that publish, as new ones
+    #[arg(long)]
+    pub publish: bool,
     /// Store the messages once more, although this file has been imported
     #[arg(long)]
     pub again: bool,

@@ -232,7 +232,7 @@ impl Plant {
                     "key": topic, "value": payload, "headers": [forged],
                 });
                 std::fs::write(&file, format!("{line}\n")).unwrap();
-                gateway.ask(&["import", "messages", file.to_str().unwrap()]);
+                gateway.ask(&["import", "messages", file.to_str().unwrap(), "--publish"]);
             }
             Door::Bridge => publish_with(&self.broker, &format!("down/{topic}"), &payload, forged),
             Door::Central => {

@@ -11,7 +11,7 @@ fn the_output_of_kcat_brings_every_byte() {
     let address = gateway.kafka_address().to_string();
     let printed = run("kcat", &["-C", "-e", "-J", "-b", &address, "-t", "odd"]);
     let file = saved(dir.path(), "kcat", printed.stdout);
-    let out = gateway.run(&["import", "messages", &file, "--topic", "copy"]);
+    let out = gateway.run(&["import", "messages", &file, "--topic", "copy", "--publish"]);
     assert!(
         out.status.success() && !complaints(&out).contains("warning"),
         "{out:?}"
@@ -40,7 +40,8 @@ fn the_output_of_mosquitto_sub_is_stored_whole_or_refused() {
     let headers = json!([
         ["mqtt.topic", "p/a"],
         ["mqtt.content_type", "a/b"],
-        ["u", "1"]
+        ["u", "1"],
+        ["edge-imported", "1"]
     ]);
     assert_eq!(first("copy", "headers"), headers);
     let [sent, heard] = ["mqtt", "copy"].map(|it| first(it, "timestamp_ms").as_i64().unwrap());
@@ -63,7 +64,7 @@ fn the_table_of_a_data_logger_keeps_the_names_of_its_sensors() {
     for name in ["hall/oven", "Oven 2", "oven3"] {
         let table = format!("time,topic,value\n2026-11-21,{name},5\n");
         let file = saved(dir.path(), "log.csv", table);
-        gateway.ask(&["import", "messages", &file, "--topic", "t"]);
+        gateway.ask(&["import", "messages", &file, "--topic", "t", "--publish"]);
     }
     let keys = field_of_each(&gateway.ask(&["export", "t"]), "key");
     assert_eq!(keys, ["hall/oven", "Oven 2", "oven3"]);
@@ -163,6 +164,9 @@ fn a_stray_quote_joins_no_rows() {
         let said = gateway.refusal(&["import", "messages", &table(payloads), "--topic", "t"]);
         assert_contains_all(&said, &["line 3, cell 2: ", end]);
     }
+    let file = table(&["1", "\"belt stop", "3", "pipe 5\"", "6"]);
+    let said = gateway.refusal(&["import", "messages", &file, "--topic", "t"]);
+    assert_contains_all(&said, &["line 3, quotes: ", "line 4", "2026-11-21,3"]);
     let file = table(&["5\" pipe", "\"a\" ", "\"b\"\"\nc\"", "x\"y\"z"]);
     gateway.ask(&["import", "messages", &file, "--topic", "t"]);
     let values = field_of_each(&gateway.ask(&["export", "t"]), "value");

@@ -138,7 +138,7 @@ fn to_send(shared: &Shared, view: View<'_>, tp: TopicPartition, offset: i64) -> 
 
 /// The message of a record, if an `out` line matches it.
 fn matching_message(shared: &Shared, view: View<'_>) -> Option<Message> {
-    let is_withheld = view.is_withheld();
+    let is_withheld = view.is_withheld() || view.is_history();
     let Some(record) = mqtt_record(view) else {
         if !is_withheld {
             shared.without_topic.fetch_add(1, Ordering::Relaxed);

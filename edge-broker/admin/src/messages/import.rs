@@ -12,7 +12,7 @@ use std::sync::Arc;
 use door::background;
 use edge_site::state::{Writer, Written};
 use edge_site::{
-    AckLevel, AppendRequest, Change, RecordBatch, Site, Topic, TopicPartition, is_internal,
+    AckLevel, AppendRequest, Change, Level, RecordBatch, Site, Topic, TopicPartition, is_internal,
 };
 use kafka_wire::{BatchBuilder, partition_for_key};
 use routes::raised_limit;
@@ -37,6 +37,9 @@ pub struct Prepare {
     pub digest: u64,
     /// The requirements, by topic name.
     pub topics: BTreeMap<String, Needs>,
+    /// Whether the messages are marked as history, which no subscriber gets.
+    #[serde(default)]
+    pub is_history: bool,
     /// Only check, without creating topics.
     pub dry_run: bool,
 }
@@ -79,6 +82,9 @@ pub struct Store {
 
 /// Checks that the topics take all messages of the file, and creates those that are missing.
 pub(crate) async fn prepare(app: &App, file: Prepare) -> Result<Prepared, Refused> {
+    if file.is_history {
+        check_gateways(&app.site).await?;
+    }
     let (table, mut id, mut created) = (app.site.topics(), file.digest, Vec::new());
     let packet_bytes_max = app.bridge.packet_bytes_max();
     let mut include = |topic: &Topic, needs| {
@@ -113,6 +119,21 @@ pub(crate) async fn prepare(app: &App, file: Prepare) -> Result<Prepared, Refuse
         stored,
         created,
     })
+}
+
+/// Refuses history as long as a gateway of the site may publish it.
+async fn check_gateways(site: &Site) -> Result<(), Refused> {
+    if !site.knows_marks().await {
+        site.raise_level(Level::NEWEST).await;
+    }
+    if site.knows_marks().await {
+        return Ok(());
+    }
+    let text = "a gateway of this site may run a version before 0.9, which would publish the \
+                messages";
+    Err(Refused::conflict(text)
+        .fix("update all gateways, then import at the leader, or an hour later at any of them")
+        .fix("or let subscribers and devices get the messages: --publish"))
 }
 
 fn refuse_internal(name: &str) -> Refused {

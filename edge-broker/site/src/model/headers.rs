@@ -59,6 +59,8 @@ reserved! {
     PARTIAL = b"edge-partial";
     /// The cursor of a rule that had read the record before its gateway joined the site.
     READ_BY = b"edge-read-by";
+    /// Marks imported history, and what a rule has made of it. It is never published.
+    IMPORTED = b"edge-imported";
     /// The id of a command from central, on the command and on its receipt.
     COMMAND = b"edge-command";
     /// The id by which central can recognise a duplicate.

@@ -16,7 +16,8 @@ use admin::messages::Message;
 use admin::messages::import::{Prepare, Prepared, Store};
 use admin::record::Blob;
 use door::escape;
-use edge_site::{Record, check_topic_name};
+use edge_site::headers::IMPORTED;
+use edge_site::{Header, Record, check_topic_name};
 use host::failure::Failure;
 use host::table::counted;
 use host::units::{show_count, show_time};
@@ -24,7 +25,7 @@ use serde::Serialize;
 use siphasher::sip::SipHasher13;
 
 use super::input;
-use super::rows::{MESSAGE_BYTES_MAX, Mistake, Row, Rows};
+use super::rows::{MESSAGE_BYTES_MAX, Mistake, Row, Rows, check_headers};
 use crate::cli::export::ImportMessagesArgs;
 use crate::commands::progress::Progress;
 
@@ -56,6 +57,8 @@ struct Summary {
     /// The topics that this run has created, or would create.
     created: Vec<String>,
     dry_run: bool,
+    /// Whether the messages are delivered as new ones.
+    publish: bool,
 }
 
 /// Imports a file.
@@ -166,6 +169,7 @@ impl Import<'_> {
         self.warn_of_ignored(&messages);
         (request.digest, request.dry_run) = (messages.digest.finish(), self.args.dry_run);
         (summary.messages, summary.dry_run) = (messages.count, self.args.dry_run);
+        (request.is_history, summary.publish) = (!self.args.publish, self.args.publish);
         summary.topics = request.topics.keys().cloned().collect();
         Ok((request, summary))
     }
@@ -254,7 +258,7 @@ impl Messages<'_> {
         let Some((line, row)) = self.rows.next()? else {
             return Ok(None);
         };
-        let found = self
+        let mut found = self
             .route_row(line, row)
             .map_err(|mistake| mistake.at(line))?;
         // The hash of these bytes identifies the file in the log, so their format must not change
@@ -265,7 +269,20 @@ impl Messages<'_> {
         found.record.parts().put(&mut self.bytes);
         self.digest.write(&self.bytes);
         self.count += 1;
+        self.mark(&mut found.record)
+            .map_err(|mistake| mistake.at(line))?;
         Ok(Some(found))
+    }
+
+    /// Marks a record as history unless it is to be published. The mark has to fit, too.
+    fn mark(&self, record: &mut Record) -> Result<(), Mistake> {
+        record.headers.retain(|header| header.key != IMPORTED);
+        if !self.args.publish {
+            let (key, value) = (IMPORTED.into(), Some("1".into()));
+            record.headers.push(Header { key, value });
+        }
+        check_size(record)?;
+        check_headers(&record.headers)
     }
 
     /// Preserves a topic name that `--topic` replaces, as the MQTT topic or the key of the message.
@@ -302,9 +319,7 @@ impl Messages<'_> {
             let text = "it is missing, and --keep-partitions needs it";
             return Err(Mistake::new("partition", text));
         }
-        if row.record.bytes() > MESSAGE_BYTES_MAX {
-            return Err(Mistake::too_large("value"));
-        }
+        check_size(&row.record)?;
         Ok(Routed {
             line,
             topic,
@@ -312,6 +327,13 @@ impl Messages<'_> {
             record: row.record,
         })
     }
+}
+
+fn check_size(record: &Record) -> Result<(), Mistake> {
+    if record.bytes() > MESSAGE_BYTES_MAX {
+        return Err(Mistake::too_large("value"));
+    }
+    Ok(())
 }
 
 impl Summary {
@@ -339,7 +361,13 @@ impl Summary {
         }
         text + match self.stored {
             0 => "to store them once more, add --again\n",
-            _ => "subscribers and uplinks get them as new messages; retention counts from now\n",
+            _ if self.publish => {
+                "subscribers and uplinks get them as new messages; retention counts from now\n"
+            }
+            _ => {
+                "without --publish, no MQTT subscriber, device or bridge gets them; other uplinks \
+                 do, and retention counts from now\n"
+            }
         }
     }
 }

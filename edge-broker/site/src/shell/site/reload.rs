@@ -34,6 +34,14 @@ impl Site {
         }
     }
 
+    /// Whether every gateway that reads the log knows the marks of imported history and of copies.
+    /// Older ones ignore them, so a single gateway need not wait for the format level.
+    #[doc(hidden)]
+    pub async fn knows_marks(&self) -> bool {
+        self.members().list.len() < 2
+            || self.ask(|state| state.level >= Level::DELIVERIES).await == Ok(true)
+    }
+
     /// Sets whether another member has the uplink `central`, where `None` means unknown. While a
     /// member has it, records wait for it even if this gateway leads without it.
     #[doc(hidden)]
