@@ -20,7 +20,7 @@ use std::{
 };
 
 use kafka_wire::{
-    Bytes, Producer, RecordBatch,
+    Bytes, CopyVerdict, Producer, RecordBatch,
     protocol::{
         ApiKey, PartitionProduceData, ProduceRequest as WireProduce, ProduceResponse,
         ProtocolError, TopicProduceData, parse_response,
@@ -342,7 +342,7 @@ fn data(
     });
     PartitionProduceData {
         index: partition,
-        records: Some(batch.into_bytes()),
+        records: Some(batch.with_copy_verdict(CopyVerdict::Open).into_bytes()),
         producer: Some(producer),
     }
 }

@@ -201,7 +201,7 @@ impl Commands {
         for (first, batch) in frame.batches_from(from, is_wanted) {
             let topic = topics.by_id(first.partition.topic);
             let name = topic.map_or("", |topic| &topic.name);
-            let viewer = routes.viewer(name, batch.is_of_client());
+            let viewer = routes.viewer_of(name, batch);
             for (offset, record) in Unpacked::new(batch, first.offset).records() {
                 let Ok(record) = record else { continue };
                 let mut view = viewer.view(record);

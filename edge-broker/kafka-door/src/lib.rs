@@ -51,7 +51,7 @@ use smol::future::Boxed;
 
 use self::brokers::Brokers;
 use self::budget::Budget;
-use self::copies::CopyLog;
+use self::copies::Copies;
 pub use self::forward_rules::ForwardRules;
 pub use self::listener::Listener;
 pub use self::metrics::Metrics;
@@ -94,7 +94,7 @@ struct Door {
     /// Closed when the door stops.
     stopped: Receiver<()>,
     logged: Mutex<SaidLately>,
-    copy_log: CopyLog,
+    copies: Copies,
     begun: Instant,
 }
 
@@ -128,6 +128,8 @@ pub struct KafkaConfig {
     pub settings: KafkaSettings,
     /// The routes, by which rights and settings of MQTT topics apply to Kafka clients.
     pub routes: Arc<Routes>,
+    /// `mqtt.withhold_copies`
+    pub withholds_copies: bool,
     /// Users and their rights.
     pub accounts: Arc<Accounts>,
     /// Stores a change of a quota.
@@ -169,7 +171,7 @@ pub fn start(config: KafkaConfig, site: &Site, history: Arc<History>) -> Kafka {
         departures: Departures::default(),
         stopped,
         logged: Mutex::new(SaidLately::new(config.log_repeat_s * 1000)),
-        copy_log: CopyLog::default(),
+        copies: Copies::default(),
         begun: Instant::now(),
         config: Live::new(config),
     });

@@ -4,10 +4,48 @@
 //! client. The gateway's batches are recognised by having no base sequence (-1). A client's batch
 //! that has none is therefore stored with base sequence 0 and no producer id. KafkaJS and Sarama
 //! send exactly that, so every reader accepts it.
+//!
+//! A stored batch of a client can also hold a [`CopyVerdict`], in two bits of the attributes that
+//! Kafka does not use. It is removed before the batch goes to a consumer or to central.
 
 use crate::RecordBatch;
 
+const VERDICT_BITS: i16 = 0x3000;
+
+/// What the gateway that took a batch has decided about the copies of MQTT messages in it. Only
+/// that gateway knows who sent the batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyVerdict {
+    /// Nothing was decided, so the reader's setting applies.
+    Open = 0,
+    /// They are kept from MQTT.
+    Withheld = 0x1000,
+    /// They are published.
+    Published = 0x2000,
+}
+
 impl RecordBatch {
+    /// Sets the verdict. The bytes are copied only if it changes and they are shared.
+    #[must_use]
+    pub fn with_copy_verdict(self, verdict: CopyVerdict) -> Self {
+        let before = self.header().attributes;
+        let attributes = before & !VERDICT_BITS | verdict as i16;
+        if attributes == before {
+            return self;
+        }
+        self.with_header(|header| header.attributes = attributes)
+    }
+
+    /// The verdict on its copies of MQTT messages.
+    #[must_use]
+    pub fn copy_verdict(&self) -> CopyVerdict {
+        let bits = self.header().attributes & VERDICT_BITS;
+        let mut decided = [CopyVerdict::Withheld, CopyVerdict::Published].into_iter();
+        decided
+            .find(|it| *it as i16 == bits)
+            .unwrap_or(CopyVerdict::Open)
+    }
+
     /// Marks the batch as written by a Kafka client. Control batches and batches that already have
     /// a base sequence are returned unchanged.
     #[must_use]

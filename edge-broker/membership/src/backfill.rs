@@ -354,7 +354,7 @@ impl Backfill {
                                 .send()
                                 .await?;
                         }
-                        request.add(at, &record, batch.is_of_client());
+                        request.add(at, &record, batch);
                     }
                     Ok(_) => {}
                     Err(error) => log::error!("a message of {} is damaged: {error}", to.name),

@@ -3,10 +3,13 @@
 //! Retry topics, dead-letter topics and the outputs of stream jobs keep the headers of their input.
 //! By its `mqtt.topic`, each such record would be published again, and would repeat a command. So
 //! would a retry or a dead letter without that header, if a route leads to its topic.
+//!
+//! A message that another gateway forwards can look exactly like the output of a stream job. So the
+//! Kafka door, which knows the sender, stores a [`CopyVerdict`] in the batch.
 
 use bytes::Bytes;
 use edge_site::RecordView;
-use edge_site::headers::{CLIENT_ID, SOURCE, TOPIC};
+use edge_site::headers::{CLIENT_ID, CopyVerdict, ORIGIN, SOURCE, TOPIC, origin_of_backfill};
 
 use crate::Routes;
 use crate::record::mqtt_topic;
@@ -85,8 +88,15 @@ impl CopyKind {
     }
 }
 
+/// The verdict that [`origin_of_backfill`] has put into a record.
+pub(crate) fn verdict_of_backfill(record: &RecordView<'_>) -> CopyVerdict {
+    let mut decided = [CopyVerdict::Withheld, CopyVerdict::Published].into_iter();
+    let found = decided.find(|it| record.header(ORIGIN) == Some(origin_of_backfill(*it)));
+    found.unwrap_or(CopyVerdict::Open)
+}
+
 impl Routes {
-    /// Sets whether plain copies are withheld from MQTT.
+    /// Sets whether plain copies are withheld from MQTT if their batch has no verdict.
     #[doc(hidden)]
     pub fn withholding_copies(mut self, withholds: bool) -> Routes {
         self.withholds_copies = withholds;
@@ -102,18 +112,27 @@ impl Routes {
 
     /// Whether copies of this kind are kept from subscribers, devices and bridges.
     #[doc(hidden)]
-    pub fn withholds_kind(&self, kind: CopyKind) -> bool {
+    pub fn withholds_kind(&self, kind: CopyKind, verdict: CopyVerdict) -> bool {
         match kind {
             CopyKind::Failed => true,
             CopyKind::Forwarded => self.withholds_misrouted,
-            CopyKind::Plain => self.withholds_misrouted || self.withholds_copies,
+            CopyKind::Plain => match verdict {
+                CopyVerdict::Open => self.withholds_misrouted || self.withholds_copies,
+                CopyVerdict::Withheld => true,
+                CopyVerdict::Published => self.withholds_misrouted,
+            },
         }
     }
 
     /// Whether a Kafka client's record in `topic` is a copy that is withheld.
-    pub(crate) fn withholds_copy(&self, topic: &str, record: &RecordView<'_>) -> bool {
+    pub(crate) fn withholds_copy(
+        &self,
+        topic: &str,
+        record: &RecordView<'_>,
+        verdict: CopyVerdict,
+    ) -> bool {
         CopyKind::by_headers(record).is_some_and(|kind| {
-            self.withholds_kind(kind) && self.belongs_elsewhere(topic, record, kind)
+            self.withholds_kind(kind, verdict) && self.belongs_elsewhere(topic, record, kind)
         })
     }
 

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use door::rights::Resource;
 use edge_site::RecordView;
+use edge_site::headers::CopyVerdict;
 
 use crate::{ReverseRoutes, Routes, is_mqtt_topic};
 
@@ -30,8 +31,12 @@ pub struct MqttTopics<'t>(ReverseRoutes<'t>, &'t Routes);
 
 impl MqttTopics<'_> {
     /// The MQTT topic under which subscribers get a record. `None` means that they do not get it.
+    /// This knows nothing of the record's batch, unlike [`crate::View::is_for_subscribers`].
     pub fn of<'r>(&'r self, record: &RecordView<'r>) -> Option<Cow<'r, [u8]>> {
-        if self.1.withholds_copy(self.0.name, record) {
+        if self
+            .1
+            .withholds_copy(self.0.name, record, CopyVerdict::Open)
+        {
             return None;
         }
         self.including_copies(record)

@@ -26,10 +26,11 @@ use std::borrow::Cow;
 
 use door::rights::Resource;
 use edge_site::headers::{
-    CLIENT_ID, IMPORTED, INPUT_TOPIC, ONLY_FOR, ORIGIN, READ_BY, RETAIN, RULE, TOPIC,
+    CLIENT_ID, CopyVerdict, IMPORTED, INPUT_TOPIC, ONLY_FOR, ORIGIN, READ_BY, RETAIN, RULE, TOPIC,
 };
-use edge_site::{COMMANDS_SENDER, RecordView};
+use edge_site::{COMMANDS_SENDER, RecordBatch, RecordView};
 
+use crate::copies::verdict_of_backfill;
 use crate::record::mqtt_topic;
 use crate::{MqttTopics, RULE_SENDER_PREFIX, Routes};
 
@@ -71,6 +72,7 @@ pub struct Viewer<'t> {
     topic: &'t str,
     /// The lookup of MQTT topics, if a Kafka client wrote the batch.
     produced: Option<MqttTopics<'t>>,
+    verdict: CopyVerdict,
 }
 
 /// A record, with its kind and its MQTT topic.
@@ -88,11 +90,21 @@ pub struct View<'r> {
 impl Routes {
     /// The viewer for a batch in a topic of the log.
     #[doc(hidden)]
+    pub fn viewer_of<'t>(&'t self, topic: &'t str, batch: &RecordBatch) -> Viewer<'t> {
+        Viewer {
+            verdict: batch.copy_verdict(),
+            ..self.viewer(topic, batch.is_of_client())
+        }
+    }
+
+    /// The viewer for a reader that has no batch, or does not ask which copies are withheld.
+    #[doc(hidden)]
     pub fn viewer<'t>(&'t self, topic: &'t str, from_client: bool) -> Viewer<'t> {
         Viewer {
             routes: self,
             topic,
             produced: from_client.then(|| self.mqtt_topics(topic)),
+            verdict: CopyVerdict::Open,
         }
     }
 }
@@ -107,14 +119,17 @@ impl Viewer<'_> {
                 record,
                 kind: Kind::Produced,
                 is_withheld_copy: topic.is_some()
-                    && self.routes.withholds_copy(self.topic, &record),
+                    && self
+                        .routes
+                        .withholds_copy(self.topic, &record, self.verdict),
                 topic: topic.or_else(|| dollar_topic(&record)),
                 original_topic: self.routes.original_mqtt_topic(&record),
             };
         }
         let mut view = View::of_own(record);
         if view.kind == Kind::Copied {
-            view.is_withheld_copy = self.routes.withholds_copy(self.topic, &record);
+            let verdict = verdict_of_backfill(&record);
+            view.is_withheld_copy = self.routes.withholds_copy(self.topic, &record, verdict);
             view.original_topic = self.routes.original_mqtt_topic(&record);
             view.topic = view
                 .topic

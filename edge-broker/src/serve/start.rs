@@ -193,6 +193,7 @@ pub fn kafka_config(
         settings: config.kafka.clone(),
         forward_rules: ForwardRules::new(&central.include, &central.exclude, &routes),
         routes,
+        withholds_copies: config.bridge.mqtt.withhold_copies,
         accounts: users.accounts.clone(),
         central: clusters.flat_map(|it| it.bootstrap.clone()).collect(),
         log_repeat_s: config.log.repeat_s,

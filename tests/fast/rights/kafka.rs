@@ -215,7 +215,7 @@ fn a_dead_letter_needs_the_right_to_its_mqtt_topic_and_the_log_says_how_to_go_on
     };
     let headers = ["mqtt.topic", "mqtt.client_id", "kafka_dlt-original-topic"];
     assert!(!writes(&headers));
-    let remedy = "dead letter, set mqtt.withhold_copies = true and allow the MQTT topic: \
+    let remedy = "dead letter, allow the MQTT topic: \
                   edge-broker user set NAME --add --publish FILTER";
     gateway.wait_for_line(remedy, SOON);
     gateway.command("user set app --add --publish hall/#");

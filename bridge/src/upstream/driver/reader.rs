@@ -81,7 +81,7 @@ fn unpack(
             position.move_to(batch.base_offset().max(from));
             break;
         }
-        let viewer = routes.viewer(name, batch.is_of_client());
+        let viewer = routes.viewer_of(name, batch);
         for (offset, record) in Unpacked::new(batch, from).records() {
             if bytes >= 2 * MESSAGES_BYTES_MAX {
                 position.move_to(offset);

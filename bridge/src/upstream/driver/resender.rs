@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use edge_site::{Compression, RecordBatch, Topic, Unpacked};
+use edge_site::{Compression, Topic, Unpacked};
 use kafka_wire::BatchBuilder;
 use mqtt_door::message::MqttRecord;
 use routes::{Kind, View};
@@ -38,11 +38,12 @@ fn view(shared: &Shared, topic: &Topic, stored: &Stored, act: &mut dyn FnMut(Vie
     let routes = shared.local.routes();
     let unpacked = Unpacked::new(&batch, stored.offset);
     for record in unpacked.records().filter_map(|(_, record)| record.ok()) {
-        // A dead letter no longer has its original batch, so only its headers show who wrote it.
-        let is_foreign = || View::of_own(record).kind() == Kind::Other;
-        let batch = stored.batch.as_ref();
-        let is_from_client = batch.map_or_else(is_foreign, RecordBatch::is_of_client);
-        act(routes.viewer(&topic.name, is_from_client).view(record));
+        let viewer = match &stored.batch {
+            Some(batch) => routes.viewer_of(&topic.name, batch),
+            // A dead letter has lost its batch, so only its headers show who wrote it.
+            None => routes.viewer(&topic.name, View::of_own(record).kind() == Kind::Other),
+        };
+        act(viewer.view(record));
     }
 }
 

@@ -267,7 +267,7 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
         let (span, stored_bytes) = (&lane.span, batch.bytes().len());
         window.start = window.start.min(batch.base_offset()).max(span.floor);
         let (unpacked, mut value_bytes) = (Unpacked::new(batch, span.floor), 0);
-        let viewer = self.routes.viewer(&span.topic.name, batch.is_of_client());
+        let viewer = self.routes.viewer_of(&span.topic.name, batch);
         for (offset, record) in unpacked.records().take_while(|(at, _)| *at < span.next) {
             self.progress.damaged |= record.is_err();
             let Ok(record) = record else { break };

@@ -14,7 +14,7 @@ use edge_site::state::{Writer, Written};
 use edge_site::{
     AckLevel, AppendRequest, Change, Level, RecordBatch, Site, Topic, TopicPartition, is_internal,
 };
-use kafka_wire::{BatchBuilder, partition_for_key};
+use kafka_wire::{BatchBuilder, CopyVerdict, partition_for_key};
 use routes::raised_limit;
 use serde::{Deserialize, Serialize};
 
@@ -189,7 +189,13 @@ pub(crate) async fn store(site: &Site, body: Vec<u8>) -> Result<u64, Refused> {
         let batches = batches(&handle, &part)?;
         Ok::<_, Refused>((part.id, part.stored, part.messages.len(), batches))
     });
-    let (id, before, count, batches) = packed.await?;
+    let (id, before, count, mut batches) = packed.await?;
+    if site.knows_marks().await {
+        // Whether they are published is up to `--publish`, also in another topic than their own.
+        let judged =
+            |(tp, batch): (_, RecordBatch)| (tp, batch.with_copy_verdict(CopyVerdict::Published));
+        batches = batches.into_iter().map(judged).collect();
+    }
     if stored(site, id).await? != before {
         return Err(Refused::conflict("another import of this file is running"));
     }

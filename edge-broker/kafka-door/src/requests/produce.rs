@@ -22,13 +22,15 @@ use kafka_wire::protocol::{
     PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse,
     response_frame,
 };
-use kafka_wire::{BatchHeader, BatchRules, Compression, InvalidBatch, RecordBatch, RecordView};
+use kafka_wire::{
+    BatchHeader, BatchRules, Compression, CopyVerdict, InvalidBatch, RecordBatch, RecordView,
+};
 use routes::CopyKind;
 
 pub(super) use self::stream::serve_streamed;
 use super::{Answer, Api, Client, Closed};
 use crate::client::rights::{Action, Resource, partition};
-use crate::copies::REFUSAL_REMEDY;
+use crate::copies::{FORWARDER_CLIENT_ID, REFUSAL_REMEDY};
 use crate::error::ApiError;
 use crate::reserved::check_not_reserved;
 
@@ -249,7 +251,8 @@ async fn send(
     // The record count in a batch's header is not trusted until the records have been validated.
     let messages = checked.as_ref().map_or(0, |it| it.0.record_count().into());
     client.charge(Flow::Publish, Cost { messages, bytes });
-    let (batch, log_append_time_ms) = checked?;
+    let (batch, log_append_time_ms, copies) = checked?;
+    let batch = batch.with_copy_verdict(judge_copies(client, topic, copies).await);
     let needs_replica = request.acks == ALL_ACKS && topic.config.min_insync_replicas() > 1;
     let mut goal = (needs_replica && site.members().list.len() > 1).then(|| site.goal());
     goal.iter_mut()
@@ -272,6 +275,32 @@ async fn send(
         goal,
         log_append_time_ms,
     })
+}
+
+/// What the records of a batch show of being copies of MQTT messages.
+#[derive(Clone, Copy)]
+enum CopySigns {
+    /// No record has the headers of a copy.
+    None,
+    /// The first record with such headers is a copy of this kind, or is in its own topic.
+    First(Option<CopyKind>),
+}
+
+/// Decides whether the copies in a batch are published, and logs that.
+async fn judge_copies(client: &Client, topic: &Topic, signs: CopySigns) -> CopyVerdict {
+    let CopySigns::First(kind) = signs else {
+        return CopyVerdict::Open;
+    };
+    let (door, config) = (&client.door, client.door.config.get());
+    let verdict = door.copies.verdict(&door.site, &config, &client.id).await;
+    let is_forwarded = client.id == FORWARDER_CLIENT_ID
+        && kind == Some(CopyKind::Plain)
+        && !config.routes.withholds_kind(CopyKind::Plain, verdict);
+    if let Some(kind) = kind.filter(|_| !is_forwarded) {
+        door.copies
+            .note(&door.site, &config.routes, client, topic, (kind, verdict));
+    }
+    verdict
 }
 
 fn parse(topic: &Topic, bytes: Bytes) -> Result<RecordBatch, ApiError> {
@@ -309,7 +338,7 @@ fn checked(
     client: &Client,
     topic: &Topic,
     batch: RecordBatch,
-) -> Result<(RecordBatch, i64), ApiError> {
+) -> Result<(RecordBatch, i64, CopySigns), ApiError> {
     let (config, now_ms) = (&topic.config, wall_ms());
     let (uses_append_time, (before_ms, after_ms)) =
         (config.has_log_append_time(), config.timestamp_ms_max());
@@ -321,10 +350,10 @@ fn checked(
             false => now_ms.saturating_sub(before_ms)..=now_ms.saturating_add(after_ms),
         },
     };
-    let max_timestamp_ms = validate(client, topic, &batch, &rules)?;
+    let (max_timestamp_ms, copies) = validate(client, topic, &batch, &rules)?;
     Ok(match uses_append_time {
-        true => (batch.with_log_append_time(now_ms), now_ms),
-        false => (batch.with_max_timestamp(max_timestamp_ms), -1),
+        true => (batch.with_log_append_time(now_ms), now_ms, copies),
+        false => (batch.with_max_timestamp(max_timestamp_ms), -1, copies),
     })
 }
 
@@ -338,7 +367,7 @@ fn validate(
     topic: &Topic,
     batch: &RecordBatch,
     rules: &BatchRules,
-) -> Result<i64, ApiError> {
+) -> Result<(i64, CopySigns), ApiError> {
     let is_limited = |access: &&Access| {
         access.has_reserved_topics() || !access.allows(Action::Write, rights::Resource::Everything)
     };
@@ -347,13 +376,11 @@ fn validate(
     let limited = limited.map(|access| (access, config.routes.mqtt_topics(&topic.name)));
     let (compacts, mut denied) = (topic.config.cleanup_policy.compacts(), None);
     let (mut index, mut reserved) = (0, Vec::new());
-    let mut has_routed = false;
-    let mut copy = None;
+    let mut copies = CopySigns::None;
     let validated = batch.validate(rules, |record: &RecordView<'_>| {
         // Routing every record would slow down a gateway that is central, only for a log line.
-        if !has_routed && CopyKind::by_headers(record).is_some() {
-            has_routed = true;
-            copy = config.routes.copy_kind(&topic.name, record);
+        if matches!(copies, CopySigns::None) && CopyKind::by_headers(record).is_some() {
+            copies = CopySigns::First(config.routes.copy_kind(&topic.name, record));
         }
         if let (Some((access, topics)), None) = (&limited, &denied) {
             denied = topics.denied(record, compacts, |what| access.allows(Action::Write, what));
@@ -377,19 +404,16 @@ fn validate(
     if let Some(name) = denied {
         let what = "a header or a key names an MQTT topic that the client may not publish to";
         let name = format!("{:.200}", String::from_utf8_lossy(&name));
-        match copy {
-            Some(_) => client.log_refusal(what, format_args!("{name}; {REFUSAL_REMEDY}")),
-            None => client.log_refusal(what, &name),
+        match copies {
+            CopySigns::First(Some(_)) => {
+                client.log_refusal(what, format_args!("{name}; {REFUSAL_REMEDY}"))
+            }
+            _ => client.log_refusal(what, &name),
         }
         let code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
         return Err(ApiError::new(code, format_args!("{what}: {name}")));
     }
-    if let Some(kind) = copy {
-        let door = &client.door;
-        door.copy_log
-            .note(&door.site, &config.routes, client, topic, kind);
-    }
-    Ok(validated.max_timestamp_ms)
+    Ok((validated.max_timestamp_ms, copies))
 }
 
 async fn await_commits(site: &Site, parts: Parts, until: Instant) -> ProduceResponse {

@@ -1,9 +1,9 @@
 //! Builds and sends the append requests of a backfill, each with a few hundred messages.
 
-use edge_site::headers::{CLIENT_ID, ONLY_FOR, ORIGIN, TOPIC};
+use edge_site::headers::{CLIENT_ID, ONLY_FOR, ORIGIN, TOPIC, origin_of_backfill};
 use edge_site::{
     AckLevel, AppendRequest, COMMANDS_SENDER, Change, Items, LossCause, READ_BY_HEADER,
-    RecordParts, RecordView, Refused, Site, Topic, TopicPartition, record_bytes,
+    RecordBatch, RecordParts, RecordView, Refused, Site, Topic, TopicPartition, record_bytes,
 };
 use host::failure::Failure;
 
@@ -55,11 +55,12 @@ impl<'b> Request<'b> {
 
     /// Adds a record, using its old offset as the deduplication number. Commands from central are
     /// skipped.
-    pub fn add(&mut self, offset: i64, record: &RecordView<'_>, from_client: bool) {
+    pub fn add(&mut self, offset: i64, record: &RecordView<'_>, batch: &RecordBatch) {
+        let from_client = batch.is_of_client();
         let to = self.to.partition(self.partition_for(record));
         let mut headers = match self.to.is_internal() {
             true => record.headers().collect(),
-            false if from_client => untrusted(record),
+            false if from_client => untrusted(record, batch),
             false => without_subscribers(record),
         };
         if !from_client && headers.contains(&(CLIENT_ID, Some(COMMANDS_SENDER))) {
@@ -142,10 +143,13 @@ fn count_too_large(site: &Site, to: &Topic, count: usize) {
 
 /// Returns the headers of a Kafka client's record, marked so that readers do not trust them
 /// although the record is now in a batch built by the gateway.
-fn untrusted<'r>(record: &RecordView<'r>) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
+fn untrusted<'r>(
+    record: &RecordView<'r>,
+    batch: &RecordBatch,
+) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
     let mut headers: Vec<_> = record.headers().collect();
     headers.retain(|(name, _)| *name != READ_BY_HEADER);
-    headers.insert(0, (ORIGIN, Some(b"kafka")));
+    headers.insert(0, (ORIGIN, Some(origin_of_backfill(batch.copy_verdict()))));
     headers
 }
 

@@ -39,7 +39,7 @@ impl<'b> DecodedBatch<'b> {
             unpacked: Unpacked::new(batch, first.offset),
             first,
             arrived_ms: frame.site_time_ms,
-            viewer: Some(routes.viewer(name, batch.is_of_client())),
+            viewer: Some(routes.viewer_of(name, batch)),
             proposal: 0,
             late: frame.late.map(|late| LateMessage {
                 frame: frame.index,

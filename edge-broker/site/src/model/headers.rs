@@ -3,6 +3,9 @@
 //! The MQTT door stores a user property with such a name under [`ESCAPE`]. The batch of a Kafka
 //! client is stored as it came, so `routes::View` decides which of its headers count.
 
+#[doc(hidden)]
+pub use kafka_wire::CopyVerdict;
+
 /// The prefix of all headers that hold a part of an MQTT message.
 pub const MQTT_PREFIX: &[u8] = b"mqtt.";
 
@@ -92,5 +95,16 @@ pub const fn text(name: &'static [u8]) -> &'static str {
     match str::from_utf8(name) {
         Ok(text) => text,
         Err(_) => "",
+    }
+}
+
+/// The value of [`ORIGIN`] for a record that leaves its batch in a backfill. It keeps the batch's
+/// verdict.
+#[doc(hidden)]
+pub fn origin_of_backfill(verdict: CopyVerdict) -> &'static [u8] {
+    match verdict {
+        CopyVerdict::Open => b"kafka",
+        CopyVerdict::Withheld => b"kafka-withheld",
+        CopyVerdict::Published => b"kafka-published",
     }
 }
