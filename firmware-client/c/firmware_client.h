@@ -76,8 +76,8 @@ int fw_set_address(fw_client *client, int address);
  * feature seal. */
 void fw_require_sealed(fw_client *client);
 
-/* Registers a topic and returns its number, or FW_FULL. Messages in flash know their topic only by
- * that number, so new firmware adds its topics at the end. */
+/* Registers a topic and returns its number, or FW_FULL. The order may change with new firmware,
+ * because waiting messages know their topic by its name. */
 int fw_topic(fw_client *client, const char *name);
 
 /* Asks for the commands of a topic; + and # stand for any level and for all that follow. Returns 0 or
@@ -102,7 +102,8 @@ int fw_is_empty(fw_client *client);
 
 /* Messages that the gateway refused for ever, since fw_init. They have left the outbox: the device may
  * not write to their topic, or they are too large. The gateway's log names them. Messages of earlier
- * firmware whose topic is gone count, too. */
+ * firmware whose topic is gone count, too, and so do up to three at a time whose numbers a copy of the
+ * flash has used. */
 uint32_t fw_refused(const fw_client *client);
 
 /* Why there is no session, as far as the client knows. It goes on trying. */
@@ -155,7 +156,7 @@ void fw_wait_for_commands(fw_client *client, uint16_t quiet_ms);
 void fw_keep_ages(fw_client *client);
 
 /* Saves a round trip after a reset. Only if random comes from a real generator: if it ever repeats,
- * messages can be lost. Call it before the first fw_drive. */
+ * messages can be refused or lost. Call it before the first fw_drive. */
 void fw_trust_random(fw_client *client);
 
 #ifdef __cplusplus

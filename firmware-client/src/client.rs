@@ -165,11 +165,10 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
     }
 
     /// Registers a topic, so that messages can refer to it with one byte. Register all topics at
-    /// start-up, always in the same order.
+    /// start-up, in any order.
     ///
-    /// A queued message identifies its topic only by its index, so new firmware must add topics at
-    /// the end. A message is refused if its topic is still unregistered at `finish`, or 30 s into a
-    /// session.
+    /// A queued message knows its topic by a checksum of the name. It is refused if that name is
+    /// still unregistered at `finish`, or 30 s into a session.
     pub fn topic(&mut self, name: &'a str) -> Result<Topic, PublishError> {
         let id = self.session.topics.len() as u8;
         if name.len() > FRAME / 2 {
@@ -230,13 +229,13 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
         level: Level,
         now_ms: u64,
     ) -> Result<Number, PublishError> {
-        self.check_size(topic, key, payload)?;
+        let name = self.check_size(topic, key, payload)?;
         self.session.now_ms = now_ms;
         self.session.wake();
         let number = self.session.outbox.next_number();
         let entry = Entry {
             number,
-            topic: topic.0,
+            topic: session::topic_checksum(name),
             level,
             has_key: !key.is_empty(),
             queued_ms: Some(now_ms as u32),
@@ -252,15 +251,20 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
         Ok(number)
     }
 
-    /// Checks that a message fits into one frame with its topic's name.
-    fn check_size(&self, topic: Topic, key: &[u8], payload: &[u8]) -> Result<(), PublishError> {
+    /// Checks that a message fits into one frame with its topic's name, and returns that name.
+    fn check_size(
+        &self,
+        topic: Topic,
+        key: &[u8],
+        payload: &[u8],
+    ) -> Result<&'a str, PublishError> {
         let topic = self.session.topics.get(usize::from(topic.0));
         let name = topic.ok_or(PublishError::TooMany)?.name;
         let len = name.len() + key.len() + payload.len();
         if key.len() > KEY_BYTES_MAX || len + outgoing::PUBLISH_BYTES + FRAME / 254 > FRAME {
             return Err(PublishError::TooLarge);
         }
-        Ok(())
+        Ok(name)
     }
 
     /// Returns the pending command, if any. Call `command_done` once it has been carried out.
@@ -353,7 +357,7 @@ impl<'a, O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'a, O, FRAME
     /// saves a round trip.
     ///
     /// Use this only if `random` comes from a true random generator. If its value ever repeats,
-    /// messages can be lost.
+    /// messages can be refused or lost.
     pub fn trust_random(&mut self) {
         self.session.is_known = true;
     }

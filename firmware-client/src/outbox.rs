@@ -15,6 +15,28 @@ mod ram;
 pub use flash::Flash;
 pub use ram::Ram;
 
+/// Stands in a stored header where clients before 0.9 have the topic's place, and says that the
+/// four bytes of `Entry::topic` follow the header. Such a client has no topic in this place, so it
+/// refuses the message.
+const TOPIC_FOLLOWS: u8 = 255;
+const TOPIC_BYTES: usize = 4;
+
+/// The bytes that a topic takes behind the header.
+#[cfg(feature = "flash")]
+fn topic_len(topic: u32) -> usize {
+    if topic < TOPIC_FOLLOWS.into() {
+        0
+    } else {
+        TOPIC_BYTES
+    }
+}
+
+/// Reads a little-endian `u32` at offset `at`.
+fn word(bytes: &[u8], at: usize) -> u32 {
+    let word = bytes.get(at..).and_then(<[u8]>::first_chunk);
+    word.map_or(0, |word| u32::from_le_bytes(*word))
+}
+
 /// The state that an outbox restores at start-up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kept {
@@ -31,8 +53,9 @@ pub struct Kept {
 pub struct Entry {
     /// The message's number.
     pub number: u32,
-    /// Id of its topic.
-    pub topic: u8,
+    /// The checksum of its topic's name. A value below 255 is from a client before 0.9, and is the
+    /// topic's place in the order of registration.
+    pub topic: u32,
     /// Level that the message has to reach.
     pub level: Level,
     /// Whether the payload is preceded by a key.
@@ -86,7 +109,15 @@ pub trait Outbox {
     fn starts(&self) -> Option<u32> {
         None
     }
-    /// Persists that the current value of the start counter has been used. It is called whenever a
+    /// Persists that the current value of the start counter has been used, and that the messages in
+    /// the outbox and all further ones until the next start may be sent. It is called whenever a
     /// gateway has answered HELLO, before the client sends anything with that session's keys.
     fn note_start(&mut self) {}
+    /// Returns the number from which on no message has been sent. It is called right after `start`.
+    ///
+    /// A gateway that has this number got it from a copy of the outbox, so the client gives these
+    /// messages new numbers.
+    fn unsent_from(&self) -> u32 {
+        self.next_number()
+    }
 }

@@ -269,6 +269,19 @@ fn the_flash_of_a_released_client_gives_its_waiting_messages_once() {
 }
 
 #[test]
+fn the_restored_flash_of_a_released_client_gives_its_new_messages() {
+    for version in VERSIONS {
+        let chip = Chip(fs::read(fixture(version).join("flash.bin")).unwrap());
+        let mut client = start(*b"start #2", Flash::<_>::new(chip));
+        let new = SENT + WAITING;
+        publish(&mut client, new, 0);
+        let mut gateway = Gateway::new(true, 1000);
+        converse(&mut client, &mut gateway, 0..0);
+        assert_eq!(gateway.messages, [(1000, content(new))], "{version}");
+    }
+}
+
+#[test]
 fn the_gateway_answers_a_released_client_as_its_own_gateway_did() {
     for version in VERSIONS {
         check_conversations(&fixture(version));

@@ -10,7 +10,7 @@ use test_support::{assert_contains, assert_contains_all};
 use super::c_sensor::{M3, change_battery, check_size, live};
 
 /// The sensor with the large variants of the ciphers does not fit.
-const M0_PROGRAM_BYTES_MAX: u32 = 23_000;
+const M0_PROGRAM_BYTES_MAX: u32 = 23_400;
 const README: &str = include_str!("../../firmware-client/c/README.md");
 
 /// The first block of the README in this language.

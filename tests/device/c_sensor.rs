@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub const M3: &str = "mps2-an385";
 const HOUR_MS: u128 = 3_600_000;
 /// The sensor with the large variants of the ciphers does not fit.
-const PROGRAM_BYTES_MAX: u32 = 21_000;
+const PROGRAM_BYTES_MAX: u32 = 21_400;
 
 /// Builds the sensor in the source tree, and returns its file.
 fn build() -> PathBuf {

@@ -139,6 +139,10 @@ impl Outbox for Store {
     fn note_start(&mut self) {
         either!(self.note_start());
     }
+
+    fn unsent_from(&self) -> u32 {
+        either!(self.unsent_from())
+    }
 }
 
 /// Initialises a client with an outbox in flash.

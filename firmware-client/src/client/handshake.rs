@@ -9,7 +9,7 @@ use super::{Event, Number};
 use crate::hash::hmac;
 use crate::outbox::Outbox;
 use crate::proof::{Greeting, is_equal};
-use crate::wire::down::{Denial, Welcome};
+use crate::wire::down::{Denial, Refusal, Welcome};
 use crate::wire::up::{Hello, PROOF_HEAD, RetainedRequest};
 use crate::wire::{KEEP_ALIVE_MS, Level, VERSION};
 
@@ -105,6 +105,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             return self.push_event(Event::Denied(Denial::NotSealed));
         }
         self.outbox.note_start();
+        self.marks.sent_before = self.marks.ever_sent_to;
         if self.is_known {
             // Messages are sent with PROOF, so they must keep their numbers if the device resets
             // before WELCOME.
@@ -214,12 +215,8 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
 
     /// Aligns the outbox and the send position with `next`, the number that the gateway expects.
     fn resume_from(&mut self, next: Number) {
-        let ever_sent_to = self.marks.ever_sent_to;
-        if next > ever_sent_to {
-            // An earlier run used the same `boot` value, and the gateway has its messages under
-            // these numbers. Ours have not been sent yet, so renumber them.
-            self.outbox.renumber(ever_sent_to, next - ever_sent_to);
-            self.marks.ever_sent_to = next;
+        if next > self.marks.sent_before {
+            self.leave_used_numbers(next);
         }
         self.release_below(next, Level::Disk, false);
         self.marks.base = next;
@@ -229,6 +226,27 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
             self.rewind(next);
         }
         self.advance();
+    }
+
+    /// Handles a gateway that has the numbers below `next` from another run with this `boot` value:
+    /// a clone, the board before its image was restored, or a start with the same random bytes.
+    fn leave_used_numbers(&mut self, next: Number) {
+        // If the gateway has taken a message that came with PROOF, the numbers have to stay.
+        let may_renumber = next >= self.marks.ever_sent_to;
+        let kept_from = if may_renumber {
+            self.marks.sent_before
+        } else {
+            next
+        };
+        // The gateway may have other messages under these numbers.
+        while let Some(entry) = self.outbox.find(0).filter(|it| it.number < kept_from) {
+            self.outbox.free(entry.number);
+            self.push_event(Event::Refused(entry.number, Refusal::Store));
+        }
+        if may_renumber {
+            self.outbox.renumber(kept_from, next - kept_from);
+            self.marks.ever_sent_to = next;
+        }
     }
 
     /// Records the gateway's time. 0 means that the gateway does not know it.

@@ -2,7 +2,7 @@
 //! `PROTOCOL.md` describes the packets.
 
 use super::buffers::Outgoing;
-use super::session::{REPEATS_MAX, Session, Stage, Turn};
+use super::session::{REPEATS_MAX, Session, Stage, Turn, topic_checksum};
 use super::{Event, Number};
 use crate::outbox::{Entry, Outbox};
 use crate::wire::AGE_UNKNOWN;
@@ -152,7 +152,7 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     }
 
     fn has_topic(&self, entry: &Entry) -> bool {
-        usize::from(entry.topic) < self.topics.len()
+        (entry.topic as usize) < self.topics.len()
     }
 
     /// Drops a message that earlier firmware queued and this firmware cannot send. SKIP later
@@ -165,13 +165,19 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
         self.advance();
     }
 
-    /// Returns the next message to send, if the window allows it.
+    /// Returns the next message to send, if the window allows it. If its topic is registered,
+    /// `topic` is the id that this firmware has given to it.
     fn sendable(&mut self) -> Option<Entry> {
         if !self.is_open() && !self.may_send_early() {
             return None;
         }
         let end = self.marks.base + u32::from(self.window);
-        let entry = self.outbox.find(self.marks.cursor)?;
+        let mut entry = self.outbox.find(self.marks.cursor)?;
+        for (id, topic) in self.topics.iter().enumerate() {
+            if entry.topic == topic_checksum(topic.name) {
+                entry.topic = id as u32;
+            }
+        }
         let may_skip = self.is_open() && self.skipping_to.is_none();
         let is_due = match self.has_topic(&entry) {
             true => may_skip || entry.number <= self.marks.sent_to,
@@ -185,14 +191,14 @@ impl<O: Outbox, const TOPICS: usize> Session<'_, O, TOPICS> {
     fn write_message<const N: usize>(&mut self, out: &mut Outgoing<N>, entry: &Entry) -> bool {
         let number = entry.number;
         let (now, is_repeat) = (self.now(), number < self.marks.sent_to);
-        let Some(topic) = self.topics.get_mut(usize::from(entry.topic)) else {
+        let Some(topic) = self.topics.get_mut(entry.topic as usize) else {
             return false;
         };
         let head = PublishHead {
             level: entry.level,
             has_key: entry.has_key,
             number: number as u8,
-            topic: entry.topic,
+            topic: entry.topic as u8,
             name: (is_repeat || !topic.name_sent).then_some(topic.name),
             age: entry
                 .queued_ms

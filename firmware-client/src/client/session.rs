@@ -14,6 +14,7 @@ use heapless::{Deque, Vec};
 use super::{Device, Event, Number};
 use crate::hash::hmac;
 use crate::outbox::{Entry, Outbox};
+use crate::wire::crc::crc32c;
 use crate::wire::link::Link;
 use crate::wire::up::RetainedRequest;
 use crate::wire::{FILTERS_MAX, KEEP_ALIVE_MS};
@@ -54,6 +55,11 @@ pub(super) struct KnownTopic<'a> {
     pub(super) name_sent: bool,
 }
 
+/// The value by which the outbox knows the topic of this name. See `Entry::topic`.
+pub(super) fn topic_checksum(name: &str) -> u32 {
+    crc32c(0, name.as_bytes()) | 1 << 31
+}
+
 /// Whether this device may transmit on a shared bus.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Turn {
@@ -81,6 +87,8 @@ pub(super) struct Marks {
     pub(super) sent_to: Number,
     /// One past the highest number ever sent with this `boot` value.
     pub(super) ever_sent_to: Number,
+    /// What `ever_sent_to` was before this session.
+    pub(super) sent_before: Number,
     /// The first number sent together with PROOF.
     pub(super) early_from: Number,
 }
@@ -173,6 +181,7 @@ impl Marks {
         cursor: 0,
         sent_to: 0,
         ever_sent_to: 0,
+        sent_before: 0,
         early_from: 0,
     };
 }
@@ -248,9 +257,8 @@ impl<'a, O: Outbox, const TOPICS: usize> Session<'a, O, TOPICS> {
         self.is_known |= stored.is_known;
         self.received = stored.received;
         self.marks.base = self.lowest(0);
-        let next = self.outbox.next_number();
         self.marks.ever_sent_to = if stored.is_known {
-            next
+            self.outbox.unsent_from().max(self.marks.base)
         } else {
             self.marks.base
         };

@@ -15,19 +15,23 @@
 //! and the rest of its sector is not used until it is erased.
 //!
 //! A start counter makes the nonces of each start unique. START and META store it in their `time`
-//! field, and each message after them implicitly adds one. A start that queues a message therefore
-//! needs no extra write. Any other start writes a META, but only once a gateway has responded.
+//! field, and each message after them implicitly adds one.
+//!
+//! Messages are marked as unsent until a gateway has responded in their start. That response is
+//! recorded before anything is sent: by a META, or in half the space by an empty message that
+//! repeats the last number. A search finds the real message first. So the messages behind the last
+//! META or unmarked message have never been sent.
 //!
 //! The `sequential-storage` crate is unsuitable, because its queue is async and frees messages only
 //! in order. This outbox is synchronous and frees them in any order.
 
 use embedded_storage::nor_flash::NorFlash;
 
-use super::{Entry, Full, Kept, Outbox};
+use super::{Entry, Full, Kept, Outbox, TOPIC_BYTES, TOPIC_FOLLOWS, topic_len, word};
 use crate::wire::Level;
 use crate::wire::crc::crc32c;
 
-/// The size of a record's header: length, flags, topic, number, time and checksum.
+/// The size of a record's header: length, flags, `TOPIC_FOLLOWS`, number, time and checksum.
 const HEAD: usize = 2 + 1 + 1 + 4 + 4 + 4;
 /// The smallest unit for reads and writes.
 const CHUNK_MIN: usize = 32;
@@ -39,6 +43,7 @@ const CHUNK_MAX: usize = 512;
 const META_BYTES: usize = 8 + 4 + 4 + 4 + 1 + 4;
 
 const KEY_FLAG: u8 = 4;
+const UNSENT_FLAG: u8 = 8;
 const META: u8 = 0x40;
 const START: u8 = 0x80;
 
@@ -50,7 +55,7 @@ const START: u8 = 0x80;
 /// would be repeated after a reset.
 ///
 /// The outbox also counts starts, so that nonces differ even if `random` repeats. When it is full,
-/// it uses up to half of the reserved sector for that, which is 31 starts with 4 KiB sectors. After
+/// it uses up to half of the reserved sector for that, which is 62 starts with 4 KiB sectors. After
 /// that, the nonces depend on `random` alone until messages are acknowledged.
 ///
 /// The driver gets buffers in RAM that are aligned to 32 bytes, and its read and write units may be
@@ -79,8 +84,10 @@ pub struct Flash<F, const WORDS: usize = 8> {
     keeps_ages: bool,
     /// The value of the start counter that the next start would read.
     starts: u32,
-    /// Whether the stored counter has advanced since this start.
+    /// Whether the flash says that a gateway has responded since this start.
     start_recorded: bool,
+    /// The number, as stored in flash, from which on no message was sent before this start.
+    unsent_from: u32,
     /// Whether to write META when the outbox becomes empty.
     owes_meta: bool,
     /// A bitmap of freed messages, indexed by `number % (WORDS * 32)`.
@@ -93,7 +100,7 @@ pub struct Flash<F, const WORDS: usize = 8> {
 struct Record {
     at: u32,
     flags: u8,
-    topic: u8,
+    topic: u32,
     number: u32,
     time: u32,
     len: usize,
@@ -102,6 +109,11 @@ struct Record {
 impl Record {
     fn is_message(&self) -> bool {
         self.flags & (START | META) == 0
+    }
+
+    /// The bytes of `len` that the topic takes.
+    fn topic_len(&self) -> usize {
+        topic_len(self.topic)
     }
 }
 
@@ -156,6 +168,7 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             keeps_ages: false,
             starts: 0,
             start_recorded: false,
+            unsent_from: 0,
             owes_meta: true,
             freed: [0; WORDS],
             hints: [(u32::MAX, 0); 2],
@@ -233,9 +246,9 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
 
     /// Reads the record at `at`, if it is intact.
     fn record(&mut self, at: u32) -> Option<Record> {
-        let mut head = [0; HEAD];
+        let mut head = [0; HEAD + TOPIC_BYTES];
         self.read_into(at, 0, &mut head)?;
-        let [l0, l1, flags, topic, ..] = head;
+        let [l0, l1, flags, place, ..] = head;
         let len = usize::from(u16::from_le_bytes([l0, l1]));
         if at + Self::size(len) > Self::sector(at) + Self::SECTOR {
             return None;
@@ -247,6 +260,10 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             skip = 0;
         })?;
         let (number, time) = (word(&head, 4), word(&head, 8));
+        let topic = match place {
+            TOPIC_FOLLOWS => word(&head, HEAD),
+            _ => place.into(),
+        };
         let record = Record {
             at,
             flags,
@@ -292,16 +309,15 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
         let [l0, l1] = (head.len as u16).to_le_bytes();
         let [n0, n1, n2, n3] = head.number.to_le_bytes();
         let [t0, t1, t2, t3] = head.time.to_le_bytes();
-        let front = [
-            l0, l1, head.flags, head.topic, n0, n1, n2, n3, t0, t1, t2, t3,
-        ];
-        let crc = pieces
-            .iter()
-            .fold(crc32c(0, &front), |crc, piece| crc32c(crc, piece));
-        let crc = crc.to_le_bytes();
+        let place = head.topic.min(TOPIC_FOLLOWS.into()) as u8;
+        let front = [l0, l1, head.flags, place, n0, n1, n2, n3, t0, t1, t2, t3];
+        let topic = head.topic.to_le_bytes();
+        let crc = crc32c(crc32c(0, &front), &topic[..head.topic_len()]);
+        let crc = pieces.iter().fold(crc, |crc, piece| crc32c(crc, piece));
+        let crc_and_topic = (u64::from(head.topic) << 32 | u64::from(crc)).to_le_bytes();
         let mut bytes = front
             .iter()
-            .chain(&crc)
+            .chain(&crc_and_topic[..4 + head.topic_len()])
             .chain(pieces.iter().copied().flatten());
         let (mut at, end) = (self.end, self.end + Self::size(head.len));
         // If a write fails, nothing more is written to this sector.
@@ -336,6 +352,22 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             &record,
             &[&boot, &received, &shift, &first, &is_known, &next],
         )
+    }
+
+    /// Writes that a gateway has responded, which also stores the start counter.
+    fn write_response(&mut self) -> Result<(), Full> {
+        if self.first == self.next {
+            return self.write_meta(META, 0);
+        }
+        let repeat = Record {
+            at: 0,
+            flags: 0,
+            topic: u32::MAX,
+            number: self.next - 1,
+            time: 0,
+            len: TOPIC_BYTES,
+        };
+        self.write(&repeat, &[])
     }
 
     /// Appends a META record if there is space. Errors are ignored.
@@ -483,6 +515,9 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
             } else {
                 self.read_meta(&found);
             }
+            if found.flags & (START | UNSENT_FLAG) == 0 {
+                self.unsent_from = self.next;
+            }
             end = found.at + Self::size(found.len);
             record = self.record_after(&found);
         }
@@ -545,12 +580,6 @@ impl<F: NorFlash, const WORDS: usize> Flash<F, WORDS> {
     }
 }
 
-/// Reads a little-endian `u32` at offset `at`.
-fn word(bytes: &[u8], at: usize) -> u32 {
-    let word = bytes.get(at..).and_then(<[u8]>::first_chunk);
-    word.map_or(0, |word| u32::from_le_bytes(*word))
-}
-
 impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
     fn start(&mut self, random: [u8; 8]) -> Kept {
         self.start_recorded = false;
@@ -570,13 +599,14 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
     }
 
     fn push(&mut self, entry: Entry, pieces: &[&[u8]]) -> Result<(), Full> {
-        let len = pieces.iter().map(|piece| piece.len()).sum();
+        let len = topic_len(entry.topic) + pieces.iter().map(|piece| piece.len()).sum::<usize>();
         if self.next - self.first >= Self::messages_max() {
             return Err(Full);
         }
         // Reserve one sector for META records.
         self.make_room(len, 1)?;
         let flags = entry.level.bits() | if entry.has_key { KEY_FLAG } else { 0 };
+        let flags = flags | if self.start_recorded { 0 } else { UNSENT_FLAG };
         let time = entry.queued_ms.unwrap_or_default();
         let (topic, number) = (entry.topic, self.next);
         self.write(
@@ -592,7 +622,6 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
         )?;
         self.next += 1;
         self.starts = self.starts.wrapping_add(1);
-        self.start_recorded = true;
         Ok(())
     }
 
@@ -609,8 +638,9 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
 
     fn read(&mut self, number: u32, into: &mut [u8]) -> Option<usize> {
         let record = self.search(number.saturating_sub(self.shift))?;
-        self.read_into(record.at, HEAD, into.get_mut(..record.len)?)?;
-        Some(record.len)
+        let len = record.len.checked_sub(record.topic_len())?;
+        self.read_into(record.at, HEAD + record.topic_len(), into.get_mut(..len)?)?;
+        Some(len)
     }
 
     fn free(&mut self, number: u32) {
@@ -633,15 +663,10 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
         self.note_start();
     }
 
-    fn renumber(&mut self, from: u32, by: u32) {
-        if self.search(from.saturating_sub(self.shift)).is_some() {
-            // None of the pending messages has ever been sent, so all can be renumbered.
-            self.shift = self.shift.wrapping_add(by);
-            self.store_meta();
-        } else if self.first == self.next {
-            self.next += by;
-            self.first = self.next;
-        }
+    fn renumber(&mut self, _from: u32, by: u32) {
+        // The client has removed the messages below `from`.
+        self.shift = self.shift.wrapping_add(by);
+        self.store_meta();
     }
 
     fn starts(&self) -> Option<u32> {
@@ -651,8 +676,12 @@ impl<F: NorFlash, const WORDS: usize> Outbox for Flash<F, WORDS> {
     fn note_start(&mut self) {
         if !self.start_recorded && self.make_room_for_start() {
             self.starts = self.starts.wrapping_add(1);
-            self.start_recorded = self.write_meta(META, 0).is_ok();
+            self.start_recorded = self.write_response().is_ok();
         }
+    }
+
+    fn unsent_from(&self) -> u32 {
+        self.unsent_from.wrapping_add(self.shift)
     }
 
     fn note_known(&mut self) {

@@ -1,9 +1,10 @@
-//! An outbox in `BYTES` bytes of RAM. Each message has 12 bytes of overhead.
+//! An outbox in `BYTES` bytes of RAM. Each message has 16 bytes of overhead.
 
-use super::{Entry, Full, Kept, Outbox};
+use super::{Entry, Full, Kept, Outbox, TOPIC_BYTES, TOPIC_FOLLOWS, word};
 use crate::wire::Level;
 
-/// The size of a message's header: length, number, time, topic and flags.
+/// The size of a message's header: length, number, time, `TOPIC_FOLLOWS` and flags. The length
+/// includes the topic.
 const HEAD: usize = 2 + 4 + 4 + 1 + 1;
 const KEY_FLAG: u8 = 4;
 
@@ -87,12 +88,15 @@ impl<const BYTES: usize> Outbox for Ram<BYTES> {
     }
 
     fn push(&mut self, entry: Entry, pieces: &[&[u8]]) -> Result<(), Full> {
-        let len = pieces.iter().map(|piece| piece.len()).sum::<usize>();
+        let len = TOPIC_BYTES + pieces.iter().map(|piece| piece.len()).sum::<usize>();
         let [l0, l1] = (len as u16).to_le_bytes();
         let [n0, n1, n2, n3] = entry.number.to_le_bytes();
         let [t0, t1, t2, t3] = entry.queued_ms.unwrap_or_default().to_le_bytes();
         let flags = entry.level.bits() | if entry.has_key { KEY_FLAG } else { 0 };
-        let head = [l0, l1, n0, n1, n2, n3, t0, t1, t2, t3, entry.topic, flags];
+        let (place, [c0, c1, c2, c3]) = (TOPIC_FOLLOWS, entry.topic.to_le_bytes());
+        let head = [
+            l0, l1, n0, n1, n2, n3, t0, t1, t2, t3, place, flags, c0, c1, c2, c3,
+        ];
         let end = self.used + HEAD + len;
         let slot = self.bytes.get_mut(self.used..end).ok_or(Full)?;
         let bytes = head.iter().chain(pieces.iter().copied().flatten());
@@ -106,12 +110,15 @@ impl<const BYTES: usize> Outbox for Ram<BYTES> {
 
     fn find(&mut self, from: u32) -> Option<Entry> {
         let (at, _) = self.search(from)?;
-        let [_, _, n0, n1, n2, n3, t0, t1, t2, t3, topic, flags] = *self.head(at)?;
+        let [_, _, n0, n1, n2, n3, t0, t1, t2, t3, place, flags] = *self.head(at)?;
         let number = u32::from_le_bytes([n0, n1, n2, n3]);
         let time = u32::from_le_bytes([t0, t1, t2, t3]);
         Some(Entry {
             number,
-            topic,
+            topic: match place {
+                TOPIC_FOLLOWS => word(&self.bytes, at + HEAD),
+                _ => place.into(),
+            },
             level: Level::from_bits(flags),
             has_key: flags & KEY_FLAG != 0,
             queued_ms: (self.keeps_ages || number >= self.run_from).then_some(time),
@@ -120,7 +127,10 @@ impl<const BYTES: usize> Outbox for Ram<BYTES> {
 
     fn read(&mut self, number: u32, into: &mut [u8]) -> Option<usize> {
         let (at, end) = self.search(number)?;
-        let bytes = self.bytes.get(at + HEAD..end)?;
+        let has_topic = self.bytes.get(at + HEAD - 2) == Some(&TOPIC_FOLLOWS);
+        let bytes = self
+            .bytes
+            .get(at + HEAD + usize::from(has_topic) * TOPIC_BYTES..end)?;
         let into = into.get_mut(..bytes.len())?;
         into.iter_mut()
             .zip(bytes)

@@ -111,7 +111,8 @@ pub enum Refusal {
     TooLarge = 2,
     /// The topic name is invalid.
     BadTopic = 3,
-    /// The gateway cannot store the message.
+    /// The gateway cannot store the message, or a copy of the outbox has used its number. In the
+    /// second case, an earlier session may have stored it.
     Store = 4,
 }
 

@@ -6,6 +6,7 @@
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
+mod copies;
 mod door;
 mod life;
 mod pipe;

@@ -1,31 +1,32 @@
 //! Single stories of devices that sleep, are reset, or get new firmware.
 
 use firmware_client::wire::down::Refusal;
-use firmware_client::{Event, Level, PublishError};
+use firmware_client::{Client, Device, Event, Level, PublishError};
 
+use super::door::KEY;
 use super::number_of;
 use super::rig::Rig;
 use super::store::Store;
-use super::world::TOPICS;
+use super::world::{TOPICS, key, topic};
 
 const ROUND_TRIP_MS: u64 = 200;
 
-fn start(store: Store) -> Rig {
+pub fn start(store: Store) -> Rig {
     let mut rig = Rig::new(1, store, ROUND_TRIP_MS / 2);
     rig.wake(&TOPICS);
     rig
 }
 
-fn flash(sectors: usize) -> Store {
+pub fn flash(sectors: usize) -> Store {
     Store::flash::<4096, 1, 8>(sectors)
 }
 
-fn publish(rig: &mut Rig, count: u32, len: usize) {
+pub fn publish(rig: &mut Rig, count: u32, len: usize) {
     (0..count).for_each(|_| rig.publish(len, Level::Disk).unwrap());
 }
 
 /// The README's recipe. Returns the commands that ran, and the round trips.
-fn finish(rig: &mut Rig) -> (Vec<u32>, u64) {
+pub fn finish(rig: &mut Rig) -> (Vec<u32>, u64) {
     let mut commands = Vec::new();
     rig.client.finish();
     let took_ms = rig.drive_until(|rig| {
@@ -39,7 +40,7 @@ fn finish(rig: &mut Rig) -> (Vec<u32>, u64) {
 #[test]
 fn each_wake_takes_a_reading_and_two_round_trips() {
     let wakes = number_of("WAKES").unwrap_or(400) as u32;
-    for (sectors, len, wakes_per_erase) in [(4, 12, 40), (2, 200, 12)] {
+    for (sectors, len, wakes_per_erase) in [(4, 8, 30), (2, 200, 10)] {
         let store = flash(sectors);
         let (cells, mut rig) = (store.cells(), start(store));
         for wake in 0..wakes {
@@ -112,13 +113,44 @@ fn a_message_whose_topic_is_gone_is_refused_and_the_others_arrive() {
 }
 
 #[test]
-fn a_message_that_no_longer_fits_beside_its_topic_is_refused() {
-    let mut rig = start(flash(4));
-    publish(&mut rig, 4, 200);
-    rig.wake(&[TOPICS[0], TOPICS[1], "long/".repeat(20).leak()]);
+fn a_message_that_no_longer_fits_into_a_frame_is_refused() {
+    let device = Device {
+        name: "press-7",
+        key: KEY,
+    };
+    let mut older = Client::<_, 512>::with_outbox(device, [1; 8], flash(4));
+    TOPICS
+        .iter()
+        .for_each(|name| _ = older.topic(name).unwrap());
+    for (serial, len) in [(0_u32, 8), (1, 8), (2, 300), (3, 8)] {
+        let mut payload = serial.to_le_bytes().to_vec();
+        payload.resize(len, serial as u8);
+        older
+            .publish(topic(serial), &key(serial), &payload, Level::Disk, 0)
+            .unwrap();
+    }
+    let mut rig = start(older.into_outbox());
     finish(&mut rig);
     assert!(rig.events.contains(&Event::Refused(2, Refusal::TooLarge)));
     assert_eq!(rig.stored(), [0, 1, 3]);
+}
+
+#[test]
+fn waiting_messages_keep_their_topics_when_these_are_registered_in_another_order() {
+    for store in [flash(4), Store::ram()] {
+        let mut rig = start(store);
+        rig.retains_ram = true;
+        publish(&mut rig, 6, 8);
+        rig.wake(&["battery", TOPICS[1], TOPICS[0]]);
+        finish(&mut rig);
+        assert_eq!(rig.stored(), [0, 1, 3, 4]);
+        for number in [2, 5] {
+            assert!(
+                rig.events
+                    .contains(&Event::Refused(number, Refusal::BadTopic))
+            );
+        }
+    }
 }
 
 #[test]

@@ -147,6 +147,10 @@ impl Outbox for Store {
         self.outbox.note_start();
     }
 
+    fn unsent_from(&self) -> u32 {
+        self.outbox.unsent_from()
+    }
+
     fn note_known(&mut self) {
         self.outbox.note_known();
     }

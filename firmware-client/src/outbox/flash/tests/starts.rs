@@ -90,7 +90,7 @@ fn a_count_that_was_used_never_comes_again_whenever_the_power_fails() {
 }
 
 #[test]
-fn starts_without_an_answer_or_with_a_message_write_nothing_more() {
+fn starts_without_an_answer_write_nothing_and_an_answer_is_written_once() {
     let (client, _) = start(Simulated::new(), None);
     let flash = client.into_outbox().into_inner();
     let before = flash.bytes.clone();
@@ -101,6 +101,8 @@ fn starts_without_an_answer_or_with_a_message_write_nothing_more() {
     let mut outbox = Tested::new(flash);
     outbox.start([1; 8]);
     push(&mut outbox, b"one").unwrap();
+    outbox.note_start();
+    push(&mut outbox, b"two").unwrap();
     let before = outbox.flash.bytes.clone();
     outbox.note_start();
     assert_eq!(outbox.flash.bytes, before);
