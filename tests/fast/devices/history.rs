@@ -15,7 +15,10 @@ fn import(gateway: &Gateway, mqtt_topic: &str, payloads: &[&str], flags: &str) {
             1_700_000_000_000 + minute * 60_000,
             [["mqtt.topic", mqtt_topic]],
         );
-        let line = json!({"topic": "mqtt", "timestamp_ms": ms, "key": mqtt_topic, "value": payload, "headers": headers});
+        let line = json!({
+            "topic": "mqtt", "timestamp_ms": ms, "key": mqtt_topic, "value": payload,
+            "headers": headers,
+        });
         format!("{line}\n")
     };
     let dir = scratch();
