@@ -184,7 +184,7 @@ fn fingerprint(dir: &Path) -> String {
 #[test]
 fn a_gateway_that_was_killed_is_read_to_its_last_message_and_left_as_it_is() {
     let dir = scratch();
-    let gateway = Gateway::start(dir.path());
+    let gateway = Setup::on(dir.path()).local_anonymous().start();
     gateway.add_user("anna", "");
     gateway.command("publish plant/1/temp first");
     for (value, commits) in [

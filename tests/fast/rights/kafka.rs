@@ -10,7 +10,7 @@ const RECIPE: &str = "plant/1/recipe/x";
 
 #[test]
 fn a_plus_at_the_first_level_allows_no_kafka_resource_but_denies_it() {
-    let gateway = Gateway::fresh();
+    let gateway = Setup::fresh().local_anonymous().start();
     let two = User::add(&gateway, "two", "--publish +/+");
     assert!(!manages(&mut two.kafka(&gateway, "c"), "mqtt"));
     assert!(publishes(&mut two.mqtt(&gateway, "c"), "a/b"));
@@ -47,7 +47,7 @@ fn a_star_or_a_slash_in_a_name_is_only_a_letter() {
 
 #[test]
 fn a_fetch_that_waits_gets_nothing_once_the_right_is_gone() {
-    let gateway = Gateway::fresh();
+    let gateway = Setup::fresh().local_anonymous().start();
     let changes = [
         "remove a",
         "set b --lock",
@@ -104,7 +104,7 @@ fn a_key_that_says_only_a_part_of_a_denied_topic_is_refused() {
 
 #[test]
 fn a_topic_with_denied_messages_cannot_be_changed_or_deleted() {
-    let gateway = Gateway::fresh();
+    let gateway = Setup::fresh().local_anonymous().start();
     let anna = User::add(
         &gateway,
         "anna",
@@ -234,7 +234,7 @@ fn letter_from(original: &'static str, key: &str) -> Record {
 
 #[test]
 fn denials_cover_a_dead_letter_without_mqtt_topic_by_its_route_and_by_that_of_its_original() {
-    let gateway = Gateway::fresh();
+    let gateway = Setup::fresh().local_anonymous().start();
     let mut writer = gateway.kafka();
     writer.create("letters", 1, &[]);
     let mut client = User::add(&gateway, "anna", NO_RECIPES).kafka(&gateway, "c");

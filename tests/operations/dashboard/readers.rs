@@ -142,7 +142,7 @@ fn produce(gateway: &Gateway, key: &str, payload: &str, headers: &[(&str, &str)]
 
 impl Plant {
     fn start() -> Plant {
-        let central = Gateway::fresh();
+        let central = Setup::fresh().local_anonymous().start();
         let broker = Gateway::fresh();
         publisher(broker.mqtt()).retain_acked("down/hello", b"1");
         let uplink = format!(
@@ -151,7 +151,9 @@ impl Plant {
              [[uplink.in]]\nfilter = '#'\nremote_prefix = 'down/'\n",
             broker.mqtt()
         );
-        let setup = Setup::fresh().config(&format!("{CONFIG}{uplink}"));
+        let setup = Setup::fresh()
+            .local_anonymous()
+            .config(&format!("{CONFIG}{uplink}"));
         let setup = setup.central(&central.kafka_address().to_string());
         let gateway = setup.args(&["--device", "127.0.0.1:0"]).start();
         gateway.ask(&["device", "add", "press", "--key", KEY_HEX]);
