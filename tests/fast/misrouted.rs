@@ -2,10 +2,10 @@
 
 use kafka_wire::{Compression, Header};
 
-use test_support::bridged::{Bridged, OUT, Subscriber, Upstream, numbered};
-use test_support::gateway::Gateway;
+use test_support::bridged::{Bridged, OUT, Subscriber, Upstream, numbered, publisher};
+use test_support::gateway::{Gateway, Setup};
 use test_support::mqtt::{Hello, SOON};
-use test_support::raw_kafka::topics::{batch_of, record};
+use test_support::raw_kafka::topics::{batch_of, batches, fetching, record};
 
 const ROUTES: &str = r#"
 [[route]]
@@ -129,16 +129,16 @@ fn expect_copies_from(first: usize, bridged: &mut Bridged) {
 }
 
 #[test]
-fn copies_with_error_headers_are_always_withheld_and_plain_ones_by_the_key() {
+fn copies_with_error_headers_are_always_withheld_and_plain_ones_by_default() {
     let upstream = Gateway::fresh();
     let settings = format!("{OUT}{ROUTES}");
     let mut bridged = Bridged::start(Upstream::at(upstream.mqtt(), "5"), &settings);
     for (topic, _) in &COPIES[5..] {
         bridged.gateway.command(&format!("topic create {topic}"));
     }
-    expect_copies_from(6, &mut bridged);
-    bridged.reload_with("[mqtt]\nwithhold_copies = true\n");
     expect_copies_from(8, &mut bridged);
+    bridged.reload_with("[mqtt]\nwithhold_copies = false\n");
+    expect_copies_from(6, &mut bridged);
     for words in [
         "to retry: they have error headers",
         "to plain: they are published again",
@@ -149,6 +149,44 @@ fn copies_with_error_headers_are_always_withheld_and_plain_ones_by_the_key() {
         let mut lines = bridged.gateway.said();
         lines.retain(|line| line.contains(words) && line.contains("mqtt.withhold_copies"));
         assert_eq!(lines.len(), 1, "{words}");
+    }
+}
+
+#[test]
+fn central_publishes_what_gateways_forward_and_withholds_the_output_of_a_stream_job() {
+    for settings in ["", "[mqtt]\nwithhold_copies = true\n"] {
+        let setup = Setup::fresh().config(settings);
+        let central = setup.start();
+        let away = Hello::v3("away").persistent();
+        central.subscriber(&away, "hall/#", 1).disconnect();
+        let mut live = Subscriber::new(central.mqtt(), &["hall/#"]);
+        let address = central.kafka_address();
+        let forward = format!("[central]\nbootstrap = ['{address}']\ntopic = 'north.{{topic}}'\n");
+        let north = Setup::fresh().config(&forward).start();
+        publisher(north.mqtt()).publish_acked("hall/celsius", b"21");
+        assert_eq!(live.receive(), "hall/celsius 21");
+
+        let mut kafka = central.kafka();
+        kafka.create("fahrenheit", 1, &[]);
+        let mut output = record("71");
+        for (key, value) in [("mqtt.topic", "hall/celsius"), ("mqtt.client_id", "probe")] {
+            let (key, value) = (key.into(), Some(value.into()));
+            output.headers.push(Header { key, value });
+        }
+        let output = batch_of(Compression::None, &[output]);
+        kafka.produce("fahrenheit", &output).unwrap();
+        publisher(north.mqtt()).publish_acked("hall/celsius", b"22");
+        assert_eq!(live.receive(), "hall/celsius 22");
+        for topic in ["fahrenheit", "north.mqtt"] {
+            let fetched = batches(&kafka.fetched(&fetching(topic, 0)));
+            assert_eq!(fetched[0].header().attributes >> 8, 0, "{topic}");
+            assert_eq!(fetched[0].check_crc(), Ok(()));
+        }
+
+        central.kill9();
+        let central = setup.start();
+        let mut back = central.connect(&away);
+        assert_eq!([(); 2].map(|()| back.receive().1), [&b"21"[..], b"22"]);
     }
 }
 

@@ -6,12 +6,15 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use test_support::bridged::{Subscriber, publisher};
 use test_support::clock::HOUR;
+use test_support::commands::command;
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{
-    AGREED, Network, all_may_fail, both_vote, has, publish, raises, sees_lead,
+    AGREED, Network, all_may_fail, both_vote, has, members, publish, raises, sees_lead,
 };
 use test_support::load::{Insist, Load, Plan};
+use test_support::settle::settle;
 use test_support::{assert_contains, eventually, needs_uptime, proved};
 
 /// Messages that are acknowledged between two changes.
@@ -94,6 +97,53 @@ fn a_site_is_updated_one_gateway_at_a_time_and_back() {
     assert_contains(&alarms, "run the newer program again");
     let (acked, gap) = (report.acked.len(), report.longest_gap.as_secs_f64());
     proved!("updated one at a time and back: {acked} acked, 0 lost, longest gap {gap:.1} s");
+}
+
+#[test]
+fn copies_and_imported_history_are_withheld_once_every_gateway_is_updated() {
+    needs_uptime!();
+    let network = Network::new();
+    let start = |number, version| start(network.setup(number, ""), version);
+    let [first, second] = network.site(|number| start(number, Version::Other));
+    let dir = test_support::scratch();
+    let file = dir.path().join("history.csv");
+    std::fs::write(&file, "time,topic,value\n2026-11-21,hall/celsius,old\n").unwrap();
+    let import = ["import", "messages", file.to_str().unwrap()];
+    first.kafka().create("fahrenheit", 1, &[]);
+    // Returns what the subscribers of both gateways get of a stream job's output.
+    let delivered = |gateways: [&Gateway; 2], step: &dyn Fn()| {
+        settle(|| gateways.into_iter().map(members).collect());
+        let mut subscribers = gateways.map(|it| Subscriber::new(it.mqtt(), &["hall/#"]));
+        step();
+        let copy = command("hall/celsius", "71", 0, &[("mqtt.client_id", "probe")]);
+        gateways[1].kafka().produce("fahrenheit", &copy).unwrap();
+        publisher(gateways[1].mqtt()).publish_acked("hall/end", b"1");
+        subscribers.each_mut().map(|it| it.until("hall/end 1"))
+    };
+    both_vote(&first);
+    second.stop();
+    let second = start(2, Version::This);
+    let refused = || assert_contains(&second.refusal(&import), "before 0.9");
+    assert_eq!(
+        delivered([&first, &second], &refused),
+        [["hall/celsius 71"]; 2]
+    );
+
+    both_vote(&second);
+    first.stop();
+    let first = start(1, Version::This);
+    both_vote(&first);
+    let gateways = [first, second];
+    eventually("the level rises", AGREED, || {
+        network.machines.run_for(HOUR, &gateways);
+        let dry_run = [&import[..], &["--dry-run"]].concat();
+        gateways
+            .iter()
+            .all(|it| it.run(&dry_run).status.success())
+            .then_some(())
+    });
+    let imported = || drop(gateways[1].ask(&import));
+    assert_eq!(delivered(gateways.each_ref(), &imported), [[""; 0]; 2]);
 }
 
 #[test]

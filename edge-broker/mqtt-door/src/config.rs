@@ -28,6 +28,9 @@ pub struct BridgeConfig {
     /// `log.repeat_s`: the minimum seconds between log messages about the same refusal of one
     /// client. 0 logs every refusal.
     pub log_repeat_s: u64,
+    /// Whether copies are withheld in a batch without a verdict, such as one from before log level
+    /// 11. Every version does that if the file says `mqtt.withhold_copies = true`.
+    pub withholds_unjudged_copies: bool,
 }
 
 impl Default for BridgeConfig {
@@ -38,6 +41,7 @@ impl Default for BridgeConfig {
             routes: Vec::new(),
             accounts: Arc::default(),
             log_repeat_s: 60,
+            withholds_unjudged_copies: false,
         }
     }
 }
@@ -175,10 +179,10 @@ settings::settings! {
              header mqtt.topic into a different topic. The output of a stream job often is. With \
              false, such a record is delivered like any MQTT message. With true, it is counted, \
              but not delivered to subscribers, devices or the MQTT bridge.";
-        withhold_copies: bool = false, Bool,
+        withhold_copies: bool = true, Bool,
             "With true, a misrouted record (see withhold_misrouted) is withheld if it is a Kafka \
              consumer's copy of an MQTT message. Such a copy has the header mqtt.client_id, but \
-             not edge-src. Leave this off at a gateway that is central for other gateways.";
+             not edge-src. What another gateway forwards is no copy.";
         ..
         /// The `[[mqtt.listener]]` sections.
         listener: Vec<ListenerConfig> = vec![ListenerConfig::default()];

@@ -165,7 +165,7 @@ impl Hub {
         let (old, mqtt) = (self.config.get(), &config.mqtt);
         if old.routes != config.routes
             || old.mqtt.withhold_misrouted != mqtt.withhold_misrouted
-            || old.mqtt.withhold_copies != mqtt.withhold_copies
+            || old.withholds_unjudged_copies != config.withholds_unjudged_copies
         {
             self.router.set_routes(routes);
         }

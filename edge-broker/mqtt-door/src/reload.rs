@@ -26,7 +26,7 @@ pub(crate) fn routes_of(config: &BridgeConfig) -> Result<Arc<Routes>, StartError
     config.check_presence()?;
     let routes = Routes::compile(&config.site_name, &config.routes)?;
     let routes = routes.withholding_misrouted(config.mqtt.withhold_misrouted);
-    let routes = routes.withholding_copies(config.mqtt.withhold_copies);
+    let routes = routes.withholding_copies(config.withholds_unjudged_copies);
     Ok(Arc::new(routes))
 }
 

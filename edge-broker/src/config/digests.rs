@@ -60,8 +60,9 @@ impl Config {
         for key in KEYS {
             add(key, json!(lookup(&self.values, key)));
         }
-        // Left out while it is off, so that a file without the key keeps its digests.
-        if self.bridge.mqtt.withhold_copies {
+        // Left out unless the file turns it on, so that each file has its digests of version 0.8.
+        // The default needs no agreement, because the gateway that takes a batch decides for all.
+        if self.bridge.withholds_unjudged_copies {
             add("mqtt.withhold_copies", json!(true));
         }
         let referee = match self.site.referee.as_str() {

@@ -271,6 +271,8 @@ impl Config {
             storage: sections.storage,
             bridge: BridgeConfig {
                 site_name: sections.site.name.clone(),
+                withholds_unjudged_copies: sections.mqtt.withhold_copies
+                    && locator.lines.contains_key("mqtt.withhold_copies"),
                 mqtt: sections.mqtt,
                 routes: sections.route,
                 accounts: Arc::default(),

@@ -181,7 +181,7 @@ pub fn kafka_config(
     let routes = Routes::compile(&site.name(), &config.bridge.routes);
     let routes = routes.map_err(|error| mqtt_failure(config, &error.into()))?;
     let routes = routes.withholding_misrouted(config.bridge.mqtt.withhold_misrouted);
-    let routes = Arc::new(routes.withholding_copies(config.bridge.mqtt.withhold_copies));
+    let routes = Arc::new(routes.withholding_copies(config.bridge.withholds_unjudged_copies));
     let central = &config.central;
     let clusters = config.uplinks.iter().filter_map(UplinkConfig::kafka);
     let store = users.clone();

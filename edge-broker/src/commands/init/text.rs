@@ -20,7 +20,6 @@ start the gateway and run: edge-broker user password NAME
 
 const WITHHOLD_COPIES: &str = "
 # The retries and dead letters of Kafka consumers do not reach devices again.
-# Turn this off at a gateway that is central for other gateways.
 [mqtt]
 withhold_copies = true
 ";
