@@ -45,7 +45,7 @@ fn a_dead_letter_has_the_reason_that_influxdb_3_gives_for_its_line() {
     let line = json!({ "error_message": reason, "line_number": 1, "original_line": "mqtt" });
     for (error, data) in [
         ("partial write of line protocol occurred", json!([line])),
-        ("line protocol parsing error", line.clone()),
+        ("line protocol parsing error", line),
     ] {
         let gateway = answered_with(json!({ "error": error, "data": data }));
         publish(&gateway, &[r#"{"odd":1}"#, "21"]);
