@@ -147,7 +147,10 @@ impl Connector {
                 ..
             }) => {
                 self.note(format!("CONNACK, session present: {session_present}"));
-                lock(&self.journal).last_visits = vec![visit];
+                let mut journal = lock(&self.journal);
+                let earlier = journal.accepted_at.replace(visit.1);
+                journal.last_visits.retain(|(_, at)| Some(*at) > earlier);
+                drop(journal);
                 self.resume(&mut client, session_present);
                 Some(client)
             }

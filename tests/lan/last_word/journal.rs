@@ -16,8 +16,11 @@ pub struct Journal {
     pub ends: BTreeMap<String, String>,
     /// The first SUBACK of its present session.
     pub subscribed_at: Option<Instant>,
-    /// The gateway and the start of each connection since the last one that was accepted.
+    /// The gateway and the start of each connection that may hold its will. Those are the last one
+    /// that was accepted, and the unanswered ones around it, whose claims can win in the log.
     pub last_visits: Vec<(u8, Instant)>,
+    /// The start of the last connection that was accepted.
+    pub accepted_at: Option<Instant>,
     /// Whether it is connected, and has all the answers that it waits for.
     pub is_idle: bool,
     pub is_dead: bool,
@@ -92,6 +95,7 @@ impl Journal {
             ends: BTreeMap::new(),
             subscribed_at: None,
             last_visits: Vec::new(),
+            accepted_at: None,
             is_idle: false,
             is_dead: false,
             wills_due_at: Instant::now(),
