@@ -42,11 +42,17 @@ impl SessionStore {
     }
 
     /// Records that a client is sent retained wills from the spool. The leader may leave them out,
-    /// and then nothing else in the log tells another gateway of them. Newer messages of their
-    /// topics come after the frame `seen`.
-    pub(crate) fn note_spooled_wills(&self, client_id: &Bytes, wills: SpooledWills, seen: u64) {
+    /// and then nothing else in the log tells another gateway of them. The messages that then
+    /// stay are in these delivered `frames`, which are mostly none, or in later ones.
+    pub(crate) fn note_spooled_wills(
+        &self,
+        client_id: &Bytes,
+        wills: SpooledWills,
+        frames: RangeInclusive<u64>,
+    ) {
         if !wills.is_empty() && self.knows(client_id) {
-            self.append_resending(client_id, seen + 1..=seen, seen, wills);
+            let seen = *frames.end();
+            self.append_resending(client_id, frames, seen, wills);
         }
     }
 

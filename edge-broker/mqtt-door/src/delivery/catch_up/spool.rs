@@ -222,7 +222,8 @@ impl SpoolReader {
         current: Current,
     ) -> Option<Current> {
         let (mut wills, number) = (SpooledWills::new(), current.proposal.number);
-        let (known, mut seen) = (self.found.len(), hub.site.deliverable_index());
+        let (known, seen) = (self.found.len(), hub.site.deliverable_index());
+        let mut first = seen + 1;
         let rest = self.find_deliveries(hub, mailbox, may_want, current);
         for Delivery { message, .. } in self.found.range(known..) {
             let Publish {
@@ -234,12 +235,11 @@ impl SpoolReader {
             if *retain && hub.retained.index().is_spooled_will(topic, number) {
                 wills.insert(Digest::of(topic).0, Digest::of(payload).0);
                 // A gateway that has caught up can have the birth while the will still waits.
-                let newer_in = hub.retained.index().outdated_in(topic);
-                seen = newer_in.map_or(seen, |frame| seen.min(frame.saturating_sub(1)));
+                first = first.min(hub.retained.index().rival_in(topic).unwrap_or(first));
             }
         }
         hub.sessions
-            .note_spooled_wills(&mailbox.client_id, wills, seen);
+            .note_spooled_wills(&mailbox.client_id, wills, first..=seen);
         rest
     }
 

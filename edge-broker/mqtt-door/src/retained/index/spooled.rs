@@ -6,6 +6,10 @@ use std::collections::BTreeMap;
 use super::{Found, Logged, Moment, RetainedIndex, Source, Stamp, bytes_of};
 use crate::digest::Digest;
 
+/// A gateway can send a will this long after its client has announced itself at another one, before
+/// it has acted on that move.
+const CROSSING_MS: i64 = 10_000;
+
 /// The newest record of a topic in the spool.
 pub(super) struct Spooled {
     proposal: u64,
@@ -115,6 +119,15 @@ impl RetainedIndex {
         let logged = self.entries.get(topic)?.logged.as_ref()?;
         let is_outdated = !self.spooled.get(topic)?.is_newer_than(Some(logged));
         is_outdated.then_some(logged.since.frame)
+    }
+
+    /// The frame of a topic's logged record, if that may stay although the spool has a will.
+    pub(crate) fn rival_in(&self, topic: &[u8]) -> Option<u64> {
+        let logged = self.entries.get(topic)?.logged.as_ref()?;
+        let will = self.spooled.get(topic)?.stamp;
+        let is_rival =
+            logged.gateway != will.gateway && logged.site_ms + CROSSING_MS > will.site_ms;
+        is_rival.then_some(logged.since.frame)
     }
 
     /// Takes the topics of the messages that were discarded since the last call.

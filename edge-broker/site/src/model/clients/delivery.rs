@@ -270,9 +270,16 @@ impl Clients {
                 session.change_deliveries(bytes, add);
                 self.last_stray = frame.index;
             }
-            // A session that has not moved meanwhile has had nothing newer elsewhere.
-            DeliveryChange::Resending { seen, .. } if is_held && held_since <= seen => {}
-            DeliveryChange::Resending { frames, wills, .. } => {
+            DeliveryChange::Resending {
+                frames,
+                seen,
+                wills,
+            } => {
+                // A session that has not moved meanwhile has had nothing newer elsewhere. But a
+                // will may have followed a birth from these frames.
+                if is_held && held_since <= seen && (wills.is_empty() || frames.is_empty()) {
+                    return;
+                }
                 let resent = Resent {
                     frames,
                     gateways: vec![frame.by],
@@ -424,6 +431,20 @@ mod tests {
         for (position, next_proposal, left) in [(40, 19, 1), (50, 20, 1), (51, 20, 0)] {
             pass(&mut clients, position, next_proposal);
             assert_eq!(deliveries(&clients).receipts.len(), left);
+        }
+    }
+
+    #[test]
+    fn a_will_after_a_birth_from_the_log_is_noted_although_the_session_has_not_moved() {
+        for (first, is_noted) in [(26, false), (24, true)] {
+            let mut clients = moved();
+            let resending = DeliveryChange::Resending {
+                frames: first..=25,
+                seen: 25,
+                wills: SpooledWills::from([(1, 2)]),
+            };
+            change(&mut clients, B, 29, resending);
+            assert_eq!(deliveries(&clients).resent.is_some(), is_noted);
         }
     }
 
