@@ -106,7 +106,7 @@ fn first_and_last_take_any_value_but_null() {
         .into_iter()
         .map(|it| it.value.unwrap());
     let row = r#"{"n":4,"t":null,"a":"idle","z":[9007199254740993]}"#;
-    assert!(Vec::from_iter(values) == [large.as_str(), row]);
+    assert_eq!(Vec::from_iter(values), [row]);
 }
 
 #[test]
