@@ -142,7 +142,7 @@ fn consume(gateway: &Gateway, without_offset: &str) -> Vec<String> {
 /// Backs up a gateway with a user, a session, a retained message and a group, which then goes on.
 fn move_clients(flags: &[&str]) -> (Folders, Gateway, String) {
     let folders = Folders::new();
-    let gateway = folders.start_old(identity);
+    let gateway = folders.start_old(Setup::local_anonymous);
     gateway.command("topic create orders --partitions 1");
     gateway
         .kafka()
@@ -166,7 +166,7 @@ fn move_clients(flags: &[&str]) -> (Folders, Gateway, String) {
     gateway.kill9();
 
     assert_contains(&folders.restore(), "its old SD card must stay off");
-    let gateway = folders.on_new_card().start();
+    let gateway = folders.on_new_card().local_anonymous().start();
     let status = healthy_status(&gateway);
     assert_eq!((&status["node"], &status["site"]), (&node, &node));
     let offset = gateway.kafka().produce("orders", &batch(&["new"])).unwrap();

@@ -397,7 +397,13 @@ fn a_message_of_megabytes_and_its_partition_are_kept() {
     };
     let import = |partition| {
         let file = saved(dir.path(), "big", line(partition));
-        gateway.run(&["import", "messages", &file, "--keep-partitions"])
+        gateway.run(&[
+            "import",
+            "messages",
+            &file,
+            "--keep-partitions",
+            "--publish",
+        ])
     };
     assert_contains(&complaints(&import(4)), "line 1, partition: ");
     assert!(import(3).status.success());

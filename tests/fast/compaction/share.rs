@@ -87,7 +87,7 @@ fn a_full_store_keeps_the_newest_value_of_each_key_and_compact_delete_still_expi
 
 #[test]
 fn beyond_their_share_new_keys_are_refused_and_everything_else_goes_on() {
-    let setup = Setup::fresh().config(SMALL);
+    let setup = Setup::fresh().config(SMALL).local_anonymous();
     let gateway = setup.start();
     let mut client = gateway.kafka();
     client.create("state", 1, &[COMPACT]);
@@ -128,7 +128,7 @@ fn beyond_their_share_new_keys_are_refused_and_everything_else_goes_on() {
 
 #[test]
 fn retained_messages_cannot_fill_the_store() {
-    let gateway = Setup::fresh().config(SMALL).start();
+    let gateway = Setup::fresh().config(SMALL).local_anonymous().start();
     let mut device = gateway.connect(&Hello::v5("camera"));
     let picture = value(0, 0, VALUE_BYTES);
     let picture = picture.as_bytes();

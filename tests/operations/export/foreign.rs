@@ -207,7 +207,8 @@ fn a_qos_with_a_decimal_point_is_kept() {
     let headers = json!([
         ["mqtt.topic", "a"],
         ["mqtt.qos", "0"],
-        ["mqtt.expiry_s", "60"]
+        ["mqtt.expiry_s", "60"],
+        ["edge-imported", "1"]
     ]);
     assert_eq!(
         field_of_each(&gateway.ask(&["export", "t"]), "headers"),
