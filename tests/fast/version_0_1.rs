@@ -128,5 +128,5 @@ fn names_and_traits_are_there() {
     let _: SiteOp = TopicOp::Delete { name: "old".into() };
     assert!(matches!(Refused::NoLeader, Refused::NotLeader));
     let read: Anonymous = serde_json::from_str("\"loopback\"").unwrap();
-    assert_eq!(read, Anonymous::default());
+    assert_eq!(read, Anonymous::Loopback);
 }

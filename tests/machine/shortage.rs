@@ -68,7 +68,9 @@ fn store_until_refused(gateway: &Gateway, first: u32, mut before_each: impl FnMu
 /// Returns the oldest number in the log, and insists that all from there to `end` are in it.
 fn oldest(gateway: &Gateway, end: u32) -> u32 {
     let mut log = gateway.log("mqtt");
-    log.retain(|record| record.key == "history");
+    // The gateway may still be making room, and overtake the reader.
+    let start = gateway.log("mqtt")[0].offset;
+    log.retain(|record| record.key == "history" && record.offset >= start);
     let first = load::identity(&log[0].value).unwrap().1;
     let acked = (first..end).map(|number| (1, number));
     load::check(&log, acked, &Default::default(), PAYLOAD_BYTES).insist("the rest of the log");
