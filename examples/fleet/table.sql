@@ -1,6 +1,6 @@
 -- The table that Kafka Connect fills, with one row for each record at central.
 
--- A rule passes on what it cannot read, and such a payload must not stop the connector.
+-- A payload that is not JSON, such as an empty one, must not stop the connector.
 CREATE FUNCTION json_or_null(payload bytea) RETURNS jsonb IMMUTABLE LANGUAGE plpgsql AS $$
 BEGIN
   RETURN convert_from(payload, 'UTF8')::jsonb;

@@ -168,7 +168,7 @@ impl Shared {
     }
 
     fn report(&self, client: &mut Client, number: u32, pressure_bar: f64) -> Result<(), End> {
-        // It comes right before a change, because the reading after it is forwarded in any case.
+        // The rules skip it, and it stays at the site.
         let is_garbage = (number + 1).is_multiple_of(READINGS_PER_GARBAGE);
         let payload = match is_garbage {
             true => [b"\xff\0 error ", number.to_string().as_bytes()].concat(),
@@ -182,7 +182,7 @@ impl Shared {
             return Err(end);
         }
         record.readings += u64::from(!is_garbage);
-        if is_garbage || number.is_multiple_of(READINGS_PER_CHANGE) {
+        if !is_garbage && number.is_multiple_of(READINGS_PER_CHANGE) {
             record.changes.push(label(&payload));
         }
         Ok(())
