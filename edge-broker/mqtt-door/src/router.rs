@@ -12,7 +12,7 @@ use bytes::Bytes;
 use door::{Live, lock};
 use edge_site::{AckLevel, Site, Topic, TopicError, TopicPartition};
 use kafka_wire::partition_for_key;
-use routes::{Decision, RouteHistory, Routes};
+use routes::{Decision, Fallback, RouteHistory, Routes};
 
 pub(crate) use self::decode::DecodedBatch;
 pub use self::fallbacks::RouteFallback;
@@ -83,15 +83,28 @@ impl Router {
     /// Routes a message, and logs a warning if it cannot go to the topic that its route names.
     fn decide(&self, routes: &Routes, mqtt_topic: &Bytes, client_id: &Bytes) -> Decision {
         let (decision, fallback) = routes.decide(mqtt_topic, client_id);
-        let Some(fallback) = fallback else {
-            return decision;
-        };
+        if let Some(fallback) = fallback {
+            self.warn_of(mqtt_topic, &decision, &fallback);
+        } else if let Some(local) = routes.decide_locally(&decision, mqtt_topic)
+            && self.is_forwarded(&decision.topic)
+        {
+            self.warn_of(mqtt_topic, &local, &Fallback::Taken(decision.topic));
+            return local;
+        }
+        decision
+    }
+
+    fn is_forwarded(&self, topic: &str) -> bool {
+        let topics = self.site.topics();
+        topics.get(topic).is_some_and(|it| it.config.forward)
+    }
+
+    fn warn_of(&self, mqtt_topic: &Bytes, decision: &Decision, fallback: &Fallback) {
         if self.monitor.should_log(mqtt_topic, "fallback") {
             let mqtt_topic = String::from_utf8_lossy(mqtt_topic);
             let shown: String = mqtt_topic.chars().take(100).collect();
             log::warn!("{shown:?} goes to topic {}: {fallback}", decision.topic);
         }
-        decision
     }
 
     /// The target of a message. `None` means that its topic of the log has to be created first.

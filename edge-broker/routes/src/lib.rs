@@ -100,7 +100,7 @@ pub enum Fallback {
     Ambiguous(String),
     /// The template expands to an invalid topic name.
     NotAName(String),
-    /// The route has `forward = false`, and the name is that of another route's topic.
+    /// The route has `forward = false`, and the name is that of a topic which may be forwarded.
     Taken(String),
 }
 
@@ -126,10 +126,7 @@ impl fmt::Display for Fallback {
             }
             Fallback::NotAName(name) => write!(f, "its route makes no topic name of it: {name:?}"),
             Fallback::Taken(name) => {
-                write!(
-                    f,
-                    "its route has forward = false, unlike that of the topic {name}"
-                )
+                write!(f, "its route has forward = false, unlike the topic {name}")
             }
         }
     }

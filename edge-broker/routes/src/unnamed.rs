@@ -63,6 +63,22 @@ impl Routes {
         self.is_local(self.routes[decision.route].topic.source())
     }
 
+    /// Where a message goes if the topic of `decision` turns out to be forwarded. Returns `None` if
+    /// it may stay there.
+    pub fn decide_locally(&self, decision: &Decision, mqtt_topic: &Bytes) -> Option<Decision> {
+        let is_template = !self.routes[decision.route].topic.is_fixed();
+        (is_template && self.keeps_local(decision))
+            .then(|| self.decide_unnamed(decision.route, mqtt_topic))
+    }
+
+    /// Whether the first route that leads to a topic has a placeholder and `forward = false`, and no
+    /// route names the topic.
+    pub fn has_local_template(&self, topic: &str) -> bool {
+        let is_named = self.routes.iter().any(|it| it.topic.source() == topic);
+        let settings = self.initial_settings(topic).unwrap_or_default();
+        !is_named && settings.get(FORWARD).is_some_and(|it| it == "false")
+    }
+
     /// The decision of the hidden route behind the one at `index`.
     pub(super) fn decide_unnamed(&self, index: usize, mqtt_topic: &Bytes) -> Decision {
         let hidden = &self.routes[index + 1];

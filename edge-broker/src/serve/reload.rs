@@ -61,11 +61,12 @@ impl Reloader {
         if args.last_good && args.common.data.is_none() {
             note_data_dir(&state.source, &state.running.storage.dir);
         }
-        // Only warn and do not change topics, because `last-good.toml` may be older than the last
-        // run.
+        // No setting is reset, because `last-good.toml` may be older than the last run.
         if let Some(old) = last_good::previous(&state.running, args) {
-            let changes = topics::changes(&reloader.gateway.app.site, &old, &state.running, false);
+            let app = &reloader.gateway.app;
+            let changes = topics::changes(&app.site, &old, &state.running, false);
             changes.notes.iter().for_each(|note| log::warn!("{note}"));
+            background::spawn(topics::keep_local(app.clone(), changes.local)).detach();
         }
         match state.trial {
             Some(_) => reloader.end_trial(),

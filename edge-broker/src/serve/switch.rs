@@ -138,6 +138,8 @@ impl Gateway {
         if let Err(error) = app.site.reload(&prepared.store).await {
             log::error!("the log keeps its settings: {error}");
         }
+        // This comes first, or the new routes would keep their messages out of these topics.
+        await_topics(topics::keep_local(app.clone(), prepared.topics.local)).await;
         app.kafka.commit(prepared.kafka);
         switch_mqtt(app.clone(), prepared.users, prepared.bridge).await;
         app.devices.commit(prepared.devices).await;
@@ -151,13 +153,7 @@ impl Gateway {
             new,
             prepared.applies_edits,
         );
-        if !prepared.topics.resets.is_empty() {
-            let mut reset = background::spawn(topics::reset(app.clone(), prepared.topics.resets));
-            if within(TOPICS_TIMEOUT, &mut reset).await.is_none() {
-                log::warn!("the topics get their new settings once the site has a leader");
-                reset.detach();
-            }
-        }
+        await_topics(topics::reset(app.clone(), prepared.topics.resets)).await;
         prepared
             .topics
             .notes
@@ -234,4 +230,13 @@ pub fn cannot_open(config: &Config, endpoint: &Endpoint, error: &BindError) -> R
     };
     let location = setting.map_or_else(|| config.source.to_string(), |it| it.source.to_string());
     Rejection::of_key(&location, key, failure)
+}
+
+/// Waits a moment for a change of topics, which goes on in the background after that.
+async fn await_topics(change: impl Future<Output = ()> + Send + 'static) {
+    let mut task = background::spawn(change);
+    if within(TOPICS_TIMEOUT, &mut task).await.is_none() {
+        log::warn!("the topics get their new settings once the site has a leader");
+        task.detach();
+    }
 }

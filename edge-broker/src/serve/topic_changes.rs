@@ -15,12 +15,16 @@ use crate::config::Config;
 /// The maximum number of notes on individual settings. Further ones are only counted.
 const NOTES_MAX: usize = 20;
 
+pub const FORWARD: &str = "edge.forward";
+
 /// New values for a topic's settings. `None` resets a setting to its default.
 pub type Settings = BTreeMap<String, Option<String>>;
 
 /// The part of a configuration that gives topics their settings.
 pub struct TopicPolicy {
     routes: Routes,
+    /// The topics that rules write to.
+    outputs: Vec<String>,
     defaults: TopicConfig,
     pub partitions: u32,
 }
@@ -31,7 +35,10 @@ pub struct TopicChanges {
     /// The topics and settings to reset to their defaults, because the key was removed from a
     /// route.
     pub resets: Vec<(String, &'static str)>,
-    /// A message for each reset, and for each setting that keeps its value although the file
+    /// The topics that are not forwarded any more, because a route with a placeholder leads to
+    /// them and has got `forward = false`.
+    pub local: Vec<String>,
+    /// A message for each change, and for each setting that keeps its value although the file
     /// changed.
     pub notes: Vec<String>,
 }
@@ -43,6 +50,7 @@ impl TopicPolicy {
         let site = SiteConfig::of(&config.storage, &config.topics, &config.memory);
         Some(TopicPolicy {
             routes: Routes::compile(site_name, &config.bridge.routes).ok()?,
+            outputs: config.rules.iter().map(|it| it.to.clone()).collect(),
             defaults: site.topic_defaults,
             partitions: site.partitions_default,
         })
@@ -56,11 +64,17 @@ impl TopicPolicy {
         }
     }
 
+    /// Whether a route with a placeholder keeps a topic local. A rule's output only happens to have
+    /// a name that fits.
+    fn keeps_local(&self, topic: &str) -> bool {
+        self.routes.has_local_template(topic) && self.outputs.iter().all(|it| it != topic)
+    }
+
     /// Determines how the changes since `old` affect the existing topics.
     ///
     /// A topic that no longer has a route keeps its settings, because deleting a route could
     /// otherwise start forwarding local messages. A topic that only matches a route's name template
-    /// also keeps them, because anybody may have created it.
+    /// also keeps them, because anybody may have created it, but it follows `forward = false`.
     pub fn changes_since(
         &self,
         old: &TopicPolicy,
@@ -79,6 +93,12 @@ impl TopicPolicy {
                 let default = || after_reset(topic, setting, &self.defaults);
                 let wanted = now.get(key).cloned().unwrap_or_else(default);
                 if current == wanted || self.routes.setting(name, key).is_some() {
+                    continue;
+                }
+                if key == FORWARD && self.keeps_local(name) {
+                    changes.local.push(name.to_owned());
+                    let note = format!("topic {name} is not forwarded any more, as its route says");
+                    changes.notes.push(note);
                     continue;
                 }
                 let set_by_route = old

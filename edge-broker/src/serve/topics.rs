@@ -5,7 +5,7 @@ use std::sync::Arc;
 use admin::App;
 use edge_site::{Refused, Site, TopicError};
 
-use super::topic_changes::{Settings, TopicChanges, TopicPolicy};
+use super::topic_changes::{FORWARD, Settings, TopicChanges, TopicPolicy};
 use crate::config::Config;
 
 /// Returns the effects that switching from `old` to `new` has on the site's current topics.
@@ -19,9 +19,15 @@ pub fn changes(site: &Site, old: &Config, new: &Config, may_reset: bool) -> Topi
 /// Resets topic settings to their defaults.
 pub async fn reset(app: Arc<App>, resets: Vec<(String, &'static str)>) {
     for (topic, setting) in resets {
-        let mut settings = Settings::new();
-        settings.insert(setting.to_owned(), None);
-        configure(&app, &topic, settings).await;
+        configure(&app, &topic, [(setting.to_owned(), None)].into()).await;
+    }
+}
+
+/// Stops the forwarding of topics.
+pub async fn keep_local(app: Arc<App>, topics: Vec<String>) {
+    for topic in topics {
+        let settings = [(FORWARD.to_owned(), Some("false".to_owned()))];
+        configure(&app, &topic, settings.into()).await;
     }
 }
 

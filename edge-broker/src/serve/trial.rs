@@ -23,7 +23,7 @@ use host::failure::{Exit, Failure};
 use routes::Routes;
 use serde::{Deserialize, Serialize};
 
-use super::topic_changes::{Settings, TopicPolicy, after_reset};
+use super::topic_changes::{FORWARD, Settings, TopicPolicy, after_reset};
 use super::{agreement, topics};
 use crate::cli::ServeArgs;
 use crate::config::{Cause, Config, Rejection, Source, Texts};
@@ -129,7 +129,10 @@ impl Undo {
     fn note_settings(&mut self, routes: &Routes, site: &Site) {
         let config = site.current_config();
         for topic in site.topics().iter() {
-            let set_by_route = |name| routes.setting(&topic.name, name).is_some();
+            let set_by_route = |name| {
+                routes.setting(&topic.name, name).is_some()
+                    || name == FORWARD && routes.has_local_template(&topic.name)
+            };
             for setting in TOPIC_SETTINGS.iter().filter(|it| set_by_route(it.name)) {
                 let current = topic.config.get(setting);
                 let is_set = topic.config.is_given(setting.name)
@@ -180,6 +183,7 @@ impl Undo {
         if let Some(last) = tried.first() {
             let changes = topics::changes(site, last, &before, false);
             changes.notes.iter().for_each(|note| log::warn!("{note}"));
+            topics::keep_local(app.clone(), changes.local).await;
         }
         for name in &self.uplinks {
             // A cursor that cannot be removed raises an alarm, which explains what to do.

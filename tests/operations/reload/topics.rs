@@ -43,14 +43,43 @@ fn a_topic_that_does_not_follow_the_file_is_named_with_its_command() {
     let template = route("p/+", "p.{1}");
     let gateway = plant.start(&(route("a/#", "a") + LOCAL + &template));
     assert_eq!(topic_of(&gateway, "p/1"), "p.1");
-    let said = plant.reload(&gateway, &(template + LOCAL + "[topics]\npartitions = 2"));
+    let keys = "priority = 'high'\n[topics]\npartitions = 2";
+    let said = plant.reload(&gateway, &(template + keys));
     assert_contains(&said, "[topics] counts for new topics");
-    for (topic, wanted) in [("a", "true"), ("p.1", "false")] {
-        assert_ne!(setting(&gateway, topic, "edge.forward"), wanted);
-        let command = format!("topic set {topic} edge.forward={wanted}");
+    for (topic, key, wanted) in [
+        ("a", "edge.forward", "true"),
+        ("p.1", "edge.priority", "high"),
+    ] {
+        assert_ne!(setting(&gateway, topic, key), wanted);
+        let command = format!("topic set {topic} {key}={wanted}");
         assert_contains(&said, &command);
         gateway.command(&command);
     }
+}
+
+#[test]
+fn a_route_with_a_placeholder_that_becomes_local_keeps_its_messages_on_the_site() {
+    let plant = Plant::new();
+    let rule = "[[rule]]\nname = 'copy'\nfrom = 'mqtt'\nto = 'p.copy'\nselect = 'payload.t'\n";
+    let open = rule.to_owned() + &route("p/+", "p.{1}");
+    let gateway = plant.start(&open);
+    assert_eq!(topic_of(&gateway, "p/1"), "p.1");
+    gateway.command("topic create p.2");
+    wait_until("the rule's topic", SOON, || {
+        gateway.command("topic list").contains("p.copy")
+    });
+    let forwarded = || ["p.1", "p.2", "p.copy"].map(|it| setting(&gateway, it, "edge.forward"));
+
+    plant.write(&(open.clone() + LOCAL));
+    gateway.command("reload --try 1s");
+    gateway.wait_for_line("topic p.1 is not forwarded any more", SOON);
+    wait_until("the end of the trial", SOON, || forwarded() == ["true"; 3]);
+
+    plant.reload(&gateway, &(open + LOCAL + "# for good"));
+    assert_eq!(forwarded(), ["false", "false", "true"]);
+    assert_eq!(topic_of(&gateway, "p/1"), "p.1");
+    assert_eq!(topic_of(&gateway, "p/copy"), "p.unnamed-1");
+    assert_eq!(setting(&gateway, "p.unnamed-1", "edge.forward"), "false");
 }
 
 #[test]
