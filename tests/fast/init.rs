@@ -4,10 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 
+use kafka_wire::protocol::ErrorCode;
 use serde_json::{Value, json};
 use test_support::gateway::{Gateway, Setup, command_on};
 use test_support::mqtt::Hello;
 use test_support::page::Tab;
+use test_support::raw_kafka::groups::Member;
 use test_support::raw_kafka::topics::{batch, deleting, fetching};
 use test_support::{assert_contains, assert_contains_all, scratch};
 
@@ -85,6 +87,32 @@ fn its_device_user_has_no_rights_at_the_kafka_door() {
         let fetched = client.fetched(&fetching("mqtt", 0));
         assert_ne!(fetched.error_code, 0);
     }
+}
+
+#[test]
+fn neither_its_admin_nor_a_user_without_filters_can_destroy_anything_at_the_kafka_door() {
+    let folder = scratch();
+    let folder = folder.path();
+    fs::write(file(folder), PACKAGED).unwrap();
+    let made = summary(&init(folder, ""));
+    let gateway = start(folder);
+    gateway.command("topic create orders");
+    let password = made["dashboard_password"].as_str().unwrap();
+    let mut admin = gateway.kafka().log_in("admin", password);
+    let reset = Member::outside("billing").committing("orders", 0, "");
+    assert_eq!(admin.commit(&reset), ErrorCode::GROUP_AUTHORIZATION_FAILED);
+    assert_eq!(admin.fetched(&fetching("orders", 0)).error_code, 0);
+
+    let added = gateway.json("user add plain");
+    let password = added["password"].as_str().unwrap();
+    let mut plain = gateway.kafka().log_in("plain", password);
+    plain.produce("orders", &batch(&["1"])).unwrap();
+    plain.ask(5, &deleting("orders"));
+    assert_contains(&gateway.command("topic list"), "orders");
+    gateway.command("user set plain --group default --publish $kafka/cluster");
+    plain.produce("orders", &batch(&["2"])).unwrap();
+    plain.ask(5, &deleting("orders"));
+    assert!(!gateway.command("topic list").contains("orders"));
 }
 
 #[test]

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::origin::Origin;
 pub use self::origin::Realm;
-use self::rules::{ALLOCATION_BYTES, KAFKA, Names, RuleSet};
+use self::rules::{ALLOCATION_BYTES, CLUSTER, KAFKA, Names, RuleSet};
 use crate::filter_matches;
 
 /// An operation that a client performs on a resource.
@@ -55,6 +55,8 @@ pub enum Resource<'a> {
     KafkaGroup(&'a str),
     /// A transactional id. The right to write it is the right to do everything with it.
     KafkaTransaction(&'a str),
+    /// The right to write it is the right to change and delete topics, and to set quotas.
+    KafkaCluster,
     /// An access level of the dashboard, such as `$admin/view`. It is granted only to users, and
     /// only by a rule that begins with `$admin/`.
     Admin(&'a str),
@@ -110,6 +112,8 @@ pub struct Rights {
     publish: RuleSet,
     subscribe: RuleSet,
     are_silent: bool,
+    /// Whether `publish` allows `$kafka/cluster` only because nobody has set the user's rights.
+    has_cluster_by_default: bool,
     /// A filter of the topics to which only the gateway publishes.
     pub(crate) reserved: Option<Arc<str>>,
     /// How the client authenticated, which [`crate::accounts`] needs to renew the rights.
@@ -150,6 +154,13 @@ impl Rights {
         };
         let sides = [&mut self.publish, &mut self.subscribe];
         add_to(sides, rules, Some(names), dollar);
+    }
+
+    /// Adds the rights of a client for which nobody has set any: every topic. A user does not get
+    /// the right to change or delete topics in this way. Call this after all other rules are added.
+    pub(crate) fn add_default(&mut self) {
+        self.has_cluster_by_default = self.user.is_some() && !self.publish.allows_name(CLUSTER);
+        self.add(&Rules::everything(), Dollar::Included);
     }
 
     /// Adds rules in which `%u` and `%c` are literal text, as in Mosquitto's `topic` lines.
@@ -206,7 +217,8 @@ impl Rights {
             Resource::Filter(filter) => side.allows_filter(filter),
             Resource::PartOf(filter) => side.allows_part_of(filter),
             Resource::Records(filter) => !side.denies_part_of(filter),
-            Resource::Everything => side.allows_all(),
+            Resource::Everything => side.allows_all_topics(),
+            Resource::KafkaCluster => !self.has_cluster_by_default && side.allows_name(CLUSTER),
             Resource::Admin(name) => self.user.is_some() && side.allows_admin(name),
             _ => side.allows_all() || self.allows_kafka(action, resource),
         }
@@ -233,7 +245,7 @@ impl Rights {
             Action::Read => subscribe.allows_name(&name()) && !denies_routed(subscribe),
             Action::Write => publish.allows_name(&name()),
             Action::Manage => {
-                let may_manage = publish.allows_name(&format!("{KAFKA}cluster"));
+                let may_manage = self.allows(Action::Write, Resource::KafkaCluster);
                 may_manage && !publish.denies_name(&name()) && !denies_routed(publish)
             }
             Action::Describe => [Action::Read, Action::Write, Action::Manage]
@@ -285,22 +297,6 @@ impl Rights {
     /// messages are withheld at delivery ([`Rights::may_read`]).
     pub fn may_subscribe(&self, filter: &[u8]) -> bool {
         self.are_silent || self.allows(Action::Read, Resource::Filter(filter))
-    }
-
-    /// Whether the client may write to a named resource that is not an MQTT topic, such as
-    /// `$kafka/topic/orders`. Rules for such resources may also use `*` to match any characters.
-    pub fn may_write_name(&self, name: &str) -> bool {
-        self.publish.allows_name(name)
-    }
-
-    /// Like `may_write_name`, but for reading.
-    pub fn may_read_name(&self, name: &str) -> bool {
-        self.subscribe.allows_name(name)
-    }
-
-    /// Whether a rule forbids the client to read some of the MQTT topics that a filter matches.
-    pub fn hides_some_of(&self, filter: &[u8]) -> bool {
-        !self.allows(Action::Read, Resource::Records(filter))
     }
 
     /// Whether the client may read every topic that is open to clients.

@@ -347,12 +347,11 @@ impl Tables {
             .filter(|(_, group)| group.matches_client_id(rights.client_id()));
         groups.extend(by_client_id.map(|(name, _)| name.as_str()));
         let mut rules: Vec<&Rules> = user.iter().map(|user| &user.rules).collect();
-        let everything = Rules::everything();
+        let mut is_unset = false;
         for name in groups {
             match self.groups.get(name) {
                 Some(group) => rules.push(&group.rules),
-                None if name == DEFAULT && self.access.is_none() => rules.push(&everything),
-                None => {}
+                None => is_unset |= name == DEFAULT,
             }
         }
         rules
@@ -361,6 +360,8 @@ impl Tables {
         if let Some(file) = &self.access {
             let name = name.or_else(|| rights.origin.claimed.as_deref().map(str::to_owned));
             add_file(file, name.as_deref(), self.slashes_in_names, rights);
+        } else if is_unset {
+            rights.add_default();
         }
     }
 }

@@ -9,6 +9,12 @@ use crate::{filters_overlap, stands_for};
 /// The names of Kafka's resources begin with this.
 pub(super) const KAFKA: &str = "$kafka/";
 
+/// The right to change and delete topics, and to set quotas.
+pub(super) const CLUSTER: &str = "$kafka/cluster";
+
+/// The names of consumer groups begin with this.
+const GROUP: &str = "$kafka/group/";
+
 /// The names of the dashboard's levels begin with this.
 const ADMIN: &str = "$admin/";
 
@@ -94,6 +100,11 @@ impl RuleSet {
     #[inline]
     pub(super) fn allows_all(&self) -> bool {
         self.allows_by_default && self.denied.is_empty()
+    }
+
+    /// Whether the rules allow everything except some consumer groups.
+    pub(super) fn allows_all_topics(&self) -> bool {
+        self.allows_by_default && self.denied.iter().all(|rule| rule.has_prefix(GROUP))
     }
 
     #[inline]

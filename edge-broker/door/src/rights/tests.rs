@@ -255,11 +255,11 @@ fn names_of_kafka_resources_are_allowed_by_filters_and_by_patterns() {
     };
     let mut rights = Rights::new(Some("app"), "", false);
     rights.add(&rules, Dollar::Included);
-    assert!(rights.may_write_name("$kafka/topic/app-changelog"));
-    assert!(!rights.may_write_name("$kafka/topic/orders"));
-    assert!(rights.may_read_name("$kafka/topic/orders"));
-    assert!(!rights.may_read_name("$kafka/topic/payments"));
-    assert!(rights.hides_some_of(b"#") && !rights.hides_some_of(b"plant/#"));
+    let allows = |action, topic| rights.allows(action, Resource::KafkaTopic(topic, &Vec::new));
+    assert!(allows(Action::Write, "app-changelog") && !allows(Action::Write, "orders"));
+    assert!(allows(Action::Read, "orders") && !allows(Action::Read, "payments"));
+    let reads_all_of = |filter| rights.allows(Action::Read, Resource::Records(filter));
+    assert!(!reads_all_of(b"#") && reads_all_of(b"plant/#"));
 }
 
 #[test]

@@ -56,7 +56,7 @@ impl Client {
             Resource::Transaction(id) => {
                 allows(Action::Write, rights::Resource::KafkaTransaction(id))
             }
-            Resource::Cluster => access.is_some_and(|it| it.may_write_name("$kafka/cluster")),
+            Resource::Cluster => allows(Action::Write, rights::Resource::KafkaCluster),
         }
     }
 

@@ -54,6 +54,8 @@ pub fn add(
     device.rules.deny_publish = vec![KAFKA.to_owned()];
     device.rules.deny_subscribe = vec![KAFKA.to_owned()];
     admin.rules.subscribe = vec!["$admin/#".to_owned(), "#".to_owned()];
+    // The right to read a group is the right to reset and delete it.
+    admin.rules.deny_subscribe = vec!["$kafka/group/#".to_owned()];
     if let Some(gateway) = gateway {
         return Ok([
             add_via_gateway(gateway, name, device)?,
