@@ -186,17 +186,19 @@ fn a_limit_on_payloads_holds_closely_and_is_explained() {
 fn a_line_whose_messages_mosquitto_did_not_queue_gets_an_age_and_a_note_on_store_and_forward() {
     let dir = scratch();
     let file = dir.path().join("mosquitto.conf");
-    for (options, is_queued) in [
-        ("topic W/# out 0", false),
-        ("topic W/#", false),
-        ("topic W/# both 1\ncleansession true", false),
-        ("topic W/# out 1\nlocal_cleansession true", false),
-        ("topic W/# out 1", true),
-        ("topic W/# in 0", true),
-        ("topic W/# out 0\nqueue_qos0_messages true", true),
+    let (all, qos0) = (Some("age_s_max"), Some("qos0_age_s_max"));
+    for (options, key) in [
+        ("topic W/# out 0", all),
+        ("topic W/#", all),
+        ("topic W/# both 1\ncleansession true", all),
+        ("topic W/# out 1\nlocal_cleansession true", all),
+        ("topic W/# out 1", qos0),
+        ("topic W/# in 0", None),
+        ("topic W/# out 0\nqueue_qos0_messages true", None),
+        ("topic W/# out 1\nqueue_qos0_messages true", None),
         (
             "topic W/# out 1\ncleansession true\nlocal_cleansession false",
-            true,
+            qos0,
         ),
     ] {
         fs::write(&file, format!("connection up\naddress a\n{options}\n")).unwrap();
@@ -205,12 +207,12 @@ fn a_line_whose_messages_mosquitto_did_not_queue_gets_an_age_and_a_note_on_store
         let output = command.output().unwrap();
         let [made, warnings] =
             [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
-        assert_eq!(warnings.contains("age_s_max"), !is_queued, "{options}");
-        assert_eq!(made.contains("\nage_s_max = 10"), !is_queued, "{options}");
-        assert_eq!(
+        let limit = made.lines().find(|it| it.contains("age_s_max = 10"));
+        assert_eq!(limit.and_then(|it| it.split(' ').next()), key, "{options}");
+        let notes = [
+            warnings.contains("age_s_max"),
             made.contains("For store and forward"),
-            !is_queued,
-            "{options}"
-        );
+        ];
+        assert_eq!(notes, [key.is_some(); 2], "{options}");
     }
 }

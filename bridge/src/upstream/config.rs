@@ -178,6 +178,9 @@ settings::settings! {
             "A message that is older than this is not sent, and is counted as expired. Use it for \
              commands that must not arrive late. The newest retained message of an MQTT topic is \
              always sent. 0 means no limit.";
+        qos0_age_s_max: u64 = 0, Int(0, 2_592_000),
+            "This replaces age_s_max for messages that were published at QoS 0, which Mosquitto \
+             does not queue. With 0, age_s_max applies to them too.";
         content_type: String = String::new(), Text,
             "The content type for messages that have none, such as \"application/json\". It needs \
              MQTT 5 or the profile \"azure-iot-hub\".";

@@ -36,6 +36,8 @@ pub(super) struct Line {
     pub(super) qos: QoS,
     /// For an `out` line: the greatest age of the messages that it sends, if it has one.
     pub(super) age_ms_max: Option<u64>,
+    /// The same for messages that were published at QoS 0.
+    pub(super) qos0_age_ms_max: Option<u64>,
     /// For an `in` line: the first `out` line whose messages the broker could echo back through it.
     pub(super) echoes: Option<usize>,
     /// For an `in` line: the group with which it shares its subscription.
@@ -96,13 +98,15 @@ impl Line {
         let pattern = template.as_ref().map(TopicTemplate::with_wildcards);
         to.filter = widened(&pattern.unwrap_or(to.filter));
         let qos = QoS::from_bits(config.qos.min(1)).unwrap_or_default();
+        let limit_ms = |age_s: u64| (age_s > 0).then(|| age_s.saturating_mul(1000));
         Line {
             from,
             to,
             template,
             content: Content::of(config),
             qos,
-            age_ms_max: (config.age_s_max > 0).then(|| config.age_s_max.saturating_mul(1000)),
+            age_ms_max: limit_ms(config.age_s_max),
+            qos0_age_ms_max: limit_ms(config.qos0_age_s_max).or(limit_ms(config.age_s_max)),
             echoes: None,
             group: None,
         }
@@ -117,6 +121,7 @@ impl Line {
             content: Content::default(),
             qos: QoS::from_bits(config.qos.min(1)).unwrap_or_default(),
             age_ms_max: None,
+            qos0_age_ms_max: None,
             echoes: None,
             group: group.map(|group| with_site(group, site)),
         }

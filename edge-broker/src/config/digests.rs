@@ -181,7 +181,7 @@ fn uplink_digest_input(uplink: &UplinkConfig) -> Value {
     // Left out while it is 0, for the same reason.
     if let Some(Value::Array(lines)) = values.get_mut("out") {
         for line in lines.iter_mut().filter_map(Value::as_object_mut) {
-            line.retain(|key, value| key != "age_s_max" || *value != 0);
+            line.retain(|key, value| !key.ends_with("age_s_max") || *value != 0);
         }
     }
     // `start` applies only when a cursor is created, so it is not compared.
@@ -284,6 +284,7 @@ mod tests {
             (&*bridge("[[uplink.in]]\nfilter = '%'"), "a", "b"),
             (&*bridge("[[uplink.out]]\nfilter = '%'"), "a", "b"),
             (&*bridge("[[uplink.out]]\nage_s_max = %"), "0", "10"),
+            (&*bridge("[[uplink.out]]\nqos0_age_s_max = %"), "0", "10"),
             (&*bridge("topics = ['%']"), "a", "b"),
             (RULE, "payload.a = 'x y'", "payload.a = 'xy'"),
         ] {

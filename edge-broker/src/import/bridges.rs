@@ -229,8 +229,8 @@ impl Bridge<'_> {
         sections.extend(tls(block, draft).map(|section| ("[uplink.tls]", section)));
         for topic in block.outs() {
             let is_queued = block.queues(topic, queues_qos0);
-            sections.push(topic.out_section(is_queued));
-            draft.unqueued_lines += usize::from(!is_queued);
+            sections.push(topic.out_section(is_queued, queues_qos0));
+            draft.unqueued_lines += usize::from(!is_queued || !queues_qos0);
         }
         sections.extend(block.ins().into_iter().map(Topic::in_section));
         let mut uplink = Uplink {

@@ -12,8 +12,9 @@ use test_support::raw_kafka::topics::{batch_of, record};
 use test_support::relay::Relay;
 use test_support::{needs_uptime, scratch, wait_until};
 
-/// `set/#` has commands, and all other topics have readings.
-const LINES: &str = "[[uplink.out]]\nfilter = 'set/#'\nage_s_max = 600\n[[uplink.out]]\n";
+/// `set/#` and `cmd/#` have commands, and all other topics have readings.
+const LINES: &str = "[[uplink.out]]\nfilter = 'set/#'\nage_s_max = 600\n\
+                     [[uplink.out]]\nfilter = 'cmd/#'\nqos0_age_s_max = 600\n[[uplink.out]]\n";
 const DAY_MS: i64 = DAY.as_millis() as i64;
 
 /// A gateway whose link is down, and a subscriber to everything upstream.
@@ -87,6 +88,20 @@ impl Outage {
         self.gateway = self.setup.start();
         self
     }
+}
+
+#[test]
+fn a_limit_for_qos_0_lets_older_messages_with_qos_1_pass() {
+    needs_uptime!();
+    let mut outage = Outage::begin("");
+    let mut device = publisher(outage.gateway.mqtt());
+    for topic in ["cmd/lamp", "set/power", "temp"] {
+        device.publish(topic, b"0", 0, false);
+    }
+    device.publish_acked("cmd/lamp", b"1");
+    outage.pass_an_hour(4);
+    assert_eq!(outage.end(), ["temp 0", "cmd/lamp 1"]);
+    outage.gateway.expect_counted("expired", 2);
 }
 
 #[test]

@@ -13,6 +13,7 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 
 use door::lock;
+use edge_site::headers::QOS;
 use edge_site::{ClockTrust, RecordBatch, Site, TopicPartition};
 use routes::{Kind, View};
 use uplink::Ms;
@@ -21,7 +22,7 @@ use super::Shared;
 use crate::upstream::arrivals::Arrivals;
 use crate::upstream::mapping::Mapping;
 
-/// What an uplink has seen of the log. It exists only if one of its lines has `age_s_max`.
+/// What an uplink has seen of the log. It exists only if one of its lines limits the age.
 pub(super) struct Ages {
     /// The end of each partition when the uplink started.
     ends_at_start: HashMap<TopicPartition, i64>,
@@ -31,7 +32,11 @@ pub(super) struct Ages {
 
 impl Ages {
     pub(super) fn new(site: &Site, mapping: &Mapping) -> Option<Ages> {
-        if mapping.outs.iter().all(|line| line.age_ms_max.is_none()) {
+        if mapping
+            .outs
+            .iter()
+            .all(|line| line.qos0_age_ms_max.is_none())
+        {
             return None;
         }
         let mut ends_at_start = HashMap::new();
@@ -90,7 +95,11 @@ pub(super) struct Place<'b> {
 pub(super) fn too_old_at(shared: &Shared, view: &View<'_>, place: &Place<'_>) -> Option<Ms> {
     let ages = shared.ages.as_ref()?;
     let line = shared.settings.mapping.out_line(view.topic()?, b"")?;
-    let age_ms_max = line.age_ms_max?;
+    let age_ms_max = if view.record.header(QOS) == Some(b"0") {
+        line.qos0_age_ms_max?
+    } else {
+        line.age_ms_max?
+    };
     let now = shared.now();
     let (mut age_ms, was_there) = match lock(&ages.arrivals).get(&place.tp) {
         Some(it) => (it.age_ms(place.offset, now), it.was_there(place.offset)),

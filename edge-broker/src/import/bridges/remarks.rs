@@ -109,15 +109,14 @@ fn topic_remedy(topic: Option<&Topic>) -> Option<&'static str> {
 
 /// The note on queued messages, shown whenever there is a bridge.
 pub const BACKLOG: &str = "\
-While an uplink is down, the messages of a line without age_s_max wait in the log, also those that
-were published at QoS 0, whatever max_queued_messages says. Remove `qos = 0` from a line that must
-lose nothing in flight.";
+While an uplink is down, the messages of a line without an age limit wait in the log, whatever
+max_queued_messages says. Remove `qos = 0` from a line that must lose nothing in flight.";
 
 /// The note on outgoing lines whose messages Mosquitto did not queue.
 pub const UNQUEUED: &str = "\
-Where Mosquitto dropped messages while the bridge was down, the [[uplink.out]] has age_s_max, so no
-old command is sent after an outage. For store and forward, remove age_s_max from each line that
-carries only readings.";
+Where Mosquitto dropped messages while the bridge was down, the [[uplink.out]] has age_s_max or
+qos0_age_s_max, so no old command is sent after an outage. For store and forward, remove that key
+from each line that carries only readings.";
 
 /// The note on client ids, shown whenever there is a bridge.
 pub const CLIENT_ID: &str = "\

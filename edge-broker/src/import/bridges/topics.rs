@@ -65,11 +65,13 @@ impl<'l> Topic<'l> {
     }
 
     /// The line as `[[uplink.out]]`. `is_queued` says that Mosquitto kept its messages while the
-    /// bridge was down.
-    pub fn out_section(&self, is_queued: bool) -> (&'static str, Section) {
+    /// bridge was down, and `queues_qos0` that it also kept those that were published at QoS 0.
+    pub fn out_section(&self, is_queued: bool, queues_qos0: bool) -> (&'static str, Section) {
         let mut section = self.section();
         if !is_queued {
             section.add("age_s_max", UNQUEUED_AGE_S.to_string(), None);
+        } else if !queues_qos0 {
+            section.add("qos0_age_s_max", UNQUEUED_AGE_S.to_string(), None);
         }
         ("[[uplink.out]]", section)
     }
