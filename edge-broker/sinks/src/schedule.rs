@@ -508,6 +508,11 @@ impl Schedule {
         }
     }
 
+    /// Makes an idle uplink probe its server. During a failure, the next try has its time already.
+    pub fn request_probe(&mut self) {
+        self.is_probed &= self.failure.is_some();
+    }
+
     /// Handles the end of a connection that was idle for `idle_ms`. During a failure, the next try
     /// has its time already.
     pub fn handle_idle_close(&mut self, idle_ms: Ms, now: Ms) {

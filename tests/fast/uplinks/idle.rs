@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{sleep, spawn};
 use std::time::Duration;
 
@@ -105,6 +105,37 @@ fn a_stopped_broker_webhook_influxdb_or_bucket_is_shown_as_down() {
     all_are(true);
     relays.iter().for_each(Relay::stop);
     all_are(false);
+}
+
+#[test]
+fn a_folder_that_is_gone_and_an_influxdb_behind_a_proxy_are_shown_as_down() {
+    let is_running = Arc::new(AtomicBool::new(false));
+    let seen = is_running.clone();
+    let proxy = serve(move |_| {
+        Response::of(if seen.load(Ordering::Relaxed) {
+            204
+        } else {
+            502
+        })
+    });
+    let dir = scratch();
+    let (folder, away) = (dir.path().join("usb"), dir.path().join("away"));
+    std::fs::create_dir(&folder).unwrap();
+    std::fs::write(folder.join(".edge-archive"), "1\n").unwrap();
+    let config = format!(
+        "[[uplink]]\nname = 'history'\nhttp = 'http://{proxy}/write'\nformat = 'influx'\n\
+         [[uplink]]\nname = 'usb'\nfolder = {folder:?}"
+    );
+    let gateway = Setup::fresh().config(&config).start();
+    is_shown(&gateway, "usb", true);
+    assert_contains(&raises(&gateway, "central.unreachable").to_string(), "502");
+    is_shown(&gateway, "history", false);
+    is_running.store(true, Ordering::Relaxed);
+    std::fs::rename(&folder, &away).unwrap();
+    is_shown(&gateway, "history", true);
+    is_shown(&gateway, "usb", false);
+    std::fs::rename(&away, &folder).unwrap();
+    is_ok(&gateway);
 }
 
 /// Passes connections on, and closes those on which the client is silent for three seconds. Returns

@@ -7,6 +7,7 @@ use door::background;
 use edge_site::{CommittedPlans, PartitionPlan, PlanError, TopicPartition};
 use smol::Timer;
 use smol::future::FutureExt;
+use uplink::Ms;
 
 use super::Archive;
 use super::object::Builder;
@@ -15,6 +16,7 @@ use crate::Sink;
 use crate::schedule::{Span, Unread};
 
 const INDEX_PAUSE: Duration = Duration::from_secs(5);
+const FOLDER_PROBE_MS: Ms = 10_000;
 
 /// Runs until the uplink is stopped or the leader's term ends.
 pub(super) async fn run(archive: Arc<Archive>, committed: CommittedPlans) {
@@ -77,10 +79,21 @@ async fn write(archive: &Archive, committed: &CommittedPlans) {
                 writer.handle_indexed(&mut sink.schedule(), is_stored, sink.now());
             }
             Action::PerhapsTwice(records, cause) => sink.count_perhaps_twice(records, cause),
+            Action::Wait(until) if archive.config.is_folder => wait_for_folder(sink, until).await,
             Action::Wait(until) => sink.wait(until, store.closes()).await,
         }
         sink.record_progress();
         smol::future::yield_now().await;
+    }
+}
+
+/// A folder has no connection whose end would show that it is gone, so it is looked at regularly.
+async fn wait_for_folder(sink: &Sink, until: Option<Ms>) {
+    let look_at = (sink.now() / FOLDER_PROBE_MS + 1) * FOLDER_PROBE_MS;
+    let until = until.map_or(look_at, |until| until.min(look_at));
+    sink.wait(Some(until), None).await;
+    if sink.now() >= look_at {
+        sink.schedule().request_probe();
     }
 }
 

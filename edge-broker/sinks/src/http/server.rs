@@ -74,7 +74,12 @@ impl Server {
     /// Opens a connection. For InfluxDB, sends an empty write to learn the server's time.
     pub async fn connect(&self) -> Result<(), Fault> {
         if self.is_influx {
-            return self.send("POST", Body::default()).await.map(drop);
+            let (response, server_message) = self.send("POST", Body::default()).await?;
+            // A proxy answers in this way for a server that is gone.
+            if matches!(response.status(), 502..=504) {
+                return Err(self.fault(&response, &server_message));
+            }
+            return Ok(());
         }
         let connected = self.session.lock().await.client.connect().await;
         connected.map_err(|error| Fault::unconnected(&error, &self.label))?;
