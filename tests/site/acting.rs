@@ -98,6 +98,17 @@ publish = "'cold'"
 payload = "CASE WHEN payload < 80 THEN payload END"
 expiry_s = 0
 [[rule]]
+name = "relay"
+from = "mqtt"
+to = "relayed"
+select = "payload AS t"
+[[rule]]
+name = "chained"
+from = "relayed"
+publish = "'chained'"
+payload = "payload.t"
+retain = true
+[[rule]]
 name = "every"
 from = "mqtt"
 publish = "'every'"
@@ -136,6 +147,7 @@ fn a_late_reading_from_a_spool_does_not_undo_a_newer_one() {
     assert_eq!(values(&leader, "fan"), ["90"]);
     assert_eq!(values(&leader, "last"), ["90", "95", "96"]);
     assert_eq!(values(&leader, "cold"), ["70"]);
+    assert_eq!(values(&leader, "chained"), ["90", "95", "96"]);
     assert_eq!(values(&leader, "every"), ["90", "95", "96", "70"]);
 
     // Live input counts, although its date is before that of the last reading.
@@ -144,6 +156,41 @@ fn a_late_reading_from_a_spool_does_not_undo_a_newer_one() {
     read(&follower, &leader, "60");
     assert_eq!(values(&leader, "fan"), ["90", "60"]);
     assert_eq!(values(&leader, "last").last().unwrap(), "60");
+}
+
+#[test]
+fn a_new_leader_knows_which_readings_came_from_a_spool() {
+    const LAST: &str = "[[rule]]\nname = 'last'\nfrom = 'mqtt'\npublish = \"'last'\"\n\
+                        deadband = { payload = 0 }\nexpiry_s = 0\n";
+    let network = Network::new();
+    let [(first, leader), (second, follower)] = by_role(network.pair(LAST));
+    let read = |gateway: &Gateway, value: &str| {
+        publisher(gateway.mqtt()).publish_acked("oven", value.as_bytes());
+        wait_until("the rule has read it", AGREED, || {
+            values(gateway, "last").iter().any(|it| it == value)
+        });
+    };
+    read(&leader, "90");
+    leader.kill9();
+    publisher(follower.mqtt()).publish_acked("oven", b"70");
+    follower.kill9();
+    let leader = network.start(first, LAST);
+    // The time that a proposal takes to reach the leader counts in favour of its readings.
+    std::thread::sleep(Duration::from_secs(2));
+    read(&leader, "95");
+    leader.stop();
+    // The rule's input waits while a gateway without the rule leads.
+    let leader = network.start(first, "");
+    let follower = network.start(second, LAST);
+    wait_until("the spool is in the log", AGREED, || {
+        values(&follower, "oven") == ["90", "95", "70"]
+    });
+    both_vote(&leader);
+    assert!(leads(&leader));
+    leader.stop();
+    wait_until("the follower leads", AGREED, || leads(&follower));
+    read(&follower, "96");
+    assert_eq!(values(&follower, "last"), ["90", "95", "96"]);
 }
 
 #[test]

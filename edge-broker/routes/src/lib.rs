@@ -34,7 +34,7 @@ pub use config::{RouteConfig, RouteError};
 pub use copies::CopyKind;
 pub use history::{RouteHistory, RoutesNow};
 pub use message_limit::{grown_limit, raised_limit};
-pub use output::{RETAINED_OUTPUTS, Sources, is_output_topic, retained_topic};
+pub use output::{RETAINED_OUTPUTS, Sources, is_output_topic, retained_topic, spooled_header};
 pub use publisher::{
     Appending, Publisher, RULE_SENDER_PREFIX, RuleInput, RuleMessage, RuleTriggers,
 };

@@ -12,7 +12,7 @@
 use bytes::Bytes;
 use edge_site::Header;
 use edge_site::headers::{
-    CLIENT_ID, IMPORTED, INPUT_TOPIC, ORIGIN, READ_BY, RETAIN, RULE, TOPIC, VIA,
+    CLIENT_ID, IMPORTED, INPUT_TOPIC, ORIGIN, READ_BY, RETAIN, RULE, SPOOLED, TOPIC, VIA,
 };
 
 use crate::is_mqtt_topic;
@@ -55,7 +55,21 @@ fn rule_header(rule: &Bytes) -> Header {
     }
 }
 
+/// The header for what a rule makes of a message from a spool.
+pub fn spooled_header(clock_behind_ms: i64) -> Header {
+    header(SPOOLED, clock_behind_ms.to_string().as_bytes())
+}
+
 impl View<'_> {
+    /// The value of [`spooled_header`], if this is a rule's output that has it.
+    pub fn spool_clock_behind_ms(&self) -> Option<i64> {
+        self.rule()?;
+        str::from_utf8(self.record.header(SPOOLED)?)
+            .ok()?
+            .parse()
+            .ok()
+    }
+
     /// The headers of an output that a rule makes of this record alone. It keeps the record's MQTT
     /// topic, unless `own_topic` is a valid one.
     pub fn output_headers(&self, rule: &Bytes, own_topic: Option<&[u8]>) -> Vec<Header> {
@@ -69,7 +83,7 @@ impl View<'_> {
             all.push(header(INPUT_TOPIC, input));
         }
         for (name, value) in self.record.headers() {
-            if ![RULE, ORIGIN, TOPIC, INPUT_TOPIC, READ_BY].contains(&name) {
+            if ![RULE, ORIGIN, TOPIC, INPUT_TOPIC, READ_BY, SPOOLED].contains(&name) {
                 all.push(Header {
                     key: Bytes::copy_from_slice(name),
                     value: value.map(Bytes::copy_from_slice),

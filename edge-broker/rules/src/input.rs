@@ -97,10 +97,11 @@ impl Input {
         } else {
             &[]
         };
-        engine.set_spool_clock(match has_gateway_time {
-            true => *spool_clock_behind_ms,
-            false => None,
-        });
+        let behind_ms = if has_gateway_time {
+            *spool_clock_behind_ms
+        } else {
+            None
+        };
         let viewer = self.routes.viewer(&self.topic.name, batch.is_of_client());
         for (offset, record) in Unpacked::new(batch, self.from).records() {
             let Ok(mut record) = record else {
@@ -111,7 +112,9 @@ impl Input {
                 return Some(offset);
             }
             record.timestamp_ms = corrected_ms(corrections, offset, record.timestamp_ms);
-            engine.handle_record(now, self.partition, &viewer.view(record));
+            let view = viewer.view(record);
+            engine.set_spool_clock(view.spool_clock_behind_ms().or(behind_ms));
+            engine.handle_record(now, self.partition, &view);
         }
         None
     }

@@ -62,7 +62,6 @@ use self::progress::ReportedProgress;
 use self::replica::Replica;
 use self::rpc::Rpc;
 use crate::model::Now;
-use crate::model::spooled_ranges::SpooledRange;
 
 /// The maximum size of a frame. A larger batch gets a frame to itself.
 pub const FRAME_BYTES_MAX: usize = 1 << 20;
@@ -106,11 +105,6 @@ impl<T> SiteCore<T> {
         take: impl FnOnce(Vec<(TopicPartition, RecordBatch)>) -> bool,
     ) {
         self.proposer.poll_copies(take);
-    }
-
-    /// Returns the records from a spool that this leader has proposed since the last call.
-    pub(crate) fn poll_spooled(&mut self) -> Vec<(TopicPartition, SpooledRange)> {
-        self.proposer.poll_spooled()
     }
 
     /// Begins or continues shutdown. The core stops accepting appends, commits the queued ones at

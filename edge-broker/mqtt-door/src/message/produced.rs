@@ -9,7 +9,7 @@
 //! input.
 
 use bytes::Bytes;
-use edge_site::headers::{INPUT_TOPIC, MQTT_PREFIX, ORIGIN, READ_BY, unescaped};
+use edge_site::headers::{INPUT_TOPIC, MQTT_PREFIX, ORIGIN, READ_BY, SPOOLED, unescaped};
 use edge_site::{MESSAGE_BYTES, RecordView};
 use routes::{Kind, Origin, View};
 
@@ -57,7 +57,7 @@ impl<'r> MqttRecord<'r> {
         let is_escaped = self.kind == Kind::Output && self.client_id != PRODUCER;
         if let Some(properties) = &mut message.publish.properties {
             let user = &mut properties.user;
-            user.retain(|(name, _)| ![ORIGIN, INPUT_TOPIC, READ_BY].contains(&&name[..]));
+            user.retain(|(name, _)| ![ORIGIN, INPUT_TOPIC, READ_BY, SPOOLED].contains(&&name[..]));
             for (name, _) in user.iter_mut().filter(|_| is_escaped) {
                 *name = name.slice_ref(unescaped(name));
             }

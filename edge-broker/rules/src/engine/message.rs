@@ -7,7 +7,7 @@ use std::mem::take;
 
 use edge_site::{Now, Record, record_bytes};
 use kafka_wire::Bytes;
-use routes::View;
+use routes::{View, spooled_header};
 use serde_json::Value as Json;
 
 use super::deadband::{Deadband, Verdict};
@@ -251,13 +251,13 @@ impl Message<'_> {
     }
 
     fn record(&self, key: Option<&[u8]>, topic: Option<&str>, value: Option<Bytes>) -> Record {
+        let mut headers = (self.view).output_headers(self.rule, topic.map(str::as_bytes));
+        headers.extend(self.newest.spool_clock_behind_ms.map(spooled_header));
         Record {
             timestamp_ms: self.view.record.timestamp_ms,
             key: key.map(Bytes::copy_from_slice),
             value,
-            headers: self
-                .view
-                .output_headers(self.rule, topic.map(str::as_bytes)),
+            headers,
         }
     }
 }

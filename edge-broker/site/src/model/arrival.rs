@@ -35,4 +35,7 @@ pub struct Late {
     pub seen: u64,
     /// When the gateway accepted the messages.
     pub accepted_ms: i64,
+    /// If they have waited at that gateway, as in its spool, how far its clock was behind the
+    /// leader's when they left.
+    pub clock_behind_ms: Option<i64>,
 }

@@ -62,6 +62,9 @@ reserved! {
     PARTIAL = b"edge-partial";
     /// The cursor of a rule that had read the record before its gateway joined the site.
     READ_BY = b"edge-read-by";
+    /// Marks what a rule has made of a message from a spool. It says by how many milliseconds the
+    /// clock of that spool's gateway was behind.
+    SPOOLED = b"edge-spooled";
     /// Marks imported history, and what a rule has made of it. It is never published.
     IMPORTED = b"edge-imported";
     /// The id of a command from central, on the command and on its receipt.

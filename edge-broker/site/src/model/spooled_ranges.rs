@@ -1,7 +1,7 @@
 //! Remembers which records came into the log from a spool, and may thus be behind newer ones.
 //!
-//! Only the leader that wrote them knows this, and only in memory. Its rules and its MQTT uplinks
-//! ask for it.
+//! Every gateway notes this from the marks of late frames, so a new leader knows it too. Rules and
+//! MQTT uplinks ask for it.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -16,7 +16,7 @@ const RANGES_MAX: usize = 1024;
 /// Consecutive records from a spool.
 #[derive(Clone, Debug)]
 pub(crate) struct SpooledRange {
-    /// The leader's term. If it is deposed before the commit, other records get these offsets.
+    /// The leader's term. If this log is replaced by a copy, other records get these offsets.
     leader_epoch: i32,
     offsets: Range<i64>,
     /// How far the clock of the spool's gateway was behind the leader's, or 0 if it was not.

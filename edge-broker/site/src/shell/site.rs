@@ -476,8 +476,8 @@ impl Site {
         *self.shared().is_wear_budget_spent.lock()
     }
 
-    /// If this leader has taken a batch from a spool, returns how far the clock of that spool's
-    /// gateway was behind its own. This is known for the topics of rules and of MQTT uplinks.
+    /// If a batch has come from a spool, returns how far the clock of that spool's gateway was
+    /// behind the leader's. This is known for the topics of rules and of MQTT uplinks.
     #[doc(hidden)]
     pub fn spool_clock_behind_ms(&self, tp: TopicPartition, batch: &RecordBatch) -> Option<i64> {
         let ranges = self.shared().spooled_ranges.read();

@@ -12,8 +12,10 @@ use smol::channel::Sender;
 use crate::core::burst::Burst;
 use crate::core::retention::Expired;
 use crate::core::{KeysWanted, Output, PeerMessage, SiteCore};
+use crate::model::committed_frame::CommittedFrame;
 use crate::model::cursor::CursorKind;
 use crate::model::referee::RefereeRequest;
+use crate::model::spooled_ranges::SpooledRange;
 use crate::model::{
     Aborted, FALLBACK, LinkMonth, Marks, Member, MemberStatus, Members, Now, SiteStatus,
     StorageStatus, SyncStatus, TopicStatus, WearStatus,
@@ -409,7 +411,6 @@ impl SiteThread {
         let mut topics_changed = false;
         let mut readable = Vec::new();
         self.publish_corrections();
-        self.publish_spooled();
         while let Some(output) = self.core.poll_output() {
             match output {
                 Output::Persist(job) => self.jobs.post(Job::Persist {
@@ -429,6 +430,7 @@ impl SiteThread {
                     released = (released.0 + bytes, released.1 + count);
                 }
                 Output::Committed(frame) => {
+                    self.publish_spooled(&frame);
                     let own_proposal = self.core.own_proposal_of(frame.index);
                     self.shared.recent().push(frame, own_proposal);
                     committed = true;
@@ -492,8 +494,11 @@ impl SiteThread {
     }
 
     /// Tells the rules which records came from a spool, before they can read them.
-    fn publish_spooled(&mut self) {
-        for (tp, range) in self.core.poll_spooled() {
+    fn publish_spooled(&self, frame: &CommittedFrame) {
+        let Some(behind_ms) = frame.late.and_then(|late| late.clock_behind_ms) else {
+            return;
+        };
+        for (tp, batch) in &frame.batches {
             let Some(topic) = self.shared.topics.read().by_id(tp.topic).cloned() else {
                 continue;
             };
@@ -501,7 +506,8 @@ impl SiteThread {
             let judges_age = |kind| matches!(kind, CursorKind::Rule | CursorKind::Mqtt);
             let mut readers = cursors.iter().filter(|it| judges_age(it.kind));
             if readers.any(|it| it.takes(&topic.name, &topic.config)) {
-                self.shared.spooled_ranges.write().add(tp, range);
+                let range = SpooledRange::of(batch, behind_ms);
+                self.shared.spooled_ranges.write().add(*tp, range);
             }
         }
     }

@@ -14,7 +14,6 @@ use super::site_clock::{FrameTime, SiteClock};
 use crate::core::rpc::{TopicOutcome, TopicRequester};
 use crate::core::{Consensus, Counters, FRAME_BYTES_MAX, Outbox, Replica, Rpc};
 use crate::model::holes::Span;
-use crate::model::spooled_ranges::SpooledRange;
 use crate::model::{Applied, ClockTrust, Control, Level, Now, Proposal, TopicError, TopicTable};
 
 /// The frames in flight, and the other leader state that must survive from one term to the next.
@@ -28,8 +27,6 @@ pub struct Proposer<T> {
     /// Uncompressed copies of the batches of new frames, or `None` while the shell does not want
     /// them.
     copies: Option<Vec<(TopicPartition, RecordBatch)>>,
-    /// The records from a spool in the frames that were proposed since the last poll.
-    spooled: Vec<(TopicPartition, SpooledRange)>,
     site_clock: SiteClock,
     /// Records that this store lost under its previous id.
     lost: Vec<Span>,
@@ -52,7 +49,6 @@ impl<T> Proposer<T> {
             inflight_bytes: 0,
             builders: Vec::new(),
             copies: None,
-            spooled: Vec::new(),
             site_clock: SiteClock::default(),
             lost: Vec::new(),
             announced: None,
@@ -113,10 +109,6 @@ impl<T> Proposer<T> {
         self.copies = take(self.copies.take().unwrap_or_default()).then(Vec::new);
     }
 
-    pub fn poll_spooled(&mut self) -> Vec<(TopicPartition, SpooledRange)> {
-        std::mem::take(&mut self.spooled)
-    }
-
     /// Builds the batches of the next frame by calling `fill`. Returns them with the result of
     /// `fill`.
     pub(super) fn accumulate<R>(
@@ -151,12 +143,6 @@ impl<T> Proposer<T> {
         let (frame_bytes, topics) = (data.len(), Vec::new());
         let at = consensus.propose_to_raft(data)?;
         self.site_clock.note_proposed(&time);
-        if let Some(left_spool_ms) = proposal.left_spool_ms {
-            let behind_ms = now.wall_ms.saturating_sub(left_spool_ms);
-            for (tp, batch) in batches {
-                self.spooled.push((*tp, SpooledRange::of(batch, behind_ms)));
-            }
-        }
         self.inflight_bytes += frame_bytes;
         let frame = Inflight {
             frame_bytes,
@@ -200,7 +186,6 @@ impl<T> Proposer<T> {
     }
 
     pub fn forget_frames(&mut self) {
-        self.spooled.clear();
         self.inflight.clear();
         self.inflight_bytes = 0;
     }

@@ -33,6 +33,7 @@ pub(super) struct SiteClock {
 pub(super) struct FrameTime {
     pub term: u64,
     pub site_ms: i64,
+    wall_ms: i64,
     at: Moment,
     /// The running time since the previous frame if that belongs to another term, otherwise 0.
     idle_ms: u64,
@@ -94,6 +95,7 @@ impl SiteClock {
         let jumps = site_ms.saturating_sub(self.continued_ms(now, replica)) > AHEAD_MS_MAX;
         FrameTime {
             term,
+            wall_ms: now.wall_ms,
             monotonic_ms,
             jumped_to_ms: if jumps {
                 monotonic_ms
@@ -160,6 +162,7 @@ impl FrameTime {
             proposal: proposal.number,
             seen: arrival.seen,
             accepted_ms,
+            clock_behind_ms: (proposal.left_spool_ms).map(|it| self.wall_ms.saturating_sub(it)),
         };
         (self.monotonic_ms.saturating_sub(accepted_ms) > LATE_MS).then_some(late)
     }
