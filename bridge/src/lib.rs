@@ -14,5 +14,4 @@ pub use mqtt_door::{
 };
 // This type was released under another name.
 pub use mqtt_door::InFlightAppend as UnderWay;
-#[doc(hidden)]
 pub use mqtt_door::{InFlightAppend, MqttCounts, OfflineReason, Online, RouteFallback};

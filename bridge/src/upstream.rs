@@ -39,9 +39,7 @@ pub use self::config::{
 };
 pub use self::dial::check_files;
 use self::driver::Shared;
-#[doc(hidden)]
-pub use self::fleet::follow_sites;
-pub use self::fleet::{StatusMessage, follow_status};
+pub use self::fleet::{StatusMessage, follow_sites};
 use crate::Bridge;
 
 /// Starts the uplink that the cursor is named after, on smol's global executor.
@@ -55,7 +53,6 @@ pub fn start(config: UpstreamConfig, bridge: &Bridge, cursor: Cursor) -> Upstrea
 }
 
 /// Returns the filters of the local MQTT topics that an uplink sends, with `{site}` unexpanded.
-#[doc(hidden)]
 pub fn out_filters(config: &UpstreamConfig) -> Vec<String> {
     let lines = mapping::Mapping::new(config, "", "{site}").outs;
     let text = |line: &mapping::Line| String::from_utf8_lossy(&line.from.filter).into_owned();
@@ -81,13 +78,11 @@ impl Upstream {
     }
 
     /// Tries again at once if a login, a certificate or a subscription was refused.
-    #[doc(hidden)]
     pub fn retry_denied(&self) {
         self.shared.retry_denied();
     }
 
     /// Turns a topic's pending messages into dead letters if the broker refuses them again.
-    #[doc(hidden)]
     pub fn skip(&self, topic: &str) {
         let topics = self.shared.local.site().topics();
         for partition in 0..topics.get(topic).map_or(0, |it| it.partitions) {
@@ -96,7 +91,6 @@ impl Upstream {
     }
 
     /// Turns the messages before offset `end` into dead letters if the broker refuses them again.
-    #[doc(hidden)]
     pub fn skip_before(&self, topic: &str, partition: u32, end: i64) {
         self.shared.skip(topic, partition, end);
     }
@@ -108,13 +102,11 @@ impl Upstream {
 
     /// Updates the cursor immediately with the progress that [`Upstream::report`] shows. This
     /// otherwise happens after a short delay.
-    #[doc(hidden)]
     pub fn record_progress(&self) {
         self.shared.record_progress();
     }
 
     /// Returns a `Resender` that sends records again over the uplink's own connection.
-    #[doc(hidden)]
     pub fn resender(&self) -> Box<dyn uplink::resend::Resender> {
         Box::new(driver::SessionResender(self.shared.clone()))
     }

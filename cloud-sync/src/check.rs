@@ -41,7 +41,6 @@ const PRODUCER_ID: &str = "producer id";
 
 /// A topic of the site that the uplink would forward.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct CheckedTopic {
     /// The topic's local name.
     pub name: String,
@@ -50,7 +49,6 @@ pub struct CheckedTopic {
     /// The topic's settings.
     pub config: TopicConfig,
     /// The size to which its `max.message.bytes` grows when a larger message arrives.
-    #[doc(hidden)]
     pub grown_limit: u32,
 }
 
@@ -79,7 +77,6 @@ pub async fn check(
 
 /// Runs the steps of [`check`], and also checks the referee if the site uses `central` as one.
 /// `referee` is then the outcome to report for a problem that would stop the referee from working.
-#[doc(hidden)]
 pub async fn check_with_referee(
     config: &CentralConfig,
     name: &str,

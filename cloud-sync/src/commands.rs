@@ -56,7 +56,6 @@ const REPLIES: (&str, [(&str, &str); 1]) = ("replies", [("edge.priority", "high"
 
 /// Counts of the commands that this gateway has fetched since it started, by receipt status.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct CommandCounts {
     /// The number of commands that are in the log.
     pub stored: u64,
@@ -128,7 +127,6 @@ impl Commands {
     }
 
     /// Tries again at once if the last try has failed.
-    #[doc(hidden)]
     pub fn retry(&self) {
         self.shared.retries.notify();
     }

@@ -145,7 +145,6 @@ settings::settings! {
 settings::choice! {
     /// A hosted service whose limits are known.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    #[non_exhaustive]
     pub enum Profile {
         /// Any other cluster.
         None = "",
@@ -157,7 +156,6 @@ settings::choice! {
 settings::choice! {
     /// The delivery guarantee for records forwarded to central.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    #[non_exhaustive]
     pub enum Delivery {
         /// Each record arrives once, even across crashes and leader changes. Records for which this
         /// cannot be proved are counted.
@@ -218,7 +216,6 @@ impl CentralConfig {
     }
 
     /// Like `problems`, but keys mentioned in the reasons start with `prefix`.
-    #[doc(hidden)]
     pub fn problems_with_prefix(&self, prefix: &str) -> Vec<ConfigError> {
         let addresses = self.bootstrap.iter();
         let addresses = addresses.map(|address| split_host_port(address).map(drop));

@@ -48,7 +48,7 @@ use std::sync::Arc;
 use door::background;
 use edge_site::{CENTRAL, Cursor, Site};
 use smol::channel::{Sender, bounded};
-pub use uplink::{FileProblem, dead_letter::letter_at, released::ConnectError};
+pub use uplink::{FileProblem, dead_letter::letter_at};
 use uplink::{Report, clock::ServerClock, resend::Resender};
 
 pub use crate::{
@@ -69,10 +69,7 @@ pub use crate::{
 
 use crate::{driver::Shared, event::Event, resend::KafkaResender};
 
-#[doc(hidden)]
 pub use referee::{CentralReferee, RefereeError};
-// The released names of items that are defined under other ones.
-pub use referee::{CentralReferee as Seat, RefereeError as SeatError};
 
 /// Starts forwarding. Without bootstrap addresses, the returned handle only reports its status.
 ///
@@ -90,7 +87,6 @@ pub fn start_uplink(config: CentralConfig, site: Site, cursor: Cursor) -> CloudS
 
 /// Like [`start_uplink`], but records and commands wait until the local clock has been compared
 /// with central's.
-#[doc(hidden)]
 pub fn start_with_clock(
     config: CentralConfig,
     site: Site,
@@ -107,7 +103,6 @@ pub fn start_with_clock(
 }
 
 /// Like [`start_with_clock`], but creates topics at central for the size that `grown_limit` gives.
-#[doc(hidden)]
 pub fn start_with_limit(
     config: CentralConfig,
     site: Site,
@@ -163,7 +158,6 @@ impl CloudSync {
 
     /// Returns a `Resender` that sends records to this uplink's cluster again. It connects on
     /// demand.
-    #[doc(hidden)]
     pub fn resender(&self, config: &CentralConfig, site: &Site) -> Box<dyn Resender> {
         Box::new(KafkaResender::new(config, site, self.shared.clone()))
     }
@@ -182,31 +176,26 @@ impl CloudSync {
     }
 
     /// Immediately retries everything that is backing off after a refusal.
-    #[doc(hidden)]
     pub fn resume(&self) {
         let _ = self.events.try_send(Event::Resume);
     }
 
     /// Connects again at once if a login or a certificate was refused.
-    #[doc(hidden)]
     pub fn retry_denied(&self) {
         let _ = self.events.try_send(Event::RetryDenied);
     }
 
     /// Sends the records that are in the log now, without waiting for `linger_ms`.
-    #[doc(hidden)]
     pub async fn flush(&self) {
         let _ = self.events.send(Event::Flush).await;
     }
 
     /// Turns a topic's pending records into dead letters if central rejects them again.
-    #[doc(hidden)]
     pub async fn skip(&self, topic: &str) {
         let _ = self.events.send(Event::Skip(topic.to_owned(), None)).await;
     }
 
     /// Turns the records before offset `end` into dead letters if central rejects them again.
-    #[doc(hidden)]
     pub async fn skip_before(&self, topic: &str, partition: u32, end: i64) {
         let _ = self
             .events

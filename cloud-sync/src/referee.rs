@@ -130,7 +130,6 @@ impl CentralReferee {
 
     /// Like [`Self::read`], but asks central less and less often while it refuses the login or a
     /// right, and repeats the last error meanwhile. `is_retry` ends such a wait.
-    #[doc(hidden)]
     pub async fn read_unless_denied(&self, is_retry: bool) -> Result<Line, RefereeError> {
         let now = || door::date::steady_ms().unsigned_abs();
         let denied = || door::lock(&self.denied);

@@ -16,7 +16,6 @@ use crate::{
 
 /// Why a topic at central cannot be read or written now.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TopicFailure {
     /// A description of the cause.
     pub message: String,
@@ -42,7 +41,6 @@ impl TopicFailure {
     }
 
     /// Whether a login, a right or a certificate was explicitly refused.
-    #[doc(hidden)]
     pub fn is_denied(&self) -> bool {
         self.is_denied
     }

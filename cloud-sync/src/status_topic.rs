@@ -47,7 +47,6 @@ pub struct StatusTopic {
 }
 
 /// An event for a reader of the topic.
-#[non_exhaustive]
 pub enum StatusEvent<'a> {
     /// The next record.
     Record(RecordView<'a>),
@@ -87,7 +86,6 @@ impl StatusTopic {
     }
 
     /// Watches the idle connection between two records, and never returns. Cancel-safe.
-    #[doc(hidden)]
     pub async fn watch(&mut self) -> Infallible {
         if let Some((leader, _)) = &mut self.leader {
             let idle_ms = leader.closed().await;

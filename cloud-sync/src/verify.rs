@@ -57,7 +57,6 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 /// The records to verify.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Selection {
     /// One local topic. `None` means all topics that the uplink forwards.
     pub topic: Option<String>,

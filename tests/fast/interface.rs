@@ -75,7 +75,7 @@ fn released_exit_codes_stay() {
 
 #[test]
 fn released_json_fields_routes_metrics_and_alarms_stay() {
-    let today = &answers::observe(&released(&["route"])) | &uplinks::observe();
+    let today = &answers::observe() | &uplinks::observe();
     let today = &today | &sinks::observe();
     assert_kept(&["json", "route", "metric", "alarm"], &today);
 }

@@ -1,35 +1,37 @@
-//! A configuration that an earlier release ran with starts this one.
+//! Which mistakes in a file prevent a start, and which only stop a rule.
 
 use std::fs;
 use std::time::Duration;
 
-use test_support::bridged::{Bridged, OUT, Upstream};
-use test_support::gateway::{Gateway, Setup};
+use test_support::gateway::{Setup, command_on};
 use test_support::gateways::raises;
 use test_support::{assert_contains, assert_contains_all, scratch, wait_until};
 
 const TIME: Duration = Duration::from_secs(60);
 const OLD_SQL: &str = "CAST(payload AS REAL FORMAT '9') > 1";
 
-fn forwards_with_a_warning(lines: &str, warning: &str) {
-    let broker = Gateway::fresh();
-    let mut bridged = Bridged::start(Upstream::at(broker.mqtt(), "5"), lines);
-    bridged.gateway.wait_for_line(warning, TIME);
-    bridged.reload_with("[log]\nrepeat_s = 7");
-    bridged.gateway.command("publish plant/a 1");
-    assert_eq!(bridged.settle().there, ["north/plant/a 1"]);
-}
-
 #[test]
-fn a_filter_in_topics_gets_a_warning() {
-    let lines = format!("topics = ['mqtt', 'plant/#']\n{OUT}");
-    forwards_with_a_warning(&lines, "is an MQTT filter");
-}
-
-#[test]
-fn an_in_line_that_would_loop_as_a_shared_one_is_left_out() {
-    let line = "[[uplink.in]]\nfilter = '$share/all/plant/#'\nremote_prefix = 'north/'";
-    forwards_with_a_warning(&format!("{OUT}{line}"), "would loop");
+fn a_filter_in_topics_and_an_in_line_that_would_loop_prevent_a_start() {
+    let shared = "[[uplink.in]]\nfilter = '$share/all/plant/#'\nremote_prefix = 'north/'";
+    let out = "[[uplink.out]]\nfilter = 'plant/#'\nremote_prefix = 'north/'\n";
+    for (lines, reason) in [
+        (
+            "topics = ['mqtt', 'plant/#']".to_owned(),
+            "is an MQTT filter",
+        ),
+        (format!("{out}{shared}"), "would loop"),
+    ] {
+        let folder = scratch();
+        let file = folder.path().join("a.toml");
+        let uplink = "[[uplink]]\nname = 'up'\nmqtt = 'mqtt://localhost:1'";
+        fs::write(&file, format!("{uplink}\n{lines}")).unwrap();
+        let out = command_on(
+            folder.path(),
+            &["serve", "--config", file.to_str().unwrap()],
+        );
+        assert_eq!(out.status.code(), Some(78));
+        assert_contains(&String::from_utf8_lossy(&out.stderr), reason);
+    }
 }
 
 fn rules(first: &str, second: &str) -> String {
@@ -40,7 +42,7 @@ fn rules(first: &str, second: &str) -> String {
 }
 
 #[test]
-fn a_rule_whose_sql_is_no_longer_read_stops_alone_and_loses_nothing() {
+fn a_rule_with_faulty_sql_stops_alone_and_loses_nothing() {
     let folder = scratch();
     let (file, data) = (folder.path().join("a.toml"), folder.path().join("data"));
     let setup = Setup::on(&data).args(&["--last-good", "--config", file.to_str().unwrap()]);

@@ -1,16 +1,8 @@
-//! Settings and library items of version 0.1 that still work beside those of today.
-
-use bridge::{Anonymous, BridgeConfig, ListenerConfig, MqttConfig, RouteConfig};
-use edge_log::sim::MemDisk;
-use edge_log::{Checkpoint, Store, StoreConfig, SyncTimes};
-use edge_site::core::{SiteOp, TopicOp};
-use edge_site::{Refused, Site, SiteConfig};
-use kafka_wire::{BatchBuilder, Compression, Header};
+//! Settings of version 0.1 that still work beside those of today.
 
 use crate::old_data::archive::fixture;
 use test_support::gateway::{Gateway, Setup, command_on};
 use test_support::mqtt::{Hello, SOON};
-use test_support::raw_kafka::topics::{batch_of, record};
 use test_support::{scratch, wait_until};
 
 /// The fixture has every key of 0.1 with its default.
@@ -69,64 +61,4 @@ fn puback_properties_reach_every_client_that_does_not_decline_them() {
         });
         assert_eq!(told, expected, "{config}");
     }
-}
-
-#[test]
-fn the_bridge_tells_an_address_in_use_from_other_errors() {
-    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let (site, _) = Site::open_on(MemDisk::new(1), SiteConfig::default()).unwrap();
-    let is_in_use = |address: String| {
-        let mut config = BridgeConfig::default();
-        config.mqtt.listener[0].address = address;
-        config.mqtt.listener[0].allow_anonymous = Anonymous::No;
-        let started = smol::block_on(Box::pin(bridge::start(config, site.clone())));
-        started.err().expect("no start").is_address_in_use()
-    };
-    assert!(is_in_use(taken.local_addr().unwrap().to_string()));
-    assert!(!is_in_use("no port".into()));
-    smol::block_on(site.stop());
-}
-
-#[test]
-fn the_store_tells_its_first_index_and_its_sync_times() {
-    let (mut store, _) = Store::open(MemDisk::new(1), StoreConfig::default()).unwrap();
-    let SyncTimes { p50_us, p99_us, .. } = store.usage().sync_times;
-    assert!(p50_us <= p99_us);
-    assert_eq!(store.first_index(), 1);
-    // A checkpoint that is ahead of the log lets it begin anew.
-    let (index, term, data) = (40, 1, "state".into());
-    store
-        .save_checkpoint(&Checkpoint { index, term, data })
-        .unwrap();
-    assert_eq!(store.first_index(), 41);
-}
-
-#[test]
-fn a_record_in_parts_gives_the_same_batch_as_a_whole_one() {
-    let mut whole = record("71.3");
-    let headers = [(&b"unit"[..], Some(&b"C"[..])), (b"none", None)];
-    whole.headers.extend(headers.map(|(key, value)| Header {
-        key: key.into(),
-        value: value.map(Into::into),
-    }));
-    let mut builder = BatchBuilder::new(Compression::None);
-    builder.push_parts(whole.timestamp_ms, Some(b"k"), Some(b"71.3"), || {
-        headers.into_iter()
-    });
-    assert_eq!(
-        builder.build(0, -1).bytes(),
-        batch_of(Compression::None, &[whole]).bytes()
-    );
-}
-
-/// Most of this test is that it compiles.
-#[test]
-fn names_and_traits_are_there() {
-    fn is_eq<T: Eq>() {}
-    is_eq::<(MqttConfig, ListenerConfig, RouteConfig)>();
-    is_eq::<(cloud_sync::TlsConfig, cloud_sync::SaslConfig)>();
-    let _: SiteOp = TopicOp::Delete { name: "old".into() };
-    assert!(matches!(Refused::NoLeader, Refused::NotLeader));
-    let read: Anonymous = serde_json::from_str("\"loopback\"").unwrap();
-    assert_eq!(read, Anonymous::Loopback);
 }

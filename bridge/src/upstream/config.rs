@@ -232,7 +232,6 @@ impl InConfig {
 settings::choice! {
     /// A hosted service whose limits are known.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    #[non_exhaustive]
     pub enum Profile {
         /// Any other broker.
         None = "",
@@ -248,7 +247,6 @@ settings::choice! {
 settings::choice! {
     /// The version of MQTT that an uplink speaks.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    #[non_exhaustive]
     pub enum MqttVersion {
         /// MQTT 5 if the broker speaks it, else 3.1.1.
         Auto = "auto",

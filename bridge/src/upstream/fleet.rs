@@ -18,34 +18,17 @@ use super::probe::Probe;
 use super::settings::Settings;
 
 /// An event for a reader of the status records.
-#[non_exhaustive]
 pub enum StatusMessage<'a> {
     /// The topic and the payload of a status record.
     Record(&'a [u8], &'a [u8]),
     /// The broker has sent all its retained records.
     Complete,
     /// The next record is one that the broker had retained.
-    #[doc(hidden)]
     Retained,
 }
 
 /// Subscribes to the `status_topic` of all sites, and reports their records until an error occurs.
-pub async fn follow_status(
-    config: &UpstreamConfig,
-    uplink_name: &str,
-    mut on_event: impl FnMut(StatusMessage<'_>),
-) -> uplink::released::ConnectError {
-    let on_event = |message: StatusMessage<'_>| match message {
-        StatusMessage::Retained => {}
-        message => on_event(message),
-    };
-    follow_sites(config, uplink_name, &[], on_event)
-        .await
-        .into()
-}
-
-/// Like `follow_status`, but also asks for the retained records of these sites by name.
-#[doc(hidden)]
+/// It also asks for the retained records of `sites` by name.
 pub async fn follow_sites(
     config: &UpstreamConfig,
     uplink_name: &str,

@@ -24,7 +24,6 @@ const FROM_THE_FUTURE: &str = "its timestamp is far ahead of the gateway's clock
                                confirms, so it may have expired; set the clock that is wrong";
 
 /// A command that is allowed, and has not expired.
-#[non_exhaustive]
 pub struct Command<'r> {
     /// The record at central. Nothing in it is trusted.
     pub record: RecordView<'r>,

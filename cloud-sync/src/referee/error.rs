@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use kafka_wire::protocol::ErrorCode;
-use uplink::released::ConnectError;
+use uplink::ConnectError;
 
 use super::TOPIC;
 use crate::{
@@ -47,12 +47,12 @@ impl RefereeError {
     }
 
     /// The remedy.
-    pub fn hint(&self) -> &str {
+    pub fn hint(&self) -> String {
         match self {
             Self::Connect(error) => error.hint(),
-            Self::Late(_) => "check the uplink and the brokers; it is asked again by itself",
-            Self::ForNow(_) => "it is asked again by itself",
-            Self::Refused { remedy, .. } => remedy,
+            Self::Late(_) => "check the uplink and the brokers; it is asked again by itself".into(),
+            Self::ForNow(_) => "it is asked again by itself".into(),
+            Self::Refused { remedy, .. } => remedy.clone(),
         }
     }
 }
@@ -60,16 +60,6 @@ impl RefereeError {
 impl From<ConnectError> for RefereeError {
     fn from(error: ConnectError) -> Self {
         Self::Connect(error)
-    }
-}
-
-impl From<uplink::ConnectError> for RefereeError {
-    fn from(error: uplink::ConnectError) -> Self {
-        match error.cause {
-            // This crate's public `ConnectError` has no `cause`, so converting would lose the hint.
-            Some(_) => Self::refused(error.to_string(), error.hint()),
-            None => Self::Connect(error.into()),
-        }
     }
 }
 

@@ -7,7 +7,6 @@ const RANGES_MAX: usize = 100_000;
 
 /// Record counts by outcome. Each local record is counted in exactly one of the first eight fields.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Counts {
     /// Records that central has exactly once.
     pub once: u64,
@@ -122,7 +121,6 @@ impl Runs {
     }
 
     /// Adds `first..=last`. Returns false if that would exceed the limit on the number of ranges.
-    #[doc(hidden)]
     pub fn add_range(&mut self, first: i64, last: i64) -> bool {
         let from = self.0.partition_point(|it| it.1.saturating_add(1) < first);
         let to = self.0.partition_point(|it| it.0 <= last.saturating_add(1));
@@ -138,7 +136,6 @@ impl Runs {
 
 /// The outcome of comparing one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Findings {
     /// The numbers of records.
     #[serde(flatten)]
@@ -184,7 +181,6 @@ impl Findings {
 /// A reason why something could not be compared.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
-#[non_exhaustive]
 pub struct Problem {
     /// The cause.
     pub message: String,
@@ -193,7 +189,6 @@ pub struct Problem {
 }
 
 impl Problem {
-    #[doc(hidden)]
     pub fn new(message: impl Into<String>, fix: impl Into<String>) -> Self {
         let (message, fix) = (message.into(), fix.into());
         Self { message, fix }
@@ -202,7 +197,6 @@ impl Problem {
 
 /// One partition that has records in the period.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PartitionReport {
     /// The local name of the topic.
     pub topic: String,
@@ -219,7 +213,6 @@ pub struct PartitionReport {
 
 impl PartitionReport {
     /// The report of a partition whose topic has the same name at the server.
-    #[doc(hidden)]
     pub fn new(topic: &str, partition: u32, findings: Findings) -> Self {
         Self {
             topic: topic.to_owned(),
@@ -233,7 +226,6 @@ impl PartitionReport {
 
 /// The result for one uplink.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Verified {
     /// The sums over all partitions.
     #[serde(flatten)]
@@ -246,7 +238,6 @@ pub struct Verified {
 
 /// A progress report from a running verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Progress {
     /// The offsets of the partitions are being looked up.
     Surveying {

@@ -18,7 +18,6 @@ pub use clients::{
     RetainedMessage, Session, SessionState, Subscription,
 };
 pub use dashboard::Ticket;
-#[doc(hidden)]
 pub use dashboard::{Earlier, EarlierPoint, Figures};
 pub use import::{StoredMessage, StoredSession, TakeOver, TakenOver};
 pub use reload::{KeyChange, ReloadRequest, Reloaded};
@@ -139,7 +138,6 @@ pub mod path {
     /// `()` → the figures of the last hour and the last day, as columns.
     pub const HISTORY: &str = "/history";
     /// [`super::Earlier`] → `()`.
-    #[doc(hidden)]
     pub const EARLIER_HISTORY: &str = "/history/earlier";
     /// `()` → the newest lines of the log, each a [`host::logger::LogLine`].
     pub const LOG: &str = "/log";

@@ -170,7 +170,6 @@ impl App {
 
     /// Waits for the first write after startup, before which `status` reports that messages cannot
     /// be stored. Returns early if the disk is known not to accept writes.
-    #[doc(hidden)]
     pub async fn first_write(&self) {
         let mut commits = self.site.watch();
         loop {

@@ -31,7 +31,6 @@ pub struct LastReload {
 /// The outcome of a reload.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Outcome {
     /// The file matches the settings that were already in effect.
     #[default]

@@ -4,7 +4,7 @@ use door::background;
 use host::failure::Failure;
 use host::nearest::suggest;
 use rules::{RuleConfig, Trial};
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 use smol::lock::Semaphore;
 use smol::stream::{self, Stream};
 
@@ -19,17 +19,11 @@ pub struct TrialRequest {
     /// The rule's name.
     pub name: String,
     /// The rule's configuration. `None` means that of the running rule with this name.
-    #[serde(serialize_with = "compatible")]
     pub rule: Option<RuleConfig>,
     /// The wall-clock time at which the period begins.
     pub since_ms: i64,
     /// The number of messages to show.
     pub samples: usize,
-}
-
-/// Serialises the rule so that an older gateway, which rejects unknown keys, can still read it.
-fn compatible<S: Serializer>(rule: &Option<RuleConfig>, out: S) -> Result<S::Ok, S::Error> {
-    rule.as_ref().map(RuleConfig::to_json).serialize(out)
 }
 
 /// One line of the gateway's answer.

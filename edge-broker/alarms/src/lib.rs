@@ -11,7 +11,6 @@ macro_rules! alarms {
     )*) => {
         /// The kind of an alarm.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-        #[non_exhaustive]
         pub enum AlarmCode {
             $(#[doc = $meaning] $name,)*
         }

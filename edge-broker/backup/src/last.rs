@@ -18,7 +18,6 @@ const FILE_BYTES_MAX: u64 = 4096;
 
 /// The last completed backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LastBackup {
     /// The wall-clock time at which the backup began.
     pub time_ms: i64,

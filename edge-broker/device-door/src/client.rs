@@ -149,7 +149,7 @@ impl Open {
             let messages = numbered(messages);
             let appended = door
                 .bridge
-                .append_numbered_after(pause_ms, numbers, rights, messages, in_log);
+                .append_numbered(pause_ms, numbers, rights, messages, in_log);
             appended.await.map_err(End::Refused)
         };
         let evicted = async {

@@ -18,7 +18,6 @@ const LATE_ANSWERS_MIN: u64 = 10;
 
 /// A serial line, for status and metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SerialLine {
     /// The path of its port.
     pub path: String,

@@ -78,7 +78,6 @@ struct Door {
 
 /// A fault that keeps devices from using a serial port or the Unix socket.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct PortFault {
     /// The path of the port or socket.
     pub path: String,

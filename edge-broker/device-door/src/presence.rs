@@ -48,7 +48,6 @@ pub enum Takeover {
 
 /// The last contact with a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Seen {
     /// Whether the device is still connected.
     pub is_connected: bool,
@@ -60,7 +59,6 @@ pub struct Seen {
 
 /// A device that is connected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ConnectedDevice {
     /// The device's name.
     pub name: String,

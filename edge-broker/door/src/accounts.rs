@@ -34,7 +34,6 @@ pub use identity::Identity;
 use slow::SlowChecker;
 pub use tables::{ANONYMOUS, DEFAULT, Files, Group, Tables, User};
 use usage::Usages;
-#[doc(hidden)]
 pub use usage::{QuotaLease, Throttled, TooManyConnections, Waits};
 
 /// The longest user name that is accepted unverified. It is limited because it is stored with wills
@@ -175,7 +174,6 @@ impl Accounts {
 
     /// Forbids all clients to publish to topics that match `filter`, replacing any previous
     /// reservation.
-    #[doc(hidden)]
     pub fn reserve(&self, filter: Option<&str>) {
         if self.lock().reserved.as_deref() != filter {
             self.update(|tables| tables.reserved = filter.map(Arc::from));
@@ -197,7 +195,6 @@ impl Accounts {
 
     /// Counts a new connection towards its user's quota. `replaces` means that it takes over from
     /// another connection of the same user.
-    #[doc(hidden)]
     pub fn lease_quota(
         &self,
         user: Option<&str>,
@@ -208,7 +205,6 @@ impl Accounts {
     }
 
     /// The users that have been throttled by their quotas, in no particular order.
-    #[doc(hidden)]
     pub fn throttled(&self) -> Vec<(Option<String>, Throttled)> {
         crate::lock(&self.usages).throttled()
     }

@@ -7,7 +7,6 @@ use std::process::Command;
 const GETENT_NOT_FOUND: i32 = 2;
 
 /// Whether a host is `localhost` or a loopback address. Names are not resolved.
-#[doc(hidden)]
 pub fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
@@ -49,7 +48,6 @@ pub fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Whether a name belongs to multicast DNS (RFC 6762).
-#[doc(hidden)]
 pub fn is_multicast_name(host: &str) -> bool {
     let domain = host.trim_end_matches('.').rsplit_once('.');
     domain.is_some_and(|(_, domain)| domain.eq_ignore_ascii_case("local"))

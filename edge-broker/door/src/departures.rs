@@ -22,7 +22,6 @@ const COMPARED_MAX: usize = 32;
 
 /// A client that left or was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Departure {
     /// The wall-clock time of the event. For merged refusals, that of the latest one.
     pub time_ms: i64,

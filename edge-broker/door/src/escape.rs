@@ -14,7 +14,6 @@ pub fn escape(text: &str) -> Cow<'_, str> {
 
 /// The kind of output that a text is escaped for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Syntax {
     /// A single line of human-readable text.
     Line,

@@ -64,7 +64,6 @@ pub(crate) fn read_private(path: &str) -> Result<Vec<u8>, String> {
 }
 
 /// Whether a file with a secret would be refused because others may read it.
-#[doc(hidden)]
 pub fn is_exposed(path: &str) -> bool {
     fs::metadata(path).is_ok_and(|metadata| !is_private(path, &metadata))
 }
@@ -78,7 +77,6 @@ fn is_private(path: &str, metadata: &Metadata) -> bool {
 }
 
 /// Whether this process runs in the container image, which sets `EDGE_BROKER_IMAGE`.
-#[doc(hidden)]
 pub fn is_image() -> bool {
     env::var_os("EDGE_BROKER_IMAGE").is_some_and(|value| value == "1")
 }

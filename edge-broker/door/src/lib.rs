@@ -13,15 +13,11 @@ mod access;
 pub mod accounts;
 mod address;
 mod admission;
-#[doc(hidden)]
 pub mod background;
 mod broadcast;
 mod certificate;
-#[doc(hidden)]
 pub mod ciphers;
-#[doc(hidden)]
 pub mod counters;
-#[doc(hidden)]
 pub mod date;
 pub mod departures;
 mod escape;
@@ -37,7 +33,6 @@ mod pattern;
 mod pending;
 mod permits;
 pub mod pki;
-#[doc(hidden)]
 pub mod quota;
 mod random;
 mod reactor;
@@ -48,7 +43,6 @@ mod signal;
 mod socket;
 mod stream;
 mod system;
-#[doc(hidden)]
 pub mod tick;
 mod tls;
 mod trie;
@@ -59,23 +53,18 @@ mod within;
 pub use access::{check_filter, fits, may, may_subscribe};
 pub use address::*;
 pub use admission::{Anonymous, ClientCertificate, ClientIdentity, TlsKeys};
-#[doc(hidden)]
 pub use broadcast::Broadcast;
-#[doc(hidden)]
 pub use certificate::{Expiry, NOTICE_MS_MAX, expiry};
 pub use certificate::{common_name, host_names, not_after};
 pub use escape::{Syntax, escape, escape_as, toml_string};
 pub use files::{Stamp, read_secret, replace_file, why_unreadable};
-#[doc(hidden)]
 pub use files::{is_exposed, is_image};
 pub use layers::{Layers, Opened};
 pub use listen::{BindError, accept, accept_when, bind};
 pub use listeners::{Endpoint, Listener, ListenerPlan, Listeners, Socket};
 pub use live::Live;
 pub use pattern::stands_for;
-#[doc(hidden)]
 pub use pending::{PendingConnections, PendingPermit};
-#[doc(hidden)]
 pub use permits::{AddressPermit, AddressPermits};
 pub use pki::pem::{certificates, private_key};
 pub use random::random;
@@ -83,17 +72,11 @@ pub use reactor::{spawn, wake_after_turn};
 pub use refused::Refused;
 pub use settings::shell_word;
 pub use signal::Signal;
-#[doc(hidden)]
 pub use socket::recheck_sockets;
 pub use stream::{Duplex, Stream, linger};
 pub use system::{lock, wall_ms};
 pub use tls::{Tls, TlsFiles};
 pub use trie::{Trie, filter_matches, filters_overlap};
 pub use unix::bind_unix;
-#[doc(hidden)]
 pub use websocket::client::{UpgradeError, open_websocket};
 pub use within::within;
-
-// The released names of items that are defined under other ones.
-pub use pending::{PendingConnections as Guests, PendingPermit as Seat};
-pub use permits::{AddressPermit as Place, AddressPermits as Places};

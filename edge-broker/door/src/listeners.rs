@@ -23,7 +23,6 @@ use crate::{BindError, Live, bind_unix, lock};
 
 /// An endpoint to listen on, as written in the configuration.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Endpoint {
     /// An address such as `localhost:1883`, which may stand for several sockets.
     Tcp(String),

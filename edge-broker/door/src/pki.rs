@@ -26,7 +26,6 @@ pub use crate::certificate::{is_issued_by, is_version_1};
 
 /// The oldest TLS version that a setting allows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TlsVersion {
     /// TLS 1.2.
     #[default]

@@ -90,7 +90,6 @@ fn start_ticker() -> io::Result<OwnedFd> {
 
 /// Wakes `waker` after the other ready tasks have run, within a few milliseconds. Outside the
 /// `doors` thread, it wakes immediately.
-#[doc(hidden)]
 pub fn wake_after_turn(waker: &Waker) {
     match IS_DOORS_THREAD.get() {
         true => TURN.with_borrow_mut(|turn| turn.add(waker)),

@@ -21,7 +21,6 @@ use crate::filter_matches;
 
 /// An operation that a client performs on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Action {
     /// Subscribe, receive or fetch. The rules of `subscribe` decide.
     Read,
@@ -35,7 +34,6 @@ pub enum Action {
 
 /// Something that a client needs a right to.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub enum Resource<'a> {
     /// The messages of one MQTT topic.
     Topic(&'a [u8]),
@@ -194,7 +192,6 @@ impl Rights {
     }
 
     /// Whether only the gateway publishes to a topic.
-    #[doc(hidden)]
     #[inline]
     pub fn is_reserved(&self, topic: &[u8]) -> bool {
         let fits = |filter: &str| crate::fits(filter.as_bytes(), topic, |_| ());
@@ -202,7 +199,6 @@ impl Rights {
     }
 
     /// Whether some topics are closed to the client even if it may write to everything.
-    #[doc(hidden)]
     pub fn has_reserved_topics(&self) -> bool {
         self.reserved.is_some()
     }
@@ -314,13 +310,6 @@ fn add_to(sides: [&mut RuleSet; 2], rules: &Rules, names: Option<Names<'_>>, dol
     let [publish, subscribe] = sides;
     publish.add((&rules.publish, &rules.deny_publish), names, dollar);
     subscribe.add((&rules.subscribe, &rules.deny_subscribe), names, dollar);
-}
-
-/// Whether version 0.2 reserved this MQTT topic, as it did `_status`.
-#[deprecated(note = "such MQTT topics are ordinary; for the log, use `edge_site::is_internal`")]
-#[inline]
-pub fn is_own(topic: &[u8]) -> bool {
-    topic.first() == Some(&b'_') && !topic.contains(&b'/')
 }
 
 /// Whether any client may do this with a topic. Under `$SYS`, clients write only the states of

@@ -125,7 +125,6 @@ impl Tls {
     }
 
     /// When the certificate expires, and how long before that it raises an alarm.
-    #[doc(hidden)]
     pub fn expiry(&self) -> Option<Expiry> {
         self.newest().expiry
     }

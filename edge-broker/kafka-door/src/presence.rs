@@ -11,7 +11,6 @@ use door::lock;
 
 /// One connection of a Kafka client, which usually has two or three.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct KafkaClient {
     /// The client's `client.id`.
     pub id: String,

@@ -10,9 +10,7 @@ use bytes::Bytes;
 use crate::compression;
 use crate::header::{ATTRIBUTES_AT, CRC_AT, LENGTH_PREFIX_BYTES, MAGIC, put};
 use crate::varint::{put_varlong, varlong_len};
-use crate::{
-    BATCH_HEADER_BYTES, BatchHeader, Compression, Producer, Record, RecordBatch, RecordParts,
-};
+use crate::{BATCH_HEADER_BYTES, BatchHeader, Compression, Producer, Record, RecordBatch};
 
 /// A reusable builder that collects records into a batch.
 pub struct BatchBuilder {
@@ -46,30 +44,6 @@ impl BatchBuilder {
     pub fn push(&mut self, record: &Record) {
         self.begin_record(record.timestamp_ms, record.parts().bytes());
         record.parts().put(&mut self.records);
-    }
-
-    /// Like `push`, but with borrowed parts. `headers` is called twice, to measure and to write
-    /// them.
-    ///
-    /// # Panics
-    /// When the batch would exceed 2 GiB, which the limits of every caller forbid.
-    pub fn push_parts<'a, I>(
-        &mut self,
-        timestamp_ms: i64,
-        key: Option<&[u8]>,
-        value: Option<&[u8]>,
-        headers: impl Fn() -> I,
-    ) where
-        I: ExactSizeIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
-    {
-        let parts = || RecordParts {
-            key,
-            value,
-            // This shortens the lifetime of the headers to that of the key and the value.
-            headers: headers().map(|header| (header.0, header.1)),
-        };
-        self.begin_record(timestamp_ms, parts().bytes());
-        parts().put(&mut self.records);
     }
 
     /// Like `push`, but with parts that were written by [`RecordParts::put`], or come from another
@@ -169,7 +143,6 @@ impl BatchBuilder {
     }
 
     /// Like `build`, but without compression. The builder keeps its records.
-    #[doc(hidden)]
     #[must_use]
     pub fn uncompressed(&self, base_offset: i64, leader_epoch: i32) -> RecordBatch {
         assert!(self.count > 0, "a batch needs a record");

@@ -2,7 +2,6 @@
 
 /// A batch or one of its records is malformed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum BatchError {
     /// Fewer bytes than the batch says it has; at the end of a Fetch response this is normal.
     #[error("batch is cut short: {available} of {needed} bytes")]

@@ -73,7 +73,6 @@ pub trait Disk: Send + Sync + Sized + 'static {
     fn bytes_used(&self) -> u64;
     /// Like `bytes_used`, but does not measure the slices whose sizes are given, keyed by slice
     /// number.
-    #[doc(hidden)]
     fn bytes_used_knowing(&self, _slice_bytes: &HashMap<u64, u64>) -> u64 {
         self.bytes_used()
     }
@@ -106,22 +105,18 @@ pub trait Disk: Send + Sync + Sized + 'static {
     /// Those versions would mistake journals and packs (small frames compressed together) for
     /// damage, so the store writes neither until `has_barrier` is true. The default implementation
     /// does nothing, which leaves both disabled.
-    #[doc(hidden)]
     fn write_barrier(&self) -> Result<(), DiskError> {
         Ok(())
     }
     /// Whether the folder has the version barrier (see `write_barrier`).
-    #[doc(hidden)]
     fn has_barrier(&self) -> bool {
         false
     }
     /// The unit in which files are written back to the device, a multiple of 4 KiB.
-    #[doc(hidden)]
     fn block_bytes(&self) -> usize {
         4096
     }
     /// Reads a plain file, with zeros where the disk cannot read.
-    #[doc(hidden)]
     fn salvage_file(&self, name: &str) -> Result<Option<(Vec<u8>, Seen)>, DiskError> {
         let read = self.read_file(name, usize::MAX)?;
         Ok(read.map(|bytes| (bytes, Seen::All)))
@@ -138,7 +133,6 @@ pub trait Slice: Send + Sync + 'static {
     /// number of inserts. `get` still returns single values.
     ///
     /// Versions before 0.4 do not know this layout, so call [`Disk::write_barrier`] first.
-    #[doc(hidden)]
     fn put_in_pairs(&self, sequence: u64, values: &[u8]) -> Result<(), DiskError> {
         self.put(sequence, values)
     }

@@ -104,7 +104,6 @@ impl<D: Disk> Store<D> {
 
     /// Raises the boot count to at least `boot_count`, to continue that of the store whose log was
     /// imported.
-    #[doc(hidden)]
     pub fn assume_boot_count(&mut self, boot_count: u64) -> Result<(), DiskError> {
         let mut identity = self.identity.current();
         identity.boot_count = identity.boot_count.max(boot_count);
@@ -158,7 +157,6 @@ impl<D: Disk> Import<D> {
     }
 
     /// Packs the small frames of the slices to come, as after [`Store::enable_journal`].
-    #[doc(hidden)]
     pub fn enable_packs(&mut self) -> Result<(), DiskError> {
         self.shared.disk.write_barrier()
     }

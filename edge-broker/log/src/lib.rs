@@ -55,7 +55,7 @@ mod written;
 pub use compaction::CompactTo;
 pub use config::StoreConfig;
 pub use disk::{ClosedSlice, Disk, Seen, Slice, Unreadable, VALUE_BYTES_MAX};
-pub use durations::{Durations, Percentiles, Percentiles as SyncTimes};
+pub use durations::{Durations, Percentiles};
 pub use entry::{Checkpoint, Entry, EntryKind, HardState, TopicId, TopicPartition};
 pub use error::{DiskError, FrameError, OpenError, PersistError, ReadError};
 pub use frame::{

@@ -159,13 +159,11 @@ pub(crate) fn packed_bytes(bytes: u64, all_bytes: u64, file_bytes: u64) -> u64 {
 
 impl SliceInfo {
     /// The bytes of all its batches.
-    #[doc(hidden)]
     pub fn batch_bytes(&self) -> u64 {
         self.partitions.iter().map(|span| span.bytes).sum()
     }
 
     /// The disk space that `bytes` of the slice's batches take, which is less if they are packed.
-    #[doc(hidden)]
     pub fn packed_bytes(&self, bytes: u64) -> u64 {
         packed_bytes(bytes, self.batch_bytes(), self.bytes)
     }
@@ -246,7 +244,6 @@ pub struct Usage {
 
 /// The records that retention and compaction removed from a partition since the store was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Removal {
     /// How often records were removed.
     pub times: u64,

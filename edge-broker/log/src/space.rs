@@ -280,7 +280,6 @@ impl StoreConfig {
     }
 
     /// The bytes that may still be appended to such a store while its files take `used_bytes`.
-    #[doc(hidden)]
     pub fn append_bytes_left(&self, used_bytes: u64) -> u64 {
         appendable_bytes(self.bytes_max, self.reserve_bytes() + used_bytes)
     }

@@ -275,7 +275,6 @@ impl<D: Disk> Store<D> {
     /// Sets the smallest size limit of any store with the same log. This store then frees dead
     /// records as early as that one must, so that its own file size shows how full that one is. It
     /// still accepts entries up to its own limit.
-    #[doc(hidden)]
     pub fn set_site_bytes_max(&mut self, bytes_max: u64) {
         self.site_bytes_max = bytes_max;
         self.upkeep.check_again();
@@ -283,7 +282,6 @@ impl<D: Disk> Store<D> {
 
     /// Sets whether appends may use the space that the store itself frees while the filesystem is
     /// below [`StoreConfig::free_bytes_min`]. This is only for a log that no other store has.
-    #[doc(hidden)]
     pub fn allow_reuse(&mut self, may_reuse: bool) {
         self.space.allow_reuse(may_reuse);
         self.upkeep.check_again();

@@ -108,7 +108,6 @@ impl Bridge {
     }
 
     /// Returns the shared subscriptions with the largest backlogs, each with its message count.
-    #[doc(hidden)]
     pub fn shared_backlogs(&self, count_max: usize) -> Vec<(String, u64)> {
         let mut top = TopN::new(count_max, |one: &(String, u64), other: &(String, u64)| {
             (other.1, &one.0).cmp(&(one.1, &other.0))
@@ -135,7 +134,6 @@ impl Bridge {
     }
 
     /// The time for which a quota or a rate limit has made a connected client wait.
-    #[doc(hidden)]
     pub fn throttled(&self, client_id: &str) -> door::accounts::Throttled {
         self.hub.clients.throttled(client_id.as_bytes())
     }

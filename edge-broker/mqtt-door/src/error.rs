@@ -57,11 +57,6 @@ impl From<RouteError> for StartError {
 }
 
 impl StartError {
-    /// Whether another program has the address of a listener.
-    pub fn is_address_in_use(&self) -> bool {
-        matches!(self, StartError::Bind(bind) if bind.error.kind() == std::io::ErrorKind::AddrInUse)
-    }
-
     /// Creates an error for an invalid configuration value.
     #[allow(clippy::needless_pass_by_value)] // so that callers can say what they have
     pub(crate) fn config(

@@ -16,7 +16,10 @@
 
 mod admin;
 mod cluster;
-#[doc(hidden)]
+#[allow(
+    missing_docs,
+    reason = "packets and their fields have the names of the standard"
+)]
 pub mod codec;
 mod config;
 mod connection;
@@ -27,7 +30,6 @@ mod error;
 mod hub;
 mod listener;
 mod local;
-#[doc(hidden)]
 pub mod message;
 mod metrics;
 mod order;
@@ -55,7 +57,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use door::{Listeners, background, lock, within};
-use edge_site::{RecordView, Refused, Site, TopicError};
+use edge_site::{Refused, Site, TopicError};
 use smol::Task;
 use smol::channel::{Receiver, Sender};
 use smol::future::Boxed;
@@ -65,21 +67,16 @@ pub use config::{BridgeConfig, ListenerConfig, MqttConfig, NotPermitted, WhenDis
 pub use door::Anonymous;
 pub use error::StartError;
 pub use listener::ClientDoor;
-#[doc(hidden)]
 pub use local::{LocalBroker, RetainedEntry, RetainedTopics};
 pub use message::command::command_record;
-#[doc(hidden)]
 pub use metrics::MqttCounts;
 pub use metrics::{AckTimes, BridgeStats};
-#[doc(hidden)]
 pub use presence::{OfflineReason, Online};
 pub use publish::Published;
 pub use publish::numbered::{Ends, InFlightAppend, Numbered, Numbers};
 pub use reload::PreparedBridge;
-#[doc(hidden)]
 pub use retained::Moment;
 pub use retained::{RetainedContent, RetainedInfo};
-#[doc(hidden)]
 pub use router::{RouteFallback, cause_of};
 pub use routes::{MqttTopics, RouteConfig, RouteSetting, Routes};
 pub use session::clients::ClientInfo;
@@ -94,9 +91,6 @@ pub struct Bridge {
     hub: Arc<Hub>,
     listeners: Listeners<ClientDoor>,
     gate: Arc<listener::Gate>,
-    /// The listeners and routes as they were at startup, for the deprecated methods that borrow
-    /// them.
-    at_startup: (Vec<ClientDoor>, Arc<Routes>),
     /// The background tasks, which are cancelled when dropped.
     housekeeping: Mutex<Vec<Task<()>>>,
     /// Publishes presence. It outlasts the connections.
@@ -150,10 +144,10 @@ async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
         log::error!("mqtt.listener.socket {path}: {error}; no client connects there");
     }
     let hub = Arc::new(Hub::new(config, routes.clone(), site));
-    create_topics(&hub, routes.clone()).await;
+    create_topics(&hub, routes).await;
     let (dispatcher, committed) = restore(&hub).await;
     let (alive, all_gone) = smol::channel::bounded(1);
-    let mut bridge = Bridge {
+    let bridge = Bridge {
         housekeeping: Mutex::new(background(&hub, committed)),
         presence: Mutex::new(Some(
             hub.spawn("presence", publish::presence::run(hub.clone())),
@@ -161,13 +155,11 @@ async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
         hub,
         listeners,
         gate,
-        at_startup: (Vec::new(), routes),
         alive: Mutex::new(Some(alive)),
         all_gone,
         _dispatcher: dispatcher,
     };
     bridge.listen(bound);
-    bridge.at_startup.0 = bridge.open_doors();
     Ok(bridge)
 }
 
@@ -350,12 +342,6 @@ impl Bridge {
         addresses.collect()
     }
 
-    /// The listeners as they were at startup.
-    #[deprecated(note = "use `open_doors`, which follows a reload")]
-    pub fn doors(&self) -> &[ClientDoor] {
-        &self.at_startup.0
-    }
-
     /// The listeners that are currently open.
     pub fn open_doors(&self) -> Vec<ClientDoor> {
         let doors = self.listeners.settings().into_iter();
@@ -392,7 +378,6 @@ impl Bridge {
     }
 
     /// The counters for `status` and `/metrics`.
-    #[doc(hidden)]
     pub fn counts(&self) -> MqttCounts {
         self.hub.monitor.counters.counts()
     }
@@ -402,35 +387,18 @@ impl Bridge {
         self.hub.router.routes().setting(topic, setting)
     }
 
-    /// The MQTT topic under which subscribers get a record that a Kafka client writes to a topic,
-    /// or `None` if they do not get it.
-    #[deprecated(note = "use `routes_at(frame).mqtt_topics(topic).of(record)`")]
-    pub fn mqtt_topic_of(&self, topic: &str, record: &RecordView) -> Option<Bytes> {
-        let routes = self.hub.router.routes();
-        let topics = routes.mqtt_topics(topic);
-        topics.of(record).map(|found| found.into_owned().into())
-    }
-
-    /// Like `mqtt_topic_of` for many records, using the routes that the door was started with.
-    #[deprecated(note = "use `routes_at(frame).mqtt_topics(topic)`, which follows a reload")]
-    pub fn mqtt_topics<'t>(&'t self, topic: &'t str) -> MqttTopics<'t> {
-        self.at_startup.1.mqtt_topics(topic)
-    }
-
     /// The routes at the time of a frame. They give the records of Kafka clients their MQTT topics.
     pub fn routes_at(&self, frame: u64) -> Arc<Routes> {
         self.hub.router.routes_at(frame)
     }
 
     /// The present routes, also after a reload.
-    #[doc(hidden)]
     pub fn routes_now(&self) -> routes::RoutesNow {
         let hub = self.hub.clone();
         Arc::new(move || hub.router.routes())
     }
 
     /// The routes whose messages went to the built-in route since the routes last changed.
-    #[doc(hidden)]
     pub fn route_fallbacks(&self) -> Vec<RouteFallback> {
         self.hub.router.fallbacks()
     }
@@ -461,20 +429,17 @@ impl Bridge {
     }
 
     /// The handle for a bridge to another broker.
-    #[doc(hidden)]
     pub fn local_broker(&self) -> LocalBroker {
         LocalBroker::new(self.hub.clone())
     }
 
     /// The present value of `mqtt.packet_bytes_max`.
-    #[doc(hidden)]
     pub fn packet_bytes_max(&self) -> usize {
         self.hub.config.get().mqtt.packet_bytes_max
     }
 
     /// Returns a function that gives the size up to which a topic's `max.message.bytes` grows. It
     /// follows a reload.
-    #[doc(hidden)]
     pub fn grown_limit(&self) -> impl Fn(&edge_site::TopicConfig) -> u32 + Send + Sync + use<> {
         let hub = self.hub.clone();
         move |config| routes::grown_limit(config, hub.config.get().mqtt.packet_bytes_max)
@@ -513,14 +478,12 @@ impl Bridge {
     }
 
     /// Whether an MQTT topic is one of presence, to which only the gateway publishes.
-    #[doc(hidden)]
     pub fn is_presence_topic(&self, mqtt_topic: &str) -> bool {
         self.hub.presence.reserves(mqtt_topic.as_bytes())
     }
 
     /// Marks a `firmware-client` device as online, if presence is enabled for it. Call this
     /// periodically, because a reload may change the settings.
-    #[doc(hidden)]
     pub fn follow_presence(&self, online: &mut Option<Box<Online>>, device: &str) {
         let presence = &self.hub.presence;
         presence.follow(online, presence::Door::Device, device.as_bytes(), None);
@@ -532,51 +495,25 @@ impl Bridge {
     }
 
     /// What the MQTT door does while the disk takes nothing, or `None` in a site, where it waits.
-    #[doc(hidden)]
     pub fn when_disk_fails(&self) -> Option<WhenDiskFails> {
         let is_single = !self.hub.sessions.are_shared();
         is_single.then(|| self.hub.config.get().mqtt.when_disk_fails)
     }
 
     /// The payload that is retained for an MQTT topic.
-    #[doc(hidden)]
     pub async fn retained_payload(&self, topic: &str) -> Option<Vec<u8>> {
         let found = self.hub.retained.lookup(topic.as_bytes(), &self.hub.expiry);
         Some(found.await.ok()??.publish.payload.to_vec())
     }
 
     /// Submits the messages of one device to the site in order, and waits if the queue is full.
+    /// Its rights also apply to the keys that it chose. After a pause of `pause_ms` since its last
+    /// answer, it shares a commit with other senders, as an MQTT client does.
     ///
     /// Submit more only after these are stored, or the log could have later sequence numbers
     /// without earlier ones. With `in_log`, the outcome has their offsets, even if that means
     /// waiting for a leader. If the future is dropped, none of them is stored.
     pub async fn append_numbered(
-        &self,
-        numbers: &Numbers,
-        messages: Vec<Numbered>,
-        in_log: bool,
-    ) -> Result<InFlightAppend, Refused> {
-        let urgency = edge_site::Urgency::Hurried;
-        publish::numbered::append(&self.hub, numbers, None, messages, in_log, urgency).await
-    }
-
-    /// Like `append_numbered`, with the device's rights, which also apply to the keys that it
-    /// chose.
-    pub async fn append_numbered_with(
-        &self,
-        numbers: &Numbers,
-        rights: &door::rights::Rights,
-        messages: Vec<Numbered>,
-        in_log: bool,
-    ) -> Result<InFlightAppend, Refused> {
-        self.append_numbered_after(0, numbers, rights, messages, in_log)
-            .await
-    }
-
-    /// Like `append_numbered_with`, given how long the device has paused since its last answer.
-    /// After a pause it shares a commit with other senders, as an MQTT client does.
-    #[doc(hidden)]
-    pub async fn append_numbered_after(
         &self,
         pause_ms: u64,
         numbers: &Numbers,
@@ -588,7 +525,7 @@ impl Bridge {
             true => edge_site::Urgency::Unhurried,
             false => edge_site::Urgency::Hurried,
         };
-        publish::numbered::append(&self.hub, numbers, Some(rights), messages, in_log, urgency).await
+        publish::numbered::append(&self.hub, numbers, rights, messages, in_log, urgency).await
     }
 
     /// Stops accepting, acknowledges what is stored, closes every connection. Idempotent.

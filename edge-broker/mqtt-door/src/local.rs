@@ -17,14 +17,12 @@ use crate::publish::{Audience, Submitted, is_from_disk, submit, unstored, withou
 use crate::retained::{Moment, PAGE};
 
 /// The MQTT broker of this gateway. Cheap to clone.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct LocalBroker {
     hub: Arc<Hub>,
 }
 
 /// Some of the topics with a retained message.
-#[doc(hidden)]
 pub struct RetainedTopics {
     /// The last frame that the index of retained messages had applied.
     pub frame: u64,
@@ -35,7 +33,6 @@ pub struct RetainedTopics {
 }
 
 /// What the index knows of the retained message of one topic.
-#[doc(hidden)]
 pub struct RetainedEntry {
     /// The last frame that the index had applied.
     pub frame: u64,

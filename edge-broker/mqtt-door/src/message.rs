@@ -404,6 +404,7 @@ pub(crate) fn travels_via_log(is_retained: bool, topic: &[u8], payload: &[u8]) -
 /// A record that holds an MQTT message, with the header values that delivery needs.
 pub struct MqttRecord<'r> {
     record: RecordView<'r>,
+    /// The MQTT topic.
     pub topic: Cow<'r, [u8]>,
     /// The message's sender.
     pub client_id: &'r [u8],

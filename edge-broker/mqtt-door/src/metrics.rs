@@ -65,7 +65,6 @@ door::counters! {
     /// All counters of the door.
     pub(crate) struct Counters;
     /// The counters of the MQTT door that `status` and `/metrics` show.
-    #[doc(hidden)]
     pub struct MqttCounts {
         received: "mqtt_publishes", "Messages received from devices";
         refused: "mqtt_publishes_refused", "Messages of devices that were refused";

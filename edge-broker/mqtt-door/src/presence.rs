@@ -49,7 +49,6 @@ pub(crate) struct Presence {
 }
 
 /// A connection that counts as online until this is dropped.
-#[doc(hidden)]
 pub struct Online {
     presence: Arc<Presence>,
     topic: Bytes,

@@ -66,7 +66,6 @@ impl Bridge {
 
     /// Gives topics the settings of their routes, or only the changes since `before`. The future
     /// waits for a leader.
-    #[doc(hidden)]
     pub fn apply_routes(&self, before: Option<Arc<Routes>>) -> Boxed<()> {
         Box::pin(crate::prepare_topics(self.hub.clone(), before))
     }

@@ -26,9 +26,5 @@ pub use error::OpenError;
 pub use identity::{Identity, Key};
 pub use lane::Lane;
 pub use links::{Event, Links, LinksConfig, Peer, Refusal, Revision};
-#[doc(hidden)]
 pub use port::RequestError;
 pub use requests::{JOIN, MESSAGE_BYTES_MAX, ask};
-
-// The released names of items that are defined under other ones.
-pub use port::RequestError as AskError;

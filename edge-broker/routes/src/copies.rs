@@ -97,21 +97,18 @@ pub(crate) fn verdict_of_backfill(record: &RecordView<'_>) -> CopyVerdict {
 
 impl Routes {
     /// Sets whether plain copies are withheld from MQTT if their batch has no verdict.
-    #[doc(hidden)]
     pub fn withholding_copies(mut self, withholds: bool) -> Routes {
         self.withholds_copies = withholds;
         self
     }
 
     /// The kind of copy that a Kafka client's record in `topic` is, if it is one.
-    #[doc(hidden)]
     pub fn copy_kind(&self, topic: &str, record: &RecordView<'_>) -> Option<CopyKind> {
         let kind = CopyKind::by_headers(record)?;
         self.belongs_elsewhere(topic, record, kind).then_some(kind)
     }
 
     /// Whether copies of this kind are kept from subscribers, devices and bridges.
-    #[doc(hidden)]
     pub fn withholds_kind(&self, kind: CopyKind, verdict: CopyVerdict) -> bool {
         match kind {
             CopyKind::Failed => true,

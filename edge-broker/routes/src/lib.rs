@@ -178,20 +178,17 @@ impl Routes {
     }
 
     /// Whether any route has `store_qos0 = false`.
-    #[doc(hidden)]
     pub fn has_unstored(&self) -> bool {
         self.routes.iter().any(|route| !route.store_qos0)
     }
 
     /// Whether the route of an MQTT topic has `store_qos0 = false`.
-    #[doc(hidden)]
     pub fn is_unstored(&self, mqtt_topic: &Bytes) -> bool {
         self.route_of(mqtt_topic)
             .is_some_and(|route| !route.store_qos0)
     }
 
     /// Whether the route of an MQTT topic has `retain_in_memory = true`.
-    #[doc(hidden)]
     pub fn retains_in_memory(&self, mqtt_topic: &Bytes) -> bool {
         self.route_of(mqtt_topic)
             .is_some_and(|route| route.retain_in_memory)
@@ -203,13 +200,11 @@ impl Routes {
     }
 
     /// The name of the site, which `{site}` stands for.
-    #[doc(hidden)]
     pub fn site_name(&self) -> &str {
         str::from_utf8(&self.site).unwrap_or_default()
     }
 
     /// All routes in their order, for a reader of `topic`.
-    #[doc(hidden)]
     pub fn summaries(&self, topic: &str) -> Vec<RouteSummary<'_>> {
         let configured = self.routes.iter().filter(|route| !route.is_hidden);
         let summaries = configured.map(|route| RouteSummary {
@@ -327,7 +322,6 @@ impl Routes {
     }
 
     /// The `topic` of the first route that matches, with its placeholders.
-    #[doc(hidden)]
     pub fn template_for(&self, mqtt_topic: &Bytes) -> Option<&str> {
         let mut routes = self.routes[self.first_candidate(mqtt_topic)..].iter();
         let route = routes.find(|route| capture(&route.filter, mqtt_topic).is_some())?;

@@ -89,7 +89,6 @@ pub struct View<'r> {
 
 impl Routes {
     /// The viewer for a batch in a topic of the log.
-    #[doc(hidden)]
     pub fn viewer_of<'t>(&'t self, topic: &'t str, batch: &RecordBatch) -> Viewer<'t> {
         Viewer {
             verdict: batch.copy_verdict(),
@@ -98,7 +97,6 @@ impl Routes {
     }
 
     /// The viewer for a reader that has no batch, or does not ask which copies are withheld.
-    #[doc(hidden)]
     pub fn viewer<'t>(&'t self, topic: &'t str, from_client: bool) -> Viewer<'t> {
         Viewer {
             routes: self,

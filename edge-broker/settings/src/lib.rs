@@ -24,13 +24,8 @@ pub use table::{Applies, Key, Kind, Outside, Settings};
 pub use template::{Piece, pieces};
 pub use units::{exact_bytes, parse_bytes, parse_duration_ms};
 
-#[doc(hidden)]
 pub use pattern::stands_for;
-#[doc(hidden)]
 pub use privacy::{Holds, SECRET_FILES};
-#[doc(hidden)]
 pub use serde;
-#[doc(hidden)]
 pub use table::Whole;
-#[doc(hidden)]
 pub use units::in_unit_of;

@@ -2,7 +2,6 @@
 //! shown to anyone but the owner of the configuration file.
 
 /// The name suffixes of settings that point to a file containing a secret.
-#[doc(hidden)]
 pub const SECRET_FILES: [&str; 5] = [
     "password_file",
     "key_file",
@@ -12,7 +11,6 @@ pub const SECRET_FILES: [&str; 5] = [
 ];
 
 /// The private content that the value of a setting may have.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Holds {
     /// A number, a flag or a choice.

@@ -21,7 +21,6 @@ pub struct Key {
 impl Key {
     /// The kind of private data that the setting is assumed to contain if its row has no `holds`
     /// clause.
-    #[doc(hidden)]
     pub fn holds_by_default(&self) -> Holds {
         match self.kind {
             _ if SECRET_FILES.iter().any(|it| self.name.ends_with(it)) => Holds::SecretFile,
@@ -69,7 +68,6 @@ pub enum Kind {
 
 /// The moment at which a new value of a setting takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Applies {
     /// The next reload.
     Now,
@@ -84,7 +82,6 @@ pub trait Settings: Default + serde::Serialize {
     /// For each row, when a new value takes effect.
     const APPLIES: &'static [Applies] = &[];
     /// For each row, which secret it may hold, unless its name and kind imply that.
-    #[doc(hidden)]
     const HOLDS: &'static [Option<Holds>] = &[];
 }
 
@@ -120,7 +117,6 @@ impl fmt::Display for Outside {
 }
 
 /// The field type of an integer setting.
-#[doc(hidden)]
 pub trait Whole {
     /// Returns the value, or `None` if the setting is omitted.
     fn whole(self) -> Option<i64>;

@@ -45,7 +45,6 @@ pub fn parse_bytes(text: &str) -> Option<u64> {
 }
 
 /// Converts a size or duration to the unit in a setting's name. For `hold_s_max`, `2m` becomes 120.
-#[doc(hidden)]
 pub fn in_unit_of(key: &str, text: &str) -> Option<u64> {
     if !text.trim_end().ends_with(char::is_alphabetic) {
         return None;

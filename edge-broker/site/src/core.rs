@@ -54,7 +54,6 @@ use self::events::Opened;
 use self::leader::{KafkaMemory, Leader, Proposer, TopicIds};
 pub use self::messages::{
     CoreConfig, Fetch, Hello, Lack, Message, Output, PeerMessage, PersistJob, Room, SiteOp,
-    SiteOp as TopicOp,
 };
 pub use self::metrics::Counters;
 use self::outbox::Outbox;

@@ -21,8 +21,7 @@ mod shell;
 
 // Public modules are exported at the crate root, whichever layer they are in.
 pub use crate::core::{coordinator, retention, wear};
-pub use model::{control, heap, proposal as parcel, referee, state};
-#[doc(hidden)]
+pub use model::{control, heap, referee, state};
 pub use model::{headers, resend};
 pub use shell::{copy, spool};
 
@@ -40,7 +39,6 @@ pub use model::append::{
 pub use model::arrival::Late;
 pub use model::clock::{ClockTrust, Mends};
 pub use model::committed_frame::{CommittedFrame, LogPosition, Unpacked};
-#[doc(hidden)]
 pub use model::conditions::ConditionJudge;
 pub use model::config::{MemorySettings, SiteConfig, StorageSettings, TopicsSettings};
 pub use model::control::Level;
@@ -48,7 +46,6 @@ pub use model::cursor::{
     CENTRAL, COMMANDS_SENDER, COMMANDS_TOPIC, CURSOR_NAME_BYTES_MAX, CURSOR_PLAN_BYTES_MAX,
     CURSORS_MAX, CommittedPlans, CursorChange, CursorConfig, CursorKind, CursorMove, CursorPhase,
     CursorStart, CursorStatus, ForgetError, PLAN_BYTES_MAX, PartitionPlan, PlanError, PlanRequest,
-    READ_BY_HEADER,
 };
 pub use model::error::{
     COMPACTED_PERCENT_MAX, FrameReadError, OpenError, ReadError, Refused, TopicError,
@@ -60,7 +57,6 @@ pub use model::memory::{
     Gauge, Held, Memory, MemoryRefusal, MemoryShares, MemoryShortage, Pressure, SHED_AT_PERCENT,
 };
 pub use model::read_committed::Committed;
-#[doc(hidden)]
 pub use model::rule_checkpoint::RulePlace;
 pub use model::state::holes::LostOffsets;
 pub use model::state::{Aborted, Member, Members, Role};
@@ -73,30 +69,19 @@ pub use model::topics::{
     Topic, TopicConfig, TopicSetting, TopicTable, TopicWhenFull, Values, WhenFull,
     check_partitions, check_topic_name, is_internal,
 };
-#[doc(hidden)]
 pub use model::waiting::Waiting;
 pub use shell::damaged_read::{Reading, next_readable, read_up_to_damage};
 pub use shell::frame_reader::FrameReader;
-#[doc(hidden)]
 pub use shell::site::NAME_FILE;
 pub use shell::site::{
     CommitWatch, Cursor, CursorChanges, CursorWatch, Goal, LeadWatch, MembersWatch, SessionsWatch,
     Site, SpoolWatch,
 };
-#[doc(hidden)]
 pub use shell::site::{OnDamage, PartitionReader, Piece, RoundTrip, SearchWatch};
-#[doc(hidden)]
 pub use shell::site_thread::DateSource;
 pub use shell::ticket::Ticket;
 pub use shell::watchers::PartitionWatch;
 
-#[doc(hidden)]
 pub use model::clock::{Correction, corrected_ms};
-#[doc(hidden)]
 pub use model::proposal;
-#[doc(hidden)]
 pub use shell::site::SpooledProposal;
-
-// The released names of items that are defined under other ones.
-pub use model::clock::{Correction as Mend, corrected_ms as mended_ms};
-pub use shell::site::SpooledProposal as SpooledParcel;

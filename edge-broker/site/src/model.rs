@@ -22,7 +22,6 @@ pub mod control;
 pub mod coordinated;
 pub mod cursor;
 pub mod error;
-#[doc(hidden)]
 pub mod headers;
 pub mod heap;
 pub mod items;
@@ -36,7 +35,6 @@ pub mod omission;
 pub mod proposal;
 pub mod read_committed;
 pub mod referee;
-#[doc(hidden)]
 pub mod resend;
 pub(crate) mod rule_checkpoint;
 pub mod sessions;

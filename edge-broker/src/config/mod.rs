@@ -245,11 +245,11 @@ impl Config {
             problems: vec![locator.problem("", error.message().to_owned())],
         };
         let mut sections: Sections = typed::from_table(values.clone()).map_err(refused)?;
-        let mut given = uplinks::typed(std::mem::take(&mut sections.uplink)).map_err(refused)?;
+        let given = uplinks::typed(std::mem::take(&mut sections.uplink)).map_err(refused)?;
         if sections.storage.dir == Path::new("auto") {
             sections.storage.dir = data_dir_by_default();
         }
-        let problems = uplinks::problems(&sections.central, &mut given, locator);
+        let problems = uplinks::problems(&sections.central, &given, locator);
         let uplinks = uplinks::all(&mut sections.central, &given);
         Ok((Config::of(sections, uplinks, values, locator), problems))
     }

@@ -9,7 +9,7 @@ use cloud_sync::{CentralConfig, ConfigError};
 use edge_site::{CENTRAL, CURSORS_MAX, CursorStart};
 use toml::{Table, Value};
 
-use super::{Config, KeyLocator, Problem, check, schema, tolerated};
+use super::{Config, KeyLocator, Problem, check, schema};
 
 /// The name of the uplink that `--uplink` or variables add.
 pub(super) const UPSTREAM: &str = "upstream";
@@ -80,7 +80,7 @@ pub(super) fn overlay_flag(values: &mut Table, urls: &[String]) -> Option<usize>
 /// Everything that is wrong with `[central]` and the sections.
 pub(super) fn problems(
     central: &CentralConfig,
-    sections: &mut Sections,
+    sections: &Sections,
     locator: &KeyLocator<'_>,
 ) -> Vec<Problem> {
     let to_problem =
@@ -88,10 +88,10 @@ pub(super) fn problems(
     let mut problems: Vec<_> = central.problems().into_iter().map(to_problem).collect();
     let mut names = Vec::from_iter((!central.bootstrap.is_empty()).then_some(CENTRAL));
     let mut serving = None;
-    for (position, uplink) in sections.iter_mut() {
+    for (position, uplink) in sections {
         problems.extend(check_section(*position, uplink, locator));
     }
-    for (position, uplink) in sections.iter() {
+    for (position, uplink) in sections {
         let mut found = Vec::new();
         if uplink.archive().is_some_and(|it| it.archive.serve_reads)
             && let Some(other) = serving.replace(uplink.name())
@@ -138,24 +138,19 @@ fn check_topics(topics: &[String]) -> Option<String> {
     (topics.is_empty()).then(|| r#"is empty: name topics, or "*" for all"#.into())
 }
 
-/// Validates a single section. Also removes any invalid `in` entries that are tolerated, so that
-/// the gateway can start without them.
-fn check_section(
-    position: usize,
-    uplink: &mut UplinkConfig,
-    locator: &KeyLocator<'_>,
-) -> Vec<Problem> {
-    let mut refused = uplink.wrong_keys();
-    let mut accepted = tolerated::remove_unshareable(&mut uplink.target, &mut refused);
-    accepted.extend(tolerated::filters_in_topics(&uplink.settings.topics));
-    let mut problems = Vec::new();
-    for (mistakes, is_tolerated) in [(refused, false), (accepted, true)] {
-        problems.extend(mistakes.iter().map(|(key, reason)| Problem {
-            is_tolerated,
-            ..located(position, key, reason, locator)
-        }));
+/// Validates a single section.
+fn check_section(position: usize, uplink: &UplinkConfig, locator: &KeyLocator<'_>) -> Vec<Problem> {
+    let mut wrong = uplink.wrong_keys();
+    let topics = uplink.settings.topics.iter();
+    for filter in topics.filter(|it| it.contains(['/', '#', '+'])) {
+        let reason = format!(
+            "takes topics of the log, but {filter:?} is an MQTT filter: add a [[route]] with this \
+             filter, and name its topic here"
+        );
+        wrong.push(("topics".to_owned(), reason));
     }
-    problems
+    let locate = |(key, reason): &(String, String)| located(position, key, reason, locator);
+    wrong.iter().map(locate).collect()
 }
 
 fn check_name(uplink: &UplinkConfig, earlier: &[&str]) -> Option<String> {

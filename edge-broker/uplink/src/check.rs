@@ -21,7 +21,6 @@ pub enum Outcome {
 
 /// One step of a check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Step {
     /// A word or two, such as `TLS` or `broker 2`.
     pub name: String,
@@ -78,7 +77,6 @@ impl Step {
 
 /// The check of one uplink.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Check {
     /// The steps, in the order in which they were tried.
     pub steps: Vec<Step>,

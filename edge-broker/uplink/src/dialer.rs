@@ -47,7 +47,6 @@ pub struct Dialer {
 }
 
 /// A new connection on which no application data has been sent.
-#[non_exhaustive]
 pub struct Dialed {
     /// The byte stream.
     pub stream: Box<dyn Stream>,

@@ -17,8 +17,6 @@
 //! | keeping records that are refused, and sending again | [`dead_letter`], [`resend`] |
 //! | running only at the leader, and surviving a panic | [`leadership`], [`Guard`] |
 //! | reporting | [`Report`], [`Problem`], [`check`] |
-//!
-//! The types that `cloud-sync` re-exports are released under its name, and must stay as they are.
 
 pub mod aws;
 pub mod check;
@@ -37,7 +35,6 @@ pub mod leadership;
 mod meter;
 pub mod pace;
 mod problem;
-pub mod released;
 mod report;
 pub mod resend;
 mod retry;

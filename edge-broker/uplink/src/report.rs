@@ -6,7 +6,6 @@ use crate::CentralStatus;
 
 /// The state of one uplink at one moment.
 #[derive(Debug, Clone, Default, PartialEq)]
-#[non_exhaustive]
 pub struct Report {
     /// The link, the topics and the counters.
     pub status: CentralStatus,
@@ -17,7 +16,6 @@ pub struct Report {
     /// Alarms beyond those that follow from `status`.
     pub alarms: Vec<Alarm>,
     /// The topics that wait because the server refuses their next messages.
-    #[doc(hidden)]
     pub blocked: Vec<String>,
     /// Informational notes that `status` shows with the uplink.
     pub notes: Vec<String>,
@@ -44,7 +42,6 @@ impl Report {
 
 /// An alarm that stays active for as long as the uplink's reports include it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Alarm {
     /// The code, such as `central.quota`.
     pub code: &'static str,

@@ -29,7 +29,6 @@ macro_rules! tls_settings {
 
         impl $name {
             /// The paths of the certificates and of the key. Those that are not set are empty.
-            #[doc(hidden)]
             pub fn files(&self) -> [&str; 4] {
                 [&self.ca_file, &self.cert_file, &self.key_file, &self.pinned_cert_file]
             }

@@ -3,9 +3,8 @@
 //! A field that is left out while it is unknown can be seen only in the right situation. So the
 //! gateway here has clients of every kind, a parked topic, a dead letter, a loss and a partner.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -65,7 +64,7 @@ const COMMANDS: [&str; 31] = [
     "check-config: /dev/null",
 ];
 
-pub fn observe(released_routes: &Facts) -> Facts {
+pub fn observe() -> Facts {
     let (mut facts, folder) = (Facts::new(), scratch());
     let network = format!("127.{}.{}", fastrand::u8(1..), fastrand::u8(..));
     let member = |number: u8| {
@@ -80,7 +79,7 @@ pub fn observe(released_routes: &Facts) -> Facts {
         .args(&["--device", "127.0.0.1:0"]);
     let gateway = setup.central(&central.kafka_address().to_string()).start();
 
-    add_routes(&mut facts, &gateway, released_routes);
+    add_routes(&mut facts, &gateway);
     let _connected = connect_clients(&mut facts, &gateway);
     add_trouble(&mut facts, &gateway);
     for command in COMMANDS {
@@ -264,7 +263,7 @@ fn first_json(from: impl Read) -> String {
 }
 
 /// Routes at the TCP address with their status and type, and those that the socket knows.
-fn add_routes(facts: &mut Facts, gateway: &Gateway, released: &Facts) {
+fn add_routes(facts: &mut Facts, gateway: &Gateway) {
     for method in ["GET", "HEAD"] {
         for path in ["/health", "/ready", "/metrics", "/status"] {
             let head = request(TcpStream::connect(gateway.http()).unwrap(), method, path);
@@ -278,27 +277,10 @@ fn add_routes(facts: &mut Facts, gateway: &Gateway, released: &Facts) {
             ));
         }
     }
-    let socket = gateway.status()["doors"]["socket"]
-        .as_str()
-        .unwrap()
-        .to_owned();
-    let source = include_str!("../../../edge-broker/admin/src/api.rs");
-    let today = source
-        .lines()
-        .filter_map(|line| line.split_once(": &str = \"")?.1.strip_suffix("\";"));
-    let released = released
-        .iter()
-        .filter_map(|fact| fact.strip_prefix("route POST "));
-    for path in today.chain(released) {
-        let head = request(UnixStream::connect(&socket).unwrap(), "POST", path);
-        if !["404", "405"].contains(&&head[9..12]) {
-            facts.insert(format!("route POST {path}"));
-        }
-    }
 }
 
-/// The answer to a request without a body. A command that needs one is refused.
-fn request(mut stream: impl Read + Write, method: &str, path: &str) -> String {
+/// The answer to a request without a body.
+fn request(mut stream: TcpStream, method: &str, path: &str) -> String {
     let head = format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(head.as_bytes()).unwrap();
     std::io::read_to_string(stream).unwrap()

@@ -16,7 +16,6 @@ use crate::upstream::profile::Limits;
 
 /// An invalid setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Problem {
     /// The key within its `[[uplink]]`, such as `mqtt`, `tls.key_file` or `out[1].filter`.
     pub key: String,

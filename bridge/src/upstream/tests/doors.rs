@@ -230,7 +230,11 @@ fn a_read_below_the_end_is_never_empty_while_topics_are_created() {
         let mut from = 0;
         while from < ROUNDS && !writer.is_finished() {
             if from < site.marks(tp).unwrap().stable_end {
-                let (_, next) = block_on(site.read_unbroken(tp, from, 1)).unwrap();
+                let reader = site.partition_reader(tp, edge_site::OnDamage::AwaitCopy);
+                let next = block_on(reader.read(from..i64::MAX, 1))
+                    .unwrap()
+                    .offsets
+                    .end;
                 assert!(next > from, "nothing was read at {from}");
                 from = next;
             }

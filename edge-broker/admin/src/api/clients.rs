@@ -65,7 +65,6 @@ settings::choice! {
     /// The door that a client comes through.
     #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
     #[serde(rename_all = "kebab-case")]
-    #[non_exhaustive]
     pub enum ClientKind {
         /// An MQTT client.
         Mqtt = "mqtt",
@@ -78,7 +77,6 @@ settings::choice! {
 
 /// A connected client of any door. A Kafka client is listed once for each connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Connected {
     /// The door that the client uses.
     pub door: ClientKind,
@@ -107,7 +105,6 @@ pub struct Connected {
 
 /// A client that left or was refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Gone {
     /// The wall-clock time of the event. For repeated refusals, the time of the last one.
     pub time_ms: i64,

@@ -27,7 +27,6 @@ impl Ticket {
 }
 
 /// What happened before the gateway's process began, for the dashboard's charts.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Earlier {
     /// Oldest first.
@@ -37,7 +36,6 @@ pub struct Earlier {
 }
 
 /// One point of all charts.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct EarlierPoint {
     /// The wall-clock time.
@@ -47,7 +45,6 @@ pub struct EarlierPoint {
 }
 
 /// The values of a point.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Figures {
     /// Records that were stored.

@@ -21,7 +21,6 @@ const ARGUMENT_LEN_MIN: usize = 8;
 
 /// One configuration key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Setting {
     /// The setting's path, such as `storage.dir` or `mqtt.listener[0].address`.
     pub key: String,
@@ -129,7 +128,6 @@ fn secrets_in(holds: Holds, position: usize, text: &str) -> impl Iterator<Item =
 /// The source of a value. Later variants take precedence over earlier ones.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "source", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum SettingSource {
     /// Nothing sets the key.
     Default,

@@ -108,7 +108,6 @@ pub struct Group {
 
 /// The contents of the password file and the access file that apply at a listener.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Files {
     /// Users of a password file. `None` means that there is no such file.
     pub passwords: Option<Arc<BTreeMap<String, Stored>>>,
@@ -130,7 +129,6 @@ pub struct Tables {
     /// Groups by name.
     pub groups: Arc<BTreeMap<String, Arc<Group>>>,
     /// Quotas by [`Holder::key`].
-    #[doc(hidden)]
     pub quotas: Arc<BTreeMap<String, Arc<Quota>>>,
     /// Users of a password file. `None` means that there is no such file.
     pub passwords: Option<Arc<BTreeMap<String, Stored>>>,
@@ -300,7 +298,6 @@ impl Tables {
     }
 
     /// Whether a user of this name was added, or is listed in the password file of any listener.
-    #[doc(hidden)]
     pub fn has_user(&self, name: &str) -> bool {
         let realm_files = self.realms.values().flat_map(|files| &files.passwords);
         let mut files = self.passwords.iter().chain(realm_files);
@@ -311,14 +308,12 @@ impl Tables {
     }
 
     /// The quota set directly on a user or group, without inherited values.
-    #[doc(hidden)]
     pub fn quota_of(&self, holder: Holder<'_>) -> Quota {
         let quota = self.quotas.get(&holder.key());
         quota.map_or_else(Quota::default, |quota| **quota)
     }
 
     /// The effective limits of a user, or of the anonymous clients.
-    #[doc(hidden)]
     pub fn limits_of(&self, user: Option<&str>) -> Quota {
         if self.quotas.is_empty() {
             return Quota::default();

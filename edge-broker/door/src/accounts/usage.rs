@@ -43,19 +43,16 @@ struct Usage {
 }
 
 /// A connection's handle to its user's quota. It counts as one connection until it is dropped.
-#[doc(hidden)]
 pub struct QuotaLease {
     usage: Arc<Usage>,
     has_hung_up: bool,
 }
 
 /// The error for a user that has reached its connection quota. Holds that quota.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TooManyConnections(pub u64);
 
 /// The time that a connection, or any of a user's connections, has spent throttled.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Waits {
     total_ms: AtomicU64,
@@ -63,7 +60,6 @@ pub struct Waits {
 }
 
 /// A snapshot of [`Waits`].
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Throttled {

@@ -23,7 +23,6 @@ pub const NO_VERSION: &str = "it has no version of TLS in common with this gatew
 const NO_CIPHER: &str = "it has no cipher or kind of key in common with this gateway";
 
 /// A handshake failure that has a specific remedy.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// See [`VERSION_1`].

@@ -16,7 +16,6 @@ const CIPHER_BYTES: usize = 24;
 /// A listener's TLS settings: the paths of PEM files and some options, named as in the
 /// configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TlsFiles {
     /// The configuration section, such as `mqtt.listener[1]`, for use in messages.
     pub section: String,

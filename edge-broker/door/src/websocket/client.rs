@@ -14,7 +14,6 @@ use crate::random;
 const NO_HTTP: UpgradeError = UpgradeError::Invalid("the answer is not HTTP");
 
 /// Why a WebSocket upgrade failed.
-#[doc(hidden)]
 #[derive(Debug)]
 pub enum UpgradeError {
     /// The connection has failed or ended.
@@ -35,7 +34,6 @@ impl From<io::Error> for UpgradeError {
 /// be flushed.
 ///
 /// `host` and `path` are sent verbatim. The caller is responsible for the timeout.
-#[doc(hidden)]
 pub async fn open_websocket<S: AsyncRead + AsyncWrite + Unpin>(
     mut stream: S,
     host: &str,

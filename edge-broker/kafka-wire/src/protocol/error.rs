@@ -2,7 +2,6 @@
 
 /// A frame or message that cannot be read or written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ProtocolError {
     /// A frame's size is negative or above the limit; the connection is of no use any more.
     #[error("frame of {size} bytes, allowed are: {frame_bytes_max}")]

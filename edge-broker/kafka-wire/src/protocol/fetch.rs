@@ -182,7 +182,6 @@ impl FetchResponse {
     ///
     /// # Errors
     /// For versions the API does not have and fields longer than their length allows.
-    #[doc(hidden)]
     pub fn frame_pieces(
         &self,
         version: i16,

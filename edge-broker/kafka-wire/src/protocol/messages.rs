@@ -263,7 +263,6 @@ apis! {
             as IncrementalAlterConfigsRequest,
         incremental_alter_configs_response::IncrementalAlterConfigsResponseData
             as IncrementalAlterConfigsResponse;
-    #[doc(hidden)]
     AlterPartitionReassignments 0..=1:
         alter_partition_reassignments_request::AlterPartitionReassignmentsRequestData
             as AlterPartitionReassignmentsRequest,
@@ -277,17 +276,14 @@ apis! {
     OffsetDelete 0..=0:
         offset_delete_request::OffsetDeleteRequestData as OffsetDeleteRequest,
         offset_delete_response::OffsetDeleteResponseData as OffsetDeleteResponse;
-    #[doc(hidden)]
     DescribeClientQuotas 0..=1:
         describe_client_quotas_request::DescribeClientQuotasRequestData
             as DescribeClientQuotasRequest,
         describe_client_quotas_response::DescribeClientQuotasResponseData
             as DescribeClientQuotasResponse;
-    #[doc(hidden)]
     AlterClientQuotas 0..=1:
         alter_client_quotas_request::AlterClientQuotasRequestData as AlterClientQuotasRequest,
         alter_client_quotas_response::AlterClientQuotasResponseData as AlterClientQuotasResponse;
-    #[doc(hidden)]
     DescribeUserScramCredentials 0..=0:
         describe_user_scram_credentials_request::DescribeUserScramCredentialsRequestData
             as DescribeUserScramCredentialsRequest,

@@ -18,7 +18,6 @@ type Starts = BTreeMap<TopicPartition, i64>;
 
 /// Why a snapshot could not return its next frame.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum SnapshotError {
     /// Records of this partition were removed before they were read. The snapshot is over.
     #[error("records were removed before they were read")]

@@ -192,7 +192,6 @@ impl MemDisk {
     }
 
     /// Sets the page size, to simulate a different kernel.
-    #[doc(hidden)]
     pub fn set_block_bytes(&self, bytes: usize) {
         self.lock().block_bytes = bytes;
     }

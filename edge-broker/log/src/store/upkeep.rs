@@ -167,7 +167,6 @@ impl<D: Disk> Store<D> {
     /// Lets small commits go through a journal and into packs from now on, also after a restart.
     /// This writes the version barrier, which makes programs before 0.4 refuse the folder. If the
     /// disk fails, a later call tries again.
-    #[doc(hidden)]
     pub fn enable_journal(&mut self) {
         let disk = &self.shared.disk;
         if disk.has_barrier() || self.read_only {
@@ -200,7 +199,6 @@ impl<D: Disk> Store<D> {
     }
 
     /// Whether a job is in progress, whose outcome [`maintain`](Store::maintain) has to collect.
-    #[doc(hidden)]
     pub fn is_at_work(&self) -> bool {
         self.upkeep.running.is_some()
     }

@@ -1,9 +1,9 @@
 //! Builds and sends the append requests of a backfill, each with a few hundred messages.
 
-use edge_site::headers::{CLIENT_ID, ONLY_FOR, ORIGIN, TOPIC, origin_of_backfill};
+use edge_site::headers::{CLIENT_ID, ONLY_FOR, ORIGIN, READ_BY, TOPIC, origin_of_backfill};
 use edge_site::{
-    AckLevel, AppendRequest, COMMANDS_SENDER, Change, Items, LossCause, READ_BY_HEADER,
-    RecordBatch, RecordParts, RecordView, Refused, Site, Topic, TopicPartition, record_bytes,
+    AckLevel, AppendRequest, COMMANDS_SENDER, Change, Items, LossCause, RecordBatch, RecordParts,
+    RecordView, Refused, Site, Topic, TopicPartition, record_bytes,
 };
 use host::failure::Failure;
 
@@ -67,7 +67,7 @@ impl<'b> Request<'b> {
             return;
         }
         let readers = self.rules.iter().filter(|(_, mark)| offset < *mark);
-        headers.extend(readers.map(|(name, _)| (READ_BY_HEADER, Some(name.as_bytes()))));
+        headers.extend(readers.map(|(name, _)| (READ_BY, Some(name.as_bytes()))));
         let parts = RecordParts {
             key: record.key,
             value: record.value,
@@ -148,7 +148,7 @@ fn untrusted<'r>(
     batch: &RecordBatch,
 ) -> Vec<(&'r [u8], Option<&'r [u8]>)> {
     let mut headers: Vec<_> = record.headers().collect();
-    headers.retain(|(name, _)| *name != READ_BY_HEADER);
+    headers.retain(|(name, _)| *name != READ_BY);
     headers.insert(0, (ORIGIN, Some(origin_of_backfill(batch.copy_verdict()))));
     headers
 }

@@ -5,7 +5,6 @@ const BUCKETS: usize = 16;
 
 /// Acknowledged publishes since the start, by how long they took.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AckTimes {
     /// The publishes of each bucket of [`AckTimes::BOUNDS_US`]. They are not cumulative.
     pub counts: [u64; BUCKETS],

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use serde::Serialize;
 
 /// The reason why a client is offline.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OfflineReason {

@@ -81,7 +81,7 @@ struct Batch {
 pub(crate) async fn append(
     hub: &Hub,
     numbers: &Numbers,
-    rights: Option<&Rights>,
+    rights: &Rights,
     messages: Vec<Numbered>,
     in_log: bool,
     urgency: Urgency,
@@ -130,7 +130,7 @@ impl Batch {
         &mut self,
         hub: &Hub,
         numbers: &Numbers,
-        rights: Option<&Rights>,
+        rights: &Rights,
         message: Numbered,
     ) -> Result<(), TopicError> {
         let publish = Publish {
@@ -143,9 +143,9 @@ impl Batch {
             self.not_permitted.push(message.number);
             return Ok(());
         }
-        let rights = rights.filter(|_| message.key.is_some());
+        let has_own_key = message.key.is_some();
         let target = self.target_of(hub, &publish.topic, message.key).await?;
-        if rights.is_some_and(|rights| replaces_foreign(hub, rights, &target)) {
+        if has_own_key && replaces_foreign(hub, rights, &target) {
             self.not_permitted.push(message.number);
             return Ok(());
         }

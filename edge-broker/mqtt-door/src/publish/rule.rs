@@ -18,7 +18,6 @@ use crate::message::AsRecord;
 
 impl Bridge {
     /// The interface by which rules publish.
-    #[doc(hidden)]
     pub fn rule_publisher(&self) -> Arc<dyn Publisher> {
         self.hub.clone()
     }

@@ -12,7 +12,6 @@ use routes::Routes;
 use super::Router;
 
 /// The first message that could not go to the topic of its route.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct RouteFallback {
     /// The route's `topic`, with its placeholders.

@@ -8,7 +8,6 @@ pub type Revision = u128;
 
 /// A peer has refused a link to this gateway, and calling again will not help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Refusal {
     /// This gateway is missing from the peer's list of members, which is newer than its own.
     Removed,

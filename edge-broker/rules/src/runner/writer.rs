@@ -242,8 +242,10 @@ impl<'a> Writer<'a> {
     /// checkpoint is large, so it is included only if it changes, or if the offsets alone would not
     /// prevent the step from being stored twice.
     fn advance(&mut self, step: &Step) -> CursorMove {
-        let mut moved = CursorMove::default();
-        moved.cursor = cursor_name(&self.shared.config.name);
+        let mut moved = CursorMove {
+            cursor: cursor_name(&self.shared.config.name),
+            ..CursorMove::default()
+        };
         let last = BTreeMap::from_iter(step.marks.iter().copied());
         for (partition, next) in last {
             if let Some(mark) = self.marks.get_mut(partition as usize) {

@@ -44,7 +44,6 @@ const READ_RECORDS_MAX: usize = 1 << 16;
 
 /// How full the share of the compacted topics is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum CompactedFill {
     /// New keys are accepted.
     #[default]

@@ -223,7 +223,6 @@ impl<T> SiteCore<T> {
     }
 
     /// Whether the site's level lets the store use a journal and packs.
-    #[doc(hidden)]
     pub fn may_journal(&self) -> bool {
         self.replica.state.level >= crate::model::Level::JOURNAL
     }

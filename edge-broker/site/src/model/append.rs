@@ -76,12 +76,10 @@ pub struct AppendRequest {
     pub apart: bool,
     /// When the site's inbox was offered the request, as the low bits of the milliseconds since
     /// boot.
-    #[doc(hidden)]
     pub offered_at: Option<NonZeroU32>,
 }
 
 /// Determines which commits of other senders make a request wait, so that it shares the next one.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
     /// The sender has waited for its quota, or the request is relaxed. Any commit delays the
@@ -134,7 +132,6 @@ impl AppendRequest {
 
     /// Lets a gateway that is cut off discard the batches once their ticket is dropped, or when it
     /// restarts. Their sender repeats what was not acknowledged.
-    #[doc(hidden)]
     pub fn withdrawable(mut self) -> Self {
         self.items.is_withdrawable = self.in_log && self.level > AckLevel::Memory;
         self
@@ -224,7 +221,6 @@ impl Change {
     }
 
     /// Changes which records are to be sent again. The site must be at `Level::RESEND`.
-    #[doc(hidden)]
     pub fn resend(change: ResendChange) -> Change {
         let entry = Control::Resend(change);
         Change { item: None, entry }

@@ -24,7 +24,6 @@ pub trait ConditionJudge: Send + Sync {
 impl Change {
     /// Has the leader ask its [`ConditionJudge`] about the record `item`. If that is left out, so
     /// is its copy in `_retained`. The site must keep the epochs of sessions.
-    #[doc(hidden)]
     pub fn condition(item: usize, condition: &str) -> Change {
         let fence = ClientChange::Fence { unless_away: true };
         Change::client(Some(item), &format!("{MARK}{condition}"), fence)

@@ -226,7 +226,6 @@ pub struct SiteConfig {
     /// The cursors of this gateway's rules and commands.
     pub local_cursors: Vec<CursorConfig>,
     /// Which records each uplink sends. `None` leaves the selections in the log unchanged.
-    #[doc(hidden)]
     pub selections: Option<Selections>,
     /// Returns how far the wall clock can be trusted, given its reading in milliseconds since 1970.
     /// It is called about once a second.
@@ -351,7 +350,6 @@ impl SiteConfig {
     }
 
     /// Sets the memory budget, and with it the number of keys that compaction knows at a time.
-    #[doc(hidden)]
     pub fn set_memory_budget(&mut self, bytes: u64) {
         self.memory_bytes_max = usize::try_from(bytes).unwrap_or(usize::MAX);
         self.store.compaction_keys_max = compaction_keys_within(bytes);

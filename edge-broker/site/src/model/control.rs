@@ -268,13 +268,11 @@ pub enum Control {
     /// A local cursor has delivered the records of this frame.
     Moved(CursorMove),
     /// The site time was ahead, and goes back to that of this frame.
-    #[doc(hidden)]
     SetBack {
         /// How far the site time goes back.
         by_ms: i64,
     },
     /// Changes the uplinks' selections or the records that are to be sent again.
-    #[doc(hidden)]
     Resend(ResendChange),
     /// The frame's requests were accepted earlier. This entry precedes their changes.
     Late(Late),

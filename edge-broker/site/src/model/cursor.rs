@@ -34,10 +34,6 @@ pub const COMMANDS_TOPIC: &str = "commands";
 /// The client id under which commands from central are stored. No client can have it.
 pub const COMMANDS_SENDER: &[u8] = b"\0central";
 
-/// Marks a record that a rule had already read before the record's gateway joined the site. There
-/// is one such header per rule, and its value is the name of the rule's cursor.
-pub const READ_BY_HEADER: &[u8] = super::headers::READ_BY;
-
 /// The most uplink cursors that a site may have besides [`CENTRAL`], including those that are no
 /// longer in any configuration file.
 pub const CURSORS_MAX: usize = 16;
@@ -57,7 +53,6 @@ pub const CURSOR_PLAN_BYTES_MAX: usize = 4 << 20;
 /// The protocol of an uplink. The order of the variants is part of the stored format, so add new
 /// ones at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum CursorKind {
     /// A Kafka cluster.
     Kafka,
@@ -93,7 +88,6 @@ impl CursorKind {
     }
 
     /// Whether the cursor writes an archive.
-    #[doc(hidden)]
     pub fn is_archive(self) -> bool {
         matches!(self, CursorKind::S3 | CursorKind::Folder)
     }
@@ -121,7 +115,6 @@ impl CursorKind {
 /// Where a new cursor starts. The order of the variants is part of the stored format, so add new
 /// ones at the end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum CursorStart {
     /// At the first record that is appended after the cursor was created.
     #[default]
@@ -137,7 +130,6 @@ settings::names!(CursorStart {
 
 /// The settings of an uplink that matter to the site. This type is part of the stored format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct CursorConfig {
     /// The name of the uplink.
     pub name: String,
@@ -184,7 +176,6 @@ impl CursorConfig {
     }
 
     /// Whether the records of a topic go to this uplink.
-    #[doc(hidden)]
     pub fn takes(&self, topic: &str, config: &TopicConfig) -> bool {
         let is_named = || self.topics.iter().any(|name| name == topic);
         let stays_on_site =
@@ -196,7 +187,6 @@ impl CursorConfig {
 /// The batches of one partition that an uplink is about to send. This type is part of the stored
 /// format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PartitionPlan {
     /// The offsets `from..next` of each batch. Retention removes a batch whole or not at all.
     pub batches: Vec<(i64, i64)>,
@@ -212,7 +202,6 @@ impl PartitionPlan {
     };
 
     /// The cursor-wide plan that marks an archive as serving reads from Kafka consumers.
-    #[doc(hidden)]
     pub const SERVES_READS: PartitionPlan = PartitionPlan {
         batches: Vec::new(),
         bytes: Bytes::from_static(&[1]),
@@ -232,7 +221,6 @@ impl PartitionPlan {
 
 /// Marks and plans that an uplink wants committed before it sends.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct PlanRequest {
     /// The name of the cursor.
     pub cursor: String,
@@ -251,7 +239,6 @@ pub struct PlanRequest {
 /// The leader refuses the move and its records unless it begins at the cursor's current position. A
 /// move that is submitted twice, or by a deposed leader, is therefore stored only once.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct CursorMove {
     /// The name of the cursor.
     pub cursor: String,
@@ -264,7 +251,6 @@ pub struct CursorMove {
 
 /// The plans of a cursor, as a leader finds them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CommittedPlans {
     /// The term of this leader.
     pub term: u64,
@@ -274,7 +260,6 @@ pub struct CommittedPlans {
 
 /// The reason why a plan is not known to be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum PlanError {
     /// This gateway does not lead in that term. The next leader may still find the plan.
     #[error("this gateway does not lead the site any more")]
@@ -295,7 +280,6 @@ pub enum PlanError {
 
 /// The reason why a cursor was not removed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ForgetError {
     /// The site has no cursor of this name.
     #[error("the site keeps nothing for an uplink of this name")]
@@ -311,7 +295,6 @@ pub enum ForgetError {
 /// A change of a cursor other than [`CENTRAL`]. The order of the variants is part of the stored
 /// format, so add new ones at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum CursorChange {
     /// The uplink has delivered everything below these offsets.
     Progress(Vec<(TopicPartition, i64)>),
@@ -349,7 +332,6 @@ pub(crate) fn join_marks(marks: &mut Vec<(TopicPartition, i64)>, more: &[(TopicP
 
 /// Whether a cursor is in this gateway's configuration, in the log, or in both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum CursorPhase {
     /// The cursor is in both the configuration and the log.
     Active,
@@ -366,7 +348,6 @@ pub enum CursorPhase {
 
 /// The status of a cursor.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct CursorStatus {
     /// The name of its uplink.
     pub name: String,
@@ -386,12 +367,10 @@ pub struct CursorStatus {
     pub ledger: Vec<LossEntry>,
     /// When retention will first delete an undelivered record. It is set only for a cursor with
     /// `hold`.
-    #[doc(hidden)]
     pub expiry: Option<BacklogExpiry>,
 }
 
 /// The first record of a backlog that retention is going to delete.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BacklogExpiry {
     /// The name of its topic.

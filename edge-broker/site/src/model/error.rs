@@ -66,17 +66,12 @@ pub enum Refused {
 
 impl Refused {
     /// Whether the disk is the cause, so that the refusal ends when it has space and works again.
-    #[doc(hidden)]
     pub fn is_from_disk(&self) -> bool {
         match self {
             Refused::Full { limit } => limit == BYTES_MAX || limit == FREE_BYTES_MIN,
             other => matches!(other, Refused::Poisoned { .. } | Refused::ReadOnly),
         }
     }
-
-    /// Another name for [`Refused::NoLeader`], which works in patterns, too.
-    #[allow(non_upper_case_globals)]
-    pub const NotLeader: Refused = Refused::NoLeader;
 
     /// Whether sending the same again later can succeed.
     pub fn is_retriable(&self) -> bool {

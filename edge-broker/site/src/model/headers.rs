@@ -3,7 +3,6 @@
 //! The MQTT door stores a user property with such a name under [`ESCAPE`]. The batch of a Kafka
 //! client is stored as it came, so `routes::View` decides which of its headers count.
 
-#[doc(hidden)]
 pub use kafka_wire::CopyVerdict;
 
 /// The prefix of all headers that hold a part of an MQTT message.
@@ -103,7 +102,6 @@ pub const fn text(name: &'static [u8]) -> &'static str {
 
 /// The value of [`ORIGIN`] for a record that leaves its batch in a backfill. It keeps the batch's
 /// verdict.
-#[doc(hidden)]
 pub fn origin_of_backfill(verdict: CopyVerdict) -> &'static [u8] {
     match verdict {
         CopyVerdict::Open => b"kafka",

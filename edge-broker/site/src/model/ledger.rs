@@ -133,12 +133,6 @@ impl LossCause {
         }
     }
 
-    /// Whether the loss follows from a limit or a setting, as opposed to a disk failure or a
-    /// damaged batch.
-    pub fn is_on_purpose(self) -> bool {
-        !matches!(self, LossCause::DiskLoss | LossCause::Undecodable)
-    }
-
     /// Whether the operator chose such drops: by retention, expiry, a deletion or rights. After
     /// any other drop of an acknowledged message the gateway is degraded for 15 minutes.
     pub fn is_chosen(self) -> bool {

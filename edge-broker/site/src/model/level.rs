@@ -31,7 +31,6 @@ impl Level {
     /// and site time can be set back.
     pub(crate) const AGES: Level = Level(10);
     /// Adds abandoned records, and jobs that send records again.
-    #[doc(hidden)]
     pub const RESEND: Level = Level(10);
     /// A rule that gets a new input starts reading it according to its `start` setting.
     pub(crate) const RULE_STARTS: Level = Level(10);

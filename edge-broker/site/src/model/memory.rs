@@ -231,7 +231,6 @@ fn percent(bytes: usize, of: usize) -> usize {
 
 /// The last time that something was refused or dropped for lack of memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MemoryRefusal {
     /// What was refused, such as "a subscription".
     pub what: &'static str,

@@ -127,12 +127,10 @@ impl Proposal {
 }
 
 /// The bit position in a proposal number at which the store's boot count begins.
-#[doc(hidden)]
 pub const BOOT_SHIFT: u32 = 40;
 
 /// Counts the records of the selected partitions in an encoded proposal. Returns `None` if it
 /// cannot be decoded.
-#[doc(hidden)]
 pub fn count_records(data: Bytes, is_counted: &dyn Fn(TopicPartition) -> bool) -> Option<u64> {
     let mut count = 0;
     for request in Proposal::decode(data).ok()?.requests {

@@ -17,9 +17,6 @@
 
 use serde::{Deserialize, Serialize};
 
-// The released names of items that are defined under other ones.
-pub use self::{Intent as Wish, RefereeRequest as Question};
-
 /// The referee's record for one site.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {

@@ -10,7 +10,6 @@ const WINDOWS_MAX: usize = 2048;
 
 /// The content of a rule's [`CursorMove::place`](crate::CursorMove::place). This type is part of
 /// the stored format.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RulePlace {
     /// Increases with each change, so that even a move that advances no offset is stored only once.

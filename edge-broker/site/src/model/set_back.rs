@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 /// The latest backward step of site time, and the sum of all steps. It is part of the replicated
 /// state from log level 10 on.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetBack {
     /// The first frame that has the new time.

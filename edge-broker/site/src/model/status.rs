@@ -248,7 +248,6 @@ pub struct SiteStatus {
 
 /// The end position of this gateway's spool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SpoolEnd {
     /// The number of the last spooled proposal, or 0 if there has never been one.
     pub parcel: u64,

@@ -378,7 +378,6 @@ impl Site {
     }
 
     /// An uncompressed copy of a batch that was just committed, for the first reader that asks.
-    #[doc(hidden)]
     pub fn take_uncompressed(
         &self,
         tp: TopicPartition,
@@ -465,20 +464,17 @@ impl Site {
     }
 
     /// Whether the disk took appends for every topic at its last report, which comes each second.
-    #[doc(hidden)]
     pub fn has_space(&self) -> bool {
         *self.shared().has_space.lock()
     }
 
     /// Whether nothing was left of the wear budget within the last second.
-    #[doc(hidden)]
     pub fn is_wear_budget_spent(&self) -> bool {
         *self.shared().is_wear_budget_spent.lock()
     }
 
     /// If a batch has come from a spool, returns how far the clock of that spool's gateway was
     /// behind the leader's. This is known for the topics of rules and of MQTT uplinks.
-    #[doc(hidden)]
     pub fn spool_clock_behind_ms(&self, tp: TopicPartition, batch: &RecordBatch) -> Option<i64> {
         let ranges = self.shared().spooled_ranges.read();
         ranges.clock_behind_ms(tp, batch)
@@ -524,7 +520,6 @@ impl Site {
 
     /// Combines [`Site::status`] and [`Site::ask`] in one iteration of the site thread. It creates
     /// no timer, and instead waits for the status until `timeout` resolves.
-    #[doc(hidden)]
     pub async fn status_with<A: Send + 'static>(
         &self,
         query: impl FnOnce(&State) -> A + Send + 'static,
@@ -547,7 +542,6 @@ impl Site {
     }
 
     /// Whether the log was read-only in the last status that anybody has asked for.
-    #[doc(hidden)]
     pub fn was_read_only(&self) -> bool {
         self.shared().life().status.read_only
     }

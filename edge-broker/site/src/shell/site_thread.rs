@@ -60,7 +60,6 @@ fn read_clocks_by(clock: ClockId) -> Now {
 }
 
 /// The program's knowledge of the date, beyond what the machine's clock shows.
-#[doc(hidden)]
 pub struct DateSource {
     /// Converts a reading of the machine's clock to the corrected date.
     pub correct: fn(i64) -> i64,

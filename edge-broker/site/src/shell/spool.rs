@@ -88,7 +88,6 @@ impl<D: Disk> Spool<D> {
     }
 
     /// Enables the journal and packs for the spool once the main log uses them.
-    #[doc(hidden)]
     pub fn follow_format(&mut self, log: &D) {
         if log.has_barrier() {
             self.store.enable_journal();

@@ -21,14 +21,7 @@ pub fn confirm_join(
     request: &JoinSite,
     args: &JoinArgs,
 ) -> Result<bool, Failure> {
-    let warnings: Vec<JoinWarning> = match gateway.ask(path::PREVIEW_JOIN, request) {
-        // An older gateway does not know this endpoint, and names the path in its error.
-        Err(failure) if failure.message.ends_with(path::PREVIEW_JOIN) => vec![JoinWarning {
-            text: "the running gateway is older than this command, and cannot check logins".into(),
-            fix: "restart it first, so that the join protects the site's users".into(),
-        }],
-        answer => answer?,
-    };
+    let warnings: Vec<JoinWarning> = gateway.ask(path::PREVIEW_JOIN, request)?;
     for JoinWarning { text, fix } in &warnings {
         warn(text, fix);
     }

@@ -26,7 +26,6 @@ const GROUP_SLICES: usize = 8;
 
 /// A step of a sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Sweep {
     /// The next entry begins a new slice.
     CloseSlice,
@@ -41,7 +40,6 @@ pub enum Sweep {
     },
     /// Reports the ages of a compacted topic's records, which are then used instead of their
     /// timestamps.
-    #[doc(hidden)]
     Aged {
         /// The topic.
         topic: TopicId,
@@ -52,7 +50,6 @@ pub enum Sweep {
     },
     /// Shortens Raft's window, so that compaction reaches newer slices. Unlike `Run`, it has a
     /// slice rewritten only if that frees the usual share.
-    #[doc(hidden)]
     Release {
         /// Raft needs no frame before this one.
         index: u64,

@@ -115,7 +115,6 @@ impl Copier {
 
     /// Whether the site's format level allows the copy to be packed. The source may be packed, so
     /// an unpacked copy might not fit on the disk.
-    #[doc(hidden)]
     pub fn may_pack(&self) -> bool {
         self.state.level >= Level::JOURNAL
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use edge_log::{TopicId, TopicPartition};
+use edge_log::TopicPartition;
 
 use crate::core::coordinator::Call;
 use crate::core::leader::{PendingTopics, Planned};
@@ -11,8 +11,7 @@ use crate::core::{Gathering, Leader, SiteCore, SiteOp};
 use crate::model::append::Urgency;
 use crate::model::clients::SpoolReceipt;
 use crate::model::{
-    AppendRequest, ClockTrust, Control, Level, LinkUse, LossCause, Now, Refused, Settings, Topic,
-    TopicError,
+    AppendRequest, ClockTrust, Control, Level, Now, Refused, Settings, Topic, TopicError,
 };
 
 impl<T> SiteCore<T> {
@@ -77,23 +76,6 @@ impl<T> SiteCore<T> {
     /// Notes the first offset of each partition that central does not have.
     pub fn handle_progress(&mut self, now: Now, progress: Vec<(TopicPartition, i64)>) {
         self.handle_note(now, Control::Forwarded { progress });
-    }
-
-    /// Notes bytes that went over the link to central.
-    pub fn handle_link(&mut self, now: Now, used: LinkUse) {
-        self.handle_note(now, Control::Link { used });
-    }
-
-    /// Notes records that were shed before they got an offset.
-    pub fn handle_shed(&mut self, now: Now, cause: LossCause, topic: Option<TopicId>, count: u64) {
-        self.handle_note(
-            now,
-            Control::Shed {
-                cause,
-                topic,
-                count,
-            },
-        );
     }
 
     /// Records that a time service or central has confirmed the wall clock. Call this before

@@ -19,7 +19,6 @@ use crate::model::{PartitionState, State, partitions_of};
 
 /// The records of a partition that are too old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Expired {
     /// The partition.
     pub partition: TopicPartition,

@@ -12,10 +12,13 @@ fn bytes_on_the_link_and_shed_records_reach_the_state() {
         sent_bytes: 30,
         received_bytes: 12,
     };
-    driver.core.handle_link(driver.now, used);
-    driver
-        .core
-        .handle_shed(driver.now, LossCause::QosZeroOverload, None, 7);
+    driver.core.handle_note(driver.now, Control::Link { used });
+    let shed = Control::Shed {
+        cause: LossCause::QosZeroOverload,
+        topic: None,
+        count: 7,
+    };
+    driver.core.handle_note(driver.now, shed);
     driver.pass(1000);
     driver.settle();
     driver.pass(0);

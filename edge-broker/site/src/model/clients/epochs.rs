@@ -28,7 +28,6 @@ const ENDED_MAX: usize = 2048;
 
 /// The session that a connection expects to find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SessionStart {
     /// The client continues a session. The claim fails if there is none.
     Resume,
@@ -41,7 +40,6 @@ pub enum SessionStart {
 
 /// The frames in which a session last changed hands. All are 0 below log level 7.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Epoch {
     /// The frame of the last claim or adoption.
     pub claimed: u64,

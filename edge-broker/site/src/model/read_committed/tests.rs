@@ -55,8 +55,12 @@ fn nobody_takes_an_aborted_or_an_open_transaction_for_committed() {
         }
 
         for (from, expected) in [(0, &[0][..]), (1, &[]), (4, &[])] {
-            let (batches, next) = site.read_unbroken(tp, from, 1 << 20).await.unwrap();
-            assert_eq!((&offsets(&batches)[..], next), (expected, 4));
+            let reader = site.partition_reader(tp, crate::OnDamage::AwaitCopy);
+            let piece = reader.read(from..i64::MAX, 1 << 20).await.unwrap();
+            assert_eq!(
+                (&offsets(&piece.batches)[..], piece.offsets.end),
+                (expected, 4)
+            );
         }
 
         let for_good = site.ask(move |state| Committed::for_good(state, tp));

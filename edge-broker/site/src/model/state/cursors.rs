@@ -320,7 +320,6 @@ impl State {
     }
 
     /// The cursor names of the rules that have not yet written the output for all of their input.
-    #[doc(hidden)]
     pub fn unfinished_rules(&self) -> Vec<String> {
         let mut names = Vec::new();
         for (&id, topic) in &self.topics {

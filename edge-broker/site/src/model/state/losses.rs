@@ -117,7 +117,6 @@ impl State {
 
     /// The number of unread records among `offsets`, summed over all consumer groups. The offsets
     /// lie before the start of the log. Offsets that were skipped by a jump do not count.
-    #[doc(hidden)]
     pub fn unread_in_archive(&self, tp: TopicPartition, offsets: Range<i64>) -> u64 {
         let unread = |offset: i64| (offsets.end - offset.max(offsets.start)).max(0);
         let counts = self.offsets_of_groups(tp).map(unread);

@@ -135,7 +135,6 @@ impl ResendState {
 
 impl State {
     /// The abandoned records, and the jobs that send records again.
-    #[doc(hidden)]
     pub fn resend(&self) -> &ResendState {
         &self.cursors().resend
     }

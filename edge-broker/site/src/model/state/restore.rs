@@ -19,7 +19,6 @@ const WILLS: &str = "_wills";
 
 /// The records of one partition that an uplink lacks.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Undelivered {
     /// The name of the uplink.
     pub uplink: String,
@@ -49,7 +48,6 @@ impl State {
     }
 
     /// Whether one of the uplinks writes an archive.
-    #[doc(hidden)]
     pub fn has_archive(&self) -> bool {
         let mut uplinks = self.cursors().other_uplinks();
         uplinks.any(|it| it.config.kind.is_archive())
@@ -129,7 +127,6 @@ impl State {
 
     /// Makes this member, with a new key, the only gateway of a new site of the same name. It takes
     /// over the other members' sessions as if those members had been removed.
-    #[doc(hidden)]
     pub fn become_new_site(&mut self, store_id: u64, site_id: u128, key: [u8; 32]) {
         while let Some(&other) = self.members.list.keys().find(|id| **id != store_id) {
             self.remove_member(other, &mut Applied::default());

@@ -18,7 +18,6 @@ impl State {
     }
 
     /// The site time as it would be without any step back, to order events by.
-    #[doc(hidden)]
     pub fn monotonic_time_ms(&self) -> i64 {
         let set_back = &self.ages.set_back;
         let monotonic_ms = set_back.monotonic_ms(self.applied_index, self.site_time_ms);

@@ -20,20 +20,9 @@ impl Site {
         self.shared().inbox.try_enter(request, Linger::default())
     }
 
-    /// Like `try_append`, for a sender that has paused of its own accord. The request lingers until
-    /// 5 ms after the last commit, so that it shares the next commit with others.
-    pub fn try_append_unhurried(&self, request: AppendRequest) -> Result<Ticket, TryAppendError> {
-        let linger = Linger {
-            urgency: Urgency::Unhurried,
-            is_deferred: false,
-        };
-        self.shared().inbox.try_enter(request, linger)
-    }
-
     /// Like `try_append`, for a door that may have requests of more clients ready. A small request
     /// keeps its position in the order, but might not be stored until the door calls
     /// [`submit_deferred`](Site::submit_deferred).
-    #[doc(hidden)]
     pub fn try_append_deferred(
         &self,
         request: AppendRequest,
@@ -47,7 +36,6 @@ impl Site {
     }
 
     /// Submits all deferred requests together.
-    #[doc(hidden)]
     pub fn submit_deferred(&self) {
         self.shared().inbox.submit_deferred();
     }

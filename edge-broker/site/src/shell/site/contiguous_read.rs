@@ -7,7 +7,7 @@
 use edge_log::TopicPartition;
 use kafka_wire::RecordBatch;
 
-use super::{OnDamage, Site};
+use super::Site;
 use crate::model::read_committed::Committed;
 use crate::model::state::holes::{self, Span};
 use crate::model::{ReadError, State};
@@ -21,22 +21,6 @@ impl Site {
         let end = self.marks(tp).map_or(from, |marks| marks.stable_end);
         let aborted = self.aborted(tp, from, end);
         Committed { end, aborted }
-    }
-
-    /// Reads committed data batches, and returns them with the offset at which to continue. Every
-    /// gap is an error, so no record that another gateway may have is skipped.
-    ///
-    /// [`ReadError::Storage`] means that the next record is missing here but may be on another
-    /// gateway. This method is cancel-safe.
-    pub async fn read_unbroken(
-        &self,
-        tp: TopicPartition,
-        from: i64,
-        bytes_max: usize,
-    ) -> Result<(Vec<RecordBatch>, i64), ReadError> {
-        let reader = self.partition_reader(tp, OnDamage::AwaitCopy);
-        let piece = reader.read(from..i64::MAX, bytes_max).await?.whole()?;
-        Ok((piece.batches, piece.offsets.end))
     }
 
     /// Like `read`, but the result is empty only if no record is left up to the partition's end at

@@ -33,7 +33,6 @@ pub struct CursorWatch {
 
 /// The changes since the last call of [`CursorWatch::take`].
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct CursorChanges {
     /// The topics, at the first call and when they have changed. Then `partitions` is complete.
     pub topics: Option<Arc<TopicTable>>,
@@ -99,7 +98,6 @@ impl Site {
     }
 
     /// Estimates the bytes by which the log has grown since this gateway started.
-    #[doc(hidden)]
     pub fn committed_bytes(&self) -> u64 {
         self.shared().recent().committed_bytes
     }

@@ -12,7 +12,6 @@ use crate::model::{Correction, corrected_ms};
 use crate::shell::site_thread::read_clocks_with_sleep;
 
 /// The corrections of a partition's timestamps, and the date to compare them with.
-#[doc(hidden)]
 pub struct Dates {
     /// The wall clock.
     pub now_ms: i64,
@@ -34,7 +33,6 @@ impl Dates {
 impl Site {
     /// Returns the current time and the corrections that are needed to compute the age of a
     /// partition's messages.
-    #[doc(hidden)]
     pub fn dates(&self, tp: TopicPartition) -> Dates {
         let (corrections, set_back) = (self.mends(tp), self.set_back());
         let mut clock_steps = self.shared().clock_steps.lock();
@@ -50,7 +48,6 @@ impl Site {
 
     /// The backward steps of site time. A step is published before the frame that contains it can
     /// be read.
-    #[doc(hidden)]
     pub fn set_back(&self) -> SetBack {
         *self.shared().set_back.read()
     }

@@ -19,7 +19,6 @@ const PROVEN_MS: u64 = 3000;
 const DRIFT_PARTS: u32 = 10_000;
 
 /// The outcome of a round trip through the log, which relates the site's time to this gateway's.
-#[doc(hidden)]
 pub struct RoundTrip {
     /// The last frame with records at the end of the round trip.
     pub committed: u64,
@@ -37,13 +36,11 @@ pub struct RoundTrip {
 impl Site {
     /// If this gateway may have missed frames, returns the last frame before them. That is so after
     /// a start or a separation, until [`Site::note_caught_up`].
-    #[doc(hidden)]
     pub fn missed_after(&self) -> Option<u64> {
         self.shared().lag.lock().missed_after()
     }
 
     /// The last frame with records that subscribers may get now.
-    #[doc(hidden)]
     pub fn deliverable_index(&self) -> u64 {
         // The site thread notes missed frames before it commits them, so they are asked for last.
         let committed = self.committed_index();
@@ -51,7 +48,6 @@ impl Site {
     }
 
     /// Waits until [`Site::missed_after`] differs from `known`. This method is cancel-safe.
-    #[doc(hidden)]
     pub async fn missed_changed(&self, known: Option<u64>) {
         let mut changed = self.shared().lag_changed.listen();
         while self.missed_after() == known {
@@ -60,7 +56,6 @@ impl Site {
     }
 
     /// Waits until subscribers may get the frames up to `index`. This method is cancel-safe.
-    #[doc(hidden)]
     pub async fn await_deliverable(&self, index: u64) {
         while let Some(after) = self.missed_after().filter(|after| *after < index) {
             self.missed_changed(Some(after)).await;
@@ -68,13 +63,11 @@ impl Site {
     }
 
     /// Lets subscribers get the frames up to `index`, even if they were missed.
-    #[doc(hidden)]
     pub fn pass_missed(&self, index: u64) {
         self.shared().change_lag(|lag| lag.handle_passed(index));
     }
 
     /// Lets subscribers get the frames that were committed by the end of a round trip.
-    #[doc(hidden)]
     pub fn note_caught_up(&self, trip: &RoundTrip) {
         let now_ms = read_clocks().mono_ms;
         let shared = self.shared();
@@ -82,7 +75,6 @@ impl Site {
     }
 
     /// Waits until this gateway has a leader and all of its frames. It fails if the site stops.
-    #[doc(hidden)]
     pub async fn catch_up(&self) -> Result<RoundTrip, Refused> {
         let complete = async {
             // The first one waits behind all that was missed, so it says little about the time.
@@ -145,7 +137,6 @@ impl Site {
 
     /// Returns, for each of the moments in ascending order, the last frame that the site had
     /// written by then. It is at least `after`, and in doubt an earlier frame.
-    #[doc(hidden)]
     pub async fn frames_at(&self, trip: &RoundTrip, after: u64, moments: &[Instant]) -> Vec<u64> {
         debug_assert!(moments.is_sorted());
         let mut frames = self.frames(Some(after + 1));

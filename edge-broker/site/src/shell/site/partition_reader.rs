@@ -65,7 +65,6 @@ pub struct Piece {
 
 impl Site {
     /// A reader of a partition.
-    #[doc(hidden)]
     pub fn partition_reader(&self, tp: TopicPartition, on_damage: OnDamage) -> PartitionReader<'_> {
         PartitionReader {
             site: self,

@@ -17,7 +17,6 @@ impl Site {
     /// If the log's format level is below `needed`, raises it now instead of an hour after an
     /// update, and waits for the commit. It does nothing at a follower, or while any gateway of the
     /// site is not known to be updated.
-    #[doc(hidden)]
     pub async fn raise_level(&self, needed: Level) {
         if self.ask(move |state| state.level >= needed).await == Ok(true) {
             return;
@@ -36,7 +35,6 @@ impl Site {
 
     /// Whether every gateway that reads the log knows the marks of imported history and of copies.
     /// Older ones ignore them, so a single gateway need not wait for the format level.
-    #[doc(hidden)]
     pub async fn knows_marks(&self) -> bool {
         self.members().list.len() < 2
             || self.ask(|state| state.level >= Level::DELIVERIES).await == Ok(true)
@@ -44,14 +42,12 @@ impl Site {
 
     /// Sets whether another member has the uplink `central`, where `None` means unknown. While a
     /// member has it, records wait for it even if this gateway leads without it.
-    #[doc(hidden)]
     pub fn set_peer_central(&self, has_central: Option<bool>) {
         self.shared().inbox.post(Event::PeerCentral(has_central));
     }
 
     /// Sets who judges the conditions of records while this gateway leads. The site keeps the judge
     /// until it stops, so the judge must not hold the site.
-    #[doc(hidden)]
     pub fn set_condition_judge(&self, judge: Arc<dyn ConditionJudge>) {
         self.shared().inbox.post(Event::Judge(judge));
     }

@@ -27,7 +27,6 @@ use crate::shell::shared::Shared;
 /// It has the records that were appended one by one (`AppendRequest::items`), such as MQTT
 /// messages. The ready-made batches of Kafka clients are left out.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct SpooledProposal {
     /// The proposal number. The numbers increase but may have gaps.
     pub number: u64,
@@ -59,7 +58,6 @@ impl SpooledProposal {
 }
 
 /// A watch for new proposals in the spool.
-#[non_exhaustive]
 pub struct SpoolWatch {
     shared: Arc<Shared>,
     grown: Listener,
@@ -100,7 +98,6 @@ impl Site {
     }
 
     /// Reads the spooled proposals, whole and in their stored form.
-    #[doc(hidden)]
     pub async fn read_spool_as_stored(
         &self,
         after: u64,

@@ -57,7 +57,6 @@ pub(super) fn check_uplinks(config: &SiteConfig) -> Result<(), String> {
 }
 
 /// The file that preserves the site's name if `site.name` is not set and the node id has changed.
-#[doc(hidden)]
 pub const NAME_FILE: &str = "site-name";
 
 /// The node id that a single gateway had before it first lost data and got a new id. It remains the

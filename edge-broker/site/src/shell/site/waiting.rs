@@ -8,7 +8,6 @@ use crate::shell::inbox::Event;
 use crate::shell::notify::Listener;
 
 /// Tells which frames have to be searched, and takes the results.
-#[doc(hidden)]
 pub struct SearchWatch {
     site: Site,
     due: Listener,
@@ -16,7 +15,6 @@ pub struct SearchWatch {
 
 impl Site {
     /// Watches for frames that have to be searched.
-    #[doc(hidden)]
     pub fn watch_search(&self) -> SearchWatch {
         SearchWatch {
             site: self.clone(),
