@@ -63,7 +63,7 @@ const ARROWS: &[(&str, &str)] = &[
     (
         "admin",
         "alarm-codes backup bridge cloud-sync device-door door edge-site host kafka-door \
-         kafka-wire membership routes rules settings sinks uplink users",
+         kafka-wire membership mqtt-door routes rules settings sinks uplink users",
     ),
     (
         "doctor",
@@ -93,12 +93,12 @@ const CORES: &[&str] = &[
     "edge-broker/mqtt-door/src/retained/index",
     "edge-broker/mqtt-door/src/session/replica",
     "edge-broker/mqtt-door/src/session/will/births",
-    "bridge/src/upstream/arrivals",
-    "bridge/src/upstream/iot_hub",
-    "bridge/src/upstream/limits",
-    "bridge/src/upstream/mapping",
-    "bridge/src/upstream/session",
-    "bridge/src/upstream/settings",
+    "bridge/src/arrivals",
+    "bridge/src/iot_hub",
+    "bridge/src/limits",
+    "bridge/src/mapping",
+    "bridge/src/session",
+    "bridge/src/settings",
     "edge-broker/backup/src/coverage",
     "edge-broker/doctor/src/alarms",
     "edge-broker/membership/src/accounts/merge",

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use bridge::{BridgeConfig, ListenerConfig};
 use edge_site::{Site, SiteConfig};
+use mqtt_door::{BridgeConfig, ListenerConfig};
 
 use crate::allocator::allocations_of_this_thread;
 use crate::clients::{clean, crowd, dial, packet};
@@ -23,7 +23,7 @@ fn a_publish_takes_few_allocations_in_the_door() {
         address: "127.0.0.1:0".into(),
         ..ListenerConfig::default()
     }];
-    let bridge = smol::block_on(bridge::start(config, site.clone())).unwrap();
+    let bridge = smol::block_on(mqtt_door::start(config, site.clone())).unwrap();
     let connect = || dial(bridge.addresses()[0].0);
     let mut clients = Vec::from_iter(crowd(CLIENTS, connect, |at| (clean("dev", at), Vec::new())));
     let message = publish(

@@ -6,12 +6,12 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use bridge::{Bridge, BridgeConfig, ListenerConfig};
 use door::accounts::{ANONYMOUS, Group};
 use door::rights::Rules;
 use edge_site::{Site, SiteConfig};
 use fastrand::Rng;
 use kafka_wire::Compression;
+use mqtt_door::{Bridge, BridgeConfig, ListenerConfig};
 
 use crate::allocator::live_bytes;
 use crate::clients::{
@@ -54,7 +54,7 @@ impl Bench {
         let layers = [(false, false), (true, false), (false, true)];
         config.mqtt.listener = layers.map(|(tls, ws)| listener(tls, ws)).into();
         Bench {
-            bridge: smol::block_on(bridge::start(config.clone(), site.clone())).unwrap(),
+            bridge: smol::block_on(mqtt_door::start(config.clone(), site.clone())).unwrap(),
             site,
             config,
             random: Rng::with_seed(seed),

@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use alarm_codes::AlarmCode;
-use bridge::Bridge;
 use device_door::Devices;
 use door::background::BoxFuture;
 use door::{Live, background, lock};
@@ -17,6 +16,7 @@ use edge_site::{Site, SiteStatus};
 use host::machine;
 use kafka_door::Kafka;
 use membership::Membership;
+use mqtt_door::Bridge;
 use smol::channel::{Receiver, Sender, bounded};
 use uplink::{FileProblem, Label};
 use users::Users;

@@ -17,7 +17,6 @@ pub mod users;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bridge::RouteSetting;
 use bytes::Bytes;
 use edge_site::headers::{ESCAPE, READ_BY};
 use edge_site::{
@@ -25,6 +24,7 @@ use edge_site::{
     TopicError, check_topic_name, is_internal,
 };
 use host::nearest::nearest;
+use mqtt_door::RouteSetting;
 
 use super::App;
 use super::api::{AboutLetters, LettersRequest, Named, Publish, Published, TopicInfo, TopicSpec};

@@ -13,7 +13,7 @@ mod table;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bridge::upstream::{StatusMessage, follow_sites};
+use bridge::{StatusMessage, follow_sites};
 use cloud_sync::{StatusEvent, StatusTopic, TopicFailure};
 use door::{background, lock, wall_ms};
 use host::failure::{Exit, Failure};

@@ -38,10 +38,10 @@ pub mod store;
 
 use std::sync::{Arc, Mutex};
 
-use bridge::Bridge;
 use door::{Live, background, lock};
 use edge_site::resend::ResendState;
 use host::units::show_count;
+use mqtt_door::Bridge;
 use smol::Task;
 
 pub use self::job::Job;

@@ -11,12 +11,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bridge::Bridge;
-use bridge::upstream::UpstreamConfig;
+use bridge::UpstreamConfig;
 use cloud_sync::{CentralConfig, Commands, CommandsConfig};
 use door::{Live, background};
 use edge_site::{CursorConfig, CursorStart, Site, TopicConfig};
 use host::machine;
+use mqtt_door::Bridge;
 use sinks::archive::{ArchiveConfig, History};
 use sinks::http::HttpConfig;
 use uplink::clock::ServerClock;

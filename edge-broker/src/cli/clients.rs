@@ -1,7 +1,7 @@
 //! The flags of the commands for MQTT clients, sessions, subscriptions and retained messages.
 
-use bridge::ClientOrder;
 use clap::Args;
+use mqtt_door::ClientOrder;
 
 use super::Common;
 

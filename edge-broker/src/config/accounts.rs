@@ -1,6 +1,6 @@
 //! Picks the settings of accounts out of `[mqtt]` and its listeners.
 
-use bridge::{ListenerConfig, NotPermitted};
+use mqtt_door::{ListenerConfig, NotPermitted};
 use users::{Listener, Paths, Settings};
 
 use super::Config;

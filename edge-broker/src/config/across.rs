@@ -6,10 +6,10 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use bridge::{ListenerConfig, StartError};
 use door::{parse_address, resolve};
 use edge_site::AckLevel;
 use host::machine::Medium;
+use mqtt_door::{ListenerConfig, StartError};
 
 use super::{Config, Disk, KeyLocator, Problem, site_config};
 

@@ -115,7 +115,7 @@ fn normal_form(value: Value) -> Value {
 }
 
 /// Leaves out `retain_in_memory` while it is off, so that a file without the key keeps its digests.
-fn route_digest_input(route: &bridge::RouteConfig) -> Value {
+fn route_digest_input(route: &mqtt_door::RouteConfig) -> Value {
     let mut value = json!(route);
     if let Some(keys) = value.as_object_mut().filter(|_| !route.retain_in_memory) {
         keys.retain(|key, _| key != "retain_in_memory");

@@ -149,7 +149,7 @@ fn sections(text: &str) -> Vec<(String, Keys)> {
 
 #[cfg(test)]
 mod tests {
-    use bridge::MqttConfig;
+    use mqtt_door::MqttConfig;
 
     use crate::cli::ServeArgs;
     use crate::config::{Config, Source, Texts};

@@ -37,7 +37,6 @@ use std::sync::Arc;
 use admin::AdminSettings;
 use admin::api::SettingSource;
 use admin::uplinks::UplinkConfig;
-use bridge::{BridgeConfig, MqttConfig, RouteConfig};
 use cloud_sync::CentralConfig;
 use device_door::DeviceSettings;
 use edge_site::{MemorySettings, StorageSettings, TopicsSettings};
@@ -45,6 +44,7 @@ use host::failure::{Exit, Failure};
 use host::logger::Log;
 use kafka_door::KafkaSettings;
 use membership::SiteSettings;
+use mqtt_door::{BridgeConfig, MqttConfig, RouteConfig};
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 

@@ -7,8 +7,7 @@
 
 use admin::AdminSettings;
 use admin::uplinks::{Target, UplinkSettings};
-use bridge::upstream::{InConfig, OutConfig, UpstreamConfig, UpstreamTls};
-use bridge::{ListenerConfig, MqttConfig, RouteConfig};
+use bridge::{InConfig, OutConfig, UpstreamConfig, UpstreamTls};
 use cloud_sync::{CentralConfig, CommandsConfig, SaslConfig, TlsConfig};
 use device_door::{DeviceSettings, SerialSettings};
 use edge_site::{MemorySettings, StorageSettings, TopicsSettings};
@@ -17,6 +16,7 @@ use host::nearest::nearest;
 use host::units::parse_address;
 use kafka_door::{KafkaListener, KafkaSettings};
 use membership::SiteSettings;
+use mqtt_door::{ListenerConfig, MqttConfig, RouteConfig};
 use rules::RuleConfig;
 use settings::{Applies, Holds, Key, Kind, Settings, exact_bytes, parse_bytes};
 use sinks::archive::{ArchiveConfig, ArchiveSettings};

@@ -167,7 +167,7 @@ fn take_general(draft: &mut Draft, line: &Line) {
 
 /// Translates the limits whose meaning differs slightly in the gateway.
 fn take_limit(draft: &mut Draft, line: &Line, number: i64) {
-    let in_flight = i64::from(bridge::MqttConfig::default().in_flight_max);
+    let in_flight = i64::from(mqtt_door::MqttConfig::default().in_flight_max);
     match (line.key.as_str(), number) {
         ("max_inflight_messages", 0) => draft.number("in_flight_max", i64::MAX, line),
         ("max_inflight_messages", _) if number <= in_flight => remark(draft, line),
@@ -200,7 +200,9 @@ fn take_payload_limit(draft: &mut Draft, line: &Line, payload_bytes: i64) {
 impl Draft {
     /// Sets a key of `[mqtt]`, clamping the value to the allowed range.
     fn number(&mut self, key: &'static str, value: i64, line: &Line) {
-        let row = bridge::MqttConfig::KEYS.iter().find(|row| row.name == key);
+        let row = mqtt_door::MqttConfig::KEYS
+            .iter()
+            .find(|row| row.name == key);
         let value = match row.map(|row| row.kind) {
             Some(Kind::Int(least, most) | Kind::Bytes(least, most)) => value.clamp(least, most),
             _ => value,

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use admin::uplinks::{UplinkConfig, Uplinks};
 use admin::{Admin, App, Facts, Handles, Parts, RulesPart, Stage};
-use bridge::{Bridge, BridgeConfig};
 use edge_site::resend::{Selection, Selections, TrialPhase};
 use edge_site::{Site, SiteConfig, node_id};
 use host::bind_failure::cannot_listen;
@@ -17,6 +16,7 @@ use host::failure::{Exit, Failure};
 use host::signals::Signals;
 use kafka_door::{ForwardRules, KafkaConfig};
 use membership::{Membership, swap};
+use mqtt_door::{Bridge, BridgeConfig};
 use routes::Routes;
 use rules::Rules;
 use users::Users;
@@ -150,15 +150,15 @@ async fn start_mqtt(config: &Config, site: &Site, users: &Users) -> Result<Arc<B
         accounts: users.accounts.clone(),
         ..config.bridge.clone()
     };
-    let started = bridge::start(doors, site.clone()).await;
+    let started = mqtt_door::start(doors, site.clone()).await;
     started
         .map(Arc::new)
         .map_err(|error| mqtt_failure(config, &error))
 }
 
-fn mqtt_failure(config: &Config, error: &bridge::StartError) -> Failure {
+fn mqtt_failure(config: &Config, error: &mqtt_door::StartError) -> Failure {
     match error {
-        bridge::StartError::Bind(error) => cannot_listen(error, "--mqtt", 1883),
+        mqtt_door::StartError::Bind(error) => cannot_listen(error, "--mqtt", 1883),
         _ => Failure::new(Exit::CONFIG, format!("{}: {error}", config.source)),
     }
 }

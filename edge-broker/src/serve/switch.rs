@@ -11,7 +11,6 @@ use std::time::Duration;
 use admin::report::Doors;
 use admin::uplinks::UplinkConfig;
 use admin::{Admin, App, Current};
-use bridge::PreparedBridge;
 use device_door::PreparedDevices;
 use door::{BindError, Endpoint, background, within};
 use edge_site::resend::TrialPhase;
@@ -20,6 +19,7 @@ use host::bind_failure::cannot_listen_by_key;
 use host::failure::{Exit, Failure};
 use host::machine;
 use kafka_door::PreparedKafka;
+use mqtt_door::PreparedBridge;
 use smol::Task;
 use users::PreparedUsers;
 

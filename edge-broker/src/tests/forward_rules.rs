@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use bridge::{Bridge, BridgeConfig, RouteConfig};
 use edge_site::{FORWARD_DEFAULT, Priority, Site, SiteConfig};
 use kafka_door::ForwardRules;
+use mqtt_door::{Bridge, BridgeConfig, RouteConfig};
 use routes::Routes;
 use test_support::transaction::transact;
 
@@ -32,7 +32,7 @@ impl House {
         let include: Vec<String> = include.iter().map(|text| text.to_string()).collect();
         let exclude = cloud_sync::CentralConfig::default().exclude;
         let rules = ForwardRules::new(&include, &exclude, &routes);
-        let bridge = bridge::start(config, site.clone()).await.unwrap();
+        let bridge = mqtt_door::start(config, site.clone()).await.unwrap();
         rules.clone().apply(site.clone(), None).await;
         House {
             site,

@@ -1,7 +1,7 @@
 //! Requests and responses for listing and managing clients, sessions and retained messages.
 
-use bridge::ClientOrder;
 use door::accounts::Throttled;
+use mqtt_door::ClientOrder;
 use serde::{Deserialize, Serialize};
 
 use crate::record::Blob;

@@ -1,7 +1,7 @@
 //! Commands that list MQTT clients, sessions, subscriptions and retained messages, and remove them.
 
-use bridge::{ClientInfo, Listed, RetainedInfo, SessionInfo, SubscriptionInfo};
 use door::accounts::Throttled;
+use mqtt_door::{ClientInfo, Listed, RetainedInfo, SessionInfo, SubscriptionInfo};
 
 pub use super::connections::{all, gone};
 use super::refuse_topic;
@@ -111,15 +111,15 @@ impl From<ClientInfo> for Client {
 impl From<SessionInfo> for Session {
     fn from(info: SessionInfo) -> Session {
         let state = match info.state {
-            bridge::SessionState::Connected => SessionState::Connected,
-            bridge::SessionState::Away {
+            mqtt_door::SessionState::Connected => SessionState::Connected,
+            mqtt_door::SessionState::Away {
                 away_ms,
                 ends_in_ms,
             } => SessionState::Away {
                 away_ms,
                 ends_in_ms,
             },
-            bridge::SessionState::Group {
+            mqtt_door::SessionState::Group {
                 sessions,
                 connected,
             } => SessionState::Shared {

@@ -2,12 +2,12 @@
 
 use std::cmp::Reverse;
 
-use bridge::{ClientInfo, ClientOrder};
 use device_door::ConnectedDevice;
 use door::accounts::Throttled;
 use door::departures::{Departure, keep_newest};
 use door::{background, stands_for};
 use kafka_door::KafkaClient;
+use mqtt_door::{ClientInfo, ClientOrder};
 
 use super::clients::ITEMS_MAX;
 use crate::App;

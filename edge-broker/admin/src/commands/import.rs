@@ -21,9 +21,9 @@ pub async fn take_over(app: &App, request: TakeOver) -> Result<Vec<TakenOver>, R
     Ok(outcomes.into_iter().map(TakenOver::from).collect())
 }
 
-fn decode_messages(messages: Vec<StoredMessage>) -> Result<Vec<bridge::StoredMessage>, Refused> {
+fn decode_messages(messages: Vec<StoredMessage>) -> Result<Vec<mqtt_door::StoredMessage>, Refused> {
     let message = |from: StoredMessage| {
-        Ok(bridge::StoredMessage {
+        Ok(mqtt_door::StoredMessage {
             topic: from.topic,
             payload: bytes_of(&from.payload)?,
             qos: from.qos,
@@ -42,12 +42,12 @@ fn bytes_of(blob: &Blob) -> Result<Bytes, Refused> {
     blob.bytes().map(Bytes::from).ok_or_else(refused)
 }
 
-impl From<bridge::TakenOver> for TakenOver {
-    fn from(outcome: bridge::TakenOver) -> TakenOver {
+impl From<mqtt_door::TakenOver> for TakenOver {
+    fn from(outcome: mqtt_door::TakenOver) -> TakenOver {
         match outcome {
-            bridge::TakenOver::Done => TakenOver::Done,
-            bridge::TakenOver::Known => TakenOver::Known,
-            bridge::TakenOver::Refused(why) => TakenOver::Refused(why),
+            mqtt_door::TakenOver::Done => TakenOver::Done,
+            mqtt_door::TakenOver::Known => TakenOver::Known,
+            mqtt_door::TakenOver::Refused(why) => TakenOver::Refused(why),
         }
     }
 }

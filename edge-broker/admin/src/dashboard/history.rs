@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use bridge::AckTimes;
+use mqtt_door::AckTimes;
 use serde::{Deserialize, Serialize};
 
 use crate::api::Earlier;

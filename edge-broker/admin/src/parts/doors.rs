@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use alarm_codes::AlarmCode;
-use bridge::Bridge;
 use device_door::Devices;
 use door::Tls;
 use kafka_door::Kafka;
+use mqtt_door::Bridge;
 use smol::future::Boxed;
 use users::Users;
 

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use alarm_codes::AlarmCode;
-use bridge::Bridge;
 use edge_site::resend::{Abandoned, Cause, ResendChange, ResendState, Span, TrialPhase};
 use edge_site::{Site, Topic};
 use host::table::counted;
+use mqtt_door::Bridge;
 
 use super::job::Job;
 use super::{plan, read, store};

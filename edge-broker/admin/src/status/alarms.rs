@@ -4,11 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use alarm_codes::AlarmCode;
-use bridge::WhenDiskFails;
 use door::Expiry;
 use edge_site::{Memory, Pressure};
 use host::table::counted;
 use host::units::{show_bytes, show_count, show_day, show_time};
+use mqtt_door::WhenDiskFails;
 
 use crate::report::{Alarm, Clock, Report};
 

@@ -1,8 +1,8 @@
 //! Raises an alarm if a message that missed the topic of its route misses an uplink for that.
 
 use alarm_codes::AlarmCode;
-use bridge::{Bridge, RouteFallback};
 use edge_site::{CursorConfig, Site};
+use mqtt_door::{Bridge, RouteFallback};
 
 use crate::report::Alarm;
 

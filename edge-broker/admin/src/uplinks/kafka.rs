@@ -151,7 +151,7 @@ impl Client for CloudSync {
 }
 
 fn encode(command: &Command<'_>) -> Result<Record, &'static str> {
-    bridge::command_record(&command.record, command.topic, command.id, command.expiry_s)
+    mqtt_door::command_record(&command.record, command.topic, command.id, command.expiry_s)
 }
 
 async fn check(config: &CentralConfig, name: &str, site: CheckedSite) -> Check {

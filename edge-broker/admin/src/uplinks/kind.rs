@@ -15,10 +15,10 @@
 
 use std::sync::Arc;
 
-use bridge::Bridge;
 use cloud_sync::{CheckedTopic, Commands};
 use door::background::BoxFuture;
 use edge_site::{Cursor, Site};
+use mqtt_door::Bridge;
 use sinks::archive::{History, Reader};
 use uplink::check::Check;
 use uplink::clock::ServerClock;

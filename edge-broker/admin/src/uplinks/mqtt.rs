@@ -1,6 +1,6 @@
 //! The uplink to an MQTT broker.
 
-use bridge::upstream::{self, Upstream, UpstreamConfig};
+use bridge::{Upstream, UpstreamConfig};
 use door::background::BoxFuture;
 use uplink::check::Check;
 use uplink::{Credential, FileProblem, Label, Protocol, Report};
@@ -23,7 +23,7 @@ impl Kind for UpstreamConfig {
     }
 
     fn filters(&self) -> Option<Vec<String>> {
-        Some(upstream::out_filters(self))
+        Some(bridge::out_filters(self))
     }
 
     fn signs_with_clock(&self) -> bool {
@@ -49,18 +49,18 @@ impl Kind for UpstreamConfig {
     }
 
     fn check_files(&self, label: &Label) -> Vec<FileProblem> {
-        upstream::check_files(label, self)
+        bridge::check_files(label, self)
     }
 
     fn check<'a>(&'a self, name: &'a str, site: CheckedSite) -> BoxFuture<'a, Check> {
         Box::pin(async move {
             let site_name = site.name.as_deref().unwrap_or("site");
-            upstream::check(self, name, site_name).await
+            bridge::check(self, name, site_name).await
         })
     }
 
     fn start(&self, context: Context<'_>) -> Started {
-        let client = upstream::start(self.clone(), context.bridge, context.cursor);
+        let client = bridge::start(self.clone(), context.bridge, context.cursor);
         let reporter = || Reporter::start(Box::new(client.clone()), self.status_interval_s);
         Started {
             commands: None,

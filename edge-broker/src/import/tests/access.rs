@@ -8,7 +8,7 @@ const NEED_YOU: &str = "These lines have no counterpart, or need you:";
 /// The open listeners, each as its address and whom it lets in without a name.
 fn doors(made: &str) -> Vec<String> {
     let listeners = accepted(made).bridge.mqtt.listener.into_iter();
-    let door = |one: bridge::ListenerConfig| {
+    let door = |one: mqtt_door::ListenerConfig| {
         let certificate = if one.client_ca_file.is_empty() {
             ""
         } else {

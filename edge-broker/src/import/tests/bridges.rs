@@ -1,7 +1,7 @@
 //! Bridges as people configure them.
 
 use admin::uplinks::Target;
-use bridge::upstream::UpstreamConfig;
+use bridge::UpstreamConfig;
 
 use super::*;
 

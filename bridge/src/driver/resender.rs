@@ -1,0 +1,111 @@
+//! Passes records to the running session to be sent again, and waits for their outcomes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use edge_site::{Compression, Topic, Unpacked};
+use kafka_wire::BatchBuilder;
+use mqtt_door::message::MqttRecord;
+use routes::{Kind, View};
+use uplink::resend::{Answer, Chunk, Gate, Outcome, Resender, Stored};
+
+use super::age::Place;
+use super::{Event, Shared, freshness, reader};
+
+/// How often the session is polled for the completion of a chunk.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(crate) struct SessionResender(pub(crate) Arc<Shared>);
+
+/// A guard that ends the resending of a chunk when dropped.
+struct InFlight<'s> {
+    shared: &'s Shared,
+    number: u64,
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.shared
+            .with_session(|session, _| session.end_resend(self.number));
+    }
+}
+
+/// Calls `act` with the same `View` of a stored record that a read of the log would give.
+fn view(shared: &Shared, topic: &Topic, stored: &Stored, act: &mut dyn FnMut(View<'_>)) {
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.push(&stored.record);
+    let batch = builder.build(stored.offset, 0);
+    let routes = shared.local.routes();
+    let unpacked = Unpacked::new(&batch, stored.offset);
+    for record in unpacked.records().filter_map(|(_, record)| record.ok()) {
+        let viewer = match &stored.batch {
+            Some(batch) => routes.viewer_of(&topic.name, batch),
+            // A dead letter has lost its batch, so only its headers show who wrote it.
+            None => routes.viewer(&topic.name, View::of_own(record).kind() == Kind::Other),
+        };
+        act(viewer.view(record));
+    }
+}
+
+async fn send(shared: &Shared, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
+    let tp = chunk.topic.partition(chunk.partition);
+    let mut messages = Vec::new();
+    for (position, stored) in (0..).zip(&chunk.records) {
+        let (offset, batch) = (stored.offset, stored.batch.as_ref());
+        let place = Place { tp, offset, batch };
+        view(shared, &chunk.topic, stored, &mut |view| {
+            if let Some(mut message) = reader::to_send_in_time(shared, view, &place) {
+                message.offset = position;
+                messages.push(message);
+            }
+        });
+    }
+    freshness::find(shared, &mut messages, true).await;
+    let resend_id = fastrand::u64(1..);
+    let _in_flight = InFlight {
+        shared,
+        number: resend_id,
+    };
+    shared
+        .with_session(|session, _| session.begin_resend(resend_id, chunk.records.len(), messages));
+    loop {
+        let polled = shared.with_session(|session, _| session.poll_resend(resend_id));
+        if let Some(result) = polled.ok_or("the uplink does not run at this gateway")? {
+            return result;
+        }
+        drop(shared.events.0.try_send(Event::Wake));
+        smol::Timer::after(POLL_INTERVAL).await;
+    }
+}
+
+impl Resender for SessionResender {
+    fn send<'a>(&'a mut self, chunk: &'a Chunk) -> Answer<'a, Vec<Outcome>> {
+        Box::pin(send(&self.0, chunk))
+    }
+
+    fn is_retained(&self, topic: &Topic, stored: &Stored) -> bool {
+        let mut is_retained = false;
+        view(&self.0, topic, stored, &mut |view| {
+            let message = reader::mqtt_record(view).and_then(|it| it.message());
+            is_retained = message.is_some_and(|it| it.publish.retain);
+        });
+        is_retained && self.0.settings.broker_may_retain()
+    }
+
+    fn gate(&self) -> Gate {
+        self.0.gate.clone()
+    }
+
+    fn mqtt_topic(&self, topic: &Topic, stored: &Stored) -> Option<Vec<u8>> {
+        let mut mqtt_topic = None;
+        view(&self.0, topic, stored, &mut |view| {
+            let record = reader::mqtt_record(view);
+            let is_sendable = |it: &MqttRecord| {
+                self.0.settings.mapping.sends_from(it.client_id)
+                    && reader::is_for_uplink(&self.0, it)
+            };
+            mqtt_topic = record.filter(is_sendable).map(|it| it.topic.to_vec());
+        });
+        mqtt_topic
+    }
+}
