@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 use door::background;
 use edge_site::Cursor;
-use mqtt_door::Bridge;
+use mqtt_door::Broker;
 use uplink::Report;
 
 pub use self::check::check;
@@ -46,8 +46,8 @@ pub use self::fleet::{StatusMessage, follow_sites};
 ///
 /// This never fails. Errors with the broker appear in [`Upstream::report`] and are retried. Check
 /// [`UpstreamConfig::problems`] first.
-pub fn start(config: UpstreamConfig, bridge: &Bridge, cursor: Cursor) -> Upstream {
-    let shared = Arc::new(Shared::new(config, bridge.local_broker(), cursor));
+pub fn start(config: UpstreamConfig, broker: &Broker, cursor: Cursor) -> Upstream {
+    let shared = Arc::new(Shared::new(config, broker.local_broker(), cursor));
     background::spawn(driver::run(shared.clone())).detach();
     Upstream { shared }
 }

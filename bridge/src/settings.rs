@@ -33,7 +33,7 @@ pub(super) enum Dialect {
     V5,
     /// MQTT 3.1.1 with protocol level 0x84, which Mosquitto's bridge uses to identify itself as a
     /// bridge.
-    Bridge,
+    Broker,
     V311,
 }
 
@@ -41,7 +41,7 @@ impl Dialect {
     pub(super) fn version(self) -> Version {
         match self {
             Dialect::V5 => Version::V5,
-            Dialect::Bridge | Dialect::V311 => Version::V4,
+            Dialect::Broker | Dialect::V311 => Version::V4,
         }
     }
 
@@ -54,7 +54,7 @@ impl Dialect {
     pub(super) fn name(self) -> &'static str {
         match self {
             Dialect::V5 => "MQTT 5",
-            Dialect::Bridge => "MQTT 3.1.1 as a bridge",
+            Dialect::Broker => "MQTT 3.1.1 as a bridge",
             Dialect::V311 => "MQTT 3.1.1",
         }
     }
@@ -89,10 +89,10 @@ impl Settings {
         let is_allowed = |dialect: &Dialect| match dialect {
             Dialect::V5 => version != MqttVersion::V311,
             _ if version == MqttVersion::V5 => false,
-            Dialect::Bridge => self.limits.try_private && !self.mapping.ins.is_empty(),
+            Dialect::Broker => self.limits.try_private && !self.mapping.ins.is_empty(),
             Dialect::V311 => true,
         };
-        let all = [Dialect::V5, Dialect::Bridge, Dialect::V311];
+        let all = [Dialect::V5, Dialect::Broker, Dialect::V311];
         all.into_iter().filter(is_allowed).collect()
     }
 
@@ -149,7 +149,7 @@ impl Settings {
         };
         Connect {
             version: dialect.version(),
-            is_bridge: dialect == Dialect::Bridge,
+            is_bridge: dialect == Dialect::Broker,
             client_id: self.client_id.clone().into(),
             clean,
             keep_alive_s: self.config.keep_alive_s,

@@ -33,7 +33,7 @@ pub fn of_routes(config: &Config) -> CheckedSite {
     let site = SiteConfig::of(&config.storage, &config.topics, &config.memory);
     let mut topics = Vec::new();
     // Invalid routes were already rejected when the configuration was loaded.
-    if let Ok(routes) = Routes::compile(&config.site.name, &config.bridge.routes) {
+    if let Ok(routes) = Routes::compile(&config.site.name, &config.routes) {
         for name in routes.fixed_topics() {
             let settings = with_settings(site.topic_defaults.clone(), routes.values_of(name));
             topics.push(CheckedTopic::new(name, site.partitions_default, settings));

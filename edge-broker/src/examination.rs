@@ -156,7 +156,7 @@ pub fn settings(config: &Arc<Config>, is_running: bool) -> doctor::Settings {
         uplinks: config.uplinks.clone(),
         allows_volatile: config.storage.allow_volatile,
         referee: config.site.referee.clone(),
-        connections_max: config.bridge.mqtt.connections_max as u64,
+        connections_max: config.mqtt.connections_max as u64,
         memory_bytes_max: config.memory.given(),
         configuration: Box::new(Configured {
             config: config.clone(),
@@ -167,7 +167,7 @@ pub fn settings(config: &Arc<Config>, is_running: bool) -> doctor::Settings {
 
 fn listeners(config: &Config) -> Vec<Listener> {
     let mut all = Vec::new();
-    for (at, it) in config.bridge.mqtt.listener.iter().enumerate() {
+    for (at, it) in config.mqtt.listener.iter().enumerate() {
         let section = format!("mqtt.listener[{at}]");
         let is_open = allows_anonymous(
             it.allow_anonymous,

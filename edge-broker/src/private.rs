@@ -46,7 +46,7 @@ pub fn set_umask() {
 /// disk may be read-only or have a file system without permissions.
 pub fn restrict_data_folder(config: &Config) {
     let data = &config.storage.dir;
-    let listeners = config.bridge.mqtt.listener.iter();
+    let listeners = config.mqtt.listener.iter();
     let sockets = listeners.map(|listener| &listener.socket);
     let sockets = sockets.chain([&config.device.socket]);
     let mut sockets = sockets.filter(|socket| !socket.starts_with('@'));

@@ -100,7 +100,7 @@ async fn serve(
     if args.common.json {
         banner::print_json(&doors);
     }
-    banner::warn_about_file_limit(file_limit, config.bridge.mqtt.connections_max as u64);
+    banner::warn_about_file_limit(file_limit, config.mqtt.connections_max as u64);
     door::within(FIRST_WRITE_MAX, app.first_write()).await;
     banner::print(&format!("ready in {}", show_duration(begun.elapsed())));
     systemd::notify("READY=1");

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use edge_site::{Site, SiteConfig};
-use mqtt_door::{BridgeConfig, ListenerConfig};
+use mqtt_door::{BrokerConfig, ListenerConfig};
 
 use crate::allocator::allocations_of_this_thread;
 use crate::clients::{clean, crowd, dial, packet};
@@ -18,13 +18,13 @@ fn a_publish_takes_few_allocations_in_the_door() {
     let _turn = crate::alone();
     let dir = scratch_in_memory();
     let (site, _) = Site::open(&dir.path().join("data"), SiteConfig::default()).unwrap();
-    let mut config = BridgeConfig::default();
+    let mut config = BrokerConfig::default();
     config.mqtt.listener = vec![ListenerConfig {
         address: "127.0.0.1:0".into(),
         ..ListenerConfig::default()
     }];
-    let bridge = smol::block_on(mqtt_door::start(config, site.clone())).unwrap();
-    let connect = || dial(bridge.addresses()[0].0);
+    let broker = smol::block_on(mqtt_door::start(config, site.clone())).unwrap();
+    let connect = || dial(broker.addresses()[0].0);
     let mut clients = Vec::from_iter(crowd(CLIENTS, connect, |at| (clean("dev", at), Vec::new())));
     let message = publish(
         clean("dev", 0).version,
@@ -51,7 +51,7 @@ fn a_publish_takes_few_allocations_in_the_door() {
         smol::block_on(door::spawn(async { allocations_of_this_thread() })) - before
     };
     let each = (0..ROUNDS).map(|_| round()).min().unwrap() as f64 / CLIENTS as f64;
-    smol::block_on(bridge.stop());
+    smol::block_on(broker.stop());
     smol::block_on(site.stop());
     proved!("a publish takes {each:.1} allocations in the MQTT door");
     assert!(each < 12.0, "{each}");

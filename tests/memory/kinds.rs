@@ -11,7 +11,7 @@ use door::rights::Rules;
 use edge_site::{Site, SiteConfig};
 use fastrand::Rng;
 use kafka_wire::Compression;
-use mqtt_door::{Bridge, BridgeConfig, ListenerConfig};
+use mqtt_door::{Broker, BrokerConfig, ListenerConfig};
 
 use crate::allocator::live_bytes;
 use crate::clients::{
@@ -24,8 +24,8 @@ const TOLERANCE: f64 = 0.25;
 
 struct Bench {
     site: Site,
-    bridge: Bridge,
-    config: BridgeConfig,
+    broker: Broker,
+    config: BrokerConfig,
     random: Rng,
     /// The clients that stay connected.
     sockets: Vec<TcpStream>,
@@ -50,11 +50,11 @@ impl Bench {
                 ..ListenerConfig::default()
             }
         };
-        let mut config = BridgeConfig::default();
+        let mut config = BrokerConfig::default();
         let layers = [(false, false), (true, false), (false, true)];
         config.mqtt.listener = layers.map(|(tls, ws)| listener(tls, ws)).into();
         Bench {
-            bridge: smol::block_on(mqtt_door::start(config.clone(), site.clone())).unwrap(),
+            broker: smol::block_on(mqtt_door::start(config.clone(), site.clone())).unwrap(),
             site,
             config,
             random: Rng::with_seed(seed),
@@ -64,7 +64,7 @@ impl Bench {
     }
 
     fn address(&self, listener: usize) -> SocketAddr {
-        self.bridge.addresses()[listener].0
+        self.broker.addresses()[listener].0
     }
 
     /// The truth and the count.
@@ -79,7 +79,7 @@ impl Bench {
     fn flush(&self) {
         for _ in 0..220 {
             let filler = self
-                .bridge
+                .broker
                 .publish("filler", vec![7; 40_000].into(), Vec::new(), false);
             smol::block_on(filler).unwrap();
         }
@@ -130,15 +130,15 @@ impl Bench {
 
     /// So many of the last clients go, and their sessions stay.
     fn leave(&mut self, count: usize) {
-        let away = self.bridge.stats().sessions_away + count as u64;
+        let away = self.broker.stats().sessions_away + count as u64;
         self.sockets.truncate(self.sockets.len() - count);
-        let are_away = || (self.bridge.stats().sessions_away == away).then_some(());
+        let are_away = || (self.broker.stats().sessions_away == away).then_some(());
         eventually("they are away", TIMEOUT, are_away);
     }
 
     /// Sessions whose clients are away.
     fn absent(&mut self, count: usize, mut filters: impl FnMut(usize, &mut Rng) -> Vec<String>) {
-        let first = self.bridge.stats().sessions as usize;
+        let first = self.broker.stats().sessions as usize;
         for first in (first..first + count).step_by(100) {
             let mut numbers = first..;
             self.connect(count.min(100), |_, random| {
@@ -188,7 +188,7 @@ fn measure_all() {
     sessions(&mut bench);
     buffers(&mut bench);
     bench.measure("ended sessions", |bench| {
-        smol::block_on(bench.bridge.kick("absent-*", true));
+        smol::block_on(bench.broker.kick("absent-*", true));
     });
     rights(&mut bench);
     let is_off = |(_, ratio): &&(_, f64)| (ratio - 1.0).abs() > TOLERANCE;
@@ -331,7 +331,7 @@ fn sessions(bench: &mut Bench) {
     bench.measure("backlogs", |bench| {
         bench.absent(200, |_, _| vec!["news".into()]);
         for _ in 0..bench.random.usize(70..120) {
-            smol::block_on(bench.bridge.publish("news", "x".into(), Vec::new(), false)).unwrap();
+            smol::block_on(bench.broker.publish("news", "x".into(), Vec::new(), false)).unwrap();
         }
     });
 }

@@ -64,10 +64,10 @@ impl Gateways {
             let (site, _) = Site::open_on(disk.restarted(), config.clone()).unwrap();
             let (own, wires) = (site.store_id(), wires.clone());
             wires.sites.lock().unwrap().insert(own, site.clone());
-            site.speak_by(move |to, message| {
+            site.set_peer_sender(move |to, message| {
                 let other = wires.sites.lock().unwrap().get(&to).cloned();
                 if let Some(other) = other.filter(|_| wires.are_whole(own, to)) {
-                    other.hear(own, message);
+                    other.handle_peer_message(own, message);
                 }
             });
             site

@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use edge_site::{AckLevel, AppendRequest, CursorConfig, CursorKind, Record, Site, SiteConfig};
+use mqtt_door::{Broker, BrokerConfig, ListenerConfig, RouteConfig};
 use smol::block_on;
 use tempfile::TempDir;
 use test_support::mqtt::{Client, Hello};
 use test_support::wait_until;
 
-use crate::{Bridge, BridgeConfig, ListenerConfig, RouteConfig};
 use crate::{InConfig, OutConfig, Upstream, UpstreamConfig, check, start};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -18,7 +18,7 @@ const ROUNDS: i64 = 40;
 /// A running broker with its site.
 struct Door {
     site: Site,
-    bridge: Bridge,
+    broker: Broker,
     folder: Option<TempDir>,
 }
 
@@ -29,9 +29,9 @@ impl Door {
     }
 
     fn start(folder: TempDir, site_config: SiteConfig, routes: Vec<RouteConfig>) -> Door {
-        let mut config = BridgeConfig {
+        let mut config = BrokerConfig {
             routes,
-            ..BridgeConfig::default()
+            ..BrokerConfig::default()
         };
         config.mqtt.listener = vec![ListenerConfig {
             address: "127.0.0.1:0".to_owned(),
@@ -39,7 +39,7 @@ impl Door {
         }];
         let (site, _) = Site::open(folder.path(), site_config).unwrap();
         Door {
-            bridge: block_on(crate::start(config, site.clone())).unwrap(),
+            broker: block_on(mqtt_door::start(config, site.clone())).unwrap(),
             site,
             folder: Some(folder),
         }
@@ -51,7 +51,7 @@ impl Door {
     }
 
     fn address(&self) -> SocketAddr {
-        self.bridge.addresses()[0].0
+        self.broker.addresses()[0].0
     }
 
     fn records(&self, topic: &str) -> Vec<Record> {
@@ -72,7 +72,7 @@ impl Door {
 
 impl Drop for Door {
     fn drop(&mut self) {
-        block_on(self.bridge.stop());
+        block_on(self.broker.stop());
         block_on(self.site.stop());
     }
 }
@@ -103,7 +103,7 @@ fn both_ways(broker: &Door) -> UpstreamConfig {
 }
 
 fn connected(gateway: &Door, config: &UpstreamConfig) -> Upstream {
-    let upstream = start(config.clone(), &gateway.bridge, gateway.site.cursor("up"));
+    let upstream = start(config.clone(), &gateway.broker, gateway.site.cursor("up"));
     wait_until("the uplink connects", TIMEOUT, || {
         upstream.report().status.reachable
     });
@@ -264,7 +264,7 @@ fn a_check_leaves_the_running_uplink_alone() {
     assert!(checked.has_passed() && checked.guarantee.as_deref() == Some("at-least-once"));
     client(&here).publish_acked("up", b"a");
     assert_eq!(values(&broker, 2), ["1", "a"]);
-    assert_eq!(broker.bridge.stats().connections, 3);
-    assert_eq!(broker.bridge.stats().sessions, 1);
+    assert_eq!(broker.broker.stats().connections, 3);
+    assert_eq!(broker.broker.stats().sessions, 1);
     block_on(upstream.stop());
 }

@@ -83,7 +83,7 @@ impl Checker<'_> {
         let error = RefereeError::from(error);
         let detail = format!("a pair of gateways cannot fail over: {error}");
         Step::new(severity, "referee", detail)
-            .fix(grant.unwrap_or_else(|| error.hint().to_owned()))
+            .fix(grant.unwrap_or_else(|| error.hint()))
             .fix("or set site.referee to the address of an edge-broker referee, or to \"none\"")
     }
 

@@ -240,7 +240,7 @@ async fn read_and_pack(
         Err(ReadError::UnknownTopic) => return ReadOutcome::Gone,
         Err(error) => return ReadOutcome::Failed(error.to_string()),
     };
-    packing.corrections = site.mends(request.tp);
+    packing.corrections = site.corrections(request.tp);
     packing.read_to = read_to;
     let Some(packer) = packer else {
         return ReadOutcome::Failed(NO_THREAD.into());

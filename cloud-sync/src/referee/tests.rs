@@ -60,7 +60,7 @@ fn a_refusal_names_the_right_that_is_missing() {
     let remedy = |code| {
         let error: RefereeError = CallError::Refused(ApiKey::InitProducerId, code).into();
         assert!(matches!(error, RefereeError::Refused { .. }), "{error}");
-        error.hint().to_owned()
+        error.hint()
     };
     let transactions = remedy(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     assert!(transactions.contains("Write and Describe on transactional ids"));

@@ -189,6 +189,7 @@ pub struct Problem {
 }
 
 impl Problem {
+    /// A problem with its remedy.
     pub fn new(message: impl Into<String>, fix: impl Into<String>) -> Self {
         let (message, fix) = (message.into(), fix.into());
         Self { message, fix }

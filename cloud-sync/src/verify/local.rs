@@ -135,7 +135,7 @@ impl<'a> LocalReader<'a> {
             if self.batches.is_empty() && !self.read().await? {
                 return Ok(None);
             }
-            let (offsets, corrections) = (self.offsets.clone(), self.site.mends(self.tp));
+            let (offsets, corrections) = (self.offsets.clone(), self.site.corrections(self.tp));
             let digests = self
                 .digester
                 .take(&mut self.batches, offsets, corrections)

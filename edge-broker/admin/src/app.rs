@@ -16,7 +16,7 @@ use edge_site::{Site, SiteStatus};
 use host::machine;
 use kafka_door::Kafka;
 use membership::Membership;
-use mqtt_door::Bridge;
+use mqtt_door::Broker;
 use smol::channel::{Receiver, Sender, bounded};
 use uplink::{FileProblem, Label};
 use users::Users;
@@ -59,7 +59,7 @@ pub struct Handles {
     /// The replicated log.
     pub site: Site,
     /// The MQTT door.
-    pub bridge: Arc<Bridge>,
+    pub broker: Arc<Broker>,
     /// The device door.
     pub devices: Arc<Devices>,
     /// The Kafka door.
@@ -212,7 +212,7 @@ impl App {
         if lock(&self.files).next_ms > now_ms {
             return;
         }
-        self.bridge.reload_certificates().await;
+        self.broker.reload_certificates().await;
         self.kafka.reload_certificates().await;
         let uplinks = self.uplinks.clone();
         let problems = background::unblock(move || {
@@ -277,7 +277,7 @@ async fn collect(app: &App) -> Report {
         current: &app.current(),
     };
     app.parts.status(&snapshot, &mut report);
-    app.resends.status(&app.bridge, &mut report);
+    app.resends.status(&app.broker, &mut report);
     let unset_ms = machine::unset_clock_ms();
     (report.alarms).extend(unset_ms.map(|ms| alarms::of_clock(&report, ms)));
     let volatile = snapshot.current.volatile.as_deref();
@@ -290,12 +290,12 @@ async fn collect(app: &App) -> Report {
             .map(UplinkConfig::cursor)
             .collect()
     };
-    let fallbacks = fallbacks::alarms(&app.site, &app.bridge, cursors, report.time_ms);
+    let fallbacks = fallbacks::alarms(&app.site, &app.broker, cursors, report.time_ms);
     report.alarms.extend(fallbacks);
     let problems = lock(&app.files).problems.clone();
     uplink_alarms::add_files(&mut report.alarms, &problems, report.time_ms);
     add_site(app, &site, snapshot.rates, &mut report);
-    if let Some(choice) = app.bridge.when_disk_fails() {
+    if let Some(choice) = app.broker.when_disk_fails() {
         alarms::name_disk_choice(&mut report.alarms, choice);
     }
     let alarm_log = lock(&app.alarms);

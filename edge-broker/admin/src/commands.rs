@@ -98,7 +98,7 @@ pub async fn set(app: &App, spec: TopicSpec) -> Result<TopicInfo, Refused> {
         return Err(refuse_internal(&spec.topic));
     }
     for (setting, value) in &spec.settings {
-        match app.bridge.route_setting(&spec.topic, setting) {
+        match app.broker.route_setting(&spec.topic, setting) {
             Some(routed) if routed.value != *value => {
                 return Err(decided_by_route(app, &spec.topic, setting, &routed));
             }
@@ -211,12 +211,12 @@ async fn publish_mqtt(
         return Err(Refused::bad_request(text)
             .fix("leave --key and --partition out, or name a topic of the log"));
     }
-    if app.bridge.is_presence_topic(&message.topic) {
+    if app.broker.is_presence_topic(&message.topic) {
         let text = format!("only the gateway publishes to {:?}", message.topic);
         return Err(Refused::bad_request(text).fix("choose a topic outside mqtt.presence_topic"));
     }
     let published = app
-        .bridge
+        .broker
         .publish(&message.topic, value, user_properties, message.retain)
         .await;
     let published = published.map_err(|error| match error {
@@ -275,7 +275,7 @@ async fn publish_record(
 
 /// Raises a topic's size limit to fit a record of `bytes`, as an MQTT message of that size would.
 pub(crate) async fn raise_limit(app: &App, topic: &Topic, bytes: usize) -> Result<(), Refused> {
-    if let Some(setting) = routes::raised_limit(&topic.config, bytes, app.bridge.packet_bytes_max())
+    if let Some(setting) = routes::raised_limit(&topic.config, bytes, app.broker.packet_bytes_max())
     {
         let altered = app.site.alter_topic(&topic.name, None, &setting).await;
         altered.map_err(|error| refuse_topic(app, error))?;
@@ -333,7 +333,7 @@ pub fn is_mqtt_name(name: &str) -> bool {
 /// Finds the topic that stores the messages of an MQTT topic or filter. Fails if there may be
 /// several.
 fn topic_storing(app: &App, mqtt: &str, all: &[TopicInfo]) -> Result<String, Refused> {
-    let (routes, name) = (app.bridge.routes_now()(), Bytes::from(mqtt.to_owned()));
+    let (routes, name) = (app.broker.routes_now()(), Bytes::from(mqtt.to_owned()));
     // A route's topic may depend on the client id, so try two different ids.
     let [topic, other] = ["a", "b"].map(|client| routes.decide(&name, &client.into()).0.topic);
     let is_only = all

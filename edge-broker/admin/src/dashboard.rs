@@ -132,7 +132,7 @@ impl Dashboard {
 
     /// Records the report that is sampled every second, and drops expired state.
     pub fn handle_sample(&self, app: &App, report: Report) {
-        let delivered = app.bridge.stats().publishes_out;
+        let delivered = app.broker.stats().publishes_out;
         lock(&self.history).handle_report(self.begun.elapsed().as_secs(), &report, delivered);
         *lock(&self.report) = Some((Instant::now(), Arc::new(report)));
         self.logins.sweep();

@@ -41,7 +41,7 @@ use std::sync::{Arc, Mutex};
 use door::{Live, background, lock};
 use edge_site::resend::ResendState;
 use host::units::show_count;
-use mqtt_door::Bridge;
+use mqtt_door::Broker;
 use smol::Task;
 
 pub use self::job::Job;
@@ -136,9 +136,9 @@ impl Resends {
     }
 
     /// Adds the alarms about abandoned records, and a note for each job that runs.
-    pub fn status(&self, bridge: &Bridge, report: &mut Report) {
+    pub fn status(&self, broker: &Broker, report: &mut Report) {
         let state = self.state.get();
-        let alarms = abandoned::alarms(&self.uplinks.site, bridge, &state, report.time_ms);
+        let alarms = abandoned::alarms(&self.uplinks.site, broker, &state, report.time_ms);
         report.alarms.extend(alarms);
         for uplink in &mut report.uplinks {
             let job = Job::of(&state, &uplink.name);

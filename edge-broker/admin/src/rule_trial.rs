@@ -45,8 +45,8 @@ pub(crate) fn lines(
     let busy = || Failure::refused("another rule is being tried").fix("wait until that ends");
     let (permit, site) = (RUNNING.try_acquire().ok_or_else(busy)?, app.site.clone());
     let (sender, lines) = smol::channel::bounded(1);
-    let routes = app.bridge.routes_at(u64::MAX);
-    let publisher = app.bridge.rule_publisher();
+    let routes = app.broker.routes_at(u64::MAX);
+    let publisher = app.broker.rule_publisher();
     let task = background::spawn(async move {
         let on_progress = |percent| drop(sender.try_send(TrialLine::Progress(percent)));
         let done = rules::try_on_log(&site, &routes, &publisher, &rule, period, &on_progress).await;

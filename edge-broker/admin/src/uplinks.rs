@@ -16,7 +16,7 @@ use cloud_sync::{CentralConfig, Commands, CommandsConfig};
 use door::{Live, background};
 use edge_site::{CursorConfig, CursorStart, Site, TopicConfig};
 use host::machine;
-use mqtt_door::Bridge;
+use mqtt_door::Broker;
 use sinks::archive::{ArchiveConfig, History};
 use sinks::http::HttpConfig;
 use uplink::clock::ServerClock;
@@ -217,7 +217,7 @@ impl Uplink {
         config: UplinkConfig,
         is_time_source: bool,
         uplinks: &Uplinks,
-        bridge: &Bridge,
+        broker: &Broker,
     ) -> Uplink {
         let (site, history) = (&uplinks.site, &*uplinks.history);
         let cursor = site.cursor(config.name());
@@ -229,7 +229,7 @@ impl Uplink {
         ));
         let started = config.kind().start(Context {
             site,
-            bridge,
+            broker,
             history,
             cursor,
             clock: clock.clone(),
@@ -276,13 +276,13 @@ pub struct Uplinks {
 
 impl Uplinks {
     /// Starts all uplinks in `configs`.
-    pub fn start(configs: &[UplinkConfig], site: &Site, bridge: &Bridge) -> Uplinks {
+    pub fn start(configs: &[UplinkConfig], site: &Site, broker: &Broker) -> Uplinks {
         let uplinks = Uplinks {
             site: site.clone(),
             history: Arc::new(History::new(site)),
             all: Live::default(),
         };
-        uplinks.start_missing(configs, bridge);
+        uplinks.start_missing(configs, broker);
         uplinks
     }
 
@@ -303,7 +303,7 @@ impl Uplinks {
     }
 
     /// Starts those of `configs` that do not run yet.
-    pub fn start_missing(&self, configs: &[UplinkConfig], bridge: &Bridge) {
+    pub fn start_missing(&self, configs: &[UplinkConfig], broker: &Broker) {
         let is_time_source = |it: &&UplinkConfig| match &it.target {
             Target::Http(config) => config.is_influx(),
             _ => it.label().is_central() && it.learns_server_time(),
@@ -311,7 +311,7 @@ impl Uplinks {
         let time_source = configs.iter().find(is_time_source);
         let get_or_start = |config: &UplinkConfig| {
             let is_time_source = time_source == Some(config);
-            let start = || Uplink::start(config.clone(), is_time_source, self, bridge).into();
+            let start = || Uplink::start(config.clone(), is_time_source, self, broker).into();
             self.get(config.name()).unwrap_or_else(start)
         };
         self.all.set(configs.iter().map(get_or_start).collect());

@@ -75,7 +75,7 @@ impl<'s> SpoolReader<'s> {
     pub fn begin(site: &'s Site) -> SpoolReader<'s> {
         let store_id = site.store_id();
         let logged = smol::block_on(site.ask(move |state| last_logged(state, store_id)));
-        let end = site.watch_spool().end().parcel;
+        let end = site.watch_spool().end().proposal;
         let read_to = logged.unwrap_or(0);
         SpoolReader {
             first: (read_to < end).then(|| read(site, read_to, PIECE_BYTES)),

@@ -148,7 +148,7 @@ impl Open {
         let append = async {
             let messages = numbered(messages);
             let appended = door
-                .bridge
+                .broker
                 .append_numbered(pause_ms, numbers, rights, messages, in_log);
             appended.await.map_err(End::Refused)
         };
@@ -438,7 +438,7 @@ impl Client {
         session.handle_opened(next, trusted_ms(), refused);
         // A sleeping device hangs up before the next periodic check.
         session.handle_central(central.reached(&self.door));
-        lease.follow_presence(&self.door.bridge);
+        lease.follow_presence(&self.door.broker);
         self.open = Some(Open {
             device,
             rights,
@@ -684,7 +684,7 @@ impl Client {
         };
         self.checked_ms = now_ms;
         open.check(&self.door).await?;
-        open.lease.follow_presence(&self.door.bridge);
+        open.lease.follow_presence(&self.door.broker);
         session.handle_central(open.central.reached(&self.door));
         Ok(())
     }

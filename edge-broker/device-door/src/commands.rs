@@ -25,7 +25,7 @@ use edge_site::{
     AckLevel, AppendRequest, Change, CommittedFrame, FrameReadError, FrameReader, LogPosition,
     LossCause, Refused, Site, TopicPartition, Unpacked,
 };
-use mqtt_door::Bridge;
+use mqtt_door::Broker;
 use routes::Kind;
 use smol::channel::{Receiver, Sender, bounded};
 
@@ -47,7 +47,7 @@ const WITHHELD_POLL: Duration = Duration::from_millis(100);
 /// Command delivery for all devices that have subscriptions.
 pub struct Commands {
     site: Site,
-    bridge: Arc<Bridge>,
+    broker: Arc<Broker>,
     mailboxes: Mutex<Mailboxes>,
     /// The retained messages still to be delivered, by device name.
     retained: Mutex<HashMap<String, PendingTopics>>,
@@ -97,7 +97,7 @@ fn request_to_store(name: &str, session: Option<Session>) -> AppendRequest {
 
 impl Commands {
     /// Restores the stored sessions of devices.
-    pub async fn open(site: Site, bridge: Arc<Bridge>) -> Arc<Commands> {
+    pub async fn open(site: Site, broker: Arc<Broker>) -> Arc<Commands> {
         // The query fails only if the site is already stopping.
         let sessions = site.ask(|state| state.sessions.clone()).await;
         let sessions = sessions.unwrap_or_default();
@@ -113,7 +113,7 @@ impl Commands {
         }
         Arc::new(Commands {
             site,
-            bridge,
+            broker,
             mailboxes: Mutex::new(mailboxes),
             retained: Mutex::default(),
             first: bounded(1),
@@ -194,7 +194,7 @@ impl Commands {
         from: LogPosition,
         mut visit: impl FnMut(LogPosition, &Message) -> bool,
     ) {
-        let (topics, routes) = (self.site.topics(), self.bridge.routes_at(frame.index));
+        let (topics, routes) = (self.site.topics(), self.broker.routes_at(frame.index));
         // Commands of a deleted topic are included, so that they can be counted as lost.
         let is_wanted =
             |tp: TopicPartition| !topics.by_id(tp.topic).is_some_and(|it| it.is_internal());

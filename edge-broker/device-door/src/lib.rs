@@ -33,7 +33,7 @@ use door::limits::SaidLately;
 use door::{BindError, Endpoint, ListenerPlan, Listeners, Live, PendingConnections, Stream, lock};
 use edge_site::{Site, TopicError};
 use firmware_client::gateway::Rules;
-use mqtt_door::Bridge;
+use mqtt_door::Broker;
 use smol::channel::Receiver;
 use smol::future::Boxed;
 
@@ -57,7 +57,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Everything that the connections share.
 struct Door {
     site: Site,
-    bridge: Arc<Bridge>,
+    broker: Arc<Broker>,
     settings: Live<DeviceSettings>,
     has_central: AtomicBool,
     central_acks: Arc<KeptAcks>,
@@ -115,24 +115,24 @@ pub fn start(
     settings: &DeviceSettings,
     has_central: bool,
     site: &Site,
-    bridge: &Arc<Bridge>,
+    broker: &Arc<Broker>,
 ) -> Boxed<Result<Devices, BindError>> {
     // An async function is compiled in the package that awaits it. The box keeps the door's tasks
     // in this package, which is fully optimised.
-    let (settings, site, bridge) = (settings.clone(), site.clone(), bridge.clone());
-    Box::pin(async move { open(&settings, has_central, &site, &bridge).await })
+    let (settings, site, broker) = (settings.clone(), site.clone(), broker.clone());
+    Box::pin(async move { open(&settings, has_central, &site, &broker).await })
 }
 
 async fn open(
     settings: &DeviceSettings,
     has_central: bool,
     site: &Site,
-    bridge: &Arc<Bridge>,
+    broker: &Arc<Broker>,
 ) -> Result<Devices, BindError> {
     let all = Listeners::new("device.listener");
     let bound = listeners::bind(&all, settings).with_all_addresses()?;
-    let commands = Commands::open(site.clone(), bridge.clone()).await;
-    let door = Door::new(settings.clone(), has_central, site, bridge, &commands);
+    let commands = Commands::open(site.clone(), broker.clone()).await;
+    let door = Door::new(settings.clone(), has_central, site, broker, &commands);
     let door = Arc::new(door);
     // Preload the keys, because all devices connect at once after a power cut. If this fails, they
     // are read on demand.
@@ -154,13 +154,13 @@ impl Door {
         settings: DeviceSettings,
         has_central: bool,
         site: &Site,
-        bridge: &Arc<Bridge>,
+        broker: &Arc<Broker>,
         commands: &Arc<Commands>,
     ) -> Door {
         Door {
             registry: Registry::new(site.clone(), registry::TOPIC),
             site: site.clone(),
-            bridge: bridge.clone(),
+            broker: broker.clone(),
             settings: Live::new(settings),
             has_central: has_central.into(),
             central_acks: Arc::new(KeptAcks::new(site.memory().kept())),

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 
 use door::departures::{Departure, Departures};
 use door::{Signal, lock};
-use mqtt_door::{Bridge, OfflineReason, Online};
+use mqtt_door::{Broker, OfflineReason, Online};
 
 /// A connection that has sent a frame within this time is probably still alive.
 const ALIVE_MS: u64 = 10_000;
@@ -229,8 +229,8 @@ impl Lease {
     }
 
     /// Reports the device as online, according to the MQTT door's current presence settings.
-    pub fn follow_presence(&mut self, bridge: &Bridge) {
-        bridge.follow_presence(&mut self.online, &self.name);
+    pub fn follow_presence(&mut self, broker: &Broker) {
+        broker.follow_presence(&mut self.online, &self.name);
     }
 
     /// Ready once the connection has to end.

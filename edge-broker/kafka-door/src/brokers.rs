@@ -115,7 +115,7 @@ fn broker_id(store_id: u64) -> i32 {
 
 impl Brokers {
     /// Handles an announcement from another gateway. A later version may append fields to it.
-    pub fn hear(&self, gateway: u64, message: &[u8]) {
+    pub fn handle_peer_message(&self, gateway: u64, message: &[u8]) {
         if let Ok(announcement) = postcard::from_bytes(message) {
             lock(&self.directory).handle_announcement(gateway, announcement);
         }

@@ -231,7 +231,7 @@ impl Kafka {
         let door = Arc::downgrade(&self.door);
         Box::new(move |gateway, message| {
             if let Some(door) = door.upgrade() {
-                door.brokers.hear(gateway, message);
+                door.brokers.handle_peer_message(gateway, message);
             }
         })
     }

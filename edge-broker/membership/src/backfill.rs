@@ -295,7 +295,7 @@ impl Backfill {
         let ends = all.filter_map(|tp| Some((tp, self.log.marks(tp)?.committed_end)));
         let ends: StartOffsets = ends.collect();
         let mut begins = ends.clone();
-        let first_missing = self.site.lacks_behind(ends).await;
+        let first_missing = self.site.diverging_offsets(ends).await;
         begins.extend(first_missing.map_err(Failure::io)?);
         Ok(Some(begins))
     }

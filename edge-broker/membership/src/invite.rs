@@ -96,7 +96,7 @@ impl Membership {
             let fix = format!("on a gateway that stays: edge-broker site remove {name}");
             return Err(Failure::refused(text).fix(fix));
         }
-        let removed = self.site.let_leave(name).await;
+        let removed = self.site.remove_member(name).await;
         removed.map_err(|error| Failure::refused(change_error_text(error)))
     }
 
@@ -201,7 +201,7 @@ impl Membership {
         let is_other = |name: &&str| !has_key(&members, name, key);
         if let Some(other) = replaced.as_deref().filter(is_other) {
             self.site
-                .let_leave(other)
+                .remove_member(other)
                 .await
                 .map_err(change_error_text)?;
         }
@@ -211,7 +211,7 @@ impl Membership {
             addresses: request.addresses,
         };
         self.site
-            .let_join(request.store_id, member)
+            .add_member(request.store_id, member)
             .await
             .map_err(change_error_text)?;
         log::info!("{name} joins the site");

@@ -353,7 +353,7 @@ impl Membership {
         self.close_links().await;
         let (transfers, welcome) = (Arc::<LogTransfers>::default(), &plan.welcome);
         let receiver = transfers.clone();
-        let on_event = move |event: Event| receiver.hear(&event);
+        let on_event = move |event: Event| receiver.handle_peer_message(&event);
         let ignore_request = |_, _, _| async { Bytes::new() };
         let links = self
             .bind_links((welcome.site_id, plan.store_id), on_event, ignore_request)

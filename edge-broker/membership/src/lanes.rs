@@ -55,7 +55,7 @@ impl Lanes {
 
     /// Sends a message for the core, on the core's thread. The message is dropped if there is no
     /// link or the queue is full, and the core then resends it.
-    pub fn speak(&self, to: u64, message: &PeerMessage) {
+    pub fn send(&self, to: u64, message: &PeerMessage) {
         if let Some(links) = self.get() {
             links.send(to, lane_of(message), message.encode());
         }
@@ -128,7 +128,7 @@ fn lane_of(message: &PeerMessage) -> Lane {
 }
 
 /// Dispatches an event from a link to the core, the doors or the log transfers.
-pub fn hear(site: &Site, lanes: &Lanes, transfers: &LogTransfers, event: &Event) {
+pub fn handle_peer_message(site: &Site, lanes: &Lanes, transfers: &LogTransfers, event: &Event) {
     if let Event::Up { .. } = event {
         site.note_link_opened();
     }
@@ -138,10 +138,10 @@ pub fn hear(site: &Site, lanes: &Lanes, transfers: &LogTransfers, event: &Event)
         message,
     } = event
     else {
-        return transfers.hear(event);
+        return transfers.handle_peer_message(event);
     };
     match lane {
-        Lane::Copy => transfers.hear(event),
+        Lane::Copy => transfers.handle_peer_message(event),
         Lane::Live => {
             let live = lanes.live.get();
             live.into_iter().for_each(|hear| hear(message.clone()));
@@ -157,7 +157,7 @@ pub fn hear(site: &Site, lanes: &Lanes, transfers: &LogTransfers, event: &Event)
             statuses.push((*peer, Instant::now(), message.slice(1..)));
         }
         Lane::Control | Lane::Raft | Lane::HandIn => match PeerMessage::decode(message) {
-            Some(message) => site.hear(*peer, message),
+            Some(message) => site.handle_peer_message(*peer, message),
             None => log::warn!(
                 "gateway {} has sent a message that this version does not understand; update this \
                  gateway",

@@ -139,7 +139,7 @@ impl Membership {
     fn spawn_tasks(self: &Arc<Self>) {
         let lanes = self.lanes.clone();
         self.site
-            .speak_by(move |to, message| lanes.speak(to, &message));
+            .set_peer_sender(move |to, message| lanes.send(to, &message));
         let follow = self.site.spawn("links of the site", self.clone().follow());
         let backfill = background::spawn(self.clone().backfill());
         let catch_up = background::spawn(self.clone().catch_up());
@@ -244,7 +244,7 @@ impl Membership {
         }
         let (site, transfers) = (self.site.clone(), self.transfers.clone());
         let lanes = self.lanes.clone();
-        let on_event = move |event| lanes::hear(&site, &lanes, &transfers, &event);
+        let on_event = move |event| lanes::handle_peer_message(&site, &lanes, &transfers, &event);
         let links = self
             .bind_links((site_id, self.store_id), on_event, self.request_handler())
             .await?;

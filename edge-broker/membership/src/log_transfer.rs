@@ -61,7 +61,7 @@ impl Default for LogTransfers {
 
 impl LogTransfers {
     /// Takes note of an event of a link.
-    pub fn hear(&self, event: &Event) {
+    pub fn handle_peer_message(&self, event: &Event) {
         match event {
             Event::Up { peer } => {
                 lock(&self.linked).insert(*peer);

@@ -49,7 +49,7 @@ impl Membership {
         let (sender, requests) = bounded(1);
         // A request that does not fit into the channel is dropped, and the core repeats it.
         self.site
-            .ask_referee_by(move |request| sender.try_send(request).unwrap_or_default());
+            .set_referee_sender(move |request| sender.try_send(request).unwrap_or_default());
         let (membership, opened) = (self.clone(), Instant::now());
         Ok(background::spawn(async move {
             let (mut referee, mut version) = (None, None);
@@ -63,10 +63,12 @@ impl Membership {
                     membership.wait_for_greetings(opened).await;
                 }
                 let is_retry = membership.retries_referee.swap(false, Ordering::Relaxed);
-                membership.site.hear_referee(match membership.exclusion() {
-                    Some(exclusion) => Err(exclusion.text().to_owned()),
-                    None => referee.ask(request, is_retry).await,
-                });
+                membership
+                    .site
+                    .handle_referee_answer(match membership.exclusion() {
+                        Some(exclusion) => Err(exclusion.text().to_owned()),
+                        None => referee.ask(request, is_retry).await,
+                    });
             }
         }))
     }
@@ -123,7 +125,7 @@ impl Membership {
                 ..member.clone()
             };
             // If the leader is lost meanwhile, the next check tries again.
-            let _ = self.site.let_join(self.store_id, member).await;
+            let _ = self.site.add_member(self.store_id, member).await;
         }
     }
 

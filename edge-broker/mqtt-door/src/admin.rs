@@ -31,7 +31,7 @@ use crate::session::clients::ClientInfo;
 use crate::session::{SessionInfo, SessionState};
 use crate::subscription::SubscriptionInfo;
 use crate::subscription::shared::filter_of;
-use crate::{Bridge, OWN_CLIENT_ID, publish};
+use crate::{Broker, OWN_CLIENT_ID, publish};
 
 /// The sort order of a client list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl ClientOrder {
     }
 }
 
-impl Bridge {
+impl Broker {
     /// Lists the connected clients whose ids match `pattern`, in which `*` stands for any text.
     pub async fn clients(
         &self,

@@ -1,7 +1,7 @@
 //! Settings of the MQTT door: `[mqtt]` and `[[mqtt.listener]]`.
 //!
 //! The tables below are the only definition of these settings, and drive the parsing and validation
-//! of the configuration file. Combinations of keys are checked in [`BridgeConfig::problems`],
+//! of the configuration file. Combinations of keys are checked in [`BrokerConfig::problems`],
 //! before any socket is bound.
 
 mod listener;
@@ -16,7 +16,7 @@ use routes::RouteConfig;
 
 /// The configuration that the MQTT door starts with.
 #[derive(Clone, Debug)]
-pub struct BridgeConfig {
+pub struct BrokerConfig {
     /// Name of the site: what `{site}` stands for in templates.
     pub site_name: String,
     /// The `[mqtt]` section.
@@ -33,9 +33,9 @@ pub struct BridgeConfig {
     pub withholds_unjudged_copies: bool,
 }
 
-impl Default for BridgeConfig {
+impl Default for BrokerConfig {
     fn default() -> Self {
-        BridgeConfig {
+        BrokerConfig {
             site_name: String::new(),
             mqtt: MqttConfig::default(),
             routes: Vec::new(),

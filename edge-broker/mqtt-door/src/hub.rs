@@ -29,10 +29,10 @@ use edge_site::{AckLevel, AppendRequest, Site, Ticket, TryAppendError, Urgency};
 use routes::{Routes, RuleTriggers};
 use smol::lock::Semaphore;
 
-use crate::config::BridgeConfig;
+use crate::config::BrokerConfig;
 use crate::disk::DiskState;
 use crate::message::expiry::Expiry;
-use crate::metrics::{BridgeStats, Monitor};
+use crate::metrics::{BrokerStats, Monitor};
 use crate::presence::{Policy, Presence};
 use crate::qos0::Sequencer;
 use crate::qos0::relay::Relay;
@@ -54,7 +54,7 @@ const READS_MAX: usize = 4;
 /// The state shared by all connections.
 pub(crate) struct Hub {
     pub(crate) site: Site,
-    pub(crate) config: Live<BridgeConfig>,
+    pub(crate) config: Live<BrokerConfig>,
     pub(crate) accounts: Arc<Accounts>,
     pub(crate) monitor: Arc<Monitor>,
     pub(crate) disk: DiskState,
@@ -87,7 +87,7 @@ impl Wake for Submit {
 }
 
 impl Hub {
-    pub(crate) fn new(config: BridgeConfig, routes: Arc<Routes>, site: Site) -> Hub {
+    pub(crate) fn new(config: BrokerConfig, routes: Arc<Routes>, site: Site) -> Hub {
         let monitor = Arc::new(Monitor::new(&config));
         let router = Arc::new(Router::new(site.clone(), routes, monitor.clone()));
         let connections_max = config.mqtt.connections_max;
@@ -154,14 +154,14 @@ impl Hub {
     }
 
     /// Applies the presence settings, which were checked before.
-    fn set_presence(&self, config: &BridgeConfig) {
+    fn set_presence(&self, config: &BrokerConfig) {
         let policy = Policy::of(&config.mqtt, &config.site_name).ok().flatten();
         self.accounts.reserve(policy.as_ref().map(Policy::filter));
         self.presence.set_policy(policy);
     }
 
     /// Applies a new configuration, and wakes the connections so that they apply it too.
-    pub(crate) fn set_config(&self, config: BridgeConfig, routes: Arc<Routes>) {
+    pub(crate) fn set_config(&self, config: BrokerConfig, routes: Arc<Routes>) {
         let (old, mqtt) = (self.config.get(), &config.mqtt);
         if old.routes != config.routes
             || old.mqtt.withhold_misrouted != mqtt.withhold_misrouted
@@ -220,9 +220,9 @@ impl Hub {
     }
 
     /// Returns the current statistics, except those of sockets that have not sent CONNECT.
-    pub(crate) fn stats(&self) -> BridgeStats {
+    pub(crate) fn stats(&self) -> BrokerStats {
         let (sessions, sessions_away) = self.sessions.counts();
-        BridgeStats {
+        BrokerStats {
             connected: self.clients.len() as u64,
             subscriptions: self.subscriptions.len() as u64,
             retained: self.retained.index().message_count as u64,

@@ -63,18 +63,18 @@ use smol::channel::{Receiver, Sender};
 use smol::future::Boxed;
 
 pub use admin::{ClientOrder, Concerned, Listed, StoredMessage, TakenOver};
-pub use config::{BridgeConfig, ListenerConfig, MqttConfig, NotPermitted, WhenDiskFails};
+pub use config::{BrokerConfig, ListenerConfig, MqttConfig, NotPermitted, WhenDiskFails};
 pub use door::Anonymous;
 pub use error::StartError;
 pub use listener::ClientDoor;
 pub use local::{LocalBroker, RetainedEntry, RetainedTopics};
 pub use message::command::command_record;
 pub use metrics::MqttCounts;
-pub use metrics::{AckTimes, BridgeStats};
+pub use metrics::{AckTimes, BrokerStats};
 pub use presence::{OfflineReason, Online};
 pub use publish::Published;
 pub use publish::numbered::{Ends, InFlightAppend, Numbered, Numbers};
-pub use reload::PreparedBridge;
+pub use reload::PreparedBroker;
 pub use retained::Moment;
 pub use retained::{RetainedContent, RetainedInfo};
 pub use router::{RouteFallback, cause_of};
@@ -86,8 +86,8 @@ pub use subscription::SubscriptionInfo;
 use codec::packet::{Publish, PublishProperties, QoS, Will};
 use hub::Hub;
 
-/// The running door.
-pub struct Bridge {
+/// The running door, which is the MQTT broker of the gateway.
+pub struct Broker {
     hub: Arc<Hub>,
     listeners: Listeners<ClientDoor>,
     gate: Arc<listener::Gate>,
@@ -123,18 +123,18 @@ const SPOOL_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// Before the first connection is accepted, the routes are validated, their topics are created
 /// where possible, and the retained messages are indexed.
-pub async fn start(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
+pub async fn start(config: BrokerConfig, site: Site) -> Result<Broker, StartError> {
     boxed_start(config, site).await
 }
 
 /// A future and the tasks it spawns are compiled in the crate that polls it. Boxing it here gives
 /// the connections this crate's optimisation level instead of the binary's lower one.
 #[inline(never)]
-fn boxed_start(config: BridgeConfig, site: Site) -> Boxed<Result<Bridge, StartError>> {
+fn boxed_start(config: BrokerConfig, site: Site) -> Boxed<Result<Broker, StartError>> {
     Box::pin(open(config, site))
 }
 
-async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
+async fn open(config: BrokerConfig, site: Site) -> Result<Broker, StartError> {
     let routes = reload::routes_of(&config)?;
     let listeners = Listeners::new("mqtt.listener");
     let gate = Arc::new(listener::Gate::new(&config.mqtt));
@@ -147,7 +147,7 @@ async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
     create_topics(&hub, routes).await;
     let (dispatcher, committed) = restore(&hub).await;
     let (alive, all_gone) = smol::channel::bounded(1);
-    let bridge = Bridge {
+    let broker = Broker {
         housekeeping: Mutex::new(background(&hub, committed)),
         presence: Mutex::new(Some(
             hub.spawn("presence", publish::presence::run(hub.clone())),
@@ -159,8 +159,8 @@ async fn open(config: BridgeConfig, site: Site) -> Result<Bridge, StartError> {
         all_gone,
         _dispatcher: dispatcher,
     };
-    bridge.listen(bound);
-    Ok(bridge)
+    broker.listen(bound);
+    Ok(broker)
 }
 
 /// Restores sessions, wills and retained messages, and starts the dispatcher after the last frame.
@@ -185,7 +185,7 @@ async fn restore(hub: &Arc<Hub>) -> (Task<()>, u64) {
     (dispatcher, committed)
 }
 
-impl BridgeConfig {
+impl BrokerConfig {
     /// Returns the errors in routes and listeners, each with its key and the allowed values.
     pub fn problems(&self) -> Vec<StartError> {
         let routes = Routes::problems(&self.routes).into_iter();
@@ -214,7 +214,10 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
     let shared = clone_hub();
     let check_groups = async move { shared.sessions.check_idle_groups().await };
     vec![
-        hub.spawn("bridge's housekeeping", run_housekeeping(clone_hub())),
+        hub.spawn(
+            "housekeeping of the MQTT door",
+            run_housekeeping(clone_hub()),
+        ),
         hub.spawn("delivery of messages that waited", release),
         hub.spawn("upkeep of retained messages", maintain),
         hub.spawn(
@@ -331,7 +334,7 @@ async fn send_due_will(hub: Arc<Hub>, client_id: Bytes, will: Will) {
     }
 }
 
-impl Bridge {
+impl Broker {
     /// The bound addresses with their actual ports, each with its policy for anonymous clients.
     /// HTTP listeners come last, because callers connect to the first address with MQTT.
     pub fn addresses(&self) -> Vec<(SocketAddr, Anonymous)> {
@@ -358,10 +361,10 @@ impl Bridge {
     }
 
     /// Returns the current statistics.
-    pub fn stats(&self) -> BridgeStats {
+    pub fn stats(&self) -> BrokerStats {
         let doors = self.listeners.settings();
         let pending = doors.iter().map(|door| door.pending().count());
-        BridgeStats {
+        BrokerStats {
             pre_auth: pending.sum::<usize>() as u64,
             ..self.hub.stats()
         }
@@ -414,17 +417,17 @@ impl Bridge {
     }
 
     /// Sets the callback that sends QoS 0 messages to another gateway of the site, named by its
-    /// store id. `speak` returns false if the link is slow, and the message is then counted as
+    /// store id. `send` returns false if the link is slow, and the message is then counted as
     /// lost.
     ///
-    /// `speak` must not block. A message has at most 64 KiB and need not arrive. The receiving
-    /// gateway passes it to `hear_live`.
-    pub fn speak_live_by(&self, speak: impl Fn(u64, Bytes) -> bool + Send + Sync + 'static) {
-        self.hub.relay.set_forwarder(speak);
+    /// `send` must not block. A message has at most 64 KiB and need not arrive. The receiving
+    /// gateway passes it to `handle_live_message`.
+    pub fn set_live_sender(&self, send: impl Fn(u64, Bytes) -> bool + Send + Sync + 'static) {
+        self.hub.relay.set_forwarder(send);
     }
 
     /// Handles a QoS 0 message from another gateway. Each gateway's messages arrive in order.
-    pub fn hear_live(&self, message: Bytes) {
+    pub fn handle_live_message(&self, message: Bytes) {
         self.hub.relay.handle_relayed(message);
     }
 

@@ -10,7 +10,7 @@ use edge_site::{
 use routes::Routes;
 
 use crate::codec::packet::{Publish, QoS};
-use crate::config::BridgeConfig;
+use crate::config::BrokerConfig;
 use crate::hub::Hub;
 use crate::message::{Delivery, Message};
 use crate::publish::{Audience, Submitted, is_from_disk, submit, unstored, without_disk};
@@ -51,7 +51,7 @@ impl LocalBroker {
     }
 
     /// The present settings.
-    pub fn config(&self) -> Arc<BridgeConfig> {
+    pub fn config(&self) -> Arc<BrokerConfig> {
         self.hub.config.get()
     }
 

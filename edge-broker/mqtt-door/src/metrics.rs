@@ -15,7 +15,7 @@ pub(crate) use self::monitor::Monitor;
 
 /// Current gauges, and counters since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct BridgeStats {
+pub struct BrokerStats {
     /// Clients connected now.
     pub connected: u64,
     /// Sockets that have not sent their CONNECT yet.
@@ -106,9 +106,9 @@ impl Counters {
     }
 
     /// The counters; the gauges are filled in by the caller.
-    pub(crate) fn snapshot(&self) -> BridgeStats {
+    pub(crate) fn snapshot(&self) -> BrokerStats {
         let pubacks = lock(&self.pubacks).0.percentiles();
-        BridgeStats {
+        BrokerStats {
             connections: self.connections.get(),
             connections_refused: self.connections_refused.get(),
             publishes_in: self.received.get(),
@@ -124,7 +124,7 @@ impl Counters {
             keep_alive_expired: self.keep_alive_expired.get(),
             puback_p50_us: pubacks.p50_us,
             puback_p99_us: pubacks.p99_us,
-            ..BridgeStats::default()
+            ..BrokerStats::default()
         }
     }
 }

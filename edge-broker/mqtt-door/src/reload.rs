@@ -6,23 +6,23 @@ use door::{BindError, Endpoint, ListenerPlan, lock};
 use routes::Routes;
 use smol::future::Boxed;
 
-use crate::{Bridge, BridgeConfig, ClientDoor, StartError, create_topics, listener};
+use crate::{Broker, BrokerConfig, ClientDoor, StartError, create_topics, listener};
 
 /// New settings with their routes compiled and their ports bound. Dropping them changes nothing.
-pub struct PreparedBridge {
-    config: BridgeConfig,
+pub struct PreparedBroker {
+    config: BrokerConfig,
     routes: Arc<Routes>,
     listeners: ListenerPlan<ClientDoor>,
 }
 
-impl PreparedBridge {
+impl PreparedBroker {
     /// The new listeners that could not be opened. A commit proceeds without them.
     pub fn failures(&self) -> impl Iterator<Item = (&Endpoint, &BindError)> {
         self.listeners.new_failures()
     }
 }
 
-pub(crate) fn routes_of(config: &BridgeConfig) -> Result<Arc<Routes>, StartError> {
+pub(crate) fn routes_of(config: &BrokerConfig) -> Result<Arc<Routes>, StartError> {
     config.check_presence()?;
     let routes = Routes::compile(&config.site_name, &config.routes)?;
     let routes = routes.withholding_misrouted(config.mqtt.withhold_misrouted);
@@ -30,17 +30,17 @@ pub(crate) fn routes_of(config: &BridgeConfig) -> Result<Arc<Routes>, StartError
     Ok(Arc::new(routes))
 }
 
-impl Bridge {
+impl Broker {
     /// Compiles the routes and opens the new listeners. The site's name and the accounts stay as
     /// they are. It may block.
-    pub fn prepare(&self, config: &BridgeConfig) -> Result<PreparedBridge, StartError> {
+    pub fn prepare(&self, config: &BrokerConfig) -> Result<PreparedBroker, StartError> {
         let old = self.hub.config.get();
-        let config = BridgeConfig {
+        let config = BrokerConfig {
             site_name: old.site_name.clone(),
             accounts: old.accounts.clone(),
             ..config.clone()
         };
-        Ok(PreparedBridge {
+        Ok(PreparedBroker {
             routes: routes_of(&config)?,
             listeners: listener::bind(&self.listeners, &config.mqtt, &self.gate),
             config,
@@ -51,7 +51,7 @@ impl Bridge {
     /// the topics of the routes their settings.
     ///
     /// A connection ends only if its listener is gone, or would not let its client in any more.
-    pub fn commit(&self, prepared: PreparedBridge) -> Boxed<()> {
+    pub fn commit(&self, prepared: PreparedBroker) -> Boxed<()> {
         let (hub, rate) = (self.hub.clone(), prepared.config.mqtt.connects_per_s_max);
         if rate != hub.config.get().mqtt.connects_per_s_max {
             self.gate.set_rate(rate);

@@ -56,7 +56,7 @@ impl Input {
             from,
             next: piece.offsets.end,
             batches: piece.batches.into_iter().map(with_origin).collect(),
-            corrections: site.mends(tp),
+            corrections: site.corrections(tp),
             topic: topic.ok_or(ReadError::UnknownTopic)?,
             routes,
         })

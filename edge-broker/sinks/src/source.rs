@@ -61,7 +61,7 @@ impl Source {
     ) -> (E, Result<Part, Unread>) {
         let is_in_doubt =
             |it: &Correction| it.add_ms.is_none() && it.from < span.to && span.from < it.to;
-        if awaits_clock && self.site.mends(span.tp).iter().any(is_in_doubt) {
+        if awaits_clock && self.site.corrections(span.tp).iter().any(is_in_doubt) {
             return (encoder, Err(Unread::AwaitsClock));
         }
         let mut part = Part::of(span);
@@ -104,7 +104,7 @@ impl Source {
         Some(Decoder {
             topic: self.site.topics().by_id(tp.topic)?.clone(),
             routes: (self.routes)(),
-            corrections: self.site.mends(tp),
+            corrections: self.site.corrections(tp),
         })
     }
 

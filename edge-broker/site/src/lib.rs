@@ -37,7 +37,7 @@ pub use model::append::{
     AckLevel, AppendRequest, Appended, Change, Now, RefusedRecord, TryAppendError, Urgency,
 };
 pub use model::arrival::Late;
-pub use model::clock::{ClockTrust, Mends};
+pub use model::clock::{ClockTrust, Corrections};
 pub use model::committed_frame::{CommittedFrame, LogPosition, Unpacked};
 pub use model::conditions::ConditionJudge;
 pub use model::config::{MemorySettings, SiteConfig, StorageSettings, TopicsSettings};

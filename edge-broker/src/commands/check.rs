@@ -59,7 +59,7 @@ fn check_all(
         None => "checking with the topics that the routes name, as no gateway answers\n",
     })?;
     let mut site = running.unwrap_or_else(|| checked_site::of_routes(config));
-    site.set_packet_bytes_max(config.bridge.mqtt.packet_bytes_max);
+    site.set_packet_bytes_max(config.mqtt.packet_bytes_max);
     site.has_central_referee = membership::is_central_referee(&config.site, &config.central);
     let one = |uplink: &admin::uplinks::UplinkConfig| {
         print_text(&heading(uplink.name(), &uplink.addresses()))?;

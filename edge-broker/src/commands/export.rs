@@ -102,7 +102,7 @@ async fn read_gateway(mut lines: Lines, output: &mut Output) -> Result<(), Failu
 
 /// The routes that the stopped gateway would have. A wrong configuration does not stop an export.
 fn routes_of(site: &Site, args: &ExportArgs) -> Result<Routes, Failure> {
-    let config = args.common.load().map(|it| it.bridge).unwrap_or_default();
+    let config = args.common.load().map(|it| it.broker()).unwrap_or_default();
     let routes = Routes::compile(&site.name(), &config.routes).map_err(Failure::refused)?;
     Ok(routes.withholding_misrouted(config.mqtt.withhold_misrouted))
 }

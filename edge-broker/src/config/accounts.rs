@@ -8,7 +8,7 @@ use super::Config;
 impl Config {
     /// The settings for the package `users`, which serves every protocol.
     pub(crate) fn account_settings(&self) -> Settings {
-        let mqtt = &self.bridge.mqtt;
+        let mqtt = &self.mqtt;
         let paths = |[passwords, access]: [&str; 2]| Paths {
             passwords: passwords.to_owned(),
             access: access.to_owned(),
@@ -44,7 +44,7 @@ mod tests {
             ..ListenerConfig::default()
         };
         let mut config = Config::from_text("", &Source::BuiltIn, &ServeArgs::default()).unwrap();
-        let mqtt = &mut config.bridge.mqtt;
+        let mqtt = &mut config.mqtt;
         mqtt.acl_file = "/missing/all".to_owned();
         mqtt.not_permitted = NotPermitted::Ignore;
         let paths = ["", "/missing/all", "none", "/missing/own", "/missing/own"];

@@ -17,7 +17,7 @@ impl Config {
     /// Returns all contradictions between keys.
     pub(super) fn across(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
         let mut problems = Vec::new();
-        let doors = self.bridge.problems();
+        let doors = self.broker().problems();
         problems.extend(
             doors
                 .iter()
@@ -37,7 +37,7 @@ impl Config {
     /// Checks that an uplink can serve routes with `ack = "central"`. Otherwise their publishers
     /// would wait for ever, or get an acknowledgement for a delivery that never happens.
     fn ack_level_problem(&self, locator: &KeyLocator<'_>) -> Option<Problem> {
-        let mut routes = self.bridge.routes.iter();
+        let mut routes = self.routes.iter();
         let at = routes.position(|route| route.ack == AckLevel::Central)?;
         let remedy = self.remedy_for_central_acks()?;
         let key = format!("route[{at}].ack");
@@ -69,7 +69,7 @@ impl Config {
         let key = match error {
             StartError::Config { key, .. } => key.clone(),
             StartError::RouteConflict { second, .. } => {
-                let routes = &self.bridge.routes;
+                let routes = &self.routes;
                 let at = routes.iter().rposition(|route| route.filter == second.0);
                 format!("route[{}].filter", at.unwrap_or(0))
             }
@@ -102,7 +102,7 @@ impl Config {
     /// Checks that the MQTT, device and admin listeners do not share an address, even if it is
     /// spelt differently.
     fn listeners(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
-        let listeners = self.bridge.mqtt.listener.iter().enumerate();
+        let listeners = self.mqtt.listener.iter().enumerate();
         let networks = listeners.filter(|(_, one)| one.socket.is_empty());
         let listeners = networks.map(|(at, one)| {
             let key = format!("mqtt.listener[{at}].address");
@@ -127,7 +127,7 @@ impl Config {
     /// Checks that no listener has both an address and a Unix socket, and that no two share a
     /// socket.
     fn sockets(&self, locator: &KeyLocator<'_>) -> Vec<Problem> {
-        let listeners = &self.bridge.mqtt.listener;
+        let listeners = &self.mqtt.listener;
         let wrong = |(at, one): (usize, &ListenerConfig)| {
             let key = format!("mqtt.listener[{at}].socket");
             let is_same = |other: &ListenerConfig| other.socket == one.socket;

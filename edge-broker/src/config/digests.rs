@@ -62,7 +62,7 @@ impl Config {
         }
         // Left out unless the file turns it on, so that each file has its digests of version 0.8.
         // The default needs no agreement, because the gateway that takes a batch decides for all.
-        if self.bridge.withholds_unjudged_copies {
+        if self.withholds_unjudged_copies {
             add("mqtt.withhold_copies", json!(true));
         }
         let referee = match self.site.referee.as_str() {
@@ -72,10 +72,7 @@ impl Config {
         };
         add("site.referee", referee);
         add("[topics]", json!(self.topics));
-        add(
-            ROUTES,
-            self.bridge.routes.iter().map(route_digest_input).collect(),
-        );
+        add(ROUTES, self.routes.iter().map(route_digest_input).collect());
         add(
             "[[rule]]",
             self.rules.iter().map(rule_digest_input).collect(),

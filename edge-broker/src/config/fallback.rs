@@ -164,7 +164,7 @@ mod tests {
             rejected: Some(GOOD.replacen(from, to, 1) + "[log\n"),
         };
         let config = Config::from_texts(texts, &Source::BuiltIn, &ServeArgs::default());
-        config.unwrap().bridge.mqtt
+        config.unwrap().mqtt
     }
 
     #[test]
@@ -191,7 +191,7 @@ mod tests {
             rejected: Some(rejected.to_owned()),
         };
         let config = Config::from_texts(texts, &Source::BuiltIn, &ServeArgs::default());
-        let listeners = config.unwrap().bridge.mqtt.listener;
+        let listeners = config.unwrap().mqtt.listener;
         assert_eq!(listeners[0].allow_anonymous.as_str(), "auto");
     }
 

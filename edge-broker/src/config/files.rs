@@ -127,7 +127,7 @@ impl Config {
 
     /// Returns the key and error message for each unusable TLS file of a listener.
     fn listener_faults(&self, warnings: &mut Vec<(String, String)>) -> Vec<(String, String)> {
-        let mqtt = self.bridge.mqtt.listener.iter().enumerate();
+        let mqtt = self.mqtt.listener.iter().enumerate();
         let kafka = self.kafka.listener.iter().enumerate();
         let kafka = kafka.filter(|(_, one)| !one.address.is_empty());
         let mqtt = mqtt.map(|(at, one)| one.tls_files(at));

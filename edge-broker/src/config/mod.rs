@@ -44,7 +44,7 @@ use host::failure::{Exit, Failure};
 use host::logger::Log;
 use kafka_door::KafkaSettings;
 use membership::SiteSettings;
-use mqtt_door::{BridgeConfig, MqttConfig, RouteConfig};
+use mqtt_door::{BrokerConfig, MqttConfig, RouteConfig};
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
@@ -73,8 +73,12 @@ pub struct Config {
     pub storage: StorageSettings,
     /// `[topics]`
     pub topics: TopicsSettings,
-    /// `[mqtt]` and `[[route]]`, owned by bridge.
-    pub bridge: BridgeConfig,
+    /// `[mqtt]`
+    pub mqtt: MqttConfig,
+    /// `[[route]]`
+    pub routes: Vec<RouteConfig>,
+    /// Whether the file itself turns `mqtt.withhold_copies` on.
+    pub withholds_unjudged_copies: bool,
     /// `[device]`
     pub device: DeviceSettings,
     /// `[kafka]`
@@ -228,6 +232,18 @@ impl Config {
         }
     }
 
+    /// The configuration of the MQTT door, without any user.
+    pub fn broker(&self) -> BrokerConfig {
+        BrokerConfig {
+            site_name: self.site.name.clone(),
+            mqtt: self.mqtt.clone(),
+            routes: self.routes.clone(),
+            accounts: Arc::default(),
+            log_repeat_s: self.log.repeat_s,
+            withholds_unjudged_copies: self.withholds_unjudged_copies,
+        }
+    }
+
     /// Renders every key with its effective value and its source, as a commented TOML file.
     pub fn effective(&self) -> String {
         render::render(&self.values, &|path| self.source_of(path))
@@ -269,15 +285,10 @@ impl Config {
             tolerated: Vec::new(),
             texts: Texts::default(),
             storage: sections.storage,
-            bridge: BridgeConfig {
-                site_name: sections.site.name.clone(),
-                withholds_unjudged_copies: sections.mqtt.withhold_copies
-                    && locator.lines.contains_key("mqtt.withhold_copies"),
-                mqtt: sections.mqtt,
-                routes: sections.route,
-                accounts: Arc::default(),
-                log_repeat_s: sections.log.repeat_s,
-            },
+            withholds_unjudged_copies: sections.mqtt.withhold_copies
+                && locator.lines.contains_key("mqtt.withhold_copies"),
+            mqtt: sections.mqtt,
+            routes: sections.route,
             site: sections.site,
             topics: sections.topics,
             device: sections.device,

@@ -23,7 +23,7 @@ pub(super) fn table_to_list(table: &Table) -> Vec<String> {
 impl Config {
     /// The likely mistakes in the rules, none of which prevents a start.
     pub fn rule_warnings(&self) -> Vec<Problem> {
-        let Ok(routes) = Routes::compile(&self.site.name, &self.bridge.routes) else {
+        let Ok(routes) = Routes::compile(&self.site.name, &self.routes) else {
             return Vec::new();
         };
         let mut all = Vec::new();

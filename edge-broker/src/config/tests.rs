@@ -78,8 +78,8 @@ fn every_default_is_allowed_and_every_key_explained() {
 fn the_table_and_the_packages_have_the_same_defaults() {
     let config = read("").unwrap();
     assert_eq!(config.central, CentralConfig::default());
-    assert_eq!(config.bridge.mqtt, MqttConfig::default());
-    assert_eq!(config.bridge.routes, [RouteConfig::default()]);
+    assert_eq!(config.mqtt, MqttConfig::default());
+    assert_eq!(config.routes, [RouteConfig::default()]);
     let disk = Disk {
         bytes: 32 << 30,
         medium: Medium::Unknown,
@@ -430,7 +430,7 @@ fn the_effective_configuration_reads_back_as_itself() {
 #[test]
 fn what_routes_say_about_topics_is_not_filled_in() {
     let config = read("[[route]]\nfilter = \"a\"\ntopic = \"a\"\nforward = true\n").unwrap();
-    let route = &config.bridge.routes[0];
+    let route = &config.routes[0];
     assert_eq!(
         (route.forward, route.priority, route.when_full),
         (Some(true), None, None)

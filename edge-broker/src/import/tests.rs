@@ -57,7 +57,7 @@ fn the_configuration_of_debian_serves_this_machine() {
         &[("conf.d/README", "no configuration")],
     );
     let config = accepted(&made);
-    let listener = &config.bridge.mqtt.listener[0];
+    let listener = &config.mqtt.listener[0];
     assert_eq!(listener.address, "localhost:1883");
     assert_eq!(listener.allow_anonymous.as_str(), "loopback");
     check(
@@ -84,7 +84,7 @@ fn a_house_with_users_keeps_its_port_and_its_rights() {
         ],
     );
     let config = accepted(&made);
-    let mqtt = &config.bridge.mqtt;
+    let mqtt = &config.mqtt;
     assert_eq!(mqtt.listener[0].address, ":1883");
     assert_eq!(mqtt.listener[0].allow_anonymous.as_str(), "no");
     assert_eq!(
@@ -145,8 +145,8 @@ fn an_old_configuration_keeps_its_port_and_its_bridge() {
         ],
     );
     let config = accepted(&made);
-    assert_eq!(config.bridge.mqtt.listener[0].address, "192.168.7.2:1884");
-    assert_eq!(config.bridge.mqtt.connections_max, 100);
+    assert_eq!(config.mqtt.listener[0].address, "192.168.7.2:1884");
+    assert_eq!(config.mqtt.connections_max, 100);
     check(
         &made,
         &[
@@ -172,7 +172,7 @@ fn a_remark_behind_any_value_changes_nothing() {
     let tight = text.replace("9\n", "9#few\n").replace(" 1\n", " 1#\n");
     assert_eq!(settings(&tight), settings(text));
     let made = import("acl_file HERE/a #1\n", &[("a #1", "")]);
-    assert_eq!(accepted(&made).bridge.mqtt.acl_file, "HERE/a #1");
+    assert_eq!(accepted(&made).mqtt.acl_file, "HERE/a #1");
 }
 
 #[test]
@@ -195,11 +195,11 @@ fn a_slip_in_the_configuration_is_named() {
 fn limits_keep_their_meaning() {
     let in_flight = |count: &str| {
         let made = import(&format!("max_inflight_messages {count}\n"), &[]);
-        accepted(&made).bridge.mqtt.in_flight_max
+        accepted(&made).mqtt.in_flight_max
     };
     assert_eq!(["20", "1000", "0"].map(in_flight), [64, 1000, 65_535]);
     let made = import("max_packet_size 2000\nmessage_size_limit 0\n", &[]);
-    assert_eq!(accepted(&made).bridge.mqtt.packet_bytes_max, 2000);
+    assert_eq!(accepted(&made).mqtt.packet_bytes_max, 2000);
     assert!(!made.contains("need you"), "{made}");
 }
 

@@ -76,7 +76,7 @@ pub fn has_peers(app: &App) -> bool {
 
 async fn apply_changes_since(app: &App, before: &TopicKeys) {
     if let Some((routes, rules)) = before.compile(&app.site.name()) {
-        app.bridge.apply_routes(Some(routes)).await;
+        app.broker.apply_routes(Some(routes)).await;
         app.kafka.apply_forward_rules(Some(rules)).await;
     }
 }
@@ -118,7 +118,7 @@ async fn apply_when_agreed(app: &App) {
         until(true).await;
         // Dropping the tasks cancels them if they are still waiting for a leader when the agreement
         // ends.
-        let _routes = background::spawn(app.bridge.apply_routes(None));
+        let _routes = background::spawn(app.broker.apply_routes(None));
         let _rules = app.kafka.apply_forward_rules(None);
         until(false).await;
     }

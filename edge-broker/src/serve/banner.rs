@@ -180,7 +180,7 @@ pub fn print_doors(config: &Config, app: &App, doors: &Doors, is_verbose: bool) 
         is_verbose || !(address.is_ipv6() && address.ip().is_loopback() && all.contains(&twin))
     };
     let accounts = &app.users.accounts;
-    for door in app.bridge.open_doors() {
+    for door in app.broker.open_doors() {
         if door.address.is_none_or(|it| is_shown(it, &doors.mqtt)) {
             let rules = (accounts.in_effect(door.anonymous), door.client_certificate);
             noted_row(
@@ -241,7 +241,7 @@ pub fn print_doors(config: &Config, app: &App, doors: &Doors, is_verbose: bool) 
 
 /// Prints how to let other machines connect, if they cannot yet.
 pub fn print_next_step(config: &Config, app: &App) {
-    let mut doors = app.bridge.open_doors();
+    let mut doors = app.broker.open_doors();
     doors.retain(|it| it.address.is_some_and(|at| !at.ip().is_loopback()));
     let needs_user = doors
         .iter()

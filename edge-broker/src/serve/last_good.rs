@@ -153,7 +153,7 @@ fn file_or_copy(
 
 /// The first thing that keeps a valid configuration from opening its doors.
 fn listener_failure(config: &Config) -> Option<Rejection> {
-    let mqtt = config.bridge.mqtt.listener.iter();
+    let mqtt = config.mqtt.listener.iter();
     let mqtt = mqtt.filter(|it| it.socket.is_empty());
     let others = [
         ("device.listener", &config.device.listener),

@@ -16,7 +16,7 @@ use host::failure::{Exit, Failure};
 use host::signals::Signals;
 use kafka_door::{ForwardRules, KafkaConfig};
 use membership::{Membership, swap};
-use mqtt_door::{Bridge, BridgeConfig};
+use mqtt_door::{Broker, BrokerConfig};
 use routes::Routes;
 use rules::Rules;
 use users::Users;
@@ -105,14 +105,14 @@ async fn start_on_log(
     let listed = users.clone();
     let file_users = move || listed.of_files().into_iter().map(|it| it.name).collect();
     membership.list_file_users_by(Box::new(file_users));
-    let bridge = parts.add(Stage::Door, start_mqtt(config, &site, &users).await?);
+    let broker = parts.add(Stage::Door, start_mqtt(config, &site, &users).await?);
     let kafka = kafka_config(config, &site, &users)?;
-    carry_live(&membership, &bridge);
-    let devices = parts.add(Stage::Door, start_devices(config, &site, &bridge).await?);
+    carry_live(&membership, &broker);
+    let devices = parts.add(Stage::Door, start_devices(config, &site, &broker).await?);
     parts.add(Stage::Uplink, Arc::new(Note::of(data).start(&site).await));
-    let uplinks = Uplinks::start(&config.uplinks, &site, &bridge);
+    let uplinks = Uplinks::start(&config.uplinks, &site, &broker);
     let uplinks = parts.add(Stage::Uplink, Arc::new(uplinks));
-    let (routes, publisher) = (bridge.routes_now(), bridge.rule_publisher());
+    let (routes, publisher) = (broker.routes_now(), broker.rule_publisher());
     let rules = Arc::new(Rules::start(&config.rules, &site, routes, publisher));
     parts.add(
         Stage::Uplink,
@@ -124,7 +124,7 @@ async fn start_on_log(
     kafka.announce_by(Box::new(announce));
     Ok(Handles {
         site,
-        bridge,
+        broker,
         devices,
         kafka,
         users,
@@ -137,18 +137,18 @@ async fn start_on_log(
 async fn start_devices(
     config: &Config,
     site: &Site,
-    bridge: &Arc<Bridge>,
+    broker: &Arc<Broker>,
 ) -> Result<Arc<device_door::Devices>, Failure> {
-    let started = device_door::start(&config.device, config.acknowledges_central(), site, bridge);
+    let started = device_door::start(&config.device, config.acknowledges_central(), site, broker);
     let failure = |error| cannot_listen(&error, "--device", 7883);
     Ok(Arc::new(started.await.map_err(failure)?))
 }
 
-async fn start_mqtt(config: &Config, site: &Site, users: &Users) -> Result<Arc<Bridge>, Failure> {
-    let doors = BridgeConfig {
+async fn start_mqtt(config: &Config, site: &Site, users: &Users) -> Result<Arc<Broker>, Failure> {
+    let doors = BrokerConfig {
         site_name: site.name(),
         accounts: users.accounts.clone(),
-        ..config.bridge.clone()
+        ..config.broker()
     };
     let started = mqtt_door::start(doors, site.clone()).await;
     started
@@ -164,11 +164,11 @@ fn mqtt_failure(config: &Config, error: &mqtt_door::StartError) -> Failure {
 }
 
 /// Relays QoS 0 messages between this gateway's clients and those of the other gateways.
-fn carry_live(membership: &Membership, bridge: &Arc<Bridge>) {
-    let receiver = Arc::downgrade(bridge);
-    bridge.speak_live_by(membership.carry_live(Box::new(move |message| {
-        if let Some(bridge) = receiver.upgrade() {
-            bridge.hear_live(message);
+fn carry_live(membership: &Membership, broker: &Arc<Broker>) {
+    let receiver = Arc::downgrade(broker);
+    broker.set_live_sender(membership.carry_live(Box::new(move |message| {
+        if let Some(broker) = receiver.upgrade() {
+            broker.handle_live_message(message);
         }
     })));
 }
@@ -178,10 +178,10 @@ pub fn kafka_config(
     site: &Site,
     users: &Arc<Users>,
 ) -> Result<KafkaConfig, Failure> {
-    let routes = Routes::compile(&site.name(), &config.bridge.routes);
+    let routes = Routes::compile(&site.name(), &config.routes);
     let routes = routes.map_err(|error| mqtt_failure(config, &error.into()))?;
-    let routes = routes.withholding_misrouted(config.bridge.mqtt.withhold_misrouted);
-    let routes = Arc::new(routes.withholding_copies(config.bridge.withholds_unjudged_copies));
+    let routes = routes.withholding_misrouted(config.mqtt.withhold_misrouted);
+    let routes = Arc::new(routes.withholding_copies(config.withholds_unjudged_copies));
     let central = &config.central;
     let clusters = config.uplinks.iter().filter_map(UplinkConfig::kafka);
     let store = users.clone();
@@ -193,7 +193,7 @@ pub fn kafka_config(
         settings: config.kafka.clone(),
         forward_rules: ForwardRules::new(&central.include, &central.exclude, &routes),
         routes,
-        withholds_copies: config.bridge.mqtt.withhold_copies,
+        withholds_copies: config.mqtt.withhold_copies,
         accounts: users.accounts.clone(),
         central: clusters.flat_map(|it| it.bootstrap.clone()).collect(),
         log_repeat_s: config.log.repeat_s,

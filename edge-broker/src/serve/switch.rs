@@ -19,7 +19,7 @@ use host::bind_failure::cannot_listen_by_key;
 use host::failure::{Exit, Failure};
 use host::machine;
 use kafka_door::PreparedKafka;
-use mqtt_door::PreparedBridge;
+use mqtt_door::PreparedBroker;
 use smol::Task;
 use users::PreparedUsers;
 
@@ -47,7 +47,7 @@ pub struct Gateway {
 /// gateway unchanged.
 pub struct Prepared {
     users: Option<PreparedUsers>,
-    bridge: PreparedBridge,
+    broker: PreparedBroker,
     pub kafka: PreparedKafka,
     devices: PreparedDevices,
     admin: Option<admin::Prepared>,
@@ -86,14 +86,14 @@ impl Gateway {
     /// Prepares the switch from `old` to `new`.
     pub fn prepare(&self, old: &Config, new: &Config) -> Result<Prepared, Rejection> {
         let app = &self.app;
-        let bridge = app.bridge.prepare(&new.bridge);
+        let broker = app.broker.prepare(&new.broker());
         let reject = |key, failure| Rejection::of_key(&new.source.to_string(), key, failure);
-        let bridge =
-            bridge.map_err(|it| reject("mqtt", Failure::new(Exit::CONFIG, it.to_string())))?;
+        let broker =
+            broker.map_err(|it| reject("mqtt", Failure::new(Exit::CONFIG, it.to_string())))?;
         let kafka = kafka_config(new, &app.site, &app.users).map_err(|it| reject("route", it))?;
         let kafka = app.kafka.prepare(kafka);
         let devices = app.devices.prepare(&new.device, new.acknowledges_central());
-        let unbound = bridge.failures().chain(kafka.failures());
+        let unbound = broker.failures().chain(kafka.failures());
         let unbound = unbound.chain(devices.failures());
         let mut failures: Vec<_> = unbound.map(|it| cannot_open(new, it.0, it.1)).collect();
         let admin = self.admin.prepare(&new.admin);
@@ -107,11 +107,11 @@ impl Gateway {
         store.selections = Some(selections(new, TrialPhase::Off));
         // Keep the running referee setting until the next restart.
         store.referee ^= changes_referee;
-        let changes_mqtt = new.bridge.mqtt != old.bridge.mqtt;
+        let changes_mqtt = new.mqtt != old.mqtt;
         Ok(Prepared {
             users: changes_mqtt.then(|| PreparedUsers::read(&new.account_settings())),
             admin: admin.ok(),
-            bridge,
+            broker,
             kafka,
             devices,
             store,
@@ -127,7 +127,7 @@ impl Gateway {
     pub async fn commit(&mut self, prepared: Prepared, old: &Config, new: &Config) {
         let app = self.app.clone();
         // An MQTT uplink tells its broker the size of the largest packet when it connects.
-        let has_same_size = old.bridge.mqtt.packet_bytes_max == new.bridge.mqtt.packet_bytes_max;
+        let has_same_size = old.mqtt.packet_bytes_max == new.mqtt.packet_bytes_max;
         let stays =
             |it: &UplinkConfig| new.uplinks.contains(it) && (has_same_size || it.mqtt().is_none());
         app.uplinks.retire(stays).await;
@@ -141,7 +141,7 @@ impl Gateway {
         // This comes first, or the new routes would keep their messages out of these topics.
         await_topics(topics::keep_local(app.clone(), prepared.topics.local)).await;
         app.kafka.commit(prepared.kafka);
-        switch_mqtt(app.clone(), prepared.users, prepared.bridge).await;
+        switch_mqtt(app.clone(), prepared.users, prepared.broker).await;
         app.devices.commit(prepared.devices).await;
         if let Some(admin) = prepared.admin {
             self.admin.commit(admin).await;
@@ -159,7 +159,7 @@ impl Gateway {
             .notes
             .iter()
             .for_each(|note| log::info!("{note}"));
-        app.uplinks.start_missing(&new.uplinks, &app.bridge);
+        app.uplinks.start_missing(&new.uplinks, &app.broker);
         app.rules.set(&new.rules);
         self.publish(new, prepared.wear_budget);
         app.announce_reload().await;
@@ -177,9 +177,9 @@ impl Gateway {
     /// Publishes the details of the running configuration to the admin server.
     pub fn publish(&self, config: &Config, wear_budget: String) {
         let app = &self.app;
-        let (mqtt, kafka) = (app.bridge.addresses(), app.kafka.listeners());
+        let (mqtt, kafka) = (app.broker.addresses(), app.kafka.listeners());
         let devices = app.devices.addresses();
-        let mut routes = config.bridge.routes.iter();
+        let mut routes = config.routes.iter();
         let site_ack_filter = routes.find(|route| route.ack == AckLevel::Site);
         let volatile = machine::Mounts::read().why_volatile(&config.storage.dir);
         app.set_current(Current {
@@ -202,10 +202,10 @@ impl Gateway {
 
 /// Switches the users and the MQTT door on the thread that serves the connections, so that no
 /// connection sees the new password and ACL files together with the old listeners.
-async fn switch_mqtt(app: Arc<App>, users: Option<PreparedUsers>, bridge: PreparedBridge) {
+async fn switch_mqtt(app: Arc<App>, users: Option<PreparedUsers>, broker: PreparedBroker) {
     let switch = async move {
         users.into_iter().for_each(|users| app.users.commit(users));
-        within(TOPICS_TIMEOUT, app.bridge.commit(bridge)).await;
+        within(TOPICS_TIMEOUT, app.broker.commit(broker)).await;
     };
     background::spawn(switch).await;
 }

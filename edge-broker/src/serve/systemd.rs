@@ -27,7 +27,7 @@ pub async fn feed_watchdog(site: Site) {
         return;
     }
     loop {
-        site.turned().await;
+        site.await_progress().await;
         door::spawn(async {}).await;
         notify("WATCHDOG=1");
     }

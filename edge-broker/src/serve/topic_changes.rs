@@ -49,7 +49,7 @@ impl TopicPolicy {
     pub fn of(config: &Config, site_name: &str) -> Option<TopicPolicy> {
         let site = SiteConfig::of(&config.storage, &config.topics, &config.memory);
         Some(TopicPolicy {
-            routes: Routes::compile(site_name, &config.bridge.routes).ok()?,
+            routes: Routes::compile(site_name, &config.routes).ok()?,
             outputs: config.rules.iter().map(|it| it.to.clone()).collect(),
             defaults: site.topic_defaults,
             partitions: site.partitions_default,

@@ -20,7 +20,7 @@ pub struct TopicKeys {
 impl TopicKeys {
     pub fn of(config: &Config) -> TopicKeys {
         TopicKeys {
-            routes: config.bridge.routes.clone(),
+            routes: config.routes.clone(),
             include: config.central.include.clone(),
             exclude: config.central.exclude.clone(),
         }

@@ -35,7 +35,7 @@ pub async fn keep_local(app: Arc<App>, topics: Vec<String>) {
 /// skipped. That is checked on each attempt, because a reload may add a route in the meantime.
 pub async fn configure(app: &App, topic: &str, mut settings: Settings) {
     loop {
-        settings.retain(|setting, _| app.bridge.route_setting(topic, setting).is_none());
+        settings.retain(|setting, _| app.broker.route_setting(topic, setting).is_none());
         if settings.is_empty() {
             return;
         }

@@ -113,7 +113,7 @@ impl Undo {
         self.files.retain(|text| *text != config.texts.file);
         self.files.insert(0, config.texts.file.clone());
         self.files.truncate(FILES_MAX);
-        if let Ok(routes) = Routes::compile("", &config.bridge.routes) {
+        if let Ok(routes) = Routes::compile("", &config.routes) {
             self.note_settings(&routes, site);
         }
         site.status().await;

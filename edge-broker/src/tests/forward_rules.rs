@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use edge_site::{FORWARD_DEFAULT, Priority, Site, SiteConfig};
 use kafka_door::ForwardRules;
-use mqtt_door::{Bridge, BridgeConfig, RouteConfig};
+use mqtt_door::{Broker, BrokerConfig, RouteConfig};
 use routes::Routes;
 use test_support::transaction::transact;
 
@@ -14,13 +14,13 @@ use crate::tests::{Central, until};
 struct House {
     site: Site,
     rules: ForwardRules,
-    bridge: Bridge,
+    broker: Broker,
 }
 
 impl House {
     async fn start(folder: &tempfile::TempDir, include: &[&str]) -> House {
         let (site, _) = Site::open(folder.path(), SiteConfig::default()).unwrap();
-        let mut config = BridgeConfig::default();
+        let mut config = BrokerConfig::default();
         config.mqtt.listener.clear();
         config.routes = vec![RouteConfig {
             filter: "plant/+".into(),
@@ -32,12 +32,12 @@ impl House {
         let include: Vec<String> = include.iter().map(|text| text.to_string()).collect();
         let exclude = cloud_sync::CentralConfig::default().exclude;
         let rules = ForwardRules::new(&include, &exclude, &routes);
-        let bridge = mqtt_door::start(config, site.clone()).await.unwrap();
+        let broker = mqtt_door::start(config, site.clone()).await.unwrap();
         rules.clone().apply(site.clone(), None).await;
         House {
             site,
             rules,
-            bridge,
+            broker,
         }
     }
 
@@ -51,7 +51,7 @@ impl House {
     /// The topics that go to central, except the route's own for unnamed messages; then it stops.
     async fn forwarded(self) -> Vec<String> {
         let topics = self.site.topics();
-        self.bridge.stop().await;
+        self.broker.stop().await;
         self.site.stop().await;
         let going = topics.iter().filter(|topic| topic.config.forward);
         let names = going.map(|topic| topic.name.to_string());

@@ -20,10 +20,10 @@ pub(super) const ITEMS_MAX: usize = 10_000;
 /// Clients that are connected.
 pub async fn clients(app: &App, request: ListRequest) -> List<Client> {
     let (pattern, count_max) = (&request.pattern, request.count_max.min(ITEMS_MAX));
-    let listed = app.bridge.clients(pattern, request.order, count_max).await;
+    let listed = app.broker.clients(pattern, request.order, count_max).await;
     let mut clients: List<Client> = list(listed);
     for one in &mut clients.items {
-        one.throttled = app.bridge.throttled(&one.client);
+        one.throttled = app.broker.throttled(&one.client);
     }
     clients
 }
@@ -31,13 +31,13 @@ pub async fn clients(app: &App, request: ListRequest) -> List<Client> {
 /// Persistent sessions.
 pub async fn sessions(app: &App, request: ListRequest) -> List<Session> {
     let count_max = request.count_max.min(ITEMS_MAX);
-    list(app.bridge.sessions(&request.pattern, count_max).await)
+    list(app.broker.sessions(&request.pattern, count_max).await)
 }
 
 /// Subscriptions of all clients.
 pub async fn subscriptions(app: &App, request: ListRequest) -> List<Subscription> {
     let (pattern, count_max) = (&request.pattern, request.count_max.min(ITEMS_MAX));
-    let found = app.bridge.subscriptions(pattern, request.topic, count_max);
+    let found = app.broker.subscriptions(pattern, request.topic, count_max);
     list(found.await)
 }
 
@@ -45,13 +45,13 @@ pub async fn subscriptions(app: &App, request: ListRequest) -> List<Subscription
 pub async fn retained(app: &App, request: ListRequest) -> Result<List<RetainedMessage>, Refused> {
     door::check_filter(&request.pattern).map_err(Refused::bad_request)?;
     let count_max = request.count_max.min(ITEMS_MAX);
-    Ok(list(app.bridge.retained(&request.pattern, count_max).await))
+    Ok(list(app.broker.retained(&request.pattern, count_max).await))
 }
 
 /// Clears retained messages, and notifies their subscribers.
 pub async fn clear_retained(app: &App, request: ClearRetained) -> Result<Cleared, Refused> {
     door::check_filter(&request.filter).map_err(Refused::bad_request)?;
-    let cleared = app.bridge.clear_retained(&request.filter).await;
+    let cleared = app.broker.clear_retained(&request.filter).await;
     let cleared = cleared.map_err(|error| refuse_topic(app, error))?;
     Ok(Cleared { cleared })
 }
@@ -59,8 +59,8 @@ pub async fn clear_retained(app: &App, request: ClearRetained) -> Result<Cleared
 /// Disconnects the matching clients, or only counts them.
 pub async fn kick(app: &App, request: Kick) -> Result<Kicked, Refused> {
     let matched = match request.only_count {
-        true => app.bridge.concerned(&request.client),
-        false => app.bridge.kick(&request.client, request.forget).await,
+        true => app.broker.concerned(&request.client),
+        false => app.broker.kick(&request.client, request.forget).await,
     };
     let kicked = Kicked {
         clients: matched.clients,

@@ -16,9 +16,9 @@ use crate::api::{ClientKind, Connected, Gone, List, ListRequest};
 /// Lists the connected clients whose ids match the pattern.
 pub async fn all(app: &App, request: ListRequest) -> List<Connected> {
     let (pattern, count_max) = (&request.pattern, request.count_max.min(ITEMS_MAX));
-    let mqtt = app.bridge.clients(pattern, request.order, count_max).await;
+    let mqtt = app.broker.clients(pattern, request.order, count_max).await;
     let (kafka, devices) = (app.kafka.clients(), app.devices.connected());
-    let bridge = app.bridge.clone();
+    let broker = app.broker.clone();
     background::unblock(move || {
         let kafka = kafka.into_iter().map(Connected::from);
         let others = kafka.chain(devices.into_iter().map(Connected::from));
@@ -26,7 +26,7 @@ pub async fn all(app: &App, request: ListRequest) -> List<Connected> {
         let mut items = Vec::from_iter(others.filter(is_match));
         let total = items.len() as u64 + mqtt.total;
         items.extend(mqtt.rows.into_iter().map(|info| Connected {
-            throttled: bridge.throttled(&info.client_id),
+            throttled: broker.throttled(&info.client_id),
             ..info.into()
         }));
         items.sort_by(|one, other| {
@@ -42,7 +42,7 @@ pub async fn all(app: &App, request: ListRequest) -> List<Connected> {
 /// pattern is also matched against the user and the address.
 pub fn gone(app: &App, request: &ListRequest) -> List<Gone> {
     let doors = [
-        (ClientKind::Mqtt, app.bridge.departures()),
+        (ClientKind::Mqtt, app.broker.departures()),
         (ClientKind::Kafka, app.kafka.departures()),
         (ClientKind::Device, app.devices.departures()),
     ];

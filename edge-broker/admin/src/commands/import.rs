@@ -9,13 +9,13 @@ use crate::record::Blob;
 
 /// Imports the items that the gateway does not have yet. Returns one outcome per item, in order.
 pub async fn take_over(app: &App, request: TakeOver) -> Result<Vec<TakenOver>, Refused> {
-    let bridge = &app.bridge;
+    let broker = &app.broker;
     let outcomes = match request {
-        TakeOver::Retained(messages) => bridge.take_over_retained(decode_messages(messages)?).await,
-        TakeOver::Waiting(messages) => bridge.take_over_waiting(decode_messages(messages)?).await,
+        TakeOver::Retained(messages) => broker.take_over_retained(decode_messages(messages)?).await,
+        TakeOver::Waiting(messages) => broker.take_over_waiting(decode_messages(messages)?).await,
         TakeOver::Sessions(sessions) => {
             let sessions = sessions.into_iter().map(|one| (one.client, one.kept));
-            bridge.take_over_sessions(sessions.collect()).await
+            broker.take_over_sessions(sessions.collect()).await
         }
     };
     Ok(outcomes.into_iter().map(TakenOver::from).collect())

@@ -122,7 +122,7 @@ async fn clear(
     let topics = filter.as_bytes();
     let is_allowed = may_write(Resource::Filter(topics)) && may_write(Resource::Records(topics));
     let found = match is_allowed {
-        true => Ok(app.bridge.retained(&filter, 0).await.total),
+        true => Ok(app.broker.retained(&filter, 0).await.total),
         false => Err(may_not_publish(visitor, &filter)),
     };
     let Some(count) = count else {

@@ -254,7 +254,7 @@ pub fn doors(app: &App, report: &Report, http_tls: Option<&Arc<Tls>>) -> Value {
         })
     };
     let mut rows = Vec::new();
-    for door in app.bridge.open_doors() {
+    for door in app.broker.open_doors() {
         rows.push(row("MQTT", &door.url, door.tls()));
     }
     for door in app.kafka.listeners() {

@@ -98,7 +98,7 @@ impl<'a> ReadRights<'a> {
         let reads_whole = |topic: &&Arc<Topic>| {
             let routed = || {
                 Vec::from_iter(
-                    app.bridge
+                    app.broker
                         .filters_of(&topic.name)
                         .into_iter()
                         .map(Vec::from),
@@ -311,7 +311,7 @@ async fn retained_payload(app: &App, visitor: &Visitor, topic: &str) -> Option<V
     if !visitor.allows(Action::Read, Resource::Topic(topic.as_bytes())) {
         return None;
     }
-    door::within(RETAINED_WAIT_MAX, app.bridge.retained_payload(topic)).await?
+    door::within(RETAINED_WAIT_MAX, app.broker.retained_payload(topic)).await?
 }
 
 async fn logged_payload(

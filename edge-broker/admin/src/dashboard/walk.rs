@@ -154,7 +154,7 @@ impl<'s, T, F: FnMut(&Span, &View<'_>) -> Option<T>> Walk<'s, F> {
         let site = &app.site;
         Walk {
             site,
-            routes: app.bridge.routes_at(u64::MAX),
+            routes: app.broker.routes_at(u64::MAX),
             pick,
             bytes_max,
             progress: Progress::default(),

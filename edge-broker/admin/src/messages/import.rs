@@ -86,7 +86,7 @@ pub(crate) async fn prepare(app: &App, file: Prepare) -> Result<Prepared, Refuse
         check_gateways(&app.site).await?;
     }
     let (table, mut id, mut created) = (app.site.topics(), file.digest, Vec::new());
-    let packet_bytes_max = app.bridge.packet_bytes_max();
+    let packet_bytes_max = app.broker.packet_bytes_max();
     let mut include = |topic: &Topic, needs| {
         id ^= topic.id.as_u64_pair().1;
         check(topic, needs, packet_bytes_max)
@@ -99,7 +99,7 @@ pub(crate) async fn prepare(app: &App, file: Prepare) -> Result<Prepared, Refuse
         }
     }
     for name in created.iter().filter(|_| !file.dry_run) {
-        let settings = app.bridge.route_settings(name).unwrap_or_default();
+        let settings = app.broker.route_settings(name).unwrap_or_default();
         let made = app.site.ensure_topic_with(name, &settings).await;
         let create = format!("create the topic first: edge-broker topic create {name}");
         let topic = made.map_err(|error| refuse_topic(app, error).fix(create))?;

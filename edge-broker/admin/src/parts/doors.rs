@@ -6,7 +6,7 @@ use alarm_codes::AlarmCode;
 use device_door::Devices;
 use door::Tls;
 use kafka_door::Kafka;
-use mqtt_door::Bridge;
+use mqtt_door::Broker;
 use smol::future::Boxed;
 use users::Users;
 
@@ -17,7 +17,7 @@ use crate::status::rates::Rates;
 
 const THROTTLED_USERS_MAX: usize = 10;
 
-impl Part for Bridge {
+impl Part for Broker {
     fn reload(self: Arc<Self>) -> Boxed<()> {
         Box::pin(async move { self.reload_certificates().await })
     }
@@ -34,7 +34,7 @@ impl Part for Bridge {
     }
 
     fn stop(self: Arc<Self>) -> Boxed<()> {
-        Box::pin(async move { Bridge::stop(&self).await })
+        Box::pin(async move { Broker::stop(&self).await })
     }
 }
 
@@ -125,10 +125,10 @@ fn check_certificate(url: &str, tls: Option<&Arc<Tls>>, report: &mut Report) {
 /// Limits the number of metric series for shared subscriptions, because clients choose their names.
 const SHARED_BACKLOGS_MAX: usize = 100;
 
-fn mqtt_metrics(bridge: &Bridge, rates: &Rates) -> report::Devices {
-    let stats = bridge.stats();
+fn mqtt_metrics(broker: &Broker, rates: &Rates) -> report::Devices {
+    let stats = broker.stats();
     let nonzero = |us: u64| (us > 0).then_some(us);
-    let limits = bridge.limits_reached().into_iter();
+    let limits = broker.limits_reached().into_iter();
     let limits = limits.map(|(key, count)| LimitReached {
         key: key.to_owned(),
         count,
@@ -137,12 +137,12 @@ fn mqtt_metrics(bridge: &Bridge, rates: &Rates) -> report::Devices {
         connected: stats.connected,
         sessions: stats.sessions,
         sessions_away: stats.sessions_away,
-        shared_backlogs: bridge.shared_backlogs(SHARED_BACKLOGS_MAX),
+        shared_backlogs: broker.shared_backlogs(SHARED_BACKLOGS_MAX),
         in_per_s: rates.received_per_s(),
-        counts: bridge.counts(),
+        counts: broker.counts(),
         limits: limits.collect(),
         ack_us_p50: nonzero(stats.puback_p50_us),
         ack_us_p99: nonzero(stats.puback_p99_us),
-        ack_times: bridge.ack_times(),
+        ack_times: broker.ack_times(),
     }
 }

@@ -7,7 +7,7 @@ use alarm_codes::AlarmCode;
 use edge_site::resend::{Abandoned, Cause, ResendChange, ResendState, Span, TrialPhase};
 use edge_site::{Site, Topic};
 use host::table::counted;
-use mqtt_door::Bridge;
+use mqtt_door::Broker;
 
 use super::job::Job;
 use super::{plan, read, store};
@@ -100,14 +100,14 @@ async fn count(
 }
 
 /// One alarm for each uplink that has abandoned records. It explains the oldest of them.
-pub fn alarms(site: &Site, bridge: &Bridge, state: &ResendState, now_ms: i64) -> Vec<Alarm> {
+pub fn alarms(site: &Site, broker: &Broker, state: &ResendState, now_ms: i64) -> Vec<Alarm> {
     let topics = site.topics();
     let mut sums: Vec<(&Abandoned, &Topic, u64)> = Vec::new();
     for entry in &state.abandoned {
         let Some((topic, count)) = topics.by_id(entry.topic).zip(entry.count) else {
             continue;
         };
-        if entry.cause == Cause::NotForwarded && is_explicitly_local(bridge, topic) {
+        if entry.cause == Cause::NotForwarded && is_explicitly_local(broker, topic) {
             continue;
         }
         match sums.iter_mut().find(|sum| sum.0.uplink == entry.uplink) {
@@ -137,8 +137,8 @@ pub fn alarms(site: &Site, bridge: &Bridge, state: &ResendState, now_ms: i64) ->
 }
 
 /// Whether an operator has turned off forwarding on this topic directly, which needs no alarm.
-fn is_explicitly_local(bridge: &Bridge, topic: &Topic) -> bool {
-    topic.config.is_given(FORWARD) && bridge.route_setting(&topic.name, FORWARD).is_none()
+fn is_explicitly_local(broker: &Broker, topic: &Topic) -> bool {
+    topic.config.is_given(FORWARD) && broker.route_setting(&topic.name, FORWARD).is_none()
 }
 
 /// Returns why the records were abandoned, and how to get them sent.

@@ -46,7 +46,7 @@ pub async fn page(site: &Site, tp: TopicPartition, offsets: Range<i64>) -> Resul
         Err(ReadError::UnknownTopic) => return Ok(gone_below(offsets.end)),
         Err(error) => return Err(error.to_string()),
     };
-    let corrections = site.mends(tp);
+    let corrections = site.corrections(tp);
     Ok(decode(piece.batches, piece.offsets, corrections).await)
 }
 

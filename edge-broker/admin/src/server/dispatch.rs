@@ -102,7 +102,7 @@ async fn remove_gateway(app: &App, request: RemoveFromSite) -> Result<RemoveFrom
 /// Checks the uplinks that this gateway runs.
 async fn check(app: &App, request: CheckRequest) -> Result<Vec<Checked>, Refused> {
     let mut site = CheckedSite::of(&app.site);
-    site.set_packet_bytes_max(app.bridge.packet_bytes_max());
+    site.set_packet_bytes_max(app.broker.packet_bytes_max());
     site.has_central_referee = app.membership.has_central_referee();
     let mut checked = Vec::new();
     for uplink in choose(&app.uplinks.configs(), request.name.as_deref())? {
@@ -131,7 +131,7 @@ fn join(app: &App, request: JoinSite) -> Response<Body> {
 }
 
 async fn export(app: &App, query: ExportRequest) -> Result<Response<Body>, Refused> {
-    let chunks = messages::export::chunks(&app.site, app.bridge.routes_at(u64::MAX), query).await?;
+    let chunks = messages::export::chunks(&app.site, app.broker.routes_at(u64::MAX), query).await?;
     Ok(respond(StatusCode::OK, JSON_LINES, streamed(chunks)))
 }
 
@@ -144,7 +144,7 @@ fn watch(app: &App, device: ByName) -> Response<Body> {
 /// Streams lines as they are read. The next read starts when the socket has taken the last one.
 async fn tail(app: &Arc<App>, query: Query) -> Result<Response<Body>, Refused> {
     commands::check_not_secret(query.topic.as_deref())?;
-    let tail = Tail::open(app.site.clone(), app.bridge.routes_now(), query)
+    let tail = Tail::open(app.site.clone(), app.broker.routes_now(), query)
         .await
         .map_err(|error| match error {
             TailError::UnknownTopic(name) => commands::no_topic_to_read(&app.site, "tail", &name),

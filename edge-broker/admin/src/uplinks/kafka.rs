@@ -85,12 +85,12 @@ impl Kind for CentralConfig {
     fn start(&self, context: Context<'_>) -> Started {
         let Context {
             site,
-            bridge,
+            broker,
             cursor,
             clock,
             ..
         } = context;
-        let limit = Box::new(bridge.grown_limit());
+        let limit = Box::new(broker.grown_limit());
         let client =
             cloud_sync::start_with_limit(self.clone(), site.clone(), cursor, clock.clone(), limit);
         let reporter = || {

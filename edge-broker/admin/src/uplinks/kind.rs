@@ -18,7 +18,7 @@ use std::sync::Arc;
 use cloud_sync::{CheckedTopic, Commands};
 use door::background::BoxFuture;
 use edge_site::{Cursor, Site};
-use mqtt_door::Bridge;
+use mqtt_door::Broker;
 use sinks::archive::{History, Reader};
 use uplink::check::Check;
 use uplink::clock::ServerClock;
@@ -124,7 +124,7 @@ pub(crate) trait Client: Send + Sync {
 /// The parts of the gateway that an uplink works with.
 pub(crate) struct Context<'a> {
     pub site: &'a Site,
-    pub bridge: &'a Bridge,
+    pub broker: &'a Broker,
     pub history: &'a History,
     pub cursor: Cursor,
     pub clock: Arc<ServerClock>,
@@ -136,7 +136,7 @@ impl Context<'_> {
         sinks::Context {
             site: self.site.clone(),
             cursor: self.cursor.clone(),
-            routes: self.bridge.routes_now(),
+            routes: self.broker.routes_now(),
         }
     }
 }

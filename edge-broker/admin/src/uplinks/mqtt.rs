@@ -60,7 +60,7 @@ impl Kind for UpstreamConfig {
     }
 
     fn start(&self, context: Context<'_>) -> Started {
-        let client = bridge::start(self.clone(), context.bridge, context.cursor);
+        let client = bridge::start(self.clone(), context.broker, context.cursor);
         let reporter = || Reporter::start(Box::new(client.clone()), self.status_interval_s);
         Started {
             commands: None,

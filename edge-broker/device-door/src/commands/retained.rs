@@ -56,7 +56,7 @@ impl Commands {
         }
         let mut topics = BTreeSet::new();
         for filter in filters {
-            let found = self.bridge.retained(filter, TOPICS_MAX).await;
+            let found = self.broker.retained(filter, TOPICS_MAX).await;
             if found.total > TOPICS_MAX as u64 {
                 log::warn!(
                     "device {name} gets only {TOPICS_MAX} of the {} retained messages that match \
@@ -109,7 +109,7 @@ impl Commands {
     pub(super) async fn next_retained(&self, name: &str) -> Option<Retained> {
         loop {
             let (topic, is_unsure) = lock(&self.retained).get(name)?.first()?;
-            let payload = self.bridge.retained_payload(&topic).await;
+            let payload = self.broker.retained_payload(&topic).await;
             // An empty message tells the device that the topic is cleared.
             if let Some(payload) = payload.or(is_unsure.then(Vec::new)) {
                 self.catch_up().await;

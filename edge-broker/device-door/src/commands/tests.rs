@@ -2,29 +2,29 @@
 
 use edge_log::sim::MemDisk;
 use edge_site::SiteConfig;
-use mqtt_door::BridgeConfig;
+use mqtt_door::BrokerConfig;
 use smol::future::{poll_once, yield_now};
 
 use super::*;
 
-async fn start(disk: MemDisk) -> (Site, Arc<Bridge>, Arc<Commands>) {
+async fn start(disk: MemDisk) -> (Site, Arc<Broker>, Arc<Commands>) {
     let (site, _) = Site::open_on(disk, SiteConfig::default()).unwrap();
-    let mut config = BridgeConfig::default();
+    let mut config = BrokerConfig::default();
     config.mqtt.listener.clear();
-    let bridge = Arc::new(mqtt_door::start(config, site.clone()).await.unwrap());
-    let commands = Commands::open(site.clone(), bridge.clone()).await;
-    (site, bridge, commands)
+    let broker = Arc::new(mqtt_door::start(config, site.clone()).await.unwrap());
+    let commands = Commands::open(site.clone(), broker.clone()).await;
+    (site, broker, commands)
 }
 
 #[test]
 fn a_command_is_not_lost_if_its_mailbox_is_replaced_while_the_log_is_read() {
     smol::block_on(async {
         let disk = MemDisk::new(1);
-        let (site, bridge, commands) = start(disk.clone()).await;
+        let (site, broker, commands) = start(disk.clone()).await;
         let filters = ["cmd".to_owned()];
         commands.subscribe("pump", &filters, 0).await.unwrap();
         let publish = async |topic: &str, payload: Vec<u8>| {
-            let published = bridge.publish(topic, payload.into(), Vec::new(), false);
+            let published = broker.publish(topic, payload.into(), Vec::new(), false);
             published.await.unwrap();
         };
         publish("cmd", b"start".to_vec()).await;
@@ -32,7 +32,7 @@ fn a_command_is_not_lost_if_its_mailbox_is_replaced_while_the_log_is_read() {
             publish("readings", vec![7; 100]).await;
         }
         publish("cmd", b"stop".to_vec()).await;
-        bridge.stop().await;
+        broker.stop().await;
         site.stop().await;
 
         let (site, _bridge, commands) = start(disk.restarted()).await;

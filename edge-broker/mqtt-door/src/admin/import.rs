@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use edge_site::state::ClientSession;
 
-use crate::Bridge;
+use crate::Broker;
 use crate::codec::packet::Publish;
 use crate::codec::publish_of;
 use crate::codec::topic::{check_filter, level_count};
@@ -59,7 +59,7 @@ pub enum TakenOver {
 /// The maximum number of client ids in one record, chosen so that they fit in a record header.
 const CLIENTS_MAX: usize = (u16::MAX as usize) / (CLIENT_ID_BYTES_MAX + 1);
 
-impl Bridge {
+impl Broker {
     /// Imports the retained messages of another broker, skipping topics that already have one here.
     ///
     /// If the call is cancelled, some messages may already have been imported.

@@ -66,7 +66,7 @@ fn connected<S>(door: &Door, connect: Connect, stream: S) -> Box<Connection<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let (hub, client_id) = (door.bridge.hub.clone(), connect.client_id.clone());
+    let (hub, client_id) = (door.broker.hub.clone(), connect.client_id.clone());
     let registered = hub
         .clients
         .register(&client_id, door.address(), Default::default());
@@ -112,8 +112,8 @@ fn a_task_that_panics_leaves_nothing_behind_but_its_will() {
 fn time_to_clean_up_after_a_panic() -> Duration {
     let door = Door::open();
     let mut watcher = door.subscriber("watcher", "state", 1);
-    smol::block_on(door.bridge.publish("else", "x".into(), Vec::new(), true)).unwrap();
-    let hub = door.bridge.hub.clone();
+    smol::block_on(door.broker.publish("else", "x".into(), Vec::new(), true)).unwrap();
+    let hub = door.broker.hub.clone();
     let (connect, begun) = (with_will("dev7"), Instant::now());
     let received = [
         subscribe(4, 1, "a/#", 1),
@@ -126,9 +126,9 @@ fn time_to_clean_up_after_a_panic() -> Duration {
     let ended = smol::block_on(AssertUnwindSafe(connection.run()).catch_unwind());
     assert!(ended.is_err(), "it did not panic");
 
-    assert_eq!(door.bridge.stats().subscriptions, 1);
+    assert_eq!(door.broker.stats().subscriptions, 1);
     assert_eq!(watcher.message().2, "gone");
-    soon("its id is free", || door.bridge.stats().connected == 1);
+    soon("its id is free", || door.broker.stats().connected == 1);
     drop(watcher);
     soon("its memory is given back", || {
         let memory = hub.site.memory();

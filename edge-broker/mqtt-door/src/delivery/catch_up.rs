@@ -339,7 +339,7 @@ impl CatchUp {
             Some(known) => !known.is_internal(),
             None => !hub.sessions.has_counted(mailbox, topic),
         };
-        let proposal = self.reader.as_ref().map_or(0, FrameReader::own_parcel);
+        let proposal = self.reader.as_ref().map_or(0, FrameReader::own_proposal);
         let routes = hub.router.routes_at(frame.index);
         for (first, batch) in frame.batches_from(self.read.from(), is_relevant) {
             let decoded = DecodedBatch::committed(&routes, &table, frame, first, batch);

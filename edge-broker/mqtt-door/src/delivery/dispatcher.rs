@@ -146,7 +146,7 @@ impl Dispatcher {
     ) -> bool {
         match read {
             Ok(frame) => {
-                let proposal = frames.own_parcel();
+                let proposal = frames.own_proposal();
                 (hub.subscriptions
                     .start_stored(&hub.site, &hub.retained, frame.index))
                 .await;

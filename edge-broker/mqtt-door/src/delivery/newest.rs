@@ -165,7 +165,7 @@ impl<'h> Pass<'h> {
                 match frames.next_committed().await {
                     Ok(Some(frame)) => {
                         read_ms = site.set_back().ordering_ms(frame.index, frame.site_time_ms);
-                        work += 1 + self.take(&frame, frames.own_parcel(), read_ms);
+                        work += 1 + self.take(&frame, frames.own_proposal(), read_ms);
                     }
                     Ok(None) => return Ok(()),
                     Err(FrameReadError::Gone { .. }) => {}
@@ -306,7 +306,7 @@ pub(crate) async fn read(
             Err(FrameReadError::Gone { .. }) => continue,
             Err(error) => return Err(error),
         };
-        for_each_message(&hub, &frame, frames.own_parcel(), |position, record| {
+        for_each_message(&hub, &frame, frames.own_proposal(), |position, record| {
             if let Some(doubt) = wanted.remove(&position) {
                 let delivery = hub.subscriptions.repeat_for(session, position, record);
                 found.extend(delivery.map(|delivery| (doubt, delivery)));

@@ -8,7 +8,7 @@ use door::limits::{Penalties, SaidLately};
 use door::lock;
 
 use super::Counters;
-use crate::config::BridgeConfig;
+use crate::config::BrokerConfig;
 
 /// Counters, log throttling and penalties, with the monotonic clock that they use.
 pub(crate) struct Monitor {
@@ -20,7 +20,7 @@ pub(crate) struct Monitor {
 }
 
 impl Monitor {
-    pub(crate) fn new(config: &BridgeConfig) -> Monitor {
+    pub(crate) fn new(config: &BrokerConfig) -> Monitor {
         Monitor {
             counters: Counters::default(),
             departures: Departures::default(),
@@ -31,7 +31,7 @@ impl Monitor {
     }
 
     /// Applies a reloaded configuration.
-    pub(crate) fn set_config(&self, config: &BridgeConfig) {
+    pub(crate) fn set_config(&self, config: &BrokerConfig) {
         lock(&self.penalties).set_hold_ms_max(config.mqtt.hold_s_max * 1000);
         lock(&self.log_throttle).set_repeat_ms(config.log_repeat_s * 1000);
     }

@@ -9,14 +9,14 @@ use routes::{Appending, Publisher, RuleMessage, RuleTriggers};
 
 use super::RETAINED_HEADERS_BYTES;
 use super::batch::Batch;
-use crate::Bridge;
+use crate::Broker;
 use crate::codec::packet::{Publish, PublishProperties, QoS};
 use crate::codec::text::is_accepted;
 use crate::codec::topic::level_count;
 use crate::hub::Hub;
 use crate::message::AsRecord;
 
-impl Bridge {
+impl Broker {
     /// The interface by which rules publish.
     pub fn rule_publisher(&self) -> Arc<dyn Publisher> {
         self.hub.clone()

@@ -472,7 +472,7 @@ mod tests {
     /// Lets the log report once that the topic `mqtt` has lost records up to a frame.
     fn report_removal(door: &Door, to: u64) {
         let mut removed = HashMap::from([(door.site.topics().get("mqtt").unwrap().id, to)]);
-        let pending = &door.bridge.hub.sessions.unread.pending;
+        let pending = &door.broker.hub.sessions.unread.pending;
         lock(pending).watch = Box::new(move || std::mem::take(&mut removed));
     }
 
@@ -486,7 +486,7 @@ mod tests {
         door.subscribe_and_leave("hmi", "a", 1);
         let mut device = door.client("dev7");
         device.publish("a", "waits");
-        let sessions = &door.bridge.hub.sessions;
+        let sessions = &door.broker.hub.sessions;
         let is_away = || lock(&sessions.known)[&b"hmi"[..]].away.is_some();
         soon("the client is away", is_away);
         // A message that is noted during the count would make it begin again.
@@ -508,7 +508,7 @@ mod tests {
     fn a_job_that_another_gateway_finishes_during_a_count_is_not_counted_as_removed() {
         let door = Door::open();
         door.subscribe_and_leave("worker", "$share/workers/jobs", 1);
-        let sessions = &door.bridge.hub.sessions;
+        let sessions = &door.broker.hub.sessions;
         let group = sessions.group(&Bytes::from_static(b"$share/workers/jobs"));
         soon("the group has no member", || group.mailbox.is_away());
         let mut planner = door.client("planner");

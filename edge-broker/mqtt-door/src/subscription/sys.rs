@@ -9,7 +9,7 @@ use door::{filter_matches, lock};
 
 use crate::codec::packet::{Publish, QoS};
 use crate::message::{Delivery, Message};
-use crate::metrics::BridgeStats;
+use crate::metrics::BrokerStats;
 use crate::protocol::Subscription;
 use crate::retained::Moment;
 use crate::subscription::Subscriptions;
@@ -28,9 +28,9 @@ struct SysState {
     loads: [Load; 3],
     most_connected: u64,
     /// The time in milliseconds and the values of the last periodic sample, for computing rates.
-    before: (u64, BridgeStats),
+    before: (u64, BrokerStats),
     /// The time in milliseconds and the values of the sample that `messages` shows.
-    published: (u64, BridgeStats),
+    published: (u64, BrokerStats),
 }
 
 /// The maximum age of the sample that a new subscriber receives. Samples are reused because taking
@@ -60,7 +60,7 @@ impl Load {
 
 impl Sys {
     /// Records a periodic sample and delivers it to the subscribers.
-    pub(crate) fn refresh(&self, now_ms: u64, stats: &BridgeStats, subscriptions: &Subscriptions) {
+    pub(crate) fn refresh(&self, now_ms: u64, stats: &BrokerStats, subscriptions: &Subscriptions) {
         let messages = {
             let mut state = lock(&self.0);
             state.take(now_ms, stats);
@@ -76,7 +76,7 @@ impl Sys {
 
     /// Takes a new sample for a new subscriber if the last one is too old. The number of connected
     /// clients is always updated.
-    pub(crate) fn update(&self, now_ms: u64, connected: u64, stats: impl FnOnce() -> BridgeStats) {
+    pub(crate) fn update(&self, now_ms: u64, connected: u64, stats: impl FnOnce() -> BrokerStats) {
         let (mut sampled_ms, mut sample) = lock(&self.0).published;
         if now_ms >= sampled_ms + AGE_MS_MAX {
             (sampled_ms, sample) = (now_ms, stats());
@@ -110,7 +110,7 @@ impl Sys {
 
 impl SysState {
     /// Updates the averages and the messages from a periodic sample.
-    fn take(&mut self, now_ms: u64, stats: &BridgeStats) {
+    fn take(&mut self, now_ms: u64, stats: &BrokerStats) {
         let (before_ms, before) = std::mem::replace(&mut self.before, (now_ms, *stats));
         let elapsed_s = (now_ms - before_ms).max(1) as f64 / 1000.0;
         let per_minute = |now: u64, then: u64| (now - then) as f64 * 60.0 / elapsed_s;
@@ -126,7 +126,7 @@ impl SysState {
     }
 
     /// Rebuilds the messages from `stats`. The averages do not change until the next interval.
-    fn rebuild_messages(&mut self, now_ms: u64, stats: &BridgeStats) {
+    fn rebuild_messages(&mut self, now_ms: u64, stats: &BrokerStats) {
         self.published = (now_ms, *stats);
         self.most_connected = self.most_connected.max(stats.connected);
         let all = self
@@ -136,7 +136,7 @@ impl SysState {
         self.messages = all.map(|(name, value)| message(&name, value)).collect();
     }
 
-    fn figures(&self, now_ms: u64, stats: &BridgeStats) -> Vec<(String, String)> {
+    fn figures(&self, now_ms: u64, stats: &BrokerStats) -> Vec<(String, String)> {
         let version = concat!("edge-broker ", env!("CARGO_PKG_VERSION"));
         let figures = [
             ("clients/connected", stats.connected),
@@ -203,7 +203,7 @@ mod tests {
         for connected in 1..=100 {
             sys.update(AGE_MS_MAX + connected, connected, || {
                 counts += 1;
-                BridgeStats::default()
+                BrokerStats::default()
             });
         }
         assert_eq!(counts, 1);
@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn longer_averages_follow_the_traffic_more_slowly() {
         let mut known = SysState::default();
-        let mut stats = BridgeStats::default();
+        let mut stats = BrokerStats::default();
         for ten_s in 1..=6 {
             stats.publishes_in += 100;
             known.take(ten_s * 10_000, &stats);

@@ -114,11 +114,11 @@ fn a_will_that_finds_no_room_in_time_is_counted_as_lost() {
     client.send(&connect(4, 0x0e, 60, &payload));
     client.expect(&[0x20, 2, 0, 0]);
     drop(client);
-    soon("it is counted", || door.bridge.stats().shed == 1);
+    soon("it is counted", || door.broker.stats().shed == 1);
     let ledger = || smol::block_on(door.site.status()).ledger;
     soon("it is in the ledger", || !ledger().is_empty());
     assert_eq!(ledger()[0].cause, LossCause::QueueLimit);
-    soon("its client is gone", || door.bridge.stats().connected == 1);
+    soon("its client is gone", || door.broker.stats().connected == 1);
     assert_eq!(door.records("mqtt").len(), 2);
 }
 
@@ -129,13 +129,13 @@ fn a_publish_that_is_dropped_midway_leaves_nothing_in_flight() {
     let mut talker = door.client("talker");
     talker.throw(0x33, "r", "old");
     assert_eq!(talker.packet()[0], 0x40);
-    let retained = &door.bridge.hub.retained;
+    let retained = &door.broker.hub.retained;
     let newest = || retained.index().find(b"r", Moment::MAX);
     soon("live delivery has passed it", || {
         newest() == Some(Source::Logged(0))
     });
     let begin = || {
-        let mut publish = Box::pin(door.bridge.publish("r", "new".into(), Vec::new(), true));
+        let mut publish = Box::pin(door.broker.publish("r", "new".into(), Vec::new(), true));
         smol::block_on(smol::future::poll_once(&mut publish));
         assert!(retained.index().is_expecting());
         publish
@@ -172,7 +172,7 @@ fn a_large_retained_publish_without_its_retained_record_is_not_acknowledged() {
     client.expect(&[0x40, 3, 0, 7, 0x87]);
     // The same without a connection.
     fill(&mut talker);
-    let mut publish = Box::pin(door.bridge.publish("a", large.into(), Vec::new(), true));
+    let mut publish = Box::pin(door.broker.publish("a", large.into(), Vec::new(), true));
     let first = smol::block_on(smol::future::poll_once(&mut publish));
     assert!(first.is_none(), "it waits for room");
     delete();

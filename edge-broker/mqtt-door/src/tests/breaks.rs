@@ -64,9 +64,9 @@ fn jobs_that_were_done_before_a_start_do_not_come_again_after_the_next_one() {
     door.subscribe_and_leave("worker", "$share/g/job/+", 1);
     door.client("dev7").publish("job/1", "x");
     // A position that holds the others up for a while is the group's own.
-    (0..2).for_each(|_| door.bridge.hub.sessions.note_positions());
+    (0..2).for_each(|_| door.broker.hub.sessions.note_positions());
     door.client("dev7").publish("job/2", "y");
-    (0..2).for_each(|_| door.bridge.hub.sessions.note_positions());
+    (0..2).for_each(|_| door.broker.hub.sessions.note_positions());
     let door = again(door);
     let (mut worker, _) = door.returning("worker");
     assert_eq!([worker.message().2, worker.message().2], ["x", "y"]);

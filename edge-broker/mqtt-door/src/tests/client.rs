@@ -12,12 +12,12 @@ use test_support::mqtt;
 pub(crate) use test_support::mqtt::frame;
 
 use super::backpressure::soon;
-use crate::{Bridge, BridgeConfig, ListenerConfig, RouteConfig, start};
+use crate::{Broker, BrokerConfig, ListenerConfig, RouteConfig, start};
 
 /// A running door with its site.
 pub(crate) struct Door {
     pub(crate) site: Site,
-    pub(crate) bridge: Bridge,
+    pub(crate) broker: Broker,
     folder: Option<tempfile::TempDir>,
 }
 
@@ -26,7 +26,7 @@ impl Door {
         Door::with(|_| {})
     }
 
-    pub(crate) fn with(change: impl FnOnce(&mut BridgeConfig)) -> Door {
+    pub(crate) fn with(change: impl FnOnce(&mut BrokerConfig)) -> Door {
         Door::reopen(tempfile::tempdir().unwrap(), change)
     }
 
@@ -48,15 +48,15 @@ impl Door {
 
     pub(crate) fn reopen(
         folder: tempfile::TempDir,
-        change: impl FnOnce(&mut BridgeConfig),
+        change: impl FnOnce(&mut BrokerConfig),
     ) -> Door {
         let mut config = Door::config();
         change(&mut config);
         Door::on_site(folder, SiteConfig::default(), config)
     }
 
-    pub(crate) fn config() -> BridgeConfig {
-        let mut config = BridgeConfig::default();
+    pub(crate) fn config() -> BrokerConfig {
+        let mut config = BrokerConfig::default();
         config.mqtt.listener = vec![ListenerConfig {
             address: "127.0.0.1:0".to_owned(),
             ..Default::default()
@@ -67,7 +67,7 @@ impl Door {
     pub(crate) fn on_site(
         folder: tempfile::TempDir,
         site_config: SiteConfig,
-        config: BridgeConfig,
+        config: BrokerConfig,
     ) -> Door {
         let (site, _) = Site::open(folder.path(), site_config).unwrap();
         let mut door = Door::on(site, config);
@@ -76,11 +76,11 @@ impl Door {
     }
 
     /// On a site that has its store elsewhere.
-    pub(crate) fn on(site: Site, config: BridgeConfig) -> Door {
-        let bridge = smol::block_on(start(config, site.clone())).unwrap();
+    pub(crate) fn on(site: Site, config: BrokerConfig) -> Door {
+        let broker = smol::block_on(start(config, site.clone())).unwrap();
         Door {
             site,
-            bridge,
+            broker,
             folder: None,
         }
     }
@@ -91,7 +91,7 @@ impl Door {
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
-        self.bridge.addresses()[0].0
+        self.broker.addresses()[0].0
     }
 
     /// A 3.1.1 client with a clean session.
@@ -171,7 +171,7 @@ impl Door {
 impl Drop for Door {
     fn drop(&mut self) {
         smol::block_on(async {
-            self.bridge.stop().await;
+            self.broker.stop().await;
             self.site.stop().await;
         });
     }

@@ -22,7 +22,7 @@ fn the_requests_of_one_turn_share_a_commit() {
     let records = vec![(partition(&door), Record::default())];
     // Any other request for the site may come between the two, and take the first one along.
     assert!((0..50).any(|_| {
-        let hub = door.bridge.hub.clone();
+        let hub = door.broker.hub.clone();
         let request = AppendRequest::records(records.clone(), AckLevel::Disk);
         let turn = door::spawn(async move {
             drop(hub.try_append(request.clone(), edge_site::Urgency::Hurried));

@@ -178,7 +178,7 @@ impl World {
             30..45 => self.hear(true),
             45..70 => self.hear(false),
             70..80 => {
-                self.door.bridge.hub.sessions.note_positions();
+                self.door.broker.hub.sessions.note_positions();
                 "places are noted".to_owned()
             }
             80..84 => {

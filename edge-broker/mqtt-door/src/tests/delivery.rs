@@ -126,7 +126,7 @@ fn unsubscribed_filters_bring_nothing() {
     client.expect(&[0xb0, 5, 0, 9, 0, 0x00, 0x11]);
     client.publish("a", "x");
     client.expect_silence(100);
-    assert_eq!(door.bridge.stats().subscriptions, 0);
+    assert_eq!(door.broker.stats().subscriptions, 0);
 }
 
 /// MQTT 5: MQTT-3.2.2-21.
@@ -214,12 +214,12 @@ fn a_slow_subscriber_loses_qos_0_and_it_is_counted() {
     }
     // A PUBACK does not show that delivery has passed the flood, but the arrival of this does.
     device.publish("flood", "last");
-    soon("some are shed", || door.bridge.stats().shed > 0);
+    soon("some are shed", || door.broker.stats().shed > 0);
     let mut got = 0;
     while slow.message().2 != "last" {
         got += 1;
     }
-    let shed = door.bridge.stats().shed;
+    let shed = door.broker.stats().shed;
     assert_eq!(got + shed, 400);
     // Stored and forwarded they are all the same: no message of the topic is lost.
     let lines = ledger(&door, &mut device, shed);
@@ -245,7 +245,7 @@ fn a_fast_subscriber_at_qos_0_misses_nothing_of_a_burst() {
         for _ in 0..3000 {
             fast.message();
         }
-        assert_eq!(door.bridge.stats().shed, 0);
+        assert_eq!(door.broker.stats().shed, 0);
     }
 }
 
@@ -260,10 +260,10 @@ fn a_gap_that_retention_made_for_a_subscriber_is_in_the_ledger_with_its_topic() 
     device.publish("apart/a", "gone, too, but not for this one");
     let gone = ["mqtt", "apart"].map(|topic| door.site.topics().get(topic).unwrap().partition(0));
     let filters = ["b/#".into()];
-    assert!(door.bridge.hub.router.count_gap(filters.iter(), &gone));
+    assert!(door.broker.hub.router.count_gap(filters.iter(), &gone));
     let lines = ledger(&door, &mut device, 1);
     assert_eq!(lines, [(LossCause::SubscriberGap, "mqtt".to_owned(), 1)]);
-    assert_eq!(door.bridge.stats().shed, 0);
+    assert_eq!(door.broker.stats().shed, 0);
 }
 
 /// MQTT 5: MQTT-3.1.2-24, MQTT-3.1.2-25.
@@ -276,7 +276,7 @@ fn a_client_that_takes_only_small_packets_gets_only_those_and_the_others_are_cou
     device.publish("a", &"x".repeat(100));
     device.publish("a", "fits");
     assert_eq!(client.message().2, "fits");
-    let stats = door.bridge.stats();
+    let stats = door.broker.stats();
     assert_eq!((stats.too_large, stats.shed), (1, 0));
     let lines = ledger(&door, &mut device, 1);
     assert_eq!(lines, [(LossCause::TooLarge, "mqtt".to_owned(), 1)]);

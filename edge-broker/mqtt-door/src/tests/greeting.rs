@@ -26,20 +26,20 @@ fn a_level_that_is_not_spoken_is_answered_in_the_form_of_3_1_1() {
 #[test]
 fn a_bridge_gets_none_of_its_own_messages_and_keeps_the_retain_flag() {
     let door = Door::open();
-    let mut bridge = door.socket_with(&connect(0x84, 2, 60, &text(b"bridge")));
-    bridge.expect(&[0x20, 2, 0, 0]);
-    bridge.subscribe("#", 1);
-    bridge.publish("own", "stored");
-    bridge.throw(0x30, "own", "live");
-    bridge.throw(0x31, "own", "retained");
+    let mut broker = door.socket_with(&connect(0x84, 2, 60, &text(b"bridge")));
+    broker.expect(&[0x20, 2, 0, 0]);
+    broker.subscribe("#", 1);
+    broker.publish("own", "stored");
+    broker.throw(0x30, "own", "live");
+    broker.throw(0x31, "own", "retained");
     let mut device = door.client("device");
     device.throw(0x31, "state/a", "on");
-    assert_eq!(bridge.message(), (0x01, "state/a".into(), "on".into()));
+    assert_eq!(broker.message(), (0x01, "state/a".into(), "on".into()));
     device.throw(0x33, "state/b", "off");
-    let (flags, topic, _) = bridge.message();
+    let (flags, topic, _) = broker.message();
     assert_eq!((flags & 0x01, topic.as_str()), (0x01, "state/b"));
     device.throw(0x30, "event", "x");
-    assert_eq!(bridge.message(), (0x00, "event".into(), "x".into()));
+    assert_eq!(broker.message(), (0x00, "event".into(), "x".into()));
 }
 
 /// It used to be CONNACK 3, "try again later" (MQTT-3.1.4-1).

@@ -45,7 +45,7 @@ fn a_message_that_waited_goes_to_its_client_alone_also_over_a_restart() {
         session("panel", "a/#"),
         session("other", "a/#"),
     ];
-    let outcomes = smol::block_on(door.bridge.take_over_sessions(sessions));
+    let outcomes = smol::block_on(door.broker.take_over_sessions(sessions));
     assert_eq!(
         outcomes,
         [TakenOver::Done, TakenOver::Done, TakenOver::Known]
@@ -54,7 +54,7 @@ fn a_message_that_waited_goes_to_its_client_alone_also_over_a_restart() {
         message("a/b", "1", &["hmi"]),
         message("a/b", "2", &["panel", "hmi"]),
     ];
-    let outcomes = smol::block_on(door.bridge.take_over_waiting(waiting));
+    let outcomes = smol::block_on(door.broker.take_over_waiting(waiting));
     assert_eq!(outcomes, [TakenOver::Done, TakenOver::Done]);
     other.expect_silence(200);
     drop(other);
@@ -77,7 +77,7 @@ fn a_retained_message_that_is_here_stays() {
     device.throw(0x33, "a", "newer");
     device.packet();
     let stored = ["a", "b", "+"].map(|topic| message(topic, "older", &[]));
-    let outcomes = smol::block_on(door.bridge.take_over_retained(stored.into()));
+    let outcomes = smol::block_on(door.broker.take_over_retained(stored.into()));
     assert_eq!(outcomes[..2], [TakenOver::Known, TakenOver::Done]);
     assert!(
         matches!(&outcomes[2], TakenOver::Refused(why) if why.contains('+')),

@@ -321,7 +321,7 @@ fn a_retained_message_is_acknowledged_from_the_disk_though_its_route_says_memory
         ack.contains("disk") && ack.contains("edge-offset"),
         "{ack:?}"
     );
-    let published = door.bridge.publish("fast/y", "1".into(), Vec::new(), true);
+    let published = door.broker.publish("fast/y", "1".into(), Vec::new(), true);
     let published = smol::block_on(published).unwrap();
     assert_eq!(published.appended.level, AckLevel::Disk);
 }

@@ -45,7 +45,7 @@ fn half_open_connections_are_few_and_the_oldest_closes() {
             socket
         })
         .collect();
-    soon("four have a permit", || door.bridge.stats().pre_auth == 4);
+    soon("four have a permit", || door.broker.stats().pre_auth == 4);
     // It speaks before it has a permit, because a silent one keeps that for half a second only.
     sockets[7].send(&connect_v4("dev7", 60));
     sockets[0].expect_closed();
@@ -61,13 +61,13 @@ fn one_address_cannot_connect_as_often_as_it_likes() {
     });
     let enter = |address: &str| {
         let peer = Peer::at(address.parse().unwrap());
-        acquire_permits(&door.bridge.hub, &door.bridge.open_doors()[0], &peer)
+        acquire_permits(&door.broker.hub, &door.broker.open_doors()[0], &peer)
     };
     let entered = |address| (0..130).filter_map(|_| enter(address)).collect::<Vec<_>>();
     assert_eq!(entered("127.0.0.1:5000").len(), 130);
     let flood = entered("203.0.113.7:5000");
     assert_eq!((flood.len(), entered("203.0.113.8:5000").len()), (15, 15));
-    let limits = door.bridge.limits_reached();
+    let limits = door.broker.limits_reached();
     assert_eq!(limits["mqtt.connections_per_address_max"], 2 * (100 - 15));
     assert_eq!(limits["mqtt.connects_per_s_max"], 2 * (130 - 100));
     drop(flood);
@@ -90,7 +90,7 @@ fn time_to_refuse_the_evicted() -> Duration {
         .map(|n| door.socket_with(&connect_v4(&format!("dev{n}"), 60)))
         .collect();
     soon("all are accepted, and some wait for their refusal", || {
-        let stats = door.bridge.stats();
+        let stats = door.broker.stats();
         stats.connections == 8 && stats.pre_auth >= 1
     });
     let begun = Instant::now();
@@ -170,7 +170,7 @@ fn subscriptions_and_levels_have_a_limit_that_is_counted_when_it_is_met() {
         ("mqtt.topic_levels_max", 4),
     ];
     soon("both are counted", || {
-        door.bridge.limits_reached() == reached.into()
+        door.broker.limits_reached() == reached.into()
     });
 }
 
@@ -179,13 +179,13 @@ fn two_devices_with_one_client_id_are_noticed_the_third_time() {
     let door = Door::open();
     let clients: Vec<Client> = (0..5)
         .map(|at| {
-            let conflicts = door.bridge.stats().id_conflicts;
+            let conflicts = door.broker.stats().id_conflicts;
             assert_eq!(conflicts, [0, 0, 0, 0, 1][at], "{at}");
             door.client("lamp")
         })
         .collect();
-    assert_eq!(door.bridge.stats().id_conflicts, 2);
-    assert_eq!(door.bridge.stats().taken_over, 4);
+    assert_eq!(door.broker.stats().id_conflicts, 2);
+    assert_eq!(door.broker.stats().taken_over, 4);
     drop(clients);
 }
 
@@ -200,7 +200,7 @@ fn clients_without_an_id_get_one_or_are_told_why_not() {
     let mut new = door.socket_with(&connect_v5("", &[]));
     let connack = String::from_utf8_lossy(&new.packet()).into_owned();
     assert!(connack.contains("edge-"), "{connack:?}");
-    assert_eq!(door.bridge.stats().connected, 2);
+    assert_eq!(door.broker.stats().connected, 2);
 }
 
 #[test]
@@ -214,7 +214,7 @@ fn client_ids_are_bounded() {
     let mut new = door.socket_with(&connect_v5(&too_long, &[]));
     assert_eq!(new.packet()[3], 0x85);
     new.expect_closed();
-    assert_eq!(door.bridge.stats().connected, 1);
+    assert_eq!(door.broker.stats().connected, 1);
 }
 
 #[test]
@@ -269,12 +269,12 @@ fn ten_thousand_half_open_sockets_cost_little_and_go_again() {
             // Those that were closed already may refuse it.
             let _ = std::io::Write::write_all(&mut socket.stream, &[0x10, 60, 0][..at % 4]);
         }
-        assert!(door.bridge.stats().pre_auth <= 64);
+        assert!(door.broker.stats().pre_auth <= 64);
         good.expect_alive();
     }
     let begun = Instant::now();
-    while door.bridge.stats().pre_auth > 0 {
-        assert!(begun.elapsed().as_secs() < 10, "{:?}", door.bridge.stats());
+    while door.broker.stats().pre_auth > 0 {
+        assert!(begun.elapsed().as_secs() < 10, "{:?}", door.broker.stats());
         std::thread::sleep(Duration::from_millis(20));
     }
     good.expect_alive();
@@ -319,7 +319,7 @@ fn a_full_store_refuses_holds_and_stays_live() {
     assert_eq!(watcher.message().2, "on");
     old.expect_closed();
     assert!(begun.elapsed().as_millis() >= 900, "{:?}", begun.elapsed());
-    assert!(door.bridge.stats().publishes_refused >= 2);
+    assert!(door.broker.stats().publishes_refused >= 2);
 }
 
 #[test]
@@ -336,5 +336,5 @@ fn a_client_that_sends_too_fast_waits_and_loses_nothing() {
         begun.elapsed()
     );
     assert_eq!(door.records("mqtt").len(), 101);
-    assert!(door.bridge.limits_reached()["mqtt.messages_per_s_max"] > 0);
+    assert!(door.broker.limits_reached()["mqtt.messages_per_s_max"] > 0);
 }

@@ -19,7 +19,7 @@ fn qos_0_goes_first_then_new_clients_then_who_holds_the_most() {
     talker.throw(0x30, "a", "shed");
     talker.publish("a", "QoS 1 is stored");
     assert_eq!(listener.message().2, "QoS 1 is stored");
-    assert_eq!(door.bridge.stats().shed, 1);
+    assert_eq!(door.broker.stats().shed, 1);
 
     doors.add(10 * percent);
     let mut late = door.socket_with(&connect_v5("late", &[]));

@@ -70,7 +70,7 @@ fn without_subscribers_nothing_is_held_for_long() {
         let begun = Instant::now();
         switch.send(&both.concat());
         assert_eq!(switch.packet()[0], 0x40);
-        soon("it went", || !door.bridge.hub.sequencer.is_holding());
+        soon("it went", || !door.broker.hub.sequencer.is_holding());
         begun.elapsed()
     });
 }
@@ -111,7 +111,7 @@ fn a_subscriber_whose_window_is_full_gets_the_last_state_last() {
         switch.publish("light", payload);
     }
     let first = slow.packet();
-    let subscriptions = &door.bridge.hub.subscriptions;
+    let subscriptions = &door.broker.hub.subscriptions;
     let is_dispatched = || subscriptions.next_frame() > door.site.committed_index();
     soon("the others wait in the mailbox", is_dispatched);
     switch.throw(0x30, "light", "4");
@@ -125,7 +125,7 @@ fn a_subscriber_whose_window_is_full_gets_the_last_state_last() {
 fn a_device_that_comes_back_under_another_name_is_online() {
     let door = Door::open();
     // The topic of retained messages is there.
-    let first = door.bridge.publish("else", "x".into(), Vec::new(), true);
+    let first = door.broker.publish("else", "x".into(), Vec::new(), true);
     smol::block_on(first).unwrap();
     let mut watchers = watchers(&door, "state");
     let payload = |id: &str| [text(id.as_bytes()), text(b"state"), text(b"offline")].concat();
@@ -171,7 +171,7 @@ fn behind_a_message_that_is_not_stored_within_a_second_qos_0_does_not_wait_any_l
     assert_eq!(watcher.message().2, "off");
     let waited = begun.elapsed();
     assert!(waited.as_millis() >= 1000, "waited {waited:?}");
-    soon("it went", || !door.bridge.hub.sequencer.is_holding());
+    soon("it went", || !door.broker.hub.sequencer.is_holding());
     // If the first of these waited again, the second would pass it.
     switch.throw(0x30, "light", "still off");
     switch.throw(0x30, "door", "closed");
@@ -192,7 +192,7 @@ fn who_subscribes_during_a_stall_gets_the_retained_message_that_did_not_wait() {
         ..SiteConfig::default()
     };
     let door = Door::on_site(tempfile::tempdir().unwrap(), site_config, Door::config());
-    smol::block_on(door.bridge.hub.retained.create_topic()).unwrap();
+    smol::block_on(door.broker.hub.retained.create_topic()).unwrap();
     let [_, mut watcher] = watchers(&door, "light");
     let both = [
         publish(4, 0x33, "light", 1, b"on"),

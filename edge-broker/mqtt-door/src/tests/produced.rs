@@ -59,7 +59,7 @@ fn a_header_or_a_route_brings_a_record_to_subscribers_here_and_away() {
         door.subscribe_and_leave(id, "#", 1);
     }
     // A message that the log has before it knows that the client left counts as a repeat.
-    while door.bridge.hub.sessions.counts().1 < 2 {
+    while door.broker.hub.sessions.counts().1 < 2 {
         std::thread::yield_now();
     }
     live.expect_alive();

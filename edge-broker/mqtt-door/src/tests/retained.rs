@@ -38,7 +38,7 @@ fn an_empty_payload_clears_and_only_with_the_flag() {
     let mut device = door.client("dev7");
     set(&mut device, "a", "x");
     device.publish("a", "");
-    assert_eq!(door.bridge.stats().retained, 1);
+    assert_eq!(door.broker.stats().retained, 1);
     set(&mut device, "a", "");
     let mut client = door.subscriber("late", "a", 1);
     client.expect_silence(100);
@@ -66,7 +66,7 @@ fn retained_messages_are_there_after_a_restart() {
     set(&mut device, "many/7", "");
     set(&mut device, "many/8", "changed");
     let door = Door::reopen(door.close(), |_| {});
-    assert_eq!(door.bridge.stats().retained, 49);
+    assert_eq!(door.broker.stats().retained, 49);
     let mut client = door.subscriber("late", "many/8", 1);
     assert_eq!(client.message().2, "changed");
     client.subscribe("many/+", 1);
@@ -93,9 +93,9 @@ fn retained_messages_go_on_after_their_topic_was_deleted() {
     assert_eq!(got[0], (3, "a".to_owned(), "4".to_owned()));
     assert_eq!(got[1], (3, "b".to_owned(), "x".to_owned()));
     client.expect_silence(100);
-    assert_eq!(door.bridge.stats().retained, 2);
+    assert_eq!(door.broker.stats().retained, 2);
     let door = Door::reopen(door.close(), |_| {});
-    assert_eq!(door.bridge.stats().retained, 2);
+    assert_eq!(door.broker.stats().retained, 2);
 }
 
 /// MQTT 5: MQTT-3.3.1-9, MQTT-3.3.1-10, MQTT-3.3.1-11.
@@ -217,7 +217,7 @@ fn beyond_its_room_the_index_keeps_no_more_topics_and_loses_none() {
     for number in 0..20 {
         set(&mut device, &format!("a/{number:02}"), "old");
     }
-    let kept = door.bridge.stats().retained;
+    let kept = door.broker.stats().retained;
     assert!((3..20).contains(&kept), "{kept}");
     // All of them were delivered and stored; those that are kept can still be replaced.
     assert_eq!(door.records("mqtt").len(), 20);
@@ -228,7 +228,7 @@ fn beyond_its_room_the_index_keeps_no_more_topics_and_loses_none() {
     set(&mut device, "a/01", "");
     for _ in 0..40 {
         set(&mut device, "a/99", "x");
-        if door.bridge.stats().retained == kept {
+        if door.broker.stats().retained == kept {
             return;
         }
         std::thread::sleep(std::time::Duration::from_millis(50));
@@ -258,7 +258,7 @@ fn a_message_that_fits_into_a_frame_once_is_retained() {
     device.throw(0x31, "a", &large("2"));
     assert!(watcher.message().2 == large("2"));
     let published = door
-        .bridge
+        .broker
         .publish("c", large("3").into(), Vec::new(), true);
     assert!(smol::block_on(published).is_ok());
     super::backpressure::soon("all are stored", || door.records("_retained").len() == 5);
@@ -290,15 +290,15 @@ fn a_message_too_large_to_be_kept_is_delivered_and_clears_what_was_kept() {
     };
     for first in [0x31, 0x33] {
         goes_by(0x33, "a", "small");
-        assert_eq!(door.bridge.stats().retained, 1);
+        assert_eq!(door.broker.stats().retained, 1);
         goes_by(first, "a", &"x".repeat(2000));
-        super::backpressure::soon("it is cleared", || door.bridge.stats().retained == 0);
+        super::backpressure::soon("it is cleared", || door.broker.stats().retained == 0);
     }
     // Not even what clears it would fit.
     goes_by(0x33, &"a".repeat(1100), "no room at all");
-    assert_eq!(door.bridge.stats().retained, 0);
+    assert_eq!(door.broker.stats().retained, 0);
     assert_eq!(door.records("mqtt").len(), 6);
-    assert_eq!(door.bridge.stats().publishes_refused, 0);
+    assert_eq!(door.broker.stats().publishes_refused, 0);
 }
 
 /// They came back to the client that had set them, as the only message that No Local let through.

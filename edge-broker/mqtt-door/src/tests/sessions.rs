@@ -179,7 +179,7 @@ fn a_client_that_goes_without_waiting_for_its_suback_is_subscribed() {
         hmi.send(&[&packet[..], &[0xe0, 0]].concat());
         while hmi.try_packet().is_some() {}
         // The socket closes before the change is stored, and nothing is promised until then.
-        let is_gone = || door.bridge.stats().connected == 1;
+        let is_gone = || door.broker.stats().connected == 1;
         test_support::wait_until("hmi is gone", Duration::from_secs(10), is_gone);
     };
     let mut device = door.client("dev7");
@@ -211,7 +211,7 @@ fn a_session_ends_when_its_client_is_away_for_too_long() {
     let (hmi, was_there) = door.returning_v5("hmi", false, 1);
     assert!(was_there);
     hmi.leave();
-    soon("the session ends", || door.bridge.stats().sessions == 0);
+    soon("the session ends", || door.broker.stats().sessions == 0);
     assert!(!door.returning_v5("hmi", false, 1).1);
 }
 

@@ -9,7 +9,7 @@ use test_support::assert_mean_below;
 use test_support::site::{Gateways, TIMEOUT};
 
 use super::client::{Client, Door, connect, payloads, publish, text};
-use crate::BridgeConfig;
+use crate::BrokerConfig;
 use crate::hub::Hub;
 
 /// The doors of a site.
@@ -24,7 +24,7 @@ impl Plant {
         Plant::with(count, |_| {})
     }
 
-    fn with(count: usize, change: impl Fn(&mut BridgeConfig)) -> Plant {
+    fn with(count: usize, change: impl Fn(&mut BrokerConfig)) -> Plant {
         let gateways = Gateways::open(count, &SiteConfig::default());
         let hubs = Arc::<Mutex<BTreeMap<u64, Arc<Hub>>>>::default();
         let mut doors = Vec::new();
@@ -33,12 +33,12 @@ impl Plant {
             change(&mut config);
             let door = Door::on(site.clone(), config);
             let (own, passes, others) = (site.store_id(), gateways.passes(), hubs.clone());
-            door.bridge.speak_live_by(move |to, message| {
+            door.broker.set_live_sender(move |to, message| {
                 let other = others.lock().unwrap().get(&to).cloned();
                 let other = other.filter(|_| passes(own, to));
                 other.map(|hub| hub.relay.handle_relayed(message)).is_some()
             });
-            let hub = door.bridge.hub.clone();
+            let hub = door.broker.hub.clone();
             hubs.lock().unwrap().insert(own, hub);
             doors.push(door);
         }
@@ -118,7 +118,7 @@ fn at_another_gateway_only_a_message_that_may_be_a_repeat_has_dup() {
     assert_eq!(hmi.packet()[0], 0x32);
     hmi.leave();
     test_support::wait_until("the log knows that hmi is away", TIMEOUT, || {
-        let view = smol::block_on(b.bridge.hub.sessions.view(&"hmi".into()));
+        let view = smol::block_on(b.broker.hub.sessions.view(&"hmi".into()));
         view.logged.is_some_and(|logged| logged.is_away)
     });
     device.publish("a", "waits");
@@ -246,7 +246,7 @@ fn a_note_from_before_a_restart_carries_no_session_past_a_later_message() {
     });
     // The gateway's last note says that the client has everything, and waits in the spool.
     plant.gateways.cut(follower);
-    smol::block_on(door.bridge.stop());
+    smol::block_on(door.broker.stop());
     door.site.note_delivered(0, vec![("hmi".into(), None)]);
     let _restarted = Door::on(door.site.clone(), Door::config());
     plant.gateways.heal();
@@ -267,7 +267,7 @@ fn a_mark_from_before_a_restart_carries_no_session_past_an_earlier_message() {
     let (follower, other) = ((leader + 1) % 3, &plant.doors[leader]);
     let door = &plant.doors[follower];
     door.subscribe_and_leave("hmi", "a", 1);
-    smol::block_on(door.bridge.stop());
+    smol::block_on(door.broker.stop());
     // With a change of the session among the last notes, the gateway would load it anew.
     test_support::wait_until("the client has left", TIMEOUT, || {
         let left = door.site.ask(|state| state.clients.get("hmi")?.away_since);
@@ -306,9 +306,9 @@ fn a_gateway_that_starts_without_a_leader_lets_no_session_expire_by_its_own_copy
     let door = &plant.doors[follower];
     let _connected = door.returning_v5("hmi", false, 2);
     plant.gateways.cut(follower);
-    smol::block_on(door.bridge.stop());
+    smol::block_on(door.broker.stop());
     let restarted = Door::on(door.site.clone(), Door::config());
-    let has_session = || restarted.bridge.hub.sessions.knows(&"hmi".into());
+    let has_session = || restarted.broker.hub.sessions.knows(&"hmi".into());
     std::thread::sleep(Duration::from_secs(5));
     assert!(has_session());
     plant.gateways.heal();
@@ -469,7 +469,7 @@ fn one_client_id_at_two_gateways_ends_with_one_connection() {
 }
 
 /// Denies one client a filter, in both directions.
-fn deny(config: &BridgeConfig, client_id: &str, filter: &str) {
+fn deny(config: &BrokerConfig, client_id: &str, filter: &str) {
     let mut group = door::accounts::Group::default();
     group.client_ids.push(client_id.to_owned());
     group.rules.deny_publish.push(filter.to_owned());
@@ -498,7 +498,7 @@ fn the_stored_will_of_a_gateway_that_is_gone_needs_the_right_of_that_moment() {
         .publish("state", "the wills are stored");
     assert_eq!(watcher.message().2, "the wills are stored");
     for door in &plant.doors {
-        deny(&door.bridge.hub.config.get(), "narrow", "state");
+        deny(&door.broker.hub.config.get(), "narrow", "state");
     }
     plant.gateways.cut(gone);
     assert_eq!(watcher.message_within(30_000).unwrap().2, "gone");
@@ -509,7 +509,7 @@ fn the_stored_will_of_a_gateway_that_is_gone_needs_the_right_of_that_moment() {
 fn a_member_that_may_read_nothing_does_not_keep_its_group_from_other_gateways() {
     let plant = silent_plant(2);
     let [a, b] = &plant.doors[..] else { panic!() };
-    deny(&a.bridge.hub.config.get(), "other", "#");
+    deny(&a.broker.hub.config.get(), "other", "#");
     let _other = a.subscriber("other", "$share/g/job/+", 1);
     a.client("dev7").publish("earlier", "x");
     let (mut worker, _) = b.returning("worker");

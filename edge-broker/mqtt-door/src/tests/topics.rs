@@ -31,7 +31,7 @@ fn what_people_set_stays_over_restarts_where_no_route_names_it() {
         let config = config_of(&door, topic);
         assert!(!config.forward, "{topic}");
         assert_eq!(config.priority, Priority::High, "{topic}");
-        assert_eq!(door.bridge.route_setting(topic, "edge.forward"), None);
+        assert_eq!(door.broker.route_setting(topic, "edge.forward"), None);
     }
 }
 
@@ -48,12 +48,12 @@ fn what_a_route_names_is_so_from_the_next_start_on_and_the_rest_stays() {
     let config = config_of(&door, "mqtt");
     assert!(!config.forward);
     assert_eq!(config.priority, Priority::High);
-    let said = door.bridge.route_setting("mqtt", "edge.forward").unwrap();
+    let said = door.broker.route_setting("mqtt", "edge.forward").unwrap();
     assert_eq!(
         (said.key.as_str(), said.filter.as_str()),
         ("route[0].forward", "a/#")
     );
-    assert_eq!(door.bridge.route_setting("mqtt", "edge.priority"), None);
+    assert_eq!(door.broker.route_setting("mqtt", "edge.priority"), None);
 }
 
 /// Central takes only one of the two, and the second was parked for ever.
@@ -68,7 +68,7 @@ fn a_name_that_kafka_takes_for_another_one_goes_to_the_unnamed_ones() {
     let mut client = door.client("dev7");
     topics.iter().for_each(|topic| client.publish(topic, "2"));
     let published = door
-        .bridge
+        .broker
         .publish("living_room/x", "3".into(), Vec::new(), false);
     assert_eq!(
         &*smol::block_on(published).unwrap().topic.name,

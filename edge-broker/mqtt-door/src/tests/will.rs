@@ -71,7 +71,7 @@ fn a_successor_takes_over_and_the_will_comes_first() {
     assert_eq!(watcher.message().2, "gone");
     assert_eq!(watcher.message().2, "back");
     first.expect_closed();
-    assert_eq!(door.bridge.stats().taken_over, 1);
+    assert_eq!(door.broker.stats().taken_over, 1);
 }
 
 /// Each would have waited for the one before it, with its socket, for seconds.
@@ -97,7 +97,7 @@ fn time_to_welcome_the_newest() -> Duration {
     welcome[0].publish("state", "back");
     assert_eq!(watcher.message().2, "gone");
     assert_eq!(watcher.message().2, "back");
-    assert_eq!(door.bridge.stats().connected, 2);
+    assert_eq!(door.broker.stats().connected, 2);
     took
 }
 
@@ -129,7 +129,7 @@ fn mqtt_5_is_told_that_it_was_taken_over() {
     first.expect(&[0xe0, 2, 0x8e, 0]);
     first.expect_closed();
     second.expect_alive();
-    assert_eq!(door.bridge.stats().connected, 2 - 1);
+    assert_eq!(door.broker.stats().connected, 2 - 1);
 }
 
 /// MQTT 3.1.1: MQTT-3.1.2-8, MQTT-3.1.2-24. MQTT 5: MQTT-3.1.2-8, MQTT-3.1.2-22.
@@ -190,7 +190,7 @@ fn a_good_bye_behind_much_that_is_not_stored_yet_is_heard() {
 fn a_gateway_that_stops_leaves_the_wills_of_its_clients() {
     let door = Door::open();
     let _client = with_will(&door, "dev7", true);
-    smol::block_on(door.bridge.stop());
+    smol::block_on(door.broker.stop());
     let records = door.records("mqtt");
     assert_eq!(records[0].value.as_deref(), Some(&b"gone"[..]));
     assert_eq!(door.records("_retained").len(), 1);

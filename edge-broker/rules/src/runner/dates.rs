@@ -37,7 +37,7 @@ impl Dates {
     pub fn of(site: &Site, topic: &Topic) -> Dates {
         let mut corrections_ms = vec![0];
         for partition in 0..topic.partitions {
-            for correction in site.mends(topic.partition(partition)).iter() {
+            for correction in site.corrections(topic.partition(partition)).iter() {
                 let new = correction.add_ms.filter(|it| !corrections_ms.contains(it));
                 corrections_ms.extend(new);
             }
@@ -51,7 +51,7 @@ impl Dates {
 
     /// Whether a new correction has been applied to a partition's timestamps since the run began.
     pub fn are_corrected(&self, site: &Site, tp: TopicPartition) -> bool {
-        let corrections = site.mends(tp);
+        let corrections = site.corrections(tp);
         let mut shifts_ms = corrections
             .iter()
             .filter_map(|correction| correction.add_ms);
@@ -86,7 +86,7 @@ pub async fn await_clock(shared: &Shared, site: &Site, topic: &Topic, bytes_max:
 
 async fn await_corrections(site: &Site, topic: &Topic) {
     let awaits_correction = |at| {
-        site.mends(topic.partition(at))
+        site.corrections(topic.partition(at))
             .iter()
             .any(|it| it.add_ms.is_none())
     };
@@ -102,7 +102,7 @@ async fn await_corrections(site: &Site, topic: &Topic) {
 /// because it may have been corrected before the window was saved.
 pub fn corrected_ms(site: &Site, tp: TopicPartition, offset: i64, timestamp_ms: i64) -> i64 {
     match is_unset(site, timestamp_ms) {
-        true => edge_site::corrected_ms(&site.mends(tp), offset, timestamp_ms),
+        true => edge_site::corrected_ms(&site.corrections(tp), offset, timestamp_ms),
         false => timestamp_ms,
     }
 }

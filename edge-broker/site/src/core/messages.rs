@@ -62,7 +62,7 @@ pub enum PeerMessage {
         /// one.
         after: u64,
         /// The proposal, as a frame.
-        parcel: Bytes,
+        proposal: Bytes,
     },
     /// The leader has all proposals of the gateway up to a number.
     Taken {

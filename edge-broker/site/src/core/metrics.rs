@@ -8,7 +8,7 @@ use edge_log::{TopicPartition, Usage};
 use super::{Heard, Leader, SiteCore};
 use crate::core::compacted_keys::CompactedFill;
 use crate::model::{
-    Alarm, Lead, Marks, Member, Mends, Now, PartitionState, SpoolEnd, State, TopicTable,
+    Alarm, Corrections, Lead, Marks, Member, Now, PartitionState, SpoolEnd, State, TopicTable,
 };
 
 /// Counters for status.
@@ -233,9 +233,9 @@ impl<T> SiteCore<T> {
     }
 
     /// The corrections of wrong timestamps, if they changed since the last call.
-    pub fn take_mends(&mut self) -> Option<Mends> {
+    pub fn take_corrections(&mut self) -> Option<Corrections> {
         self.out
             .take_corrections_changed()
-            .then(|| self.replica.state.clocks.mends())
+            .then(|| self.replica.state.clocks.corrections())
     }
 }

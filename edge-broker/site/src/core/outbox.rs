@@ -70,7 +70,7 @@ impl<T> Outbox<T> {
     ) {
         if !applied.batches.is_empty() {
             if applied.gateway == own_id {
-                self.own_proposals.push((entry.index, applied.parcel));
+                self.own_proposals.push((entry.index, applied.proposal));
             }
             self.queue.push_back(Output::Committed(CommittedFrame {
                 index: entry.index,

@@ -662,8 +662,8 @@ fn a_queued_operation_is_kept_if_raft_refuses_the_proposal_of_another_gateway() 
         left_spool_ms: None,
         arrival: None,
     };
-    let (after, parcel) = (0, proposal.encode());
-    let message = PeerMessage::HandIn { after, parcel };
+    let (after, proposal) = (0, proposal.encode());
+    let message = PeerMessage::HandIn { after, proposal };
     driver.core.handle_message(driver.now, OTHER, message);
     let answer = driver.core.poll_output();
     assert!(matches!(

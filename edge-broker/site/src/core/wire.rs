@@ -59,7 +59,7 @@ impl PeerMessage {
         let form = match self {
             PeerMessage::Hello(hello) => Form::Hello(hello.clone()),
             PeerMessage::Raft(message) => Form::Raft(raft_form(message)),
-            PeerMessage::HandIn { after, parcel } => Form::HandIn(*after, raw(parcel)),
+            PeerMessage::HandIn { after, proposal } => Form::HandIn(*after, raw(proposal)),
             PeerMessage::Taken { term, number } => Form::Taken(*term, *number),
             PeerMessage::Starts(starts) => Form::Starts(starts.clone()),
             PeerMessage::Gateways {
@@ -95,9 +95,9 @@ impl PeerMessage {
         Some(match form {
             Form::Hello(hello) => PeerMessage::Hello(hello),
             Form::Raft(form) => PeerMessage::Raft(raft_message(bytes, &form)?),
-            Form::HandIn(after, parcel) => PeerMessage::HandIn {
+            Form::HandIn(after, proposal) => PeerMessage::HandIn {
                 after,
-                parcel: part(bytes, &parcel),
+                proposal: part(bytes, &proposal),
             },
             Form::Taken(term, number) => PeerMessage::Taken { term, number },
             Form::Starts(starts) => PeerMessage::Starts(starts),

@@ -80,7 +80,7 @@ pub struct Ages {
     /// Samples of older frames. The older they are, the further apart.
     #[serde(rename = "rungs")]
     samples: Vec<Sample>,
-    /// This field does not affect ages. It is here because the fields of `State` are public API and
+    /// This field does not affect ages. It is here because the fields of `State` are stored and
     /// cannot be extended.
     #[serde(skip)]
     pub(crate) set_back: SetBack,

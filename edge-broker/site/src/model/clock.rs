@@ -155,9 +155,9 @@ impl Correction {
 
 /// All corrections, by partition. If several match a record, the first one applies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Mends(BTreeMap<TopicPartition, Arc<[Correction]>>);
+pub struct Corrections(BTreeMap<TopicPartition, Arc<[Correction]>>);
 
-impl Mends {
+impl Corrections {
     /// The timestamp corrections of one partition.
     pub fn of(&self, tp: TopicPartition) -> Arc<[Correction]> {
         self.0.get(&tp).cloned().unwrap_or_default()
@@ -283,7 +283,7 @@ impl Clocks {
     }
 
     /// Records the new state of a gateway's clock. `waiting` gives the offsets `from..to` of each
-    /// partition that central lacks. Returns true if [`Self::mends`] changed.
+    /// partition that central lacks. Returns true if [`Self::corrections`] changed.
     pub fn note(
         &mut self,
         store_id: u64,
@@ -391,7 +391,7 @@ impl Clocks {
         }
     }
 
-    /// Records the offsets of a committed batch. Returns true if [`Self::mends`] changed.
+    /// Records the offsets of a committed batch. Returns true if [`Self::corrections`] changed.
     pub fn stamp(&mut self, tp: TopicPartition, span: (i64, i64), boot: u64, boot_ms: u64) -> bool {
         let Some(entry) = self.boot(boot) else {
             return false;
@@ -413,7 +413,7 @@ impl Clocks {
         true
     }
 
-    /// Forgets records below `offset`. True if [`Self::mends`] changed.
+    /// Forgets records below `offset`. True if [`Self::corrections`] changed.
     pub fn passed(&mut self, tp: TopicPartition, offset: i64) -> bool {
         let Some(spans) = self.spans.get_mut(&tp) else {
             return false;
@@ -427,7 +427,7 @@ impl Clocks {
         changed
     }
 
-    /// Forgets the partitions that no longer exist. Returns true if [`Self::mends`] changed.
+    /// Forgets the partitions that no longer exist. Returns true if [`Self::corrections`] changed.
     pub fn retain(&mut self, exists: impl Fn(TopicPartition) -> bool) -> bool {
         let before = self.spans.len();
         self.spans.retain(|tp, _| exists(*tp));
@@ -460,7 +460,7 @@ impl Clocks {
     }
 
     /// Corrections for all records that were stamped wrongly.
-    pub fn mends(&self) -> Mends {
+    pub fn corrections(&self) -> Corrections {
         let corrections_for = |spans: &Vec<Span>| {
             let mut list: Vec<Correction> = Vec::new();
             for (n, span) in spans.iter().enumerate() {
@@ -486,7 +486,7 @@ impl Clocks {
             list.sort_by_key(|correction| correction.add_ms.is_none());
             list.into()
         };
-        Mends(
+        Corrections(
             self.spans
                 .iter()
                 .map(|(tp, spans)| (*tp, corrections_for(spans)))

@@ -204,7 +204,7 @@ pub struct Ledger {
     #[serde(skip)]
     pub(crate) recent: Recent,
     /// The records that each uplink has delivered or missed, stored from log level 8 on. They are
-    /// here because the fields of `State` are public API and cannot be extended.
+    /// here because the fields of `State` are stored and cannot be extended.
     #[serde(skip)]
     pub(crate) cursors: Cursors,
 }

@@ -139,8 +139,8 @@ pub struct Applied {
     pub batches: Vec<(TopicPartition, RecordBatch)>,
     /// The gateway whose proposal the frame holds. 0 means none.
     pub gateway: u64,
-    /// The number of the proposal (*parcel* in the public API).
-    pub parcel: u64,
+    /// The number of the proposal.
+    pub proposal: u64,
     /// Parts of the proposal that are not in the frame.
     pub left_out: Vec<LeftOut>,
     /// Whether the frame had no effect because it was proposed in another term.
@@ -162,7 +162,7 @@ pub struct Applied {
     /// The mark of a late frame.
     pub(crate) late: Option<Late>,
     /// The timestamp corrections changed.
-    pub mends_changed: bool,
+    pub corrections_changed: bool,
     /// Whether a gateway joined, left or changed its role, or the referee's `Line` changed.
     pub members_changed: bool,
     /// Sessions that moved between gateways.
@@ -266,7 +266,7 @@ impl State {
         self.note_retained(&subscribers);
         let next_number = self.intake.entry(header.store_id).or_default();
         *next_number = (header.first_intake + 1).max(*next_number);
-        (applied.gateway, applied.parcel) = (header.store_id, header.first_intake);
+        (applied.gateway, applied.proposal) = (header.store_id, header.first_intake);
     }
 
     /// Records the current end of the retained messages for the clients that subscribed in this
@@ -314,7 +314,7 @@ impl State {
         {
             self.note_producer(tp, &batch_header);
         }
-        applied.mends_changed |= self.clocks.stamp(tp, span, header.boot_id, header.boot_ms);
+        applied.corrections_changed |= self.clocks.stamp(tp, span, header.boot_id, header.boot_ms);
         applied.batches.push((tp, batch));
     }
 
@@ -401,7 +401,7 @@ impl State {
                 boot_ms,
                 offset_ms,
                 trust,
-            } => applied.mends_changed |= self.note_clock(header, boot_ms, offset_ms, trust),
+            } => applied.corrections_changed |= self.note_clock(header, boot_ms, offset_ms, trust),
         }
     }
 

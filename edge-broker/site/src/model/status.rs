@@ -250,7 +250,7 @@ pub struct SiteStatus {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SpoolEnd {
     /// The number of the last spooled proposal, or 0 if there has never been one.
-    pub parcel: u64,
+    pub proposal: u64,
     /// All appends up to this one are in the spool or in the log, or were refused.
     pub append: u64,
 }

@@ -118,7 +118,7 @@ impl FrameReader {
 
     /// The proposal number of the last frame returned, or 0 if another gateway received its
     /// records. The same proposal may have been read from the spool before.
-    pub fn own_parcel(&self) -> u64 {
+    pub fn own_proposal(&self) -> u64 {
         self.own_proposal
     }
 

@@ -20,8 +20,8 @@ use crate::model::referee::RefereeRequest;
 use crate::model::set_back::SetBack;
 use crate::model::spooled_ranges::SpooledRanges;
 use crate::model::{
-    Aborted, Lead, LinkMonth, Marks, Members, Mends, OpenReport, Refused, SessionMove, SiteConfig,
-    SiteStatus, SpoolEnd, TopicTable,
+    Aborted, Corrections, Lead, LinkMonth, Marks, Members, OpenReport, Refused, SessionMove,
+    SiteConfig, SiteStatus, SpoolEnd, TopicTable,
 };
 use crate::shell::cursor_marks::CursorMarks;
 use crate::shell::frame_cache::FrameCache;
@@ -83,7 +83,7 @@ pub(crate) struct Shared {
     /// The records from a spool in the partitions that rules read.
     pub spooled_ranges: RwLock<SpooledRanges>,
     pub topics: RwLock<Arc<TopicTable>>,
-    pub corrections: RwLock<Arc<Mends>>,
+    pub corrections: RwLock<Arc<Corrections>>,
     pub set_back: RwLock<SetBack>,
     pub clock_steps: Mutex<ClockSteps>,
     pub members: RwLock<Arc<Members>>,

@@ -121,7 +121,7 @@ impl Site {
             site: config.clone(),
             boot_id: boot_id(),
             seed: uuid::Uuid::new_v4().as_u128(),
-            spool: spool.as_ref().and_then(Spool::parcels),
+            spool: spool.as_ref().and_then(Spool::proposal_range),
             voters: Vec::new(),
         };
         let mut core = SiteCore::open(core_config, recovery, read_clocks());
@@ -351,7 +351,7 @@ impl Site {
 
     /// The corrections for timestamps that a wrong clock gave to a partition's records. Call this
     /// after `read`, so that they cover the records it returned.
-    pub fn mends(&self, tp: TopicPartition) -> Arc<[Correction]> {
+    pub fn corrections(&self, tp: TopicPartition) -> Arc<[Correction]> {
         self.shared().corrections.read().of(tp)
     }
 
@@ -548,7 +548,7 @@ impl Site {
 
     /// Waits until both threads of the site have made progress again, which happens every second
     /// unless one of them hangs. This method is cancel-safe.
-    pub async fn turned(&self) {
+    pub async fn await_progress(&self) {
         self.shared().turned.listen().heard().await;
     }
 

@@ -486,7 +486,7 @@ impl SiteThread {
 
     /// Publishes timestamp corrections. This must happen before the affected records can be read.
     fn publish_corrections(&mut self) {
-        if let Some(corrections) = self.core.take_mends() {
+        if let Some(corrections) = self.core.take_corrections() {
             *self.shared.corrections.write() = Arc::new(corrections);
             *self.shared.set_back.write() = self.core.state().ages.set_back;
         }

@@ -77,9 +77,9 @@ impl<D: Disk> Spool<D> {
         Ok(spool)
     }
 
-    /// The numbers of the first and last proposal (parcel) that the log may lack. If either cannot
+    /// The numbers of the first and last proposal that the log may lack. If either cannot
     /// be read, it is given as 0 or `u64::MAX` respectively.
-    pub fn parcels(&self) -> Option<(u64, u64)> {
+    pub fn proposal_range(&self) -> Option<(u64, u64)> {
         let number = |index| self.number_from(index).ok().flatten();
         (self.first < self.next).then(|| {
             let (first, last) = (number(self.first), number(self.next - 1));

@@ -220,7 +220,7 @@ impl Node {
             Err(error) => return self.failed_to_start(&error),
         };
         let config = CoreConfig {
-            spool: spool.as_ref().and_then(Spool::parcels),
+            spool: spool.as_ref().and_then(Spool::proposal_range),
             site: self.config.clone(),
             boot_id: self.clocks.boot_id,
             seed: self.rng.u128(..),

@@ -30,7 +30,7 @@ fn member(name: &str) -> Member {
 async fn link(one: &Site, other: &Site) {
     for (from, to) in [(one, other), (other, one)] {
         let (id, to) = (from.status().await.store_id, to.clone());
-        from.speak_by(move |_, message| to.hear(id, message));
+        from.set_peer_sender(move |_, message| to.handle_peer_message(id, message));
     }
 }
 
@@ -81,7 +81,7 @@ fn a_gateway_joins_falls_behind_and_comes_back_on_sled() {
         load(&first, tp, 0).await;
 
         let id = copy::new_store(new_dir.path(), &small().store).unwrap();
-        first.let_join(id, member("other")).await.unwrap();
+        first.add_member(id, member("other")).await.unwrap();
         let ask = async |request: CopyRequest| Some(first.copy_piece(request).await);
         let store = small().store;
         let copied = copy::copy_into(new_dir.path(), &store, ask, |_, _| {});

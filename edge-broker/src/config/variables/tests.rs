@@ -140,12 +140,12 @@ fn a_flag_wins_over_a_variable_and_that_over_the_file() {
 fn a_list_of_tables_means_its_first() {
     let text = "[[mqtt.listener]]\nsocket = \"/a\"\n[[mqtt.listener]]\naddress = \":2\"\n";
     let config = read(text, &[("MQTT__LISTENER__ADDRESS", ":1")]);
-    let listeners = config.bridge.mqtt.listener.iter();
+    let listeners = config.mqtt.listener.iter();
     let places: Vec<_> = listeners.map(|it| (&*it.address, &*it.socket)).collect();
     assert_eq!(places, [(":1", ""), (":2", "")]);
     let socket = ("MQTT__LISTENER__SOCKET", "/a");
     let config = read("[[mqtt.listener]]\naddress = \":2\"\n", &[socket]);
-    assert_eq!(config.bridge.mqtt.listener[0].socket, "/a");
+    assert_eq!(config.mqtt.listener[0].socket, "/a");
     let both = refusal("", &[socket, ("MQTT__LISTENER__ADDRESS", ":1")]);
     assert!(both.contains("two places"), "{both}");
 }

@@ -7,7 +7,7 @@ const NEED_YOU: &str = "These lines have no counterpart, or need you:";
 
 /// The open listeners, each as its address and whom it lets in without a name.
 fn doors(made: &str) -> Vec<String> {
-    let listeners = accepted(made).bridge.mqtt.listener.into_iter();
+    let listeners = accepted(made).mqtt.listener.into_iter();
     let door = |one: mqtt_door::ListenerConfig| {
         let certificate = if one.client_ca_file.is_empty() {
             ""
@@ -35,7 +35,7 @@ fn only_the_first_word_of_a_flag_or_a_number_counts() {
         &[],
     );
     assert_eq!(doors(&made), [":8883 no certificate", "127.0.0.1:1883 yes"]);
-    let mqtt = accepted(&made).bridge.mqtt;
+    let mqtt = accepted(&made).mqtt;
     assert!(mqtt.listener[1].websocket && mqtt.refuse_control_characters);
     assert_eq!(mqtt.packet_bytes_max, 2000);
 }
@@ -109,7 +109,7 @@ fn a_line_about_access_that_is_not_understood_closes_every_door() {
         let made = import(&text, &[("passwd", "")]);
         assert_eq!(doors(&made), ["localhost:1883 no"], "{made}");
         let config = accepted(&made);
-        assert_eq!(config.bridge.mqtt.password_file, "");
+        assert_eq!(config.mqtt.password_file, "");
         assert_eq!(config.kafka.listener[0].address, "");
         check(&made, &["# password_file = ", NEED_YOU, line, "is closed"]);
         assert!(!made.contains("hunter2"), "{made}");
@@ -144,7 +144,7 @@ fn the_kafka_door_is_open_only_where_anybody_could_use_every_topic() {
 
 /// The password file and the access file of each open listener.
 fn files(made: &str) -> Vec<String> {
-    let mqtt = accepted(made).bridge.mqtt;
+    let mqtt = accepted(made).mqtt;
     let files = |listener| mqtt.files_of(listener).join(" ");
     mqtt.listener.iter().map(files).collect()
 }
@@ -187,7 +187,7 @@ fn a_key_that_trusts_clients_is_set_only_where_mosquitto_did_and_is_named() {
         let text = format!("listener 1\nacl_file HERE/a\n{more}");
         let made = import(&text, &[("a", rights)]);
         let (_, remarks) = made.split_once("is different here").unwrap();
-        let mqtt = accepted(&made).bridge.mqtt;
+        let mqtt = accepted(&made).mqtt;
         let keys = [mqtt.listener[0].trust_user_names, mqtt.acl_slashes_in_names];
         let named = ["trust_user_names", "acl_slashes_in_names"].map(|key| remarks.contains(key));
         assert_eq!(keys, named, "{made}");
@@ -209,7 +209,7 @@ fn the_plugins_for_passwords_and_rights_bring_their_files() {
         &[],
     );
     assert_eq!(doors(&made), [":1 no"]);
-    let mqtt = accepted(&made).bridge.mqtt;
+    let mqtt = accepted(&made).mqtt;
     assert_eq!((&*mqtt.password_file, &*mqtt.acl_file), ("/p", "/a"));
 }
 
@@ -249,7 +249,7 @@ fn no_name_of_a_file_and_no_value_becomes_a_setting() {
     let files = [(name, "listener 1\nacl_file /a\u{202e}\u{7f}\"\u{1b}b\n")];
     let made = import("include_dir HERE/d\n", &files);
     assert_eq!(doors(&made), [":1 no"]);
-    let acl_file = accepted(&made).bridge.mqtt.acl_file;
+    let acl_file = accepted(&made).mqtt.acl_file;
     assert_eq!(acl_file, "/a\u{202e}\u{7f}\"\u{1b}b");
     assert!(!made.contains(['\u{202e}', '\u{7f}', '\u{1b}']), "{made}");
 }

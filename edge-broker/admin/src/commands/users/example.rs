@@ -15,7 +15,7 @@ const ANY_CLIENT_ID: &str = "edge-0";
 /// filter that the user may subscribe to, and then to the Kafka listeners if the user has Kafka
 /// rights.
 pub(super) fn add_to(app: &App, user: &User, mut info: UserInfo) -> UserInfo {
-    let doors = app.bridge.open_doors().into_iter();
+    let doors = app.broker.open_doors().into_iter();
     info.addresses = doors.map(|door| door.url).collect();
     let (tables, name) = (app.users.accounts.tables(), &info.name.clone());
     let groups = user.groups.iter().filter_map(|one| tables.groups.get(one));

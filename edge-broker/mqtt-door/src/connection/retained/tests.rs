@@ -48,7 +48,7 @@ fn a_client_that_reads_nothing_holds_little_of_what_a_read_brought() {
         device.send(&all.collect::<Vec<_>>().concat());
         (0..20).for_each(|_| assert_eq!(device.packet()[0], 0x40));
     }
-    let (sizes, held_bytes_max) = take_all(&door.bridge.hub);
+    let (sizes, held_bytes_max) = take_all(&door.broker.hub);
     assert_eq!(sizes, [20_000; 40]);
     assert!(
         (40_000..MESSAGES_BYTES_MAX).contains(&held_bytes_max),
@@ -64,7 +64,7 @@ fn what_is_still_in_memory_is_taken_from_there_in_its_turn() {
     while door.records("_retained").is_empty() {
         std::thread::sleep(std::time::Duration::from_millis(5));
     }
-    let hub = &door.bridge.hub;
+    let hub = &door.broker.hub;
     // Gathered, and not submitted yet.
     let mut append = OrderGuard::new(&hub.sequencer.order, 0);
     for topic in ["b", "c"] {
@@ -86,7 +86,7 @@ fn what_is_still_in_memory_is_taken_from_there_in_its_turn() {
 #[test]
 fn who_subscribes_to_what_is_not_there_lets_the_others_have_their_turn() {
     let door = Door::open();
-    let hub = &door.bridge.hub;
+    let hub = &door.broker.hub;
     let mut index = hub.retained.index();
     for n in 0..10_000 {
         let found = Found {

@@ -30,7 +30,7 @@ fn flood(door: &Door) {
         assert_eq!(device.packet()[0], 0x40);
     }
     // A session leaves to live delivery the frames that this has not come to yet.
-    let hub = &door.bridge.hub;
+    let hub = &door.broker.hub;
     while hub.subscriptions.dispatching() < hub.site.committed_index() {
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -40,7 +40,7 @@ fn flood(door: &Door) {
 fn a_session_that_catches_up_holds_a_piece_of_a_frame_not_all_of_it() {
     for is_short_of_memory in [false, true] {
         let door = Door::open();
-        let hub = door.bridge.hub.clone();
+        let hub = door.broker.hub.clone();
         let found = smol::block_on(hub.sessions.open(&"slow".into(), SessionRequest::default()));
         let mailbox = found.unwrap().mailbox;
         hub.subscriptions

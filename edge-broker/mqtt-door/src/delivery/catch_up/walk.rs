@@ -170,7 +170,7 @@ impl<'a> Walk<'a> {
                 Ok(None) => return End::before(u64::MAX),
                 Err(_) => return End::at(next),
             };
-            if frames.is_midway() || !self.take(&frame, frames.own_parcel()) {
+            if frames.is_midway() || !self.take(&frame, frames.own_proposal()) {
                 return End::at(frame.index);
             }
             unread = frame.index + 1;

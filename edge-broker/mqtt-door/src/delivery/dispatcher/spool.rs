@@ -25,7 +25,7 @@ impl Dispatcher {
         let mut after = hub.spool.dispatched();
         loop {
             after = after.max(hub.spool.logged());
-            let read = read_up_to(hub, after, end.parcel).await;
+            let read = read_up_to(hub, after, end.proposal).await;
             // Drain after the read, so that a proposal that has left the spool is delivered from
             // the log and not skipped.
             if !self.drain(hub, frames).await {

@@ -39,11 +39,11 @@ impl<T> Appender<T> {
         // Keep spooling while the spool has a backlog, because new requests would queue behind it.
         self.spool.log_stalled &= self.uncommitted.has_next_in_spool();
         self.spool.unwritable = None;
-        // `applied.parcel` is the number of the proposal in this frame.
+        // `applied.proposal` is the number of the proposal in this frame.
         let frame = (&applied.left_out[..], &applied.batches[..]);
-        while let Some(own) = self.uncommitted.pop_committed(applied.parcel) {
+        while let Some(own) = self.uncommitted.pop_committed(applied.proposal) {
             last_append = own.last_append.max(last_append);
-            match own.proposal.number == applied.parcel {
+            match own.proposal.number == applied.proposal {
                 true => self.complete(now, own, frame, replica, consensus, out),
                 // The proposal's frame precedes the start of this gateway's copy of the log.
                 false => self.give_up(own, &Refused::Unknown, out),

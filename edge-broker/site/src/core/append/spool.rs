@@ -112,7 +112,7 @@ impl<T> Appender<T> {
     /// Returns the numbers of the last proposal and the last append in the spool.
     pub fn spool_end(&self) -> SpoolEnd {
         SpoolEnd {
-            parcel: self.uncommitted.last_spooled(),
+            proposal: self.uncommitted.last_spooled(),
             append: self.spool.last_append,
         }
     }

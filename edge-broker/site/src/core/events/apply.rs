@@ -95,7 +95,7 @@ impl<T> SiteCore<T> {
         self.out.touch(applied.batches.iter().map(|(tp, _)| *tp));
         self.out.touch(applied.touched.iter().copied());
         self.reported.handle_applied(applied, &self.replica.state);
-        self.out.note_corrections(applied.mends_changed);
+        self.out.note_corrections(applied.corrections_changed);
         if applied.cursors_changed {
             self.out.push(Output::Topics(self.replica.refresh_table()));
         } else if applied.topics_changed {

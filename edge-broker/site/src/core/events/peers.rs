@@ -32,12 +32,16 @@ impl<T> SiteCore<T> {
             PeerMessage::HandIn { .. } if consensus.has_left(from, appender.is_persisted()) => {}
             PeerMessage::HandIn { .. } if !leads && !consensus.is_elected() => {}
             // The gateway submits it again, with the receipts that it has collected meanwhile.
-            PeerMessage::HandIn { parcel, .. }
+            PeerMessage::HandIn { proposal, .. }
                 if consensus.is_returning(now, from)
-                    && was_held_up(&parcel, self.proposer.site_time_ms(now, replica), replica) => {}
-            PeerMessage::HandIn { after, parcel } => {
+                    && was_held_up(
+                        &proposal,
+                        self.proposer.site_time_ms(now, replica),
+                        replica,
+                    ) => {}
+            PeerMessage::HandIn { after, proposal } => {
                 let leader = self.leader.get_or_insert_with(Leader::new);
-                leader.handle_submission(now, from, (after, parcel), replica, consensus, out);
+                leader.handle_submission(now, from, (after, proposal), replica, consensus, out);
             }
             PeerMessage::Taken { term, number } => {
                 rpc.handle_taken(now, from, term, number, consensus, appender);

@@ -37,8 +37,8 @@ impl<T> Rpc<T> {
             && !appender.is_next_unbound()
             && let Some((after, next)) = appender.next_proposal(now, replica, out)
         {
-            let parcel = next.encode();
-            out.send_to(to, PeerMessage::HandIn { after, parcel });
+            let proposal = next.encode();
+            out.send_to(to, PeerMessage::HandIn { after, proposal });
             appender.uncommitted_mut().note_sent(next.number);
         }
     }

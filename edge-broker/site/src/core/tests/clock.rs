@@ -149,7 +149,7 @@ impl Gateway {
 
     /// Stamps of everything in the log as central is to get them.
     fn stamps(&mut self) -> Vec<i64> {
-        let corrections = self.core.take_mends().unwrap_or_default();
+        let corrections = self.core.take_corrections().unwrap_or_default();
         let tp = self.core.topics().get("t").unwrap().partition(0);
         let list: Arc<[_]> = corrections.of(tp);
         let frames = self

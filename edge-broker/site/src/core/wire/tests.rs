@@ -27,7 +27,7 @@ fn messages() -> Vec<PeerMessage> {
         PeerMessage::Raft(append),
         PeerMessage::HandIn {
             after: 4,
-            parcel: Bytes::from_static(b"parcel"),
+            proposal: Bytes::from_static(b"proposal"),
         },
         PeerMessage::Taken { term: 3, number: 5 },
         PeerMessage::Stopping {

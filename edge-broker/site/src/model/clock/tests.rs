@@ -55,7 +55,7 @@ impl Gateway {
     }
 
     fn corrected(&self, offset: i64, stamp_ms: i64) -> i64 {
-        corrected_ms(&self.clocks.mends().of(tp(0)), offset, stamp_ms)
+        corrected_ms(&self.clocks.corrections().of(tp(0)), offset, stamp_ms)
     }
 }
 
@@ -66,7 +66,7 @@ fn a_step_within_a_boot_is_corrected_exactly() {
     let gateway = Gateway::default().boots().clock(10, 10, Unset);
     let gateway = gateway.appends(500).appends(9_000);
     assert_eq!(gateway.corrected(0, 480), 480, "not known yet, not guessed");
-    let corrections = gateway.clocks.mends().of(tp(0));
+    let corrections = gateway.clocks.corrections().of(tp(0));
     assert_eq!(corrections[0].add_ms, None);
 
     let gateway = gateway.clock(20_000, TODAY, Right).appends(20_100);
@@ -170,7 +170,7 @@ fn a_gateway_with_the_right_time_says_so_once_in_a_boot() {
     };
     assert!(wants(&gateway, 0, TODAY, Right));
     let gateway = gateway.clock(0, TODAY, Right).appends(5);
-    assert_eq!(gateway.clocks.mends(), Mends::default());
+    assert_eq!(gateway.clocks.corrections(), Corrections::default());
     assert!(!wants(&gateway, 60_000, TODAY + 60_900, Right));
     assert!(wants(&gateway, 60_000, TODAY + 61_000, Right));
     assert!(wants(&gateway, 60_000, TODAY + 60_000, Unsynced));
@@ -260,7 +260,7 @@ fn records_that_have_left_the_log_are_forgotten() {
     let mut gateway = gateway.clock(20_000, TODAY, Right);
     assert!(!gateway.clocks.passed(tp(0), 1), "one record is still here");
     assert!(gateway.clocks.passed(tp(0), 2));
-    assert_eq!(gateway.clocks.mends(), Mends::default());
+    assert_eq!(gateway.clocks.corrections(), Corrections::default());
     let gateway = gateway.boots().clock(0, 0, Unset);
     assert_eq!(
         gateway.clocks.boots.len(),
@@ -328,7 +328,7 @@ impl Gateway {
     /// Asserts that these stamps of its records are corrected to dates of the last so many days.
     #[track_caller]
     fn dates_all(&self, stamps: &[i64], days: i64) {
-        let corrections = self.clocks.mends().of(tp(0));
+        let corrections = self.clocks.corrections().of(tp(0));
         for (offset, stamp_ms) in (0..).zip(stamps) {
             let age_ms = TODAY - corrected_ms(&corrections, offset, *stamp_ms);
             let possible = -SLACK_MS..days * 24 * HOUR;

@@ -14,7 +14,7 @@ impl State {
         let samples = partitions.flat_map(|partition| &mut partition.samples);
         samples.for_each(|(_, ms)| correct(ms));
         // This makes the shell publish the timestamp corrections, which include the step back.
-        applied.mends_changed = true;
+        applied.corrections_changed = true;
     }
 
     /// The site time as it would be without any step back, to order events by.

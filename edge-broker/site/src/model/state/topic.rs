@@ -108,7 +108,7 @@ impl State {
             let count = topic.partitions.iter().map(waiting).sum();
             self.count_dropped(cause, Some(id), &topic.name, count);
         }
-        applied.mends_changed |= self.clocks.retain(|tp| tp.topic != id);
+        applied.corrections_changed |= self.clocks.retain(|tp| tp.topic != id);
         self.holes.forget(id);
         self.transactions.forget(id);
         self.coordinated.retain(|tp| tp.topic != id);
@@ -153,7 +153,7 @@ impl State {
         self.transactions.move_start(tp, to);
         let ran_ms = self.ages.ran_until_last_ms();
         self.ledger.cursors.late.tidy(tp, ran_ms);
-        applied.mends_changed |= self.clocks.passed(tp, start);
+        applied.corrections_changed |= self.clocks.passed(tp, start);
         applied.touched.push(tp);
         applied.starts_changed = true;
         missed

@@ -250,7 +250,7 @@ impl Site {
     /// Given the end offsets of another log, returns for each partition the first offset from which
     /// only that log has records. Partitions without such records are omitted. Logs diverge like
     /// this after an operator has promoted a gateway.
-    pub async fn lacks_behind(
+    pub async fn diverging_offsets(
         &self,
         ends: BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, i64>, Refused> {

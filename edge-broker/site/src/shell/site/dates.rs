@@ -34,7 +34,7 @@ impl Site {
     /// Returns the current time and the corrections that are needed to compute the age of a
     /// partition's messages.
     pub fn dates(&self, tp: TopicPartition) -> Dates {
-        let (corrections, set_back) = (self.mends(tp), self.set_back());
+        let (corrections, set_back) = (self.corrections(tp), self.set_back());
         let mut clock_steps = self.shared().clock_steps.lock();
         let now = read_clocks_with_sleep();
         clock_steps.handle_time(now);

@@ -1,7 +1,7 @@
 //! The `Site` methods that connect a gateway to the other members and to the referee.
 //!
 //! ```text
-//! core ─▶ speak_by ─▶ links of the program ─▶ hear ─▶ core of another gateway
+//! core ─▶ peer sender ─▶ links of the program ─▶ handle_peer_message ─▶ core of another gateway
 //! ```
 //! Messages may get lost and may come twice. The core copes with both.
 
@@ -20,12 +20,12 @@ use crate::shell::notify::Listener;
 impl Site {
     /// Sets the callback that sends messages to other gateways. Until it is set, messages are
     /// dropped.
-    pub fn speak_by(&self, send_to_peer: impl Fn(u64, PeerMessage) + Send + Sync + 'static) {
+    pub fn set_peer_sender(&self, send_to_peer: impl Fn(u64, PeerMessage) + Send + Sync + 'static) {
         *self.shared().send_to_peer.write() = Some(Arc::new(send_to_peer));
     }
 
     /// Passes a message from another gateway to the core.
-    pub fn hear(&self, from: u64, message: PeerMessage) {
+    pub fn handle_peer_message(&self, from: u64, message: PeerMessage) {
         self.shared().inbox.post(Event::Heard(from, message));
     }
 
@@ -35,14 +35,14 @@ impl Site {
     }
 
     /// Sets the callback that sends requests to the referee. Answer each request by calling
-    /// `hear_referee`. Only a site with [`SiteConfig::referee`](crate::SiteConfig::referee) makes
+    /// `handle_referee_answer`. Only a site with [`SiteConfig::referee`](crate::SiteConfig::referee) makes
     /// requests.
-    pub fn ask_referee_by(&self, ask: impl Fn(Option<RefereeRequest>) + Send + Sync + 'static) {
+    pub fn set_referee_sender(&self, ask: impl Fn(Option<RefereeRequest>) + Send + Sync + 'static) {
         *self.shared().ask_referee.write() = Some(Arc::new(ask));
     }
 
     /// Passes the referee's response, or the reason why the request failed, to the core.
-    pub fn hear_referee(&self, answer: Result<Line, String>) {
+    pub fn handle_referee_answer(&self, answer: Result<Line, String>) {
         self.shared().inbox.post(Event::Referee(answer));
     }
 
@@ -134,12 +134,12 @@ impl Site {
     }
 
     /// Adds a gateway to the site. It copies the log, and votes once it has all of it.
-    pub async fn let_join(&self, id: u64, member: Member) -> Result<(), TopicError> {
+    pub async fn add_member(&self, id: u64, member: Member) -> Result<(), TopicError> {
         self.operate(SiteOp::Join { id, member }).await.map(drop)
     }
 
     /// Removes a gateway from the site.
-    pub async fn let_leave(&self, name: &str) -> Result<(), TopicError> {
+    pub async fn remove_member(&self, name: &str) -> Result<(), TopicError> {
         let name = name.to_owned();
         self.operate(SiteOp::Leave { name }).await.map(drop)
     }

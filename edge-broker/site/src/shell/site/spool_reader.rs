@@ -1,10 +1,10 @@
 //! Lets local readers get records from the spool before they are in the log.
 //!
 //! The spool holds *proposals*: numbered groups of this gateway's append requests, each of which
-//! becomes one frame of the log. The public API calls a proposal a *parcel*.
+//! becomes one frame of the log.
 //!
 //! A spooled record appears again later in a frame. Its proposal number is the same in both
-//! ([`FrameReader::own_parcel`](crate::FrameReader::own_parcel)), so a reader can skip the
+//! ([`FrameReader::own_proposal`](crate::FrameReader::own_proposal)), so a reader can skip the
 //! duplicate.
 
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ use crate::shell::jobs::Job;
 use crate::shell::notify::Listener;
 use crate::shell::shared::Shared;
 
-/// A proposal (parcel) that was read from the spool.
+/// A proposal that was read from the spool.
 ///
 /// It has the records that were appended one by one (`AppendRequest::items`), such as MQTT
 /// messages. The ready-made batches of Kafka clients are left out.

@@ -37,7 +37,7 @@ fn proposals_outlive_a_power_cut_until_the_log_has_them() {
     let config = Spool::<MemDisk>::config(&log);
     let mut disk = MemDisk::new(1);
     let mut spool = Spool::open(disk.clone(), config.clone()).unwrap();
-    assert_eq!(spool.parcels(), None);
+    assert_eq!(spool.proposal_range(), None);
     // Numbers jump with each boot.
     for first in (0..2000).step_by(10) {
         let base = if first < 1000 { 1 << 40 } else { 2 << 40 };
@@ -56,7 +56,7 @@ fn proposals_outlive_a_power_cut_until_the_log_has_them() {
     disk = disk.power_cut();
     let spool = Spool::open(disk, config).unwrap();
     let last = (2 << 40) + 1999;
-    assert_eq!(spool.parcels(), Some(((2 << 40) + 1900, last)));
+    assert_eq!(spool.proposal_range(), Some(((2 << 40) + 1900, last)));
     let read = numbers(&spool.read((2 << 40) + 1950).unwrap());
     assert_eq!((read[0], *read.last().unwrap()), ((2 << 40) + 1951, last));
     assert_eq!(spool.read(last).unwrap(), Vec::<Bytes>::new());
@@ -143,7 +143,7 @@ fn the_bytes_of_an_empty_spool_leave_the_disk_also_over_a_power_cut_at_any_step(
         maintain_for(&mut spool, &disk, EMPTY_MS_MAX);
         let disk = disk.power_cut();
         let mut spool = Spool::open(disk.clone(), config()).unwrap();
-        assert_eq!(spool.parcels(), None, "after {steps} steps");
+        assert_eq!(spool.proposal_range(), None, "after {steps} steps");
         maintain_for(&mut spool, &disk, 2 * EMPTY_MS_MAX);
         assert!(spool.read_from(1, READ_BYTES).unwrap().0.is_empty());
         assert!(!disk.slices().contains(&1));
@@ -152,6 +152,9 @@ fn the_bytes_of_an_empty_spool_leave_the_disk_also_over_a_power_cut_at_any_step(
         assert_eq!(disk.slices(), slices, "nothing more is written");
         spool.add(vec![proposal(3)]).unwrap();
         let mut spool = Spool::open(disk.power_cut(), config()).unwrap();
-        assert_eq!((spool.parcels(), spool.take_lost()), (Some((3, 3)), 0));
+        assert_eq!(
+            (spool.proposal_range(), spool.take_lost()),
+            (Some((3, 3)), 0)
+        );
     }
 }

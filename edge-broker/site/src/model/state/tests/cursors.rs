@@ -208,12 +208,12 @@ fn a_wrong_timestamp_is_corrected_until_its_record_leaves_the_log() {
     });
     world.batch(1, 0, 10);
     world.progress(CENTRAL, 10);
-    assert_eq!(world.state.clocks.mends().of(tp(1)).len(), 1);
+    assert_eq!(world.state.clocks.corrections().of(tp(1)).len(), 1);
     world.progress("slow", 10);
-    assert_eq!(world.state.clocks.mends().of(tp(1)).len(), 1);
+    assert_eq!(world.state.clocks.corrections().of(tp(1)).len(), 1);
     let starts = vec![(tp(1), 10)];
     world.control(&Control::StartsMoved { starts, loss: None });
-    assert_eq!(world.state.clocks.mends().of(tp(1)).len(), 0);
+    assert_eq!(world.state.clocks.corrections().of(tp(1)).len(), 0);
 }
 
 #[test]
