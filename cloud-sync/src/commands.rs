@@ -188,10 +188,8 @@ impl Shared {
         self.cursor.ready().await;
         self.cursor.plans().await.map_err(|_| None)?;
         let name = self.cursor.name().to_owned();
-        let position = self
-            .site
-            .ask(move |state| (state.cursor_place(&name), state.level));
-        let (mut stored, level) = position.await.map_err(|_| None)?;
+        let position = self.site.ask(move |state| state.cursor_place(&name));
+        let mut stored = position.await.map_err(|_| None)?;
         let topics = [
             self.local_topic(COMMANDS).await?,
             self.local_topic(REPLIES).await?,
@@ -218,7 +216,7 @@ impl Shared {
                 if let Some(ahead_ms) = step.future_ms {
                     self.clock.handle_future_command(ahead_ms);
                 }
-                let after = position.to_bytes(&partition, level);
+                let after = position.to_bytes(&partition);
                 self.store(step, (std::mem::replace(&mut stored, after.clone()), after))
                     .await?;
             }

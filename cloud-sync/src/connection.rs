@@ -63,11 +63,6 @@ pub(crate) struct Dialer {
     timeouts: Arc<AtomicU32>,
 }
 
-// `CloudSync` and `CentralReferee` promise these traits. All that a dialer changes is its cached
-// token, TLS settings and counters, and a panic leaves none of them half written.
-impl std::panic::UnwindSafe for Dialer {}
-impl std::panic::RefUnwindSafe for Dialer {}
-
 /// For how long a connection may be used, and how to replace it then.
 ///
 /// The connection is replaced rather than logged in again, because a broker refuses that when the

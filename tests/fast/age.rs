@@ -337,28 +337,6 @@ fn site_time_recovers_from_a_date_that_was_ahead() {
     expires_in_time(&machine, &gateway);
 }
 
-/// Version 0.3 wrote level 9, in which site time cannot go back.
-#[test]
-fn site_time_recovers_in_a_folder_where_it_is_already_ahead() {
-    needs_uptime!();
-    let folder = scratch();
-    let machine = machine(folder.path(), "clocks", DAY);
-    let setup = || Setup::on(&folder.path().join("data")).clock(&machine);
-    let mut older = setup().at_level(edge_site::Level::NINTH);
-    if let Some(release) = std::env::var_os("EDGE_BROKER_OTHER_PROGRAM") {
-        older = setup();
-        older.program = Some(release.into());
-    }
-    let gateway = older.start();
-    machine.step(TEN_YEARS_MS);
-    gateway.command("publish clock/tick 1");
-    machine.set_right();
-    pass(&machine, &gateway, 30 * DAY);
-    let gateway = reboot(&machine, gateway, &setup());
-    test_support::journal::await_new_format(&gateway, &machine, &folder.path().join("data"));
-    expires_in_time(&machine, &gateway);
-}
-
 fn expires_in_time(machine: &Clocks, gateway: &Gateway) {
     gateway.subscriber(&valve(), "valve/set", 1).disconnect();
     produce_expiring(gateway, "old");

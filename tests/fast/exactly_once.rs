@@ -10,7 +10,7 @@ use test_support::gateway::{Gateway, Setup};
 use test_support::load::{Load, Plan};
 use test_support::mqtt::Hello;
 use test_support::relay::{Link, Relay};
-use test_support::{assert_contains, eventually, proved, reserved_address, wait_until};
+use test_support::{proved, reserved_address, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const CONFIG: &str = "[storage]\nwear_gb_per_day = 0\n[central]\nlinger_ms = 0\ndrain_jitter_s = 0";
@@ -92,29 +92,6 @@ fn a_gateway_that_is_killed_repeats_nothing_at_another_gateway() {
     assert_eq!(forward["perhaps_twice"], 0, "{forward}");
     assert_eq!(forward["guarantee"], "exactly-once");
     proved!("{count} records over 150 ms to a second gateway, 2 kill -9: each once, in order");
-}
-
-/// A site keeps the format of its oldest gateway, and version 0.2 cannot read plans.
-#[test]
-fn a_log_of_an_older_level_is_forwarded_and_its_records_are_counted() {
-    let (central, _relay, setup) = far_central();
-    // Level 7 is the last one without plans.
-    let gateway = setup.at_level(edge_site::Level::SEVENTH).start();
-    for value in ["1", "2", "3"] {
-        gateway.ask(&["publish", "plant/temp", value]);
-    }
-    assert_eq!(assert_same_log(&gateway, &central), 3);
-    let alarm = eventually("the alarm", TIMEOUT, || {
-        gateway.alarm("central.perhaps_twice")
-    });
-    assert_contains(
-        &alarm.to_string(),
-        "a gateway of the site has an older version",
-    );
-    let forward = &gateway.status()["forward"];
-    assert_eq!(forward["perhaps_twice"], 3, "{forward}");
-    assert_eq!(forward["guarantee"], "at-least-once");
-    gateway.wait_for_line("at offsets 0 to ", TIMEOUT);
 }
 
 /// Central has never heard of the producer, and somebody else has written since the plan was made.

@@ -305,21 +305,6 @@ fn commands_that_a_device_never_gets_are_counted() {
 }
 
 #[test]
-fn a_site_with_an_older_gateway_keeps_the_count_under_a_cause_that_it_reads() {
-    // Level 6 is the last one without these causes.
-    let older = Setup::fresh().at_level(edge_site::Level::SIXTH);
-    let gateway = older.start();
-    absent_subscriber(&gateway, "hmi", "plant/#");
-    publish(&gateway, "plant/temp", 3);
-    waits(&gateway, "hmi", 3);
-    gateway.connect(&Hello::v5("hmi")).disconnect();
-    let status = expect_ledger(&gateway, &[("queue_limit", 3)]);
-    assert!(has_drop_alarm(&status));
-    gateway.stop();
-    expect_ledger(&older.start(), &[("queue_limit", 3)]);
-}
-
-#[test]
 fn a_message_in_flight_that_the_limit_has_dropped_never_follows_a_newer_one() {
     let limited = Setup::fresh().config("[mqtt]\nsession_messages_max = 5\n");
     let gateway = limited.start();

@@ -54,6 +54,19 @@ fn a_pair_of_version_0_3_meets_again_and_submits_its_spool() {
 }
 
 #[test]
+fn either_gateway_of_an_old_pair_may_start_alone_and_spool() {
+    for (version, number) in [("0.3", 1), ("0.3", 2), ("0.2", 1), ("0.2", 2)] {
+        let folder = archive::unpack(&format!("pair-{version}"));
+        pair::check_alone_first(folder.path(), number);
+    }
+}
+
+#[test]
+fn a_partner_of_version_0_3_is_refused_until_it_is_updated() {
+    pair::check_old_partner(archive::unpack("pair-0.3").path());
+}
+
+#[test]
 fn uplinks_rules_and_commands_of_version_0_3_go_on_after_a_kill() {
     uplinks::check(archive::unpack("uplinks-0.3").path(), &["gw1"]);
 }

@@ -1,83 +1,60 @@
-//! An updated gateway keeps the format of its folder for an hour, unless the new one is needed.
+//! An updated gateway keeps the format of its folder for an hour, so that it can go back.
 
-use std::fs;
-use std::path::Path;
+use std::time::Duration;
 
-use edge_site::Level;
 use test_support::clock::{Clocks, DAY, HOUR};
 use test_support::gateway::{Gateway, Setup};
-use test_support::gateways::{has, publish, raises};
-use test_support::{journal, needs_uptime, reserved_address, scratch};
+use test_support::gateways::{publish, raises};
+use test_support::{assert_contains, needs_uptime, scratch};
 
-/// Serves one message at the level of version 0.3.
-fn run_older(setup: Setup, payload: &str) {
-    let gateway = setup.at_level(Level::NINTH).start();
+use crate::old_data::archive::unpack;
+
+/// The gateway raises the level within this time after it is due.
+const RAISED: Duration = Duration::from_secs(3);
+
+fn store_and_stop(gateway: Gateway, payload: &str) {
     publish(&gateway, payload);
     gateway.stop();
 }
 
-/// The barrier is written with the first commit at the new level.
-fn has_new_format(gateway: &Gateway, data: &Path) -> bool {
-    publish(gateway, "new");
-    data.join(journal::BARRIER).exists()
+/// The last release can store messages until this version has run for an hour.
+fn has_a_way_back_for_an_hour(setup: &Setup, clocks: &Clocks) {
+    let gateway = setup.start();
+    publish(&gateway, "new");
+    clocks.pass(HOUR * 9 / 10);
+    gateway.command("reload");
+    store_and_stop(gateway, "still");
+    store_and_stop(setup.clone().one_level_less().start(), "back");
+
+    let gateway = setup.start();
+    publish(&gateway, "again");
+    clocks.pass(HOUR);
+    std::thread::sleep(RAISED);
+    let values = gateway.values("mqtt");
+    assert_eq!(
+        values[values.len() - 4..],
+        ["new", "still", "back", "again"]
+    );
+    store_and_stop(gateway, "later");
+    let older = setup.clone().one_level_less().start();
+    let alarm = raises(&older, "storage.read_only").to_string();
+    assert_contains(&alarm, "run the newer program again");
 }
 
 #[test]
 fn an_update_can_be_rolled_back_for_an_hour() {
     needs_uptime!();
     let folder = scratch();
-    let data = folder.path().join("data");
     let clocks = Clocks::up_for(&folder.path().join("clocks"), DAY);
-    let setup = || Setup::on(&data).clock(&clocks);
-    run_older(setup(), "old");
-    let gateway = setup().start();
-    assert!(!has_new_format(&gateway, &data));
-    clocks.pass(HOUR * 9 / 10);
-    gateway.command("reload");
-    assert!(!has_new_format(&gateway, &data));
-    gateway.stop();
-    run_older(setup(), "back");
-    let gateway = setup().start();
-    journal::await_new_format(&gateway, &clocks, &data);
-    assert_eq!(gateway.values("mqtt"), ["old", "new", "new", "back"]);
+    let setup = Setup::on(&folder.path().join("data")).clock(&clocks);
+    store_and_stop(setup.clone().one_level_less().start(), "old");
+    has_a_way_back_for_an_hour(&setup, &clocks);
 }
 
 #[test]
-fn an_archive_gets_the_new_format_at_once() {
-    let (data, stick) = (scratch(), scratch());
-    run_older(Setup::on(data.path()), "old");
-    let archive = format!("[[uplink]]\nname = 'usb'\nfolder = {:?}", stick.path());
-    let gateway = Setup::on(data.path()).config(&archive).start();
-    assert!(has_new_format(&gateway, data.path()));
-}
-
-#[test]
-fn a_resend_gets_the_new_format_at_once() {
-    let (data, central) = (scratch(), Gateway::fresh());
-    let setup = || Setup::on(data.path()).central(&central.kafka_address().to_string());
-    run_older(setup(), "old");
-    let gateway = setup().start();
-    assert!(!has_new_format(&gateway, data.path()));
-    has(&central, &["old", "new"]);
-    gateway.command("uplink resend central --since 1h");
-    assert!(has_new_format(&gateway, data.path()));
-}
-
-#[test]
-fn a_reload_in_the_first_hour_notices_what_it_abandons() {
-    let (folder, central) = (scratch(), reserved_address());
-    let [data, file] = ["data", "gateway.toml"].map(|it| folder.path().join(it));
-    let write = |topics: &str| {
-        let uplink = format!("[[uplink]]\nname = 'lake'\nkafka = '{central}'\ntopics = {topics}");
-        fs::write(&file, uplink).unwrap();
-    };
-    let ports = ["--mqtt", "127.0.0.1:0", "--kafka", "", "--admin", ""];
-    let setup = || Setup::on(&data).file(&file).args(&ports);
-    write("['mqtt']");
-    run_older(setup(), "old");
-    let gateway = setup().start();
-    assert!(!has_new_format(&gateway, &data));
-    write("['other']");
-    gateway.command("reload");
-    raises(&gateway, "uplink.abandoned");
+fn a_folder_of_version_0_1_gets_level_10_at_once_and_the_newest_after_an_hour() {
+    needs_uptime!();
+    let (folder, machine) = (unpack("data-0.1"), scratch());
+    let clocks = Clocks::up_for(&machine.path().join("clocks"), DAY);
+    has_a_way_back_for_an_hour(&Setup::on(folder.path()).clock(&clocks), &clocks);
 }

@@ -71,7 +71,7 @@ struct DeletedTopic {
 impl Fleet {
     /// Follows the steps of the guide, and starts the pumps.
     fn set_up(seed: u64) -> Fleet {
-        let release = last_release();
+        let release = releases::RELEASED.clone();
         let mut rng = Rng::with_seed(seed);
         let old_site = rng.usize(..NAMES.len());
         let lan = Arc::new(Lan::new(NAMES.len() as u8));
@@ -239,13 +239,6 @@ impl Fleet {
 
 fn this_version() -> PathBuf {
     program().get_program().into()
-}
-
-fn last_release() -> PathBuf {
-    match std::env::var_os("EDGE_BROKER_OTHER_PROGRAM") {
-        Some(program) => program.into(),
-        None => releases::built(releases::RELEASED[0]),
-    }
 }
 
 #[test]

@@ -19,7 +19,7 @@ use test_support::process::Process;
 use test_support::{proved, scratch, tools, wait_until};
 
 use crate::plant::Plant;
-use crate::update::RELEASED_PROGRAMS;
+use crate::releases::RELEASED;
 
 pub const SHIPPED_FILE: &str = include_str!("../../configs/keepalived.conf");
 const RELEASED_FILE: &str = include_str!("keepalived/released.conf");
@@ -275,7 +275,7 @@ fn a_spooling_gateway_keeps_the_address_if_no_other_has_a_leader() {
 
 #[test]
 fn long_the_shipped_file_works_with_the_last_release() {
-    let mut pair = Pair::of(Some(RELEASED_PROGRAMS[0].clone()), RELEASED_FILE);
+    let mut pair = Pair::of(Some(RELEASED.clone()), RELEASED_FILE);
     pair.acknowledges_during(|pair| {
         pair.keeps_address(HOLDER, |pair| {
             pair.plant.program = None;

@@ -10,7 +10,6 @@
 
 mod addresses;
 mod disks;
-mod downgrade;
 mod faults;
 mod islands;
 mod keepalived;

@@ -1,17 +1,21 @@
-//! The programs of earlier releases, built from their commits.
+//! The program of the last release, built from its commit.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 use test_support::scratch_root;
 
-/// The commits of the versions 0.8.0 back to 0.2.0.
-pub const RELEASED: [&str; 7] = [
-    "ec5545fb", "686cd9ac", "2cf190c8", "68e5f4f5", "665590da", "73b519c", "03b1873",
-];
+/// The commit of version 0.8.0.
+const COMMIT: &str = "ec5545fb";
+
+/// The program that `EDGE_BROKER_OTHER_PROGRAM` names, or else that of the last release.
+pub static RELEASED: LazyLock<PathBuf> = LazyLock::new(|| {
+    std::env::var_os("EDGE_BROKER_OTHER_PROGRAM").map_or_else(|| built(COMMIT), PathBuf::from)
+});
 
 /// The program of a commit. It is built once, and kept in the build folder.
-pub fn built(commit: &str) -> PathBuf {
+fn built(commit: &str) -> PathBuf {
     let source = scratch_root().join(format!("release-{commit}"));
     let program = source.join("target/debug/edge-broker");
     if !program.exists() {

@@ -1,13 +1,12 @@
 //! An old pair of a release, with a backlog for a central that is away, is updated under load.
 //!
 //! `EDGE_BROKER_OTHER_PROGRAM` names the released program. Without it, the tests build the commit
-//! of each release once, and keep its program in the build folder.
+//! of the last release once, and keep its program in the build folder.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
-use std::sync::LazyLock;
 use std::time::Duration;
 
 use test_support::clock::{DAY, HOUR};
@@ -17,7 +16,7 @@ use test_support::load::{Insist, Load, Plan, value};
 use test_support::mqtt::Hello;
 use test_support::{eventually, proved, reserved_address, wait_until};
 
-use crate::releases::{RELEASED, built};
+use crate::releases::RELEASED;
 
 /// The backlog fills several slices of the default size.
 const PICTURES: u32 = 600;
@@ -26,18 +25,6 @@ const PICTURE_BYTES: usize = 100_000;
 const BETWEEN: u64 = 500;
 
 const CAMERAS: &str = "[[route]]\nfilter = \"pictures\"\ntopic = \"pictures\"\n";
-
-/// The programs of the releases, newest first.
-pub static RELEASED_PROGRAMS: LazyLock<Vec<PathBuf>> =
-    LazyLock::new(|| match std::env::var_os("EDGE_BROKER_OTHER_PROGRAM") {
-        Some(program) => vec![program.into()],
-        None => RELEASED.map(built).into(),
-    });
-
-/// The programs of 0.3 and 0.2, or the one that the environment names.
-pub fn programs_before_0_4() -> &'static [PathBuf] {
-    &RELEASED_PROGRAMS[RELEASED_PROGRAMS.len().saturating_sub(2)..]
-}
 
 /// The place of a pair, whose settings of storage and retention are the defaults.
 struct Site {
@@ -144,21 +131,5 @@ fn update_by_the_manual(release: &Path) {
 
 #[test]
 fn long_an_old_pair_that_is_updated_by_the_manual_loses_nothing() {
-    RELEASED_PROGRAMS
-        .iter()
-        .for_each(|it| update_by_the_manual(it));
-}
-
-/// This is why the manual names an order, and it shows that the pair above is old enough.
-#[test]
-fn long_an_old_pair_whose_leader_is_stopped_first_loses_its_backlog() {
-    let (site, [leader, follower]) = Site::of(&programs_before_0_4()[0]);
-    leader.stop();
-    wait_until("the follower leads", AGREED, || leads(&follower));
-    site.let_retention_act([&follower]);
-    let left = eventually("retention removes the backlog", AGREED, || {
-        let left = follower.log("pictures").len();
-        (left < PICTURES as usize / 2).then_some(left)
-    });
-    proved!("with the leader of the release first, {left} of {PICTURES} messages are left");
+    update_by_the_manual(&RELEASED);
 }

@@ -18,17 +18,10 @@ fn loop_device() -> Option<LoopDevice> {
         .ok()
 }
 
-/// Level 9 has no journal, so each commit makes a file grow, which ext4 writes to its own journal.
-fn without_journal(setup: Setup) -> Setup {
-    setup.at_level(edge_site::Level(9))
-}
-
-/// Waits for the journal, if there is to be one, because creating it writes as much as a test does.
-fn start(setup: &Setup, disk: &LoopDevice, has_journal: bool) -> Gateway {
+/// Waits for the journal, because creating it writes as much as a test does.
+fn start(setup: &Setup, disk: &LoopDevice) -> Gateway {
     let gateway = setup.start();
-    if has_journal {
-        journal::fill(&gateway, &disk.at.join("data"), "a");
-    }
+    journal::fill(&gateway, &disk.at.join("data"), "a");
     gateway
 }
 
@@ -59,34 +52,23 @@ fn assert_counted(about: &str, disk: &LoopDevice, gateway: &Gateway, other: impl
 
 #[test]
 fn status_counts_what_the_device_gets_and_leaves_out_other_programs() {
-    for (about, has_journal) in [("level 9", false), ("newest level", true)] {
-        let Some(disk) = loop_device() else {
-            return;
-        };
-        let mut setup = Setup::on(&disk.at.join("data"));
-        if !has_journal {
-            setup = without_journal(setup);
+    let Some(disk) = loop_device() else {
+        return;
+    };
+    let setup = Setup::on(&disk.at.join("data"));
+    let gateway = start(&setup, &disk);
+    assert_counted("alone", &disk, &gateway, |_| 0);
+    let file = File::create(disk.at.join("video")).unwrap();
+    assert_counted("beside another writer", &disk, &gateway, |number| {
+        let bytes = vec![1; usize::from(number % 75 == 0) << 22];
+        if !bytes.is_empty() {
+            (&file).write_all(&bytes).unwrap();
+            file.sync_data().unwrap();
         }
-        let gateway = start(&setup, &disk, has_journal);
-        assert_counted(about, &disk, &gateway, |_| 0);
-        let file = File::create(disk.at.join("video")).unwrap();
-        let beside = format!("{about}, beside another writer");
-        assert_counted(&beside, &disk, &gateway, |number| {
-            let bytes = vec![1; usize::from(number % 75 == 0) << 22];
-            if !bytes.is_empty() {
-                (&file).write_all(&bytes).unwrap();
-                file.sync_data().unwrap();
-            }
-            bytes.len() as u64
-        });
-        gateway.stop();
-        assert_counted(
-            &format!("{about}, after a restart"),
-            &disk,
-            &start(&setup, &disk, has_journal),
-            |_| 0,
-        );
-    }
+        bytes.len() as u64
+    });
+    gateway.stop();
+    assert_counted("after a restart", &disk, &start(&setup, &disk), |_| 0);
 }
 
 #[test]
@@ -94,7 +76,7 @@ fn status_estimates_the_same_in_a_container_that_hides_the_device() {
     let script = "mount -t tmpfs tmpfs /sys/dev && exec \"$@\"";
     let hidden = |setup: Setup| setup.under(&["unshare", "-m", "sh", "-c", script, "sh"]);
     if let Some(disk) = loop_device() {
-        let gateway = start(&hidden(Setup::on(&disk.at.join("data"))), &disk, true);
+        let gateway = start(&hidden(Setup::on(&disk.at.join("data"))), &disk);
         assert_counted("without /sys/dev", &disk, &gateway, |_| 0);
     }
 }
@@ -110,8 +92,8 @@ fn the_device_gets_no_more_than_the_write_budget() {
     let data = disk.at.join("data");
     fs::create_dir(&data).unwrap();
     fs::write(data.join("wear"), "0").unwrap();
+    let gateway = start(&Setup::on(&data).config(CONFIG), &disk);
     let begun = Instant::now();
-    let gateway = without_journal(Setup::on(&data)).config(CONFIG).start();
     let before = disk.written_bytes();
     let mut device = gateway.connect(&Hello::v3("device"));
     (0..120).for_each(|_| drop(device.publish_acked("a", b"21.5")));

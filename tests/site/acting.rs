@@ -7,7 +7,7 @@ use test_support::gateway::Gateway;
 use test_support::gateways::{AGREED, Network, all_may_fail, both_vote, by_role, leads, raises};
 use test_support::{assert_contains_all, eventually, proved, wait_until};
 
-use crate::updating::{ONE_LEVEL_LESS, Version, start};
+use crate::updating::{Version, start};
 
 const COPY: &str = "[[rule]]\nname = 'copy'\nfrom = 'mqtt'\npublish = \"'out'\"\n\
                     retain = true\nexpiry_s = 0\n";
@@ -65,7 +65,7 @@ fn an_older_follower_delivers_and_retains_the_output() {
         1 => {
             // A gateway can join only a log of a level that it reads.
             let setup = network.setup(1, COPY);
-            setup.env(ONE_LEVEL_LESS, "1").start()
+            setup.one_level_less().start()
         }
         _ => start(network.setup(2, ""), Version::Other),
     });

@@ -11,7 +11,7 @@ use test_support::clock::HOUR;
 use test_support::commands::command;
 use test_support::gateway::{Gateway, Setup};
 use test_support::gateways::{
-    AGREED, Network, all_may_fail, both_vote, has, members, publish, raises, sees_lead,
+    AGREED, Network, all_may_fail, both_vote, members, publish, sees_lead,
 };
 use test_support::load::{Insist, Load, Plan};
 use test_support::settle::settle;
@@ -22,8 +22,6 @@ const BETWEEN: u64 = 300;
 
 /// The leader raises the level within this time after it is due.
 const RAISED: Duration = Duration::from_secs(3);
-
-pub const ONE_LEVEL_LESS: &str = "EDGE_BROKER_ONE_LEVEL_LESS";
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Version {
@@ -39,7 +37,7 @@ pub fn start(setup: Setup, version: Version) -> Gateway {
             let script = format!("shift; exec {other} \"$@\"");
             setup.under(&["sh", "-c", &script, "sh"]).start()
         }
-        None if version == Version::Other => setup.env(ONE_LEVEL_LESS, "1").start(),
+        None if version == Version::Other => setup.one_level_less().start(),
         None => setup.start(),
     }
 }
@@ -92,7 +90,7 @@ fn a_site_is_updated_one_gateway_at_a_time_and_back() {
     std::thread::sleep(RAISED);
     publish(&gateways[0], "later");
     gateways.remove(1).stop();
-    let old = network.setup(2, &settings).env(ONE_LEVEL_LESS, "1").start();
+    let old = network.setup(2, &settings).one_level_less().start();
     let alarms = old.status()["alarms"].to_string();
     assert_contains(&alarms, "run the newer program again");
     let (acked, gap) = (report.acked.len(), report.longest_gap.as_secs_f64());
@@ -144,41 +142,4 @@ fn copies_and_imported_history_are_withheld_once_every_gateway_is_updated() {
     });
     let imported = || drop(gateways[1].ask(&import));
     assert_eq!(delivered(gateways.each_ref(), &imported), [[""; 0]; 2]);
-}
-
-#[test]
-fn a_second_uplink_and_a_rule_start_when_the_last_gateway_is_updated() {
-    let (network, central, lake) = (Network::new(), Gateway::fresh(), Gateway::fresh());
-    let uplink = format!(
-        "[[uplink]]\nname = \"lake\"\nkafka = \"{}\"\nstart = \"oldest\"\n\
-         [[rule]]\nname = 'copy'\nfrom = 'mqtt'\nto = 'copies'\nstart = 'oldest'\n\
-         deadband = {{ payload = 0 }}\n",
-        lake.kafka_address()
-    );
-    let address = central.kafka_address().to_string();
-    let setup = |number, more| network.setup(number, more).central(&address);
-    // The older program founds the site, so that its log stays at the older level.
-    // Level 7 is the last one without cursors.
-    let older = |number| {
-        setup(number, "")
-            .at_level(edge_site::Level::SEVENTH)
-            .start()
-    };
-    let [founder, old] = network.site(older);
-    founder.stop();
-    let new = setup(1, &uplink).start();
-    publish(&new, "before");
-    has(&central, &["before"]);
-    assert_contains(&raises(&new, "uplink.stopped").to_string(), "lake");
-    assert_contains(&raises(&new, "rule.stopped").to_string(), "without rules");
-    assert!(lake.log_now("mqtt").is_none_or(|log| log.is_empty()));
-
-    both_vote(&new);
-    old.stop();
-    let _updated = setup(2, &uplink).start();
-    publish(&new, "after");
-    has(&lake, &["before", "after"]);
-    eventually("the rule's output", AGREED, || {
-        central.log_now("copies").filter(|log| log.len() == 2)
-    });
 }

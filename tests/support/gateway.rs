@@ -28,7 +28,7 @@ use super::shim::Shim;
 const START_MAX: Duration = Duration::from_secs(30);
 
 /// How a gateway is to be started.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Setup {
     dir: PathBuf,
     /// Another build than the one that is tested.
@@ -130,10 +130,9 @@ impl Setup {
             .env("EDGE_BROKER_KAFKA__LISTENER__ALLOW_ANONYMOUS", "loopback")
     }
 
-    /// Lets it act as the version whose newest format level is this one.
-    pub fn at_level(self, level: edge_site::Level) -> Setup {
-        let less = edge_site::Level::NEWEST.0 - level.0;
-        self.env("EDGE_BROKER_ONE_LEVEL_LESS", &less.to_string())
+    /// Lets it act as the last release, whose newest format level is one lower.
+    pub fn one_level_less(self) -> Setup {
+        self.env("EDGE_BROKER_ONE_LEVEL_LESS", "1")
     }
 
     /// Loads the shim into it.

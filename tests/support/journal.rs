@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::clock::{Clocks, HOUR};
 use crate::gateway::Gateway;
 use crate::mqtt::Hello;
 use crate::process::TIMEOUT;
@@ -47,14 +46,4 @@ pub fn fill(gateway: &Gateway, store: &Path, topic: &str) -> Vec<String> {
     });
     device.disconnect();
     sent
-}
-
-/// Lets the hour pass for which an updated gateway keeps the format of its data folder.
-pub fn await_new_format(gateway: &Gateway, clocks: &Clocks, data: &Path) {
-    gateway.command("topic create updated");
-    clocks.pass(HOUR);
-    crate::wait_until("the folder has the new format", TIMEOUT, || {
-        gateway.command("publish updated 1");
-        data.join(BARRIER).exists()
-    });
 }

@@ -5,7 +5,7 @@
 //! last command. New commands before the position are missed if none has a later timestamp than
 //! that command, or if a quota withholds the response to the check.
 
-use edge_site::{Level, RecordBatch, Unpacked};
+use edge_site::{RecordBatch, Unpacked};
 use kafka_wire::{Bytes, protocol::KafkaUuid};
 
 use crate::fetch::Partition;
@@ -19,17 +19,14 @@ pub(super) struct ReadPosition {
 }
 
 impl ReadPosition {
-    /// Encodes the topic's name at central, its id, and the next offset. If the log level shows
-    /// that all gateways can read the newer format, `last` is appended, and the cluster id replaces
-    /// a missing topic id.
-    pub fn to_bytes(self, partition: &Partition, level: Level) -> Bytes {
-        let new_format = level > Level::NINTH;
+    /// Encodes the topic's name at central, its id, the next offset and `last`. The cluster id
+    /// replaces a missing topic id.
+    pub fn to_bytes(self, partition: &Partition) -> Bytes {
         let id = match &partition.cluster_id {
-            Some(id) if new_format && partition.topic_id == KafkaUuid::default() => id.clone(),
+            Some(id) if partition.topic_id == KafkaUuid::default() => id.clone(),
             _ => partition.topic_id.to_string(),
         };
-        let last = self.last.filter(|_| new_format);
-        let last = last.map_or_else(String::new, |(offset, ms)| format!("/{offset}@{ms}"));
+        let last = (self.last).map_or_else(String::new, |(offset, ms)| format!("/{offset}@{ms}"));
         format!("{} {id} {}{last}", partition.topic, self.next).into()
     }
 
@@ -75,15 +72,13 @@ mod tests {
             next: 7,
             last: Some((5, -1)),
         };
-        let moved =
-            |from, to| ReadPosition::from_bytes(&position.to_bytes(&from, Level::NEWEST), &to);
+        let moved = |from, to| ReadPosition::from_bytes(&position.to_bytes(&from), &to);
         assert_eq!(moved(at("old", 0), at("old", 0)), Some(position));
         assert_eq!(moved(at("old", 0), at("new", 0)), None);
         // An upgrade of the cluster gives its topics ids.
         assert_eq!(moved(at("old", 0), at("old", 5)), Some(position));
         assert_eq!(moved(at("old", 5), at("old", 6)), None);
         let released = format!("commands {} 7", KafkaUuid::default());
-        assert_eq!(position.to_bytes(&at("old", 0), Level::NINTH), released);
         let read = ReadPosition::from_bytes(released.as_bytes(), &at("old", 0)).unwrap();
         assert_eq!((read.next, read.last), (7, None));
     }

@@ -49,7 +49,7 @@ impl DuplicateCount {
             remedy(label, records.cause),
         );
         let suffix = match records.cause {
-            Cause::NoWrites | Cause::Level | Cause::PlanTooLarge => {
+            Cause::NoWrites | Cause::UnknownCursor | Cause::PlanTooLarge => {
                 ", and so may those that follow"
             }
             _ => "",
@@ -108,7 +108,7 @@ fn reason(cause: Cause) -> String {
         Cause::Reordered => "the cluster stored a batch behind one that it refused",
         Cause::NoIdempotence => "the cluster refuses idempotent producers and an answer is missing",
         Cause::NoWrites => "the disk takes no writes",
-        Cause::Level => "a gateway of the site has an older version",
+        Cause::UnknownCursor => "the site's log does not know this uplink",
         Cause::PlanTooLarge => "the batches in flight are too many to be written down",
         Cause::PlanUnreadable => "a later version has written down the batches that were in flight",
     };
@@ -122,7 +122,7 @@ fn remedy(label: &Label, cause: Cause) -> String {
         Cause::Expired => "raise producer.id.expiration.ms at the cluster",
         Cause::NoIdempotence => "grant the user IdempotentWrite on the cluster",
         Cause::NoWrites => "free space on the disk, or replace the SD card",
-        Cause::Level | Cause::PlanUnreadable => "update all gateways of the site",
+        Cause::PlanUnreadable => "update all gateways of the site",
         _ => "nothing is lost, and `edge-broker verify` shows whether any are there twice",
     };
     text.to_owned()

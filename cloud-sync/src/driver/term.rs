@@ -144,7 +144,7 @@ impl Driver {
             let event = match written.await {
                 Ok(()) => Event::Planned(number, Ok(())),
                 Err(PlanError::NoWrites) => Event::Planned(number, Err(Cause::NoWrites)),
-                Err(PlanError::Level) => Event::Planned(number, Err(Cause::Level)),
+                Err(PlanError::UnknownCursor) => Event::Planned(number, Err(Cause::UnknownCursor)),
                 Err(PlanError::TooLarge) => Event::Planned(number, Err(Cause::PlanTooLarge)),
                 // The next start sends the batches.
                 Err(PlanError::Stopping) => return,

@@ -580,8 +580,8 @@ pub(crate) enum Cause {
     NoIdempotence,
     /// The plan could not be written, because the disk takes no writes.
     NoWrites,
-    /// The plan could not be written, because a gateway of the site has an older version.
-    Level,
+    /// The plan could not be written, because the site's log lacks the uplink's cursor.
+    UnknownCursor,
     /// The plan could not be written, because it exceeds the site's size limit.
     PlanTooLarge,
     /// The plan from an earlier term cannot be decoded.

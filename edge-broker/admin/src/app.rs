@@ -251,7 +251,7 @@ impl App {
             self.membership.retry_referee();
         }
         if report.members.len() > 1 {
-            self.send_status(&report).await;
+            self.send_status(&report);
         }
         self.heartbeat_ms.store(now_ms, Ordering::Relaxed);
         report

@@ -137,7 +137,6 @@ async fn follow(uplink: &UplinkConfig, sites: &[String], view: &Mutex<View>) -> 
                 pass.on_record(it.key.unwrap_or_default(), it.value, Some(it.timestamp_ms))
             }
             StatusEvent::Behind(count) => pass.on_progress(count),
-            _ => {}
         };
         return failure_of(
             StatusTopic::new(config, uplink.name())

@@ -267,6 +267,10 @@ alarms! {
     SiteUnreadable = "site.unreadable", Warning, ShownWith("site"),
         "Another gateway runs a newer version whose messages this one cannot read.",
         "That gateway's messages wait there.", "[Update](upgrading.md) this gateway.";
+    SiteVersion = "site.version", Failure, ShownWith("site"),
+        "Another gateway runs version 0.3 or earlier, so this one does not work with it.",
+        "None. Messages may be spooled, and submitted later.",
+        "Stop all gateways, and [update](upgrading.md) them together.";
     SitePort = "site.port", Failure, ShownWith("site"),
         "The other gateways cannot reach this one, because its UDP port is in use or \
          `site.listen` is not an address of this machine.",

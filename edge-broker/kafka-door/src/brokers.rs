@@ -17,7 +17,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use door::{Listeners, lock, within};
-use edge_site::{Level, Site};
+use edge_site::Site;
 use kafka_wire::protocol::KafkaString;
 use smol::Async;
 
@@ -133,10 +133,7 @@ impl Brokers {
             let mut others: Vec<u64> = site.members().list.keys().copied().collect();
             others.retain(|gateway| *gateway != site.store_id());
             lock(&self.directory).handle_members(&others);
-            // Announce only from log level 7 on, because version 0.2 would log a warning for each
-            // announcement.
-            let is_understood = || site.ask(|state| state.level >= Level::SEVENTH);
-            if !others.is_empty() && is_understood().await.unwrap_or(false) {
+            if !others.is_empty() {
                 let networks = networks::attached();
                 let listeners = listeners.settings();
                 let listeners = listeners.iter().map(|one| (one.address, &one.config));

@@ -307,7 +307,7 @@ impl Membership {
         if let Err(error) = referee.probe().await {
             let text = format!("central cannot say which of two gateways goes on alone: {error}");
             log::warn!("{text}; {}", error.hint());
-            let fix = error.hint().to_owned();
+            let fix = error.hint();
             report_step(steps, JoinStep::Note { text, fix }).await;
         }
     }

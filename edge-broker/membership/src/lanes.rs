@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use door::lock;
+use edge_site::Site;
 use edge_site::core::PeerMessage;
-use edge_site::{Level, Site};
 use peers::{Event, Lane, Links};
 use smol::Task;
 
@@ -63,20 +63,15 @@ impl Lanes {
 }
 
 impl Membership {
-    /// Sends this gateway's status to the others, once all of them have a version that knows it.
-    pub async fn send_status(&self, status_for: &(dyn Fn(u64) -> Vec<u8> + Sync)) {
-        let is_understood = self.site.ask(|state| state.level > Level::NINTH).await;
-        if let Some(links) = self.lanes.get().filter(|_| is_understood.unwrap_or(false)) {
-            for to in self
-                .site
-                .members()
-                .list
-                .keys()
-                .filter(|id| **id != self.store_id)
-            {
-                let message = [&[STATUS][..], &status_for(*to)].concat();
-                links.send(*to, Lane::Control, message.into());
-            }
+    /// Sends this gateway's status to the others.
+    pub fn send_status(&self, status_for: &dyn Fn(u64) -> Vec<u8>) {
+        let Some(links) = self.lanes.get() else {
+            return;
+        };
+        let members = self.site.members();
+        for to in members.list.keys().filter(|id| **id != self.store_id) {
+            let message = [&[STATUS][..], &status_for(*to)].concat();
+            links.send(*to, Lane::Control, message.into());
         }
     }
 

@@ -41,6 +41,8 @@ pub mod wear;
 mod window;
 mod wire;
 
+use std::collections::BTreeMap;
+
 use edge_log::TopicPartition;
 use kafka_wire::RecordBatch;
 
@@ -80,11 +82,10 @@ pub struct SiteCore<T> {
     opened: Option<Opened>,
     /// When to raise the site's format level, if all gateways support a higher one.
     level_due_ms: Option<u64>,
+    /// For each gateway that was heard, whether this one can work with its version.
+    supported: BTreeMap<u64, bool>,
     out: Outbox<T>,
 }
-
-// The judge of conditions is a trait object, which would take this marker from a public type.
-impl<T: std::panic::UnwindSafe> std::panic::UnwindSafe for SiteCore<T> {}
 
 impl<T> SiteCore<T> {
     /// Returns the next output for the caller to act on.
@@ -114,8 +115,7 @@ impl<T> SiteCore<T> {
     pub fn handle_stop(&mut self, now: Now) {
         self.replica.stopping = true;
         if self.disk.no_space() {
-            self.appender
-                .refuse_pending(now, &NO_SPACE, &self.replica, &mut self.out);
+            self.appender.refuse_pending(now, &NO_SPACE, &mut self.out);
         }
         self.advance(now);
         self.handle_stop_announced(now);

@@ -94,7 +94,6 @@ fn show(display: &Display, uplink: &str, progress: Progress) {
         }
         Progress::Surveying { done, of } => format!("{done} of {of} partitions looked up"),
         Progress::Reading { percent, bytes } => format!("{percent} %, {} read", show_bytes(bytes)),
-        _ => return,
     };
     display.show(&format!("{uplink}: {text}"));
 }

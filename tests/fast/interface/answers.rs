@@ -3,7 +3,7 @@
 //! A field that is left out while it is unknown can be seen only in the right situation. So the
 //! gateway here has clients of every kind, a parked topic, a dead letter, a loss and a partner.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Stdio;

@@ -6,10 +6,10 @@ use serde_json::json;
 
 use super::archive::{after_a_boot, notes, save_notes};
 use super::mqtt::{connect_with_will, expect_will};
-use test_support::eventually;
-use test_support::gateway::Gateway;
-use test_support::gateways::{AGREED, found, members};
+use test_support::gateway::{Gateway, Setup};
+use test_support::gateways::{AGREED, found, leads, members, publish, raises};
 use test_support::mqtt::Hello;
+use test_support::{assert_contains, eventually};
 
 pub const NAMES: [&str; 2] = ["gw1", "gw2"];
 
@@ -18,17 +18,61 @@ const SHARED: usize = 20;
 
 /// Starts both gateways at the addresses by which they know each other.
 pub fn start(folder: &Path) -> [Gateway; 2] {
+    [1, 2].map(|number| setup(folder, number).start())
+}
+
+fn setup(folder: &Path, number: usize) -> Setup {
     let network = notes(folder)["network"].as_str().unwrap().to_owned();
-    [1, 2].map(|number| {
-        let config = format!(
-            "[site]\nname = \"plant-north\"\nlisten = \"{network}.{number}:4883\"\n\
-             referee = \"none\"\nspool_after_ms = 200\n[topics]\n\"retention.ms\" = -1\n\
-             [mqtt]\nwill_after_s = 3\nsession_expiry_s_max = 4_294_967_295"
-        );
-        after_a_boot(&folder.join(NAMES[number - 1]))
-            .config(&config)
-            .start()
-    })
+    let config = format!(
+        "[site]\nname = \"plant-north\"\nlisten = \"{network}.{number}:4883\"\n\
+         referee = \"none\"\nspool_after_ms = 200\n[topics]\n\"retention.ms\" = -1\n\
+         [mqtt]\nwill_after_s = 3\nsession_expiry_s_max = 4_294_967_295"
+    );
+    after_a_boot(&folder.join(NAMES[number - 1])).config(&config)
+}
+
+/// One gateway is updated, and its partner announces format level 9.
+pub fn check_old_partner(folder: &Path) {
+    let updated = setup(folder, 1).start();
+    let old = setup(folder, 2)
+        .env("EDGE_BROKER_ONE_LEVEL_LESS", "2")
+        .start();
+    let alarm = raises(&updated, "site.version").to_string();
+    assert_contains(&alarm, "stop all gateways, and update them together");
+    publish(&updated, "meanwhile");
+    assert!(!leads(&updated) && !leads(&old));
+    old.stop();
+    let partner = setup(folder, 2).start();
+    has_messages(&partner, 2 * SHARED);
+    eventually(
+        "the alarm ends, and the spool is in the log",
+        AGREED,
+        || {
+            let is_stored = partner.values("mqtt").iter().any(|it| it == "meanwhile");
+            (is_stored && updated.alarm("site.version").is_none()).then_some(())
+        },
+    );
+}
+
+/// One gateway starts alone, and spools a message and a session while its log has its old level.
+pub fn check_alone_first(folder: &Path, number: usize) {
+    let alone = setup(folder, number).start();
+    let hello = Hello::v3("panel").persistent();
+    alone.subscriber(&hello, "panel/#", 1).disconnect();
+    let mut device = alone.connect(&Hello::v3("switch"));
+    device.retain_acked("panel/state", b"alone");
+    let other = setup(folder, 3 - number).start();
+    for gateway in [&alone, &other] {
+        has_messages(gateway, 2 * SHARED);
+        eventually("the spool is in the log", AGREED, || {
+            let mut stored = gateway.log_now("mqtt")?.into_iter();
+            stored.find(|record| record.value == "alone")
+        });
+        assert_eq!(gateway.status()["ledger"]["lost"], 0);
+    }
+    leader_of_both(&other);
+    await_missed(&other, &alone);
+    assert_eq!(other.connect(&hello).receive().1, b"alone");
 }
 
 pub fn write(folder: &Path) {

@@ -1,13 +1,12 @@
-//! A site of each release is updated one gateway at a time, while its MQTT clients work.
+//! A site of the last release is updated one gateway at a time, while its MQTT clients work.
 
 use std::path::Path;
 
 use super::device::Conduct;
 use super::fleet::Fleet;
 use super::site::{settings, wait_until_ready};
-use super::tally::Kind;
 use crate::plant::Plant;
-use crate::update::RELEASED_PROGRAMS;
+use crate::releases::RELEASED;
 use test_support::lan::Lan;
 use test_support::proved;
 
@@ -35,10 +34,8 @@ fn update(release: &Path, count: u8, is_leader_first: bool) {
     fleet.set_busy(true);
     fleet.wait_for_each(BETWEEN);
     places.iter().for_each(|place| restart(&mut fleet, *place));
-    // Version 0.2.0 can repeat QoS 2 messages, so a site can until its last gateway is updated.
-    let findings = fleet.settle().into_iter();
-    let (repeats, others): (Vec<_>, Vec<_>) = findings.partition(|one| one.kind == Kind::Twice);
-    fleet.insist(&others);
+    let findings = fleet.settle();
+    fleet.insist(&findings);
     // The sessions that the release made now have every promise of this version.
     fleet.set_busy(true);
     places.iter().for_each(|place| restart(&mut fleet, *place));
@@ -47,18 +44,15 @@ fn update(release: &Path, count: u8, is_leader_first: bool) {
     let first = if is_leader_first { "first" } else { "last" };
     proved!(
         "{count} gateways of {} are updated, the leader {first}: {}, 0 lost, 0 sessions \
-         gone, {} repeats at QoS 2 while the release ran",
+         gone",
         release.display(),
         fleet.so_far(),
-        repeats.len()
     );
 }
 
 #[test]
 fn long_a_site_of_the_last_release_is_updated_under_load() {
-    for release in RELEASED_PROGRAMS.iter() {
-        update(release, 2, false);
-        update(release, 2, true);
-        update(release, 3, true);
-    }
+    update(&RELEASED, 2, false);
+    update(&RELEASED, 2, true);
+    update(&RELEASED, 3, true);
 }

@@ -18,16 +18,16 @@ impl App {
     /// Tells the other gateways about a reload at once, in case this one stops right after it.
     pub async fn announce_reload(&self) {
         if !self.other_members().is_empty() {
-            self.send_status(&self.report().await).await;
+            self.send_status(&self.report().await);
         }
     }
 
-    pub(super) async fn send_status(&self, report: &Report) {
+    pub(super) fn send_status(&self, report: &Report) {
         let status_for = |member| {
             let is_comparable = lock(&self.drift).has_same_version(member);
             peers::encode(report, is_comparable.then(|| self.summary()).as_ref())
         };
-        self.membership.send_status(&status_for).await;
+        self.membership.send_status(&status_for);
     }
 
     /// Whether every other member is known to have the same configuration in `sections`.

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use edge_site::PartitionPlan;
 use edge_site::resend::{Cause, ResendChange};
-use edge_site::{Level, PartitionPlan};
 use smol::Timer;
 use smol::lock::Semaphore;
 use smol::stream::{self, Boxed, StreamExt};
@@ -123,21 +123,13 @@ fn includes(job: &Resent, request: &ResendRequest) -> bool {
         && job.since_ms <= request.since_ms
 }
 
-/// Checks that the log can store a job, and writes the latest forwarded offsets to it.
+/// Checks that there is a leader, and writes the latest forwarded offsets to it.
 async fn prepare_write(app: &App) -> Result<(), Refused> {
     if !app.site.has_leader() {
         return Err(Refused::unavailable(edge_site::Refused::NoLeader));
     }
     let stored = app.uplinks.store_progress().await;
-    stored.map_err(Refused::unavailable)?;
-    app.site.raise_level(Level::RESEND).await;
-    let level = app.site.ask(|state| state.level).await;
-    if level.map_err(Refused::unavailable)? < Level::RESEND {
-        let text = "the log still has the format of a version that cannot send again";
-        let fix = "update every gateway of the site; within the next hour, run this at the leader";
-        return Err(Refused::conflict(text).fix(fix));
-    }
-    Ok(())
+    stored.map_err(Refused::unavailable)
 }
 
 async fn next_progress(app: &App, last: &Resent) -> Option<Resent> {

@@ -75,7 +75,7 @@ async fn store_with_password(
     password: Password,
     quota: QuotaChange,
 ) -> Result<UserInfo, Refused> {
-    let (user, generated) = with_password(app, user, password).await?;
+    let (user, generated) = with_password(user, password).await?;
     set_quota(app, Holder::User(name), quota).await?;
     store(app, name, &user).await?;
     Ok(UserInfo {
@@ -359,7 +359,6 @@ fn change_rules(change: Change, rules: &mut Rules) -> Result<(), Refused> {
 
 /// Sets the user's password. Also returns the plain text if the password was generated.
 async fn with_password(
-    app: &App,
     mut user: User,
     password: Password,
 ) -> Result<(User, Option<String>), Refused> {
@@ -377,14 +376,9 @@ async fn with_password(
         return Err(Refused::bad_request(text));
     }
     let salts = [random()?, random()?];
-    // An older gateway of the site could not read a user with the keys for SHA-512.
-    let supports_sha512 = |state: &edge_site::state::State| state.level >= edge_site::Level::SIXTH;
-    let supports_sha512 =
-        app.site.members().list.len() < 2 || app.site.ask(supports_sha512).await == Ok(true);
     let set = move || {
         let is_set = keep_password(&mut user, &text, salts[1])
             || user.set_password(&text, is_generated, salts);
-        user.scram_sha512.take_if(|_| !supports_sha512);
         is_set.then(|| (user, is_generated.then_some(text)))
     };
     background::unblock(set).await.ok_or_else(|| {

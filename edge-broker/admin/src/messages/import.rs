@@ -12,7 +12,7 @@ use std::sync::Arc;
 use door::background;
 use edge_site::state::{Writer, Written};
 use edge_site::{
-    AckLevel, AppendRequest, Change, Level, RecordBatch, Site, Topic, TopicPartition, is_internal,
+    AckLevel, AppendRequest, Change, RecordBatch, Site, Topic, TopicPartition, is_internal,
 };
 use kafka_wire::{BatchBuilder, CopyVerdict, partition_for_key};
 use routes::raised_limit;
@@ -124,7 +124,7 @@ pub(crate) async fn prepare(app: &App, file: Prepare) -> Result<Prepared, Refuse
 /// Refuses history as long as a gateway of the site may publish it.
 async fn check_gateways(site: &Site) -> Result<(), Refused> {
     if !site.knows_marks().await {
-        site.raise_level(Level::NEWEST).await;
+        site.raise_level().await;
     }
     if site.knows_marks().await {
         return Ok(());

@@ -70,10 +70,6 @@ fn stop_reason(
             format!("it is not in the configuration; it lacks {waiting}"),
             format!("put it back, or remove it for good: edge-broker rule forget {name}"),
         ),
-        CursorPhase::AwaitsUpdate => (
-            "a gateway of the site runs a version without rules".into(),
-            "update every gateway of the site".into(),
-        ),
         CursorPhase::AwaitsLeader => (
             "the leader has not added it to the log".into(),
             "give every gateway of the site the same rules, and reload them".into(),

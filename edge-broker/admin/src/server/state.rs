@@ -34,11 +34,12 @@ settings::settings! {
 impl AdminSettings {
     /// The certificate and key files, if a certificate is configured.
     pub fn tls_files(&self) -> Option<TlsFiles> {
-        let mut files = TlsFiles::default();
-        files.section = "admin".to_owned();
-        files.cert_file.clone_from(&self.cert_file);
-        files.key_file.clone_from(&self.key_file);
-        (!self.cert_file.is_empty()).then_some(files)
+        (!self.cert_file.is_empty()).then(|| TlsFiles {
+            section: "admin".to_owned(),
+            cert_file: self.cert_file.clone(),
+            key_file: self.key_file.clone(),
+            ..TlsFiles::default()
+        })
     }
 
     /// Returns the invalid keys, each with an explanation that is worded to follow the key's name.

@@ -171,10 +171,6 @@ pub fn of_cursor(cursor: &CursorStatus, now_ms: i64) -> Option<Alarm> {
 
 fn why_stopped(phase: CursorPhase) -> Option<(String, &'static str)> {
     Some(match phase {
-        CursorPhase::AwaitsUpdate => (
-            "a gateway of the site runs a version without this kind of uplink".into(),
-            "update every gateway of the site",
-        ),
         CursorPhase::AwaitsLeader => (
             "the leader has not added it to the log".into(),
             "give every gateway of the site the same uplinks, and reload them",

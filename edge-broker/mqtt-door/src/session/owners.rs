@@ -7,7 +7,6 @@
 
 use bytes::Bytes;
 use door::accounts::Identity;
-use edge_site::Level;
 use edge_site::state::ClientChange;
 
 use super::{END_TIMEOUT, SessionStore, string};
@@ -16,8 +15,6 @@ use super::{END_TIMEOUT, SessionStore, string};
 #[derive(Default)]
 pub(crate) struct Ownership {
     owner: Option<Identity>,
-    /// Every gateway of the site can read the owners of sessions.
-    can_be_stored: bool,
 }
 
 impl Ownership {
@@ -47,7 +44,6 @@ impl SessionStore {
             };
             Ownership {
                 owner: owner.and_then(Identity::parse),
-                can_be_stored: state.level >= Level::SEVENTH,
             }
         });
         query.await.unwrap_or_default()
@@ -62,15 +58,6 @@ impl SessionStore {
         before: &Ownership,
         is_bound: bool,
     ) {
-        if !before.can_be_stored {
-            if is_bound && self.monitor.should_log(b"", "owners") {
-                log::warn!(
-                    "mqtt.bind_sessions_to_users has no effect until every gateway of the site is \
-                     updated"
-                );
-            }
-            return;
-        }
         let owner = ClientChange::Owner(who.as_str().to_owned());
         self.site.note_client(&string(client_id), owner);
         if is_bound && who.user().is_some() && before.owner.as_ref() != Some(who) {

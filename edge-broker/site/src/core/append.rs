@@ -36,7 +36,7 @@ use self::uncommitted::{Next, OwnProposal, Uncommitted};
 use super::{Disk, FRAME_BYTES_MAX, Outbox, Replica};
 use crate::model::arrival::Arrival;
 use crate::model::proposal::BOOT_SHIFT;
-use crate::model::{AppendRequest, Applied, Change, Level, Now, Proposal, Recent};
+use crate::model::{AppendRequest, Applied, Change, Level, Now, Proposal};
 
 /// A proposal that has waited this long is submitted like one from the spool, because newer
 /// messages may have overtaken it. That happens while the disk hangs, and with it the spool.
@@ -59,9 +59,6 @@ pub struct Appender<T> {
     /// Topics that were created without a leader, and are not in the log yet.
     provisional: Provisional,
     notes: Notes,
-    /// Recent drops on this gateway that the log cannot mark, because the site's format level is
-    /// below 7.
-    unmarked_drops: Recent,
     clock: Clock,
     site_time: SiteTime,
     receipts: Receipts,
@@ -77,7 +74,6 @@ impl<T> Appender<T> {
             spool: SpoolState::default(),
             provisional: Provisional::default(),
             notes: Notes::default(),
-            unmarked_drops: Recent::default(),
             clock: Clock::default(),
             site_time: SiteTime::default(),
             receipts: Receipts::default(),

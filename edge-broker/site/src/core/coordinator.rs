@@ -91,8 +91,6 @@ pub struct Coordinator {
     unwritten_bytes: usize,
     now_ms: u64,
     begun_ms: u64,
-    /// How long after `begun_ms` no group is expired.
-    grace_ms: u64,
     check_at_ms: u64,
     quota: Quota,
     /// Whether the memory usage in `quota` is up to date.
@@ -116,7 +114,6 @@ impl Coordinator {
             decided,
             now_ms,
             begun_ms: now_ms,
-            grace_ms: GRACE_MS,
             check_at_ms: now_ms,
             quota: Quota::default(),
             is_counted: false,
@@ -126,12 +123,6 @@ impl Coordinator {
         coordinator.abort_orphans(partitions);
         coordinator.handle_tick(now_ms, partitions);
         coordinator
-    }
-
-    /// Postpones the expiry of groups. The previous leader may have run a version that does not log
-    /// repeated commits, so the state does not show which groups are idle.
-    pub(crate) fn handle_unlogged_commits(&mut self) {
-        self.grace_ms = IDLE_MS_MAX;
     }
 
     /// Handles a call. It gets exactly one reply with the same `number`, either immediately or when
@@ -212,10 +203,8 @@ impl Coordinator {
         let ownership = self.owner_decision(&decision);
         let decision = Some((self.now_ms, decision));
         self.out.decided.push(Decided { decision, markers });
-        match ownership {
-            Some(ownership) if self.quota.writes_owners => self.decide(ownership),
-            Some(ownership) => self.decided.apply(self.now_ms, ownership),
-            None => {}
+        if let Some(ownership) = ownership {
+            self.decide(ownership);
         }
     }
 }

@@ -222,11 +222,6 @@ impl<T> SiteCore<T> {
         self.consensus.remote_leader().is_some()
     }
 
-    /// Whether the site's level lets the store use a journal and packs.
-    pub fn may_journal(&self) -> bool {
-        self.replica.state.level >= crate::model::Level::JOURNAL
-    }
-
     /// The memory used by consumer groups, transactions and producers.
     pub(crate) fn kafka_bytes(&self) -> usize {
         self.kafka_memory.bytes(self.leader.as_ref())

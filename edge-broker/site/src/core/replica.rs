@@ -128,9 +128,8 @@ impl Replica {
         self.table.clone()
     }
 
-    /// The cursors that this gateway writes to the log when it leads, without those that the site's
-    /// format level does not support. Returns `None`, which leaves the cursors unchanged, if the
-    /// configuration has only `forwarding`.
+    /// The cursors that this gateway writes to the log when it leads. Returns `None`, which leaves the
+    /// cursors unchanged, if the configuration has only `forwarding`.
     pub fn declared_cursors(&self) -> Option<Cow<'_, [CursorConfig]>> {
         let site = &self.config.site;
         let own = match site.uplinks.is_empty() {
@@ -138,22 +137,11 @@ impl Replica {
             true if site.local_cursors.is_empty() => return None,
             _ => &self.cursors,
         };
-        let is_readable = |it: &&CursorConfig| it.kind.level() <= self.state.level;
-        let mut cursors: Cow<'_, [CursorConfig]> = match own.iter().all(|it| is_readable(&it)) {
-            true => own.into(),
-            false => own.iter().filter(is_readable).cloned().collect(),
-        };
+        let mut cursors = Cow::Borrowed(own);
         if let Some(central) = self.missing_central() {
             cursors.to_mut().insert(0, central);
         }
         Some(cursors)
-    }
-
-    /// Whether the settings need a higher format level than the log has. This is always true below
-    /// level 9, because such a log is either new or lacks features that the guarantees depend on.
-    pub fn needs_new_level(&self) -> bool {
-        let level = self.state.level;
-        level < Level::NINTH || self.cursors.iter().any(|it| it.kind.level() > level)
     }
 
     /// How far the uplinks and rules have processed a partition.

@@ -220,7 +220,7 @@ impl Change {
         Change { item: None, entry }
     }
 
-    /// Changes which records are to be sent again. The site must be at `Level::RESEND`.
+    /// Changes which records are to be sent again.
     pub fn resend(change: ResendChange) -> Change {
         let entry = Control::Resend(change);
         Change { item: None, entry }

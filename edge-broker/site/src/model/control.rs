@@ -318,8 +318,8 @@ impl Control {
             }
             Control::Cursor { .. } | Control::Planned { .. } => Level::EIGHTH,
             Control::Moved(_) => Level::NINTH,
-            Control::SetBack { .. } => Level::AGES,
-            Control::Resend(_) => Level::RESEND,
+            Control::SetBack { .. } => Level::TENTH,
+            Control::Resend(_) => Level::TENTH,
             Control::Late(_) | Control::Thinned { .. } => Level::DELIVERIES,
         }
     }
@@ -336,36 +336,16 @@ impl Control {
         }
     }
 
-    /// Converts an entry into a form that a site at `level` can read. A loss gets the closest cause
-    /// that all gateways know, and a session loses its changes of deliveries. Returns `None` if
-    /// nothing is left.
-    pub(crate) fn downgraded_to(self, level: Level) -> Option<Control> {
-        let entry = match self {
-            Control::Client {
-                client,
-                mut changes,
-            } if level < Level::DELIVERIES => {
-                changes.retain(|change| !matches!(change, ClientChange::Delivery(_)));
-                changes.first()?;
-                Control::Client { client, changes }
-            }
-            Control::Shed {
-                cause,
-                topic,
-                count,
-            }
-            | Control::Dropped {
-                cause,
-                topic,
-                count,
-            } if level < Level::SEVENTH => Control::Shed {
-                cause: cause.at_first_level(),
-                topic,
-                count,
-            },
-            other => other,
-        };
-        Some(entry)
+    /// Converts an entry into a form that a site at `level` can read: a session loses its changes
+    /// of deliveries. Returns `None` if nothing is left.
+    pub(crate) fn downgraded_to(mut self, level: Level) -> Option<Control> {
+        if level < Level::DELIVERIES
+            && let Control::Client { changes, .. } = &mut self
+        {
+            changes.retain(|change| !matches!(change, ClientChange::Delivery(_)));
+            changes.first()?;
+        }
+        Some(self)
     }
 
     /// Merges a later entry into this one. Returns false if they cannot be merged.

@@ -97,7 +97,7 @@ impl CursorKind {
         match self {
             CursorKind::Kafka | CursorKind::Mqtt => Level::EIGHTH,
             CursorKind::Rule | CursorKind::Commands => Level::NINTH,
-            CursorKind::S3 | CursorKind::Folder | CursorKind::Http => Level::SINKS,
+            CursorKind::S3 | CursorKind::Folder | CursorKind::Http => Level::TENTH,
         }
     }
 
@@ -264,9 +264,9 @@ pub enum PlanError {
     /// This gateway does not lead in that term. The next leader may still find the plan.
     #[error("this gateway does not lead the site any more")]
     OtherTerm,
-    /// A gateway of the site runs a version that cannot read plans.
-    #[error("a gateway of the site runs an older version; update all gateways")]
-    Level,
+    /// The log does not have the cursor.
+    #[error("the site's log does not know this uplink")]
+    UnknownCursor,
     /// The disk takes no writes. The plan may still be committed once it does.
     #[error("the disk takes no writes")]
     NoWrites,
@@ -337,8 +337,6 @@ pub enum CursorPhase {
     Active,
     /// The cursor is in the log only, and keeps its position there until it is forgotten.
     Missing,
-    /// The cursor is not in the log, because a gateway of the site runs a version without cursors.
-    AwaitsUpdate,
     /// The cursor is not in the log, because no leader that has it in its configuration has written
     /// it.
     AwaitsLeader,

@@ -155,19 +155,9 @@ impl LossCause {
     /// The level that a program needs to read this cause.
     pub(crate) fn level(self) -> Level {
         match self {
-            LossCause::NoFields => Level::SINKS,
+            LossCause::NoFields => Level::TENTH,
             _ if self <= LossCause::SlowSubscriber => Level::FIRST,
             _ => Level::SEVENTH,
-        }
-    }
-
-    /// The closest cause that every version knows. It has the same `is_chosen` as this one.
-    pub(crate) fn at_first_level(self) -> LossCause {
-        match self {
-            known if known.level() == Level::FIRST => known,
-            LossCause::OverwrittenUnread => LossCause::StorageFull,
-            chosen if chosen.is_chosen() => LossCause::Expired,
-            _ => LossCause::QueueLimit,
         }
     }
 }

@@ -27,22 +27,17 @@ impl Level {
     pub const EIGHTH: Level = Level(8);
     /// Adds cursors for rules and commands, which advance in the same frame as their records.
     pub const NINTH: Level = Level(9);
-    /// Keeps ages correct over years: repeated commits are logged, late deliveries are remembered,
-    /// and site time can be set back.
-    pub(crate) const AGES: Level = Level(10);
-    /// Adds abandoned records, and jobs that send records again.
-    pub const RESEND: Level = Level(10);
-    /// A rule that gets a new input starts reading it according to its `start` setting.
-    pub(crate) const RULE_STARTS: Level = Level(10);
-    /// Stores have journals and packed slices, and are marked so that older programs refuse to open
-    /// them.
-    pub(crate) const JOURNAL: Level = Level(10);
-    /// Adds cursors for archives and HTTP uplinks.
-    pub(crate) const SINKS: Level = Level(10);
+    /// Adds journals and packed slices, cursors for archives and HTTP uplinks, and jobs that send
+    /// records again. It keeps ages correct over years, and lets a rule with a new input follow its
+    /// `start`.
+    pub const TENTH: Level = Level(10);
     /// Marks late frames, and stores what MQTT sessions have had beyond their positions.
     pub(crate) const DELIVERIES: Level = Level(11);
     /// The level of this program.
     pub const NEWEST: Level = Level::DELIVERIES;
+    /// The lowest level at which this program leads a site, and which it demands of its peers. It
+    /// still replays the frames of lower ones.
+    pub const WRITTEN_MIN: Level = Level::TENTH;
 }
 
 impl Default for Level {

@@ -447,7 +447,7 @@ impl State {
     }
 
     fn raise_level(&mut self, level: Level) {
-        if self.level < Level::AGES && level >= Level::AGES {
+        if self.level < Level::TENTH && level >= Level::TENTH {
             // Older versions logged no commit that repeated an offset, so any group may be in use.
             self.coordinated.renew_groups(self.ages.ran_until_last_ms());
         }

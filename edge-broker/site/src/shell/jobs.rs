@@ -20,7 +20,6 @@ pub(crate) enum Job {
         job: Arc<PersistJob>,
         /// Whether entries beyond the store's size limit are refused.
         is_limit_enforced: bool,
-        may_journal: bool,
     },
     Checkpoint(Checkpoint),
     Starts(BTreeMap<TopicPartition, i64>),

@@ -415,7 +415,6 @@ impl SiteThread {
                 Output::Persist(job) => self.jobs.post(Job::Persist {
                     job,
                     is_limit_enforced: self.core.enforces_limit(),
-                    may_journal: self.core.may_journal(),
                 }),
                 Output::SaveCheckpoint(checkpoint) => self.jobs.post(Job::Checkpoint(checkpoint)),
                 Output::Starts(starts) => self.jobs.post(Job::Starts(starts)),

@@ -168,11 +168,8 @@ fn execute<D: Disk>(store: &mut Store<D>, spool: &mut Option<Spool<D>>, job: Job
         Job::Persist {
             job,
             is_limit_enforced,
-            may_journal,
         } => {
-            if may_journal {
-                store.enable_journal();
-            }
+            store.enable_journal();
             store.enforce_limit(is_limit_enforced);
             let begun = Instant::now();
             let synced = job.must_sync_hard_state;

@@ -3,7 +3,6 @@
 //!
 //! Whoever leads lets an MQTT client leave its session, and commits an offset.
 
-use edge_site::Level;
 use edge_site::Now;
 use edge_site::control::Control;
 use edge_site::coordinator::{Call, GroupCall, Who};
@@ -30,7 +29,7 @@ pub struct Idlers {
 impl Idlers {
     /// Writes what the state of a leader lacks.
     pub fn add(&mut self, world: Now, now: Now, core: &mut SiteCore<u64>) {
-        let is_able = core.leads() && core.state().level >= Level::SIXTH;
+        let is_able = core.leads();
         if self.are_unwanted || !is_able || world.mono_ms < self.again_ms {
             return;
         }

@@ -313,10 +313,7 @@ impl Growing {
                 if let Some(up) = &mut self.nodes[number].up {
                     up.store.set_starts(&starts);
                 }
-                match copy.copier.may_pack() {
-                    true => copy.import.enable_packs(),
-                    false => Ok(()),
-                }
+                copy.import.enable_packs()
             }
             Todo::Store(entries) => copy.import.add(entries),
             Todo::Close => panic!("no disk loses old records here"),

@@ -346,9 +346,7 @@ impl Node {
                 let job = &writing.job;
                 let must = job.must_sync_hard_state;
                 up.store.enforce_limit(up.core.enforces_limit());
-                if up.core.may_journal() {
-                    up.store.enable_journal();
-                }
+                up.store.enable_journal();
                 let outcome = up.store.persist(&job.entries, job.hard_state, must);
                 match &outcome {
                     Err(PersistError::Poisoned { .. }) => seen.poisoned += 1,

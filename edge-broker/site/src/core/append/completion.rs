@@ -98,19 +98,13 @@ impl<T> Appender<T> {
                     let outcome = outcome.map(|appended| Appended { level, ..appended });
                     out.push(Output::Spent { ticket, outcome });
                 }
-                None => self.count_left_out(now, request, omitted, replica),
+                None => self.count_left_out(now, request, omitted),
             }
         }
     }
 
     /// Counts omitted records in the ledger, because their sender can no longer be notified.
-    fn count_left_out(
-        &mut self,
-        now: Now,
-        request: &AppendRequest,
-        left_out: &[LeftOut],
-        replica: &Replica,
-    ) {
+    fn count_left_out(&mut self, now: Now, request: &AppendRequest, left_out: &[LeftOut]) {
         // A record from a fenced connection is not a loss, because its client has moved on. Nor is
         // an out-of-sequence batch, except with `acks=0`, where the producer assumes it was stored.
         let is_loss = |part: &&LeftOut| match part.why {
@@ -123,7 +117,7 @@ impl<T> Appender<T> {
             };
             let mut lost = Counts::default();
             lost.add_part(request, part.item.map(|item| item as usize));
-            self.count_dropped(now, request, cause_of_loss(&refused), lost, replica);
+            self.count_dropped(now, request, cause_of_loss(&refused), lost);
         }
     }
 

@@ -11,7 +11,7 @@ use super::Appender;
 use crate::core::{Outbox, Replica};
 use crate::model::clients::SpoolReceipt;
 use crate::model::notes::NoteQueue;
-use crate::model::{Control, Level, LossCause, Now};
+use crate::model::{Control, Now};
 
 const ALARM: AlarmCode = AlarmCode::MessagesDropped;
 
@@ -35,10 +35,7 @@ impl Notes {
 
 impl<T> Appender<T> {
     /// Queues a note.
-    pub fn add_note(&mut self, now: Now, entry: Control, replica: &Replica) {
-        if let Control::Dropped { cause, count, .. } = entry {
-            self.note_unmarked(now, cause, count, replica);
-        }
+    pub fn add_note(&mut self, now: Now, entry: Control) {
         self.notes.push(now, entry);
     }
 
@@ -47,7 +44,7 @@ impl<T> Appender<T> {
         self.receipts.add(client, receipt, received_ms);
     }
 
-    /// Queues notes from other parts of the core. They must not include `Control::Dropped`.
+    /// Queues notes from other parts of the core.
     pub fn add_notes(&mut self, now: Now, entries: impl IntoIterator<Item = Control>) {
         entries
             .into_iter()
@@ -67,22 +64,10 @@ impl<T> Appender<T> {
             .collect()
     }
 
-    /// Tracks a drop locally if the format level is below 7, where the log cannot record that the
-    /// messages had been acknowledged.
-    fn note_unmarked(&mut self, now: Now, cause: LossCause, count: u64, replica: &Replica) {
-        if replica.state.level < Level::SEVENTH {
-            self.unmarked_drops
-                .note_drops(cause, count, now.wall_ms, now.mono_ms);
-        }
-    }
-
     /// Raises or clears the alarm about recent drops of acknowledged messages.
     pub fn drop_alarm(&self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
         let ran_ms = replica.state.ages.ran_ms(replica.moment(now));
-        let in_log = replica.state.ledger.recent.drops(ran_ms);
-        let drops: Vec<_> = in_log
-            .chain(self.unmarked_drops.drops(now.mono_ms))
-            .collect();
+        let drops: Vec<_> = replica.state.ledger.recent.drops(ran_ms).collect();
         let Some(since_ms) = drops.iter().map(|(_, drops)| drops.first_ms).min() else {
             return out.clear(ALARM);
         };

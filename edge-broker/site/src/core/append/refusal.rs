@@ -7,7 +7,7 @@
 use edge_log::TopicId;
 
 use super::Appender;
-use crate::core::{Outbox, Output, Replica};
+use crate::core::{Outbox, Output};
 use crate::model::{AckLevel, AppendRequest, Control, LossCause, Now, Refused, RefusedRecord};
 
 /// Record counts by topic. Consecutive records usually have the same topic, and share an entry.
@@ -107,7 +107,6 @@ impl<T> Appender<T> {
         request: &AppendRequest,
         cause: LossCause,
         counts: Counts,
-        replica: &Replica,
     ) {
         if is_fire_and_forget(request) {
             return self.count_lost(now, cause, counts.0);
@@ -121,7 +120,6 @@ impl<T> Appender<T> {
                     topic,
                     count,
                 },
-                replica,
             );
         }
     }
@@ -148,13 +146,7 @@ impl<T> Appender<T> {
     /// Refuses all queued appends that are not in a proposal yet. A sender with a ticket gets an
     /// error. One without was already acknowledged (level `memory`), so the loss goes into the
     /// ledger.
-    pub fn refuse_pending(
-        &mut self,
-        now: Now,
-        refused: &Refused,
-        replica: &Replica,
-        out: &mut Outbox<T>,
-    ) {
+    pub fn refuse_pending(&mut self, now: Now, refused: &Refused, out: &mut Outbox<T>) {
         while let Some(waiting) = self.pending.pop() {
             match waiting.sender.ticket {
                 Some(ticket) => {
@@ -164,13 +156,7 @@ impl<T> Appender<T> {
                 None => {
                     let mut lost = Counts::default();
                     lost.add_part(&waiting.request, None);
-                    self.count_dropped(
-                        now,
-                        &waiting.request,
-                        cause_of_loss(refused),
-                        lost,
-                        replica,
-                    );
+                    self.count_dropped(now, &waiting.request, cause_of_loss(refused), lost);
                 }
             }
             let (bytes, count) = (waiting.bytes, 1);
@@ -192,8 +178,8 @@ impl<T> Appender<T> {
     }
 
     /// Refuses the queue and gives up all proposals, because nothing is applied any more.
-    pub fn refuse_all(&mut self, now: Now, replica: &Replica, out: &mut Outbox<T>) {
-        self.refuse_pending(now, &Refused::ReadOnly, replica, out);
+    pub fn refuse_all(&mut self, now: Now, out: &mut Outbox<T>) {
+        self.refuse_pending(now, &Refused::ReadOnly, out);
         for own in self.uncommitted.drain() {
             self.give_up(own, &Refused::Unknown, out);
         }

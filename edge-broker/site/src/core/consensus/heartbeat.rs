@@ -283,12 +283,6 @@ impl Consensus {
         heard.map(|heard| heard.hello.room.bytes_max).min()
     }
 
-    /// Whether a gateway's version understands the `Stopping` and `NoReferee` messages.
-    pub(super) fn supports_notices(&self, id: u64) -> bool {
-        let heard = self.heard(id);
-        heard.is_some_and(|heard| heard.hello.level >= Level::SEVENTH)
-    }
-
     /// How long this gateway has been without a leader that is able to commit.
     pub fn leaderless_ms(&self) -> u64 {
         self.elections.uptime_ms - self.heartbeats.leader_seen_ms

@@ -192,7 +192,7 @@ impl Consensus {
         self.transfer.last_sent = Some((now.mono_ms, leaves));
         let boot_count = replica.boot_count;
         for id in replica.state.members.list.keys().copied() {
-            if self.supports_notices(id) {
+            if id != self.id {
                 let notice = PeerMessage::Stopping { boot_count, leaves };
                 out.send_to(id, notice);
             }
@@ -227,22 +227,18 @@ impl Consensus {
             Some((id, _)) if id == self.id => self.has_successor(replica),
             Some((id, _)) if !self.is_present(id) => false,
             Some((id, _)) if !is_flushed || self.is_stopping(id) => !is_flushed,
-            Some((id, term)) => replica.state.applied_term < term || self.is_needed_by(id, replica),
+            Some((_, term)) => {
+                replica.state.applied_term < term || self.is_needed_by_leader(replica)
+            }
             // The successor needs the vote of this gateway.
             None => self.transfer.transferred,
         }
     }
 
     /// Whether the leader of a pair would be unable to continue immediately without this gateway.
-    fn is_needed_by(&self, leader: u64, replica: &Replica) -> bool {
+    fn is_needed_by_leader(&self, replica: &Replica) -> bool {
         let voters = &replica.state.voters;
-        if voters.len() != 2 || !voters.contains(&self.id) {
-            return false;
-        }
-        // An older version does not understand notices. It continues after a second of silence, if
-        // the line allows that.
-        self.supports_notices(leader)
-            || !replica.config.site.referee && !self.may_go_on(leader, replica)
+        voters.len() == 2 && voters.contains(&self.id)
     }
 
     /// Other voters that are present, have all commits, and can write more.

@@ -168,10 +168,7 @@ impl Consensus {
             };
         }
         let is_fresh = |at_ms: u64| self.elections.uptime_ms < at_ms + NO_REFEREE_MS;
-        match self.supports_notices(id) {
-            true => self.pair.no_referee.heard_ms.is_some_and(is_fresh),
-            false => fails,
-        }
+        self.pair.no_referee.heard_ms.is_some_and(is_fresh) || fails && self.heard(id).is_none()
     }
 
     /// Notifies the other gateway of a pair that this one has no referee, and so could not continue
@@ -183,10 +180,8 @@ impl Consensus {
             return;
         }
         self.pair.no_referee.sent_ms = uptime_ms;
-        let mut others = replica.state.voters.iter().filter(|id| **id != self.id);
-        if let Some(&other) = others.find(|id| self.supports_notices(**id)) {
-            let report = Output::Send(other, PeerMessage::NoReferee);
-            out.push(report);
+        if let Some(&other) = replica.state.voters.iter().find(|id| **id != self.id) {
+            out.push(Output::Send(other, PeerMessage::NoReferee));
         }
     }
 

@@ -15,7 +15,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::{Consensus, LocalState};
 use crate::core::{Disk, Replica};
-use crate::model::{ApplyError, Control, Level, Now, Reached};
+use crate::model::{ApplyError, Control, Now, Reached};
 
 /// How often the progress of all gateways is written to the log.
 const NOTE_MS: u64 = 3_600_000;
@@ -57,9 +57,6 @@ impl Consensus {
         replica: &Replica,
         disk: &Disk,
     ) -> Vec<Control> {
-        if replica.state.level < Level::FIFTH {
-            return Vec::new();
-        }
         let is_due = now.mono_ms >= self.heartbeats.written_ms + NOTE_MS;
         if is_due {
             self.heartbeats.written_ms = now.mono_ms;

@@ -191,7 +191,7 @@ impl Coordinator {
             after != (0, 0) || stored.contains_key(id) && now_ms < group.used_ms + IDLE_MS_MAX
         });
         changed.iter().for_each(|id| self.collect(id));
-        if now_ms >= self.begun_ms + self.grace_ms {
+        if now_ms >= self.begun_ms + super::GRACE_MS {
             self.forget_idle_groups();
         }
     }

@@ -33,9 +33,6 @@ pub(super) struct Quota {
     pub caller: Owner,
     /// The user who is charged for that call.
     pub payer: Owner,
-    /// Whether owners are written to the log, which requires that every gateway can read such
-    /// entries.
-    pub writes_owners: bool,
 }
 
 impl Default for Quota {
@@ -47,7 +44,6 @@ impl Default for Quota {
             budget_bytes: usize::MAX,
             caller: Owner::default(),
             payer: Owner::default(),
-            writes_owners: false,
         }
     }
 }
@@ -83,10 +79,10 @@ impl Coordinator {
 
     /// Sets the gateway's memory budget for client state, and how much of it is left. A quarter of
     /// the budget is for groups and transactional ids.
-    pub(crate) fn handle_budget(&mut self, (bytes_max, left): (usize, usize), writes_owners: bool) {
+    pub(crate) fn handle_budget(&mut self, (bytes_max, left): (usize, usize)) {
         let quarter = (bytes_max / 4).clamp(SHARED_BYTES_MIN, SHARED_BYTES_MAX);
         self.quota.bytes_max = quarter.min(bytes_max);
-        (self.quota.budget_bytes, self.quota.writes_owners) = (left, writes_owners);
+        self.quota.budget_bytes = left;
     }
 
     /// Reserves memory for a new item if `is_new`, or otherwise for the growth of an existing one.

@@ -16,9 +16,9 @@ use edge_log::{Checkpoint, Entry, EntryKind, Frame, Item, TopicPartition};
 use kafka_wire::RecordBatch;
 
 use super::{Copied, CopyAnswer, CopyError, CopyRequest};
+use crate::model::State;
 use crate::model::collect::CollectTree;
 use crate::model::state::holes::{self, Span};
-use crate::model::{Level, State};
 
 /// The copy fails after this many checkpoints that do not list this gateway as a member. A few are
 /// normal, because the site may admit it after the copy has begun.
@@ -111,12 +111,6 @@ impl Copier {
                 to: checkpoint.index,
             },
         }
-    }
-
-    /// Whether the site's format level allows the copy to be packed. The source may be packed, so
-    /// an unpacked copy might not fit on the disk.
-    pub fn may_pack(&self) -> bool {
-        self.state.level >= Level::JOURNAL
     }
 
     /// The copy so far.

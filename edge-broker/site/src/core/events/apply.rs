@@ -166,7 +166,7 @@ impl<T> SiteCore<T> {
         }
         self.replica.halted = Some(error);
         let unproposed = self.step_down();
-        self.appender.refuse_all(now, &self.replica, &mut self.out);
+        self.appender.refuse_all(now, &mut self.out);
         let mut requesters = self.proposer.take_frame_waiters();
         requesters.extend(unproposed);
         self.rpc

@@ -10,7 +10,7 @@ use crate::model::cursor::{
     CommittedPlans, CursorConfig, CursorPhase, CursorStatus, PlanError, PlanRequest,
 };
 use crate::model::state::partitions_of;
-use crate::model::{Level, Now, TopicState};
+use crate::model::{Now, TopicState};
 
 impl<T> SiteCore<T> {
     /// Submits a cursor's marks and plans. The outcome is returned by
@@ -39,8 +39,8 @@ impl<T> SiteCore<T> {
             Some(PlanError::OtherTerm)
         } else if self.takes_no_writes(now) {
             Some(PlanError::NoWrites)
-        } else if state.level < Level::EIGHTH || !state.cursors().knows(&request.cursor) {
-            Some(PlanError::Level)
+        } else if !state.cursors().knows(&request.cursor) {
+            Some(PlanError::UnknownCursor)
         } else {
             self.replica.stopping.then_some(PlanError::Stopping)
         }
@@ -143,8 +143,6 @@ impl<T> SiteCore<T> {
             CursorPhase::AwaitsLeader
         } else if state.cursors().knows(&config.name) {
             CursorPhase::Active
-        } else if state.level < config.kind.level() && self.consensus.has_peers() {
-            CursorPhase::AwaitsUpdate
         } else if state.cursors().can_add(config.kind) {
             CursorPhase::AwaitsLeader
         } else {

@@ -2,7 +2,7 @@
 //!
 //! A system update may be rolled back automatically, and the older program must then still be able
 //! to read the log. So the level is not raised until all gateways have run the new program for an
-//! hour, unless a setting or a command needs the new level.
+//! hour, unless a command needs the new level.
 
 use crate::core::SiteCore;
 use crate::model::{Level, Now};
@@ -29,7 +29,7 @@ impl<T> SiteCore<T> {
             return;
         }
         let due_ms = *self.level_due_ms.get_or_insert(now.mono_ms + KEEP_MS);
-        if (now.mono_ms >= due_ms || self.replica.needs_new_level()) && !self.disk.is_broken() {
+        if now.mono_ms >= due_ms && !self.disk.is_broken() {
             self.handle_level(now, level);
         }
     }

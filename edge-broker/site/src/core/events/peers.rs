@@ -1,5 +1,6 @@
 //! Events from the other gateways and from the referee, and the timers that concern them.
 
+use alarm_codes::AlarmCode;
 use raft::eraftpb::Message;
 
 use crate::core::consensus::{LocalState, Step};
@@ -7,11 +8,14 @@ use crate::core::leader::was_held_up;
 use crate::core::rpc::Requester;
 use crate::core::{Hello, Leader, PeerMessage, SiteCore};
 use crate::model::referee::Line;
-use crate::model::{ApplyError, Now};
+use crate::model::{ApplyError, Level, Now, node_id};
 
 impl<T> SiteCore<T> {
     /// Handles a message from another gateway.
     pub fn handle_message(&mut self, now: Now, from: u64, message: PeerMessage) {
+        if !self.admits(now, from, &message) {
+            return;
+        }
         let (leads, replica, out) = (self.leads(), &self.replica, &mut self.out);
         let (consensus, appender, rpc) = (&mut self.consensus, &mut self.appender, &mut self.rpc);
         match message {
@@ -61,6 +65,31 @@ impl<T> SiteCore<T> {
             }
         }
         self.advance(now);
+    }
+
+    /// Refuses the messages of a gateway whose version cannot read what this one writes. In a log
+    /// from such a version, every peer has to show its own first.
+    fn admits(&mut self, now: Now, from: u64, message: &PeerMessage) -> bool {
+        if let PeerMessage::Hello(hello) = message {
+            let is_supported = hello.level >= Level::WRITTEN_MIN;
+            if self.supported.insert(from, is_supported) != Some(is_supported) {
+                self.report_unsupported(now);
+            }
+        }
+        let is_log_supported = self.replica.state.level >= Level::WRITTEN_MIN;
+        *self.supported.get(&from).unwrap_or(&is_log_supported)
+    }
+
+    fn report_unsupported(&mut self, now: Now) {
+        let unsupported = self
+            .supported
+            .iter()
+            .find(|(_, is_supported)| !**is_supported);
+        let alarm = unsupported.map(|(id, _)| {
+            let text = format!("gateway {} runs version 0.3 or earlier", node_id(*id));
+            (text, "stop all gateways, and update them together")
+        });
+        self.out.set_alarm(now, AlarmCode::SiteVersion, alarm);
     }
 
     /// Handles a new link to another gateway. The next tick sends a hello.

@@ -70,7 +70,7 @@ impl<T> SiteCore<T> {
                 self.out.touch(progress.iter().map(|(tp, _)| *tp));
             }
         }
-        self.appender.add_note(now, entry, &self.replica);
+        self.appender.add_note(now, entry);
     }
 
     /// Notes the first offset of each partition that central does not have.
@@ -159,7 +159,7 @@ impl<T> SiteCore<T> {
         }
         let (none, ids) = (PendingTopics::default(), &mut self.ids);
         let pending = self.leader.as_ref().map_or(&none, Leader::pending_topics);
-        let topic = pending.plan(name, (None, settings), ids, &self.replica, &self.consensus)?;
+        let topic = pending.plan(name, (None, settings), ids, &self.replica)?;
         let topic = Arc::new(topic);
         self.appender
             .add_provisional(topic.clone(), settings.clone());
@@ -184,7 +184,7 @@ impl<T> SiteCore<T> {
     pub fn handle_call(&mut self, now: Now, ticket: T, call: Call) {
         let (replica, out) = (&self.replica, &mut self.out);
         match self.rpc.leader_for_call(replica, &self.consensus) {
-            Some(to) => self.rpc.send_call(now, to, ticket, call, replica, out),
+            Some(to) => self.rpc.send_call(now, to, ticket, call, out),
             None => self.serve_call(now, Requester::Local(ticket), call),
         }
     }

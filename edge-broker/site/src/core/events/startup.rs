@@ -68,6 +68,7 @@ impl<T> SiteCore<T> {
             reported: ReportedProgress::default(),
             opened: Some(Opened::new(recovery, durable_index, next)),
             level_due_ms: None,
+            supported: Default::default(),
             out: Outbox::new(),
             replica,
         };

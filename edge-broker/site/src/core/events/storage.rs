@@ -59,8 +59,7 @@ impl<T> SiteCore<T> {
 
     fn refuse_if_unable(&mut self, now: Now) {
         if let Some(refused) = self.disk.refusal(&self.replica) {
-            self.appender
-                .refuse_pending(now, &refused, &self.replica, &mut self.out);
+            self.appender.refuse_pending(now, &refused, &mut self.out);
         }
     }
 
@@ -199,8 +198,7 @@ impl<T> SiteCore<T> {
         if self.consensus.expect_repair(now, &spans, replica, disk) {
             text += "; they are copied from the other gateways";
         } else if !spans.is_empty() {
-            self.appender
-                .add_note(now, Control::Lost { lost: spans }, replica);
+            self.appender.add_note(now, Control::Lost { lost: spans });
         }
         disk.note_loss(now, text, &mut self.out);
     }

@@ -9,7 +9,7 @@ use rustc_hash::FxHashMap;
 use super::dedup::{Omitted, WriterRows};
 use super::fences::FrameFences;
 use crate::model::items::Item;
-use crate::model::{AppendRequest, Control, Level, Writer};
+use crate::model::{AppendRequest, Control, Writer};
 
 /// A frame's records are left uncompressed up to this size. The frame takes one disk page either
 /// way, and the store later compresses many such frames together, which saves far more.
@@ -195,12 +195,10 @@ impl BatchAccumulator {
     }
 
     /// Closes every batch once all requests are added, and returns the builders for the next frame.
-    /// Small frames stay uncompressed only from `Level::JOURNAL` on, because only then do the
-    /// stores compress them later.
-    pub(super) fn close_all(&mut self, level: Level, wants_copies: bool) -> Vec<BatchBuilder> {
+    /// Small frames stay uncompressed, because the stores compress them later.
+    pub(super) fn close_all(&mut self, wants_copies: bool) -> Vec<BatchBuilder> {
         let sizes = self.open.iter().map(|open| open.builder.bytes_estimate());
-        let is_small = self.batches.is_empty() && sizes.sum::<usize>() <= PLAIN_BYTES_MAX;
-        let is_plain = is_small && level >= Level::JOURNAL;
+        let is_plain = self.batches.is_empty() && sizes.sum::<usize>() <= PLAIN_BYTES_MAX;
         for mut open in self.open.drain(..) {
             if !open.builder.is_empty() {
                 let (builder, base, epoch) = (&mut open.builder, open.base, self.epoch);

@@ -18,7 +18,7 @@ use super::proposer::Proposer;
 use crate::core::coordinator::{Call, Coordinator, Decided, Outcome};
 use crate::core::rpc::{CALLS_MAX, Requester, UNAVAILABLE};
 use crate::core::{Consensus, Disk, FRAME_BYTES_MAX, Outbox, Replica};
-use crate::model::{Aborted, Control, Level, Now, Refused, State};
+use crate::model::{Aborted, Control, Now, Refused, State};
 
 /// The minimum interval between counts of the state's memory.
 const COUNT_MS: u64 = 1000;
@@ -133,22 +133,19 @@ impl<T> Leader<T> {
         disk: &Disk,
         out: &mut Outbox<T>,
     ) {
-        if !self.is_ready || replica.state.level < Level::SIXTH {
+        if !self.is_ready {
             return;
         }
         let (state, is_broken) = (&replica.state, disk.is_broken());
         self.coordination.coordinator.get_or_insert_with(|| {
             let ran_ms = replica.ran_ms_as_leader(now).max(state.coordinated.at_ms);
             let decided = state.coordinated.clone();
-            let mut coordinator = Coordinator::new(ran_ms, decided, &state.transactions);
-            if state.level < Level::AGES {
-                coordinator.handle_unlogged_commits();
-            }
+            let coordinator = Coordinator::new(ran_ms, decided, &state.transactions);
             (coordinator, ran_ms, now.mono_ms)
         });
         if let Some((coordinator, now_ms)) = self.coordination.at(now) {
             if let Some(budget) = memory.budget {
-                coordinator.handle_budget(budget, state.level >= Level::SEVENTH);
+                coordinator.handle_budget(budget);
             }
             if is_broken {
                 coordinator.handle_standstill(now_ms);
@@ -272,10 +269,6 @@ impl<T> Leader<T> {
         batch: &BatchHeader,
         replica: &Replica,
     ) -> Result<(), Refused> {
-        if replica.state.level < Level::SIXTH {
-            // An older gateway would not understand a more specific error.
-            return Err(Refused::Fenced);
-        }
         let decided = match &self.coordination.coordinator {
             Some((coordinator, ..)) => coordinator.decided(),
             None => &replica.state.coordinated,

@@ -15,7 +15,7 @@ use crate::model::cursor::{
     PlanRequest,
 };
 use crate::model::resend::ResendChange;
-use crate::model::{AppendRequest, Applied, Control, Level, Now, Refused, TopicError};
+use crate::model::{AppendRequest, Applied, Control, Now, Refused, TopicError};
 
 /// How long a plan that is not urgent waits to share a frame that would be written anyway.
 const PLAN_WAIT_MS: u64 = 20;
@@ -204,7 +204,7 @@ impl<T> Leader<T> {
     /// The entry comes before the first record that this leader appends for its own clients.
     pub fn declare_cursors(&mut self, replica: &Replica) {
         let (state, configs) = (&replica.state, replica.declared_cursors());
-        let may_declare = self.is_ready && !self.is_declaring && state.level >= Level::EIGHTH;
+        let may_declare = self.is_ready && !self.is_declaring;
         if let Some(configs) = configs.filter(|it| may_declare && state.cursors().differ_from(it)) {
             self.is_declaring = true;
             let cursors = configs.into_owned();
@@ -214,7 +214,6 @@ impl<T> Leader<T> {
         // uplink begins.
         if may_declare
             && !self.is_selecting
-            && state.level >= Level::RESEND
             && let Some(selections) = replica.declared_selections()
             && *selections != state.resend().selections
         {

@@ -16,7 +16,7 @@ use kafka_wire::BatchHeader;
 
 use super::Leader;
 use crate::core::Replica;
-use crate::model::{AppendRequest, Control, Level, Refused, Why, Writer, Written};
+use crate::model::{AppendRequest, Control, Refused, Why, Writer, Written};
 
 /// The deduplication state of writers (producers and devices), where it is newer than the applied
 /// state.
@@ -47,11 +47,8 @@ impl<T> Leader<T> {
         omitted: &mut Omitted,
         replica: &Replica,
     ) -> Result<(), Refused> {
-        let has_dedup = replica.state.level >= Level::SECOND;
         for (number, (tp, batch)) in (request.items.len()..).zip(&request.batches) {
-            if has_dedup
-                && let Some(offset) = self.offset_of(*tp, &batch.header(), rows, replica)?
-            {
+            if let Some(offset) = self.offset_of(*tp, &batch.header(), rows, replica)? {
                 omitted.items.push((number, Why::Repeated(offset)));
             }
         }
@@ -62,7 +59,7 @@ impl<T> Leader<T> {
                 continue;
             }
             let mut entry = change.entry.clone();
-            let repeats = has_dedup && self.repeats(&mut entry, rows, replica);
+            let repeats = self.repeats(&mut entry, rows, replica);
             match change.item.filter(|_| repeats) {
                 Some(item) => omitted.items.push((item, Why::Repeated(-1))),
                 None => omitted.changes.push(entry),

@@ -30,8 +30,8 @@ pub struct Proposer<T> {
     site_clock: SiteClock,
     /// Records that this store lost under its previous id.
     lost: Vec<Span>,
-    /// The format level that `announce_id_and_level` has already proposed.
-    announced: Option<Level>,
+    /// The term in which `announce_id_and_level` has last proposed something.
+    announced_in: Option<u64>,
     counters: Counters,
 }
 
@@ -51,7 +51,7 @@ impl<T> Proposer<T> {
             copies: None,
             site_clock: SiteClock::default(),
             lost: Vec::new(),
-            announced: None,
+            announced_in: None,
             counters: Counters::default(),
         }
     }
@@ -122,7 +122,7 @@ impl<T> Proposer<T> {
         let compression = replica.config.site.compression;
         let mut draft = BatchAccumulator::new(builders, index, epoch, compression);
         let filled = fill(&mut draft);
-        self.builders = draft.close_all(replica.state.level, self.copies.is_some());
+        self.builders = draft.close_all(self.copies.is_some());
         (draft, filled)
     }
 
@@ -246,38 +246,38 @@ impl<T> Proposer<T> {
         self.lost.extend(lost);
     }
 
-    /// On a sole voter, proposes a new store id or format level, which must precede any append.
-    /// Returns whether such an announcement has yet to be applied.
+    /// Proposes a sole voter's new store id, and the lowest level that this program writes, which
+    /// must precede any append. Returns whether such an announcement has yet to be applied.
     pub fn announce_id_and_level(
         &mut self,
         now: Now,
         replica: &Replica,
         consensus: &mut Consensus,
     ) -> bool {
-        // Keep the level if there are other gateways, because they may not support a higher one.
-        let level = match !consensus.has_peers() && replica.needs_new_level() {
-            true => replica.config.site.level,
-            false => replica.state.level,
+        let state = &replica.state;
+        // An empty log has nothing that an older program could go back to.
+        let level = if state.level < Level::WRITTEN_MIN
+            && state.topics.is_empty()
+            && !consensus.has_peers()
+        {
+            replica.config.site.level
+        } else {
+            state.level.max(Level::WRITTEN_MIN)
         };
-        let is_behind = replica.state.level < level;
-        let is_needed = consensus.is_alone(replica) && (!replica.is_known() || is_behind);
-        if is_needed && self.announced.replace(level) != Some(level) {
-            let announcement = self.announcement(level, replica);
+        let has_new_id = consensus.is_alone(replica) && !replica.is_known();
+        let is_needed = has_new_id || state.level < level;
+        let term = consensus.term();
+        if is_needed && self.announced_in.replace(term) != Some(term) {
+            let mut announcement = vec![Control::Level { level }];
+            if has_new_id {
+                announcement.push(Control::Incarnation {
+                    store_id: replica.store_id,
+                    lost: std::mem::take(&mut self.lost),
+                });
+            }
             self.announce(now, &announcement, replica, consensus);
         }
         is_needed
-    }
-
-    /// Returns the entries that a sole voter writes before it accepts appends.
-    fn announcement(&mut self, level: Level, replica: &Replica) -> Vec<Control> {
-        let mut announcement = vec![Control::Level { level }];
-        if !replica.is_known() {
-            announcement.push(Control::Incarnation {
-                store_id: replica.store_id,
-                lost: std::mem::take(&mut self.lost),
-            });
-        }
-        announcement
     }
 }
 

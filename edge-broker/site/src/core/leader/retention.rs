@@ -7,7 +7,7 @@ use edge_log::TopicPartition;
 use super::Leader;
 use crate::core::Replica;
 use crate::core::retention::{Moves, Plan};
-use crate::model::{Control, Level, LossCause};
+use crate::model::{Control, LossCause};
 
 /// The new start offsets, by the cause under which their records count as lost.
 fn by_cause(moves: &Moves) -> BTreeMap<Option<LossCause>, Vec<(TopicPartition, i64)>> {
@@ -52,7 +52,7 @@ impl<T> Leader<T> {
         harms: bool,
         replica: &Replica,
     ) -> Vec<Control> {
-        if replica.state.level < Level::SEVENTH || loss == Some(LossCause::Retention) {
+        if loss == Some(LossCause::Retention) {
             return vec![Control::StartsMoved { starts, loss }];
         }
         let (awaited, others): (Vec<_>, Vec<_>) = starts.into_iter().partition(|(tp, _)| {

@@ -84,8 +84,8 @@ impl SiteClock {
             0
         };
         let ahead_ms = site_ms.saturating_sub(now.wall_ms);
-        let may_go_back = self.is_clock_trusted && replica.state.level >= Level::AGES;
-        let goes_back = may_go_back && ahead_ms > AHEAD_MS_MAX;
+        let goes_back =
+            self.is_clock_trusted && replica.state.level >= Level::TENTH && ahead_ms > AHEAD_MS_MAX;
         let set_back_ms = if goes_back { ahead_ms } else { 0 };
         let went_back_ms = match self.last_in(term) {
             Some(last) => last.monotonic_ms - last.site_ms,

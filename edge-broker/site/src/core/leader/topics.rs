@@ -12,8 +12,8 @@ use super::{Leader, PendingControl};
 use crate::core::rpc::TopicRequester;
 use crate::core::{Consensus, Replica, SiteOp};
 use crate::model::{
-    Applied, CleanupPolicy, Control, LETTERS, Level, LossCause, Settings, State, Topic,
-    TopicConfig, TopicError, check_partitions, check_topic_name, is_internal, names_collide,
+    Applied, CleanupPolicy, Control, LETTERS, LossCause, Settings, State, Topic, TopicConfig,
+    TopicError, check_partitions, check_topic_name, is_internal, names_collide,
 };
 
 /// The next step of an operation.
@@ -63,7 +63,6 @@ impl PendingTopics {
         (partitions, settings): (Option<u32>, &Settings),
         ids: &mut TopicIds,
         replica: &Replica,
-        consensus: &Consensus,
     ) -> Result<Topic, TopicError> {
         check_topic_name(name)?;
         let (site, internal) = (&replica.config.site, is_internal(name));
@@ -80,7 +79,6 @@ impl PendingTopics {
             false => site.topic_defaults.clone(),
         };
         config.set_all(settings)?;
-        check_level_of(&config, replica, consensus)?;
         self.check_collision(name, &config, replica)?;
         Ok(Topic {
             id: ids.draw(),
@@ -124,22 +122,22 @@ impl<T> Leader<T> {
         match op {
             SiteOp::Ensure { name, settings } => {
                 replica.check_auto_create(&name)?;
-                self.create(name, None, &settings, ids, replica, consensus)
+                self.create(name, None, &settings, ids, replica)
             }
             SiteOp::Create {
                 name,
                 partitions,
                 settings,
-            } => self.create(name, partitions, &settings, ids, replica, consensus),
+            } => self.create(name, partitions, &settings, ids, replica),
             SiteOp::Alter {
                 name,
                 partitions,
                 settings,
-            } => self.alter(&name, partitions, replica, consensus, |config, _| {
+            } => self.alter(&name, partitions, replica, |config, _| {
                 config.set_all(&settings)
             }),
             SiteOp::Configure { name, settings } => {
-                self.alter(&name, None, replica, consensus, |config, defaults| {
+                self.alter(&name, None, replica, |config, defaults| {
                     config.change_all(&settings, defaults)
                 })
             }
@@ -195,14 +193,13 @@ impl<T> Leader<T> {
         settings: &Settings,
         ids: &mut TopicIds,
         replica: &Replica,
-        consensus: &Consensus,
     ) -> Result<Planned, TopicError> {
         if replica.table.get(&name).is_some() || self.topics.creating.contains_key(&name) {
             return Err(TopicError::Exists(name));
         }
         let topic = self
             .topics
-            .plan(&name, (partitions, settings), ids, replica, consensus)?;
+            .plan(&name, (partitions, settings), ids, replica)?;
         let pending = (topic.id, topic.config.forward);
         self.topics.creating.insert(name.clone(), pending);
         Ok(Planned::Control(Control::TopicCreated {
@@ -219,7 +216,6 @@ impl<T> Leader<T> {
         name: &str,
         partitions: Option<u32>,
         replica: &Replica,
-        consensus: &Consensus,
         change: impl FnOnce(&mut TopicConfig, &TopicConfig) -> Result<(), TopicError>,
     ) -> Result<Planned, TopicError> {
         let topic = self.existing(name, replica)?;
@@ -228,7 +224,6 @@ impl<T> Leader<T> {
         let partitions = partitions.unwrap_or(current);
         check_partitions(partitions, current)?;
         change(&mut config, &replica.config.site.topic_defaults)?;
-        check_level_of(&config, replica, consensus)?;
         if !topic.config.forward {
             self.topics.check_collision(name, &config, replica)?;
         }
@@ -276,26 +271,6 @@ impl<T> Leader<T> {
             Some(topic) if !self.topics.deleting.contains(&topic.id) => Ok(topic.clone()),
             _ => Err(TopicError::Unknown(name.to_owned())),
         }
-    }
-}
-
-/// Refuses a setting that an older gateway of the site could not store.
-fn check_level_of(
-    config: &TopicConfig,
-    replica: &Replica,
-    consensus: &Consensus,
-) -> Result<(), TopicError> {
-    let is_supported = match consensus.has_peers() {
-        true => replica.state.level >= Level::SIXTH,
-        false => replica.config.site.level >= Level::SIXTH,
-    };
-    match config.given_as_text().filter(|_| !is_supported) {
-        None => Ok(()),
-        Some((name, value)) => Err(TopicError::InvalidSetting {
-            name: name.clone(),
-            value: value.clone(),
-            allowed: "left out until all gateways of the site are updated".to_owned(),
-        }),
     }
 }
 

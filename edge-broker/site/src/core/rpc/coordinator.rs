@@ -16,7 +16,7 @@ use super::Rpc;
 use super::table::{Request, Requester};
 use crate::core::coordinator::{Call, Outcome};
 use crate::core::{Consensus, Outbox, Output, PeerMessage, Replica};
-use crate::model::{Level, Now};
+use crate::model::Now;
 
 /// The reply to a call whose outcome is unknown. It makes the client retry.
 pub const UNAVAILABLE: Outcome = Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
@@ -43,7 +43,7 @@ impl<T> Rpc<T> {
     /// The id and term of the leader that gets the next call, or `None` if the call must be
     /// answered locally.
     pub fn leader_for_call(&self, replica: &Replica, consensus: &Consensus) -> Option<(u64, u64)> {
-        let may_ask = replica.halted.is_none() && replica.state.level >= Level::SIXTH;
+        let may_ask = replica.halted.is_none();
         consensus
             .remote_leader()
             .filter(|_| may_ask && self.calls.open.len() < CALLS_MAX)
@@ -55,14 +55,9 @@ impl<T> Rpc<T> {
         (leader, term): (u64, u64),
         ticket: T,
         call: Call,
-        replica: &Replica,
         out: &mut Outbox<T>,
     ) {
-        // Below log level 7, the leader may not understand the `Call::Of` wrapper.
-        let call = Some(match call {
-            Call::Of(_, call) if replica.state.level < Level::SEVENTH => *call,
-            call => call,
-        });
+        let call = Some(call);
         let (to, at_ms) = (Some((leader, term)), now.mono_ms);
         let id = self.calls.add(Request {
             body: ticket,

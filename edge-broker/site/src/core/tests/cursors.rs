@@ -1,8 +1,7 @@
 //! The uplinks of the configuration: when they get into the log, and what becomes of those that go.
 
 use super::*;
-use crate::model::Level;
-use crate::model::cursor::{CENTRAL, CursorChange, CursorConfig, CursorKind, CursorPhase};
+use crate::model::cursor::{CENTRAL, CursorChange, CursorConfig, CursorKind};
 
 fn with_uplinks(names: &[&str]) -> CoreConfig {
     let mut config = config();
@@ -106,21 +105,6 @@ fn central_awaits_a_leader_while_the_log_has_only_other_uplinks() {
     assert_eq!(driver.cursors(), ["central AwaitsLeader 3", "aws Active 3"]);
     driver.settle();
     assert_eq!(driver.cursors(), ["central Active 3", "aws Active 3"]);
-}
-
-#[test]
-fn a_second_uplink_waits_for_the_level() {
-    let mut config = with_uplinks(&[CENTRAL, "aws"]);
-    config.site.level = Level::SEVENTH;
-    let mut driver = Driver::new(config);
-    driver.store(3);
-    let phase = |driver: &Driver| driver.core.cursor_status(driver.now)[1].phase;
-    assert_ne!(phase(&driver), CursorPhase::Active);
-    driver.core.replica.config.site.level = Level::EIGHTH;
-    driver.core.handle_level(driver.now, Level::EIGHTH);
-    driver.drain();
-    driver.settle();
-    assert_eq!(phase(&driver), CursorPhase::Active);
 }
 
 #[test]

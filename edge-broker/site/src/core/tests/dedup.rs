@@ -4,7 +4,7 @@ use edge_log::{Frame, Item};
 use kafka_wire::{BatchBuilder, Compression};
 
 use super::*;
-use crate::model::{Change, Level};
+use crate::model::Change;
 
 impl Driver {
     fn submit_request(&mut self, ticket: u32, request: AppendRequest) {
@@ -137,22 +137,4 @@ fn a_refused_record_takes_its_change_along() {
     driver.send(2, &[1, 2]);
     driver.settle();
     assert_eq!(driver.outcomes(), [(2, Ok(vec![1, -1]))]);
-}
-
-/// An older gateway of the site would stop at an entry that it cannot read.
-#[test]
-fn a_site_gets_no_entry_above_its_level_until_that_is_raised() {
-    let mut driver = Driver::new(config());
-    assert_eq!(driver.core.state().level, Level::NEWEST, "alone, at once");
-    driver.core.replica.state.level = Level::FIRST;
-    driver.send(1, &[1]);
-    assert_eq!(driver.written(), []);
-    assert_eq!(driver.outcomes(), [(1, Ok(vec![0]))]);
-
-    let level = Level::NEWEST;
-    driver.core.handle_level(driver.now, Level(99));
-    driver.drain();
-    assert_eq!(driver.written(), [Control::Level { level }]);
-    driver.send(2, &[2]);
-    assert!(matches!(driver.written()[..], [Control::Numbered { .. }]));
 }

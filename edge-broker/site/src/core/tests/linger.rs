@@ -1,7 +1,7 @@
 //! Senders with a window share a slow sync, and nobody waits long for them.
 
 use super::*;
-use crate::{Level, Urgency};
+use crate::Urgency;
 
 /// One request is written in so long, while four wait; then it is answered.
 fn one_answered_and_four_wait(config: CoreConfig, write_ms: u64) -> Driver {
@@ -248,13 +248,8 @@ fn only_on_a_fast_disk_are_frames_built_during_a_write() {
 }
 
 #[test]
-fn a_small_frame_is_compressed_as_long_as_the_site_has_no_packs() {
-    for (level, is_compressed) in [(Level::NINTH, true), (Level::JOURNAL, false)] {
-        let mut config = config();
-        config.site.level = level;
-        let mut driver = Driver::new(config);
-        driver.append(1, 2000);
-        let bytes = driver.persists[0].entries[0].data.len();
-        assert_eq!(bytes < 2000, is_compressed, "{level:?}");
-    }
+fn a_small_frame_is_left_to_be_packed() {
+    let mut driver = Driver::new(config());
+    driver.append(1, 2000);
+    assert!(driver.persists[0].entries[0].data.len() > 2000);
 }

@@ -1,7 +1,6 @@
 //! Plans of uplinks: when they get a frame, and when they are refused.
 
 use super::*;
-use crate::model::Level;
 use crate::model::cursor::{CENTRAL, PLAN_BYTES_MAX, PartitionPlan, PlanError, PlanRequest};
 
 impl Driver {
@@ -82,16 +81,14 @@ fn an_urgent_plan_goes_at_once_behind_the_earlier_ones() {
 }
 
 #[test]
-fn a_plan_is_refused_in_another_term_and_below_its_level() {
+fn a_plan_is_refused_in_another_term_and_for_an_unknown_cursor() {
     let mut driver = Driver::new(config());
     let mut request = driver.request(1, 10);
     request.term -= 1;
     assert_eq!(driver.commit(request), [Err(PlanError::OtherTerm)]);
-    driver.core.replica.state.level = Level::SEVENTH;
-    assert_eq!(
-        driver.commit(driver.request(1, 10)),
-        [Err(PlanError::Level)]
-    );
+    let mut request = driver.request(1, 10);
+    request.cursor = "other".into();
+    assert_eq!(driver.commit(request), [Err(PlanError::UnknownCursor)]);
     assert_eq!(driver.plan_count(), Some(0));
 }
 

@@ -1,15 +1,14 @@
 //! Steps of local cursors: each is stored once, with its records.
 
 use super::*;
+use crate::model::Change;
 use crate::model::cursor::{CursorConfig, CursorKind, CursorMove};
-use crate::model::{Change, Level};
 
 const RULE: &str = "rule:r";
 
-fn with_rule(level: Level) -> Driver {
+fn with_rule() -> Driver {
     let mut config = config();
     config.site.local_cursors = vec![CursorConfig::new(RULE, CursorKind::Rule)];
-    config.site.level = level;
     let mut driver = Driver::new(config);
     (1..=3).for_each(|ticket| driver.append(ticket, 10));
     driver.settle();
@@ -48,7 +47,7 @@ impl Driver {
 
 #[test]
 fn a_step_is_refused_behind_one_that_is_applied_in_flight_or_in_the_same_frame() {
-    let mut driver = with_rule(Level::NEWEST);
+    let mut driver = with_rule();
     driver.step((0, 1), None);
     driver.step((0, 2), None);
     assert_eq!(driver.stepped(), [true, false]);
@@ -69,18 +68,10 @@ fn a_step_is_refused_behind_one_that_is_applied_in_flight_or_in_the_same_frame()
 
 #[test]
 fn a_place_elsewhere_moves_only_from_where_it_is() {
-    let mut driver = with_rule(Level::NEWEST);
+    let mut driver = with_rule();
     for (place, is_stored) in [(("", "a"), true), (("", "b"), false), (("a", "c"), true)] {
         driver.step((3, 3), Some(place));
         assert_eq!(driver.stepped(), [is_stored]);
     }
     assert_eq!(driver.core.state().cursor_place(RULE), "c");
-}
-
-#[test]
-fn a_site_of_an_older_level_has_no_local_cursor() {
-    let mut driver = with_rule(Level::EIGHTH);
-    assert!(!driver.core.state().cursors().knows(RULE));
-    driver.step((0, 1), None);
-    assert_eq!(driver.stepped(), [false]);
 }

@@ -529,7 +529,7 @@ impl State {
                 let has_new_input =
                     config.kind == CursorKind::Rule && config.topics != stored.config.topics;
                 stored.config = config;
-                if has_new_input && self.level >= Level::RULE_STARTS {
+                if has_new_input && self.level >= Level::TENTH {
                     stored.start_in_new_input(&self.topics);
                 }
             } else if config.is_central() || self.cursors().can_add(config.kind) {
@@ -628,7 +628,7 @@ impl State {
         let samples = self.samples_of(name, tp).unwrap_or_default();
         let sample = samples.iter().rfind(|(sampled, _)| *sampled <= mark);
         let is_late = sample.is_none_or(|(_, at_ms)| self.site_time_ms - at_ms >= LATE_MS);
-        if holds && is_late && self.level >= Level::AGES {
+        if holds && is_late && self.level >= Level::TENTH {
             let ran_ms = self.ages.ran_until_last_ms();
             self.ledger.cursors.late.note(tp, mark, ran_ms);
         }

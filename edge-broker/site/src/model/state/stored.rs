@@ -76,7 +76,7 @@ impl Serialize for Parts<'_> {
         if state.level >= Level::EIGHTH {
             out.serialize_element(&(state.cursors(), &state.sessions.jumps))?;
         }
-        if state.level >= Level::AGES {
+        if state.level >= Level::TENTH {
             out.serialize_element(&(&state.cursors().late, ages.set_back))?;
             out.serialize_element(state.resend())?;
         }

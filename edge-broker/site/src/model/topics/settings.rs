@@ -283,12 +283,6 @@ impl TopicConfig {
         self.given.contains_key(name)
     }
 
-    /// The first explicit setting that is stored only as text, and therefore needs format level 6.
-    pub(crate) fn given_as_text(&self) -> Option<(&String, &String)> {
-        let mut given = self.given.iter();
-        given.find(|(name, _)| self.field(name).is_none() && *name != FORWARD_DEFAULT)
-    }
-
     /// Whether `message.timestamp.type` is `LogAppendTime`.
     pub fn has_log_append_time(&self) -> bool {
         self.text(TIMESTAMP_TYPE) == LOG_APPEND_TIME

@@ -111,9 +111,8 @@ async fn fill(
             }
             Todo::Free(starts) => {
                 import = set_starts(import, starts, &free).await;
-                if copier.may_pack() {
-                    import = run_blocking(import, |import| import.enable_packs()).await?;
-                }
+                // The source is packed, so an unpacked copy might not fit on the disk.
+                import = run_blocking(import, |import| import.enable_packs()).await?;
             }
             Todo::Store(entries) => {
                 import = run_blocking(import, move |import| import.add(entries)).await?;

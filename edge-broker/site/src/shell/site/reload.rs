@@ -14,13 +14,10 @@ use crate::shell::jobs::Job;
 const LEVEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Site {
-    /// If the log's format level is below `needed`, raises it now instead of an hour after an
-    /// update, and waits for the commit. It does nothing at a follower, or while any gateway of the
-    /// site is not known to be updated.
-    pub async fn raise_level(&self, needed: Level) {
-        if self.ask(move |state| state.level >= needed).await == Ok(true) {
-            return;
-        }
+    /// Raises the log's format level now instead of an hour after an update, and waits for the
+    /// commit. It does nothing at a follower, or while any gateway of the site is not known to be
+    /// updated.
+    pub async fn raise_level(&self) {
         let (sender, receiver) = smol::channel::bounded(1);
         self.shared().inbox.post(Event::LevelNeeded(sender));
         let is_rising = receiver.recv().await == Ok(true);
@@ -66,12 +63,6 @@ impl Site {
         check_uplinks(new).map_err(OpenError::Config)?;
         let shared = self.shared();
         let config = Arc::new(shared.config.reloaded(new));
-        let old = self.current_config();
-        let selected = |it: &SiteConfig| it.selections.clone().map(|it| it.uplinks);
-        if old.cursors() != config.cursors() || selected(&old) != selected(&config) {
-            // The log needs the new format level to track the records that such a change abandons.
-            self.raise_level(Level::RESEND).await;
-        }
         *shared.own_cursors.write() = config.cursors();
         *shared.current_config.write() = config.clone();
         shared.jobs.post(Job::Limit(config.store.bytes_max));

@@ -24,7 +24,7 @@ impl World {
     fn with_backlog(uplink: Selection) -> World {
         let mut world = World::new();
         world.control(&Control::Level {
-            level: Level::RESEND,
+            level: Level::TENTH,
         });
         world.select(uplink, Off);
         world.batch(1, 0, 10);
