@@ -228,11 +228,7 @@ impl CentralConfig {
             self.commands.validate(),
             self.validate_status_topic(),
         ];
-        let out_of_range = self.outside().into_iter();
-        let out_of_range = out_of_range
-            .map(|what| ConfigError::new(format!("central.{}", what.key), what.to_string()));
-        let all = addresses.chain(others).filter_map(Result::err);
-        all.chain(out_of_range).collect()
+        addresses.chain(others).filter_map(Result::err).collect()
     }
 
     fn validate_retries(&self, prefix: &str) -> Result<(), ConfigError> {

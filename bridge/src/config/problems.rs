@@ -6,7 +6,7 @@ use std::fmt;
 use door::check_filter;
 use mqtt_door::codec::text::is_accepted;
 use routes::TopicTemplate;
-use settings::{Outside, Piece, pieces};
+use settings::{Piece, pieces};
 
 use super::{InConfig, MqttVersion, OutConfig, Profile, UpstreamConfig, UpstreamTls};
 use crate::address::Address;
@@ -42,13 +42,6 @@ impl Problems {
         if self.0.iter().all(|known| known.key != key) {
             let (key, reason) = (key.to_owned(), reason.into());
             self.0.push(Problem { key, reason });
-        }
-    }
-
-    /// Records the values that are outside their allowed range.
-    fn add_out_of_range(&mut self, section: &str, out_of_range: &[Outside]) {
-        for one in out_of_range {
-            self.add(&format!("{section}{}", one.key), one.to_string());
         }
     }
 
@@ -135,7 +128,6 @@ impl UpstreamConfig {
     /// [`check_files`](crate::check_files).
     pub fn problems(&self) -> Vec<Problem> {
         let mut found = Problems::default();
-        found.add_out_of_range("", &self.outside());
         self.check_addresses(&mut found);
         self.check_tls(&mut found);
         self.check_login(&mut found);
@@ -261,7 +253,6 @@ impl UpstreamConfig {
     fn check_lines(&self, found: &mut Problems) {
         for (number, out) in self.out.iter().enumerate() {
             let line = format!("out[{number}].");
-            found.add_out_of_range(&line, &out.outside());
             self.check_content(found, &line, out);
             found.check_source(&line, &out.filter, ("local_prefix", &out.local_prefix));
             if out.remote_topic.is_empty() {
@@ -285,7 +276,6 @@ impl UpstreamConfig {
         }
         for (number, entry) in self.r#in.iter().enumerate() {
             let line = format!("in[{number}].");
-            found.add_out_of_range(&line, &entry.outside());
             let entry = self.check_group(found, &line, entry);
             found.check_source(
                 &line,

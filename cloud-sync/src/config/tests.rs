@@ -46,14 +46,6 @@ fn unknown_keys_and_impossible_values_are_refused_with_the_remedy() {
             .unwrap_err()
             .contains("512KiB")
     );
-    let config = CentralConfig {
-        in_flight_max: 6,
-        ..CentralConfig::default()
-    };
-    assert_eq!(
-        refusal(&config),
-        "central.in_flight_max: from 1 to 5 is allowed: 6"
-    );
 }
 
 #[test]

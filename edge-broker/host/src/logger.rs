@@ -2,14 +2,13 @@
 //! repeated warnings.
 //!
 //! ```text
-//!  log::warn!(target: "bridge", …) ─▶ Levels ─▶ Repeats (warnings, errors) ─▶ Format ─▶ stderr
+//!  log::warn!(…) ─▶ Filter ─▶ Repeats (warnings, errors) ─▶ Format ─▶ stderr
 //! ```
 //! The format `text` writes the time, level, module and message, and `json` writes one object per
 //! line. `auto` is text, without the time if the systemd journal adds its own. The `log` macros of
 //! every package end up here.
 
 mod recent;
-mod released;
 mod repeats;
 
 use std::collections::BTreeMap;
@@ -18,11 +17,11 @@ use std::sync::{Mutex, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use door::{Syntax, escape, escape_as, lock};
+use env_filter::Filter;
 use log::{Level, LevelFilter, Metadata, Record};
 
 use crate::units;
 pub use recent::{LogLine, recent};
-use released::is_within;
 use repeats::{Repeats, Verdict};
 
 settings::settings! {
@@ -31,8 +30,8 @@ settings::settings! {
         level: String = "info".into(), Choice(LEVELS),
             "How much is logged: \"off\", \"error\", \"warn\", \"info\", \"debug\" or \"trace\".";
         modules: BTreeMap<String, String> = BTreeMap::new(), Levels,
-            "Different levels for single parts of the program. For example, { bridge = \"debug\" } \
-             logs the details of MQTT.";
+            "Different levels for single parts of the program. Each log line begins with the \
+             name of its part. For example, { mqtt = \"debug\" } logs the details of MQTT clients.";
         format: String = "auto".into(), Choice(&["auto", "text", "json"]),
             "The format of log lines, \"text\" or \"json\". \"auto\" means text, but leaves out \
              the time under systemd.";
@@ -56,57 +55,26 @@ enum Format {
     Json,
 }
 
-/// The log level of each module. The longest matching module name wins.
-#[derive(Debug)]
-struct Levels {
-    default: LevelFilter,
-    /// The configured levels, sorted with the longest module name first.
-    modules: Vec<(String, LevelFilter)>,
-}
-
-impl Levels {
-    fn new(config: &Log) -> Levels {
-        let level = |text: &str| text.parse().unwrap_or(LevelFilter::Info);
-        let mut modules: Vec<(String, LevelFilter)> = config
-            .modules
-            .iter()
-            .map(|(name, text)| (name.replace('-', "_"), level(text)))
-            .collect();
-        modules.sort_by_key(|(name, _)| std::cmp::Reverse(name.len()));
-        Levels {
-            default: level(&config.level),
-            modules,
-        }
-    }
-
-    fn of(&self, target: &str) -> LevelFilter {
-        let name = released::name_of(target);
-        let named = self
-            .modules
-            .iter()
-            .find(|(module, _)| is_within(&name, module))
-            .map(|(_, level)| *level);
-        named.unwrap_or_else(|| self.default.min(level_cap(&name)))
-    }
-
-    fn max_level(&self) -> LevelFilter {
-        let levels = self.modules.iter().map(|(_, level)| *level);
-        levels.fold(self.default, Ord::max)
-    }
-}
-
-/// The names under which the packages of this program log.
-pub const OURS: [&str; 10] = [
+/// The packages of this program that log, by their names in log lines and in `log.modules`.
+pub const OURS: [&str; 18] = [
+    "mqtt",
+    "kafka",
+    "device",
+    "bridge",
+    "cloud_sync",
+    "sinks",
+    "uplink",
+    "rules",
+    "users",
+    "admin",
+    "backup",
+    "membership",
+    "peers",
+    "door",
+    "host",
     "edge_broker",
     "edge_site",
     "edge_log",
-    "kafka_wire",
-    "bridge",
-    "cloud_sync",
-    "door",
-    "peers",
-    "rules",
-    "sinks",
 ];
 
 /// The third-party crates that write to the log.
@@ -114,31 +82,39 @@ pub const OTHERS: [&str; 7] = [
     "rumqttd", "hyper", "rustls", "sled", "raft", "polling", "async_io",
 ];
 
-/// The most verbose level for a target that `log.modules` does not name. Third-party crates are
-/// limited to warnings, and rustls to errors. Its warnings concern mistakes by clients, which the
-/// door logs with the client's address if they matter.
-fn level_cap(target: &str) -> LevelFilter {
-    match crate_of(target) {
-        ours if OURS.contains(&ours) => LevelFilter::Trace,
-        "rustls" => LevelFilter::Error,
-        _ => LevelFilter::Warn,
+/// Unless `log.modules` names them, third-party crates are limited to warnings, and rustls to
+/// errors. Its warnings concern mistakes by clients, which a door logs with the client's address.
+fn filter(config: &Log) -> Filter {
+    let parse = |text: &str| text.parse().unwrap_or(LevelFilter::Info);
+    let level = parse(&config.level);
+    let mut filter = env_filter::Builder::new();
+    filter.filter_level(level.min(LevelFilter::Warn));
+    filter.filter_module("rustls", level.min(LevelFilter::Error));
+    // A name matches each target that begins with it, so `mqtt` matches `mqtt_door`.
+    for name in OURS {
+        filter.filter_module(name, level);
     }
+    for (name, text) in &config.modules {
+        filter.filter_module(&name.replace('-', "_"), parse(text));
+    }
+    filter.build()
 }
 
-/// Whether a name in `log.modules` belongs to a crate that writes to the log.
-pub fn is_known(module: &str) -> bool {
-    let module = module.replace('-', "_");
-    let first = crate_of(&module);
-    OURS.contains(&first) || OTHERS.contains(&first)
+/// Whether a name in `log.modules` is that of a package that writes to the log.
+pub fn is_known(name: &str) -> bool {
+    let name = name.replace('-', "_");
+    OURS.contains(&&*name) || OTHERS.contains(&&*name)
 }
 
-fn crate_of(target: &str) -> &str {
-    target.split("::").next().unwrap_or(target)
+/// The name of the package from which a log event comes. A door is named after its protocol.
+fn package_of(target: &str) -> &str {
+    let package = target.split("::").next().unwrap_or(target);
+    package.strip_suffix("_door").unwrap_or(package)
 }
 
 /// The logger of this process.
 struct Logger {
-    levels: RwLock<Levels>,
+    filter: RwLock<Filter>,
     format: Mutex<Format>,
     repeats: Mutex<Repeats>,
     started: Instant,
@@ -149,10 +125,10 @@ static LOGGER: OnceLock<Logger> = OnceLock::new();
 
 /// Makes this the process's logger. Does nothing if there is one already.
 pub fn start(config: &Log) {
-    let levels = Levels::new(config);
-    let max_level = levels.max_level();
+    let filter = filter(config);
+    let max_level = filter.filter();
     let logger = Logger {
-        levels: RwLock::new(levels),
+        filter: RwLock::new(filter),
         format: Mutex::new(format_of(config)),
         repeats: Mutex::new(Repeats::new(Duration::from_secs(config.repeat_s))),
         started: Instant::now(),
@@ -178,13 +154,9 @@ pub fn reload(config: &Log) {
     let Some(logger) = LOGGER.get() else { return };
     *lock(&logger.format) = format_of(config);
     lock(&logger.repeats).interval = Duration::from_secs(config.repeat_s);
-    let levels = Levels::new(config);
-    log::set_max_level(levels.max_level());
-    let mut current = logger
-        .levels
-        .write()
-        .unwrap_or_else(PoisonError::into_inner);
-    *current = levels;
+    let filter = filter(config);
+    log::set_max_level(filter.filter());
+    *(logger.filter.write()).unwrap_or_else(PoisonError::into_inner) = filter;
 }
 
 /// Installs a hook that logs each panic as one line. The code that catches the panic decides
@@ -205,8 +177,8 @@ pub fn log_panics() {
 
 impl log::Log for Logger {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        let levels = self.levels.read().unwrap_or_else(PoisonError::into_inner);
-        metadata.level() <= levels.of(metadata.target())
+        let filter = self.filter.read().unwrap_or_else(PoisonError::into_inner);
+        filter.enabled(metadata)
     }
 
     fn log(&self, record: &Record<'_>) {
@@ -217,11 +189,10 @@ impl log::Log for Logger {
         let Some(repeated) = self.admitted(record, &message) else {
             return;
         };
-        let name = released::name_of(record.target());
         let event = Event {
             unix_ms: door::wall_ms(),
             level: record.level(),
-            module: crate_of(&name),
+            module: package_of(record.target()),
             message: &message,
             repeated,
         };
@@ -288,13 +259,7 @@ impl Event<'_> {
             0 => String::new(),
             count => format!(" (and {count} times before, left out)"),
         };
-        // The MQTT door and the bridge share one name in `log.modules`.
-        let part = if self.module == "bridge" {
-            "mqtt"
-        } else {
-            self.module
-        };
-        format!("{part}: {message}{suffix}")
+        format!("{}: {message}{suffix}", self.module)
     }
 
     fn json(&self) -> String {

@@ -20,12 +20,11 @@ mod units;
 
 pub use formats::{number, size, some_text, text};
 pub use shell::shell_word;
-pub use table::{Applies, Key, Kind, Outside, Settings};
+pub use table::{Applies, Key, Kind, Settings};
 pub use template::{Piece, pieces};
 pub use units::{exact_bytes, parse_bytes, parse_duration_ms};
 
 pub use pattern::stands_for;
 pub use privacy::{Holds, SECRET_FILES};
 pub use serde;
-pub use table::Whole;
 pub use units::in_unit_of;

@@ -1,7 +1,5 @@
 //! Tables of settings. Each row generates a field, its documentation, its default, and a [`Key`].
 
-use std::fmt;
-
 use crate::privacy::{Holds, SECRET_FILES};
 
 /// The description of one setting, which the program uses to validate and document the
@@ -85,61 +83,6 @@ pub trait Settings: Default + serde::Serialize {
     const HOLDS: &'static [Option<Holds>] = &[];
 }
 
-/// A number outside of its range.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Outside {
-    /// Name of the key.
-    pub key: &'static str,
-    range: (i64, i64),
-    value: i64,
-}
-
-impl Outside {
-    /// Returns the violation if `value` is outside the range that `key` allows.
-    pub fn find(key: &'static Key, value: i64) -> Option<Outside> {
-        let (Kind::Int(least, most) | Kind::Bytes(least, most)) = key.kind else {
-            return None;
-        };
-        let outside = Outside {
-            key: key.name,
-            range: (least, most),
-            value,
-        };
-        (!(least..=most).contains(&value)).then_some(outside)
-    }
-}
-
-impl fmt::Display for Outside {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (least, most) = self.range;
-        write!(out, "from {least} to {most} is allowed: {}", self.value)
-    }
-}
-
-/// The field type of an integer setting.
-pub trait Whole {
-    /// Returns the value, or `None` if the setting is omitted.
-    fn whole(self) -> Option<i64>;
-}
-
-macro_rules! whole {
-    ($($type:ty)*) => {$(
-        impl Whole for $type {
-            fn whole(self) -> Option<i64> {
-                Some(i64::try_from(self).unwrap_or(i64::MAX))
-            }
-        }
-    )*};
-}
-
-whole!(u8 u16 u32 u64 u128 usize i8 i16 i32 i64 i128 isize);
-
-impl<T: Whole> Whole for Option<T> {
-    fn whole(self) -> Option<i64> {
-        self?.whole()
-    }
-}
-
 /// Makes a struct of settings from a table.
 ///
 /// A row is `name: Type = default, Kind, "description";`, optionally preceded by serde attributes.
@@ -162,8 +105,6 @@ impl<T: Whole> Whole for Option<T> {
 ///
 /// assert_eq!(Door::default().clients_max, 100);
 /// assert_eq!(Door::KEYS[1].name, "retention.ms");
-/// let many = Door { clients_max: 5000, ..Door::default() };
-/// assert_eq!(many.outside()[0].to_string(), "from 1 to 1000 is allowed: 5000");
 /// ```
 #[macro_export]
 macro_rules! settings {
@@ -221,16 +162,6 @@ macro_rules! settings {
             const HOLDS: &'static [Option<$crate::Holds>] =
                 &[$($crate::unset!($($crate::Holds::$holds)?),)*];
         }
-
-        impl $struct {
-            /// Returns the integer settings whose values are out of range.
-            #[allow(dead_code)]
-            pub fn outside(&self) -> Vec<$crate::Outside> {
-                let mut keys = <Self as $crate::Settings>::KEYS.iter();
-                let found = [$($crate::number_in!(keys.next(), $kind, self.$name),)*];
-                found.into_iter().flatten().collect()
-            }
-        }
     };
 }
 
@@ -268,20 +199,4 @@ macro_rules! applies {
     (restart) => {
         $crate::Applies::Restart
     };
-}
-
-/// Checks the range of a row whose field is a number.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! number_in {
-    ($key:expr, Int, $value:expr) => {
-        $crate::number_in!($key, Bytes, $value)
-    };
-    ($key:expr, Bytes, $value:expr) => {
-        $key.and_then(|key| $crate::Outside::find(key, $crate::Whole::whole($value)?))
-    };
-    ($key:expr, $other:ident, $value:expr) => {{
-        let _: Option<&$crate::Key> = $key;
-        None
-    }};
 }

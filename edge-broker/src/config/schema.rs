@@ -337,7 +337,7 @@ pub fn allowed(kind: Kind) -> String {
         Kind::Addresses => "a list such as [\"kafka-1.example.com:9092\"]".into(),
         Kind::Texts => "a list of texts, such as [\"orders\", \"plant.*\"]".into(),
         Kind::Numbers(least, most) => format!("a list of numbers from {least} to {most}"),
-        Kind::Levels => format!("a table such as {{ bridge = \"debug\" }}: {LEVELS:?}"),
+        Kind::Levels => format!("a table such as {{ mqtt = \"debug\" }}: {LEVELS:?}"),
     }
 }
 

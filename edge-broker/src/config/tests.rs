@@ -410,7 +410,7 @@ fn a_module_that_nothing_logs_under_is_refused() {
     let said = refused.problems[0].to_string();
     assert!(said.contains("no module brigde logs anything"), "{said}");
     assert!(said.ends_with("did you mean bridge?"), "{said}");
-    for known in ["edge-site", "bridge::session", "rustls"] {
+    for known in ["edge-site", "mqtt", "kafka", "bridge", "rustls"] {
         let text = format!("[log]\nmodules = {{ \"{known}\" = \"debug\" }}\n");
         assert!(read(&text).is_ok(), "{known}");
     }

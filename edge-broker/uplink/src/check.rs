@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Cause, ConnectError, Dialer, Label, Stage};
+use crate::{ConnectError, Dialer, Label, Stage};
 
 /// How a step ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -112,11 +112,7 @@ impl Check {
         let [first, second] = tcp_steps(dialer, host, port);
         let (tls, login) = (Step::ok("TLS", tls), Step::ok("login", login));
         let steps = [first, second, Some(tls), Some(login)];
-        let (passed, name) = match error {
-            None => (steps.len(), ""),
-            Some(error) if error.cause.is_some_and(Cause::is_proxy_error) => (0, "proxy"),
-            Some(error) => failed_step(error.stage),
-        };
+        let (passed, name) = error.map_or((steps.len(), ""), |it| failed_step(it.stage));
         self.steps.extend(steps.into_iter().take(passed).flatten());
         self.steps
             .extend(error.map(|error| Step::of_error(name, error, dialer.label())));
@@ -142,9 +138,10 @@ fn tcp_steps(dialer: &Dialer, host: &str, port: u16) -> [Option<Step>; 2] {
 fn failed_step(stage: Stage) -> (usize, &'static str) {
     match stage {
         Stage::Dns => (0, "name"),
+        Stage::Proxy => (0, "proxy"),
         Stage::Tcp => (1, "TCP"),
         Stage::Tls | Stage::TlsName | Stage::TlsDate | Stage::LocalFile => (2, "TLS"),
-        Stage::Sasl | Stage::PasswordFile => (3, "login"),
+        Stage::Token | Stage::Sasl | Stage::PasswordFile => (3, "login"),
         _ => (3, "protocol"),
     }
 }

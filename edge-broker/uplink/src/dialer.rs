@@ -121,7 +121,7 @@ impl Dialer {
             None => self.open(host, port).await?,
             Some(proxy) => self.open_tunnel(proxy, host, port).await.map_err(|why| {
                 let reason = format!("the proxy {} {}", proxy.server(), why.message);
-                let error = ConnectError::new(Stage::Tcp, &address, reason).because(why.cause);
+                let error = ConnectError::new(Stage::Proxy, &address, reason).because(why.cause);
                 error.denied_if(why.cause == Cause::ProxyLogin)
             })?,
         };

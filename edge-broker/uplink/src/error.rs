@@ -25,6 +25,8 @@ pub enum Stage {
     Dns,
     /// The TCP connection could not be established.
     Tcp,
+    /// The proxy did not open a tunnel to the server.
+    Proxy,
     /// The TLS handshake failed, because of a protocol error or an untrusted certificate.
     Tls,
     /// The certificate is for another name.
@@ -35,6 +37,8 @@ pub enum Stage {
     LocalFile,
     /// The gateway's password file is unusable.
     PasswordFile,
+    /// No token could be obtained for the login.
+    Token,
     /// Authentication failed.
     Sasl,
     /// The server responded, but refused something that forwarding needs.
@@ -74,7 +78,7 @@ impl Stage {
         let address = label.address_key();
         match self {
             Stage::Dns => format!("check the host name in {address} and this gateway's DNS"),
-            Stage::Tcp => "check the uplink, the port and firewalls".into(),
+            Stage::Tcp | Stage::Proxy => "check the uplink, the port and firewalls".into(),
             Stage::Tls => format!(
                 "set {prefix}tls.ca_file to the authority that signed the broker's certificate; a \
                  plain listener needs {prefix}tls.enabled = false"
@@ -87,7 +91,7 @@ impl Stage {
                     .into()
             }
             Stage::LocalFile | Stage::PasswordFile => REPAIR_FILE.into(),
-            Stage::Sasl => {
+            Stage::Token | Stage::Sasl => {
                 format!("check {prefix}sasl.mechanism, user and password_file against the cluster")
             }
             Stage::Refused => "look at the brokers and their logs".into(),
@@ -175,7 +179,7 @@ impl Stage {
             Stage::Tls | Stage::TlsName | Stage::TlsDate | Stage::LocalFile => {
                 AlarmCode::CentralTls
             }
-            Stage::Sasl | Stage::PasswordFile => AlarmCode::CentralAuth,
+            Stage::Token | Stage::Sasl | Stage::PasswordFile => AlarmCode::CentralAuth,
             _ => AlarmCode::CentralUnreachable,
         }
     }
@@ -244,7 +248,7 @@ impl ConnectError {
     /// Whether the error may clear without intervention.
     pub(crate) fn is_transient(&self) -> bool {
         match self.stage {
-            Stage::Tcp => matches!(self.cause, None | Some(Cause::ProxyUnreachable)),
+            Stage::Tcp | Stage::Proxy => matches!(self.cause, None | Some(Cause::ProxyUnreachable)),
             stage => matches!(stage, Stage::Refused | Stage::Broken | Stage::Request),
         }
     }
@@ -252,7 +256,7 @@ impl ConnectError {
     /// Whether the attempt failed before a TCP connection was established. Such an attempt costs
     /// almost no traffic, and needs no intervention at the server.
     pub fn is_early(&self) -> bool {
-        matches!(self.stage, Stage::Dns | Stage::Tcp)
+        matches!(self.stage, Stage::Dns | Stage::Tcp | Stage::Proxy)
     }
 
     /// The alarm this error belongs to.
@@ -279,13 +283,13 @@ impl ConnectError {
     pub fn describe(&self, label: &Label) -> String {
         let what = match self.stage {
             Stage::Dns => "name not resolved",
-            Stage::Tcp => "no connection",
+            Stage::Tcp | Stage::Proxy => "no connection",
             Stage::Tls => "TLS failed",
             Stage::TlsName => "certificate is for another name",
             Stage::TlsDate => "certificate is not valid now",
             Stage::LocalFile => "file cannot be used",
             Stage::PasswordFile => "password file cannot be used",
-            Stage::Sasl if self.cause.is_some_and(Cause::lacks_token) => "no login",
+            Stage::Token => "no login",
             Stage::Sasl => "authentication refused",
             Stage::Refused if label.protocol() == Protocol::Mqtt => "refused by the broker",
             Stage::Refused => "refused by the cluster",

@@ -104,7 +104,7 @@ impl Tokens {
                     TokenSource::Command(_) => Cause::TokenCommand,
                     TokenSource::Msk(_) | TokenSource::File(_) => Cause::TokenFile,
                 };
-                let error = ConnectError::new(Stage::Sasl, address, format!("no token {why}"));
+                let error = ConnectError::new(Stage::Token, address, format!("no token {why}"));
                 valid
                     .map(|cached| cached.text.clone())
                     .ok_or(error.because(cause).denied_if(is_denied))

@@ -18,7 +18,7 @@ const DELAY: Duration = Duration::from_millis(20);
 
 /// Settings for [`Plant::new`]. The leader sends the wills of a silent gateway after this time.
 pub fn settings(will_after_s: u32) -> String {
-    let log = "[log]\nrepeat_s = 0\nmodules = { bridge = \"debug\" }\n";
+    let log = "[log]\nrepeat_s = 0\nmodules = { mqtt = \"debug\" }\n";
     format!("[mqtt]\nwill_after_s = {will_after_s}\n{log}")
 }
 

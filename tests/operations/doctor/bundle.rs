@@ -75,7 +75,7 @@ fn no_planted_secret_is_in_the_bundle() {
     );
     private(&rules, "SECRET-in-the-wrong-file\n");
     let text = format!(
-        "[log]\nmodules = {{ bridge = \"trace\" }}\n[[mqtt.listener]]\naddress = \"127.0.0.1:0\"\n\
+        "[log]\nmodules = {{ mqtt = \"trace\" }}\n[[mqtt.listener]]\naddress = \"127.0.0.1:0\"\n\
          [[mqtt.listener]]\naddress = \"127.0.0.1:0\"\npassword_file = {users:?}\n\
          acl_file = {rules:?}\n{}[[kafka.listener]]\naddress = \"\"\n\
          [central]\nbootstrap = [\"{server}\"]\n[central.sasl]\nmechanism = \"PLAIN\"\n\

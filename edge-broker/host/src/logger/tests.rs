@@ -3,88 +3,73 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use log::{Level, LevelFilter};
+use log::{Level, Metadata};
 
 use super::repeats::{Repeats, Verdict};
-use super::{Event, Format, Levels, Log};
+use super::{Event, Format, Log, filter, is_known, package_of};
 
-fn levels(level: &str, modules: &[(&str, &str)]) -> Levels {
+/// The most detailed level at which `target` is logged.
+fn level_of(target: &str, level: &str, modules: &[(&str, &str)]) -> Option<Level> {
     let modules: BTreeMap<String, String> = modules
         .iter()
         .map(|(name, level)| ((*name).into(), (*level).into()))
         .collect();
-    Levels::new(&Log {
+    let filter = filter(&Log {
         level: level.into(),
         modules,
-        format: "auto".into(),
-        repeat_s: 60,
-    })
+        ..Log::default()
+    });
+    let metadata = |level| Metadata::builder().target(target).level(level).build();
+    Level::iter()
+        .filter(|it| filter.enabled(&metadata(*it)))
+        .max()
 }
 
 fn event(message: &str, repeated: u64) -> Event<'_> {
     Event {
         unix_ms: 0,
         level: Level::Warn,
-        module: "bridge",
+        module: "mqtt",
         message,
         repeated,
     }
 }
 
 #[test]
-fn the_longest_module_name_decides() {
-    let levels = levels("info", &[("bridge", "debug"), ("bridge::codec", "error")]);
-    assert_eq!(levels.of("bridge::upstream"), LevelFilter::Debug);
-    assert_eq!(levels.of("mqtt_door"), LevelFilter::Debug);
-    assert_eq!(levels.of("mqtt_door::session"), LevelFilter::Debug);
-    assert_eq!(levels.of("mqtt_door::codec"), LevelFilter::Error);
-    assert_eq!(levels.of("bridged"), LevelFilter::Warn);
-    assert_eq!(levels.of("edge_site::core"), LevelFilter::Info);
-    assert_eq!(levels.max_level(), LevelFilter::Debug);
-}
-
-#[test]
-fn a_module_that_moved_follows_its_released_name() {
-    let named = [
-        ("edge_broker", "warn"),
-        ("edge_broker::kafka", "debug"),
-        ("edge_broker::peers::bringing", "trace"),
-        ("bridge::catch_up", "off"),
+fn the_name_in_a_line_is_the_key_for_its_package_alone() {
+    let targets = [
+        ("mqtt_door::session", "mqtt"),
+        ("kafka_door", "kafka"),
+        ("device_door::client", "device"),
+        ("door::pki", "door"),
+        ("bridge::driver", "bridge"),
+        ("cloud_sync::driver", "cloud_sync"),
+        ("membership::join", "membership"),
     ];
-    let named = levels("info", &named);
-    assert_eq!(named.of("kafka_door::client"), LevelFilter::Debug);
-    assert_eq!(named.of("membership::backfill::keys"), LevelFilter::Trace);
-    assert_eq!(
-        named.of("mqtt_door::delivery::catch_up::spool"),
-        LevelFilter::Off
-    );
-    assert_eq!(named.of("membership::join"), LevelFilter::Warn);
-    assert_eq!(levels("info", &[]).of("device_door"), LevelFilter::Info);
-}
-
-#[test]
-fn a_module_that_moved_does_not_follow_its_new_folder() {
-    let named = levels("info", &[("edge_broker::serve", "off")]);
-    assert_eq!(named.of("edge_broker::serve::banner"), LevelFilter::Off);
-    assert_eq!(named.of("edge_broker::serve::progress"), LevelFilter::Info);
+    for (target, name) in targets {
+        assert_eq!(package_of(target), name);
+        assert!(is_known(name));
+        for (other, _) in targets {
+            let level = level_of(other, "info", &[(name, "debug")]).unwrap();
+            assert_eq!(level == Level::Debug, other == target, "{name}: {other}");
+            assert!(level >= Level::Info);
+        }
+    }
 }
 
 #[test]
 fn package_names_fit_with_their_hyphen() {
-    assert_eq!(
-        levels("info", &[("cloud-sync", "trace")]).of("cloud_sync"),
-        LevelFilter::Trace
-    );
+    let level = level_of("cloud_sync", "info", &[("cloud-sync", "trace")]);
+    assert_eq!(level, Some(Level::Trace));
 }
 
 #[test]
 fn other_peoples_crates_are_quiet_unless_named() {
-    assert_eq!(levels("info", &[]).of("sled::pagecache"), LevelFilter::Warn);
-    assert_eq!(
-        levels("debug", &[("sled", "debug")]).of("sled::pagecache"),
-        LevelFilter::Debug
-    );
-    assert_eq!(levels("off", &[]).of("sled"), LevelFilter::Off);
+    let sled = |level, modules| level_of("sled::pagecache", level, modules);
+    assert_eq!(sled("info", &[]), Some(Level::Warn));
+    assert_eq!(sled("debug", &[("sled", "debug")]), Some(Level::Debug));
+    assert_eq!(sled("off", &[]), None);
+    assert_eq!(level_of("rustls::msgs", "info", &[]), Some(Level::Error));
 }
 
 #[test]

@@ -1,8 +1,4 @@
 //! Causes of connection failures that need a more specific hint than their stage gives.
-//!
-//! [`Stage`](super::Stage) is part of a released API and cannot gain variants. Proxy errors
-//! therefore use the stage `Tcp` and token errors use `Sasl`, and the cause distinguishes them from
-//! other errors at those stages.
 
 use door::pki::words::Fault;
 
@@ -34,20 +30,6 @@ pub enum Cause {
 }
 
 impl Cause {
-    pub(crate) fn is_proxy_error(self) -> bool {
-        matches!(
-            self,
-            Self::ProxyUnreachable | Self::ProxyLogin | Self::ProxyDenies
-        )
-    }
-
-    pub(super) fn lacks_token(self) -> bool {
-        matches!(
-            self,
-            Self::TokenServer | Self::TokenCommand | Self::TokenFile
-        )
-    }
-
     /// Returns the remedy, using the uplink's key names.
     pub(super) fn hint(self, label: &Label) -> String {
         let prefix = label.key("");
