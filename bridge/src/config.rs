@@ -5,14 +5,17 @@
 
 mod problems;
 
+use edge_site::CursorKind;
 use mqtt_door::codec::topic::shared;
+use uplink::{Backoff, FileProblem, Files, Kind, Label, WrongKey};
 
-pub use self::problems::Problem;
+use crate::iot_hub;
+use crate::mapping::{Line, Mapping};
 
 const MIB: i64 = 1 << 20;
 const TIB: i64 = 1 << 40;
 
-settings::settings! {
+uplink::link_settings! {
     /// The MQTT keys of one `[[uplink]]` section.
     pub struct UpstreamConfig {
         mqtt: Vec<String> = Vec::new(), Texts,
@@ -100,31 +103,7 @@ settings::settings! {
              edge-broker fleet, such as \"edge-status/{site}\". If it is empty, no status is sent.";
         status_interval_s: u64 = 300, Int(1, 86_400),
             "How often the site sends its status. It also sends it whenever its alarms change.";
-        #[serde(with = "settings::number")]
-        link_gb_per_month_max: f64 = 0.0, Number(0.0, 1_000_000.0),
-            "An alarm is raised when this uplink sends and receives more than this many gigabytes \
-             in a month. Sending does not stop. 0 turns the alarm off.";
-        retry_ms_min: u64 = 250, Int(10, 60_000),
-            "How long the uplink waits after a first failure before it tries again.";
-        retry_ms_max: u64 = 30_000, Int(10, 3_600_000),
-            "The wait between tries grows up to this time. While the server does not answer at \
-             all, it grows only to a sixth of this time.";
-        refused_retry_ms_max: u64 = uplink::DENIED_MS_MAX, Int(10, 3_600_000),
-            "While a login, a right or a certificate is refused, the wait grows further, to a \
-             tenth of the time that this has lasted, and at most to this time. If only \
-             retry_ms_max is set, that is the limit.";
-        tcp_keep_alive_s: u64 = uplink::TCP_KEEP_ALIVE_S, Int(10, 7200),
-            "After this time without traffic, TCP sends a probe of about 100 bytes with its \
-             answer. Set it below the time after which your router or mobile network forgets an \
-             idle connection.";
-        proxy: String = String::new(), Text,
-            "The proxy to connect through, such as \"http://proxy.example.com:3128\" or \
-             \"socks5://…\". To log in, put USER@ before the host. If it is empty, no proxy is \
-             used, even if an environment variable names one.",
-            holds Address;
-        proxy_password_file: String = String::new(), Text,
-            "The file that contains the password for the proxy. The file must be readable only by \
-             its owner (chmod 600).";
+    } with retries {
         ..
         /// `[uplink.tls]`.
         tls: UpstreamTls = UpstreamTls::default();
@@ -208,6 +187,52 @@ settings::settings! {
         qos: u8 = 1, Int(0, 1),
             "The QoS of the subscription. With 1, messages arrive at least once. With 0, the \
              broker need not keep messages while the link is down.";
+    }
+}
+
+impl Kind for UpstreamConfig {
+    fn protocol(&self) -> CursorKind {
+        CursorKind::Mqtt
+    }
+
+    fn addresses(&self) -> Vec<String> {
+        self.mqtt.clone()
+    }
+
+    fn wrong_keys(&self) -> Vec<WrongKey> {
+        self.problems()
+    }
+
+    fn backoff(&self, seed: u64) -> Backoff {
+        self.configured_backoff(seed)
+    }
+
+    /// In these filters, `{site}` is not expanded.
+    fn filters(&self) -> Option<Vec<String>> {
+        let lines = Mapping::new(self, "", "{site}").outs;
+        let text = |line: &Line| String::from_utf8_lossy(&line.from.filter).into_owned();
+        Some(lines.iter().map(text).collect())
+    }
+
+    fn signs_with_clock(&self) -> bool {
+        !self.sas_key_file.is_empty()
+    }
+
+    fn files(&self) -> Files<'_> {
+        self.files_with(&[
+            ("password_file", &self.password_file),
+            ("sas_key_file", &self.sas_key_file),
+        ])
+    }
+
+    fn check_files(&self, label: &Label) -> Vec<FileProblem> {
+        let mut problems = self.files().check(label);
+        let (key, path) = ("sas_key_file", &self.sas_key_file);
+        if door::read_secret(path).is_ok_and(|text| iot_hub::parse_key(&text).is_none()) {
+            let message = format!("{} {}: {path}", label.key(key), iot_hub::NO_KEY);
+            problems.push(FileProblem::of_secret(key, message));
+        }
+        problems
     }
 }
 

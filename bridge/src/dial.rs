@@ -6,19 +6,15 @@ use std::io;
 use std::sync::Arc;
 
 use door::wall_ms;
-use uplink::{
-    ConnectError, Dialed, Dialer, FileProblem, Label, Meter, Proxy, Stage, TlsOptions,
-    check_secret_file, check_tls_files,
-};
+use uplink::{ConnectError, Dialed, Dialer, Meter, Stage, TlsOptions};
 
 use crate::address::Address;
 use crate::config::{Profile, UpstreamConfig, with_site};
-use crate::iot_hub;
+use crate::iot_hub::{self, NO_KEY};
 use crate::settings::{Login, Settings};
 
 /// The lifetime of a SAS token. It is renewed after four fifths of this time.
 const TOKEN_LIFETIME_S: u64 = 3600;
-const NO_KEY: &str = "holds neither a device's key in Base64 nor its connection string";
 
 /// One address of an uplink, with the dialer that connects to it.
 pub(super) struct Endpoint {
@@ -26,43 +22,17 @@ pub(super) struct Endpoint {
     pub(super) dialer: Dialer,
 }
 
-pub(super) fn tls_options(config: &UpstreamConfig, address: Option<&Address>) -> TlsOptions {
-    let is_mqtt_on_443 = address.is_some_and(|it| it.port == 443 && it.websocket.is_none());
-    let alpn = match config.tls.alpn.is_empty() {
-        true if config.profile == Profile::AwsIot && is_mqtt_on_443 => {
-            vec!["x-amzn-mqtt-ca".into()]
-        }
-        true => Vec::new(),
-        false => vec![config.tls.alpn.clone()],
+fn tls_options(config: &UpstreamConfig, address: &Address) -> TlsOptions {
+    let is_mqtt_on_443 = address.port == 443 && address.websocket.is_none();
+    let alpn = match config.tls.alpn.as_str() {
+        "" if config.profile == Profile::AwsIot && is_mqtt_on_443 => vec!["x-amzn-mqtt-ca".into()],
+        "" => Vec::new(),
+        alpn => vec![alpn.to_owned()],
     };
     TlsOptions {
         alpn,
         ..config.tls.for_dialer()
     }
-}
-
-/// Returns all problems with the files that the settings name. Blocks while it reads them.
-pub fn check_files(label: &Label, config: &UpstreamConfig) -> Vec<FileProblem> {
-    let mut problems = check_tls_files(label, &tls_options(config, None));
-    let passwords = [
-        ("password_file", &config.password_file),
-        (Proxy::PASSWORD_FILE, &config.proxy_password_file),
-    ];
-    problems.extend(
-        passwords
-            .into_iter()
-            .filter_map(|(key, path)| check_secret_file(label, key, path)),
-    );
-    let (key, path) = ("sas_key_file", &config.sas_key_file);
-    problems.extend(check_secret_file(label, key, path));
-    if door::read_secret(path).is_ok_and(|text| iot_hub::parse_key(&text).is_none()) {
-        problems.push(FileProblem {
-            alarm_code: alarm_codes::AlarmCode::CentralAuth.as_str(),
-            key,
-            message: format!("{} {NO_KEY}: {path}", label.key(key)),
-        });
-    }
-    problems
 }
 
 /// Converts an I/O error on a connected socket. An unreachable host or network counts as a missing
@@ -77,19 +47,14 @@ pub(super) fn socket_error(address: &str, error: &io::Error) -> ConnectError {
 
 impl Endpoint {
     pub(super) fn all(settings: &Settings, meter: &Arc<Meter>) -> Vec<Endpoint> {
-        // An invalid proxy setting was already rejected when the configuration was loaded.
-        let proxy = Proxy::of(&settings.config.proxy, &settings.config.proxy_password_file);
-        let proxy = proxy.unwrap_or_default();
         let endpoint = |address: &Address| {
             let tls = address
                 .has_tls
-                .then(|| tls_options(&settings.config, Some(address)));
+                .then(|| tls_options(&settings.config, address));
             let dialer = Dialer::new(settings.label.clone(), tls, meter.clone());
             Endpoint {
                 address: address.clone(),
-                dialer: dialer
-                    .through(proxy.clone())
-                    .probing_after(settings.config.tcp_keep_alive_s),
+                dialer: settings.config.configure(dialer),
             }
         };
         settings.addresses.iter().map(endpoint).collect()

@@ -5,11 +5,11 @@
 //! [`Event`]. Only a few of these run at a time, except for writes of dead letters.
 
 mod age;
+mod bridge;
 mod freshness;
 mod intake;
 mod reader;
 mod resender;
-mod shared;
 mod socket;
 
 use std::future::{pending, poll_fn};
@@ -17,24 +17,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use door::{background, lock, wall_ms, within};
-use edge_site::{CursorWatch, Held, PartitionPlan, PlanError, Priority, TopicPartition};
+use door::{background, lock, within};
+use edge_site::{CursorWatch, Held, PartitionPlan, Priority, TopicPartition};
 use mqtt_door::Moment;
 use smol::future::FutureExt;
 use smol::{Task, Timer};
-use uplink::{ConnectError, Dialed, Ms, dead_letter, leadership};
+use uplink::{Client, ConnectError, Dialed, Ms, dead_letter, leadership};
 
-pub(super) use self::resender::SessionResender;
-pub(super) use self::shared::Shared;
+pub use self::bridge::Bridge;
+use self::resender::SessionResender;
 use self::socket::Socket;
 use crate::session::{Checkpoint, LocalTopic, Output, Read, ReadRequest, RetainedPage, Session};
 use crate::settings::Login;
 
 /// How long progress is batched before it is passed to the cursor.
 const PROGRESS_MS: Ms = 20;
-/// How often the traffic count of an idle link is recorded. So few bytes do not justify more
-/// frequent commits.
-const LINK_MS: Ms = 600_000;
 /// While a ping is unanswered, how often the socket is polled to see whether it is still sending.
 const POLL_MS: Ms = 1000;
 /// The longest wait for outstanding acknowledgements after a stop.
@@ -53,48 +50,18 @@ enum Event {
 }
 
 /// Runs the uplink whenever this gateway leads, until it is stopped.
-pub(super) async fn run(shared: Arc<Shared>) {
-    let terms = async {
-        loop {
-            let stopped = async {
-                shared.stopping.given().await;
-                None
-            };
-            let Some(checkpoint) = stopped.or(async { Some(take_over(&shared).await) }).await
-            else {
-                return;
-            };
-            Driver::new(shared.clone(), checkpoint).lead().await;
-        }
-    };
-    shared.guard.run("MQTT uplink", terms).await;
-    shared.stopped.give();
-}
-
-/// Waits until this gateway leads and has applied the earlier leaders' progress. Returns the stored
-/// checkpoint.
-async fn take_over(shared: &Shared) -> Checkpoint {
-    loop {
-        leadership::gained(shared.local.site()).await;
-        shared.cursor.ready().await;
-        match shared.cursor.plans().await {
-            Ok(committed) => {
-                let plan = committed.plans.get(&PartitionPlan::OF_CURSOR);
-                return plan
-                    .map(|plan| Checkpoint::decode(&plan.bytes))
-                    .unwrap_or_default();
-            }
-            Err(PlanError::OtherTerm | PlanError::Stopping) => {
-                _ = Timer::after(Duration::from_millis(100)).await
-            }
-            Err(_) => return Checkpoint::default(),
-        }
+async fn run(bridge: Arc<Bridge>) {
+    while let Some(committed) = bridge.shell.next_term().await {
+        let plan = committed.plans.get(&PartitionPlan::OF_CURSOR);
+        let checkpoint = plan.map(|plan| Checkpoint::decode(&plan.bytes));
+        let driver = Driver::new(bridge.clone(), checkpoint.unwrap_or_default());
+        driver.lead().await;
     }
 }
 
 /// The driver's state for one term of leadership.
 struct Driver {
-    shared: Arc<Shared>,
+    bridge: Arc<Bridge>,
     watch: CursorWatch,
     socket: Option<Socket>,
     /// The task that writes the last bytes of the previous socket.
@@ -105,8 +72,6 @@ struct Driver {
     moment: Moment,
     /// When the batched progress is due to be recorded.
     progress_at: Option<Ms>,
-    /// When the link's traffic count is due to be recorded.
-    link_at: Ms,
     /// The timer, and the deadline that it is set to.
     timer: (Ms, Timer),
     /// The session's charge against the memory budget.
@@ -114,19 +79,18 @@ struct Driver {
 }
 
 impl Driver {
-    fn new(shared: Arc<Shared>, checkpoint: Checkpoint) -> Driver {
-        let (local, now) = (&shared.local, shared.now());
+    fn new(bridge: Arc<Bridge>, checkpoint: Checkpoint) -> Driver {
+        let (local, now) = (&bridge.local, bridge.now());
         let (settings, bytes_max) = (
-            shared.settings.clone(),
+            bridge.settings.clone(),
             local.config().mqtt.packet_bytes_max,
         );
         // The tasks of an earlier term may have left results behind.
-        while shared.events.1.try_recv().is_ok() {}
-        shared.meter.resume(shared.cursor.link());
-        if let Some(ages) = &shared.ages {
+        while bridge.events.1.try_recv().is_ok() {}
+        if let Some(ages) = &bridge.ages {
             ages.begin_term();
         }
-        *lock(&shared.session) = Some(Session::new(
+        *lock(&bridge.session) = Some(Session::new(
             settings,
             checkpoint,
             bytes_max,
@@ -134,31 +98,30 @@ impl Driver {
             now,
         ));
         Driver {
-            watch: shared.cursor.watch(),
+            watch: bridge.shell.cursor.watch(),
             socket: None,
             closing: None,
             tasks: Vec::new(),
             moment: Moment::default(),
             progress_at: None,
-            link_at: now + LINK_MS,
             timer: (Ms::MAX, Timer::never()),
             held: Held::of(local.site().memory().forwarder()),
-            shared,
+            bridge,
         }
     }
 
     /// Runs the session until the uplink is stopped, or until another gateway leads.
     async fn lead(mut self) {
-        let shared = self.shared.clone();
-        let lost = leadership::lost(shared.local.site());
-        lost.or(shared.stopping.given()).or(self.work()).await;
-        if shared.local.site().lead().is_here {
-            shared.with_session(|session, now| session.handle_stop(now));
+        let bridge = self.bridge.clone();
+        let lost = leadership::lost(bridge.local.site());
+        lost.or(bridge.shell.stopping.given()).or(self.work()).await;
+        if bridge.local.site().lead().is_here {
+            bridge.with_session(|session, now| session.handle_stop(now));
             within(STOP_TIMEOUT, self.work()).await;
         } else {
-            let name = shared.settings.label.name();
+            let name = bridge.settings.label.name();
             log::info!("uplink {name}: another gateway leads the site and runs it from now on");
-            *lock(&shared.session) = None;
+            *lock(&bridge.session) = None;
         }
         self.record();
         self.socket = None;
@@ -183,11 +146,11 @@ impl Driver {
     /// Feeds events to the session and executes its outputs. Returns the time of the next step, or
     /// `None` once the session has stopped.
     fn step(&mut self) -> Option<Ms> {
-        let shared = self.shared.clone();
-        while let Ok(event) = shared.events.1.try_recv() {
+        let bridge = self.bridge.clone();
+        while let Ok(event) = bridge.events.1.try_recv() {
             self.handle(event);
         }
-        let (outputs, deadline) = shared.with_session(|session, now| {
+        let (outputs, deadline) = bridge.with_session(|session, now| {
             self.scan(session, now);
             let is_polling = self
                 .socket
@@ -203,7 +166,7 @@ impl Driver {
             )
         })?;
         outputs.into_iter().for_each(|output| self.execute(output));
-        if self.record_at() <= shared.now() {
+        if self.record_at() <= bridge.now() {
             self.record();
         }
         Some(deadline?.min(self.record_at()))
@@ -211,11 +174,11 @@ impl Driver {
 
     /// Waits until there is something to do. Cancel-safe.
     async fn wait(&mut self, deadline: Ms) -> Option<Event> {
-        let (shared, (timer_at, timer)) = (&self.shared, &mut self.timer);
+        let (bridge, (timer_at, timer)) = (&self.bridge, &mut self.timer);
         // A timer that fires early costs one step. Setting it for each step would cost more.
         if deadline < *timer_at {
             *timer_at = deadline;
-            timer.set_at(shared.started + Duration::from_millis(deadline));
+            timer.set_at(bridge.shell.started + Duration::from_millis(deadline));
         }
         let timer_fired = async {
             (&mut *timer).await;
@@ -226,7 +189,7 @@ impl Driver {
                 return pending().await;
             };
             poll_fn(|cx| {
-                let polled = shared.with_session(|session, now| socket.poll(cx, session, now));
+                let polled = bridge.with_session(|session, now| socket.poll(cx, session, now));
                 polled.unwrap_or(std::task::Poll::Pending)
             })
             .await;
@@ -235,22 +198,24 @@ impl Driver {
             socket_ready.or(self.watch.changed()).or(timer_fired).await;
             None
         };
-        woken.or(async { shared.events.1.recv().await.ok() }).await
+        woken.or(async { bridge.events.1.recv().await.ok() }).await
     }
 
     /// Passes changes of topics and partition offsets to the session.
     fn scan(&mut self, session: &mut Session, now: Ms) {
         let changes = self.watch.take();
-        if let Some(ages) = &self.shared.ages {
+        if let Some(ages) = &self.bridge.ages {
             if changes.topics.is_some() {
-                ages.handle_topics(self.shared.local.site());
+                ages.handle_topics(self.bridge.local.site());
             }
             for (tp, marks) in &changes.partitions {
                 ages.handle_end(*tp, marks.committed_end, now);
             }
         }
         if let Some(table) = changes.topics {
-            let forwarded = table.iter().filter(|topic| self.shared.cursor.takes(topic));
+            let forwarded = table
+                .iter()
+                .filter(|topic| self.bridge.shell.cursor.takes(topic));
             let local = forwarded.map(|topic| LocalTopic {
                 id: topic.id,
                 name: topic.name.to_string(),
@@ -260,15 +225,15 @@ impl Driver {
         }
         for (tp, watermarks) in changes.partitions {
             if session.handle_marks(tp, &watermarks) {
-                self.moment = self.shared.local.now();
+                self.moment = self.bridge.local.now();
             }
         }
     }
 
     fn handle(&mut self, event: Event) {
-        self.shared.with_session(|session, now| match event {
+        self.bridge.with_session(|session, now| match event {
             Event::Dialed(Ok((dialed, login))) => {
-                self.moment = self.shared.local.now();
+                self.moment = self.bridge.local.now();
                 self.socket = Some(Socket::new(dialed));
                 session.handle_dialed(Ok(login), now);
             }
@@ -282,32 +247,32 @@ impl Driver {
     }
 
     fn execute(&mut self, output: Output) {
-        let (shared, moment) = (self.shared.clone(), self.moment);
+        let (bridge, moment) = (self.bridge.clone(), self.moment);
         match output {
             Output::Dial(address) => self.spawn(async move {
-                Event::Dialed(shared.endpoints[address].dial(&shared.settings).await)
+                Event::Dialed(bridge.endpoints[address].dial(&bridge.settings).await)
             }),
             Output::Close(last) => self.close(last),
             Output::Read(request) => self.spawn(async move {
-                let read = reader::read(shared, request.clone()).await;
+                let read = reader::read(bridge, request.clone()).await;
                 Event::Read(request, read)
             }),
             Output::ReadRetained { number, after } => self.spawn(async move {
-                Event::Retained(number, reader::read_retained(&shared, moment, after).await)
+                Event::Retained(number, reader::read_retained(&bridge, moment, after).await)
             }),
-            Output::Letters(tp, letters) => self.spawn(write_letters(shared, tp, letters)),
+            Output::Letters(tp, letters) => self.spawn(write_letters(bridge, tp, letters)),
             Output::Store(messages) => self.spawn(async move {
-                intake::store(&shared, messages).await;
+                intake::store(&bridge, messages).await;
                 Event::Stored
             }),
             Output::Progress(progress) => {
-                lock(&shared.progress).extend(progress);
-                self.progress_at.get_or_insert(shared.now() + PROGRESS_MS);
+                lock(&bridge.progress).extend(progress);
+                self.progress_at.get_or_insert(bridge.now() + PROGRESS_MS);
             }
             Output::Dropped(cause, topic, count) => {
-                shared.cursor.count_dropped(cause, topic, count)
+                bridge.shell.cursor.count_dropped(cause, topic, count)
             }
-            Output::Checkpoint(checkpoint) => shared.store_checkpoint(&checkpoint),
+            Output::Checkpoint(checkpoint) => bridge.store_checkpoint(&checkpoint),
         }
     }
 
@@ -318,47 +283,37 @@ impl Driver {
 
     fn spawn(&mut self, work: impl Future<Output = Event> + Send + 'static) {
         self.tasks.retain(|task| !task.is_finished());
-        let shared = self.shared.clone();
+        let bridge = self.bridge.clone();
         self.tasks.push(background::spawn(async move {
-            let report = async { drop(shared.events.0.send(work.await).await) };
-            shared.guard.run("MQTT uplink's task", report).await;
+            let report = async { drop(bridge.events.0.send(work.await).await) };
+            bridge.shell.guard.run("MQTT uplink's task", report).await;
         }));
     }
 
     fn record_at(&self) -> Ms {
-        self.progress_at.unwrap_or(self.link_at)
+        self.progress_at.unwrap_or(self.bridge.shell.link_due_at())
     }
 
     /// Records the progress and the link's traffic count in the cursor.
     fn record(&mut self) {
-        let Shared { cursor, meter, .. } = &*self.shared;
-        self.shared.record_progress();
-        if let Some(used) = meter.take(wall_ms()) {
-            cursor.record_link(used);
-        }
-        (self.progress_at, self.link_at) = (None, self.shared.now() + LINK_MS);
+        self.bridge.record_progress();
+        self.bridge.shell.record_link();
+        self.progress_at = None;
     }
 }
 
 async fn write_letters(
-    shared: Arc<Shared>,
+    bridge: Arc<Bridge>,
     tp: TopicPartition,
     letters: Vec<(i64, String)>,
 ) -> Event {
-    let (site, label) = (shared.local.site(), &shared.settings.label);
-    let topic = site
-        .topics()
-        .by_id(tp.topic)
-        .map(|topic| topic.name.to_string());
-    let (topic, _guard) = (
-        topic.unwrap_or_default(),
-        shared.dead_letter_lock.lock().await,
-    );
-    let source = format!("{}/{topic}", shared.settings.site);
-    let written = dead_letter::write(site, label, &source, tp, &letters).await;
+    let _guard = bridge.dead_letter_lock.lock().await;
+    let written = dead_letter::write(&bridge.shell, tp, &letters).await;
     if let (Ok(()), Some((offset, reason))) = (&written, letters.last()) {
+        let topics = bridge.shell.site.topics();
+        let topic = topics.by_id(tp.topic).map_or("", |topic| &topic.name);
         let position = format!("{topic}[{}]@{offset}", tp.partition);
-        shared.warn("letter", || {
+        bridge.warn("letter", || {
             format!("{position} is now a dead letter: {reason}")
         });
     }

@@ -14,6 +14,9 @@ use uplink::url::{percent_decode, percent_encode as encode};
 
 use crate::config::OutConfig;
 
+/// What is wrong with a file in which [`parse_key`] finds nothing.
+pub(super) const NO_KEY: &str = "holds neither a device's key in Base64 nor its connection string";
+
 /// The property that holds the MQTT topic.
 const TOPIC: &[u8] = b"mqtt-topic";
 /// The system property for the content type.

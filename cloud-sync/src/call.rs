@@ -7,9 +7,9 @@
 use std::time::Duration;
 
 use kafka_wire::protocol::{ApiKey, ErrorCode, Request};
-use uplink::Backoff;
+use uplink::{Backoff, ConnectError};
 
-use crate::{connection::Connection, error::ConnectError};
+use crate::connection::Connection;
 
 /// The shortest and the longest pause before a busy broker is asked again.
 const PAUSE_MS_MIN: u64 = 7;

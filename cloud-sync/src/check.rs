@@ -12,24 +12,22 @@ use door::background;
 use edge_site::TopicConfig;
 use kafka_wire::protocol::ErrorCode;
 use uplink::{
-    Label, Meter,
+    ConnectError, Guarantee, Label, Meter, Stage,
     check::{Check, Outcome, Step},
 };
 
 use self::topic::{Role, TopicCheck};
 use crate::{
     call::CallError,
-    config::{CentralConfig, Delivery, split_host_port},
+    config::{CentralConfig, split_host_port},
     connection::{Connection, Dialer},
     control::{self, turns::Address},
     describe::{Cluster, Grants, describe},
-    error::{ConnectError, Stage},
     forwarder::{
         outcome::forbids_idempotence,
         types::{CreateAnswer, NewTopic},
     },
     mapping::TopicTemplate,
-    status::Guarantee,
 };
 
 /// The maximum number of concurrent connection attempts.
@@ -66,18 +64,9 @@ impl CheckedTopic {
 }
 
 /// Checks the Kafka uplink `name` of the site `site_name`, which would forward `topics`.
+/// `referee` is set if the site uses `central` as its referee.
+/// It is the outcome to report for a problem that would stop the referee from working.
 pub async fn check(
-    config: &CentralConfig,
-    name: &str,
-    site_name: &str,
-    topics: &[CheckedTopic],
-) -> Check {
-    check_with_referee(config, name, site_name, topics, None).await
-}
-
-/// Runs the steps of [`check`], and also checks the referee if the site uses `central` as one.
-/// `referee` is then the outcome to report for a problem that would stop the referee from working.
-pub async fn check_with_referee(
     config: &CentralConfig,
     name: &str,
     site_name: &str,
@@ -299,7 +288,7 @@ impl Checker<'_> {
     fn guarantee(&self, is_idempotent: bool, lacks_read: bool) -> String {
         match self.config.guarantee {
             _ if !is_idempotent => Guarantee::AtLeastOnceWithoutIdempotence.to_string(),
-            Delivery::ExactlyOnce if lacks_read => {
+            Guarantee::ExactlyOnce if lacks_read => {
                 "exactly-once, but without Read a crash can store the newest batches twice".into()
             }
             delivery => delivery.to_string(),

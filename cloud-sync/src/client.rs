@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use door::background::BoxFuture;
 use kafka_wire::protocol::{ApiKey, ErrorCode};
+use uplink::ConnectError;
 
 use crate::{
     call::CallError,
     connection::{Connection, Dialer},
     control::{ControlLink, turns::Address},
-    error::ConnectError,
     fetch::Partition,
     forwarder::{
         outcome::{

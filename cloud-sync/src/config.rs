@@ -1,6 +1,6 @@
 //! Defines the settings of the `[central]` section.
 //!
-//! `edge-broker` reads and validates them, and passes them to [`crate::start`]. This module opens
+//! `edge-broker` reads and validates them, and passes them to [`crate::CloudSync`]. This module opens
 //! no file or socket. Secrets are read for each connection, so a rotated password needs no restart.
 //!
 //! The defaults of the profile `azure-event-hubs` follow from that service's limits. It accepts
@@ -10,18 +10,21 @@
 mod commands;
 mod login;
 
-use edge_site::Compression;
-use uplink::{Proxy, TlsOptions};
+use edge_site::{Compression, CursorKind};
+use uplink::{Backoff, Files, Guarantee, Kind, TlsOptions, WrongKey, token};
 
 pub use self::commands::CommandsConfig;
 pub use self::login::{Mechanism, SaslConfig};
-use crate::{error::ConfigError, mapping::TopicTemplate};
+use crate::mapping::TopicTemplate;
+
+/// The key of the password within the uplink's table.
+pub(crate) const PASSWORD_FILE: &str = "sasl.password_file";
 
 const KIB: i64 = 1 << 10;
 const MIB: i64 = 1 << 20;
 const TIB: i64 = 1 << 40;
 
-settings::settings! {
+uplink::link_settings! {
     /// Settings for connecting to central and forwarding records to it.
     pub struct CentralConfig {
         bootstrap: Vec<String> = Vec::new(), Addresses,
@@ -38,7 +41,7 @@ settings::settings! {
             "Topics that Kafka clients create are not forwarded if they match one of these \
              patterns, even if they also match include.";
         #[serde(with = "settings::text")]
-        guarantee: Delivery = Delivery::ExactlyOnce, Choice(Delivery::NAMES),
+        guarantee: Guarantee = Guarantee::ExactlyOnce, Choice(&["exactly-once", "at-least-once"]),
             "With \"exactly-once\", the gateway records each batch on its own disk before it sends \
              it. \"at-least-once\" saves that wait, but the newest messages may be sent twice \
              after a crash.";
@@ -84,25 +87,12 @@ settings::settings! {
         #[serde(with = "settings::size")]
         bytes_per_s_max: u64 = 0, Bytes(0, TIB),
             "The number of bytes that may be sent in a second. 0 means no limit.";
-        #[serde(with = "settings::number")]
-        link_gb_per_month_max: f64 = 0.0, Number(0.0, 1_000_000.0),
-            "An alarm is raised when this uplink sends and receives more than this many gigabytes \
-             in a month. Sending does not stop. 0 turns the alarm off.";
         backlog_age_s_max: u64 = 300, Int(0, 31_536_000),
             "An alarm is raised when messages have waited longer than this although the server is \
              answering. 0 turns the alarm off.";
         drain_jitter_s: u64 = 5, Int(0, 3600),
             "After an outage, the gateway waits for a random time up to this long before it sends \
              its backlog. This keeps the gateways of a large fleet from all starting at once.";
-        retry_ms_min: u64 = 250, Int(10, 60_000),
-            "How long the uplink waits after a first failure before it tries again.";
-        retry_ms_max: u64 = 30_000, Int(10, 3_600_000),
-            "The wait between tries grows up to this time. While the server does not answer at \
-             all, it grows only to a sixth of this time.";
-        refused_retry_ms_max: u64 = uplink::DENIED_MS_MAX, Int(10, 3_600_000),
-            "While a login, a right or a certificate is refused, the wait grows further, to a \
-             tenth of the time that this has lasted, and at most to this time. If only \
-             retry_ms_max is set, that is the limit.";
         source_headers: bool = false, Bool,
             "With true, each forwarded message gets two more headers. edge-id is its unique id, \
              and edge-src gives its origin as site/topic/partition/offset.";
@@ -118,18 +108,7 @@ settings::settings! {
         profile: Profile = Profile::None, Choice(Profile::NAMES),
             "With \"azure-event-hubs\", other keys get defaults that suit that service. Leave it \
              empty for any other cluster.";
-        tcp_keep_alive_s: u64 = uplink::TCP_KEEP_ALIVE_S, Int(10, 7200),
-            "After this time without traffic, TCP sends a probe of about 100 bytes with its \
-             answer. Set it below the time after which your router or mobile network forgets an \
-             idle connection.";
-        proxy: String = String::new(), Text,
-            "The proxy to connect through, such as \"http://proxy.example.com:3128\" or \
-             \"socks5://…\". To log in, put USER@ before the host. If it is empty, no proxy is \
-             used, even if an environment variable names one.",
-            holds Address;
-        proxy_password_file: String = String::new(), Text,
-            "The file that contains the password for the proxy. The file must be readable only by \
-             its owner (chmod 600).";
+    } with retries {
         ..
         /// Encryption.
         tls: TlsConfig = TlsConfig::default();
@@ -150,18 +129,6 @@ settings::choice! {
         None = "",
         /// The Kafka endpoint of Azure Event Hubs.
         AzureEventHubs = "azure-event-hubs",
-    }
-}
-
-settings::choice! {
-    /// The delivery guarantee for records forwarded to central.
-    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub enum Delivery {
-        /// Each record arrives once, even across crashes and leader changes. Records for which this
-        /// cannot be proved are counted.
-        ExactlyOnce = "exactly-once",
-        /// A record may be repeated after a crash or a leader change.
-        AtLeastOnce = "at-least-once",
     }
 }
 
@@ -201,91 +168,99 @@ impl TlsConfig {
     }
 }
 
-impl Eq for TlsConfig {}
+impl Kind for CentralConfig {
+    fn protocol(&self) -> CursorKind {
+        CursorKind::Kafka
+    }
+
+    fn addresses(&self) -> Vec<String> {
+        self.bootstrap.clone()
+    }
+
+    fn guarantee(&self) -> Guarantee {
+        self.guarantee
+    }
+
+    fn wrong_keys(&self) -> Vec<WrongKey> {
+        if self.bootstrap.is_empty() {
+            let reason = r#"is empty: name a server, as in "kafka-1.example.com:9092""#;
+            return vec![WrongKey::new("kafka", reason)];
+        }
+        let mut wrong = self.problems("");
+        for one in wrong.iter_mut().filter(|it| it.key == "bootstrap") {
+            one.key = "kafka".into();
+        }
+        wrong
+    }
+
+    fn backoff(&self, seed: u64) -> Backoff {
+        self.configured_backoff(seed)
+    }
+
+    fn linger_ms(&self) -> u64 {
+        self.linger_ms.max(self.linger_ms_high)
+    }
+
+    fn signs_with_clock(&self) -> bool {
+        !self.sasl.aws_credentials_file.is_empty()
+    }
+
+    fn files(&self) -> Files<'_> {
+        let mut files = self.files_with(&[
+            (PASSWORD_FILE, &self.sasl.password_file),
+            (token::SECRET_FILE, &self.sasl.secret_file),
+            (token::TOKEN_FILE, &self.sasl.token_file),
+            (token::AWS_CREDENTIALS_FILE, &self.sasl.aws_credentials_file),
+        ]);
+        files.others.push(&self.sasl.token_ca_file);
+        files
+    }
+}
 
 impl CentralConfig {
-    /// Validates the values and returns the first problem. The files that they name are not read
-    /// until a connection is made.
-    pub fn validate(&self) -> Result<(), ConfigError> {
-        self.problems().into_iter().next().map_or(Ok(()), Err)
-    }
-
-    /// Returns all problems, so that they can be fixed in one go.
-    pub fn problems(&self) -> Vec<ConfigError> {
-        self.problems_with_prefix("central.")
-    }
-
-    /// Like `problems`, but keys mentioned in the reasons start with `prefix`.
-    pub fn problems_with_prefix(&self, prefix: &str) -> Vec<ConfigError> {
+    /// Returns all mistakes. Other keys that their reasons mention start with `prefix`.
+    pub fn problems(&self, prefix: &str) -> Vec<WrongKey> {
         let addresses = self.bootstrap.iter();
         let addresses = addresses.map(|address| split_host_port(address).map(drop));
         let others = [
             TopicTemplate::parse(&self.topic).map(drop),
-            self.validate_retries(prefix),
             self.validate_tls(prefix),
             self.validate_login(prefix),
-            self.proxy().map(drop),
             self.commands.validate(),
             self.validate_status_topic(),
         ];
-        addresses.chain(others).filter_map(Result::err).collect()
+        let own = addresses.chain(others).filter_map(Result::err);
+        own.chain(self.wrong_retry_key())
+            .chain(self.wrong_link_keys())
+            .collect()
     }
 
-    fn validate_retries(&self, prefix: &str) -> Result<(), ConfigError> {
-        if self.retry_ms_max >= self.retry_ms_min {
-            return Ok(());
-        }
-        let reason = format!(
-            "must not be below {prefix}retry_ms_min: {}",
-            self.retry_ms_max
-        );
-        Err(ConfigError::new("central.retry_ms_max", reason))
-    }
-
-    fn validate_status_topic(&self) -> Result<(), ConfigError> {
+    fn validate_status_topic(&self) -> Result<(), WrongKey> {
         let name = &self.status_topic;
         if name.is_empty() || edge_site::check_topic_name(name).is_ok() {
             return Ok(());
         }
         let reason =
             format!("may have letters, digits and . _ -, and is shared by all sites: {name:?}");
-        Err(ConfigError::new("central.status_topic", reason))
+        Err(WrongKey::new("status_topic", reason))
     }
 
-    fn validate_tls(&self, prefix: &str) -> Result<(), ConfigError> {
-        let tls = &self.tls;
-        if tls.cert_file.is_empty() != tls.key_file.is_empty() {
-            return Err(ConfigError::new(
-                "central.tls.key_file",
-                "cert_file and key_file go together: set both or neither",
-            ));
+    fn validate_tls(&self, prefix: &str) -> Result<(), WrongKey> {
+        if self.tls.enabled || self.tls == TlsConfig::default() {
+            return Ok(());
         }
-        if !tls.enabled && *tls != TlsConfig::default() {
-            return Err(ConfigError::new(
-                "central.tls.enabled",
-                format!("is false, but other keys of [{prefix}tls] are set: set it to true"),
-            ));
-        }
-        match tls.options().and_then(|tls| tls.contradiction()) {
-            Some((key, why)) => Err(ConfigError::new(format!("central.tls.{key}"), why)),
-            None => Ok(()),
-        }
-    }
-
-    /// The proxy, if there is one.
-    pub(crate) fn proxy(&self) -> Result<Option<Proxy>, ConfigError> {
-        let proxy = Proxy::of(&self.proxy, &self.proxy_password_file);
-        proxy.map_err(|(key, why)| ConfigError::new(format!("central.{key}"), why))
+        let reason = format!("is false, but other keys of [{prefix}tls] are set: set it to true");
+        Err(WrongKey::new("tls.enabled", reason))
     }
 }
 
 /// Splits `host:port` or `[v6]:port`. Both the host and the port are required.
-pub(crate) fn split_host_port(address: &str) -> Result<(String, u16), ConfigError> {
+pub(crate) fn split_host_port(address: &str) -> Result<(String, u16), WrongKey> {
     let parsed = door::parse_address(address).ok();
     let valid = parsed.filter(|(host, port)| !host.is_empty() && *port > 0);
     valid.ok_or_else(|| {
         let text = format!("host:port is needed, as in kafka-1.example.com:9092: {address}");
-        ConfigError::new("central.bootstrap", text)
+        WrongKey::new("bootstrap", text)
     })
 }
 

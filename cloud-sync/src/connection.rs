@@ -3,11 +3,8 @@
 //! [`uplink::Dialer`] provides the socket and TLS. [`crate::control`] and [`crate::producer`] build
 //! the requests and interpret the responses.
 
-mod files;
 mod sasl;
 mod scram;
-
-pub use files::{check_files, check_files_of};
 
 use std::{
     io,
@@ -32,14 +29,11 @@ use smol::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
 };
 use uplink::{
-    Dialed, Label, Meter, Stream, Traffic, plain_message,
+    ConnectError, Dialed, Label, Meter, Stage, Stream, Traffic, plain_message,
     timeout::{ANSWER_TIMEOUT, stalled, transit_ms},
 };
 
-use crate::{
-    config::CentralConfig,
-    error::{ConnectError, Stage},
-};
+use crate::config::CentralConfig;
 
 /// The size limit for a response, which allows for the metadata of a large cluster.
 const FRAME_BYTES_MAX: usize = 8 << 20;
@@ -113,15 +107,9 @@ impl Versions {
 
 impl Dialer {
     pub fn new(label: Label, config: &CentralConfig, meter: Arc<Meter>) -> Self {
-        // An invalid proxy setting was already rejected when the configuration was loaded.
-        let proxy = config.proxy().unwrap_or_default();
         let transport = uplink::Dialer::new(label, config.tls.options(), meter);
         Self {
-            transport: Arc::new(
-                transport
-                    .through(proxy)
-                    .probing_after(config.tcp_keep_alive_s),
-            ),
+            transport: Arc::new(config.configure(transport)),
             login: Arc::new(sasl::Login::new(config)),
             idle_max: (config.idle_s_max > 0).then(|| Duration::from_secs(config.idle_s_max)),
             acks_timeout: Duration::from_secs(config.acks_timeout_s),

@@ -15,6 +15,7 @@ use kafka_wire::protocol::{
     InitProducerIdRequest, KafkaString, MetadataRequest, MetadataRequestTopic, MetadataResponse,
     MetadataResponsePartition,
 };
+use uplink::{ConnectError, Stage};
 
 pub(crate) use self::{configs::settings, create::validate};
 use crate::{
@@ -22,7 +23,6 @@ use crate::{
     config::split_host_port,
     connection::{Connection, Dialer},
     control::turns::{Address, BrokerOrder},
-    error::{ConnectError, Stage},
     forwarder::{
         outcome::NOT_CONTROLLER,
         types::{Broker, Control, ControlAnswer, Identity, Leader, Metadata, TopicMetadata},
@@ -101,26 +101,27 @@ impl ControlLink {
     }
 
     /// Connects to the first broker that responds. If none does, returns the error of the attempt
-    /// that got furthest.
+    /// that got furthest. A refused login ends the round, because each try costs kilobytes and the
+    /// brokers of a cluster share their users. The next round begins with the next broker.
     async fn dial(&mut self, dialer: &Dialer) -> Result<(Address, Connection), ConnectError> {
         let mut failure: Option<ConnectError> = None;
         for at in self.turns.order() {
             // Mark the broker as failed in advance, because a timeout may cancel this future while
             // the broker hangs.
             self.turns.handle_failure(&at);
-            match dialer.dial(&at.0, at.1).await {
+            let error = match dialer.dial(&at.0, at.1).await {
                 Ok(connection) => return Ok((at, connection)),
-                Err(error) => {
-                    let got_further = |best: &ConnectError| best.is_early() && !error.is_early();
-                    if failure.as_ref().is_none_or(got_further) {
-                        let advertised = self.turns.is_advertised(&at);
-                        failure = Some(if advertised {
-                            error.advertised()
-                        } else {
-                            error
-                        });
-                    }
-                }
+                Err(error) if self.turns.is_advertised(&at) => error.advertised(),
+                Err(error) => error,
+            };
+            if error.is_denied {
+                return Err(error);
+            }
+            if failure
+                .as_ref()
+                .is_none_or(|best| best.is_early() && !error.is_early())
+            {
+                failure = Some(error);
             }
         }
         Err(failure.unwrap_or_else(|| ConnectError::new(Stage::Dns, "", "no bootstrap address")))

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, HashMap};
 use kafka_wire::protocol::{
     DescribeAclsRequest, ErrorCode, FetchRequest, KafkaUuid, MetadataResponseTopic,
 };
+use uplink::ConnectError;
 
 use crate::{
     config::CentralConfig,
     connection::Connection,
     control::{self, turns::Address},
-    error::ConnectError,
 };
 
 /// The maximum number of topics per request, which keeps the response small.

@@ -9,6 +9,7 @@
 //! from the offsets and plans stored in the log. A *plan* lists a partition's batches before they
 //! are sent, so that the next leader can avoid duplicating them.
 
+mod handle;
 mod notes;
 mod perhaps_twice;
 mod term;
@@ -16,36 +17,32 @@ mod work;
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
-use door::within;
-use door::{background, wall_ms};
+use door::{background, wall_ms, within};
 use edge_site::{
     ClockTrust, Cursor, CursorChanges, Held, Priority, Site, TopicPartition, TopicTable,
 };
 use smol::{
     Task,
-    channel::{Receiver, Sender, bounded},
+    channel::{Receiver, Sender},
+    future::FutureExt,
     lock::Mutex as AsyncMutex,
 };
-use uplink::{Guard, Label, Meter, Report, clock::ServerClock, resend::Gate};
+use uplink::{Guarantee, Label};
 
-use self::perhaps_twice::DuplicateCount;
+pub use self::handle::{CloudSync, Context};
 use crate::{
-    config::{CentralConfig, Delivery},
+    config::CentralConfig,
     connection::Dialer,
     control::ControlLink,
     event::Event,
-    forwarder::{
-        Forwarder,
-        types::{Accepts, Class, LinkId, LocalTopic, Ms, Settings},
-    },
+    forwarder::types::{Accepts, Class, LinkId, LocalTopic, Ms, Settings},
     mapping::TopicTemplate,
     packing::PackThread,
     producer::Request,
-    status::{CentralStatus, LinkStatus},
 };
 
 /// How long a producer id may stay idle. Brokers expire idle producers after a day by default, but
@@ -54,110 +51,12 @@ const PRODUCER_IDLE_MS: Ms = 600_000;
 /// Kafka uplinks share one memory budget. Each may always use the budget divided by this number,
 /// whatever the others hold.
 const GUARANTEED_MEMORY_DIVISOR: usize = 4;
-/// The capacity of the event queue to the main loop. Senders wait while it is full.
-const EVENTS_MAX: usize = 256;
 /// How long `stop` waits for answers in flight.
 const STOP_GRACE: Duration = Duration::from_secs(2);
 
-/// Gives the size to which the gateway raises a topic's `max.message.bytes` for a large message.
-pub(crate) type GrownLimit = Box<dyn Fn(&edge_site::TopicConfig) -> u32 + Send + Sync>;
-
-/// State shared by the uplink's handle and the main loop.
-pub(crate) struct Shared {
-    label: Label,
-    core: Mutex<Forwarder>,
-    /// The count of records that may have reached central twice.
-    perhaps_twice: Mutex<DuplicateCount>,
-    meter: Arc<Meter>,
-    pub dialer: Dialer,
-    pub clock: Arc<ServerClock>,
-    pub grown_limit: GrownLimit,
-    started: Instant,
-    configured: bool,
-    link_bytes_max: u64,
-    pub guard: Guard,
-    /// Holds new records of a partition back while older ones are sent again.
-    pub gate: Gate,
-}
-
-impl Shared {
-    fn new(label: Label, config: &CentralConfig) -> Self {
-        let core = Forwarder::new(settings(&label, config), fastrand::u64(..), 0);
-        let meter = Arc::<Meter>::default();
-        Self {
-            dialer: Dialer::new(label.clone(), config, meter.clone()),
-            clock: Arc::default(),
-            grown_limit: Box::new(|config| config.max_message_bytes),
-            label,
-            core: Mutex::new(core),
-            perhaps_twice: Mutex::default(),
-            meter,
-            started: Instant::now(),
-            configured: !config.bootstrap.is_empty(),
-            link_bytes_max: (config.link_gb_per_month_max * 1e9) as u64,
-            guard: Guard::default(),
-            gate: Gate::default(),
-        }
-    }
-
-    fn now(&self) -> Ms {
-        self.started.elapsed().as_millis() as Ms
-    }
-
-    fn core(&self) -> MutexGuard<'_, Forwarder> {
-        door::lock(&self.core)
-    }
-
-    pub fn is_configured(&self) -> bool {
-        self.configured
-    }
-
-    /// The status, with the guarantee and further alarms.
-    pub fn report(&self) -> Report {
-        let mut report = Report::new(self.status());
-        let core = self.core();
-        report.alarms = core.alarms(self.now());
-        report.blocked = core.blocked();
-        report.exactly_once = core.is_exactly_once();
-        let counted = door::lock(&self.perhaps_twice);
-        report.perhaps_twice = counted.records;
-        report.alarms.extend(counted.alarm(&self.label, self.now()));
-        report
-    }
-
-    /// A snapshot for `status` and the metrics.
-    pub fn status(&self) -> CentralStatus {
-        let core = self.core();
-        // Read the time after locking the core, so that none of its timestamps is later.
-        let now = self.now();
-        let (reachable, since_ms, failure) = core.reachability(now);
-        let panicked = self.guard.failure(&self.label);
-        let reachable = reachable && panicked.is_none();
-        let failure = panicked.or(failure);
-        CentralStatus {
-            configured: self.configured,
-            reachable,
-            since_ms,
-            next_try_ms: failure.as_ref().and_then(|_| core.next_try_ms(now)),
-            failure,
-            guarantee: core.guarantee(),
-            clock: core.clock_refusal(now),
-            topics: core.topic_status(now),
-            link: LinkStatus {
-                month_bytes_max: Some(self.link_bytes_max).filter(|bytes| *bytes > 0),
-                ..self.meter.status(wall_ms())
-            },
-            records_forwarded: core.counters.records,
-            records_dead_lettered: core.counters.dead_lettered,
-            requests: core.counters.requests,
-            held_bytes: core.held_bytes() as u64,
-        }
-    }
-}
-
-/// State owned by the main loop.
+/// The state of the main loop for one term.
 pub(crate) struct Driver {
-    shared: Arc<Shared>,
+    shared: Arc<CloudSync>,
     site: Site,
     cursor: Cursor,
     /// The term in which this gateway forwards. `None` once the site has refused one of that term's
@@ -166,18 +65,15 @@ pub(crate) struct Driver {
     /// The charge for the batches in memory against the site's budget.
     memory: Held,
     site_name: String,
-    config: CentralConfig,
     template: Option<TopicTemplate>,
     dialer: Arc<Dialer>,
     control: Arc<AsyncMutex<ControlLink>>,
     /// The task of the latest query. Once that is answered, it watches the idle connection.
     query: Option<Task<()>>,
-    events: Sender<Event>,
     links: HashMap<LinkId, LinkTask>,
     topics: Option<Arc<TopicTable>>,
     progress: HashMap<TopicPartition, i64>,
     lost: Vec<(TopicPartition, u64)>,
-    link_recorded_at: Instant,
     packer: Option<PackThread>,
     tasks: Vec<Task<()>>,
 }
@@ -188,61 +84,31 @@ struct LinkTask {
     _task: Task<()>,
 }
 
-/// Prepares the loop; it runs when its future is polled.
-pub(crate) fn prepare(
-    config: CentralConfig,
-    site: Site,
-    cursor: Cursor,
-    clock: Arc<ServerClock>,
-    grown_limit: GrownLimit,
-) -> (Arc<Shared>, Sender<Event>, impl Future<Output = ()>) {
-    let shared = Shared::new(Label::kafka(cursor.name()), &config);
-    let shared = Arc::new(Shared {
-        clock,
-        grown_limit,
-        ..shared
-    });
-    shared.meter.resume(cursor.link());
-    let (events, inbox) = bounded(EVENTS_MAX);
-    let driver = Driver {
-        shared: shared.clone(),
-        site_name: site.name(),
-        template: TopicTemplate::parse(&config.topic).ok(),
-        dialer: Arc::new(shared.dialer.clone()),
-        control: Arc::new(AsyncMutex::new(ControlLink::new(&config.bootstrap))),
-        query: None,
-        memory: Held::of(site.memory().forwarder()),
-        config,
-        site,
-        cursor,
-        term: None,
-        events: events.clone(),
-        links: HashMap::new(),
-        topics: None,
-        progress: HashMap::new(),
-        lost: Vec::new(),
-        link_recorded_at: shared.started,
-        packer: None,
-        tasks: Vec::new(),
-    };
-    (shared, events, drive(driver, inbox))
-}
-
-/// Runs until it is told to stop.
-async fn drive(mut driver: Driver, inbox: Receiver<Event>) {
-    let watcher = background::spawn(watch_lead(driver.site.clone(), driver.events.clone()));
-    while driver.stand_by(&inbox).await && !driver.run(&inbox).await {}
-    watcher.cancel().await;
-}
-
-/// Notifies the main loop whenever the site's leader changes.
-async fn watch_lead(site: Site, events: Sender<Event>) {
-    let mut lead = site.watch_lead();
+/// Forwards whenever this gateway leads, until the uplink is stopped.
+async fn drive(shared: Arc<CloudSync>, inbox: Receiver<Event>) {
+    let _watcher = background::spawn(watch(shared.clone()));
     loop {
-        lead.changed().await;
-        if events.send(Event::Lead).await.is_err() {
+        // The events that arrive between two terms are left over from the earlier one.
+        let discard = async {
+            while inbox.recv().await.is_ok() {}
+            None
+        };
+        let Some(plans) = discard.or(shared.shell.next_term()).await else {
             return;
-        }
+        };
+        Driver::new(shared.clone(), &plans).run(&inbox).await;
+    }
+}
+
+/// Wakes the main loop whenever the site's leader changes, and when the uplink is to stop.
+async fn watch(shared: Arc<CloudSync>) {
+    let mut lead = shared.shell.site.watch_lead();
+    while !shared.shell.is_stopping() {
+        let changed = async {
+            lead.changed().await;
+        };
+        changed.or(shared.shell.stopping.given()).await;
+        shared.wake();
     }
 }
 
@@ -270,40 +136,31 @@ fn settings(label: &Label, config: &CentralConfig) -> Settings {
         producer_idle_ms: PRODUCER_IDLE_MS,
         // Each pass of the loop sets this according to the memory that other uplinks use.
         held_bytes_max: 0,
-        is_exactly_once: config.guarantee == Delivery::ExactlyOnce,
+        is_exactly_once: config.guarantee == Guarantee::ExactlyOnce,
         read_back_bytes_max: config.read_back_bytes_max as usize,
     }
 }
 
 impl Driver {
-    /// Forwards until stopped or until the term ends. Returns true if it was stopped.
-    async fn run(&mut self, inbox: &Receiver<Event>) -> bool {
-        let mut stopping: Option<(Sender<()>, Instant)> = None;
+    /// Forwards until the uplink is stopped or the term ends.
+    async fn run(mut self, inbox: &Receiver<Event>) {
+        let mut stop_at: Option<Instant> = None;
         loop {
+            if stop_at.is_none() && self.shared.shell.is_stopping() {
+                self.shared.core().stop();
+                stop_at = Some(Instant::now() + STOP_GRACE);
+            }
             self.pass();
-            if let Some((reply, until)) = &stopping
-                && (!self.shared.core().is_sending() || Instant::now() >= *until)
-            {
+            if stop_at.is_some_and(|at| !self.shared.core().is_sending() || Instant::now() >= at) {
                 self.shared.core().write_last_plans();
-                self.execute_outputs();
-                self.record_link_usage();
-                let _ = reply.try_send(());
-                return true;
+                return self.execute_outputs();
             }
-            if stopping.is_none() && !self.leads() {
-                self.end_term();
-                return false;
+            if stop_at.is_none() && !self.leads() {
+                return self.end_term();
             }
-            let first = self.next_event(inbox, stopping.is_some()).await;
-            for event in first
-                .into_iter()
-                .chain(std::iter::from_fn(|| inbox.try_recv().ok()))
-            {
-                if let Event::Stop { reply } = event {
-                    self.shared.core().stop();
-                    stopping = Some((reply, Instant::now() + STOP_GRACE));
-                    break;
-                }
+            let first = self.next_event(inbox, stop_at.is_some()).await;
+            let rest = std::iter::from_fn(|| inbox.try_recv().ok());
+            for event in first.into_iter().chain(rest) {
                 self.handle(event);
             }
         }
@@ -396,18 +253,7 @@ impl Driver {
                 number,
                 written,
             } => core.handle_dead_lettered(tp, number, written, now),
-            Event::Retry { topic, reply } => {
-                let _ = reply.try_send(core.handle_retry(&topic, now));
-            }
-            Event::Resume => core.handle_resume(now),
-            Event::RetryDenied => core.retry_denied(now),
-            Event::Flush => {
-                for (tp, marks) in self.cursor.watch().take().partitions {
-                    core.handle_flush(tp, marks.stable_end);
-                }
-            }
-            Event::Skip(topic, bound) => core.handle_skip(&topic, bound, now),
-            Event::Committed(_) | Event::Deposed | Event::Lead | Event::Stop { .. } => {}
+            Event::Committed(_) | Event::Deposed | Event::Wake => {}
         }
     }
 
@@ -443,7 +289,11 @@ impl Driver {
                 Priority::Normal => Class::Normal,
             },
             cleanup_policy: topic.config.cleanup_policy,
-            accepts: Accepts::of(&topic.config, grown_limit, self.config.source_headers),
+            accepts: Accepts::of(
+                &topic.config,
+                grown_limit,
+                self.shared.config.source_headers,
+            ),
         }
     }
 }

@@ -1,9 +1,8 @@
-//! The events that tasks and commands send to the driver's loop.
+//! The events that tasks send to the driver's loop.
 
 use edge_site::{CursorChanges, TopicPartition};
-use smol::channel::Sender;
+use uplink::ConnectError;
 
-use crate::error::ConnectError;
 use crate::forwarder::types::{Cause, ControlAnswer, Finding, LinkId, Ms, PartAnswer, ReadOutcome};
 
 /// An event for the loop.
@@ -47,24 +46,8 @@ pub(crate) enum Event {
         number: u64,
         written: Result<(), String>,
     },
-    Retry {
-        topic: String,
-        reply: Sender<bool>,
-    },
-    /// The configuration was reloaded, so the cause of a refusal may be gone.
-    Resume,
-    /// A login or a certificate that was refused may be accepted now.
-    RetryDenied,
-    /// The operator wants the records that are in the log now to be sent without lingering.
-    Flush,
-    /// The operator gives up the rejected records of this topic, or those before an offset in one
-    /// of its partitions.
-    Skip(String, Option<(u32, i64)>),
     /// Topics or partition offsets have changed.
     Committed(CursorChanges),
-    /// The site's leadership has changed.
-    Lead,
-    Stop {
-        reply: Sender<()>,
-    },
+    /// The core was changed from outside, the site's leader has changed, or the uplink is to stop.
+    Wake,
 }

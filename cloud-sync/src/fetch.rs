@@ -15,11 +15,11 @@ use kafka_wire::{
         ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic, PartitionData,
     },
 };
+use uplink::{ConnectError, Stage};
 
 use crate::{
     call::{CallError, call},
     connection::Connection,
-    error::{ConnectError, Stage},
     forwarder::outcome::NO_ANSWER,
 };
 

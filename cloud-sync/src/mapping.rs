@@ -3,8 +3,7 @@
 //! This is used when a topic is first forwarded, and when the configuration is validated.
 
 use settings::{Piece, pieces};
-
-use crate::error::ConfigError;
+use uplink::WrongKey;
 
 /// The supported placeholders.
 const PLACEHOLDERS: [&str; 2] = ["topic", "site"];
@@ -18,8 +17,8 @@ pub(crate) struct TopicTemplate(String);
 
 impl TopicTemplate {
     /// Parses a template made of `{topic}`, `{site}` and literal text.
-    pub(crate) fn parse(text: &str) -> Result<Self, ConfigError> {
-        let bad = |why: &str| ConfigError::new("central.topic", format!("{why}: {text}"));
+    pub(crate) fn parse(text: &str) -> Result<Self, WrongKey> {
+        let bad = |why: &str| WrongKey::new("topic", format!("{why}: {text}"));
         let pieces = pieces(text).ok_or_else(|| bad("`{` without `}`"))?;
         let allowed =
             |piece: &Piece| !matches!(piece, Piece::Name(name) if !PLACEHOLDERS.contains(name));

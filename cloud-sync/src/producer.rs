@@ -31,7 +31,7 @@ use smol::{
     future::FutureExt,
 };
 use uplink::{
-    Traffic,
+    ConnectError, Traffic,
     timeout::{ANSWER_TIMEOUT, IdleTimer},
 };
 
@@ -41,7 +41,6 @@ use crate::{
         CORRELATION_MISMATCH, Connection, Dialer, FrameReader, FrameWriter, Lease, Versions,
     },
     coordinator::TransactionalProducer,
-    error::ConnectError,
     event::Event,
     forwarder::{
         outcome::{NO_ANSWER, UNSUPPORTED_VERSION},

@@ -3,13 +3,13 @@
 //! This module connects to the partition leader, and turns failures into messages for the operator.
 
 use kafka_wire::protocol::ErrorCode;
+use uplink::ConnectError;
 
 use crate::{
     call::CallError,
     client::Client,
     connection::{Connection, Dialer},
     control,
-    error::ConnectError,
     fetch::Partition,
     forwarder::types::NewTopic,
 };

@@ -13,20 +13,20 @@ use std::{
 };
 
 use door::background;
-use edge_site::{Record, RecordBatch, Site, Topic, TopicPartition};
+use edge_site::{Record, RecordBatch, Topic, TopicPartition};
 use kafka_wire::{
     BatchBuilder,
     protocol::{ApiKey, ErrorCode},
 };
-use uplink::resend::{Answer, Chunk, Compaction, Gate, Outcome, Resender, Stored};
+use uplink::Shell;
+use uplink::resend::{Answer, Chunk, Compaction, Outcome, Resender, Setback, Stored};
 
 use self::batching::Batching;
 use crate::{
     call::CallError,
     client::Client,
-    config::CentralConfig,
     describe::{Grants, Operation, describe},
-    driver::Shared,
+    driver::CloudSync,
     fetch,
     forwarder::{
         outcome::{MESSAGE_TOO_LARGE, refusal},
@@ -43,9 +43,7 @@ const FETCH_BYTES_MAX: usize = 64 << 10;
 
 /// The Kafka side of `uplink resend`.
 pub(crate) struct KafkaResender {
-    config: CentralConfig,
-    site: Site,
-    shared: Arc<Shared>,
+    shared: Arc<CloudSync>,
     client: Client,
     batching: Batching,
     /// When sending of the last batch began, and the uplink's count of sent bytes at that time.
@@ -55,32 +53,35 @@ pub(crate) struct KafkaResender {
 }
 
 impl KafkaResender {
-    pub fn new(config: &CentralConfig, site: &Site, shared: Arc<Shared>) -> Self {
+    pub fn new(shared: Arc<CloudSync>) -> Self {
         Self {
-            config: config.clone(),
-            site: site.clone(),
-            client: Client::new(shared.dialer.clone(), &config.bootstrap),
+            client: Client::new(shared.dialer.clone(), &shared.config.bootstrap),
+            batching: Batching::new(&shared.config),
             shared,
-            batching: Batching::new(config),
             last_sent: None,
             is_unanswered: false,
         }
     }
 
     fn central_name(&self, topic: &Topic) -> Result<String, String> {
-        let template = TopicTemplate::parse(&self.config.topic).map_err(|error| error.reason)?;
-        template.fill(&topic.name, &self.site.name())
+        let template =
+            TopicTemplate::parse(&self.shared.config.topic).map_err(|error| error.reason)?;
+        template.fill(&topic.name, &self.shared.shell.site.name())
     }
 
     /// Sends a prefix of the chunk's records, and returns one outcome for each record in it.
-    async fn send_prefix(&mut self, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
+    async fn send_prefix(&mut self, chunk: &Chunk) -> Result<Vec<Outcome>, Setback> {
         self.is_unanswered = false;
         let name = self.central_name(&chunk.topic)?;
         let config = &chunk.topic.config;
         let grown_limit = (self.shared.grown_limit)(config);
         let topic = NewTopic {
             partitions: chunk.topic.partitions,
-            accepts: Some(Accepts::of(config, grown_limit, self.config.source_headers)),
+            accepts: Some(Accepts::of(
+                config,
+                grown_limit,
+                self.shared.config.source_headers,
+            )),
             ..NewTopic::single(&name, config.cleanup_policy, &[])
         };
         loop {
@@ -99,7 +100,12 @@ impl KafkaResender {
                 Ok(outcomes) => return Ok(outcomes),
                 Err(why) => {
                     self.client.close();
-                    return Err(why);
+                    let code = ErrorCode(answer.error_code);
+                    let is_denied = CallError::Refused(ApiKey::Produce, code).is_denied();
+                    return Err(Setback {
+                        is_denied,
+                        ..why.into()
+                    });
                 }
             }
         }
@@ -107,8 +113,8 @@ impl KafkaResender {
 
     /// Builds a batch of the first `count` records, with the headers that the forwarder would add.
     async fn build(&self, chunk: &Chunk, count: usize) -> RecordBatch {
-        let source = format!("{}/{}", self.site.name(), chunk.topic.name);
-        let source = self.config.source_headers.then_some(source);
+        let source = format!("{}/{}", self.shared.shell.site.name(), chunk.topic.name);
+        let source = self.shared.config.source_headers.then_some(source);
         let tp = chunk.topic.partition(chunk.partition);
         let records = chunk.records[..count].to_vec();
         let codec = self.batching.codec;
@@ -130,7 +136,7 @@ impl KafkaResender {
         batch: RecordBatch,
         bytes: usize,
     ) -> Result<PartAnswer, CallError> {
-        let limit = self.config.message_bytes_max;
+        let limit = self.shared.config.message_bytes_max;
         if limit > 0 && batch.bytes().len() as u64 > limit {
             let key = self.shared.dialer.label().key("message_bytes_max");
             return Ok(PartAnswer {
@@ -140,7 +146,7 @@ impl KafkaResender {
             });
         }
         self.throttle().await;
-        let new = self.config.create_topics.then_some(topic);
+        let new = self.shared.config.create_topics.then_some(topic);
         let mut leader = self.client.leader(&topic.name, partition, new).await?;
         // An expired connection is replaced here, so that the option is set on the right socket.
         leader.connection.expect_wait(Duration::ZERO).await?;
@@ -160,11 +166,14 @@ impl KafkaResender {
     /// Waits as long as needed to stay within `bytes_per_s_max`. Live forwarding counts towards the
     /// limit too, which gives it priority over resending.
     async fn throttle(&mut self) {
-        let rate = self.config.bytes_per_s_max;
+        let rate = self.shared.config.bytes_per_s_max;
         if rate == 0 {
             return;
         }
-        let now = (Instant::now(), self.shared.status().link.sent_bytes);
+        let now = (
+            Instant::now(),
+            self.shared.shell.meter.status(door::wall_ms()).sent_bytes,
+        );
         if let Some((then, sent_then)) = self.last_sent {
             let ms = now.1.saturating_sub(sent_then) * 1000 / rate;
             smol::Timer::at(then + Duration::from_millis(ms)).await;
@@ -173,10 +182,12 @@ impl KafkaResender {
     }
 
     /// Closes the connections, and turns `error` into a message for the operator.
-    fn explain(&mut self, topic: &str, error: CallError) -> String {
+    fn explain(&mut self, topic: &str, error: CallError) -> Setback {
         self.client.close();
         let label = self.shared.dialer.label();
-        match error {
+        let is_early = matches!(&error, CallError::Connect(error) if error.is_early());
+        let is_denied = error.is_denied();
+        let message = match error {
             CallError::Connect(error) => error.describe(label),
             CallError::NotCreated(why, _) => why,
             CallError::Refused(request @ (ApiKey::Fetch | ApiKey::ListOffsets), code) => format!(
@@ -184,6 +195,11 @@ impl KafkaResender {
                  to {request:?} is {code}"
             ),
             CallError::Refused(_, code) => refusal(code.0, None, topic, label),
+        };
+        Setback {
+            message,
+            is_early,
+            is_denied,
         }
     }
 
@@ -211,7 +227,7 @@ impl KafkaResender {
         } else {
             return Ok(Compaction { is_on, doubt: None });
         };
-        let grant = Grants::learn(broker, &self.config)
+        let grant = Grants::learn(broker, &self.shared.config)
             .await?
             .on_topic(name, &[right]);
         let doubt = Some(format!("{fault} {name}; allow it there: {grant}"));
@@ -252,13 +268,13 @@ impl KafkaResender {
         &mut self,
         tp: TopicPartition,
         since_ms: i64,
-    ) -> Result<Vec<Range<i64>>, String> {
-        let Self {
-            config,
-            site,
-            client,
-            ..
-        } = self;
+    ) -> Result<Vec<Range<i64>>, Setback> {
+        // A refused login is noticed here, where its kind is still known.
+        if let Err(error) = self.client.any().await {
+            return Err(self.explain("", error.into()));
+        }
+        let (config, client) = (&self.shared.config, &mut self.client);
+        let Shell { site, cursor, .. } = &*self.shared.shell;
         let Some(topic) = site.topics().by_id(tp.topic).cloned() else {
             return Ok(Vec::new());
         };
@@ -268,8 +284,7 @@ impl KafkaResender {
             adopt: false,
             partition: Some(tp.partition),
         };
-        let cursor = site.cursor(client.dialer.label().name());
-        let verified = verify::run(config, site, &cursor, &selection, client, &|_| {}).await;
+        let verified = verify::run(config, site, cursor, &selection, client, &|_| {}).await;
         client.close();
         let problem_text = |it: Problem| format!("{}; {}", it.message, it.fix);
         let Some(report) = verified.map_err(problem_text)?.partitions.pop() else {
@@ -285,7 +300,7 @@ impl KafkaResender {
         }
         let missing = report.findings.missing_offsets.ranges().iter();
         match report.problem {
-            Some(problem) => Err(problem_text(problem)),
+            Some(problem) => Err(problem_text(problem).into()),
             None => Ok(missing.map(|&(first, last)| first..last + 1).collect()),
         }
     }
@@ -353,9 +368,5 @@ impl Resender for KafkaResender {
         since_ms: i64,
     ) -> Option<Answer<'_, Vec<Range<i64>>>> {
         Some(Box::pin(self.find_missing(tp, since_ms)))
-    }
-
-    fn gate(&self) -> Gate {
-        self.shared.gate.clone()
     }
 }

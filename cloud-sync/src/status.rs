@@ -1,12 +1,7 @@
-//! Re-exports the status types that all uplinks share, and builds the failures specific to Kafka.
+//! Builds the failures that are specific to Kafka.
 
 use alarm_codes::AlarmCode;
-use uplink::Label;
-pub use uplink::{
-    CentralStatus, ClockRefusal, Failure, Guarantee, LinkStatus, TopicState, TopicStatus,
-};
-
-use crate::error::{ConnectError, Stage};
+use uplink::{ConnectError, Failure, Label, Stage};
 
 /// The alarm code for a cluster that is reachable but does not accept all records.
 const DEGRADED: &str = AlarmCode::CentralDegraded.as_str();

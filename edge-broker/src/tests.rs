@@ -2,10 +2,11 @@
 
 mod forward_rules;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use cloud_sync::CentralConfig;
+use cloud_sync::{CentralConfig, CloudSync};
 use edge_site::{RecordBatch, Site, SiteConfig};
 use kafka_door::Kafka;
 use users::Users;
@@ -43,14 +44,21 @@ impl Central {
         }
     }
 
-    /// Settings of a forwarder that sends here at once.
-    pub fn config(&self) -> CentralConfig {
-        CentralConfig {
+    /// Starts a forwarder that sends here at once.
+    pub fn forward(&self, site: &Site) -> Arc<CloudSync> {
+        let config = CentralConfig {
             bootstrap: vec![self.kafka.listeners()[0].address.to_string()],
             drain_jitter_s: 0,
             linger_ms: 0,
             ..CentralConfig::default()
-        }
+        };
+        let context = cloud_sync::Context {
+            site: site.clone(),
+            cursor: site.cursor(edge_site::CENTRAL),
+            clock: Arc::default(),
+            grown_limit: Box::new(|it| it.max_message_bytes),
+        };
+        CloudSync::start(config, context)
     }
 
     /// The batches of a topic's first partition.

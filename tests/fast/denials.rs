@@ -10,9 +10,10 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use test_support::clock::{Clocks, HOUR};
-use test_support::gateway::{Gateway, Setup, certificate_lines, make_certificates};
+use test_support::gateway::{Gateway, Setup, certificate_lines, make_certificates, program};
 use test_support::gateways::{Network, both_vote, found, raises};
 use test_support::http_server::{Response, serve};
+use test_support::process::Process;
 use test_support::relay::{Link, Relay};
 use test_support::{needs_uptime, reserved_address, scratch, secret_file, wait_until};
 
@@ -27,7 +28,7 @@ struct Site {
     clocks: Clocks,
     secret: PathBuf,
     tries: Box<dyn Fn() -> u64>,
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Site {
@@ -38,7 +39,10 @@ impl Site {
         let secret = secret_file(&dir.path().join("secret"), secret);
         let config = config.replace("SECRET", &format!("{secret:?}"));
         let config = format!("[[route]]\nfilter = '#'\ntopic = 'plant'\n{config}");
-        let gateway = Setup::fresh().config(&config).clock(&clocks).start();
+        let gateway = Setup::on(&dir.path().join("data"))
+            .config(&config)
+            .clock(&clocks)
+            .start();
         gateway.ask(&["publish", "plant/pump", "1"]);
         wait_until("the first try", TIME, || tries() > 0);
         Site {
@@ -46,7 +50,7 @@ impl Site {
             clocks,
             secret,
             tries: Box::new(tries),
-            _dir: dir,
+            dir,
         }
     }
 
@@ -225,6 +229,67 @@ fn mqtt_with_an_old_password_waits_but_not_after_a_broken_connection() {
     site.expect_each_change_to_try(1);
     relay.take_down();
     expect_short_waits(&site);
+}
+
+/// Returns the tries of three rounds that are each 15 minutes apart.
+fn tries_of_three_rounds(site: &Site) -> u64 {
+    site.tries_during(2, 3 * HOUR);
+    site.tries_during(3, 16 * MINUTE)
+}
+
+#[test]
+fn several_addresses_do_not_multiply_the_tries_of_a_refused_login() {
+    needs_uptime!();
+    let central = Gateway::fresh();
+    central.add_user("north", "--publish # --subscribe #");
+    let kafka = "[central]\nbootstrap = ADDRESSES\nstatus_topic = ''\nretry_ms_min = 30_000\n\
+        [central.sasl]\nmechanism = 'SCRAM-SHA-256'\nuser = 'north'\npassword_file = SECRET\n";
+    let mqtt = "[[uplink]]\nname = 'hub'\nmqtt = ADDRESSES\nuser = 'a'\npassword_file = SECRET\n";
+    for (config, scheme, server) in [
+        (kafka, "", central.kafka_address()),
+        (mqtt, "mqtt://", broker_that_refuses()),
+    ] {
+        let relays = [(); 3].map(|()| relay_to(server).0);
+        let addresses = relays
+            .each_ref()
+            .map(|it| format!("{scheme}{}", it.address));
+        let config = config.replace("ADDRESSES", &format!("{addresses:?}"));
+        let counted = relays.clone();
+        let tries = move || counted.iter().map(Relay::connections).sum();
+        let site = Site::start(&config, "old", tries);
+        let tries = tries_of_three_rounds(&site);
+        assert!((1..=4).contains(&tries), "{tries} tries at {addresses:?}");
+        wait_until("each address has had its turn", TIME, || {
+            relays.iter().all(|it| it.connections() > 0)
+        });
+    }
+}
+
+#[test]
+fn a_job_that_sends_again_waits_as_its_uplink_does() {
+    needs_uptime!();
+    let (status, count) = (Arc::new(AtomicU64::new(200)), Arc::new(AtomicU64::new(0)));
+    let (answer, counted) = (status.clone(), count.clone());
+    let address = serve(move |_| {
+        let status = answer.load(SeqCst) as u16;
+        counted.fetch_add(1, SeqCst);
+        Response(status, "", Default::default())
+    });
+    let config = format!("[[uplink]]\nname = 'web'\nhttp = 'http://{address}/in'\n");
+    let site = Site::start(&config, "", move || count.load(SeqCst));
+    site.gateway.command("uplink flush web");
+    status.store(401, SeqCst);
+    let before = site.settled();
+    let mut resend = program();
+    resend.args(["uplink", "resend", "web", "--since", "1h", "--data"]);
+    let _follows = Process::merged(resend.arg(site.dir.path().join("data")));
+    wait_until("the job's first try", TIME, || (site.tries)() > before);
+    site.expect_long_waits();
+    status.store(200, SeqCst);
+    site.expect_tries_after("a try after a reload", 1, &|| {
+        site.gateway.command("reload");
+    });
+    assert_eq!(site.tries_during(1, HOUR), 0, "the job is done");
 }
 
 #[test]

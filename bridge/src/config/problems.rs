@@ -1,47 +1,29 @@
 //! Validates the settings of an MQTT uplink, and reports each problem with the key that it
 //! concerns. A *line* is one entry of its `in` or `out` setting.
 
-use std::fmt;
-
 use door::check_filter;
 use mqtt_door::codec::text::is_accepted;
 use routes::TopicTemplate;
 use settings::{Piece, pieces};
+use uplink::WrongKey;
 
 use super::{InConfig, MqttVersion, OutConfig, Profile, UpstreamConfig, UpstreamTls};
 use crate::address::Address;
-use crate::dial::tls_options;
 use crate::mapping::Mapping;
 use crate::profile::Limits;
-
-/// An invalid setting.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Problem {
-    /// The key within its `[[uplink]]`, such as `mqtt`, `tls.key_file` or `out[1].filter`.
-    pub key: String,
-    /// The mistake and its remedy, worded to follow the key in a sentence.
-    pub reason: String,
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.key, self.reason)
-    }
-}
 
 /// A placeholder for the name of the site, which is not known until the log is open.
 const SITE: &str = "site";
 
 /// The problems that were found so far.
 #[derive(Default)]
-struct Problems(Vec<Problem>);
+struct Problems(Vec<WrongKey>);
 
 impl Problems {
     /// Records a problem, unless its key already has one.
     fn add(&mut self, key: &str, reason: impl Into<String>) {
         if self.0.iter().all(|known| known.key != key) {
-            let (key, reason) = (key.to_owned(), reason.into());
-            self.0.push(Problem { key, reason });
+            self.0.push(WrongKey::new(key, reason));
         }
     }
 
@@ -124,16 +106,12 @@ impl Problems {
 }
 
 impl UpstreamConfig {
-    /// Returns all problems with these settings. The files that they name are checked separately by
-    /// [`check_files`](crate::check_files).
-    pub fn problems(&self) -> Vec<Problem> {
+    /// Returns all problems with these settings.
+    pub(super) fn problems(&self) -> Vec<WrongKey> {
         let mut found = Problems::default();
         self.check_addresses(&mut found);
-        self.check_tls(&mut found);
+        found.0.extend(self.wrong_link_keys());
         self.check_login(&mut found);
-        if let Err((key, why)) = uplink::Proxy::of(&self.proxy, &self.proxy_password_file) {
-            found.add(key, why);
-        }
         self.check_state_topic(&mut found);
         self.check_limits(&mut found);
         let count_before_lines = found.0.len();
@@ -164,23 +142,9 @@ impl UpstreamConfig {
                 "has no address with TLS, but keys of tls are set: write mqtts:// or wss://",
             );
         }
-    }
-
-    fn check_tls(&self, found: &mut Problems) {
-        let tls = &self.tls;
-        match (tls.cert_file.is_empty(), tls.key_file.is_empty()) {
-            (false, true) => found.add("tls.cert_file", "needs its key: set tls.key_file, too"),
-            (true, false) => found.add("tls.key_file", "needs tls.cert_file: set that, too"),
-            _ => {}
-        }
-        if let Some((key, why)) = tls_options(self, None).contradiction() {
-            found.add(&format!("tls.{key}"), why);
-        }
-        if tls.alpn.len() > 255 {
-            found.add(
-                "tls.alpn",
-                format!("may have 255 bytes at most, and has {}", tls.alpn.len()),
-            );
+        if let bytes @ 256.. = self.tls.alpn.len() {
+            let reason = format!("may have 255 bytes at most, and has {bytes}");
+            found.add("tls.alpn", reason);
         }
     }
 
@@ -225,13 +189,7 @@ impl UpstreamConfig {
         if profile == Profile::AzureIotHub && limits.version == MqttVersion::V5 {
             found.add("version", format!("must be \"3.1.1\" for {profile}: \"5\""));
         }
-        if self.retry_ms_max < self.retry_ms_min {
-            let (min, value) = (self.retry_ms_min, self.retry_ms_max);
-            found.add(
-                "retry_ms_max",
-                format!("must not be below retry_ms_min, {min}: {value}"),
-            );
-        }
+        found.0.extend(self.wrong_retry_key());
         let max = limits.subscriptions_max;
         if self.r#in.len() > max {
             let reason = format!("is one too many: use wildcards to get by with {max} in lines");

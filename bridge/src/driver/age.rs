@@ -18,7 +18,7 @@ use edge_site::{ClockTrust, RecordBatch, Site, TopicPartition};
 use routes::{Kind, View};
 use uplink::Ms;
 
-use super::Shared;
+use super::Bridge;
 use crate::arrivals::Arrivals;
 use crate::mapping::Mapping;
 
@@ -69,13 +69,13 @@ impl Ages {
     }
 
     /// The age of a record by its timestamp, or `u64::MAX` if the timestamp proves nothing.
-    fn by_date(&self, shared: &Shared, place: &Place<'_>, timestamp_ms: i64) -> u64 {
-        let site = shared.local.site();
+    fn by_date(&self, bridge: &Bridge, place: &Place<'_>, timestamp_ms: i64) -> u64 {
+        let site = bridge.local.site();
         let dates = site.dates(place.tp);
         let stored_ms = dates.stored_ms(0, place.offset, timestamp_ms);
         let age_ms = dates.now_ms.saturating_sub(stored_ms).max(0) as u64;
         let end_at_start = self.ends_at_start.get(&place.tp).copied().unwrap_or(0);
-        let is_from_before = place.offset < end_at_start || age_ms > shared.now();
+        let is_from_before = place.offset < end_at_start || age_ms > bridge.now();
         if is_from_before && site.clock_trust(dates.now_ms) != ClockTrust::Right {
             return u64::MAX;
         }
@@ -92,20 +92,20 @@ pub(super) struct Place<'b> {
 }
 
 /// The time from which a record is too old for its line, if that has a limit.
-pub(super) fn too_old_at(shared: &Shared, view: &View<'_>, place: &Place<'_>) -> Option<Ms> {
-    let ages = shared.ages.as_ref()?;
-    let line = shared.settings.mapping.out_line(view.topic()?, b"")?;
+pub(super) fn too_old_at(bridge: &Bridge, view: &View<'_>, place: &Place<'_>) -> Option<Ms> {
+    let ages = bridge.ages.as_ref()?;
+    let line = bridge.settings.mapping.out_line(view.topic()?, b"")?;
     let age_ms_max = if view.record.header(QOS) == Some(b"0") {
         line.qos0_age_ms_max?
     } else {
         line.age_ms_max?
     };
-    let now = shared.now();
+    let now = bridge.now();
     let (mut age_ms, was_there) = match lock(&ages.arrivals).get(&place.tp) {
         Some(it) => (it.age_ms(place.offset, now), it.was_there(place.offset)),
         None => (0, true),
     };
-    let site = shared.local.site();
+    let site = bridge.local.site();
     let spool_behind_ms = place
         .batch
         .and_then(|batch| site.spool_clock_behind_ms(place.tp, batch));
@@ -113,7 +113,7 @@ pub(super) fn too_old_at(shared: &Shared, view: &View<'_>, place: &Place<'_>) ->
     if was_there || was_brought || spool_behind_ms.is_some() {
         let behind_ms = spool_behind_ms.unwrap_or(0);
         let timestamp_ms = view.record.timestamp_ms.saturating_add(behind_ms);
-        age_ms = age_ms.max(ages.by_date(shared, place, timestamp_ms));
+        age_ms = age_ms.max(ages.by_date(bridge, place, timestamp_ms));
     }
     Some(now + age_ms_max.saturating_sub(age_ms))
 }

@@ -2,7 +2,7 @@
 
 use door::lock;
 
-use super::Shared;
+use super::Bridge;
 use crate::session::{Freshness, Outgoing, Value, hash};
 
 /// The number of cached retained values. The cache avoids reading the current value again for each
@@ -26,8 +26,8 @@ impl Values {
 ///
 /// Unless `is_exact` is set, a message with the same timestamp and size as the current value counts
 /// as current. If that is wrong, the current value follows right after it anyway.
-pub(super) async fn find(shared: &Shared, messages: &mut [Outgoing], is_exact: bool) {
-    let local = &shared.local;
+pub(super) async fn find(bridge: &Bridge, messages: &mut [Outgoing], is_exact: bool) {
+    let local = &bridge.local;
     if messages.iter().all(|message| message.retention.is_none()) {
         return;
     }
@@ -48,7 +48,7 @@ pub(super) async fn find(shared: &Shared, messages: &mut [Outgoing], is_exact: b
             {
                 Freshness::Current
             }
-            Some((offset, ..)) => match value_at(shared, offset).await {
+            Some((offset, ..)) => match value_at(bridge, offset).await {
                 None => Freshness::Replaced,
                 value => Freshness::of(payload, value),
             },
@@ -56,13 +56,13 @@ pub(super) async fn find(shared: &Shared, messages: &mut [Outgoing], is_exact: b
     }
 }
 
-async fn value_at(shared: &Shared, offset: i64) -> Option<Value> {
-    let cached = *lock(&shared.values).slot(offset);
+async fn value_at(bridge: &Bridge, offset: i64) -> Option<Value> {
+    let cached = *lock(&bridge.values).slot(offset);
     if let Some((_, value)) = cached.filter(|(at, _)| *at == offset) {
         return Some(value);
     }
-    let message = shared.local.retained_message_at(offset).await?;
-    let line = shared
+    let message = bridge.local.retained_message_at(offset).await?;
+    let line = bridge
         .settings
         .mapping
         .out_line(&message.publish.topic, &message.client_id);
@@ -70,6 +70,6 @@ async fn value_at(shared: &Shared, offset: i64) -> Option<Value> {
         payload_hash: hash(&message.publish.payload),
         is_forwarded: line.is_some(),
     };
-    *lock(&shared.values).slot(offset) = Some((offset, value));
+    *lock(&bridge.values).slot(offset) = Some((offset, value));
     Some(value)
 }

@@ -12,7 +12,7 @@ use mqtt_door::codec::text::is_accepted;
 use mqtt_door::codec::topic::{check_name, level_count};
 use mqtt_door::message::{Message, name};
 
-use super::Shared;
+use super::Bridge;
 use crate::session::{Arrival, Incoming};
 
 /// The delay before a refused message is submitted again.
@@ -20,16 +20,16 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// Returns once every message is stored or counted as lost. This may wait for as long as the disk
 /// is full.
-pub(super) async fn store(shared: &Shared, messages: Vec<Incoming>) {
-    let mut rest = admit(shared, messages).await;
+pub(super) async fn store(bridge: &Bridge, messages: Vec<Incoming>) {
+    let mut rest = admit(bridge, messages).await;
     while !rest.is_empty() {
         // Retry the oldest refused message alone, so that later ones are not stored again on every
         // attempt.
-        let mut oldest = try_to_store(shared, rest).await;
+        let mut oldest = try_to_store(bridge, rest).await;
         rest = oldest.split_off(oldest.len().min(1));
         while !oldest.is_empty() {
             smol::Timer::after(RETRY).await;
-            oldest = try_to_store(shared, oldest).await;
+            oldest = try_to_store(bridge, oldest).await;
         }
     }
 }
@@ -43,15 +43,15 @@ enum StoreOutcome {
 }
 
 /// Returns the messages that have to be submitted again.
-async fn try_to_store(shared: &Shared, messages: Vec<Publish>) -> Vec<Publish> {
-    let sender = &shared.settings.mapping.sender;
-    let outcomes = shared.local.publish(&messages, sender).await;
+async fn try_to_store(bridge: &Bridge, messages: Vec<Publish>) -> Vec<Publish> {
+    let sender = &bridge.settings.mapping.sender;
+    let outcomes = bridge.local.publish(&messages, sender).await;
     let tried = messages
         .into_iter()
         .zip(outcomes)
         .map(|(publish, outcome)| {
             let tried = outcome.map_or_else(
-                |error| classify_refusal(shared, &publish, &error),
+                |error| classify_refusal(bridge, &publish, &error),
                 |()| StoreOutcome::Stored,
             );
             (publish, tried)
@@ -60,16 +60,16 @@ async fn try_to_store(shared: &Shared, messages: Vec<Publish>) -> Vec<Publish> {
 }
 
 /// Decides what becomes of a refused message, and counts it if it is lost.
-fn classify_refusal(shared: &Shared, publish: &Publish, error: &TopicError) -> StoreOutcome {
+fn classify_refusal(bridge: &Bridge, publish: &Publish, error: &TopicError) -> StoreOutcome {
     let cause = match error {
         TopicError::Refused(why) if why.is_retriable() && publish.qos != QoS::AtMostOnce => {
-            shared.warn("held", || format!("messages from the broker wait: {error}"));
+            bridge.warn("held", || format!("messages from the broker wait: {error}"));
             return StoreOutcome::Postponed;
         }
         TopicError::Refused(why) => cause_of(why),
         _ => LossCause::QueueLimit,
     };
-    count_lost(shared, publish, cause, &error.to_string());
+    count_lost(bridge, publish, cause, &error.to_string());
     StoreOutcome::Lost
 }
 
@@ -93,15 +93,15 @@ fn to_resubmit(tried: impl Iterator<Item = (Publish, StoreOutcome)>) -> Vec<Publ
 
 /// Filters out messages that no local client could publish, and replays of retained messages that
 /// are already known.
-async fn admit(shared: &Shared, messages: Vec<Incoming>) -> Vec<Publish> {
-    let sender = &shared.settings.mapping.sender;
+async fn admit(bridge: &Bridge, messages: Vec<Incoming>) -> Vec<Publish> {
+    let sender = &bridge.settings.mapping.sender;
     let mut admitted: Vec<Publish> = Vec::with_capacity(messages.len());
     // The index does not know the retained messages of this batch yet.
     let mut retained_topics = HashSet::new();
     for mut incoming in messages {
         let topic = &incoming.publish.topic;
-        if let Some(why) = topic_problem(shared, topic) {
-            count_lost(shared, &incoming.publish, LossCause::NotPermitted, why);
+        if let Some(why) = topic_problem(bridge, topic) {
+            count_lost(bridge, &incoming.publish, LossCause::NotPermitted, why);
             continue;
         }
         if incoming.arrival != Arrival::Always {
@@ -115,13 +115,13 @@ async fn admit(shared: &Shared, messages: Vec<Incoming>) -> Vec<Publish> {
                         ..Message::default()
                     })
             } else {
-                shared.local.retained_message(topic).await
+                bridge.local.retained_message(topic).await
             };
-            if !lock(&shared.replayed).admits(&incoming, current.as_ref(), sender, wall_ms()) {
+            if !lock(&bridge.replayed).admits(&incoming, current.as_ref(), sender, wall_ms()) {
                 continue;
             }
         }
-        shared.local.limit_retained(&mut incoming.publish, sender);
+        bridge.local.limit_retained(&mut incoming.publish, sender);
         if incoming.publish.retain {
             retained_topics.insert(incoming.publish.topic.clone());
         }
@@ -130,10 +130,10 @@ async fn admit(shared: &Shared, messages: Vec<Incoming>) -> Vec<Publish> {
     admitted
 }
 
-fn topic_problem(shared: &Shared, topic: &[u8]) -> Option<&'static str> {
-    let mqtt = &shared.local.config().mqtt;
+fn topic_problem(bridge: &Bridge, topic: &[u8]) -> Option<&'static str> {
+    let mqtt = &bridge.local.config().mqtt;
     let is_state = || {
-        let local_state = shared.settings.local_state(true);
+        let local_state = bridge.settings.local_state(true);
         filter_matches(b"$SYS/broker/connection/+/state", topic)
             || local_state.is_some_and(|it| it.topic == topic)
     };
@@ -145,17 +145,17 @@ fn topic_problem(shared: &Shared, topic: &[u8]) -> Option<&'static str> {
         Some("its topic has control characters, see mqtt.refuse_control_characters")
     } else if topic.starts_with(b"$SYS") && !is_state() {
         Some("its topic is one of the gateway's own, so its in line needs a local_prefix")
-    } else if shared.local.is_presence_topic(topic) {
+    } else if bridge.local.is_presence_topic(topic) {
         Some("its topic is one of mqtt.presence_topic, so its in line needs a local_prefix")
     } else {
         None
     }
 }
 
-fn count_lost(shared: &Shared, publish: &Publish, cause: LossCause, why: &str) {
-    shared.cursor.count_dropped(cause, None, 1);
+fn count_lost(bridge: &Bridge, publish: &Publish, cause: LossCause, why: &str) {
+    bridge.shell.cursor.count_dropped(cause, None, 1);
     let topic = name(&publish.topic);
-    shared.warn(cause.as_str(), || {
+    bridge.warn(cause.as_str(), || {
         format!("a message for {topic} from the broker is dropped: {why}")
     });
 }

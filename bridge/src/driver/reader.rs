@@ -16,7 +16,7 @@ use mqtt_door::message::{Message, MqttRecord, name};
 use routes::{Kind, Origin, RETAINED_OUTPUTS, View};
 
 use super::age::{self, Place};
-use super::{Shared, freshness};
+use super::{Bridge, freshness};
 use crate::position::{Batches, ReadPosition};
 use crate::session::{Outgoing, Read, ReadRequest, RetainedPage, Retention};
 
@@ -30,9 +30,9 @@ const INLINE_BYTES_MAX: usize = 4 << 10;
 /// A producer's timestamp before 2020 is from a clock that was not set.
 const PLAUSIBLE_MS_MIN: i64 = 1_577_836_800_000;
 
-pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Result<Read, String> {
+pub(super) async fn read(bridge: Arc<Bridge>, mut request: ReadRequest) -> Result<Read, String> {
     let (site, tp, from) = (
-        shared.local.site(),
+        bridge.local.site(),
         request.tp,
         request.position.reads_from(),
     );
@@ -57,23 +57,23 @@ pub(super) async fn read(shared: Arc<Shared>, mut request: ReadRequest) -> Resul
         committed: Committed { end, aborted },
     };
     let mut read = if chunk.read_bytes <= INLINE_BYTES_MAX {
-        unpack(&shared, tp, request.position, &batches)
+        unpack(&bridge, tp, request.position, &batches)
     } else {
-        let shared = shared.clone();
-        background::unblock(move || unpack(&shared, tp, request.position, &batches)).await
+        let bridge = bridge.clone();
+        background::unblock(move || unpack(&bridge, tp, request.position, &batches)).await
     };
-    shared.gate.pass(tp).await;
-    freshness::find(&shared, &mut read.messages, false).await;
+    bridge.shell.gate.pass(tp).await;
+    freshness::find(&bridge, &mut read.messages, false).await;
     Ok(read)
 }
 
 fn unpack(
-    shared: &Shared,
+    bridge: &Bridge,
     tp: TopicPartition,
     mut position: ReadPosition,
     batches: &Batches,
 ) -> Read {
-    let (table, routes) = (shared.local.site().topics(), shared.local.routes());
+    let (table, routes) = (bridge.local.site().topics(), bridge.local.routes());
     let name = table.by_id(tp.topic).map_or("", |it| &it.name);
     let (mut read, mut bytes) = (Read::default(), 0);
     while let Some((batch, from)) = position.next_in(batches) {
@@ -91,7 +91,7 @@ fn unpack(
                 Ok(record) => {
                     let batch = Some(batch);
                     let place = Place { tp, offset, batch };
-                    let outgoing = to_send_in_time(shared, viewer.view(record), &place);
+                    let outgoing = to_send_in_time(bridge, viewer.view(record), &place);
                     bytes += outgoing.as_ref().map_or(0, Outgoing::bytes);
                     read.messages.extend(outgoing);
                 }
@@ -104,12 +104,12 @@ fn unpack(
 
 /// Like [`to_send`], but the message is subject to the `age_s_max` of its line.
 pub(super) fn to_send_in_time(
-    shared: &Shared,
+    bridge: &Bridge,
     view: View<'_>,
     place: &Place<'_>,
 ) -> Option<Outgoing> {
-    let too_old_at = age::too_old_at(shared, &view, place);
-    let mut outgoing = to_send(shared, view, place.tp, place.offset)?;
+    let too_old_at = age::too_old_at(bridge, &view, place);
+    let mut outgoing = to_send(bridge, view, place.tp, place.offset)?;
     // Without `retention`, any retained message may be the newest of its topic.
     if !outgoing.publish.retain || outgoing.retention.is_some() {
         outgoing.too_old_at = too_old_at;
@@ -119,35 +119,35 @@ pub(super) fn to_send_in_time(
 
 /// Converts a record into a message for the broker, or returns `None` if the uplink does not send
 /// it.
-fn to_send(shared: &Shared, view: View<'_>, tp: TopicPartition, offset: i64) -> Option<Outgoing> {
+fn to_send(bridge: &Bridge, view: View<'_>, tp: TopicPartition, offset: i64) -> Option<Outgoing> {
     let is_published = view.kind() == Kind::Published;
-    let message = matching_message(shared, view)?;
+    let message = matching_message(bridge, view)?;
     // A rule's output inherits the retain flag of its input, but is not itself retained locally.
     let is_retained_here = message.publish.retain && is_published;
-    let retention = (is_retained_here && shared.settings.broker_may_retain()).then(|| {
+    let retention = (is_retained_here && bridge.settings.broker_may_retain()).then(|| {
         Box::new(Retention {
             topic: message.publish.topic.clone(),
             stored_ms: message.stored_ms,
             ..Retention::default()
         })
     });
-    let mut outgoing = outgoing(shared, message, tp, offset)?;
+    let mut outgoing = outgoing(bridge, message, tp, offset)?;
     outgoing.retention = retention;
     Some(outgoing)
 }
 
 /// The message of a record, if an `out` line matches it.
-fn matching_message(shared: &Shared, view: View<'_>) -> Option<Message> {
+fn matching_message(bridge: &Bridge, view: View<'_>) -> Option<Message> {
     let is_withheld = view.is_withheld() || view.is_history();
     let Some(record) = mqtt_record(view) else {
         if !is_withheld {
-            shared.without_topic.fetch_add(1, Ordering::Relaxed);
+            bridge.without_topic.fetch_add(1, Ordering::Relaxed);
         }
         return None;
     };
-    let settings = &shared.settings;
+    let settings = &bridge.settings;
     settings.mapping.out_line(&record.topic, record.client_id)?;
-    is_for_uplink(shared, &record).then(|| record.message())?
+    is_for_uplink(bridge, &record).then(|| record.message())?
 }
 
 pub(super) fn mqtt_record(mut view: View<'_>) -> Option<MqttRecord<'_>> {
@@ -162,28 +162,28 @@ pub(super) fn mqtt_record(mut view: View<'_>) -> Option<MqttRecord<'_>> {
 /// A record with named recipients was imported from Mosquitto's queues. It is sent if it was queued
 /// for the Mosquitto bridge with this uplink's client id. A record with an empty list dates from
 /// before its gateway joined the site, and was waiting for an uplink.
-pub(super) fn is_for_uplink(shared: &Shared, record: &MqttRecord) -> bool {
-    let bridge_id = || format!("local.{}", shared.settings.client_id);
+pub(super) fn is_for_uplink(bridge: &Bridge, record: &MqttRecord) -> bool {
+    let bridge_id = || format!("local.{}", bridge.settings.client_id);
     record.only_for.is_none_or(<[u8]>::is_empty) || record.is_for(bridge_id().as_bytes())
 }
 
 fn outgoing(
-    shared: &Shared,
+    bridge: &Bridge,
     message: Message,
     tp: TopicPartition,
     offset: i64,
 ) -> Option<Outgoing> {
-    let (mapping, topic) = (&shared.settings.mapping, &message.publish.topic);
+    let (mapping, topic) = (&bridge.settings.mapping, &message.publish.topic);
     let line = mapping.out_line(topic, &message.client_id)?;
     if mapping.has_looped(&message.publish) {
-        shared.looped.fetch_add(1, Ordering::Relaxed);
-        shared.warn("ring", || {
-            let (topic, site) = (name(topic), &shared.settings.site);
+        bridge.looped.fetch_add(1, Ordering::Relaxed);
+        bridge.warn("ring", || {
+            let (topic, site) = (name(topic), &bridge.settings.site);
             format!("a message for {topic} has left a site named {site} before, and is not sent")
         });
         return None;
     }
-    let left_s = shared.local.seconds_left(
+    let left_s = bridge.local.seconds_left(
         &message,
         LogPosition {
             frame: 0,
@@ -191,7 +191,7 @@ fn outgoing(
             offset,
         },
     );
-    let expires_at = left_s.map(|seconds| shared.now() + u64::from(seconds) * 1000);
+    let expires_at = left_s.map(|seconds| bridge.now() + u64::from(seconds) * 1000);
     Some(Outgoing::new(
         mapping.outgoing(line, message),
         offset,
@@ -202,13 +202,13 @@ fn outgoing(
 /// Reads the next page of the retained messages that existed at `moment`. Returns `None` if the log
 /// cannot be read.
 pub(super) async fn read_retained(
-    shared: &Shared,
+    bridge: &Bridge,
     moment: Moment,
     after: Option<Bytes>,
 ) -> Option<RetainedPage> {
-    shared.local.await_retained(moment).await;
+    bridge.local.await_retained(moment).await;
     let warn = |error: &ReadError| {
-        shared.warn("retained", || {
+        bridge.warn("retained", || {
             format!("the retained messages cannot be read: {error}")
         });
     };
@@ -216,18 +216,18 @@ pub(super) async fn read_retained(
         .as_ref()
         .and_then(|it| it.strip_prefix(outputs::PAGE_PREFIX))
     {
-        return outputs::read(shared, after).await.inspect_err(warn).ok();
+        return outputs::read(bridge, after).await.inspect_err(warn).ok();
     }
-    let topics = shared.local.retained_topics(moment, after.as_ref());
+    let topics = bridge.local.retained_topics(moment, after.as_ref());
     let mut found = topics.found;
-    found.retain(|(topic, _)| shared.settings.mapping.out_line(topic, b"").is_some());
+    found.retain(|(topic, _)| bridge.settings.mapping.out_line(topic, b"").is_some());
     let offsets = found.into_iter().map(|(topic, offset)| (offset, topic));
-    let read = read_page(shared, offsets.collect(), topics.rest_after).await;
+    let read = read_page(bridge, offsets.collect(), topics.rest_after).await;
     let mut page = read.inspect_err(warn).ok()?;
     for retention in page.messages.iter_mut().flat_map(|it| &mut it.retention) {
         retention.frame = topics.frame;
     }
-    if page.rest_after.is_none() && shared.local.site().topics().get(RETAINED_OUTPUTS).is_some() {
+    if page.rest_after.is_none() && bridge.local.site().topics().get(RETAINED_OUTPUTS).is_some() {
         page.rest_after = Some(Bytes::from_static(outputs::PAGE_PREFIX));
     }
     Some(page)
@@ -236,14 +236,14 @@ pub(super) async fn read_retained(
 /// Reads the retained messages at `offsets`, reading each batch once. If they exceed
 /// `MESSAGES_BYTES_MAX`, the topics that sort last are left for the next page.
 async fn read_page(
-    shared: &Shared,
+    bridge: &Bridge,
     mut offsets: BTreeMap<i64, Bytes>,
     mut rest_after: Option<Bytes>,
 ) -> Result<RetainedPage, ReadError> {
     let (mut by_topic, mut bytes) = (BTreeMap::new(), 0);
     while let Some(first) = offsets.first_key_value().map(|(offset, _)| *offset) {
-        for batch in shared.local.read_retained(first).await? {
-            for (topic, message) in retained_in(shared, &batch, &mut offsets) {
+        for batch in bridge.local.read_retained(first).await? {
+            for (topic, message) in retained_in(bridge, &batch, &mut offsets) {
                 bytes += message.bytes();
                 by_topic.insert(topic, message);
             }
@@ -265,7 +265,7 @@ async fn read_page(
 /// Removes the offsets found in a batch of `_retained` from `offsets`. Returns the messages among
 /// them that the uplink sends, each with its local topic.
 fn retained_in(
-    shared: &Shared,
+    bridge: &Bridge,
     batch: &RecordBatch,
     offsets: &mut BTreeMap<i64, Bytes>,
 ) -> Vec<(Bytes, Outgoing)> {
@@ -275,12 +275,12 @@ fn retained_in(
         let record = record.ok()?;
         let sender = Bytes::copy_from_slice(MqttRecord::new(record)?.client_id);
         // A message whose route leads to a topic that stays on the site must not leave this way.
-        let target = shared.local.topic_for(&topic, &sender)?;
-        if !shared.cursor.takes(&target) {
+        let target = bridge.local.topic_for(&topic, &sender)?;
+        if !bridge.shell.cursor.takes(&target) {
             return None;
         }
-        let tp = shared.local.retained_partition()?;
-        Some((topic, to_send(shared, View::of_own(record), tp, offset)?))
+        let tp = bridge.local.retained_partition()?;
+        Some((topic, to_send(bridge, View::of_own(record), tp, offset)?))
     });
     messages.collect()
 }

@@ -7,35 +7,36 @@ use edge_site::{Compression, Topic, Unpacked};
 use kafka_wire::BatchBuilder;
 use mqtt_door::message::MqttRecord;
 use routes::{Kind, View};
-use uplink::resend::{Answer, Chunk, Gate, Outcome, Resender, Stored};
+use uplink::Client;
+use uplink::resend::{Answer, Chunk, Outcome, Resender, Setback, Stored};
 
 use super::age::Place;
-use super::{Event, Shared, freshness, reader};
+use super::{Bridge, freshness, reader};
 
 /// How often the session is polled for the completion of a chunk.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(crate) struct SessionResender(pub(crate) Arc<Shared>);
+pub(crate) struct SessionResender(pub(crate) Arc<Bridge>);
 
 /// A guard that ends the resending of a chunk when dropped.
 struct InFlight<'s> {
-    shared: &'s Shared,
+    bridge: &'s Bridge,
     number: u64,
 }
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        self.shared
+        self.bridge
             .with_session(|session, _| session.end_resend(self.number));
     }
 }
 
 /// Calls `act` with the same `View` of a stored record that a read of the log would give.
-fn view(shared: &Shared, topic: &Topic, stored: &Stored, act: &mut dyn FnMut(View<'_>)) {
+fn view(bridge: &Bridge, topic: &Topic, stored: &Stored, act: &mut dyn FnMut(View<'_>)) {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(&stored.record);
     let batch = builder.build(stored.offset, 0);
-    let routes = shared.local.routes();
+    let routes = bridge.local.routes();
     let unpacked = Unpacked::new(&batch, stored.offset);
     for record in unpacked.records().filter_map(|(_, record)| record.ok()) {
         let viewer = match &stored.batch {
@@ -47,33 +48,38 @@ fn view(shared: &Shared, topic: &Topic, stored: &Stored, act: &mut dyn FnMut(Vie
     }
 }
 
-async fn send(shared: &Shared, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
+async fn send(bridge: &Bridge, chunk: &Chunk) -> Result<Vec<Outcome>, Setback> {
     let tp = chunk.topic.partition(chunk.partition);
     let mut messages = Vec::new();
     for (position, stored) in (0..).zip(&chunk.records) {
         let (offset, batch) = (stored.offset, stored.batch.as_ref());
         let place = Place { tp, offset, batch };
-        view(shared, &chunk.topic, stored, &mut |view| {
-            if let Some(mut message) = reader::to_send_in_time(shared, view, &place) {
+        view(bridge, &chunk.topic, stored, &mut |view| {
+            if let Some(mut message) = reader::to_send_in_time(bridge, view, &place) {
                 message.offset = position;
                 messages.push(message);
             }
         });
     }
-    freshness::find(shared, &mut messages, true).await;
+    freshness::find(bridge, &mut messages, true).await;
     let resend_id = fastrand::u64(1..);
     let _in_flight = InFlight {
-        shared,
+        bridge,
         number: resend_id,
     };
-    shared
+    bridge
         .with_session(|session, _| session.begin_resend(resend_id, chunk.records.len(), messages));
     loop {
-        let polled = shared.with_session(|session, _| session.poll_resend(resend_id));
-        if let Some(result) = polled.ok_or("the uplink does not run at this gateway")? {
-            return result;
+        let polled = bridge.with_session(|session, _| session.poll_resend(resend_id));
+        let elsewhere = || Some(Err("the uplink does not run at this gateway".to_owned()));
+        if let Some(result) = polled.unwrap_or_else(elsewhere) {
+            // A job opens no connection. The session decides when the broker is tried again.
+            return result.map_err(|why| Setback {
+                is_early: !bridge.status().reachable,
+                ..why.into()
+            });
         }
-        drop(shared.events.0.try_send(Event::Wake));
+        bridge.wake();
         smol::Timer::after(POLL_INTERVAL).await;
     }
 }
@@ -90,10 +96,6 @@ impl Resender for SessionResender {
             is_retained = message.is_some_and(|it| it.publish.retain);
         });
         is_retained && self.0.settings.broker_may_retain()
-    }
-
-    fn gate(&self) -> Gate {
-        self.0.gate.clone()
     }
 
     fn mqtt_topic(&self, topic: &Topic, stored: &Stored) -> Option<Vec<u8>> {

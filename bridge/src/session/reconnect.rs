@@ -5,7 +5,7 @@
 //! MQTT 3.1.1 can lose messages silently, so after such a close a lower dialect is used only once
 //! the better ones have failed several times in a row.
 
-use uplink::{Backoff, ConnectError, Failure, Label, Ms, Tries};
+use uplink::{Backoff, ConnectError, Failure, Kind, Label, Ms, Tries};
 
 use crate::settings::{Dialect, Settings};
 
@@ -79,8 +79,7 @@ impl Reconnect {
             dialects: settings.dialects(),
             last_accepted: vec![None; settings.addresses.len()],
             next_at: (!settings.addresses.is_empty()).then_some(now),
-            backoff: Backoff::new(ms_min, ms_max, seed)
-                .denied_up_to(settings.config.refused_retry_ms_max),
+            backoff: settings.config.backoff(seed),
             since: now,
             short_lived_ms: (2 * ms_max).max(5000),
             retry_ms_min: ms_min,
@@ -138,12 +137,15 @@ impl Reconnect {
         down_ms
     }
 
-    /// Records a failed address and moves to the next. Returns true if all addresses have failed.
+    /// Records a failed address and moves to the next. Returns true if that ends a round.
     pub(super) fn handle_failure(&mut self, error: ConnectError, label: &Label, now: Ms) -> bool {
         self.switch_address((self.address + 1) % self.addresses);
+        // Once all addresses have refused the login, they take turns, one in each round.
+        let is_denied_again = error.is_denied && self.tries.denial.is_current();
+        let ends_round = is_denied_again && self.errors.is_empty();
         self.errors.push(error);
         self.next_at = Some(now);
-        if self.errors.len() < self.addresses {
+        if self.errors.len() < self.addresses && !ends_round {
             return false;
         }
         // Errors from addresses that responded are more informative, so they come first.

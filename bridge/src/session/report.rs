@@ -3,7 +3,7 @@
 use alarm_codes::AlarmCode;
 use mqtt_door::codec::client::explain;
 use mqtt_door::codec::packet::Version;
-use uplink::{Alarm, CentralStatus, Ms, Report, TopicState, TopicStatus};
+use uplink::{Alarm, Ms, TopicState, TopicStatus, UplinkStatus};
 
 use super::Session;
 use super::persistence::SessionSupport;
@@ -14,7 +14,7 @@ use crate::mapping::Subscription;
 const THROTTLED_MS: Ms = 60_000;
 
 impl Session {
-    pub(crate) fn report(&self, now: Ms) -> Report {
+    pub(crate) fn report(&self, now: Ms) -> UplinkStatus {
         let (reconnect, topics) = (&self.reconnect, self.outbox.topics.values());
         let mut topics: Vec<_> = topics.map(|topic| self.topic_status(topic, now)).collect();
         topics.sort_by(|one, other| one.topic.cmp(&other.topic));
@@ -24,8 +24,7 @@ impl Session {
             .map(|_| reconnect.next_at.unwrap_or(now))
             .max(self.paused_until(now));
         let lost_at = reconnect.lost_at.filter(|_| reconnect.is_reachable);
-        let mut report = Report::new(CentralStatus {
-            configured: true,
+        let mut report = UplinkStatus {
             reachable: reconnect.is_reachable && lost_at.is_none(),
             since_ms: now.saturating_sub(lost_at.unwrap_or(reconnect.since)),
             failure: reconnect.failure.clone(),
@@ -35,10 +34,10 @@ impl Session {
             requests: self.published,
             held_bytes: self.held_bytes() as u64,
             topics,
-            ..CentralStatus::default()
-        });
+            ..UplinkStatus::default()
+        };
         let (id_conflict, throttling) = (self.taken(now), self.throttling(now));
-        let stall_alarm = stall_alarm(&report.status);
+        let stall_alarm = stall_alarm(&report);
         let alarms = [
             id_conflict,
             self.echoes(),
@@ -233,7 +232,7 @@ fn suspect_reason(why: &str) -> String {
 }
 
 /// Returns an alarm if a topic is stalled but not parked.
-fn stall_alarm(status: &CentralStatus) -> Option<Alarm> {
+fn stall_alarm(status: &UplinkStatus) -> Option<Alarm> {
     let topic = status
         .topics
         .iter()

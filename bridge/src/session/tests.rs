@@ -50,7 +50,6 @@ impl World {
 
     fn state(&self) -> TopicState {
         self.report()
-            .status
             .topics
             .iter()
             .find(|it| it.topic == "mqtt")
@@ -116,10 +115,7 @@ fn a_silent_cut_is_noticed_and_blames_nobody() {
         world.cut_silently();
         world.publish_all(&["a"]);
         world.run(35_050);
-        assert_eq!(
-            world.report().status.failure.unwrap().code,
-            "central.unreachable"
-        );
+        assert_eq!(world.report().failure.unwrap().code, "central.unreachable");
         world.run(1000);
     }
     assert!(world.is_drained() && world.letters.is_empty() && world.alarms().is_empty());
@@ -373,13 +369,13 @@ fn addresses_are_tried_in_turn_and_only_the_failure_of_all_is_reported() {
     world.down = vec![0];
     world.run(100);
     assert_eq!(
-        (&world.dials[..], world.report().status.failure),
+        (&world.dials[..], world.report().failure),
         (&[0, 1][..], None)
     );
     world.down.push(1);
     world.cut();
     world.run(1000);
-    let message = world.report().status.failure.unwrap().message;
+    let message = world.report().failure.unwrap().message;
     assert!(
         message.contains("address 0") && message.contains("address 1"),
         "{message}"

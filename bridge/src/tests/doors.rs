@@ -10,7 +10,8 @@ use tempfile::TempDir;
 use test_support::mqtt::{Client, Hello};
 use test_support::wait_until;
 
-use crate::{InConfig, OutConfig, Upstream, UpstreamConfig, check, start};
+use crate::{Bridge, InConfig, OutConfig, UpstreamConfig, check};
+use uplink::Client as _;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ROUNDS: i64 = 40;
@@ -102,10 +103,10 @@ fn both_ways(broker: &Door) -> UpstreamConfig {
     }
 }
 
-fn connected(gateway: &Door, config: &UpstreamConfig) -> Upstream {
-    let upstream = start(config.clone(), &gateway.broker, gateway.site.cursor("up"));
+fn connected(gateway: &Door, config: &UpstreamConfig) -> std::sync::Arc<Bridge> {
+    let upstream = Bridge::start(config.clone(), &gateway.broker, gateway.site.cursor("up"));
     wait_until("the uplink connects", TIMEOUT, || {
-        upstream.report().status.reachable
+        upstream.status().reachable
     });
     upstream
 }
@@ -142,7 +143,7 @@ fn messages_cross_once_in_each_direction_and_over_a_restart() {
         client(&here).publish_acked("up", b"a");
         there.retain_acked("down", b"b");
         assert_eq!([values(&here, 2), values(&broker, 2)], [["a", "b"]; 2]);
-        block_on(upstream.stop());
+        block_on(upstream.shell().stop());
         client(&here).publish_acked("up", b"c");
         there.publish_acked("down", b"d");
         let here = gateway(here.close());
@@ -158,7 +159,7 @@ fn messages_cross_once_in_each_direction_and_over_a_restart() {
             [values(&here, 6), values(&broker, 6)],
             [["a", "b", "c", "d", "e", "f"]; 2]
         );
-        block_on(upstream.stop());
+        block_on(upstream.shell().stop());
     }
 }
 
@@ -178,7 +179,7 @@ fn messages_at_qos_0_cross_too_and_reach_subscribers() {
     device.publish("up", b"b", 0, false);
     there.expect_message("up", b"b", false);
     assert_eq!(values(&here, 3), ["a", "a", "b"]);
-    block_on(upstream.stop());
+    block_on(upstream.shell().stop());
 }
 
 #[test]
@@ -195,19 +196,18 @@ fn a_broker_without_a_session_gets_the_retained_messages_that_may_leave_the_site
     values(&here, 5);
     let is_idle = || {
         upstream
-            .report()
-            .status
+            .status()
             .topics
             .iter()
             .all(|it| it.waiting_records == 0)
     };
     values(&first, 5);
     wait_until("all is acknowledged", TIMEOUT, is_idle);
-    block_on(upstream.stop());
+    block_on(upstream.shell().stop());
     let (second, here) = (Door::open(), gateway(here.close()));
     let upstream = connected(&here, &both_ways(&second));
     assert!(values(&second, 4) == payloads);
-    block_on(upstream.stop());
+    block_on(upstream.shell().stop());
 }
 
 /// The bridge passes all up to the end when a read is empty. A new topic, such as that of the first
@@ -266,5 +266,5 @@ fn a_check_leaves_the_running_uplink_alone() {
     assert_eq!(values(&broker, 2), ["1", "a"]);
     assert_eq!(broker.broker.stats().connections, 3);
     assert_eq!(broker.broker.stats().sessions, 1);
-    block_on(upstream.stop());
+    block_on(upstream.shell().stop());
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use mqtt_door::codec::packet::{Publish, PublishProperties};
 use mqtt_door::message::Message;
+use uplink::Kind;
 
 use crate::address::Address;
 use crate::mapping::Mapping;
@@ -20,7 +21,7 @@ fn config(change: impl FnOnce(&mut UpstreamConfig)) -> UpstreamConfig {
 /// Asserts that a change is a mistake in this key and no other.
 #[track_caller]
 fn wrong(key: &str, change: impl FnOnce(&mut UpstreamConfig)) {
-    let problems = config(change).problems().into_iter();
+    let problems = config(change).wrong_keys().into_iter();
     assert_eq!(problems.map(|it| it.key).collect::<Vec<_>>(), [key]);
 }
 
@@ -102,13 +103,12 @@ fn an_address_has_a_scheme_and_may_leave_out_its_port() {
 
 #[test]
 fn each_mistake_names_its_key() {
-    assert_eq!(config(|_| {}).problems(), []);
+    assert_eq!(config(|_| {}).wrong_keys(), []);
     wrong("mqtt", |it| it.mqtt.push("http://a".into()));
     wrong("tls.cert_file", |it| it.tls.cert_file = "gw.crt".into());
     wrong("client_id", |it| it.client_id = "{host}".into());
     wrong("password_file", |it| it.password_file = "pw".into());
     wrong("sas_key_file", |it| it.sas_key_file = "key".into());
-    wrong("in_flight_max", |it| it.in_flight_max = Some(0));
     wrong("keep_alive_s", |it| {
         (it.profile, it.keep_alive_s) = (Profile::AwsIot, 10)
     });

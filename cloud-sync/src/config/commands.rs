@@ -1,8 +1,7 @@
 //! The settings of `[central.commands]` and their validation.
 
 use edge_site::{CursorConfig, CursorKind, check_topic_name};
-
-use crate::error::ConfigError;
+use uplink::WrongKey;
 
 settings::settings! {
     /// `[central.commands]`.
@@ -32,9 +31,8 @@ impl CommandsConfig {
         cursor
     }
 
-    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
-        let invalid =
-            |key, why: String| Err(ConfigError::new(format!("central.commands.{key}"), why));
+    pub(crate) fn validate(&self) -> Result<(), WrongKey> {
+        let invalid = |key, why: String| Err(WrongKey::new(format!("commands.{key}"), why));
         if !self.is_on() && *self != Self::default() {
             let why =
                 r#"is empty, so no command would pass: name MQTT topics, as in ["dev/+/set"]"#;

@@ -1,10 +1,10 @@
 //! The login settings of `[central.sasl]` and their validation.
 
 use door::is_loopback;
+use uplink::WrongKey;
 use uplink::token::{ClientCredentials, TokenSource, msk};
 
 use super::{CentralConfig, split_host_port};
-use crate::error::ConfigError;
 
 settings::settings! {
     /// `[central.sasl]`.
@@ -103,11 +103,8 @@ const TOKEN_SOURCES: [&str; 4] = [
     "token_command",
 ];
 
-fn invalid<T>(key: &str, reason: impl Into<String>) -> Result<T, ConfigError> {
-    Err(ConfigError::new(
-        format!("central.sasl.{key}"),
-        reason.into(),
-    ))
+fn invalid<T>(key: &str, reason: impl Into<String>) -> Result<T, WrongKey> {
+    Err(WrongKey::new(format!("sasl.{key}"), reason.into()))
 }
 
 impl SaslConfig {
@@ -145,7 +142,7 @@ impl SaslConfig {
         set.map(|(key, source, _)| (key, source)).collect()
     }
 
-    fn validate_password(&self, prefix: &str) -> Result<(), ConfigError> {
+    fn validate_password(&self, prefix: &str) -> Result<(), WrongKey> {
         if let Some((key, _)) = self.token_keys().first() {
             return invalid(
                 key,
@@ -171,7 +168,7 @@ impl SaslConfig {
         }
     }
 
-    fn validate_token_keys(&self) -> Result<(), ConfigError> {
+    fn validate_token_keys(&self) -> Result<(), WrongKey> {
         for (key, value) in [("user", &self.user), ("password_file", &self.password_file)] {
             if !value.is_empty() {
                 let why = "is not used by OAUTHBEARER: use client_id and secret_file";
@@ -202,7 +199,7 @@ impl SaslConfig {
         }
     }
 
-    fn client_credentials(&self, has_proxy: bool) -> Result<ClientCredentials, ConfigError> {
+    fn client_credentials(&self, has_proxy: bool) -> Result<ClientCredentials, WrongKey> {
         let client = ClientCredentials::new(&self.token_url, has_proxy);
         let mut client = client.or_else(|why| invalid("token_url", why))?;
         if self.client_id.is_empty() {
@@ -253,7 +250,7 @@ fn is_extension(text: &str) -> bool {
 }
 
 impl CentralConfig {
-    pub(super) fn validate_login(&self, prefix: &str) -> Result<(), ConfigError> {
+    pub(super) fn validate_login(&self, prefix: &str) -> Result<(), WrongKey> {
         match self.sasl.mechanism {
             Mechanism::OAuthBearer => self.token_source().map(drop)?,
             _ => self.sasl.validate_password(prefix)?,
@@ -267,7 +264,7 @@ impl CentralConfig {
     }
 
     /// Returns the source of tokens, or `None` unless the mechanism is OAUTHBEARER.
-    pub(crate) fn token_source(&self) -> Result<Option<TokenSource>, ConfigError> {
+    pub(crate) fn token_source(&self) -> Result<Option<TokenSource>, WrongKey> {
         let sasl = &self.sasl;
         if sasl.mechanism != Mechanism::OAuthBearer {
             return Ok(None);
@@ -284,7 +281,7 @@ impl CentralConfig {
         }))
     }
 
-    fn msk_signer(&self) -> Result<msk::Signer, ConfigError> {
+    fn msk_signer(&self) -> Result<msk::Signer, WrongKey> {
         let inferred = self.bootstrap.iter().find_map(|it| msk::region_of(it));
         let region = Some(&*self.sasl.aws_region).filter(|it| !it.is_empty());
         let Some(region) = region.or(inferred) else {

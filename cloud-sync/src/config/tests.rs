@@ -1,20 +1,27 @@
 //! `[central]`: defaults, spellings and refusals.
 
-use super::{CentralConfig, Mechanism, OnRejected, SaslConfig, split_host_port};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use uplink::{Kind, Label};
+
+use super::{CentralConfig, Mechanism, OnRejected, SaslConfig, TlsConfig, split_host_port};
 
 fn parse(json: &str) -> Result<CentralConfig, String> {
     serde_json::from_str(json).map_err(|error| error.to_string())
 }
 
 fn refusal(config: &CentralConfig) -> String {
-    config.validate().unwrap_err().to_string()
+    let first = &config.problems("central.")[0];
+    format!("central.{}: {}", first.key, first.reason)
 }
 
 #[test]
 fn an_empty_section_is_the_defaults_and_valid() {
     let config = parse("{}").unwrap();
     assert_eq!(config, CentralConfig::default());
-    config.validate().unwrap();
+    assert_eq!(config.problems(""), []);
 }
 
 #[test]
@@ -72,13 +79,13 @@ fn a_readable_password_does_not_leave_the_machine() {
     let refused = refusal(&config);
     assert!(refused.contains("central.tls.enabled = true"), "{refused}");
     config.bootstrap = vec!["localhost:9092".into(), "[::1]:9092".into()];
-    config.validate().unwrap();
+    assert_eq!(config.problems(""), []);
     config.bootstrap = vec!["kafka.example.com:9092".into()];
     config.sasl.mechanism = Mechanism::ScramSha256;
-    config.validate().unwrap();
+    assert_eq!(config.problems(""), []);
     config.sasl.mechanism = Mechanism::Plain;
     config.tls.enabled = true;
-    config.validate().unwrap();
+    assert_eq!(config.problems(""), []);
 }
 
 #[test]
@@ -134,12 +141,8 @@ fn keys_about_tokens_that_do_not_fit_are_named() {
         (r#""aws_credentials_file":"/c""#, Some("aws_region")),
     ] {
         let text = format!(r#"{{"sasl":{{"mechanism":"OAUTHBEARER",{keys}}}}}"#);
-        let key = parse(&text).unwrap().validate().err().map(|it| it.key);
-        assert_eq!(
-            key,
-            wrong.map(|key| format!("central.sasl.{key}")),
-            "{keys}"
-        );
+        let key = parse(&text).unwrap().problems("").pop().map(|it| it.key);
+        assert_eq!(key, wrong.map(|key| format!("sasl.{key}")), "{keys}");
     }
     let config = parse(r#"{"sasl":{"token_file":"/t"}}"#).unwrap();
     assert!(refusal(&config).contains("OAUTHBEARER"));
@@ -150,4 +153,45 @@ fn a_proxy_on_this_machine_does_not_hide_a_token() {
     let text = r#"{"bootstrap":["localhost:9092"],"proxy":"http://localhost:3128",
                    "sasl":{"mechanism":"OAUTHBEARER","token_file":"/t"}}"#;
     assert!(refusal(&parse(text).unwrap()).contains("readable"));
+}
+
+fn config(ca_file: &Path, password_file: &Path) -> CentralConfig {
+    CentralConfig {
+        bootstrap: vec!["kafka:9093".into()],
+        tls: TlsConfig {
+            enabled: true,
+            ca_file: ca_file.to_str().unwrap().into(),
+            ..TlsConfig::default()
+        },
+        sasl: SaslConfig {
+            mechanism: Mechanism::ScramSha256,
+            user: "edge".into(),
+            password_file: password_file.to_str().unwrap().into(),
+            ..SaslConfig::default()
+        },
+        ..CentralConfig::default()
+    }
+}
+
+#[test]
+fn unusable_files_are_reported_without_connecting() {
+    let dir = tempfile::tempdir().unwrap();
+    let password = dir.path().join("password");
+    let config = config(&dir.path().join("missing.pem"), &password);
+    let codes = || {
+        let found = config.check_files(&Label::central()).into_iter();
+        found
+            .map(|one| (one.alarm_code, one.key))
+            .collect::<Vec<_>>()
+    };
+    let ca = ("central.tls", "tls.ca_file".to_owned());
+    let secret = ("central.auth", "sasl.password_file".to_owned());
+    assert_eq!(codes(), [ca.clone(), secret.clone()], "both are missing");
+    fs::write(&password, "secret").unwrap();
+    fs::set_permissions(&password, fs::Permissions::from_mode(0o644)).unwrap();
+    assert_eq!(codes(), [ca.clone(), secret], "others may read it");
+    fs::set_permissions(&password, fs::Permissions::from_mode(0o600)).unwrap();
+    assert_eq!(codes(), [ca]);
+    let message = &config.check_files(&Label::kafka("eu"))[0].message;
+    assert!(message.contains("uplink.eu.tls.ca_file"), "{message}");
 }

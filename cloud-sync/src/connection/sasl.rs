@@ -9,13 +9,10 @@ use kafka_wire::{
     protocol::{ErrorCode, SaslAuthenticateRequest, SaslHandshakeRequest},
 };
 use ring::rand::{SecureRandom, SystemRandom};
-use uplink::{Cause, Dialer, quote, token::Tokens};
+use uplink::{Cause, ConnectError, Dialer, Stage, quote, token::Tokens};
 
-use super::{Connection, files::PASSWORD_FILE, scram};
-use crate::{
-    config::{CentralConfig, Mechanism, SaslConfig},
-    error::{ConnectError, Stage},
-};
+use super::{Connection, scram};
+use crate::config::{CentralConfig, Mechanism, PASSWORD_FILE, SaslConfig};
 
 const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
 const SASL_AUTHENTICATION_FAILED: i16 = 58;

@@ -8,13 +8,10 @@ use std::{fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
 use door::scram::Hash;
 use stand_in::{Authority, Issued, StandIn};
 use tempfile::TempDir;
-use uplink::{Label, Meter};
+use uplink::{ConnectError, Label, Meter, Stage};
 
 use super::Dialer;
-use crate::{
-    config::{CentralConfig, Mechanism, SaslConfig, TlsConfig},
-    error::{ConnectError, Stage},
-};
+use crate::config::{CentralConfig, Mechanism, SaslConfig, TlsConfig};
 
 struct Case {
     dir: TempDir,

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use kafka_wire::protocol::{DescribeConfigsRequest, DescribeConfigsResource, ErrorCode};
+use uplink::ConnectError;
 
-use crate::{connection::Connection, error::ConnectError, forwarder::types::TopicLimits};
+use crate::{connection::Connection, forwarder::types::TopicLimits};
 
 /// The resource type of topics in DescribeConfigs.
 const TOPIC_RESOURCE: i8 = 2;

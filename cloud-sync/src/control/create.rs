@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use kafka_wire::protocol::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse, ErrorCode,
 };
+use uplink::ConnectError;
 
 use crate::{
     connection::Connection,
-    error::ConnectError,
     forwarder::{
         outcome::{INVALID_CONFIG, INVALID_REQUEST, POLICY_VIOLATION},
         types::{Accepts, BATCH_BYTES_DEFAULT, CreateAnswer, NewTopic},

@@ -1,17 +1,12 @@
 //! Starts and ends the terms in which this gateway forwards, and writes the forwarder's batch plans
 //! to the site's log.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use edge_site::{CommittedPlans, CursorWatch, PartitionPlan, PlanError, TopicPartition};
-use smol::{
-    channel::{Receiver, Sender},
-    future::FutureExt,
-    lock::Mutex as AsyncMutex,
-};
-use uplink::leadership;
+use edge_site::{CommittedPlans, CursorWatch, Held, PartitionPlan, PlanError, TopicPartition};
+use smol::{channel::Sender, lock::Mutex as AsyncMutex};
 
-use super::{Driver, settings};
+use super::{CloudSync, Driver, settings};
 use crate::{
     control::ControlLink,
     event::Event,
@@ -19,48 +14,40 @@ use crate::{
         Forwarder,
         types::{Cause, PerhapsTwice, Plan, PlanWrite},
     },
+    mapping::TopicTemplate,
     packing::PackThread,
 };
 
 /// The minimum interval between checks for new commits.
 const SCAN_PAUSE: Duration = Duration::from_millis(5);
-/// The pause before the site is asked for the plans again, after it has refused them.
-const PLANS_PAUSE: Duration = Duration::from_millis(100);
 
 impl Driver {
-    /// Waits until this gateway leads the site, and starts the term. Returns false if it is stopped
-    /// first.
-    pub(super) async fn stand_by(&mut self, inbox: &Receiver<Event>) -> bool {
-        let stops = async {
-            // Any other events are left over from an earlier term.
-            while let Ok(event) = inbox.recv().await {
-                if let Event::Stop { reply } = event {
-                    let _ = reply.try_send(());
-                    break;
-                }
-            }
-            None
+    /// Starts a term from the plans that earlier ones have committed.
+    pub(super) fn new(shared: Arc<CloudSync>, committed: &CommittedPlans) -> Driver {
+        let (site, config) = (&shared.shell.site, &shared.config);
+        let mut driver = Driver {
+            site: site.clone(),
+            cursor: shared.shell.cursor.clone(),
+            term: Some(committed.term),
+            memory: Held::of(site.memory().forwarder()),
+            site_name: site.name(),
+            template: TopicTemplate::parse(&config.topic).ok(),
+            dialer: Arc::new(shared.dialer.clone()),
+            control: Arc::new(AsyncMutex::new(ControlLink::new(&config.bootstrap))),
+            query: None,
+            links: HashMap::new(),
+            topics: None,
+            progress: HashMap::new(),
+            lost: Vec::new(),
+            packer: PackThread::start(config.compression).ok(),
+            tasks: Vec::new(),
+            shared,
         };
-        let plans = stops.or(async { Some(self.committed_plans().await) }).await;
-        plans.map(|plans| self.begin_term(&plans)).is_some()
-    }
-
-    async fn committed_plans(&self) -> CommittedPlans {
-        if !self.cursor.is_ready() {
-            self.cursor.ready().await;
-            self.shared.meter.resume(self.cursor.link());
-        }
-        loop {
-            leadership::gained(&self.site).await;
-            match self.cursor.plans().await {
-                Ok(plans) => return plans,
-                Err(_) => drop(smol::Timer::after(PLANS_PAUSE).await),
-            }
-        }
+        driver.begin_term(committed);
+        driver
     }
 
     fn begin_term(&mut self, committed: &CommittedPlans) {
-        self.term = Some(committed.term);
         let plans = committed.plans.iter().filter_map(|(tp, stored)| {
             let plan = Plan::from_bytes(&stored.bytes);
             if plan.is_none() {
@@ -69,10 +56,9 @@ impl Driver {
             Some((*tp, plan?))
         });
         self.shared.core().handle_plans(plans, self.shared.now());
-        self.packer = PackThread::start(self.config.compression).ok();
         let mut watch = self.cursor.watch();
         self.apply_changes(watch.take());
-        self.spawn(send_changes(watch, self.events.clone()));
+        self.spawn(send_changes(watch, self.shared.events.clone()));
     }
 
     /// Counts the batches of an unreadable plan as possible duplicates. They are sent again
@@ -97,7 +83,7 @@ impl Driver {
             };
             let partition_name = format!("{}[{}]", topic.name, tp.partition);
             door::lock(&shared.perhaps_twice).add(
-                &shared.label,
+                &shared.shell.label,
                 partition_name,
                 records,
                 shared.now(),
@@ -113,16 +99,9 @@ impl Driver {
     }
 
     /// Ends the term. All links are closed, even with requests in flight.
-    pub(super) fn end_term(&mut self) {
-        self.links.clear();
-        self.tasks.clear();
-        self.query = None;
-        let control = ControlLink::new(&self.config.bootstrap);
-        self.control = Arc::new(AsyncMutex::new(control));
-        self.topics = None;
-        let settings = settings(&self.shared.label, &self.config);
+    pub(super) fn end_term(self) {
+        let settings = settings(&self.shared.shell.label, &self.shared.config);
         *self.shared.core() = Forwarder::new(settings, fastrand::u64(..), self.shared.now());
-        self.memory.set(0);
         if !self.site.lead().is_here {
             log::info!("another gateway leads the site and forwards from now on");
         }
@@ -139,7 +118,7 @@ impl Driver {
         let written = self
             .cursor
             .plan(term, marks.collect(), plans.collect(), write.is_urgent);
-        let (number, events) = (write.number, self.events.clone());
+        let (number, events) = (write.number, self.shared.events.clone());
         self.spawn(async move {
             let event = match written.await {
                 Ok(()) => Event::Planned(number, Ok(())),

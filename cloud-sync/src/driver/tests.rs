@@ -5,23 +5,36 @@ use std::net::{TcpListener, TcpStream};
 
 use edge_site::{AckLevel, AppendRequest, CENTRAL, PartitionPlan, Record, SiteConfig};
 use test_support::site::{self, Gateways};
+use uplink::Client;
 
 use super::*;
-use crate::CloudSync;
 use crate::forwarder::types::ControlAnswer;
 
-fn shared() -> Shared {
+/// An uplink at a gateway whose log does not have its cursor, so that it never begins to forward.
+fn standing_by() -> (Gateways, Arc<CloudSync>) {
+    let gateways = Gateways::open(1, &SiteConfig::default());
+    let uplink = start(&gateways.sites[0], "unknown", "central:9092".into());
+    (gateways, uplink)
+}
+
+fn start(site: &Site, name: &str, address: String) -> Arc<CloudSync> {
     let config = CentralConfig {
-        bootstrap: vec!["central:9092".into()],
+        bootstrap: vec![address],
         ..CentralConfig::default()
     };
-    Shared::new(Label::central(), &config)
+    let context = Context {
+        site: site.clone(),
+        cursor: site.cursor(name),
+        clock: Arc::default(),
+        grown_limit: Box::new(|it| it.max_message_bytes),
+    };
+    CloudSync::start(config, context)
 }
 
 /// It read the time, waited for the core, and found there what had happened since: a panic.
 #[test]
 fn a_status_that_waits_for_the_core_is_of_the_time_after_it() {
-    let shared = Arc::new(shared());
+    let (_gateways, shared) = standing_by();
     let mut core = shared.core();
     let asks = {
         let shared = shared.clone();
@@ -35,9 +48,9 @@ fn a_status_that_waits_for_the_core_is_of_the_time_after_it() {
 
 #[test]
 fn a_panic_is_told_in_the_status_until_a_restart() {
-    let shared = shared();
+    let (_gateways, shared) = standing_by();
     assert_eq!(shared.status().failure, None);
-    let reader = shared.guard.run("reader", async { panic!("why") });
+    let reader = shared.shell.guard.run("reader", async { panic!("why") });
     let over = smol::future::poll_once(reader);
     assert_eq!(
         smol::block_on(over),
@@ -52,14 +65,11 @@ fn a_panic_is_told_in_the_status_until_a_restart() {
 }
 
 /// A gateway whose central only counts who comes: it never answers.
-fn forward(site: &Site) -> (CloudSync, TcpListener) {
+fn forward(site: &Site) -> (Arc<CloudSync>, TcpListener) {
     let central = TcpListener::bind("127.0.0.1:0").unwrap();
     central.set_nonblocking(true).unwrap();
-    let config = CentralConfig {
-        bootstrap: vec![central.local_addr().unwrap().to_string()],
-        ..CentralConfig::default()
-    };
-    (crate::start(config, site.clone()), central)
+    let address = central.local_addr().unwrap().to_string();
+    (start(site, CENTRAL, address), central)
 }
 
 fn visitor(central: &TcpListener) -> TcpStream {
@@ -109,7 +119,7 @@ fn the_batches_of_a_plan_that_cannot_be_read_are_counted_and_named() {
     });
     let (forwarder, central) = forward(site);
     visitor(&central);
-    let report = forwarder.report();
+    let report = forwarder.status();
     assert_eq!(report.perhaps_twice, 5);
     let named = "5 records of t[0] at offsets 2 to 6 may arrive twice";
     assert!(report.alarms.iter().any(|it| it.message.contains(named)));

@@ -3,12 +3,9 @@
 //!
 //! Nothing here waits. Each I/O operation runs as a separate task that reports back with an event.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
 
-use door::{background, wall_ms};
+use door::background;
 use edge_site::{LossCause, OnDamage, ReadError, RecordBatch, Site, TopicPartition};
 use smol::channel::bounded;
 use uplink::dead_letter;
@@ -24,9 +21,6 @@ use crate::{
 
 /// The capacity of a link's queue of unwritten requests.
 const LINK_REQUESTS_MAX: usize = 8;
-/// How often the traffic count of an idle link is recorded. So few bytes do not justify more SD
-/// card wear.
-const LINK_RECORD_INTERVAL: Duration = Duration::from_secs(600);
 /// The error of a read when packing is not possible.
 const NO_THREAD: &str = "the system gave no thread for packing";
 const THREAD_ENDED: &str =
@@ -63,7 +57,7 @@ impl Driver {
     }
 
     fn note(&self, note: Note) {
-        let (label, now) = (&self.shared.label, self.shared.now());
+        let (label, now) = (&self.shared.shell.label, self.shared.now());
         match note {
             Note::Partition(topic, partition, PartitionNote::PerhapsTwice(records)) => {
                 let partition_name = format!("{topic}[{partition}]");
@@ -75,10 +69,11 @@ impl Driver {
 
     fn connect(&mut self, link: LinkId, host: String, port: u16) {
         let (requests, inbox) = bounded(LINK_REQUESTS_MAX);
-        let (dialer, events) = (self.dialer.clone(), self.events.clone());
+        let (dialer, events) = (self.dialer.clone(), self.shared.events.clone());
         let produce = producer::run(dialer, link, (host, port), inbox, events);
         let shared = self.shared.clone();
-        let task = background::spawn(async move { shared.guard.run("producer", produce).await });
+        let task =
+            background::spawn(async move { shared.shell.guard.run("producer", produce).await });
         self.links.insert(
             link,
             LinkTask {
@@ -103,7 +98,7 @@ impl Driver {
         let (dialer, control, events) = (
             self.dialer.clone(),
             self.control.clone(),
-            self.events.clone(),
+            self.shared.events.clone(),
         );
         let work = async move {
             let mut control = control.lock().await;
@@ -119,7 +114,7 @@ impl Driver {
             }
         };
         let shared = self.shared.clone();
-        let work = async move { shared.guard.run("forwarder's task", work).await };
+        let work = async move { shared.shell.guard.run("forwarder's task", work).await };
         // Dropping the task of the previous query frees the connection.
         self.query = Some(background::spawn(work));
     }
@@ -127,19 +122,19 @@ impl Driver {
     fn read(&mut self, request: ReadRequest) {
         let source = self.source(request.tp);
         let packing = Packing {
-            compression: self.config.compression,
-            source: source.filter(|_| self.config.source_headers),
+            compression: self.shared.config.compression,
+            source: source.filter(|_| self.shared.config.source_headers),
             corrections: Arc::default(),
             read_to: 0,
         };
-        let (site, events) = (self.site.clone(), self.events.clone());
+        let (site, events) = (self.site.clone(), self.shared.events.clone());
         let packer = self.packer.clone();
         let shared = self.shared.clone();
         self.spawn(async move {
             shared.clock.compared().await;
             let (tp, number) = (request.tp, request.number);
             let outcome = read_and_pack(&site, packer.as_ref(), request, packing).await;
-            shared.gate.pass(tp).await;
+            shared.shell.gate.pass(tp).await;
             let _ = events
                 .send(Event::Read {
                     tp,
@@ -151,11 +146,9 @@ impl Driver {
     }
 
     fn dead_letter(&mut self, tp: TopicPartition, number: u64, letters: Vec<(i64, String)>) {
-        let source = self.source(tp).unwrap_or_default();
-        let (site, events) = (self.site.clone(), self.events.clone());
-        let label = self.shared.label.clone();
+        let (shell, events) = (self.shared.shell.clone(), self.shared.events.clone());
         self.spawn(async move {
-            let written = dead_letter::write(&site, &label, &source, tp, &letters).await;
+            let written = dead_letter::write(&shell, tp, &letters).await;
             let event = Event::DeadLettered {
                 tp,
                 number,
@@ -174,7 +167,7 @@ impl Driver {
     pub(super) fn spawn(&mut self, work: impl Future<Output = ()> + Send + 'static) {
         self.tasks.retain(|task| !task.is_finished());
         let shared = self.shared.clone();
-        let work = async move { shared.guard.run("forwarder's task", work).await };
+        let work = async move { shared.shell.guard.run("forwarder's task", work).await };
         self.tasks.push(background::spawn(work));
     }
 
@@ -191,17 +184,8 @@ impl Driver {
         self.store_losses();
         let idle = self.progress.is_empty();
         self.cursor.record_progress(self.progress.drain().collect());
-        if !idle || self.link_recorded_at.elapsed() >= LINK_RECORD_INTERVAL {
-            self.record_link_usage();
-        }
-    }
-
-    /// Records the link's traffic count. This happens along with progress, and periodically while
-    /// idle.
-    pub(super) fn record_link_usage(&mut self) {
-        self.link_recorded_at = Instant::now();
-        if let Some(used) = self.shared.meter.take(wall_ms()) {
-            self.cursor.record_link(used);
+        if !idle || self.shared.now() >= self.shared.shell.link_due_at() {
+            self.shared.shell.record_link();
         }
     }
 }

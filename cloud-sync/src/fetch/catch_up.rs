@@ -5,13 +5,10 @@
 use std::time::Duration;
 
 use kafka_wire::protocol::{ApiKey, ErrorCode};
+use uplink::{ConnectError, Stage};
 
 use super::{END, FIRST, Partition, fetch, offset, table::Table};
-use crate::{
-    call::CallError,
-    connection::Connection,
-    error::{ConnectError, Stage},
-};
+use crate::{call::CallError, connection::Connection};
 
 /// The size limit of a fetch, which a 32 kbit/s link transfers in 4 s.
 const FETCH_BYTES_MAX: usize = 16 << 10;

@@ -1,7 +1,7 @@
 //! Handles connection events and Produce responses, and applies them to the affected partitions.
 
 use edge_site::TopicPartition;
-use uplink::{Backoff, Denial, Tries, timeout::transit_ms};
+use uplink::{Backoff, ConnectError, Denial, Stage, Tries, timeout::transit_ms};
 
 use super::{
     Forwarder, Producer,
@@ -13,7 +13,6 @@ use super::{
     topic::Limits,
     types::{Class, LinkId, Ms, Output, PartAnswer, PartitionNote, Rewind},
 };
-use crate::error::{ConnectError, Stage};
 
 /// After a chunk has lost its connection this many times, it is split, because no connection may
 /// last long enough to carry it. Until then it is resent unchanged, so that central can deduplicate

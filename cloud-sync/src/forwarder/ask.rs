@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use edge_site::TopicId;
-use uplink::Tries;
+use uplink::{ConnectError, Stage, Tries};
 
 use super::{
     Forwarder, Producer,
@@ -23,7 +23,6 @@ use super::{
         TopicIds, TopicLimits, TopicMetadata, fingerprint,
     },
 };
-use crate::error::{ConnectError, Stage};
 
 /// Longest wait between queries about leaders that are not known yet.
 const REFRESH_MS_MAX: Ms = 5_000;

@@ -27,7 +27,7 @@ use super::{
     Forwarder,
     types::{Ms, Note, Output, Rewind},
 };
-use crate::status::ClockRefusal;
+use uplink::ClockRefusal;
 
 /// A deviation of this size from the expected time counts as a clock step.
 const CLOCK_STEP_MS: i64 = 1_000;

@@ -3,12 +3,13 @@
 //! Nothing is sent to find that out. A closed connection or a failed status record causes a query
 //! for metadata, which is repeated for as long as it fails.
 
+use uplink::ConnectError;
+
 use super::{
     Forwarder,
     reach::Source,
     types::{LinkId, Ms},
 };
-use crate::error::ConnectError;
 
 impl Forwarder {
     /// Handles the end of a connection to central that was idle for `idle_ms`.

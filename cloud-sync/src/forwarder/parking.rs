@@ -63,17 +63,14 @@ impl Forwarder {
         topics.map(|topic| topic.local.name.clone()).collect()
     }
 
-    /// Lets the records that wait in a topic become dead letters if central rejects them. `bound`
-    /// limits that to one partition, and to the records before an offset.
-    pub fn handle_skip(&mut self, name: &str, bound: Option<(u32, i64)>, now: Ms) {
+    /// Lets the records of a partition before `end` become dead letters if central rejects them.
+    pub fn handle_skip(&mut self, name: &str, number: u32, end: i64, now: Ms) {
         self.dirty = true;
         for topic in self.topics.values().filter(|it| it.local.name == name) {
             let partitions = partitions_of(&mut self.partitions, topic.local.id);
-            for partition in
-                partitions.filter(|it| bound.is_none_or(|(number, _)| it.tp.partition == number))
-            {
-                let end = bound.map_or(partition.stable_end, |(_, end)| end);
-                (partition.skip_before, partition.barrier) = (end, None);
+            for partition in partitions.filter(|it| it.tp.partition == number) {
+                partition.skip_before = end;
+                partition.barrier = None;
                 partition.try_now(now);
             }
         }

@@ -4,9 +4,10 @@
 //! failure is reported alongside.
 
 use std::collections::BTreeMap;
+use uplink::ConnectError;
 
 use super::types::{LinkId, Ms};
-use crate::{error::ConnectError, status::Failing};
+use crate::status::Failing;
 
 /// The step that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

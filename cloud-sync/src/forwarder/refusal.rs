@@ -2,9 +2,6 @@
 
 use super::types::Ms;
 
-const PARK_MS_MIN: Ms = 30_000;
-const PARK_MS_MAX: Ms = 900_000;
-
 /// Why and since when a topic or a partition has been refused. It is cleared when central accepts a
 /// record again.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,14 +18,12 @@ pub(crate) struct Refusal {
 impl Refusal {
     /// Creates a refusal. If it follows the unresolved refusal `before`, the wait is doubled.
     pub fn after(before: Option<Self>, reason: String, bytes: usize, now: Ms) -> Self {
-        let ms_max = PARK_MS_MAX.max(uplink::Backoff::for_bytes(bytes));
         let (since, times) = before.map_or((now, 0), |before| (before.since, before.times));
-        let wait = uplink::Backoff::doubled(PARK_MS_MIN, ms_max, times + 1);
         Self {
             reason,
             since,
             times: times + 1,
-            retry_at: Some(now + wait.min(uplink::Backoff::for_age(now - since))),
+            retry_at: Some(now + uplink::Backoff::for_parked(times + 1, now - since, bytes)),
             lacks_brokers: false,
         }
     }

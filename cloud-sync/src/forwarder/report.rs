@@ -2,7 +2,7 @@
 
 use alarm_codes::AlarmCode;
 use edge_site::{TopicId, TopicPartition};
-use uplink::Alarm;
+use uplink::{Alarm, Failure, Guarantee, TopicState, TopicStatus, UplinkStatus};
 
 use super::{
     Forwarder, Producer,
@@ -13,7 +13,7 @@ use super::{
     topic::Topic,
     types::{Broker, Ms},
 };
-use crate::status::{self, Failure, Guarantee, TopicState, TopicStatus};
+use crate::status;
 
 /// A stall is reported only after this time, which is longer than a normal leader change takes.
 const REPORT_AFTER_MS: Ms = 2_000;
@@ -36,9 +36,30 @@ impl Forwarder {
         self.settings.is_exactly_once && self.idempotent() && !self.plans.is_failing
     }
 
-    /// Returns the guarantee that applies when `is_exactly_once` is false.
-    pub fn guarantee(&self) -> Guarantee {
+    /// Returns the state of forwarding, without the traffic.
+    pub fn status(&self, now: Ms) -> UplinkStatus {
+        let (reachable, since_ms, failure) = self.reachability(now);
+        UplinkStatus {
+            reachable,
+            since_ms,
+            next_try_ms: failure.as_ref().and_then(|_| self.next_try_ms(now)),
+            failure,
+            guarantee: self.guarantee(),
+            clock: self.clock_refusal(now),
+            topics: self.topic_status(now),
+            records_forwarded: self.counters.records,
+            records_dead_lettered: self.counters.dead_lettered,
+            requests: self.counters.requests,
+            held_bytes: self.held_bytes() as u64,
+            alarms: self.alarms(now),
+            blocked: self.blocked(),
+            ..UplinkStatus::default()
+        }
+    }
+
+    fn guarantee(&self) -> Guarantee {
         match self.producer {
+            _ if self.is_exactly_once() => Guarantee::ExactlyOnce,
             Producer::Refused => Guarantee::AtLeastOnceWithoutIdempotence,
             _ => Guarantee::AtLeastOnce,
         }

@@ -26,10 +26,11 @@ mod succession;
 mod world;
 
 use edge_site::TopicPartition;
+use uplink::TopicState;
 
 use self::world::World;
 use super::types::Ms;
-use crate::{config::OnRejected, status::TopicState};
+use crate::config::OnRejected;
 
 const SEEDS: u64 = 300;
 const FAULTS_UNTIL: Ms = 60_000;

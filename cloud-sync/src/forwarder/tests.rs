@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 
 use edge_site::{CleanupPolicy, Compression, Record, TopicId, TopicPartition};
 use kafka_wire::BatchBuilder;
+use uplink::TopicState;
+use uplink::{ConnectError, Stage};
 
 use super::{
     Forwarder,
@@ -25,11 +27,7 @@ use super::{
         Unreadable,
     },
 };
-use crate::{
-    config::OnRejected,
-    error::{ConnectError, Stage},
-    status::TopicState,
-};
+use crate::config::OnRejected;
 
 fn settings() -> Settings {
     Settings {

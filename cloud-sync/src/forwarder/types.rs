@@ -8,10 +8,10 @@ use std::{collections::BTreeSet, ops::Range, sync::Arc};
 pub(crate) use edge_site::Marks;
 use edge_site::{CleanupPolicy, Compression, RecordBatch, TopicId, TopicPartition};
 use kafka_wire::protocol::KafkaUuid;
-use uplink::{Alarm, Label};
+use uplink::{Alarm, ConnectError, Label};
 
 pub(crate) use super::stored::{Plan, Stamps};
-use crate::{config::OnRejected, error::ConnectError};
+use crate::config::OnRejected;
 
 /// Milliseconds on the monotonic clock.
 pub(crate) type Ms = u64;

@@ -4,7 +4,7 @@ use super::TopicTemplate;
 
 fn fill(template: &str, topic: &str) -> Result<String, String> {
     TopicTemplate::parse(template)
-        .map_err(|e| e.to_string())?
+        .map_err(|e| e.reason)?
         .fill(topic, "plant-north")
 }
 

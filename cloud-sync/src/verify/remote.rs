@@ -6,7 +6,7 @@ use kafka_wire::{
     RecordBatch,
     protocol::{ApiKey, ErrorCode},
 };
-use uplink::Label;
+use uplink::{ConnectError, Label};
 
 use super::{compare::Digest, digest::Digester, findings::Problem};
 use crate::{
@@ -14,7 +14,6 @@ use crate::{
     client::{Client, Leader},
     config::CentralConfig,
     describe::{CentralTopic, Cluster, Grants, Operation, describe},
-    error::ConnectError,
     fetch::{self, Partition},
 };
 

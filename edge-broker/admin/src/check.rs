@@ -98,7 +98,7 @@ pub async fn check(uplink: &UplinkConfig, site: &CheckedSite) -> Checked {
     };
     let topics = site.topics.iter().map(|it| (&*it.name, &it.config));
     let unmatched = uplink.unmatched(&Vec::from_iter(topics));
-    let mut check = uplink.kind().check(uplink.name(), site).await;
+    let mut check = uplink.target.check(uplink.name(), site).await;
     for warning in unmatched {
         let fix = "see edge-broker topic list; MQTT messages need a [[route]] to reach a topic";
         check.steps.push(Step::warning("topics", warning).fix(fix));

@@ -3,7 +3,6 @@
 //! These types are plain data, and unknown values are omitted. `parts` fills them in, and the
 //! `status` command displays them. A test of the whole JSON structure keeps it stable.
 
-use cloud_sync::LinkStatus;
 use device_door::DeviceStats;
 use edge_site::{LETTERS, LossCause, LostOffsets};
 use host::failure::Exit;
@@ -11,6 +10,7 @@ use host::units::show_count;
 pub use membership::api::Joining;
 pub use mqtt_door::{AckTimes, MqttCounts};
 use serde::{Deserialize, Serialize};
+use uplink::LinkStatus;
 
 /// A snapshot of the gateway's status.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -1,11 +1,8 @@
 //! The uplinks of a gateway: their configuration, and one handle for all kinds.
 
-mod archive;
-mod http;
 mod kafka;
-mod kind;
-mod mqtt;
 mod remedies;
+mod target;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -18,13 +15,13 @@ use edge_site::{CursorConfig, CursorStart, Site, TopicConfig};
 use host::machine;
 use mqtt_door::Broker;
 use sinks::archive::{ArchiveConfig, History};
-use sinks::http::HttpConfig;
+use smol::channel::{Receiver, Sender, bounded};
 use uplink::clock::ServerClock;
-use uplink::{Credential, FileProblem, Label};
+use uplink::{Client, Credential, FileProblem, Kind, Label};
 
-pub use self::kind::CheckedSite;
-use self::kind::{Client, Context, Kind};
 use self::remedies::{Remedies, clock_offsets_ms};
+pub use self::target::{CheckedSite, Target};
+use self::target::{Context, Extras};
 use crate::reporter::Reporter;
 use crate::status::backlog::BacklogAge;
 use crate::status_record::InForce;
@@ -63,32 +60,15 @@ pub struct UplinkConfig {
     pub target: Target,
 }
 
-/// The server of an uplink.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Target {
-    /// A Kafka cluster.
-    Kafka(Box<CentralConfig>),
-    /// An MQTT broker.
-    Mqtt(Box<UpstreamConfig>),
-    /// A bucket or a folder.
-    Archive(Box<ArchiveConfig>),
-    /// A server that takes POST requests.
-    Http(Box<HttpConfig>),
-}
-
 impl UplinkConfig {
     /// The uplink's name.
     pub fn name(&self) -> &str {
         &self.settings.name
     }
 
-    pub(crate) fn kind(&self) -> &dyn Kind {
-        match &self.target {
-            Target::Kafka(config) => &**config,
-            Target::Mqtt(config) => &**config,
-            Target::Archive(config) => &**config,
-            Target::Http(config) => &**config,
-        }
+    /// The settings that depend on the kind of uplink.
+    pub fn kind(&self) -> &dyn Kind {
+        self.target.kind()
     }
 
     /// The label that identifies the uplink in messages.
@@ -99,17 +79,6 @@ impl UplinkConfig {
     /// The addresses of the uplink's server.
     pub fn addresses(&self) -> Vec<String> {
         self.kind().addresses()
-    }
-
-    /// The configured delivery guarantee, such as `exactly-once`.
-    pub fn guarantee(&self) -> &'static str {
-        self.kind().guarantee()
-    }
-
-    /// Returns the target's invalid keys, each with an explanation that is worded to follow the
-    /// key's name.
-    pub fn wrong_keys(&self) -> Vec<(String, String)> {
-        self.kind().wrong_keys()
     }
 
     /// The cluster settings, if this is a Kafka uplink.
@@ -155,7 +124,7 @@ impl UplinkConfig {
 
     /// The settings of the uplink's cursor in the log.
     pub fn cursor(&self) -> CursorConfig {
-        let kind = self.kind().protocol().cursor_kind();
+        let kind = self.kind().protocol();
         let mut cursor = CursorConfig::new(self.name(), kind);
         cursor.topics.clone_from(&self.settings.topics);
         cursor.hold = self.settings.hold;
@@ -197,17 +166,17 @@ impl UplinkConfig {
 pub struct Uplink {
     /// The configuration that the uplink was started with.
     pub config: UplinkConfig,
-    pub(crate) client: Box<dyn Client>,
-    new_resender: kind::NewResender,
+    pub(crate) client: Arc<dyn Client>,
+    pub(crate) extras: Extras,
     pub(crate) clock: Arc<ServerClock>,
     /// The uplink's certificates and tokens, as of the last check of their files.
     pub(crate) credentials: Live<Vec<Credential>>,
-    pub(crate) commands: Option<Commands>,
-    pub(crate) reporter: Option<Reporter>,
     pub(crate) backlog_age: Mutex<BacklogAge>,
     remedies: Mutex<Remedies>,
     /// Whether `retry_denied` was called since the referee was last told.
     was_retried: AtomicBool,
+    /// Ends the wait of a job that sends records again.
+    pub(crate) retries: (Sender<()>, Receiver<()>),
 }
 
 impl Uplink {
@@ -227,24 +196,24 @@ impl Uplink {
             is_time_source,
             config.learns_server_time(),
         ));
-        let started = config.kind().start(Context {
+        let context = Context {
             site,
             broker,
             history,
             cursor,
             clock: clock.clone(),
-        });
+        };
+        let mut extras = Extras::default();
         Uplink {
+            client: config.target.start(context, &mut extras),
+            extras,
             config,
-            client: started.client,
-            new_resender: started.new_resender,
             clock,
             credentials: Live::default(),
-            commands: started.commands,
-            reporter: started.reporter,
             backlog_age: Mutex::default(),
             remedies: Mutex::default(),
             was_retried: AtomicBool::default(),
+            retries: bounded(1),
         }
     }
 
@@ -252,16 +221,9 @@ impl Uplink {
     pub(crate) fn retry_denied(&self) {
         self.was_retried.store(true, Ordering::Relaxed);
         self.client.retry_denied();
-        self.commands.iter().for_each(Commands::retry);
-        self.reporter.iter().for_each(Reporter::retry_denied);
-    }
-
-    pub(crate) fn resender(&self) -> Box<dyn uplink::resend::Resender> {
-        (self.new_resender)()
-    }
-
-    pub(crate) fn report(&self) -> uplink::Report {
-        self.client.report()
+        let _ = self.retries.0.try_send(());
+        self.extras.commands.iter().for_each(Commands::retry);
+        self.extras.reporter.iter().for_each(Reporter::retry_denied);
     }
 }
 
@@ -317,10 +279,7 @@ impl Uplinks {
         self.all.set(configs.iter().map(get_or_start).collect());
         // A stopped uplink's archive reader stays in use until this point. Without a reader, a
         // consumer of the archive would be told that its offset is out of range.
-        let reader = self
-            .all()
-            .iter()
-            .find_map(|get_or_start| get_or_start.client.reader());
+        let reader = self.all().iter().find_map(|it| it.extras.reader.clone());
         self.history.set_reader(reader);
         if time_source.is_none() {
             door::date::forget_central();
@@ -338,7 +297,7 @@ impl Uplinks {
                 uplink.retry_denied();
             }
         }
-        for reporter in self.all().iter().flat_map(|one| &one.reporter) {
+        for reporter in self.all().iter().flat_map(|one| &one.extras.reporter) {
             reporter.handle_report(report, in_force);
         }
     }
@@ -378,14 +337,16 @@ impl Uplinks {
     /// Rereads the certificates and tokens of all uplinks.
     pub(crate) fn read_credentials(&self) {
         for uplink in self.all() {
-            uplink.credentials.set(uplink.config.kind().credentials());
+            uplink
+                .credentials
+                .set(uplink.config.kind().files().credentials());
         }
     }
 
     /// Ends the waits of the denied uplinks whose secrets or certificates have changed. Blocks.
     pub(crate) fn retry_with_new_files(&self) {
         for uplink in self.all() {
-            let stamps = door::pki::stamps(&uplink.config.kind().files());
+            let stamps = door::pki::stamps(&uplink.config.kind().files().paths());
             if door::lock(&uplink.remedies).handle_stamps(stamps) {
                 uplink.retry_denied();
             }
@@ -406,7 +367,7 @@ impl Uplinks {
 
 /// Stops uplinks at the same time, because each waits a moment for its last responses.
 async fn stop_all(uplinks: Vec<Arc<Uplink>>) {
-    let stop = |one: Arc<Uplink>| background::spawn(async move { one.client.stop().await });
+    let stop = |one: Arc<Uplink>| background::spawn(async move { one.client.shell().stop().await });
     for task in Vec::from_iter(uplinks.into_iter().map(stop)) {
         task.await;
     }

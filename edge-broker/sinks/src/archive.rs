@@ -29,8 +29,9 @@ mod writer;
 
 use std::sync::Arc;
 
-use uplink::Report;
+use door::background::BoxFuture;
 use uplink::resend::Resender;
+use uplink::{Client, Guarantee, Kind, Shell, UplinkStatus};
 
 pub use self::check::check;
 pub use self::config::{ArchiveConfig, ArchiveSettings};
@@ -45,8 +46,7 @@ pub use uplink::is_jump;
 
 /// A running archive uplink.
 pub struct Archive {
-    /// The state that all kinds of sink have in common.
-    pub sink: Arc<Sink>,
+    sink: Arc<Sink>,
     /// The archive's reader, which exists if `serve_reads` is set.
     pub reader: Option<Arc<Reader>>,
     config: ArchiveConfig,
@@ -58,14 +58,13 @@ impl Archive {
     /// Starts the uplink. If the archive is unreachable, it raises an alarm and retries.
     pub fn start(config: ArchiveConfig, context: Context, history: &History) -> Arc<Archive> {
         let limits = Limits {
-            linger_ms: config.interval_ms(),
+            linger_ms: config.linger_ms(),
             batch_bytes_max: config.archive.object_bytes_max,
         };
-        let month_bytes_max = config.link.month_bytes_max();
-        let sink = Sink::new(context, config.protocol(), limits, month_bytes_max);
+        let sink = Sink::new(context, config.protocol(), limits, &config.link);
         let (sink, index) = (Arc::new(sink), history.index.clone());
         // Reads have a connection of their own, so that neither direction waits for the other.
-        let store = || Store::new(&config, &sink.label, &sink.meter);
+        let store = || Store::new(&config, &sink.shell.label, &sink.shell.meter);
         let reader = || Arc::new(Reader::new(sink.clone(), store(), index.clone()));
         let archive = Arc::new(Archive {
             reader: config.archive.serve_reads.then(reader),
@@ -79,26 +78,40 @@ impl Archive {
         archive.sink.spawn(Box::new(term));
         archive
     }
+}
 
-    /// Returns the archive's state now.
-    pub fn report(&self) -> Report {
-        let mut report = self.sink.report();
-        report.exactly_once = true;
-        (report.alarms).extend(self.reader.as_ref().and_then(|it| it.alarm()));
-        report
+impl Client for Archive {
+    fn shell(&self) -> &Shell {
+        &self.sink.shell
+    }
+
+    fn retry(&self, topic: &str) -> bool {
+        self.sink.retry(topic)
+    }
+
+    fn retry_denied(&self) {
+        self.sink.retry_denied();
+    }
+
+    fn status(&self) -> UplinkStatus {
+        let mut status = self.sink.status();
+        status.guarantee = Guarantee::ExactlyOnce;
+        (status.alarms).extend(self.reader.as_ref().and_then(|it| it.alarm()));
+        status
     }
 
     /// Asks the leader, which may be another gateway, to write all pending records immediately.
-    pub async fn flush(&self) -> Result<(), String> {
-        if self.sink.site().lead().is_here {
+    fn flush(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async {
+            if !self.sink.site().lead().is_here {
+                return self.index.request_flush(self.sink.name()).await;
+            }
             self.sink.flush();
-            return Ok(());
-        }
-        self.index.request_flush(self.sink.label.name()).await
+            Ok(())
+        })
     }
 
-    /// Creates a resender for one resend job.
-    pub fn resender(self: &Arc<Self>) -> Box<dyn Resender> {
-        Box::new(resend::ArchiveResender::new(self.clone()))
+    fn resender(self: Arc<Self>) -> Box<dyn Resender> {
+        Box::new(resend::ArchiveResender::new(self))
     }
 }

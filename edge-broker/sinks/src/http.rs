@@ -19,13 +19,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use alarm_codes::AlarmCode;
-use door::background;
-use edge_site::{LossCause, TopicPartition};
+use door::background::{self, BoxFuture};
+use edge_site::{CursorKind, LossCause, TopicPartition};
 use host::table::counted;
 use smol::future::zip;
 use uplink::clock::{ServerClock, await_corrections, offset_ms};
 use uplink::resend::Resender;
-use uplink::{Problem, Protocol, Report, dead_letter};
+use uplink::{Client, Kind, Problem, Shell, UplinkStatus, dead_letter};
 
 use self::body::{Body, Builder, Layout};
 pub use self::config::{HttpConfig, HttpSettings};
@@ -39,8 +39,7 @@ use crate::{Context, Sink};
 
 /// A running HTTP uplink.
 pub struct Http {
-    /// The state that all kinds of sink have in common.
-    pub sink: Arc<Sink>,
+    sink: Arc<Sink>,
     server: Server,
     layout: Arc<Layout>,
     /// The number of messages from which fields were omitted because of the limits of an InfluxDB
@@ -55,9 +54,8 @@ impl Http {
             linger_ms: config.linger_ms(),
             batch_bytes_max: config.http.request_bytes_max,
         };
-        let month_bytes_max = config.link.month_bytes_max();
-        let sink = Sink::new(context, Protocol::Http, limits, month_bytes_max);
-        let mut server = Server::new(config, &sink.label, &sink.meter);
+        let sink = Sink::new(context, CursorKind::Http, limits, &config.link);
+        let mut server = Server::new(config, &sink.shell.label, &sink.shell.meter);
         server.clock = clock;
         let http = Arc::new(Http {
             server,
@@ -70,27 +68,11 @@ impl Http {
         http
     }
 
-    /// Returns the uplink's state now.
-    pub fn report(&self) -> Report {
-        let mut report = self.sink.report();
-        let shortened = self.shortened.load(Ordering::Relaxed);
-        report.notes.extend((shortened > 0).then(|| {
-            let messages = counted(shortened, "message");
-            format!("{messages} had over 256 fields or too long a name, and went without those")
-        }));
-        report
-    }
-
-    /// Creates a resender for one resend job.
-    pub fn resender(self: &Arc<Self>) -> Box<dyn Resender> {
-        Box::new(resend::HttpResender::new(self.clone()))
-    }
-
     /// Executes the poster's actions until the uplink is stopped.
     async fn run(self: Arc<Self>) {
         let (sink, mut poster) = (&self.sink, Poster::new(self.layout.records_max()));
         let mut memory = edge_site::Held::of(sink.site().memory().forwarder());
-        while !sink.is_stopping() {
+        while !sink.shell.is_stopping() {
             let action = poster.poll(&mut sink.schedule(), sink.now());
             match action {
                 Action::Probe => match self.probe().await {
@@ -136,12 +118,12 @@ impl Http {
             return Answer::Failed(Fault::new(FaultKind::Other, problem));
         }
         if expired > 0 {
-            let (name, messages) = (self.sink.label.name(), counted(expired, "message"));
+            let (name, messages) = (self.sink.name(), counted(expired, "message"));
             log::warn!(
                 "uplink {name}: the server's retention policy has dropped {messages}, as too old \
                  or outside its write window"
             );
-            (self.sink.cursor).count_dropped(LossCause::Expired, None, expired);
+            (self.sink.shell.cursor).count_dropped(LossCause::Expired, None, expired);
         }
         answer
     }
@@ -158,7 +140,7 @@ impl Http {
             let part;
             builder.begin(span.tp);
             (builder, part) = (self.sink.source.read(span, request.awaits_clock, builder)).await;
-            self.sink.gate.pass(span.tp).await;
+            self.sink.shell.gate.pass(span.tp).await;
             match part {
                 Ok(part) if part.next > span.from => batch.parts.push(part),
                 Ok(_) => {}
@@ -170,9 +152,10 @@ impl Http {
             }
         }
         (self.shortened).fetch_add(builder.shortened(), Ordering::Relaxed);
-        batch.body = match builder.bytes() <= INLINE_BYTES_MAX {
-            true => builder.finish(),
-            false => background::unblock(move || builder.finish()).await,
+        batch.body = if builder.bytes() <= INLINE_BYTES_MAX {
+            builder.finish()
+        } else {
+            background::unblock(move || builder.finish()).await
         };
         batch
     }
@@ -184,14 +167,50 @@ impl Http {
         offset: i64,
         why: String,
     ) -> Result<(), String> {
-        let (site, label) = (self.sink.site(), &self.sink.label);
         let topic = self.sink.schedule().topic_name(tp).to_owned();
-        let source = format!("{}/{topic}", site.name());
-        dead_letter::write(site, label, &source, tp, &[(offset, why.clone())]).await?;
+        dead_letter::write(&self.sink.shell, tp, &[(offset, why.clone())]).await?;
         log::warn!(
             "{topic}[{}]@{offset} is now a dead letter: {why}",
             tp.partition
         );
         Ok(())
+    }
+}
+
+impl Client for Http {
+    fn shell(&self) -> &Shell {
+        &self.sink.shell
+    }
+
+    fn retry(&self, topic: &str) -> bool {
+        self.sink.retry(topic)
+    }
+
+    fn retry_denied(&self) {
+        self.sink.retry_denied();
+    }
+
+    fn status(&self) -> UplinkStatus {
+        let mut status = self.sink.status();
+        let shortened = self.shortened.load(Ordering::Relaxed);
+        status.notes.extend((shortened > 0).then(|| {
+            let messages = counted(shortened, "message");
+            format!("{messages} had over 256 fields or too long a name, and went without those")
+        }));
+        status
+    }
+
+    fn skip(&self, topic: &str, partition: u32, end: i64) {
+        self.sink.schedule().handle_skip(topic, partition, end);
+        self.retry(topic);
+    }
+
+    fn flush(&self) -> BoxFuture<'_, Result<(), String>> {
+        self.sink.flush();
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    fn resender(self: Arc<Self>) -> Box<dyn Resender> {
+        Box::new(resend::HttpResender::new(self))
     }
 }

@@ -18,9 +18,6 @@ mod schedule;
 mod sort;
 mod source;
 
-pub use self::driver::{Context, Sink};
+pub use self::driver::Context;
+use self::driver::Sink;
 pub use self::link::{LinkSettings, TlsSettings};
-
-/// The name of an invalid setting in an `[[uplink]]`, and an explanation worded to follow that
-/// name.
-pub type WrongKey = (String, String);

@@ -11,17 +11,15 @@ use std::ops::Bound;
 use alarm_codes::AlarmCode;
 use edge_site::{Marks, Priority, StorageStatus, Topic, TopicId, TopicPartition};
 use uplink::http::Unanswered;
+use uplink::resend::Setback;
 use uplink::{
-    Alarm, Backoff, CentralStatus, ConnectError, DENIED_MS_MAX, Denial, Failure, IdleCloses, Label,
-    Ms, Problem, Report, Stage, TopicState, TopicStatus, Tries, records_between,
+    Alarm, Backoff, ConnectError, DENIED_MS_MAX, Denial, Failure, IdleCloses, Label, Ms, Problem,
+    RETRY_MS_MAX, RETRY_MS_MIN, Stage, TopicState, TopicStatus, Tries, UplinkStatus,
+    records_between,
 };
 
-const RETRY_MS_MIN: Ms = 250;
-pub(crate) const RETRY_MS_MAX: Ms = 30_000;
 /// A fault that lasts longer than this is assumed not to be a mere rate limit.
 pub(crate) const BRIEF_MS: Ms = 60_000;
-const PARKED_MS_MIN: Ms = 30_000;
-const PARKED_MS_MAX: Ms = 900_000;
 /// How long records with doubtful timestamps wait for a time service once the server is reachable.
 const CLOCK_WAIT_MS: Ms = 120_000;
 const CLOCK_POLL_MS: Ms = 5_000;
@@ -231,9 +229,10 @@ impl Fault {
 
     /// The fault of a connection that could not be opened.
     pub fn unconnected(error: &ConnectError, label: &Label) -> Fault {
-        let kind = match error.is_early() {
-            true => FaultKind::Early,
-            false => FaultKind::Other,
+        let kind = if error.is_early() {
+            FaultKind::Early
+        } else {
+            FaultKind::Other
         };
         Fault {
             denied: error.is_denied.then_some(Denied::Login),
@@ -256,6 +255,16 @@ impl Fault {
     }
 }
 
+impl From<Fault> for Setback {
+    fn from(fault: Fault) -> Setback {
+        Setback {
+            message: fault.describe(),
+            is_early: fault.kind == FaultKind::Early,
+            is_denied: fault.denied.is_some(),
+        }
+    }
+}
+
 impl Partition {
     fn waiting_bytes(&self) -> u64 {
         records_between(self.mark, self.end) * self.record_bytes
@@ -269,7 +278,7 @@ impl Schedule {
             limits,
             growth_max: u64::MAX,
             batch_bytes: limits.batch_bytes_max,
-            backoff: Backoff::new(RETRY_MS_MIN, RETRY_MS_MAX, seed),
+            backoff: Backoff::standard(seed),
             ..Schedule::default()
         }
     }
@@ -679,20 +688,15 @@ impl Schedule {
     /// Parks a topic whose records the server all refuses. `bytes` is the traffic spent on finding
     /// that out, and can lengthen the wait.
     pub fn park(&mut self, topic: TopicId, reason: String, bytes: usize, now: Ms) {
-        let parked = self
-            .topics
-            .values()
-            .filter(|it| it.parked.is_some())
-            .count();
-        let ms_max = PARKED_MS_MAX.max(Backoff::for_bytes(bytes) * parked as Ms);
+        let parked = self.topics.values().filter(|it| it.parked.is_some());
+        let bytes = bytes.saturating_mul(parked.count());
         if let Some(topic) = self.topics.get_mut(&topic) {
             let before = topic.parked.take();
             let count = before.as_ref().map_or(0, |it| it.count) + 1;
             let since = before.map_or(now, |it| it.since);
-            let ms_max = ms_max.min(Backoff::for_age(now - since));
             topic.parked = Some(Parked {
                 since,
-                until: now + Backoff::doubled(PARKED_MS_MIN, ms_max, count),
+                until: now + Backoff::for_parked(count, now - since, bytes),
                 count,
                 reason,
             });
@@ -747,7 +751,7 @@ impl Schedule {
         Some(self.backoff_until(now)?.max(free_at.unwrap_or(0)) - now)
     }
 
-    pub fn report(&self, now: Ms) -> Report {
+    pub fn status(&self, now: Ms) -> UplinkStatus {
         let mut topics: Vec<TopicStatus> = Vec::new();
         let (mut held, mut blocked) = (None, Vec::new());
         for (tp, partition) in &self.partitions {
@@ -783,8 +787,7 @@ impl Schedule {
         // The records of a failed request may have been deleted since.
         let is_caught_up = self.is_probed && topics.iter().all(|it| it.waiting_records == 0);
         let failure = self.failure.as_ref().filter(|_| !is_caught_up);
-        let mut report = Report::new(CentralStatus {
-            configured: true,
+        let mut status = UplinkStatus {
             reachable: self.has_answered || is_caught_up,
             since_ms: now - self.changed_at,
             failure: failure.map(|(failure, _)| failure.clone()),
@@ -793,15 +796,15 @@ impl Schedule {
             records_forwarded: self.forwarded,
             records_dead_lettered: self.dead_lettered,
             requests: self.requests,
-            ..CentralStatus::default()
-        });
-        report.blocked = blocked;
+            blocked,
+            ..UplinkStatus::default()
+        };
         if let Some((topic, problem)) = held.filter(|_| self.failure.is_none()) {
             let message = format!("{} is held up: {}", topic.name, problem.message);
             let alarm = Alarm::new(AlarmCode::CentralDegraded, message, problem.remedy());
-            report.alarms.push(alarm);
+            status.alarms.push(alarm);
         }
-        report
+        status
     }
 }
 

@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use admin::api::path;
 use admin::report::{Alarm, Degree, Forward, Member, Report, Rule, Topic, Uplink};
-use cloud_sync::LinkStatus;
 use edge_site::{LostOffsets, is_internal};
 use host::failure::Failure;
 use host::table::{Table, counted, wrap};
 use host::units::{
     short, show_age, show_bytes, show_bytes_of, show_count, show_duration, show_time,
 };
+use uplink::LinkStatus;
 
 use super::site::acknowledged;
 use crate::cli::StatusArgs;

@@ -149,7 +149,7 @@ impl Config {
         let mut faults = self.listener_faults(warnings);
         for uplink in &self.uplinks {
             for file in uplink.check_files() {
-                faults.push((self.key_of_uplink(uplink.name(), file.key), file.message));
+                faults.push((self.key_of_uplink(uplink.name(), &file.key), file.message));
             }
         }
         faults.extend(users::check_files(&self.account_settings()));
@@ -165,7 +165,6 @@ impl Config {
     fn key_of_uplink(&self, uplink: &str, key: &str) -> String {
         let tables = self.values.get(schema::UPLINK).and_then(Value::as_array);
         let mut names = (tables.into_iter().flatten()).map(|it| it.get("name")?.as_str());
-        let key = key.trim_start_matches("central.");
         match names.position(|name| name == Some(uplink)) {
             Some(position) => format!("uplink[{position}].{key}"),
             None => format!("central.{key}"),

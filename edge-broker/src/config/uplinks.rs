@@ -5,9 +5,10 @@
 use std::path::PathBuf;
 
 use admin::uplinks::{Target, UplinkConfig, UplinkSettings};
-use cloud_sync::{CentralConfig, ConfigError};
+use cloud_sync::CentralConfig;
 use edge_site::{CENTRAL, CURSORS_MAX, CursorStart};
 use toml::{Table, Value};
+use uplink::WrongKey;
 
 use super::{Config, KeyLocator, Problem, check, schema};
 
@@ -83,9 +84,11 @@ pub(super) fn problems(
     sections: &Sections,
     locator: &KeyLocator<'_>,
 ) -> Vec<Problem> {
-    let to_problem =
-        |it: ConfigError| locator.problem(&it.key, format!("{} {}", it.key, it.reason));
-    let mut problems: Vec<_> = central.problems().into_iter().map(to_problem).collect();
+    let mut problems = Vec::new();
+    for WrongKey { key, reason } in central.problems("central.") {
+        let key = format!("central.{key}");
+        problems.push(locator.problem(&key, format!("{key} {reason}")));
+    }
     let mut names = Vec::from_iter((!central.bootstrap.is_empty()).then_some(CENTRAL));
     let mut serving = None;
     for (position, uplink) in sections {
@@ -140,16 +143,16 @@ fn check_topics(topics: &[String]) -> Option<String> {
 
 /// Validates a single section.
 fn check_section(position: usize, uplink: &UplinkConfig, locator: &KeyLocator<'_>) -> Vec<Problem> {
-    let mut wrong = uplink.wrong_keys();
+    let mut wrong = uplink.kind().wrong_keys();
     let topics = uplink.settings.topics.iter();
     for filter in topics.filter(|it| it.contains(['/', '#', '+'])) {
         let reason = format!(
             "takes topics of the log, but {filter:?} is an MQTT filter: add a [[route]] with this \
              filter, and name its topic here"
         );
-        wrong.push(("topics".to_owned(), reason));
+        wrong.push(WrongKey::new("topics", reason));
     }
-    let locate = |(key, reason): &(String, String)| located(position, key, reason, locator);
+    let locate = |it: &WrongKey| located(position, &it.key, &it.reason, locator);
     wrong.iter().map(locate).collect()
 }
 

@@ -289,7 +289,7 @@ pub async fn print_uplinks(config: &Config, app: &App) {
             false => format!("uplink {}", shown.name),
         };
         let servers = shown.addresses.join(", ");
-        let guarantee = uplink.guarantee();
+        let guarantee = uplink.kind().guarantee();
         noted_row(&name, &servers, &format!("{guarantee}, {backlog}"));
         // Check the files now, because while the link is down no connection attempt gets far enough
         // to report them.

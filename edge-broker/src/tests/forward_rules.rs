@@ -7,6 +7,7 @@ use kafka_door::ForwardRules;
 use mqtt_door::{Broker, BrokerConfig, RouteConfig};
 use routes::Routes;
 use test_support::transaction::transact;
+use uplink::Client;
 
 use crate::tests::{Central, until};
 
@@ -117,7 +118,7 @@ fn central_gets_committed_records_only_and_an_open_transaction_waits() {
             transact(site, tp, value, commits).await;
         }
         let central = Central::start().await;
-        let sync = cloud_sync::start(central.config(), site.clone());
+        let sync = central.forward(site);
         let is_at_the_open_one = || site.marks(tp).unwrap().forwarded == Some(8);
         until("progress passes the last marker", is_at_the_open_one).await;
         let topics = sync.status().topics;
@@ -131,7 +132,7 @@ fn central_gets_committed_records_only_and_an_open_transaction_waits() {
         }
         assert_eq!(values, ["a", "c"]);
         assert!(site.status().await.ledger.is_empty());
-        sync.stop().await;
+        sync.shell().stop().await;
         house.forwarded().await;
     });
 }

@@ -15,7 +15,7 @@ use edge_site::{
 };
 use kafka_wire::DECOMPRESSED_BYTES_MAX;
 
-use crate::Label;
+use crate::{Label, Shell};
 
 /// The local topic.
 const TOPIC: &str = edge_site::LETTERS;
@@ -34,15 +34,16 @@ const LETTER_BYTES_MAX: u32 = *MESSAGE_BYTES.end();
 /// The size up to which letters are batched into one append. A larger letter is appended alone.
 const APPEND_BYTES_MAX: usize = 512 << 10;
 
-/// Writes a dead letter for each offset and reason in `letters`. `source` is `site/topic`. After an
-/// error, some letters may not be on disk.
+/// Writes a dead letter for each offset and reason in `letters`. After an error, some letters may
+/// not be on disk.
 pub async fn write(
-    site: &Site,
-    label: &Label,
-    source: &str,
+    shell: &Shell,
     tp: TopicPartition,
     letters: &[(i64, String)],
 ) -> Result<(), String> {
+    let (site, label, topics) = (&shell.site, &shell.label, shell.site.topics());
+    let name = topics.by_id(tp.topic).map_or("", |topic| &topic.name);
+    let source = &format!("{}/{name}", site.name());
     let topic = letter_topic(site).await?;
     let bytes_max = topic.config.max_message_bytes as usize;
     let mut batch = Vec::new();
@@ -271,14 +272,16 @@ mod tests {
             let items = vec![(topic.partition(0), record.clone())];
             append(&site, items).await.unwrap();
             let letters = [(0, "too large".to_owned())];
-            let label = Label::mqtt("aws");
-            let written = write(&site, &label, "s/big", topic.partition(0), &letters).await;
+            let kind = edge_site::CursorKind::Mqtt;
+            let shell = Shell::new(site.clone(), site.cursor("aws"), kind, 0.0);
+            let written = write(&shell, topic.partition(0), &letters).await;
             written.unwrap();
             let topic = site.ensure_topic(TOPIC).await.unwrap();
             let found = records_from(&site, topic.partition(0), 0).await.unwrap();
             assert!(found.records[0].1.value == record.value, "as it is");
             let said = letter_at(&site, topic.partition(0), 0).await;
-            assert_eq!(said.as_deref(), Some("s/big/0/0 for aws: too large"));
+            let expected = format!("{}/big/0/0 for aws: too large", site.name());
+            assert_eq!(said, Some(expected));
             site.stop().await;
         });
     }

@@ -9,9 +9,10 @@ use std::{fmt, io};
 
 use alarm_codes::AlarmCode;
 use door::pki::words::{self, Fault, tls_error};
+use edge_site::CursorKind;
 
 pub use self::cause::Cause;
-use crate::{Label, Problem, Protocol};
+use crate::{Label, Problem};
 
 const QUOTE_BYTES_MAX: usize = 400;
 
@@ -228,8 +229,8 @@ impl ConnectError {
     pub fn hint_for(&self, label: &Label) -> String {
         let special = match self.cause {
             Some(cause) => Some(cause.hint(label)),
-            None if label.protocol() == Protocol::Mqtt => self.stage.hint_mqtt(label),
-            None if label.protocol() != Protocol::Kafka => self.stage.hint_http(label),
+            None if label.protocol() == CursorKind::Mqtt => self.stage.hint_mqtt(label),
+            None if label.protocol() != CursorKind::Kafka => self.stage.hint_http(label),
             None if self.advertised => self.stage.hint_advertised(label),
             None => None,
         };
@@ -291,7 +292,7 @@ impl ConnectError {
             Stage::PasswordFile => "password file cannot be used",
             Stage::Token => "no login",
             Stage::Sasl => "authentication refused",
-            Stage::Refused if label.protocol() == Protocol::Mqtt => "refused by the broker",
+            Stage::Refused if label.protocol() == CursorKind::Mqtt => "refused by the broker",
             Stage::Refused => "refused by the cluster",
             Stage::Protocol => "not understood",
             Stage::Broken => "connection lost",

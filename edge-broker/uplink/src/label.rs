@@ -4,44 +4,16 @@ use std::sync::Arc;
 
 use edge_site::{CENTRAL, CursorKind};
 
-/// The protocol that an uplink speaks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Protocol {
-    /// The uplink is a producer of a Kafka cluster.
-    Kafka,
-    /// The uplink is a client of an MQTT broker.
-    Mqtt,
-    /// The uplink writes an archive to an S3 bucket.
-    S3,
-    /// The uplink writes an archive to a folder.
-    Folder,
-    /// The uplink sends POST requests.
-    Http,
-}
-
-impl Protocol {
-    /// The kind of the uplink's cursor. The kind's name is also the server key in an `[[uplink]]`.
-    pub fn cursor_kind(self) -> CursorKind {
-        match self {
-            Protocol::Kafka => CursorKind::Kafka,
-            Protocol::Mqtt => CursorKind::Mqtt,
-            Protocol::S3 => CursorKind::S3,
-            Protocol::Folder => CursorKind::Folder,
-            Protocol::Http => CursorKind::Http,
-        }
-    }
-}
-
 /// Identifies an uplink in messages and hints; cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Label {
     name: Arc<str>,
-    protocol: Protocol,
+    protocol: CursorKind,
 }
 
 impl Label {
     /// An uplink of any kind.
-    pub fn new(name: &str, protocol: Protocol) -> Self {
+    pub fn new(name: &str, protocol: CursorKind) -> Self {
         let name = name.into();
         Self { name, protocol }
     }
@@ -53,12 +25,12 @@ impl Label {
 
     /// An uplink to a Kafka cluster.
     pub fn kafka(name: &str) -> Self {
-        Self::new(name, Protocol::Kafka)
+        Self::new(name, CursorKind::Kafka)
     }
 
     /// An uplink to an MQTT broker.
     pub fn mqtt(name: &str) -> Self {
-        Self::new(name, Protocol::Mqtt)
+        Self::new(name, CursorKind::Mqtt)
     }
 
     /// The uplink's name.
@@ -67,13 +39,13 @@ impl Label {
     }
 
     /// The uplink's protocol.
-    pub fn protocol(&self) -> Protocol {
+    pub fn protocol(&self) -> CursorKind {
         self.protocol
     }
 
     /// Whether this is the uplink of `[central]`.
     pub fn is_central(&self) -> bool {
-        self.protocol == Protocol::Kafka && self.name() == CENTRAL
+        self.protocol == CursorKind::Kafka && self.name() == CENTRAL
     }
 
     /// The full name of one of its keys: `tls.ca_file` is `central.tls.ca_file` in `[central]`, and
@@ -88,9 +60,10 @@ impl Label {
 
     /// The full name of the key that holds the server's addresses.
     pub fn address_key(&self) -> String {
-        self.key(match self.is_central() {
-            true => "bootstrap",
-            false => self.protocol.cursor_kind().as_str(),
-        })
+        if self.is_central() {
+            self.key("bootstrap")
+        } else {
+            self.key(self.protocol.as_str())
+        }
     }
 }

@@ -5,8 +5,11 @@
 //!
 //! | job | start at |
 //! |---|---|
+//! | what each kind implements | [`Kind`], [`Client`] |
+//! | the keys of the link | [`link_settings!`], [`tls_settings!`] |
+//! | running only at the leader, stopping, and surviving a panic | [`Shell`] |
 //! | naming an uplink and its keys in messages | [`Label`] |
-//! | connecting, with a proxy and TLS | [`Dialer`], [`ConnectError`], [`check_tls_files`] |
+//! | connecting, with a proxy and TLS | [`Dialer`], [`ConnectError`], [`Files`] |
 //! | asking an HTTP server, and signing for AWS | [`http`], [`aws`] |
 //! | getting a bearer token | [`token`] |
 //! | knowing when a certificate or token ends | [`Credential`] |
@@ -15,8 +18,7 @@
 //! | comparing clocks with the server | [`clock`] |
 //! | counting bytes | [`Meter`] |
 //! | keeping records that are refused, and sending again | [`dead_letter`], [`resend`] |
-//! | running only at the leader, and surviving a panic | [`leadership`], [`Guard`] |
-//! | reporting | [`Report`], [`Problem`], [`check`] |
+//! | reporting | [`UplinkStatus`], [`Problem`], [`check`] |
 
 pub mod aws;
 pub mod check;
@@ -30,17 +32,18 @@ mod error;
 mod files;
 mod guard;
 pub mod http;
+mod kind;
 mod label;
 pub mod leadership;
+mod link_settings;
 mod meter;
 pub mod pace;
 mod problem;
-mod report;
 pub mod resend;
 mod retry;
+mod shell;
 mod status;
 pub mod timeout;
-mod tls_settings;
 pub mod token;
 pub mod url;
 
@@ -50,15 +53,16 @@ pub use crate::{
     denial::{DENIED_MS_MAX, Denial},
     dialer::{Dialed, Dialer, Proxy, Stream, TCP_KEEP_ALIVE_S, TlsOptions},
     error::{Cause, ConnectError, Stage, plain_message, quote},
-    files::{FileProblem, check_secret_file, check_tls_files},
+    files::{FileProblem, Files},
     guard::Guard,
-    label::{Label, Protocol},
+    kind::{Client, Kind, WrongKey},
+    label::Label,
     meter::{Meter, Traffic},
     problem::Problem,
-    report::{Alarm, Report},
-    retry::{Backoff, Tries},
+    retry::{Backoff, RETRY_MS_MAX, RETRY_MS_MIN, Tries},
+    shell::Shell,
     status::{
-        CentralStatus, ClockRefusal, Failure, Guarantee, LinkStatus, TopicState, TopicStatus,
+        Alarm, ClockRefusal, Failure, Guarantee, LinkStatus, TopicState, TopicStatus, UplinkStatus,
         is_jump, records_between,
     },
 };

@@ -11,7 +11,27 @@ use smol::channel::{Receiver, Sender, bounded};
 
 /// The future returned by a [`Resender`]. After an error, the job retries with backoff. The job may
 /// drop the future at any time, and then drops the resender too.
-pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send + 'a>>;
+pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Setback>> + Send + 'a>>;
+
+/// Why a job cannot go on for now. The flags decide how long it waits, as they do for the uplink.
+#[derive(Debug, Clone, Default)]
+pub struct Setback {
+    /// The cause, for the operator.
+    pub message: String,
+    /// Whether the try reached no server, and so cost almost no traffic.
+    pub is_early: bool,
+    /// Whether a login, a right or a certificate was refused.
+    pub is_denied: bool,
+}
+
+impl<T: Into<String>> From<T> for Setback {
+    fn from(message: T) -> Setback {
+        Setback {
+            message: message.into(),
+            ..Setback::default()
+        }
+    }
+}
 
 /// A committed record that the uplink's cursor has passed.
 #[derive(Debug, Clone)]
@@ -115,9 +135,6 @@ pub trait Resender: Send + Sync {
     ) -> Option<Answer<'_, Vec<Range<i64>>>> {
         None
     }
-
-    /// Returns the gate with which the job pauses live forwarding.
-    fn gate(&self) -> Gate;
 
     /// Returns a record's local MQTT topic regardless of the uplink's filters, or `None` if no
     /// filter could make the uplink send the record.

@@ -13,6 +13,12 @@
 
 use crate::{DENIED_MS_MAX, Denial, Ms};
 
+/// The default wait after a first failure.
+pub const RETRY_MS_MIN: Ms = 250;
+/// The default for the longest wait between two tries.
+pub const RETRY_MS_MAX: Ms = 30_000;
+const PARKED_MS_MIN: Ms = 30_000;
+const PARKED_MS_MAX: Ms = 900_000;
 /// `retry_ms_max` is divided by this to give the longest wait after an early failure, which is 5 s
 /// for the default of 30 s.
 const EARLY_DIVISOR: Ms = 6;
@@ -69,6 +75,11 @@ impl Backoff {
         }
     }
 
+    /// Creates the backoff of an uplink with default settings.
+    pub fn standard(seed: u64) -> Self {
+        Self::new(RETRY_MS_MIN, RETRY_MS_MAX, seed)
+    }
+
     /// Sets the longest wait that a [`Denial`] causes.
     #[must_use]
     pub fn denied_up_to(self, denied_ms_max: Ms) -> Self {
@@ -104,6 +115,13 @@ impl Backoff {
     /// soon after it is fixed.
     pub fn for_age(age_ms: Ms) -> Ms {
         (age_ms / 10).max(60_000)
+    }
+
+    /// Returns how long a topic is parked after its `times`-th refusal in `age_ms`, if each try
+    /// costs `bytes`.
+    pub fn for_parked(times: u32, age_ms: Ms, bytes: usize) -> Ms {
+        let ms_max = PARKED_MS_MAX.max(Self::for_bytes(bytes));
+        Self::doubled(PARKED_MS_MIN, ms_max, times).min(Self::for_age(age_ms))
     }
 
     /// Returns the delay after a failed attempt. `early` means that no TCP connection was

@@ -2,17 +2,15 @@
 //!
 //! These types are snapshots and do not update. Times are durations unless stated otherwise.
 
+use alarm_codes::AlarmCode;
 use edge_site::state::INCARNATION_JUMP;
 use serde::{Deserialize, Serialize};
 
 use crate::{ConnectError, Label, Stage};
 
-/// A snapshot of an uplink's forwarding state.
+/// The state of one uplink at one moment.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct CentralStatus {
-    /// Whether there are bootstrap addresses. Without them nothing is forwarded, which is not an
-    /// error.
-    pub configured: bool,
+pub struct UplinkStatus {
     /// Whether any broker responds. If `failure` is also set, forwarding works only in part.
     pub reachable: bool,
     /// How long forwarding has been in its current state, either working or failing.
@@ -37,12 +35,45 @@ pub struct CentralStatus {
     pub requests: u64,
     /// Bytes of batches held in memory for sending.
     pub held_bytes: u64,
+    /// The number of records that were resent although the server may already have had them.
+    pub perhaps_twice: u64,
+    /// Alarms beyond those that follow from the other fields.
+    pub alarms: Vec<Alarm>,
+    /// The topics that wait because the server refuses their next messages.
+    pub blocked: Vec<String>,
+    /// Informational notes that `status` shows with the uplink.
+    pub notes: Vec<String>,
+}
+
+/// An alarm that stays active for as long as the uplink's status includes it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Alarm {
+    /// The code, such as `central.quota`.
+    pub code: &'static str,
+    /// A description of the cause, including the relevant values.
+    pub message: String,
+    /// The remedy.
+    pub hint: String,
+}
+
+impl Alarm {
+    /// An alarm with its cause and its remedy.
+    pub fn new(code: AlarmCode, message: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self {
+            code: code.as_str(),
+            message: message.into(),
+            hint: hint.into(),
+        }
+    }
 }
 
 settings::choice! {
     /// The delivery guarantee of forwarding.
     #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
     pub enum Guarantee {
+        /// Each record arrives once, even across crashes and leader changes. Records for which this
+        /// cannot be proved are counted.
+        ExactlyOnce = "exactly-once",
         /// No records are lost, but a gateway crash may duplicate the most recent ones.
         #[default]
         AtLeastOnce = "at-least-once",

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use edge_site::{CursorKind, OnDamage, ReadError};
 use routes::{RETAINED_OUTPUTS, View};
 
-use super::{MESSAGES_BYTES_MAX, READ_BYTES_MAX, Shared, to_send};
+use super::{Bridge, MESSAGES_BYTES_MAX, READ_BYTES_MAX, to_send};
 use crate::session::{Outgoing, RetainedPage};
 
 /// The prefix of a `rest_after` value that continues in the outputs. No MQTT topic contains it.
@@ -44,8 +44,8 @@ impl Page {
 }
 
 /// Reads a page with the latest output of each MQTT topic that sorts after `after`.
-pub(super) async fn read(shared: &Shared, after: &[u8]) -> Result<RetainedPage, ReadError> {
-    let site = shared.local.site();
+pub(super) async fn read(bridge: &Bridge, after: &[u8]) -> Result<RetainedPage, ReadError> {
+    let site = bridge.local.site();
     let Some(tp) = site
         .topics()
         .get(RETAINED_OUTPUTS)
@@ -68,12 +68,12 @@ pub(super) async fn read(shared: &Shared, after: &[u8]) -> Result<RetainedPage, 
             let view = View::of_own(record);
             let topic = view.topic().unwrap_or_default();
             let is_in_page = topic > after && page.last.as_deref().is_none_or(|it| topic <= it);
-            if is_in_page && rule_exists(&view) && is_forwarded(shared, &view) {
+            if is_in_page && rule_exists(&view) && is_forwarded(bridge, &view) {
                 let topic = Bytes::copy_from_slice(topic);
-                let current = Some(view).filter(|view| is_current(shared, view));
+                let current = Some(view).filter(|view| is_current(bridge, view));
                 page.replace(
                     topic,
-                    current.and_then(|it| to_send(shared, it, tp, record.offset)),
+                    current.and_then(|it| to_send(bridge, it, tp, record.offset)),
                 );
             }
         });
@@ -91,16 +91,16 @@ pub(super) async fn read(shared: &Shared, after: &[u8]) -> Result<RetainedPage, 
 }
 
 /// Whether the uplink forwards the topic of the log that the output was written to.
-fn is_forwarded(shared: &Shared, view: &View<'_>) -> bool {
+fn is_forwarded(bridge: &Bridge, view: &View<'_>) -> bool {
     let key = view.record.key.and_then(|key| str::from_utf8(key).ok());
-    let topics = shared.local.site().topics();
+    let topics = bridge.local.site().topics();
     let topic = key.and_then(|key| topics.get(key.split_once('/')?.0));
-    topic.is_some_and(|topic| shared.cursor.takes(topic))
+    topic.is_some_and(|topic| bridge.shell.cursor.takes(topic))
 }
 
 /// Whether an output is still valid. It lapses when its input's retained message is removed, even
 /// if no rule saw the removal.
-fn is_current(shared: &Shared, view: &View<'_>) -> bool {
-    let is_retained = |topic| shared.local.retained_entry(topic).logged.is_some();
+fn is_current(bridge: &Bridge, view: &View<'_>) -> bool {
+    let is_retained = |topic| bridge.local.retained_entry(topic).logged.is_some();
     view.record.value.is_some() && view.covered_by().any(is_retained)
 }

@@ -85,7 +85,6 @@ fn run_and_check(world: &mut World, ms: std::ops::Range<u64>) {
     }
     let waiting: u64 = world
         .report()
-        .status
         .topics
         .iter()
         .map(|it| it.waiting_records)

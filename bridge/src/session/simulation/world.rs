@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use edge_site::{LossCause, Marks, TopicId, TopicPartition};
 use mqtt_door::codec::packet::Publish;
 use mqtt_door::message::Message;
-use uplink::{ConnectError, Ms, Report, Stage};
+use uplink::{ConnectError, Kind, Ms, Stage, UplinkStatus};
 
 use super::broker::{Broker, text};
 use crate::UpstreamConfig;
@@ -105,7 +105,7 @@ impl World {
             ..UpstreamConfig::default()
         };
         change(&mut config);
-        assert_eq!(config.problems(), []);
+        assert_eq!(config.wrong_keys(), []);
         World {
             now: 0,
             session: session(&config, &[], seed, 0),
@@ -246,7 +246,7 @@ impl World {
         self.link = None;
     }
 
-    pub(crate) fn report(&self) -> Report {
+    pub(crate) fn report(&self) -> UplinkStatus {
         self.session.report(self.now)
     }
 

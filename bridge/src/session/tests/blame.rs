@@ -326,7 +326,7 @@ fn a_large_message_flows_soon_after_a_quota_ends_and_the_wait_is_shown() {
         world.publish(0, "t", padded("large", 500_000));
         world.run(minutes * 60_000);
         assert_eq!(world.alarms(), ["central.quota"]);
-        let wait_ms = world.report().status.next_try_ms.unwrap();
+        let wait_ms = world.report().next_try_ms.unwrap();
         assert!(wait_ms <= minutes.max(10) * 6000, "{wait_ms}");
         world.broker.busy = None;
         world.run(wait_ms + 1000);

@@ -4,14 +4,13 @@
 //! ever says that central has a record that it never stored. `central.lost` is raised if central
 //! has lost records, and never without a replacement.
 
+use uplink::Stage;
+
 use super::{
     outage, seeds, slow_link,
     world::{Event, RequestId, SILENCE_MS, World},
 };
-use crate::{
-    error::Stage,
-    forwarder::types::{Cause, Ms, Query},
-};
+use crate::forwarder::types::{Cause, Ms, Query};
 
 const MINUTE_MS: Ms = 60_000;
 const ROUNDS: u64 = 8;

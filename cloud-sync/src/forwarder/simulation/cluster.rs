@@ -3,11 +3,12 @@
 //! Brokers go down, hang, or lack the others' replicas; a partition loses its leader. The
 //! operator's defaults hold. Each test is a schedule that took minutes instead of seconds.
 
+use uplink::TopicState;
+
 use super::{outage::world, queries::address, world::World};
 use crate::{
     control::turns::BrokerOrder,
     forwarder::types::{Control, Ms},
-    status::TopicState,
 };
 
 const MINUTE_MS: Ms = 60_000;
@@ -239,7 +240,7 @@ fn a_broker_that_is_down_is_named_while_the_others_take_records() {
         world.break_links(|link| link.node == 2);
         world.grow();
         world.pass(5_000);
-        let led = |topic: &&crate::status::TopicStatus| topic.state == TopicState::HeldUp;
+        let led = |topic: &&uplink::TopicStatus| topic.state == TopicState::HeldUp;
         let status = world.core.topic_status(world.now);
         let held_up: Vec<_> = status.iter().filter(led).collect();
         let (answers, _, failure) = world.core.reachability(world.now);

@@ -1,15 +1,13 @@
 //! The faults of a simulated world, and their end.
 
 use std::collections::BTreeSet;
+use uplink::Stage;
 
 use super::{
     clock::AHEAD_MS,
     world::{Event, World},
 };
-use crate::{
-    error::Stage,
-    forwarder::types::{LinkId, LocalTopic},
-};
+use crate::forwarder::types::{LinkId, LocalTopic};
 
 impl World {
     pub(super) fn fault(&mut self) {

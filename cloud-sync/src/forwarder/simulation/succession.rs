@@ -3,18 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use edge_site::TopicPartition;
+use uplink::Stage;
 
 use super::{
     FAULTS_UNTIL,
     once::Rule,
     world::{Event, RequestId, SILENCE_MS, World},
 };
-use crate::{
-    error::Stage,
-    forwarder::{
-        Forwarder,
-        types::{Cause, Finding, Inquiry, Ms, Note, Output, PartitionNote, Plan, PlanWrite},
-    },
+use crate::forwarder::{
+    Forwarder,
+    types::{Cause, Finding, Inquiry, Ms, Note, Output, PartitionNote, Plan, PlanWrite},
 };
 
 /// A request of a broken connection arrives at most so much later.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use edge_site::{CleanupPolicy, Compression, Record, RecordBatch, TopicId, TopicPartition};
 use kafka_wire::BatchBuilder;
+use uplink::{ConnectError, Stage};
 
 use super::{
     FAULTS_UNTIL, HELD_BYTES_MAX,
@@ -14,7 +15,6 @@ use super::{
 use crate::{
     config::OnRejected,
     control::turns::{Address, BrokerOrder},
-    error::{ConnectError, Stage},
     forwarder::{
         Forwarder,
         types::{

@@ -42,7 +42,7 @@ async fn newest(app: &App, tp: TopicPartition, offset: i64) -> Option<String> {
     if cached_offset == offset && text.is_some() {
         return text;
     }
-    let text = cloud_sync::letter_at(&app.site, tp, offset).await;
+    let text = uplink::dead_letter::letter_at(&app.site, tp, offset).await;
     *cache() = (offset, text.clone());
     text
 }

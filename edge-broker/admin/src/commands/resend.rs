@@ -63,7 +63,12 @@ fn check(app: &App, request: &ResendRequest) -> Result<Arc<Uplink>, Refused> {
     // This only tests for support. The future from `missing` is not awaited, so nothing is read.
     let placeholder = PartitionPlan::OF_CURSOR;
     if request.mode == Some(ResendMode::Missing)
-        && uplink.resender().missing(placeholder, 0).is_none()
+        && uplink
+            .client
+            .clone()
+            .resender()
+            .missing(placeholder, 0)
+            .is_none()
     {
         let text = format!("--missing needs a server that can be read back, unlike that of {name}");
         let fix = format!("send a period again: edge-broker uplink resend {name} --since 1h");

@@ -66,7 +66,7 @@ impl Skipping {
 
     /// Runs until the uplink has passed all records. An error is the reason for stopping early.
     async fn run(&self) -> Result<(), String> {
-        let dead_letters = || self.uplink.report().status.records_dead_lettered;
+        let dead_letters = || self.uplink.client.status().records_dead_lettered;
         let (mut left_bytes, mut counted) = (u64::MAX, dead_letters());
         while !self.waiting(&self.ends).is_empty() {
             // The log's usage figures lag, so they may only lower this run's own estimate.
@@ -154,10 +154,7 @@ impl Skipping {
         let topics = self.app.site.topics();
         for &(tp, end) in &step.ends {
             if let Some(topic) = topics.by_id(tp.topic) {
-                self.uplink
-                    .client
-                    .skip(&topic.name, tp.partition, end)
-                    .await;
+                self.uplink.client.skip(&topic.name, tp.partition, end);
             }
         }
     }

@@ -29,11 +29,11 @@ pub(super) type Ends = Vec<(TopicPartition, i64)>;
 pub async fn retry(app: &App, Named { topic }: Named) -> Result<Retried, Refused> {
     let (mut is_forwarded, mut was_parked) = (false, false);
     for uplink in app.uplinks.all() {
-        let topics = uplink.report().status.topics;
+        let topics = uplink.client.status().topics;
         let state = topics.iter().find(|one| one.topic == topic);
         let state = state.map(|one| one.state);
         was_parked |= matches!(state, Some(TopicState::Parked | TopicState::HeldUp));
-        is_forwarded |= uplink.client.retry(&topic).await;
+        is_forwarded |= uplink.client.retry(&topic);
         uplink.retry_denied();
     }
     if is_forwarded {
@@ -93,14 +93,10 @@ pub async fn skip(app: &Arc<App>, request: SkipRequest) -> Result<Boxed<Skipped>
         let fix = "run this at the leader, which edge-broker site status names";
         return Err(Refused::conflict("only the leader of a site runs its uplinks").fix(fix));
     }
-    let (before, table) = (uplink.report(), app.site.topics());
+    let (before, table) = (uplink.client.status(), app.site.topics());
     let is_blocked = |name: &str| before.blocked.iter().any(|it| it == name);
     ends.retain(|(tp, _)| table.by_id(tp.topic).is_some_and(|it| is_blocked(&it.name)));
-    let blocked = before
-        .status
-        .topics
-        .iter()
-        .filter(|it| is_blocked(&it.topic));
+    let blocked = before.topics.iter().filter(|it| is_blocked(&it.topic));
     let blocked: Vec<_> = blocked.map(crate::parts::uplinks::topic).collect();
     let stopped = Arc::new(OnceLock::new());
     if !dry_run {
@@ -109,11 +105,11 @@ pub async fn skip(app: &Arc<App>, request: SkipRequest) -> Result<Boxed<Skipped>
         }
         Skipping::start(app.clone(), uplink.clone(), ends.clone(), stopped.clone());
     }
-    let letters_before = before.status.records_dead_lettered;
+    let letters_before = before.records_dead_lettered;
     let lines = follow(app.clone(), name, ends).map(move |progress| Skipped {
         blocked: blocked.clone(),
         stopped: stopped.get().cloned(),
-        dead_letters: (uplink.report().status.records_dead_lettered).saturating_sub(letters_before),
+        dead_letters: (uplink.client.status().records_dead_lettered).saturating_sub(letters_before),
         progress,
     });
     let lines = lines.scan(false, |is_over, line| {
@@ -129,7 +125,7 @@ fn follow(app: Arc<App>, name: String, ends: Ends) -> Boxed<Flushed> {
     let progress = move || {
         let mark = |tp| cursor.marks(tp)?.forwarded;
         let left = (ends.iter()).filter_map(|&(tp, end)| Some(records_between(mark(tp)?, end)));
-        let report = app.uplinks.get(&name).map(|it| it.report().status);
+        let report = app.uplinks.get(&name).map(|it| it.client.status());
         let problem = report.and_then(|it| {
             let topic_problem = it.topics.into_iter().find_map(|topic| topic.reason);
             let link_problem = it.failure.map(|it| format!("{}; {}", it.message, it.hint));

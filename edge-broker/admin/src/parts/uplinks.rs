@@ -7,7 +7,7 @@ use door::background;
 use edge_site::{Cursor, CursorPhase, CursorStatus, Site};
 use host::machine;
 use smol::future::Boxed;
-use uplink::{CentralStatus, Credential, TopicState, TopicStatus, records_between};
+use uplink::{Credential, TopicState, TopicStatus, UplinkStatus, records_between};
 
 use super::{Part, Snapshot, site};
 use crate::report::{self, Alarm, Forward, Report, Topic, UplinkTopic};
@@ -18,7 +18,7 @@ impl Part for Uplinks {
     fn reload(self: Arc<Self>) -> Boxed<()> {
         Box::pin(async move {
             for uplink in self.all() {
-                uplink.client.resume().await;
+                uplink.client.resume();
                 uplink.retry_denied();
             }
             background::unblock(move || self.read_credentials()).await;
@@ -88,21 +88,21 @@ fn add(
     snapshot: &Snapshot<'_>,
     report: &mut Report,
 ) {
-    let (config, now_ms, live) = (&uplink.config, report.time_ms, uplink.report());
+    let (config, now_ms, live) = (&uplink.config, report.time_ms, uplink.client.status());
     let stored = cursor.map(|cursor| of_cursor(cursor, now_ms));
     let credentials = uplink.credentials.get();
     let mut entry = report::Uplink {
         name: config.name().to_owned(),
         protocol: config.cursor().kind.to_string(),
         addresses: config.addresses(),
-        link: Some(live.status.link),
-        topics: live.status.topics.iter().map(topic).collect(),
+        link: Some(live.link),
+        topics: live.topics.iter().map(topic).collect(),
         notes: live.notes.clone(),
-        commands: uplink.commands.as_ref().map(|it| it.counts()),
+        commands: uplink.extras.commands.as_ref().map(|it| it.counts()),
         credentials: credentials.iter().map(credential).collect(),
         ..stored.unwrap_or_default()
     };
-    let refusal = uplink.reporter.as_ref().and_then(|it| it.note());
+    let refusal = uplink.extras.reporter.as_ref().and_then(|it| it.note());
     entry.notes.extend(refusal);
     let is_active = cursor.is_none_or(|cursor| cursor.phase == CursorPhase::Active);
     if is_active && !members::is_led_by_others(snapshot.site) {
@@ -110,7 +110,7 @@ fn add(
         // no counts until it has started in the current term.
         if !entry.topics.is_empty() {
             let cursor = site.cursor(config.name());
-            add_new_commits(&mut entry.topics, &live.status.topics, &cursor, snapshot);
+            add_new_commits(&mut entry.topics, &live.topics, &cursor, snapshot);
             entry.waiting = entry.topics.iter().map(|topic| topic.waiting).sum();
         }
         entry.oldest_age_ms = entry.oldest_age_ms.filter(|_| entry.waiting > 0);
@@ -122,10 +122,10 @@ fn add(
     }
     report
         .alarms
-        .extend(backlog_alarm(uplink, &entry, &live.status, now_ms));
+        .extend(backlog_alarm(uplink, &entry, &live, now_ms));
     report.uplinks.push(entry);
-    let mut alarms = uplink_alarms::of_report(&config.label(), &live, now_ms);
-    if let Some(failure) = uplink.commands.as_ref().and_then(|it| it.failure()) {
+    let mut alarms = uplink_alarms::of_status(&config.label(), &live, now_ms);
+    if let Some(failure) = uplink.extras.commands.as_ref().and_then(|it| it.failure()) {
         uplink_alarms::add_commands(&mut alarms, &config.label(), &failure, now_ms);
     }
     if config.kind().signs_with_clock() && !report.clock.trusted {
@@ -148,7 +148,7 @@ fn add(
 fn backlog_alarm(
     uplink: &Uplink,
     entry: &report::Uplink,
-    status: &CentralStatus,
+    status: &UplinkStatus,
     now_ms: i64,
 ) -> Option<Alarm> {
     let is_parked = status
@@ -187,20 +187,19 @@ fn of_cursor(cursor: &CursorStatus, now_ms: i64) -> report::Uplink {
     }
 }
 
-fn forward(entry: &report::Uplink, live: &uplink::Report, out_per_s: f64) -> Forward {
-    let status = &live.status;
+fn forward(entry: &report::Uplink, status: &UplinkStatus, out_per_s: f64) -> Forward {
     let retries_ms = status.topics.iter().filter_map(|topic| topic.retry_in_ms);
     Forward {
         reachable: status.reachable,
         since_ms: status.since_ms,
-        guarantee: live.guarantee().to_owned(),
+        guarantee: status.guarantee.to_string(),
         forwarded: status.records_forwarded,
         waiting: entry.waiting,
         out_per_s,
         oldest_age_ms: entry.oldest_age_ms,
         next_try_ms: status.next_try_ms.or(retries_ms.min()),
         dead_lettered: status.records_dead_lettered,
-        perhaps_twice: live.perhaps_twice,
+        perhaps_twice: status.perhaps_twice,
     }
 }
 

@@ -77,7 +77,7 @@ async fn count(
     topic: &Topic,
     entry: &Abandoned,
 ) -> Result<u64, String> {
-    let resender = uplink.resender();
+    let resender = uplink.client.clone().resender();
     let mut count = 0;
     for span in &entry.spans {
         let mut from = span.from;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use edge_site::{RecordBatch, Site, Topic, TopicPartition};
 use uplink::dead_letter::SOURCE_HEADER;
-use uplink::resend::{Resender, Stored};
+use uplink::resend::{Resender, Setback, Stored};
 
 use super::read;
 
@@ -100,7 +100,7 @@ impl Newest {
         resender: &mut dyn Resender,
         topic: &Topic,
         partition: u32,
-    ) -> Result<(), String> {
+    ) -> Result<(), Setback> {
         let oldest_ms = || self.by_hash.values().map(|it| it.timestamp_ms).min();
         self.oldest_ms = self.oldest_ms.or_else(oldest_ms);
         let Some(since_ms) = self.oldest_ms else {
@@ -115,10 +115,7 @@ impl Newest {
             let batches = resender.fetch(topic, partition, self.fetched_to).await?;
             let next = batches.last().map_or(0, RecordBatch::next_offset);
             if next <= self.fetched_to {
-                return Err(format!(
-                    "the server returns no records of {} now",
-                    topic.name
-                ));
+                return Err(format!("the server returns no records of {} now", topic.name).into());
             }
             while self.fetched_to < next {
                 let page =

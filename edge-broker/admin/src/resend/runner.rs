@@ -8,8 +8,8 @@ use edge_site::state::INCARNATION_JUMP;
 use edge_site::{Site, Topic, TopicId, TopicPartition};
 use host::table::counted;
 use smol::Timer;
-use uplink::resend::{Chunk, ClosedGate, Compaction, Outcome, Resender};
-use uplink::{Backoff, dead_letter};
+use uplink::resend::{Chunk, ClosedGate, Compaction, Outcome, Resender, Setback};
+use uplink::{Tries, dead_letter};
 
 use super::job::Job;
 use super::newest::Windows;
@@ -28,8 +28,6 @@ const CHUNK_BYTES_MAX: usize = 256 << 10;
 const CHUNK_TIME: Duration = Duration::from_secs(2);
 /// Progress is also stored after this time.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
-const RETRY_MS_MIN: u64 = 250;
-const RETRY_MS_MAX: u64 = 15_000;
 /// How long live records are held back after a chunk goes unanswered, because a proxy or the server
 /// may still deliver it.
 const LATE_ARRIVAL: Duration = Duration::from_secs(15);
@@ -65,7 +63,7 @@ impl Runner {
             site: uplinks.site.clone(),
             uplinks: uplinks.clone(),
             uplink: uplink.clone(),
-            resender: uplink.resender(),
+            resender: uplink.client.clone().resender(),
             source: Source::new(uplink.config.filters()),
             windows: Windows::default(),
             compaction: None,
@@ -85,14 +83,14 @@ impl Runner {
         if cursor.plans().await.is_err() || !self.save().await {
             return;
         }
-        let mut backoff = Backoff::new(RETRY_MS_MIN, RETRY_MS_MAX, fastrand::u64(..));
-        let mut failures = 0;
+        let mut backoff = self.uplink.config.kind().backoff(fastrand::u64(..));
+        let mut tries = Tries::default();
         let mut saved = self.job.report.clone();
         let mut saved_at = Instant::now();
         while self.job.is_running() && self.is_current() {
-            self.job.report.problem = self.step().await.err();
+            let setback = self.step().await.err();
+            self.job.report.problem = setback.as_ref().map(|it| it.message.clone());
             let report = &self.job.report;
-            failures = report.problem.as_ref().map_or(0, |_| failures + 1);
             let is_due = match &report.problem {
                 Some(_) => *report != saved,
                 None => report.done || saved_at.elapsed() >= SAVE_EVERY,
@@ -108,11 +106,16 @@ impl Runner {
                 Timer::after(LATE_ARRIVAL).await;
             }
             self.gate = None;
-            if failures > 0 {
+            if let Some(setback) = setback {
                 // Query again after the pause, because the topic may be created or a right granted
                 // meanwhile.
                 self.compaction = None;
-                Timer::after(Duration::from_millis(backoff.wait(failures))).await;
+                let now = self.uplink.client.shell().now();
+                tries.failed(setback.is_early, setback.is_denied, now);
+                let wait = Duration::from_millis(backoff.wait_after(tries, setback.is_early));
+                door::within(wait, self.uplink.retries.1.recv()).await;
+            } else {
+                tries = Tries::default();
             }
         }
         if saved.done {
@@ -134,7 +137,7 @@ impl Runner {
         }
         let begun = Instant::now();
         while self.job.is_running() && begun.elapsed() < SAVE_EVERY {
-            self.job.report.problem = self.step().await.err();
+            self.job.report.problem = self.step().await.err().map(|it| it.message);
             self.job.report.done |= self.job.report.problem.is_some();
         }
         Some(self.job.report.clone())
@@ -153,13 +156,13 @@ impl Runner {
     }
 
     /// Reads one page, sends one chunk or ends one part.
-    async fn step(&mut self) -> Result<(), String> {
+    async fn step(&mut self) -> Result<(), Setback> {
         smol::future::yield_now().await;
         let Some(part) = self.job.parts.first() else {
             // A retry clears the alarm about lost records. The topics are retried together, because
             // an idle topic has not noticed the loss, and is only cleared along with one that has.
             for topic in std::mem::take(&mut self.job.whole_topics) {
-                self.uplink.client.retry(&topic).await;
+                self.uplink.client.retry(&topic);
             }
             self.job.report.done = true;
             self.job.report.percent = 100;
@@ -204,7 +207,7 @@ impl Runner {
         }
     }
 
-    async fn send_chunk(&mut self) -> Result<(), String> {
+    async fn send_chunk(&mut self) -> Result<(), Setback> {
         let topic = self.source.items[0].topic.clone();
         let tp = self.source.items[0].tp();
         let mut count = self.source.items.len();
@@ -239,7 +242,7 @@ impl Runner {
         Ok(())
     }
 
-    async fn compaction(&mut self, topic: &Topic) -> Result<Compaction, String> {
+    async fn compaction(&mut self, topic: &Topic) -> Result<Compaction, Setback> {
         let compaction = match self.compaction.take() {
             Some((id, cached)) if id == topic.id => cached,
             _ => self.resender.compaction(topic).await?,
@@ -281,7 +284,7 @@ impl Runner {
         &mut self,
         topic: &Topic,
         tp: TopicPartition,
-    ) -> Result<usize, String> {
+    ) -> Result<usize, Setback> {
         let first = self.source.items[0].stored.offset;
         // Do the long reads before closing the gate, so that live records wait only for a short
         // one.
@@ -294,7 +297,7 @@ impl Runner {
                 .await?;
         }
         if !self.job.report.dry_run {
-            self.gate = Some(self.resender.gate().close(tp));
+            self.gate = Some(self.uplink.client.shell().gate.close(tp));
             newest.catch_up(&self.site, tp, first).await?;
         }
         let is_covered = |it: &&Item| it.tp() == tp && newest.covers(it.stored.offset);
@@ -311,7 +314,7 @@ impl Runner {
         Ok(count)
     }
 
-    async fn send(&mut self, chunk: &Chunk) -> Result<Vec<Outcome>, String> {
+    async fn send(&mut self, chunk: &Chunk) -> Result<Vec<Outcome>, Setback> {
         if !self.is_current() {
             return Err("the uplink is starting again".into());
         }
@@ -341,10 +344,8 @@ impl Runner {
         if letters.is_empty() || !matches!(mode, ResendMode::Abandoned | ResendMode::Trial) {
             return Ok(());
         }
-        let source = format!("{}/{}", self.site.name(), chunk.topic.name);
         let tp = chunk.topic.partition(chunk.partition);
-        let label = self.uplink.config.label();
-        dead_letter::write(&self.site, &label, &source, tp, &letters).await
+        dead_letter::write(self.uplink.client.shell(), tp, &letters).await
     }
 
     fn count_outcome(&mut self, item: &Item, outcome: Outcome) {

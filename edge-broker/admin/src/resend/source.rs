@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use edge_site::resend::Span;
 use edge_site::{LossCause, Site, Topic, TopicPartition};
-use uplink::resend::{Resender, Stored};
+use uplink::resend::{Resender, Setback, Stored};
 
 use super::job::{Job, offsets_between};
 use super::letters::{Letter, Originals};
@@ -67,7 +67,7 @@ impl Source {
         resender: &mut dyn Resender,
         topic: &Arc<Topic>,
         job: &mut Job,
-    ) -> Result<(), String> {
+    ) -> Result<(), Setback> {
         let Some((tp, mut span)) = job.next_span() else {
             return Ok(());
         };
@@ -142,7 +142,7 @@ impl Source {
         topic: &Topic,
         span: Span,
         report: &mut Resent,
-    ) -> Result<(), String> {
+    ) -> Result<(), Setback> {
         let tp = topic.partition(span.partition);
         let start = || site.marks(tp).map_or(0, |marks| marks.start);
         let mut missing = Vec::new();
@@ -176,7 +176,7 @@ impl Source {
         site: &Site,
         page: Page,
         job: &mut Job,
-    ) -> Result<Vec<Item>, String> {
+    ) -> Result<Vec<Item>, Setback> {
         let report = &mut job.report;
         let topics = site.topics();
         let mut originals = Originals::default();

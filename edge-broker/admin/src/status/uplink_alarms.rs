@@ -1,33 +1,30 @@
-//! Derives the alarms of an uplink from its report and from its cursor.
+//! Derives the alarms of an uplink from its status and from its cursor.
 //!
 //! All uplinks use the same alarm codes. For any uplink other than `central`, the message begins
 //! with the uplink's name, and `about` contains it too.
 
 use alarm_codes::AlarmCode;
 use cloud_sync::TopicFailure;
-use edge_site::{CENTRAL, CURSORS_MAX, CursorPhase, CursorStatus};
+use edge_site::{CENTRAL, CURSORS_MAX, CursorKind, CursorPhase, CursorStatus};
 use host::table::counted;
 use host::units::{show_age, show_bytes, show_time};
 use membership::Duplicates;
 use uplink::clock::Skew;
-use uplink::{
-    CentralStatus, Credential, FileProblem, Label, LinkStatus, Problem, Protocol, TopicState,
-};
+use uplink::{Credential, FileProblem, Label, LinkStatus, Problem, TopicState, UplinkStatus};
 
 use crate::report::{Alarm, Report};
 
 /// The alarms of an uplink that runs.
-pub fn of_report(label: &Label, report: &uplink::Report, now_ms: i64) -> Vec<Alarm> {
-    let status = &report.status;
+pub fn of_status(label: &Label, status: &UplinkStatus, now_ms: i64) -> Vec<Alarm> {
     let convert = |one: &uplink::Alarm| Alarm::new(one.code, now_ms, &*one.message, &*one.hint);
     let mut alarms = Vec::from_iter(of_failure(status, now_ms));
     alarms.extend(of_parked(status, now_ms));
     alarms.extend(of_link(label, &status.link, now_ms));
     alarms.extend(of_refused_clock(status, now_ms));
-    alarms.extend(report.alarms.iter().map(convert));
+    alarms.extend(status.alarms.iter().map(convert));
     for alarm in &mut alarms {
         let is_uplink_wide = alarm.tries > 0 || alarm.code == AlarmCode::CentralDegraded.as_str();
-        if (report.blocked.iter()).any(|topic| is_uplink_wide || *topic == alarm.about) {
+        if (status.blocked.iter()).any(|topic| is_uplink_wide || *topic == alarm.about) {
             alarm.fix += "; if the messages themselves are bad: edge-broker uplink skip ";
             alarm.fix += label.name();
         }
@@ -104,7 +101,7 @@ pub fn of_skew(label: &Label, skew: Skew, report: &Report, machine_ms: i64) -> A
             let (own, other) = (show_time(machine_ms), show_time(machine_ms + lead_ms));
             let fix = match report.clock.synced {
                 Some(true) => format!("set the clock of {name}; a time service confirms this one"),
-                _ if label.protocol() == Protocol::Http => use_ntp.to_owned(),
+                _ if label.protocol() == CursorKind::Http => use_ntp.to_owned(),
                 _ => format!("{use_ntp}; until then commands are judged by the time of {name}"),
             };
             let what = format!("this machine's clock is {apart} {side} that of {name}");
@@ -183,7 +180,7 @@ fn why_stopped(phase: CursorPhase) -> Option<(String, &'static str)> {
     })
 }
 
-fn of_failure(status: &CentralStatus, now_ms: i64) -> Option<Alarm> {
+fn of_failure(status: &UplinkStatus, now_ms: i64) -> Option<Alarm> {
     let failure = status.failure.as_ref()?;
     let since_ms = now_ms - status.since_ms as i64;
     Some(Alarm {
@@ -192,7 +189,7 @@ fn of_failure(status: &CentralStatus, now_ms: i64) -> Option<Alarm> {
     })
 }
 
-fn of_parked(status: &CentralStatus, now_ms: i64) -> impl Iterator<Item = Alarm> {
+fn of_parked(status: &UplinkStatus, now_ms: i64) -> impl Iterator<Item = Alarm> {
     let topics = status.topics.iter();
     let parked = topics.filter(|topic| topic.state == TopicState::Parked);
     parked.map(move |topic| {
@@ -220,7 +217,7 @@ fn of_link(label: &Label, link: &LinkStatus, now_ms: i64) -> Option<Alarm> {
     let message =
         format!("{used} were sent and received on the link to {name}{when}, {budget} are planned");
     let linger = match label.protocol() {
-        Protocol::Kafka | Protocol::Http => format!("raise {}, ", label.key("linger_ms")),
+        CursorKind::Kafka | CursorKind::Http => format!("raise {}, ", label.key("linger_ms")),
         _ => String::new(),
     };
     let key = label.key("link_gb_per_month_max");
@@ -229,7 +226,7 @@ fn of_link(label: &Label, link: &LinkStatus, now_ms: i64) -> Option<Alarm> {
 }
 
 /// The alarm raised when central rejects this gateway's timestamps.
-fn of_refused_clock(central: &CentralStatus, now_ms: i64) -> Option<Alarm> {
+fn of_refused_clock(central: &UplinkStatus, now_ms: i64) -> Option<Alarm> {
     let refusal = central.clock.as_ref()?;
     let accepted = match refusal.taken_ms {
         Some((_, latest)) if now_ms > latest => {
@@ -270,7 +267,7 @@ mod tests {
     fn a_file_that_cannot_be_used_is_one_alarm_for_each_uplink() {
         let problem = FileProblem {
             alarm_code: "central.auth",
-            key: "central.sasl.password_file",
+            key: "sasl.password_file".into(),
             message: "missing".into(),
         };
         let problems = [Label::central(), Label::mqtt("aws")].map(|it| (it, problem.clone()));

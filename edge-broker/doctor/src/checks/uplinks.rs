@@ -47,7 +47,7 @@ fn check_offline(uplink: &UplinkConfig, subject: &Subject, settings: &Settings) 
         return Some(skipped("the gateway runs as another user"));
     }
     if let Some(file) = uplink.check_files().first() {
-        let path = settings.configuration.file_of_uplink(name, file.key);
+        let path = settings.configuration.file_of_uplink(name, &file.key);
         return Some(
             match subject.report().is_none() && path.is_some_and(|it| it.starts_with(CREDENTIALS)) {
                 true => skipped("systemd hands its files over only while the service runs"),

@@ -7,7 +7,7 @@ use host::table::counted;
 use host::units::show_count;
 use uplink::check::{Check, Outcome, Step};
 use uplink::timeout::ANSWER_TIMEOUT;
-use uplink::{Label, Problem};
+use uplink::{Kind, Label, Problem};
 
 use super::config::ArchiveConfig;
 use super::store::Store;

@@ -1,9 +1,10 @@
 //! The settings of an archive, which is an `[[uplink]]` with `s3` or `folder`.
 
+use edge_site::CursorKind;
 use uplink::url::{Url, percent_decode};
-use uplink::{Credential, FileProblem, Label, Protocol, aws, check_secret_file};
+use uplink::{FileProblem, Files, Guarantee, Kind, Label, WrongKey, aws};
 
-use crate::{LinkSettings, WrongKey};
+use crate::LinkSettings;
 
 const EXAMPLE: &str = "https://BUCKET.s3.eu-west-1.amazonaws.com/edge";
 pub(super) const CREDENTIALS_FILE: &str = "aws_credentials_file";
@@ -69,33 +70,31 @@ pub(super) struct Location {
     pub region: String,
 }
 
-impl ArchiveConfig {
-    /// Returns the uplink's protocol.
-    pub fn protocol(&self) -> Protocol {
-        match self.is_folder {
-            true => Protocol::Folder,
-            false => Protocol::S3,
+impl Kind for ArchiveConfig {
+    fn protocol(&self) -> CursorKind {
+        if self.is_folder {
+            CursorKind::Folder
+        } else {
+            CursorKind::S3
         }
     }
 
-    /// Returns the bucket's URL or the folder's path, for display.
-    pub fn address(&self) -> String {
-        match self.is_folder {
-            true => self.archive.folder.clone(),
-            false => self.location().map(|it| it.url.shown()).unwrap_or_default(),
-        }
+    fn addresses(&self) -> Vec<String> {
+        vec![self.address()]
     }
 
-    /// The longest time that a record waits to be batched with others.
-    pub fn interval_ms(&self) -> u64 {
+    fn guarantee(&self) -> Guarantee {
+        Guarantee::ExactlyOnce
+    }
+
+    fn linger_ms(&self) -> u64 {
         self.archive.interval_s * 1000
     }
 
-    /// Returns each invalid setting, with an explanation worded to follow the setting's name.
-    pub fn wrong_keys(&self) -> Vec<WrongKey> {
+    fn wrong_keys(&self) -> Vec<WrongKey> {
         let archive = &self.archive;
         let mut wrong = Vec::new();
-        let mut add = |key: &str, why: &str| wrong.push((key.to_owned(), why.to_owned()));
+        let mut add = |key: &str, why: &str| wrong.push(WrongKey::new(key, why));
         if self.is_folder {
             if !archive.folder.starts_with('/') {
                 add("folder", "needs a whole path, as in \"/mnt/usb/edge\"");
@@ -123,30 +122,32 @@ impl ArchiveConfig {
         wrong
     }
 
-    /// Reads the configured files and returns those that cannot be used. This blocks on I/O.
-    pub fn check_files(&self, label: &Label) -> Vec<FileProblem> {
-        let archive = &self.archive;
-        let path = &archive.aws_credentials_file;
-        let mut problems = self.link.check_files(label);
-        problems.extend(check_secret_file(label, CREDENTIALS_FILE, path));
-        let keys =
-            door::read_secret(path).map(|text| aws::Keys::parse(&text, &archive.aws_profile));
-        if let Ok(Err(why)) = keys {
-            problems.push(FileProblem {
-                alarm_code: alarm_codes::AlarmCode::CentralAuth.as_str(),
-                key: CREDENTIALS_FILE,
-                message: format!("{}: {why}: {path}", label.key(CREDENTIALS_FILE)),
-            });
+    fn files(&self) -> Files<'_> {
+        let path = &self.archive.aws_credentials_file;
+        self.link.files_with(&[(CREDENTIALS_FILE, path)])
+    }
+
+    fn check_files(&self, label: &Label) -> Vec<FileProblem> {
+        let (path, profile) = (
+            &self.archive.aws_credentials_file,
+            &self.archive.aws_profile,
+        );
+        let mut problems = self.files().check(label);
+        if let Ok(Err(why)) = door::read_secret(path).map(|text| aws::Keys::parse(&text, profile)) {
+            let message = format!("{}: {why}: {path}", label.key(CREDENTIALS_FILE));
+            problems.push(FileProblem::of_secret(CREDENTIALS_FILE, message));
         }
         problems
     }
+}
 
-    /// Reads the expiry dates of the certificates and temporary access keys. This blocks on I/O.
-    pub fn credentials(&self) -> Vec<Credential> {
-        let mut all = self.link.credentials();
-        let path = &self.archive.aws_credentials_file;
-        all.extend(Credential::of_secret(CREDENTIALS_FILE, path));
-        all
+impl ArchiveConfig {
+    /// Returns the bucket's URL or the folder's path, for display.
+    pub fn address(&self) -> String {
+        if self.is_folder {
+            return self.archive.folder.clone();
+        }
+        self.location().map(|it| it.url.shown()).unwrap_or_default()
     }
 
     pub(super) fn location(&self) -> Result<Location, String> {

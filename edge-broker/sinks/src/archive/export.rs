@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use host::failure::{Exit, Failure};
 use host::nearest::nearest;
-use uplink::Label;
 use uplink::url::percent_decode;
+use uplink::{Kind, Label};
 
 use super::config::ArchiveConfig;
 use super::name::{Day, Name, topic_folder};

@@ -75,7 +75,7 @@ impl Reader {
     }
 
     fn uplink(&self) -> &str {
-        self.sink.label.name()
+        self.sink.name()
     }
 
     /// Returns the topic if it is served from the archive. Compacted topics are not, because their
@@ -122,7 +122,7 @@ impl Reader {
         };
         let may_be_unindexed = is_jump(offset, log_start)
             && offset >= index.deleted(tp)
-            && self.sink.cursor.takes(&topic);
+            && self.sink.shell.cursor.takes(&topic);
         let (rows, days, later) = match index.locate(self.uplink(), tp, offset) {
             Located::OutOfRange if may_be_unindexed => (Vec::new(), Some(Day::ALL), None),
             Located::OutOfRange => return Fetched::OutOfRange,
@@ -153,8 +153,8 @@ impl Reader {
             let found = self.find_around_jump(&miss).await;
             lock(&self.cache).handle_download(miss.tp, found, self.sink.now());
         };
-        self.sink.guard.run("archive's reader", found).await;
-        self.sink.record_link();
+        self.sink.shell.guard.run("archive's reader", found).await;
+        self.sink.shell.record_link();
         self.changed.notify();
         let reader = Arc::downgrade(&self);
         drop(self);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use door::background;
 use edge_site::{Topic, TopicPartition};
-use uplink::resend::{Answer, Chunk, Compaction, Gate, Outcome, Resender};
+use uplink::resend::{Answer, Chunk, Compaction, Outcome, Resender};
 
 use super::Archive;
 use super::name::{Day, FileName, Name};
@@ -96,10 +96,10 @@ impl Resender for ArchiveResender {
                         (self.records_max, self.last) = ((count / 2).max(1), None);
                         return self.send(chunk).await;
                     }
-                    return Err(fault.describe());
+                    return Err(fault.into());
                 }
                 let names = std::slice::from_ref(name);
-                index.add(sink.label.name(), store.id(), names).await?;
+                index.add(sink.name(), store.id(), names).await?;
                 *unwritten = None;
             }
             Ok(vec![Outcome::Delivered; count])
@@ -120,7 +120,7 @@ impl Resender for ArchiveResender {
             let Archive { sink, config, .. } = &*self.archive;
             let topic = sink.site().topics().by_id(tp.topic).cloned();
             let topic = topic.ok_or("the topic is gone")?;
-            let verifier = Verifier::new(config, sink.site(), sink.label.name());
+            let verifier = Verifier::new(config, sink.site(), sink.name());
             let compared = async {
                 let survey = verifier.survey(&topic, tp.partition, (since_ms, false));
                 verifier.compare(survey.await?, &|_| ()).await
@@ -130,9 +130,5 @@ impl Resender for ArchiveResender {
             self.missing = compared.map_err(|it| it.message)?.missing.ranges;
             Ok(self.missing.clone())
         }))
-    }
-
-    fn gate(&self) -> Gate {
-        Gate::default()
     }
 }

@@ -36,7 +36,7 @@ async fn write(archive: &Archive, committed: &CommittedPlans) {
     );
     let mut memory = edge_site::Held::of(sink.site().memory().forwarder());
     commit_serves_reads(archive, committed).await;
-    while !(writer.is_idle() && sink.is_stopping()) {
+    while !(writer.is_idle() && sink.shell.is_stopping()) {
         let action = writer.poll(&sink.schedule(), sink.now());
         match action {
             Action::Probe => match store.probe().await {
@@ -56,7 +56,12 @@ async fn write(archive: &Archive, committed: &CommittedPlans) {
                 let stored = |(tp, plan): (_, Option<Plan>)| (tp, plan.map(|it| it.stored()));
                 let is_urgent = plans.iter().any(|(_, plan)| plan.is_some());
                 let plans = plans.into_iter().map(stored).collect();
-                match (sink.cursor.plan(committed.term, marks, plans, is_urgent)).await {
+                match (sink
+                    .shell
+                    .cursor
+                    .plan(committed.term, marks, plans, is_urgent))
+                .await
+                {
                     Err(PlanError::OtherTerm | PlanError::Stopping) => return,
                     outcome => writer.handle_planned(outcome.is_ok()),
                 }
@@ -71,7 +76,7 @@ async fn write(archive: &Archive, committed: &CommittedPlans) {
                 writer.handle_stat(&mut sink.schedule(), found, sink.now());
             }
             Action::Index(names) => {
-                let added = index.add(sink.label.name(), store.id(), &names).await;
+                let added = index.add(sink.name(), store.id(), &names).await;
                 let warn = |why: &String| {
                     log::warn!("the index of the archive cannot be updated yet: {why}")
                 };
@@ -116,7 +121,7 @@ async fn commit_serves_reads(archive: &Archive, committed: &CommittedPlans) {
     let wanted = (archive.config.archive.serve_reads).then_some(PartitionPlan::SERVES_READS);
     if committed.plans.get(&PartitionPlan::OF_CURSOR) != wanted.as_ref() {
         let (cursor, plans) = (
-            &archive.sink.cursor,
+            &archive.sink.shell.cursor,
             vec![(PartitionPlan::OF_CURSOR, wanted)],
         );
         // A failure is ignored, because the next term tries again.
@@ -152,7 +157,7 @@ async fn watch_flushes(Archive { sink, index, .. }: &Archive) {
     let mut watch = sink.site().watch_partitions(vec![topic.partition(0)]);
     let mut last_count = None;
     loop {
-        let flushes = index.rows().await.map(|it| it.flushes(sink.label.name()));
+        let flushes = index.rows().await.map(|it| it.flushes(sink.name()));
         if let Ok(flushes) = flushes
             && last_count
                 .replace(flushes)

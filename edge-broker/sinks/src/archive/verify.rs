@@ -12,7 +12,7 @@ use std::sync::Arc;
 use alarm_codes::AlarmCode;
 use door::{background, wall_ms};
 use edge_site::{Cursor, OnDamage, RecordParts, Site, Topic, TopicPartition};
-use uplink::{Label, Meter, Problem};
+use uplink::{Kind, Label, Meter, Problem};
 
 use super::History;
 use super::config::ArchiveConfig;

@@ -21,13 +21,11 @@ use alarm_codes::AlarmCode;
 use bytes::Bytes;
 use edge_site::{PartitionPlan, TopicPartition};
 use serde::{Deserialize, Serialize};
-use uplink::{Backoff, Ms};
+use uplink::{Backoff, Ms, RETRY_MS_MAX};
 
 use super::name::{Day, FileName, Name};
 use super::target::Presence;
-use crate::schedule::{
-    BRIEF_MS, CUTS_MAX, Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, Span, Unread,
-};
+use crate::schedule::{BRIEF_MS, CUTS_MAX, Fault, FaultKind, Part, Schedule, Span, Unread};
 
 /// The number of interrupted uploads after which an object is abandoned for smaller ones, even
 /// though a copy may still reach the server.

@@ -1,13 +1,14 @@
 //! The settings of an HTTP uplink, which is an `[[uplink]]` with `http`.
 
 use door::is_loopback;
+use edge_site::CursorKind;
 use uplink::url::Url;
-use uplink::{FileProblem, Label};
+use uplink::{FileProblem, Files, Kind, Label, WrongKey};
 
 use super::headers::{self, HEADERS_FILE};
 use super::influx;
 use super::secrets::without_webhook_path;
-use crate::{LinkSettings, WrongKey};
+use crate::LinkSettings;
 
 const EXAMPLE: &str = "https://influx.example.com/api/v2/write?org=plant&bucket=raw";
 
@@ -91,17 +92,10 @@ impl HttpConfig {
     /// The URL without its query, and for a webhook also without its path.
     pub fn address(&self) -> String {
         let shown = self.url().map(|url| url.shown()).unwrap_or_default();
-        match self.is_influx() {
-            true => shown,
-            false => without_webhook_path(&shown),
-        }
-    }
-
-    /// The longest time that a record waits to be batched with others.
-    pub fn linger_ms(&self) -> u64 {
-        match self.http.format {
-            Format::Raw => 0,
-            _ => self.http.linger_ms,
+        if self.is_influx() {
+            shown
+        } else {
+            without_webhook_path(&shown)
         }
     }
 
@@ -110,12 +104,28 @@ impl HttpConfig {
         let is_local = |url: &Url| self.link.proxy.is_empty() && is_loopback(&url.server.host);
         self.http.allow_plaintext || self.url().is_ok_and(|url| url.is_https() || is_local(&url))
     }
+}
 
-    /// Returns each invalid setting, with an explanation worded to follow the setting's name.
-    pub fn wrong_keys(&self) -> Vec<WrongKey> {
+impl Kind for HttpConfig {
+    fn protocol(&self) -> CursorKind {
+        CursorKind::Http
+    }
+
+    fn addresses(&self) -> Vec<String> {
+        vec![self.address()]
+    }
+
+    fn linger_ms(&self) -> u64 {
+        match self.http.format {
+            Format::Raw => 0,
+            _ => self.http.linger_ms,
+        }
+    }
+
+    fn wrong_keys(&self) -> Vec<WrongKey> {
         let (http, defaults) = (&self.http, HttpSettings::default());
         let mut wrong = Vec::new();
-        let mut add = |key: &str, why: &str| wrong.push((key.to_owned(), why.to_owned()));
+        let mut add = |key: &str, why: &str| wrong.push(WrongKey::new(key, why));
         let is_influx = http.format == Format::Influx;
         for (key, is_set, mistake) in [
             (
@@ -160,15 +170,17 @@ impl HttpConfig {
         wrong
     }
 
-    /// Reads the configured files and returns those that cannot be used. This blocks on I/O.
-    pub fn check_files(&self, label: &Label) -> Vec<FileProblem> {
-        let mut problems = self.link.check_files(label);
-        let read = headers::read(label, &self.http.headers_file, self.may_send_secrets());
-        problems.extend(read.err().map(|message| FileProblem {
-            alarm_code: alarm_codes::AlarmCode::CentralAuth.as_str(),
-            key: HEADERS_FILE,
-            message,
-        }));
+    fn files(&self) -> Files<'_> {
+        let mut files = self.link.files_with(&[]);
+        files.others.push(&self.http.headers_file);
+        files
+    }
+
+    fn check_files(&self, label: &Label) -> Vec<FileProblem> {
+        let mut problems = self.files().check(label);
+        if let Err(why) = headers::read(label, &self.http.headers_file, self.may_send_secrets()) {
+            problems.push(FileProblem::of_secret(HEADERS_FILE, why));
+        }
         problems
     }
 }

@@ -22,11 +22,11 @@ use std::collections::{BTreeMap, HashMap};
 
 use alarm_codes::AlarmCode;
 use edge_site::{TopicId, TopicPartition};
-use uplink::{Backoff, Ms, Problem};
+use uplink::{Backoff, Ms, Problem, RETRY_MS_MAX};
 
 use self::witnesses::{Order, Witnesses};
 use super::body::Body;
-use crate::schedule::{BRIEF_MS, Fault, FaultKind, Part, RETRY_MS_MAX, Schedule, Span, Unread};
+use crate::schedule::{BRIEF_MS, Fault, FaultKind, Part, Schedule, Span, Unread};
 
 /// After this many consecutive refusals, the scan skips to the newest messages. If those are
 /// refused too, the topic is parked.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use door::background;
 use edge_site::Topic;
-use uplink::resend::{Answer, Chunk, Compaction, Gate, Outcome, Resender};
+use uplink::resend::{Answer, Chunk, Compaction, Outcome, Resender, Setback};
 
 use super::Http;
 use super::poster::{self, REFUSALS_MAX};
@@ -33,7 +33,7 @@ impl HttpResender {
 
     /// Posts the chunk's first records. Returns `None` if the caller must retry with the halved
     /// record limit.
-    async fn post(&mut self, chunk: &Chunk) -> Result<Option<Vec<Outcome>>, String> {
+    async fn post(&mut self, chunk: &Chunk) -> Result<Option<Vec<Outcome>>, Setback> {
         let sink = &self.http.sink;
         let bytes_max = sink.schedule().batch_bytes();
         let mut builder = self.http.builder(bytes_max, self.records);
@@ -55,7 +55,7 @@ impl HttpResender {
         self.may_arrive_late = matches!(&answer, poster::Answer::Failed(it) if it.may_arrive);
         let outcome = match answer {
             poster::Answer::Failed(fault) | poster::Answer::Error(fault) => {
-                return Err(fault.describe());
+                return Err(fault.into());
             }
             poster::Answer::Accepted => {
                 self.records = (self.records * 2).min(self.http.layout.records_max());
@@ -67,9 +67,8 @@ impl HttpResender {
                 return Ok(None);
             }
             poster::Answer::Refused { server_message, .. } if self.refusals >= REFUSALS_MAX => {
-                return Err(format!(
-                    "the server refuses every message: {server_message}"
-                ));
+                let why = format!("the server refuses every message: {server_message}");
+                return Err(why.into());
             }
             poster::Answer::Refused { server_message, .. } => {
                 self.refusals += 1;
@@ -103,9 +102,5 @@ impl Resender for HttpResender {
     fn compaction<'a>(&'a mut self, topic: &'a Topic) -> Answer<'a, Compaction> {
         let is_on = topic.config.cleanup_policy.compacts() && !self.http.layout.is_influx();
         Box::pin(std::future::ready(Ok(Compaction { is_on, doubt: None })))
-    }
-
-    fn gate(&self) -> Gate {
-        self.http.sink.gate.clone()
     }
 }

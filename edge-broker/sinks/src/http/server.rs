@@ -10,7 +10,7 @@ use uplink::check::{Check, Outcome, Step};
 use uplink::clock::ServerClock;
 use uplink::http::{Client, Closes, Request, Response};
 use uplink::url::{Url, percent_decode, percent_encode};
-use uplink::{ConnectError, Label, Meter, Problem, Protocol, Stage, quote};
+use uplink::{ConnectError, Kind, Label, Meter, Problem, Stage, quote};
 
 use super::body::Body;
 use super::config::HttpConfig;
@@ -310,7 +310,11 @@ pub fn check<'a>(config: &'a HttpConfig, name: &'a str) -> BoxFuture<'a, Check> 
 }
 
 async fn steps(config: &HttpConfig, name: &str) -> Check {
-    let server = Server::new(config, &Label::new(name, Protocol::Http), &Arc::default());
+    let server = Server::new(
+        config,
+        &Label::new(name, config.protocol()),
+        &Arc::default(),
+    );
     let mut check = check_connection(&mut server.session.lock().await.client, &server.url).await;
     if !check.has_passed() {
         return check;

@@ -1,9 +1,9 @@
 //! The picture of a gateway in trouble, and the shape of its JSON.
 
 use admin::report::*;
-use cloud_sync::LinkStatus;
 use device_door::DeviceStats;
 use serde_json::Value;
+use uplink::LinkStatus;
 
 use super::*;
 

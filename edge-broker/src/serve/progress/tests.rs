@@ -4,6 +4,7 @@ use bytes::Bytes;
 use cloud_sync::CloudSync;
 use edge_log::sim::MemDisk;
 use edge_site::{AckLevel, AppendRequest, CursorConfig, CursorKind, Record, SiteConfig};
+use uplink::Client;
 
 use super::*;
 use crate::tests::{Central, until};
@@ -70,16 +71,16 @@ fn each_uplink_gets_its_own_mark_back_on_a_read_only_disk() {
 }
 
 /// A start of the gateway as far as forwarding goes.
-async fn start(disk: &MemDisk, note: &Note, central: &Central) -> (Site, CloudSync) {
+async fn start(disk: &MemDisk, note: &Note, central: &Central) -> (Site, Arc<CloudSync>) {
     let (site, _) = Site::open_on(disk.clone(), SiteConfig::default()).unwrap();
     note.restore(&site).await;
-    let sync = cloud_sync::start(central.config(), site.clone());
+    let sync = central.forward(&site);
     until("its topics", || !sync.status().topics.is_empty()).await;
     (site, sync)
 }
 
-async fn stop(site: Site, sync: CloudSync, note: &Note) {
-    sync.stop().await;
+async fn stop(site: Site, sync: Arc<CloudSync>, note: &Note) {
+    sync.shell().stop().await;
     note.save(&site).await;
     site.stop().await;
 }

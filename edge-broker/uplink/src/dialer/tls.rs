@@ -16,7 +16,7 @@ use rustls::client::danger::ServerCertVerifier;
 use rustls::{AlertDescription, CertificateError, ClientConfig};
 use rustls_pki_types::{CertificateDer, ServerName};
 
-use crate::{ConnectError, Label, Stage, meter::Metered, plain_message};
+use crate::{ConnectError, Label, Stage, WrongKey, meter::Metered, plain_message};
 
 /// The key that names the CA file for an uplink's main server.
 pub(super) const CA_FILE: &str = "tls.ca_file";
@@ -52,14 +52,22 @@ type ServerTrust = (Arc<dyn ServerCertVerifier>, Vec<CertificateDer<'static>>);
 impl TlsOptions {
     /// Returns a key of `[tls]` that conflicts with the others, and a message that is phrased to
     /// follow its name.
-    pub fn contradiction(&self) -> Option<(&'static str, &'static str)> {
+    pub fn contradiction(&self) -> Option<WrongKey> {
         let (is_pinned, has_ca) = (!self.pinned_cert_file.is_empty(), !self.ca_file.is_empty());
-        if is_pinned && (has_ca || self.legacy_certificates) {
-            let why = "takes the place of ca_file and legacy_certificates: leave those out";
-            return Some(("pinned_cert_file", why));
-        }
-        let why = "needs ca_file, since no public authority issues such certificates";
-        (self.legacy_certificates && !has_ca).then_some(("legacy_certificates", why))
+        let (key, why) = match (self.cert_file.is_empty(), self.key_file.is_empty()) {
+            (false, true) => ("cert_file", "needs its key: set tls.key_file, too"),
+            (true, false) => ("key_file", "needs tls.cert_file: set that, too"),
+            _ if is_pinned && (has_ca || self.legacy_certificates) => (
+                "pinned_cert_file",
+                "takes the place of ca_file and legacy_certificates: leave those out",
+            ),
+            _ if self.legacy_certificates && !has_ca => (
+                "legacy_certificates",
+                "needs ca_file, since no public authority issues such certificates",
+            ),
+            _ => return None,
+        };
+        Some(WrongKey::new(format!("tls.{key}"), why))
     }
 
     /// Loads the configured files as a connection would, and returns their problems.

@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::thread::{self, JoinHandle};
 
 use super::*;
-use crate::{Label, Protocol};
+use crate::Label;
 
 const OK: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n";
 
@@ -14,7 +14,11 @@ fn serve<T: Send + 'static>(
 ) -> (Client, JoinHandle<T>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/", listener.local_addr().unwrap());
-    let dialer = Dialer::new(Label::new("web", Protocol::Http), None, Arc::default());
+    let dialer = Dialer::new(
+        Label::new("web", edge_site::CursorKind::Http),
+        None,
+        Arc::default(),
+    );
     let url = Url::of_http(&url, "").unwrap();
     let client = Client::new(dialer, url, Duration::from_secs(30));
     (client, thread::spawn(move || work(listener)))

@@ -244,7 +244,7 @@ fn a_server_that_refuses_everything_parks_the_topic_and_blames_no_message() {
     world.broken_until = 3_600_000;
     world.append(0, 1000, 0);
     world.work_for(3_000_000);
-    let state = |world: &World| world.schedule.report(world.now).status.topics[0].state;
+    let state = |world: &World| world.schedule.status(world.now).topics[0].state;
     assert_eq!(state(&world), TopicState::Parked);
     assert!(world.requests < 3500, "{}", world.requests);
     world.work_for(2_000_000);
@@ -261,7 +261,7 @@ fn a_topic_that_is_refused_beside_a_good_one_loses_a_hundred_messages_at_most() 
         world.work_for(10_000);
     }
     assert!(world.letters.len() <= 100 && world.received.len() == 300);
-    let status = world.schedule.report(world.now).status;
+    let status = world.schedule.status(world.now);
     assert_eq!(status.topics[0].state, TopicState::Parked);
 }
 
@@ -345,7 +345,7 @@ fn after_a_repair_messages_flow_soon_and_none_has_gone_ahead() {
             world.append(0, count, 0);
             world.work_for(minutes * 60_000);
             world.broken_until = 0;
-            let status_now = world.schedule.report(world.now).status;
+            let status_now = world.schedule.status(world.now);
             let wait_ms = status_now
                 .next_try_ms
                 .or(status_now.topics[0].retry_in_ms)

@@ -1,21 +1,20 @@
-//! The state that the handle of an uplink shares with its tasks.
+//! A running bridge: the state that its tasks share, and what the gateway can ask of it.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use alarm_codes::AlarmCode;
-use door::{Signal, lock, wall_ms, within};
-use edge_site::{ClockTrust, Cursor, PartitionPlan, TopicPartition};
-use mqtt_door::LocalBroker;
+use door::{lock, wall_ms};
+use edge_site::{ClockTrust, Cursor, CursorKind, PartitionPlan, TopicPartition};
+use mqtt_door::{Broker, LocalBroker};
 use smol::channel::{Receiver, Sender, bounded};
-use uplink::resend::Gate;
-use uplink::{Failure, Guard, LinkStatus, Meter, Ms, Report, Stage};
+use uplink::resend::Resender;
+use uplink::{Client, Failure, Ms, Shell, Stage, UplinkStatus};
 
 use super::age::Ages;
 use super::freshness::Values;
-use super::{Event, STOP_TIMEOUT};
+use super::{Event, SessionResender};
 use crate::config::UpstreamConfig;
 use crate::dial::Endpoint;
 use crate::session::{Checkpoint, Replayed, Session};
@@ -24,14 +23,12 @@ use crate::settings::Settings;
 /// The capacity of the event queue to the driver. Tasks wait while it is full.
 const EVENTS_MAX: usize = 32;
 
-pub(crate) struct Shared {
+/// A running MQTT uplink.
+pub struct Bridge {
+    pub(super) shell: Arc<Shell>,
     pub(super) settings: Arc<Settings>,
     pub(super) endpoints: Vec<Endpoint>,
     pub(crate) local: LocalBroker,
-    pub(super) cursor: Cursor,
-    pub(super) meter: Arc<Meter>,
-    /// Catches a panic of the uplink's tasks, so that the report can show it.
-    pub(super) guard: Guard,
     /// The session, which exists only while this gateway leads.
     pub(super) session: Mutex<Option<Session>>,
     /// Progress that has not been recorded in the cursor yet.
@@ -39,8 +36,6 @@ pub(crate) struct Shared {
     pub(super) events: (Sender<Event>, Receiver<Event>),
     /// Dead letters are written for one partition at a time, because each write takes memory.
     pub(super) dead_letter_lock: smol::lock::Mutex<()>,
-    /// Keeps new records from overtaking older ones that are being resent.
-    pub(super) gate: Gate,
     pub(super) ages: Option<Ages>,
     /// A cache of the current retained values.
     pub(super) values: Mutex<Values>,
@@ -49,41 +44,36 @@ pub(crate) struct Shared {
     pub(super) looped: AtomicU64,
     /// Records that were not sent because they have no MQTT topic.
     pub(super) without_topic: AtomicU64,
-    pub(super) started: Instant,
-    pub(super) stopping: Signal,
-    pub(super) stopped: Signal,
 }
 
-impl Shared {
-    pub(crate) fn new(config: UpstreamConfig, local: LocalBroker, cursor: Cursor) -> Shared {
+impl Bridge {
+    /// Starts the uplink that the cursor is named after. An unreachable broker shows in the status,
+    /// and is tried again.
+    pub fn start(config: UpstreamConfig, broker: &Broker, cursor: Cursor) -> Arc<Bridge> {
+        let (local, gb_max) = (broker.local_broker(), config.link_gb_per_month_max);
         let settings = Settings::new(config, cursor.name(), &local.site().name());
-        let meter = Arc::new(Meter::default());
-        meter.resume(cursor.link());
-        Shared {
-            endpoints: Endpoint::all(&settings, &meter),
+        let shell = Shell::new(local.site().clone(), cursor, CursorKind::Mqtt, gb_max);
+        let bridge = Arc::new(Bridge {
+            endpoints: Endpoint::all(&settings, &shell.meter),
             ages: Ages::new(local.site(), &settings.mapping),
             settings: Arc::new(settings),
             local,
-            cursor,
-            meter,
-            guard: Guard::default(),
+            shell,
             session: Mutex::default(),
             progress: Mutex::default(),
             events: bounded(EVENTS_MAX),
             dead_letter_lock: smol::lock::Mutex::default(),
-            gate: Gate::default(),
             values: Mutex::default(),
             replayed: Mutex::default(),
             looped: AtomicU64::new(0),
             without_topic: AtomicU64::new(0),
-            started: Instant::now(),
-            stopping: Signal::default(),
-            stopped: Signal::default(),
-        }
+        });
+        bridge.shell.spawn(super::run(bridge.clone()));
+        bridge
     }
 
     pub(super) fn now(&self) -> Ms {
-        self.started.elapsed().as_millis() as Ms
+        self.shell.now()
     }
 
     /// Acts on the session, if there is one. The time is read under its lock.
@@ -91,28 +81,6 @@ impl Shared {
         lock(&self.session)
             .as_mut()
             .map(|session| act(session, self.now()))
-    }
-
-    pub(crate) fn report(&self) -> Report {
-        let mut report = self
-            .with_session(|session, now| session.report(now))
-            .unwrap_or_default();
-        let status = &mut report.status;
-        let budget = (self.settings.config.link_gb_per_month_max * 1e9) as u64;
-        status.configured = true;
-        status.link = LinkStatus {
-            month_bytes_max: Some(budget).filter(|bytes| *bytes > 0),
-            ..self.meter.status(wall_ms())
-        };
-        status
-            .failure
-            .iter_mut()
-            .for_each(|failure| self.add_clock_hint(failure));
-        if let Some(panic) = self.guard.failure(&self.settings.label) {
-            (status.reachable, status.failure) = (false, Some(panic));
-        }
-        report.notes.extend(self.skip_notes());
-        report
     }
 
     /// Returns notes about skipped records that a user might expect to find at the broker.
@@ -147,39 +115,16 @@ impl Shared {
         }
     }
 
-    pub(crate) fn record_progress(&self) {
-        // Hold the lock throughout, so that a concurrent caller returns only once all progress is
-        // recorded.
-        let mut progress = lock(&self.progress);
-        self.cursor.record_progress(progress.drain().collect());
-    }
-
-    pub(crate) fn retry(&self, topic: &str) -> bool {
-        let is_known = self.with_session(|session, now| session.handle_retry(topic, now));
-        // If the queue is full, the loop is awake already.
-        drop(self.events.0.try_send(Event::Wake));
-        is_known.unwrap_or(false)
-    }
-
-    pub(crate) fn retry_denied(&self) {
-        self.with_session(Session::retry_denied);
-        drop(self.events.0.try_send(Event::Wake));
-    }
-
-    pub(crate) fn skip(&self, topic: &str, partition: u32, end: i64) {
-        self.with_session(|session, _| session.handle_skip(topic, partition, end));
-        self.retry(topic);
-    }
-
-    pub(crate) fn publish_status(&self, payload: Vec<u8>) -> bool {
+    /// Publishes a retained message at `status_topic`. Returns false if there is no connection.
+    pub fn publish_status(&self, payload: Vec<u8>) -> bool {
         let is_sent = self.with_session(|session, _| session.handle_status(payload.into()));
-        drop(self.events.0.try_send(Event::Wake));
+        self.wake();
         is_sent.unwrap_or(false)
     }
 
-    pub(crate) async fn stop(&self) {
-        self.stopping.give();
-        within(STOP_TIMEOUT + Duration::from_secs(1), self.stopped.given()).await;
+    pub(super) fn wake(&self) {
+        // If the queue is full, the loop is awake already.
+        drop(self.events.0.try_send(Event::Wake));
     }
 
     /// Stores a checkpoint with the cursor. If that fails, the next start uses an older one. At
@@ -187,10 +132,8 @@ impl Shared {
     pub(super) fn store_checkpoint(&self, checkpoint: &Checkpoint) {
         let plan = PartitionPlan::new(Vec::new(), checkpoint.encode());
         let plans = vec![(PartitionPlan::OF_CURSOR, Some(plan))];
-        drop(
-            self.cursor
-                .plan(self.local.site().lead().term, Vec::new(), plans, false),
-        );
+        let term = self.shell.site.lead().term;
+        drop(self.shell.cursor.plan(term, Vec::new(), plans, false));
     }
 
     /// Logs a warning, unless one of its kind was logged lately.
@@ -198,5 +141,48 @@ impl Shared {
         if self.local.should_log(&self.settings.mapping.sender, kind) {
             log::warn!("uplink {}: {}", self.settings.label.name(), message());
         }
+    }
+}
+
+impl Client for Bridge {
+    fn shell(&self) -> &Shell {
+        &self.shell
+    }
+
+    fn status(&self) -> UplinkStatus {
+        let status = self.with_session(|session, now| session.report(now));
+        let mut status = self.shell.complete(status.unwrap_or_default());
+        if let Some(failure) = &mut status.failure {
+            self.add_clock_hint(failure);
+        }
+        status.notes.extend(self.skip_notes());
+        status
+    }
+
+    fn record_progress(&self) {
+        // Hold the lock throughout, so that a concurrent caller returns only once all progress is
+        // recorded.
+        let mut progress = lock(&self.progress);
+        (self.shell.cursor).record_progress(progress.drain().collect());
+    }
+
+    fn retry(&self, topic: &str) -> bool {
+        let is_known = self.with_session(|session, now| session.handle_retry(topic, now));
+        self.wake();
+        is_known.unwrap_or(false)
+    }
+
+    fn retry_denied(&self) {
+        self.with_session(Session::retry_denied);
+        self.wake();
+    }
+
+    fn skip(&self, topic: &str, partition: u32, end: i64) {
+        self.with_session(|session, _| session.handle_skip(topic, partition, end));
+        self.retry(topic);
+    }
+
+    fn resender(self: Arc<Self>) -> Box<dyn Resender> {
+        Box::new(SessionResender(self))
     }
 }
