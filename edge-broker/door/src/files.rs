@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use rustix::process::{getegid, getgroups};
 
@@ -32,12 +33,24 @@ impl Stamp {
     }
 }
 
-/// Reads a text file that only its owner may read, and strips any byte order mark.
+/// Reads text as an editor or PowerShell saved it. A byte order mark is removed, and UTF-16 that has
+/// one becomes UTF-8. All other bytes pass unchanged.
+pub fn text_reader<R: Read>(from: R) -> DecodeReaderBytes<R, Vec<u8>> {
+    let mut builder = DecodeReaderBytesBuilder::new();
+    builder.strip_bom(true).utf8_passthru(true).build(from)
+}
+
+/// Reads a whole file through [`text_reader`].
+pub fn read_text(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    text_reader(File::open(path)?).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Reads a text file that only its owner may read.
 pub fn read_secret(path: &str) -> Result<String, String> {
-    let bytes = read_private(path)?;
-    let text = str::from_utf8(&bytes)
-        .map_err(|_| format!("it is no text in UTF-8, so save it as that: {path}"))?;
-    Ok(text.strip_prefix('\u{feff}').unwrap_or(text).to_owned())
+    String::from_utf8(read_private(path)?)
+        .map_err(|_| format!("it is no text in UTF-8, so save it as that: {path}"))
 }
 
 /// Reads a file that only its owner may read.
@@ -118,7 +131,7 @@ fn is_credential(path: &str, metadata: &Metadata) -> bool {
 /// Reads a file with certificates, a key or a password.
 pub(crate) fn read_small(path: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
-    let file = File::open(path).map(|file| file.take(FILE_BYTES_MAX + 1));
+    let file = File::open(path).map(|file| text_reader(file).take(FILE_BYTES_MAX + 1));
     match file.and_then(|mut file| file.read_to_end(&mut bytes)) {
         Ok(count) if count as u64 > FILE_BYTES_MAX => Err(format!(
             "it has more than {} MiB: {path}",

@@ -58,7 +58,7 @@ pub use certificate::{Expiry, NOTICE_MS_MAX, expiry};
 pub use certificate::{common_name, host_names, not_after};
 pub use escape::{Syntax, escape, escape_as, toml_string};
 pub use files::{Stamp, read_secret, replace_file, why_unreadable};
-pub use files::{is_exposed, is_image};
+pub use files::{is_exposed, is_image, read_text, text_reader};
 pub use layers::{Layers, Opened};
 pub use listen::{BindError, accept, accept_when, bind};
 pub use listeners::{Endpoint, Listener, ListenerPlan, Listeners, Socket};

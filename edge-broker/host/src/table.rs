@@ -3,6 +3,8 @@
 use std::fmt;
 
 use door::escape;
+use textwrap::core::display_width;
+use textwrap::{Options, WordSplitter};
 
 use crate::units::show_count;
 
@@ -28,20 +30,24 @@ impl<'a, T> Table<'a, T> {
 
     /// Adds a column that is aligned to the left, as for names.
     pub fn left<C: fmt::Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
-        self.column(heading, &|item| cell(item).to_string(), pad_right)
+        self.column(heading, &|item| cell(item).to_string(), |text, fill| {
+            [text, fill].concat()
+        })
     }
 
     /// Adds a column that is aligned to the right, as for numbers.
     pub fn right<C: fmt::Display>(self, heading: &str, cell: impl Fn(&'a T) -> C) -> Self {
-        self.column(heading, &|item| cell(item).to_string(), pad_left)
+        self.column(heading, &|item| cell(item).to_string(), |text, fill| {
+            [fill, text].concat()
+        })
     }
 
     /// Adds a left-aligned column, unless all of its cells are empty.
     pub fn left_if_any(self, heading: &str, cell: fn(&'a T) -> String) -> Self {
-        match self.items.iter().any(|item| !cell(item).is_empty()) {
-            true => self.left(heading, cell),
-            false => self,
+        if self.items.iter().all(|item| cell(item).is_empty()) {
+            return self;
         }
+        self.left(heading, cell)
     }
 
     fn column(mut self, heading: &str, cell: &dyn Fn(&'a T) -> String, pad: Pad) -> Self {
@@ -58,16 +64,8 @@ impl<T> fmt::Display for Table<'_, T> {
     }
 }
 
-/// Fills a text with spaces up to a width.
-type Pad = fn(&str, usize) -> String;
-
-fn pad_right(text: &str, width: usize) -> String {
-    format!("{text:<width$}")
-}
-
-fn pad_left(text: &str, width: usize) -> String {
-    format!("{text:>width$}")
-}
+/// Puts the spaces that fill a cell before or behind its text.
+type Pad = fn(&str, &str) -> String;
 
 /// This function and `write_rows` know no type of item, so that they are compiled once.
 fn padded_cells(
@@ -78,11 +76,9 @@ fn padded_cells(
 ) -> Vec<String> {
     let mut texts = vec![heading.to_owned()];
     texts.extend((0..rows).map(|row| escape(&cell(row)).into_owned()));
-    let width = texts.iter().map(|text| text.chars().count()).max();
-    texts
-        .iter()
-        .map(|text| pad(text, width.unwrap_or(0)))
-        .collect()
+    let width = texts.iter().map(|it| display_width(it)).max().unwrap_or(0);
+    let padded = |text: &String| pad(text, &" ".repeat(width - display_width(text)));
+    texts.iter().map(padded).collect()
 }
 
 fn write_rows(out: &mut fmt::Formatter<'_>, columns: &[Vec<String>], rows: usize) -> fmt::Result {
@@ -101,17 +97,12 @@ pub fn counted(count: u64, noun: &str) -> String {
 
 /// Breaks a text between words so that no line is longer than `width`. Each word is escaped.
 pub fn wrap(text: &str, width: usize) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split_whitespace().map(escape) {
-        match lines.last_mut() {
-            Some(line) if line.chars().count() + 1 + word.chars().count() <= width => {
-                line.push(' ');
-                line.push_str(&word);
-            }
-            _ => lines.push(word.into_owned()),
-        }
-    }
-    lines
+    let words: Vec<_> = text.split_whitespace().map(escape).collect();
+    let options = Options::new(width)
+        .break_words(false)
+        .word_splitter(WordSplitter::NoHyphenation);
+    let wrapped = textwrap::fill(&words.join(" "), options);
+    wrapped.lines().map(str::to_owned).collect()
 }
 
 /// Escapes and truncates untrusted text for use in a table cell.
@@ -143,6 +134,14 @@ mod tests {
             table.to_string(),
             "NAME      IN/s\ngröße        7\na       12 345\n"
         );
+    }
+
+    #[test]
+    fn a_japanese_letter_takes_two_columns() {
+        let rows = [("温度計", 1), ("pump", 2)];
+        let table = Table::of(&rows).left("ID", |it| it.0).right("N", |it| it.1);
+        assert_eq!(table.to_string(), "ID       N\n温度計   1\npump     2\n");
+        assert_eq!(wrap("温度計 温度計", 8), ["温度計", "温度計"]);
     }
 
     #[test]

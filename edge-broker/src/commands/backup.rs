@@ -21,7 +21,7 @@ use host::failure::{Exit, Failure};
 use host::machine;
 
 use self::interrupt::Interrupt;
-use super::progress::ByteProgress;
+use super::progress::Progress;
 use super::tell;
 use crate::cli::backup::{BackupArgs, RestoreArgs};
 use crate::cli::{Common, ServeArgs};
@@ -61,8 +61,10 @@ pub fn run(args: &BackupArgs) -> Result<ExitCode, Failure> {
 
 fn check(args: &BackupArgs) -> Result<ExitCode, Failure> {
     let input = open(&args.file)?;
-    let mut progress = ByteProgress::new("checking");
-    let contents = backup::check(input, &mut |done, total| progress.show(done, total))?;
+    let progress = Progress::new();
+    let contents = backup::check(input, &mut |done, total| {
+        progress.show_bytes("checking", done, total)
+    })?;
     drop(progress);
     args.common.answer(&contents, text::checked)
 }
@@ -72,8 +74,8 @@ pub fn restore(args: &RestoreArgs) -> Result<ExitCode, Failure> {
     let (input, data) = (open(&args.file)?, args.common.data_folder()?);
     let mut target = Target::prepare(&data, || is_unused(&data))?;
     let interrupt = Interrupt::removes(Some(target.partial()));
-    let mut progress = ByteProgress::new("restoring");
-    let show = &mut |done, total| progress.show(done, total);
+    let progress = Progress::new();
+    let show = &mut |done, total| progress.show_bytes("restoring", done, total);
     let kind = match (args.as_new, args.new_site) {
         (true, _) => RestoreAs::NewGateway,
         (_, true) => RestoreAs::NewSite,
@@ -135,8 +137,8 @@ fn write(args: &BackupArgs, data: &Path, output: &mut Output) -> Result<Summary,
         state_only: args.state,
         skip_damaged: args.skip_damaged,
     };
-    let mut progress = ByteProgress::new("backing up");
-    let show = &mut |done, total| progress.show(done, total);
+    let progress = Progress::new();
+    let show = &mut |done, total| progress.show_bytes("backing up", done, total);
     let gateway = Gateway::at(data.to_owned());
     match gateway.ask::<_, Vec<Setting>>(path::SETTINGS, &()) {
         Ok(settings) => {

@@ -171,8 +171,6 @@ fn password(file: Option<&str>) -> Result<Password, Failure> {
         Some("-") => read_stdin().map_err(|error| failed(error.to_string()))?,
         Some(file) => door::read_secret(file).map_err(failed)?,
     };
-    // Editors add a byte order mark and line ends.
-    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     let text = text.trim_end_matches(['\n', '\r']);
     if let Some(what) = invisible_in_password(text) {
         let fix = "if that is a mistake, set it again with edge-broker user password";
@@ -189,7 +187,7 @@ fn read_stdin() -> io::Result<String> {
     let mut input = io::stdin().lock();
     let mut text = String::new();
     if !input.is_terminal() {
-        input.read_to_string(&mut text)?;
+        door::text_reader(input).read_to_string(&mut text)?;
         return Ok(text);
     }
     let before = tcgetattr(&input)?;

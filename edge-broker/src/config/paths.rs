@@ -101,9 +101,8 @@ impl Source {
         let Some(path) = self.path() else {
             return Some(String::new());
         };
-        let bytes = std::fs::read(path).ok()?;
-        // Recover ASCII text from UTF-16 by removing the zero bytes and the byte order mark.
-        Some(String::from_utf8_lossy(&bytes).replace(['\0', '\u{fffd}', '\u{feff}'], ""))
+        let bytes = door::read_text(path).ok()?;
+        Some(String::from_utf8_lossy(&bytes).replace(['\0', '\u{fffd}'], ""))
     }
 
     /// Returns the file's text.
@@ -121,7 +120,7 @@ impl Source {
             let text = format!("configuration cannot be read: {}: {cause}", path.display());
             Failure::new(Exit::CONFIG, text).fix(fix)
         };
-        let bytes = std::fs::read(path).map_err(|error| failure(error.to_string(), fix))?;
+        let bytes = door::read_text(path).map_err(|error| failure(error.to_string(), fix))?;
         decode(bytes).map_err(|cause| failure(cause, "save it as UTF-8"))
     }
 }

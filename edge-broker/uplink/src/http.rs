@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use door::background::{self, BoxFuture};
 use door::lock;
@@ -21,7 +21,6 @@ use smol::future::FutureExt;
 use smol::stream::{self, Stream};
 use smol::{Task, Timer};
 use smol_hyper::rt::FuturesIo;
-use time::{Date, Month};
 
 use crate::timeout::{stalled, transit_ms};
 use crate::url::Url;
@@ -465,16 +464,13 @@ fn paced_body(body: Bytes, bytes_per_s_max: u64, body_sent: Arc<AtomicBool>) -> 
 
 /// Reads `Thu, 31 Dec 2026 01:25:20 GMT`.
 fn date_s(text: &str) -> Option<i64> {
-    const MONTHS: &str = "JanFebMarAprMayJunJulAugSepOctNovDec";
-    let words: Vec<&str> = text.split([' ', ':']).collect();
-    let [_, day, month, year, hour, minute, second, "GMT"] = words[..] else {
-        return None;
-    };
-    let month = Month::try_from(MONTHS.find(month)? as u8 / 3 + 1).ok()?;
-    let number = |text: &str| text.parse::<u8>().ok();
-    let day = Date::from_calendar_date(year.parse().ok()?, month, number(day)?).ok()?;
-    let moment = day.with_hms(number(hour)?, number(minute)?, number(second)?);
-    Some(moment.ok()?.assume_utc().unix_timestamp())
+    let date = httpdate::parse_http_date(text).ok()?;
+    Some(
+        date.duration_since(UNIX_EPOCH)
+            .ok()?
+            .as_secs()
+            .cast_signed(),
+    )
 }
 
 #[cfg(test)]

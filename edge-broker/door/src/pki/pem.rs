@@ -118,7 +118,6 @@ fn content_hint(bytes: &[u8], text: &str, command: &str) -> String {
     let has = |label: &str| text.contains(&format!("{label}-----"));
     let remark = match bytes {
         _ if text.trim().is_empty() => "it is empty".to_owned(),
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "it is UTF-16, save it as UTF-8".to_owned(),
         // A sequence that begins with version 3.
         [0x30, 0x82, _, _, 2, 1, 3, ..] => {
             "it is PKCS #12, convert it with: openssl pkcs12 -nodes -in FILE -out NEW".to_owned()

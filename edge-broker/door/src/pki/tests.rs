@@ -235,6 +235,22 @@ fn ordinary_variants_of_a_pem_file_are_read_alike() {
 }
 
 #[test]
+fn a_certificate_and_a_secret_that_powershell_wrote_are_read() {
+    let wide = |text: &str| {
+        let text = format!("\u{feff}{text}");
+        file(
+            text.encode_utf16()
+                .flat_map(u16::to_le_bytes)
+                .collect::<Vec<u8>>(),
+        )
+    };
+    let made = make("broker", None, |_| ());
+    let read = certificates(path(&wide(&made.pem)), "cert_file");
+    assert_eq!(read.unwrap(), [made.der]);
+    assert_eq!(read_secret(path(&wide("süß"))).unwrap(), "süß");
+}
+
+#[test]
 fn a_file_that_holds_something_else_is_named_for_it() {
     let made = make("broker", None, |_| ());
     let key = made.issuer.key().serialize_pem();
@@ -242,7 +258,6 @@ fn a_file_that_holds_something_else_is_named_for_it() {
     for (bytes, cause) in [
         (Vec::new(), "it is empty"),
         (made.der.to_vec(), "openssl x509 -inform der"),
-        (b"\xff\xfe-\0-\0".to_vec(), "UTF-16"),
         (key.into_bytes(), "it holds a private key"),
         (relabelled("CERTIFICATE REQUEST"), "it is a request"),
         (relabelled("TRUSTED CERTIFICATE"), "openssl x509 -in"),

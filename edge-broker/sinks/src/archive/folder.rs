@@ -89,10 +89,10 @@ pub fn init(root: &Path) -> io::Result<Initialised> {
 
 fn read_marker(root: &Path) -> io::Result<u64> {
     let mut text = String::new();
-    File::open(root.join(MARKER))?
+    door::text_reader(File::open(root.join(MARKER))?)
         .take(100)
         .read_to_string(&mut text)?;
-    let id = u64::from_str_radix(text.trim_start_matches('\u{feff}').trim(), 16);
+    let id = u64::from_str_radix(text.trim(), 16);
     id.map_err(|_| io::Error::new(ErrorKind::InvalidData, format!("{MARKER} is damaged")))
 }
 

@@ -7,7 +7,7 @@
 
 use std::fs::File;
 use std::hash::Hasher;
-use std::io::{BufReader, Seek};
+use std::io::{BufReader, Read, Seek};
 use std::process::ExitCode;
 
 use admin::api::{Setting, path};
@@ -134,7 +134,7 @@ impl Import<'_> {
             args: self.args,
             has_routes: self.has_routes,
             rows: Rows::new(
-                BufReader::with_capacity(64 << 10, file),
+                BufReader::with_capacity(64 << 10, Box::new(door::text_reader(file))),
                 self.args.time_unit,
             ),
             digest: SipHasher13::new(),
@@ -243,7 +243,7 @@ struct Messages<'a> {
     args: &'a ImportMessagesArgs,
     /// Whether the gateway stores any MQTT messages outside of [`MQTT`].
     has_routes: bool,
-    rows: Rows<BufReader<&'a File>>,
+    rows: Rows<BufReader<Box<dyn Read + 'a>>>,
     digest: SipHasher13,
     /// A scratch buffer for the bytes to hash.
     bytes: Vec<u8>,

@@ -4,7 +4,7 @@
 /// Decodes a file as UTF-8. The error names the likely encoding.
 pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
     if bytes.contains(&0) {
-        return Err("it is in UTF-16, as PowerShell writes it, or is not text".to_owned());
+        return Err("it is not text, or is UTF-16 without a byte order mark".to_owned());
     }
     String::from_utf8(bytes).map_err(|error| {
         let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];

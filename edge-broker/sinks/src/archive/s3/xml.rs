@@ -1,7 +1,6 @@
 //! Parses the few elements of S3's XML responses that the archive needs.
-//!
-//! These elements have no attributes, and text never contains a bare `<`, so a substring search is
-//! enough.
+
+use roxmltree::{Document, Node};
 
 use crate::archive::name::FileName;
 use crate::archive::target::Listing;
@@ -14,56 +13,37 @@ pub(super) enum Page {
     More(String),
 }
 
-/// Returns the contents of all elements called `name`.
-fn elements<'x>(mut xml: &'x str, name: &str) -> impl Iterator<Item = &'x str> + use<'x> {
-    let (open, close) = (format!("<{name}>"), format!("</{name}>"));
-    std::iter::from_fn(move || {
-        let inner;
-        (inner, xml) = xml.split_once(&open)?.1.split_once(&close)?;
-        Some(inner)
-    })
+/// Returns the text of the first element called `name` within `node`.
+fn text_in<'x>(node: Node<'x, '_>, name: &str) -> Option<&'x str> {
+    node.descendants().find(|it| it.has_tag_name(name))?.text()
 }
 
-/// Returns the unescaped text of the first element called `name`.
+/// Returns the text of the first element called `name` in a response.
 pub(super) fn text_of(xml: &str, name: &str) -> Option<String> {
-    let mut pieces = elements(xml, name).next()?.split('&');
-    let mut text = pieces.next()?.to_owned();
-    for piece in pieces {
-        let (entity, rest) = piece.split_once(';')?;
-        text.push(match entity {
-            "amp" => '&',
-            "lt" => '<',
-            "gt" => '>',
-            "quot" => '"',
-            "apos" => '\'',
-            _ => char::from_u32(match entity.strip_prefix("#x") {
-                Some(digits) => u32::from_str_radix(digits, 16).ok()?,
-                None => entity.strip_prefix('#')?.parse().ok()?,
-            })?,
-        });
-        text.push_str(rest);
-    }
-    Some(text)
+    let document = Document::parse(xml.trim_start()).ok()?;
+    text_in(document.root(), name).map(str::to_owned)
 }
 
 /// Adds a page's entries to `listing`. Returns `None` unless `xml` is a complete ListObjectsV2
 /// response for `folder`.
 pub(super) fn read_page(xml: &str, folder: &str, listing: &mut Listing) -> Option<Page> {
-    xml.trim_end().strip_suffix("</ListBucketResult>")?;
-    for entry in elements(xml, "Contents") {
-        let key = text_of(entry, "Key")?;
-        let bytes = text_of(entry, "Size")?.parse().ok()?;
-        let file = FileName::parse(key.strip_prefix(folder)?);
-        listing.files.extend(file.map(|file| (file, bytes)));
+    let document = Document::parse(xml.trim_start()).ok()?;
+    let page = Some(document.root_element()).filter(|it| it.has_tag_name("ListBucketResult"))?;
+    for entry in page.children() {
+        if entry.has_tag_name("Contents") {
+            let bytes = text_in(entry, "Size")?.parse().ok()?;
+            let file = FileName::parse(text_in(entry, "Key")?.strip_prefix(folder)?);
+            listing.files.extend(file.map(|file| (file, bytes)));
+        } else if entry.has_tag_name("CommonPrefixes") {
+            let name = text_in(entry, "Prefix")?.strip_prefix(folder)?;
+            listing.folders.push(name.trim_end_matches('/').to_owned());
+        }
     }
-    for entry in elements(xml, "CommonPrefixes") {
-        let prefix = text_of(entry, "Prefix")?;
-        let name = prefix.strip_prefix(folder)?.trim_end_matches('/');
-        listing.folders.push(name.to_owned());
-    }
-    match &*text_of(xml, "IsTruncated")? {
+    match text_in(page, "IsTruncated")? {
         "false" => Some(Page::Last),
-        _ => text_of(xml, "NextContinuationToken").map(Page::More),
+        _ => Some(Page::More(
+            text_in(page, "NextContinuationToken")?.to_owned(),
+        )),
     }
 }
 
