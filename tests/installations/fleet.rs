@@ -89,12 +89,13 @@ impl Fleet {
             guide.replace(NAMES[0], name);
             office.try_run(&guide.block("sh", "kafka-acls.sh")).unwrap();
             let mut site = Site::new(name, index as u8 + 1, &lan, &guide, &clocks[0]);
-            match index == old_site {
-                true => site.receive_package(&release),
-                false => site.receive_package(&this_version()),
+            if index == old_site {
+                site.receive_package(&release)
+            } else {
+                site.receive_package(&this_version())
             }
             site.receive_folder(&office);
-            site.machine.follow("central check");
+            site.machine.follow("uplink check");
             site.machine.follow("mosquitto_pub");
             site.start_pumps();
             sites.push(site);
@@ -160,9 +161,10 @@ impl Fleet {
                 let receipts = replies.lines().filter(|line| line.contains("\"status\""));
                 let has_receipts = Vec::from_iter(receipts.map(status_of)) == statuses;
                 let has_answers = payloads.iter().all(|it| replies.contains(it));
-                match has_receipts && has_answers {
-                    true => Ok(()),
-                    false => Err(format!("not {statuses:?} and {payloads:?}: {replies}")),
+                if has_receipts && has_answers {
+                    Ok(())
+                } else {
+                    Err(format!("not {statuses:?} and {payloads:?}: {replies}"))
                 }
             });
             let mut obeyed = site.pumps[0].record().commands;

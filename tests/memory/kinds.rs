@@ -91,7 +91,8 @@ impl Bench {
         eventually("the gateway comes to rest", TIMEOUT, || {
             let now = self.bytes();
             if (now.0 - last.0).abs() > 10_000.0 {
-                (last, since) = (now, Instant::now());
+                last = now;
+                since = Instant::now();
             }
             (since.elapsed() > Duration::from_millis(60)).then_some(now)
         })

@@ -261,9 +261,10 @@ impl UpstreamConfig {
     fn check_group(&self, found: &mut Problems, line: &str, entry: &InConfig) -> InConfig {
         let (group, plain) = entry.split_group();
         let Some(group) = group else { return plain };
-        let (key, text) = match plain.filter == entry.filter {
-            true => (format!("{line}remote_prefix"), &entry.remote_prefix),
-            false => (format!("{line}filter"), &entry.filter),
+        let (key, text) = if plain.filter == entry.filter {
+            (format!("{line}remote_prefix"), &entry.remote_prefix)
+        } else {
+            (format!("{line}filter"), &entry.filter)
         };
         found.check_text(&key, group);
         if group.is_empty() || group.contains(['+', '#']) || text.matches('/').count() < 2 {

@@ -91,7 +91,7 @@ fn unpack(
                 Ok(record) => {
                     let batch = Some(batch);
                     let place = Place { tp, offset, batch };
-                    let outgoing = to_send_in_time(bridge, viewer.view(record), &place);
+                    let outgoing = convert_with_age_limit(bridge, viewer.view(record), &place);
                     bytes += outgoing.as_ref().map_or(0, Outgoing::bytes);
                     read.messages.extend(outgoing);
                 }
@@ -102,14 +102,14 @@ fn unpack(
     read.ending_at(position)
 }
 
-/// Like [`to_send`], but the message is subject to the `age_s_max` of its line.
-pub(super) fn to_send_in_time(
+/// Like [`convert`], but the message is subject to the `age_s_max` of its line.
+pub(super) fn convert_with_age_limit(
     bridge: &Bridge,
     view: View<'_>,
     place: &Place<'_>,
 ) -> Option<Outgoing> {
     let too_old_at = age::too_old_at(bridge, &view, place);
-    let mut outgoing = to_send(bridge, view, place.tp, place.offset)?;
+    let mut outgoing = convert(bridge, view, place.tp, place.offset)?;
     // Without `retention`, any retained message may be the newest of its topic.
     if !outgoing.publish.retain || outgoing.retention.is_some() {
         outgoing.too_old_at = too_old_at;
@@ -119,7 +119,7 @@ pub(super) fn to_send_in_time(
 
 /// Converts a record into a message for the broker, or returns `None` if the uplink does not send
 /// it.
-fn to_send(bridge: &Bridge, view: View<'_>, tp: TopicPartition, offset: i64) -> Option<Outgoing> {
+fn convert(bridge: &Bridge, view: View<'_>, tp: TopicPartition, offset: i64) -> Option<Outgoing> {
     let is_published = view.kind() == Kind::Published;
     let message = matching_message(bridge, view)?;
     // A rule's output inherits the retain flag of its input, but is not itself retained locally.
@@ -131,7 +131,24 @@ fn to_send(bridge: &Bridge, view: View<'_>, tp: TopicPartition, offset: i64) -> 
             ..Retention::default()
         })
     });
-    let mut outgoing = outgoing(bridge, message, tp, offset)?;
+    let (mapping, topic) = (&bridge.settings.mapping, &message.publish.topic);
+    let line = mapping.out_line(topic, &message.client_id)?;
+    if mapping.has_looped(&message.publish) {
+        bridge.looped.fetch_add(1, Ordering::Relaxed);
+        bridge.warn("ring", || {
+            let (topic, site) = (name(topic), &bridge.settings.site);
+            format!("a message for {topic} has left a site named {site} before, and is not sent")
+        });
+        return None;
+    }
+    let position = LogPosition {
+        frame: 0,
+        partition: tp,
+        offset,
+    };
+    let left_s = bridge.local.seconds_left(&message, position);
+    let expires_at = left_s.map(|seconds| bridge.now() + u64::from(seconds) * 1000);
+    let mut outgoing = Outgoing::new(mapping.outgoing(line, message), offset, expires_at);
     outgoing.retention = retention;
     Some(outgoing)
 }
@@ -165,38 +182,6 @@ pub(super) fn mqtt_record(mut view: View<'_>) -> Option<MqttRecord<'_>> {
 pub(super) fn is_for_uplink(bridge: &Bridge, record: &MqttRecord) -> bool {
     let bridge_id = || format!("local.{}", bridge.settings.client_id);
     record.only_for.is_none_or(<[u8]>::is_empty) || record.is_for(bridge_id().as_bytes())
-}
-
-fn outgoing(
-    bridge: &Bridge,
-    message: Message,
-    tp: TopicPartition,
-    offset: i64,
-) -> Option<Outgoing> {
-    let (mapping, topic) = (&bridge.settings.mapping, &message.publish.topic);
-    let line = mapping.out_line(topic, &message.client_id)?;
-    if mapping.has_looped(&message.publish) {
-        bridge.looped.fetch_add(1, Ordering::Relaxed);
-        bridge.warn("ring", || {
-            let (topic, site) = (name(topic), &bridge.settings.site);
-            format!("a message for {topic} has left a site named {site} before, and is not sent")
-        });
-        return None;
-    }
-    let left_s = bridge.local.seconds_left(
-        &message,
-        LogPosition {
-            frame: 0,
-            partition: tp,
-            offset,
-        },
-    );
-    let expires_at = left_s.map(|seconds| bridge.now() + u64::from(seconds) * 1000);
-    Some(Outgoing::new(
-        mapping.outgoing(line, message),
-        offset,
-        expires_at,
-    ))
 }
 
 /// Reads the next page of the retained messages that existed at `moment`. Returns `None` if the log
@@ -280,7 +265,7 @@ fn retained_in(
             return None;
         }
         let tp = bridge.local.retained_partition()?;
-        Some((topic, to_send(bridge, View::of_own(record), tp, offset)?))
+        Some((topic, convert(bridge, View::of_own(record), tp, offset)?))
     });
     messages.collect()
 }

@@ -55,7 +55,7 @@ async fn send(bridge: &Bridge, chunk: &Chunk) -> Result<Vec<Outcome>, Setback> {
         let (offset, batch) = (stored.offset, stored.batch.as_ref());
         let place = Place { tp, offset, batch };
         view(bridge, &chunk.topic, stored, &mut |view| {
-            if let Some(mut message) = reader::to_send_in_time(bridge, view, &place) {
+            if let Some(mut message) = reader::convert_with_age_limit(bridge, view, &place) {
                 message.offset = position;
                 messages.push(message);
             }

@@ -59,13 +59,13 @@ impl Proof {
     /// Forgets the end offset of central's log, so that it is requested again before the next batch
     /// is planned.
     pub fn forget_position(&mut self) {
-        (self.there, self.position_error) = (None, None);
+        (self.search_from, self.position_error) = (None, None);
     }
 
     /// Whether central's end offset is known, or known to be unavailable. Plans and the first batch
     /// of a producer id wait for this.
     pub fn has_position(&self) -> bool {
-        self.there.is_some() || self.position_error.is_some()
+        self.search_from.is_some() || self.position_error.is_some()
     }
 }
 
@@ -144,14 +144,16 @@ impl Partition {
     /// Records that the partition's query is being sent. Returns false if too many have gone
     /// unanswered.
     pub fn note_asked(&mut self, number: u64, now: Ms) -> bool {
-        match self.continuity.is_checked() {
-            true => self.proof.unanswered += 1,
-            false => self.continuity.asked_at = Some(now),
+        if self.continuity.is_checked() {
+            self.proof.unanswered += 1
+        } else {
+            self.continuity.asked_at = Some(now)
         }
         if self.proof.unanswered > UNANSWERED_MAX {
-            match self.repetitions.is_empty() {
-                true => self.send_unproven(Cause::Unanswered, now),
-                false => self.count_repetition(Cause::Unanswered),
+            if self.repetitions.is_empty() {
+                self.send_unproven(Cause::Unanswered, now)
+            } else {
+                self.count_repetition(Cause::Unanswered)
             }
             self.proof.unanswered = 0;
             return false;
@@ -198,7 +200,7 @@ impl Partition {
                 // The log has been truncated, so its offsets prove nothing.
                 Some(search) if end < search.next => self.send_unproven(Cause::Removed, now),
                 Some(search) => search.end = Some((end, now)),
-                None => self.proof.there = Some(end),
+                None => self.proof.search_from = Some(end),
             },
             Finding::Batches(seen, bytes) => {
                 seen.iter().for_each(|batch| self.apply_seen(batch));
@@ -226,10 +228,10 @@ impl Partition {
             began_at,
             memory,
             end: None,
-            next: self.proof.there.unwrap_or_default(),
+            next: self.proof.search_from.unwrap_or_default(),
             has_gap: false,
         });
-        if self.proof.there.is_none() {
+        if self.proof.search_from.is_none() {
             self.send_unproven(self.proof.position_error.unwrap_or(Cause::Unanswered), now);
         }
     }
@@ -265,7 +267,7 @@ impl Partition {
         search.has_gap |= seen.offsets.start > search.next;
         search.next = search.next.max(seen.offsets.end);
         if !search.has_gap {
-            self.proof.there = Some(search.next);
+            self.proof.search_from = Some(search.next);
         }
         let has_our_id = self.identity == Some(seen.identity);
         let is_match =
@@ -315,7 +317,7 @@ impl Partition {
         self.proof.read_bytes = 0;
         self.proof.has_blind_copy = false;
         // If the batch directly follows the previous one, there can be no earlier copy of it.
-        let is_first_copy = offset.is_some() && offset == self.proof.there;
+        let is_first_copy = offset.is_some() && offset == self.proof.search_from;
         if let Some(cause) = held.unchecked.take().filter(|_| !is_first_copy) {
             let offsets = held.chunk.from..held.chunk.next;
             self.tally.count(offsets, held.records, cause);
@@ -323,7 +325,7 @@ impl Partition {
         let next = offset.map(|offset| offset + i64::from(held.records));
         // If this is a second copy, batches in doubt may lie before it.
         if next.is_some() && is_oldest && (is_first_copy || !self.is_in_doubt()) {
-            self.proof.there = next;
+            self.proof.search_from = next;
         }
     }
 

@@ -90,7 +90,10 @@ impl Partition {
         let does_stamp_count = check.history.has_append_time == Some(false)
             || check.is_id_unproven && !self.is_exactly_once;
         // A server that only imitates Kafka may answer every batch with offset 0.
-        let central_end = self.proof.there.filter(|_| self.proof.topic_id.is_some());
+        let central_end = self
+            .proof
+            .search_from
+            .filter(|_| self.proof.topic_id.is_some());
         let is_older = answer
             .base_offset
             .zip(central_end)

@@ -126,9 +126,10 @@ impl Forwarder {
     fn schedule_receipts(&mut self, now: Ms) {
         if self.plans.receipts_at.take_if(|at| *at <= now).is_some() {
             for partition in self.partitions.values().filter(|p| p.continuity.is_unsaved) {
-                match partition.proven_at.is_some_and(|at| now - at < IDLE_MS) {
-                    true => self.plans.note_receipt(now),
-                    false => self.plans.note_outdated(partition.tp),
+                if partition.proven_at.is_some_and(|at| now - at < IDLE_MS) {
+                    self.plans.note_receipt(now)
+                } else {
+                    self.plans.note_outdated(partition.tp)
                 }
             }
         }
@@ -282,7 +283,7 @@ impl Partition {
         Plan {
             mark: front.map_or(self.forwarded, |front| front.chunk.from),
             topic_id: self.proof.topic_id,
-            there: self.proof.there,
+            search_from: self.proof.search_from,
             producer: self.identity.map(Identity::pair),
             entries,
             left_out: ranges_of(&self.skip),
@@ -308,7 +309,7 @@ impl Partition {
             let identity = |(producer_id, epoch)| Identity { producer_id, epoch };
             self.identity = plan.producer.map(identity);
             self.is_inherited = true;
-            self.proof.there = plan.there;
+            self.proof.search_from = plan.search_from;
         }
         // Records of the first batch were deleted here, or found at central by other means.
         if self.held.front().is_some_and(|held| held.chunk.from < mark) {

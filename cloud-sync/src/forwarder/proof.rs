@@ -15,8 +15,8 @@ pub(crate) struct Proof {
     /// The id of the topic at central, if the cluster reports one.
     pub topic_id: Option<[u8; 16]>,
     /// An offset at central that precedes all unsettled batches. Searches start from it.
-    pub there: Option<i64>,
-    /// Why `there` could not be obtained from central.
+    pub search_from: Option<i64>,
+    /// Why `search_from` could not be obtained from central.
     pub(super) position_error: Option<Cause>,
     /// Until this time, unanswered requests may still reach central.
     pub late_until: Ms,

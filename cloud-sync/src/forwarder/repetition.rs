@@ -35,7 +35,11 @@ impl Partition {
                 .proof
                 .checked_at
                 .is_some_and(|at| now - at > TRUSTED_MS);
-        let unread = self.proof.there.zip(offset).map(|(from, to)| from..to);
+        let unread = self
+            .proof
+            .search_from
+            .zip(offset)
+            .map(|(from, to)| from..to);
         if let Some(unread) = unread.filter(|it| is_slow && !it.is_empty()) {
             self.repetitions.push(Repetition {
                 offsets: held.chunk.from..held.chunk.next,

@@ -17,7 +17,7 @@ pub(crate) struct Plan {
     /// The id of the topic at central, if the cluster reports one.
     pub topic_id: Option<[u8; 16]>,
     /// An offset at central that lies before the batches.
-    pub there: Option<i64>,
+    pub search_from: Option<i64>,
     /// The producer id and epoch of the batches, or `None` without idempotence.
     pub producer: Option<(i64, i16)>,
     /// Each entry begins where the one before it ends.
@@ -165,7 +165,7 @@ mod tests {
         let plan = Plan {
             mark: 10,
             topic_id: Some([7; 16]),
-            there: Some(50),
+            search_from: Some(50),
             producer: Some((3, 1)),
             entries: vec![
                 entry(20, 8, 0, State::Numbered(4)),

@@ -154,12 +154,12 @@ pub fn check(book: &Book, payloads: &Payloads, found: &Found) -> Findings {
         let counts = verdicts.iter().map(|(_, verdict)| count(verdict) as u64);
         counts.sum::<u64>()
     };
-    let [(_, first), (_, second)] = &verdicts;
+    let [(_, first), (second_destination, second)] = &verdicts;
     let twice_in_first = first.repeats + first.doubled.len();
     let later = second.repeats.saturating_sub(twice_in_first) as u64;
     // The gateways of a site share one log, so a duplicate that only one of them has is
     // unexplained.
-    let (repeated_later, unexplained) = match found.0[1].0 {
+    let (repeated_later, unexplained) = match second_destination {
         Destination::Central | Destination::Upstream => (later, 0),
         Destination::Log | Destination::LogOf(_) => (0, later),
     };

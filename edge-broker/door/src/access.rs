@@ -30,21 +30,9 @@ pub fn fits<'t>(filter: &[u8], topic: &'t [u8], mut on_capture: impl FnMut(&'t [
     rest.is_none()
 }
 
-/// Whether one of these filters allows a topic.
-pub fn may<F: AsRef<str>>(allowed: &[F], topic: &str) -> bool {
-    let mut allowed = allowed.iter().map(|filter| filter.as_ref().as_bytes());
-    allowed.any(|filter| fits(filter, topic.as_bytes(), |_| ()))
-}
-
-/// Whether one of these filters allows every topic that `filter` can match.
-///
-/// `dev/#` allows `dev/+/set`; `dev/+` does not allow `dev/#`.
-pub fn may_subscribe<F: AsRef<str>>(allowed: &[F], filter: &str) -> bool {
-    let mut allowed = allowed.iter().map(|wide| wide.as_ref().as_bytes());
-    allowed.any(|wide| covers(wide, filter.as_bytes()))
-}
-
 /// Whether `wide` matches every topic that `narrow` matches.
+///
+/// `dev/#` covers `dev/+/set`; `dev/+` does not cover `dev/#`.
 pub(crate) fn covers(wide: &[u8], narrow: &[u8]) -> bool {
     // `#` is equivalent to `+/#`, because every topic has a first level.
     let narrow = if narrow == b"#" { b"+/#" } else { narrow };
@@ -83,18 +71,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_is_allowed_by_any_of_the_filters() {
-        let allowed = ["dev/press-7/#", "shared/+/time"];
-        assert!(may(&allowed, "dev/press-7/temperature"));
-        assert!(may(&allowed, "shared/hall/time"));
-        assert!(!may(&allowed, "dev/press-70/temperature"));
-        assert!(!may(&allowed, "shared/hall/door/time"));
-    }
-
-    #[test]
     fn a_subscription_is_allowed_if_all_that_it_matches_is() {
         let allowed = ["dev/press-7/#", "shared/+/time", "$x"];
-        let may = |filter| may_subscribe(&allowed, filter);
+        let may =
+            |filter: &str| (allowed.iter()).any(|wide| covers(wide.as_bytes(), filter.as_bytes()));
         let good = [
             "dev/press-7",
             "dev/press-7/#",

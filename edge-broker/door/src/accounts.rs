@@ -296,13 +296,6 @@ impl Accounts {
         is_admitted.then(|| Arc::new(self.rights(user, client_id, rights.proof, origin)))
     }
 
-    /// Whether a client may publish its will now. Its user must still exist. A changed password
-    /// does not suppress the will, because the device would then appear to be alive.
-    pub fn may_publish_will(&self, rights: &Rights, topic: &[u8]) -> bool {
-        let (owner, topic) = (Identity::of(rights), Resource::Topic(topic));
-        self.allows(Some(&owner), rights.client_id(), Action::Write, topic)
-    }
-
     /// Checks a permission of a client that is not connected, using the current accounts.
     ///
     /// `who` is `None` for a will stored by version 0.2, which did not record the user. That
@@ -404,9 +397,10 @@ impl Accounts {
         let Some(name) = login.user else {
             return as_anonymous(Why::NoName);
         };
-        let needs_proof = match realm.trusts_names && as_anonymous(Why::NoName).is_ok() {
-            true => tables.lacks_users || tables.knows(name) || name.len() > CLAIMED_BYTES_MAX,
-            false => tables.has_passwords(),
+        let needs_proof = if realm.trusts_names && as_anonymous(Why::NoName).is_ok() {
+            tables.lacks_users || tables.knows(name) || name.len() > CLAIMED_BYTES_MAX
+        } else {
+            tables.has_passwords()
         };
         match needs_proof {
             true => self.authenticate_by_password(&tables, name, login).await,
@@ -451,9 +445,10 @@ impl Accounts {
         is_known: bool,
         address: Option<IpAddr>,
     ) -> Result<bool, Why> {
-        match stored.is_slow() {
-            true => self.slow.check(stored, password, is_known, address).await,
-            false => Ok(stored.check(password)),
+        if stored.is_slow() {
+            self.slow.check(stored, password, is_known, address).await
+        } else {
+            Ok(stored.check(password))
         }
     }
 

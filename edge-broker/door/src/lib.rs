@@ -50,7 +50,7 @@ mod unix;
 mod websocket;
 mod within;
 
-pub use access::{check_filter, fits, may, may_subscribe};
+pub use access::{check_filter, fits};
 pub use address::*;
 pub use admission::{Anonymous, ClientCertificate, ClientIdentity, TlsKeys};
 pub use broadcast::Broadcast;

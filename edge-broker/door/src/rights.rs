@@ -274,27 +274,6 @@ impl Rights {
         self.are_silent
     }
 
-    /// Whether the client may publish to a topic, directly or through its will.
-    #[inline]
-    pub fn may_publish(&self, topic: &[u8]) -> bool {
-        self.allows(Action::Write, Resource::Topic(topic))
-    }
-
-    /// Whether the client may receive the messages of a topic.
-    #[inline]
-    pub fn may_read(&self, topic: &[u8]) -> bool {
-        self.allows(Action::Read, Resource::Topic(topic))
-    }
-
-    /// Whether the client may subscribe to a filter. A single rule has to allow everything that the
-    /// filter can match.
-    ///
-    /// A rule that denies only part of the filter does not prevent the subscription. The denied
-    /// messages are withheld at delivery ([`Rights::may_read`]).
-    pub fn may_subscribe(&self, filter: &[u8]) -> bool {
-        self.are_silent || self.allows(Action::Read, Resource::Filter(filter))
-    }
-
     /// Whether the client may read every topic that is open to clients.
     pub fn reads_all(&self) -> bool {
         self.allows(Action::Read, Resource::Everything)

@@ -12,7 +12,7 @@ use host::failure::Failure;
 use ring::digest::SHA256;
 use serde::{Deserialize, Serialize};
 
-pub use self::merge::{Account, AccountId, Accounts, Kind, unverified, warnings, withheld};
+pub use self::merge::{Account, AccountId, Accounts, Kind, warnings, withheld};
 use crate::protocol::{decode, encode};
 use crate::swap;
 

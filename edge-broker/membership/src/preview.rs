@@ -39,10 +39,8 @@ impl Membership {
             return Ok(Vec::new());
         };
         let adds_own = !options.forget && !backfill::is_shared(&self.site);
-        Ok(match self.fetch_accounts(&token).await? {
-            Some(site) => accounts::warnings(&own, &site, adds_own),
-            None => accounts::unverified(&own),
-        })
+        let site = self.fetch_accounts(&token).await?;
+        Ok(accounts::warnings(&own, &site, adds_own))
     }
 
     /// Asks the inviting gateway which users its password files list, and saves their names in this
@@ -54,11 +52,7 @@ impl Membership {
         if self.accounts_to_compare().await?.is_none() {
             return Ok(());
         }
-        let ids = self
-            .fetch_accounts(token)
-            .await?
-            .unwrap_or_default()
-            .into_keys();
+        let ids = self.fetch_accounts(token).await?.into_keys();
         let names = Vec::from_iter(ids.filter(|id| id.0 == Kind::FileUser).map(|id| id.1));
         let data = self.data.clone();
         let saved = background::unblock(move || accounts::save_file_users(&data, &names));
@@ -80,18 +74,15 @@ impl Membership {
         Ok(Some(self.accounts().await?).filter(|own| !own.is_empty() && !is_copy))
     }
 
-    /// Fetches the site's accounts. Returns `None` if the inviting gateway is too old to list them.
-    async fn fetch_accounts(&self, token: &Token) -> Result<Option<Accounts>, Failure> {
+    /// Fetches the site's accounts.
+    async fn fetch_accounts(&self, token: &Token) -> Result<Accounts, Failure> {
         let mut accounts = Accounts::new();
         loop {
             let request = [ACCOUNTS_REQUEST, &encode(&accounts.keys().next_back())].concat();
-            let page: AccountsPage = match self.ask_inviter(token, &request).await {
-                Err(failure) if failure.message.ends_with(OTHER_VERSION) => return Ok(None),
-                answer => answer?,
-            };
+            let page: AccountsPage = self.ask_inviter(token, &request).await?;
             accounts.extend(page.accounts);
             if !page.has_more {
-                return Ok(Some(accounts));
+                return Ok(accounts);
             }
         }
     }

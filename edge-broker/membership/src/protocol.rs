@@ -5,11 +5,11 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The request with which a copy of a member's data folder reports that it is running. It is not a
-/// valid [`Proven`], so version 0.2.0 ignores it.
+/// valid [`Proven`].
 pub const COPY_NOTICE: &[u8] = b"copy of a member";
 
-/// The suffix of the refusal for a gateway that has another member's key. Version 0.2.0 sends the
-/// same text, and only displays it on receipt. Later versions generate a new key instead.
+/// The suffix of the refusal for a gateway that has another member's key. That gateway then
+/// generates a new key.
 pub const SAME_KEY: &str =
     "it has the same key, as a copied card: remove the data folder of the copy";
 
@@ -18,8 +18,8 @@ pub const OTHER_VERSION: &str =
     "its version is another one: update edge-broker on the older gateway";
 
 /// The prefix of a request for a page of accounts. It is followed by the id of the last account
-/// received. No postcard integer begins with these bytes, so versions before 0.6 cannot mistake it
-/// for a [`JoinRequest`].
+/// received. No postcard integer begins with these bytes, so it cannot be mistaken for a
+/// [`JoinRequest`].
 pub const ACCOUNTS_REQUEST: &[u8] = &[0xff; 10];
 
 /// A message, and the proof that its sender knows the secret of the invitation.

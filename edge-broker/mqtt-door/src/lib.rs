@@ -193,11 +193,6 @@ impl BrokerConfig {
         all.chain(self.check_presence().err()).collect()
     }
 
-    /// Refuses values that cannot work, naming the key and what is allowed.
-    pub fn check(&self) -> Result<(), StartError> {
-        reload::routes_of(self).map(drop)
-    }
-
     fn check_presence(&self) -> Result<(), StartError> {
         let topic = format!("{:?}", self.mqtt.presence_topic);
         let policy = presence::Policy::of(&self.mqtt, &self.site_name);
@@ -524,9 +519,10 @@ impl Broker {
         messages: Vec<Numbered>,
         in_log: bool,
     ) -> Result<InFlightAppend, Refused> {
-        let urgency = match pause_ms >= connection::UNHURRIED_MS {
-            true => edge_site::Urgency::Unhurried,
-            false => edge_site::Urgency::Hurried,
+        let urgency = if pause_ms >= connection::UNHURRIED_MS {
+            edge_site::Urgency::Unhurried
+        } else {
+            edge_site::Urgency::Hurried
         };
         publish::numbered::append(&self.hub, numbers, rights, messages, in_log, urgency).await
     }

@@ -387,7 +387,8 @@ impl Schedule {
     pub fn retry_denied(&mut self) {
         let holds = self.partitions.values_mut().flat_map(|it| &mut it.hold);
         for hold in holds.filter(|it| it.denial.is_current()) {
-            (hold.until, self.not_before) = (0, 0);
+            hold.until = 0;
+            self.not_before = 0;
         }
         if self.tries.denial.is_current() {
             self.not_before = 0;
@@ -403,7 +404,8 @@ impl Schedule {
             .filter(|it| it.0.partition == number)
         {
             if let Some(topic) = self.topics.get_mut(&tp.topic).filter(|it| it.name == name) {
-                (partition.skip_below, partition.flush_below) = (end, partition.end);
+                partition.skip_below = end;
+                partition.flush_below = partition.end;
                 topic.parked = None;
             }
         }
@@ -536,7 +538,8 @@ impl Schedule {
     /// Records that the server has accepted a batch.
     pub fn handle_accepted(&mut self, now: Ms) {
         self.handle_answered(now);
-        (self.cuts, self.successes) = (0, self.successes + 1);
+        self.cuts = 0;
+        self.successes += 1;
         if self.successes >= SUCCESSES_TO_GROW {
             self.batch_bytes = (self.batch_bytes * 2).min(self.limits.batch_bytes_max);
             self.successes = 0;
@@ -569,7 +572,8 @@ impl Schedule {
         }
         let wait_ms = self.backoff.wait_after(self.tries, is_early);
         self.not_before = now + wait_ms.max(fault.retry_after_ms);
-        (self.is_probed, self.successes) = (self.is_probed && fault.is_response, 0);
+        self.is_probed &= fault.is_response;
+        self.successes = 0;
         self.has_answered = fault.kind.is_refusal();
         let before = self.failure.take();
         if before.is_none() {
@@ -612,7 +616,8 @@ impl Schedule {
     /// Limits later batches to half of `batch_bytes`.
     pub fn shrink(&mut self, batch_bytes: usize) {
         self.batch_bytes = (batch_bytes / 2).max(BATCH_BYTES_MIN).min(self.batch_bytes);
-        (self.cuts, self.successes) = (0, 0);
+        self.cuts = 0;
+        self.successes = 0;
     }
 
     pub fn handle_unread(&mut self, tp: TopicPartition, unread: Unread, now: Ms) {

@@ -33,7 +33,7 @@ pub struct Problem {
     /// A key of another section that it conflicts with.
     #[serde(skip)]
     pub conflicts_with: Option<String>,
-    /// An earlier release accepted it, so it does not prevent a start.
+    /// It stops only its rule, and does not prevent a start.
     #[serde(skip)]
     pub is_tolerated: bool,
     /// A description of the error.

@@ -138,9 +138,10 @@ impl From<Refused> for Failure {
     fn from(refused: Refused) -> Failure {
         let lines: Vec<String> = refused.problems.iter().map(Problem::to_string).collect();
         // An invalid flag is a usage error, but errors in the configuration take precedence.
-        let code = match refused.problems.iter().all(Problem::is_about_flag) {
-            true => Exit::USAGE,
-            false => Exit::CONFIG,
+        let code = if refused.problems.iter().all(Problem::is_about_flag) {
+            Exit::USAGE
+        } else {
+            Exit::CONFIG
         };
         // Each problem is escaped already, and keeps its own lines.
         Failure {
@@ -196,7 +197,8 @@ impl Config {
             flagged_uplink,
         };
         let mut config = Config::whole(checked.values, &locator, problems, overrides)?;
-        (config.ignored, config.texts) = (variables.warnings, texts);
+        config.ignored = variables.warnings;
+        config.texts = texts;
         config.displaced = displaced;
         Ok(config)
     }
@@ -222,13 +224,14 @@ impl Config {
             name_variables(problem, &overrides);
         }
         problems.extend(conflicts);
-        match problems.iter().all(|it| it.is_tolerated) {
-            true => Ok(Config {
+        if problems.iter().all(|it| it.is_tolerated) {
+            Ok(Config {
                 tolerated: problems,
                 overrides,
                 ..config
-            }),
-            false => Err(Refused::sorted(problems)),
+            })
+        } else {
+            Err(Refused::sorted(problems))
         }
     }
 

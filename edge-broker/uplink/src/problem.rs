@@ -27,13 +27,6 @@ impl Problem {
         }
     }
 
-    /// Returns this problem with one topic as its subject.
-    #[must_use]
-    pub fn about(mut self, subject: &str) -> Self {
-        subject.clone_into(&mut self.subject);
-        self
-    }
-
     /// All remedies on one line.
     pub fn remedy(&self) -> String {
         self.remedies.join("; ")

@@ -134,7 +134,9 @@ fn retained_messages_cannot_fill_the_store() {
     let picture = picture.as_bytes();
     let retain = |at| publish(&mut device, &format!("still/{at}"), picture, true) < 0x80;
     let taken = until_refused(retain);
-    assert!((115..180).contains(&taken), "{taken} topics");
+    // The share holds 125 pictures. It is measured only now and then, so more can get in.
+    let share = (6 << 20) / VALUE_BYTES as u32;
+    assert!((share - 10..share + 55).contains(&taken), "{taken} topics");
     assert!(gateway.alarm("storage.compacted").is_some());
     let by_command = gateway.run(&["publish", "--mqtt", "--retain", "still/new", "x"]);
     let said = String::from_utf8_lossy(&by_command.stderr);

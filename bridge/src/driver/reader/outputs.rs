@@ -9,7 +9,7 @@ use bytes::Bytes;
 use edge_site::{CursorKind, OnDamage, ReadError};
 use routes::{RETAINED_OUTPUTS, View};
 
-use super::{Bridge, MESSAGES_BYTES_MAX, READ_BYTES_MAX, to_send};
+use super::{Bridge, MESSAGES_BYTES_MAX, READ_BYTES_MAX, convert};
 use crate::session::{Outgoing, RetainedPage};
 
 /// The prefix of a `rest_after` value that continues in the outputs. No MQTT topic contains it.
@@ -73,7 +73,7 @@ pub(super) async fn read(bridge: &Bridge, after: &[u8]) -> Result<RetainedPage, 
                 let current = Some(view).filter(|view| is_current(bridge, view));
                 page.replace(
                     topic,
-                    current.and_then(|it| to_send(bridge, it, tp, record.offset)),
+                    current.and_then(|it| convert(bridge, it, tp, record.offset)),
                 );
             }
         });

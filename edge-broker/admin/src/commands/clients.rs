@@ -58,9 +58,10 @@ pub async fn clear_retained(app: &App, request: ClearRetained) -> Result<Cleared
 
 /// Disconnects the matching clients, or only counts them.
 pub async fn kick(app: &App, request: Kick) -> Result<Kicked, Refused> {
-    let matched = match request.only_count {
-        true => app.broker.concerned(&request.client),
-        false => app.broker.kick(&request.client, request.forget).await,
+    let matched = if request.only_count {
+        app.broker.concerned(&request.client)
+    } else {
+        app.broker.kick(&request.client, request.forget).await
     };
     let kicked = Kicked {
         clients: matched.clients,

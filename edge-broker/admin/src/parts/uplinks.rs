@@ -71,7 +71,8 @@ impl Part for Uplinks {
         }
         let has_central = all.first().is_some_and(|one| one.config.kafka().is_some());
         if let Some(central) = report.uplinks.first().filter(|_| has_central) {
-            (report.forward, report.link) = (central.forward.clone(), central.link);
+            report.forward = central.forward.clone();
+            report.link = central.link;
         }
     }
 

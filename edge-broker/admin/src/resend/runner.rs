@@ -226,9 +226,10 @@ impl Runner {
             partition: tp.partition,
             topic,
         };
-        let outcomes = match self.job.report.dry_run || chunk.records.is_empty() {
-            true => vec![Outcome::Delivered; chunk.records.len()],
-            false => self.send(&chunk).await?,
+        let outcomes = if self.job.report.dry_run || chunk.records.is_empty() {
+            vec![Outcome::Delivered; chunk.records.len()]
+        } else {
+            self.send(&chunk).await?
         };
         self.gate = None;
         self.write_dead_letters(&chunk, &outcomes).await?;
@@ -304,9 +305,10 @@ impl Runner {
         let covered = self.source.items.iter().take_while(is_covered).count();
         let mut rest = self.source.items.split_off(covered);
         for item in std::mem::take(&mut self.source.items) {
-            match self.windows.of(tp).is_superseded(&item.stored) {
-                true => self.count_outcome(&item, Outcome::Superseded),
-                false => self.source.items.push(item),
+            if self.windows.of(tp).is_superseded(&item.stored) {
+                self.count_outcome(&item, Outcome::Superseded)
+            } else {
+                self.source.items.push(item)
             }
         }
         let count = self.source.items.len();
@@ -320,9 +322,10 @@ impl Runner {
         }
         let begun = Instant::now();
         let outcomes = self.resender.send(chunk).await;
-        self.chunk_bytes = match outcomes.is_ok() && begun.elapsed() < CHUNK_TIME {
-            true => (self.chunk_bytes * 2).min(CHUNK_BYTES_MAX),
-            false => (self.chunk_bytes / 2).max(CHUNK_BYTES_MIN),
+        self.chunk_bytes = if outcomes.is_ok() && begun.elapsed() < CHUNK_TIME {
+            (self.chunk_bytes * 2).min(CHUNK_BYTES_MAX)
+        } else {
+            (self.chunk_bytes / 2).max(CHUNK_BYTES_MIN)
         };
         if outcomes.is_err() {
             self.in_doubt = self.in_doubt.max(chunk.records.len() as u64);

@@ -126,9 +126,10 @@ pub fn of_credentials(label: &Label, all: &[Credential], now_ms: i64) -> Option<
     let due = all.iter().filter(|it| it.end_ms - it.notice_ms < now_ms);
     let first = due.min_by_key(|it| it.end_ms)?;
     let (key, end) = (label.key(first.key), show_time(first.end_ms));
-    let message = match first.end_ms < now_ms {
-        true => format!("{key} ended at {end}, so a new connection may be refused"),
-        false => format!("{key} ends at {end}, and then a new connection may be refused"),
+    let message = if first.end_ms < now_ms {
+        format!("{key} ended at {end}, so a new connection may be refused")
+    } else {
+        format!("{key} ends at {end}, and then a new connection may be refused")
     };
     let path = &first.path;
     let fix = format!("get a new one from its issuer, and save it as {path}; no restart is needed");

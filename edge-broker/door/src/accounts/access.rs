@@ -47,9 +47,10 @@ impl Access {
     /// [`Access::renew`]. A client whose login is no longer valid may do nothing.
     #[inline(always)]
     pub fn allows(&self, action: Action, resource: Resource<'_>) -> bool {
-        match self.is_current() {
-            true => self.rights.allows(action, resource),
-            false => self.allows_after_change(action, resource),
+        if self.is_current() {
+            self.rights.allows(action, resource)
+        } else {
+            self.allows_after_change(action, resource)
         }
     }
 
@@ -105,11 +106,6 @@ impl Access {
     /// The realm whose files apply to the client.
     pub fn realm(&self) -> Realm {
         self.rights.origin.realm
-    }
-
-    /// Whether the client may publish its will, as of now.
-    pub fn may_publish_will(&self, topic: &[u8]) -> bool {
-        self.accounts.may_publish_will(&self.rights, topic)
     }
 }
 

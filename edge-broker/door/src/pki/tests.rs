@@ -30,7 +30,8 @@ fn make(name: &str, by: Option<&Made>, change: fn(&mut CertificateParams)) -> Ma
     let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
-    (params.not_before, params.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2030, 1, 1));
+    params.not_before = date_time_ymd(2020, 1, 1);
+    params.not_after = date_time_ymd(2030, 1, 1);
     change(&mut params);
     let made = match by {
         Some(by) => params.signed_by(&key, &by.issuer).unwrap(),

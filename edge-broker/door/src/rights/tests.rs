@@ -2,6 +2,20 @@
 
 use super::*;
 
+impl Rights {
+    pub(crate) fn may_publish(&self, topic: &[u8]) -> bool {
+        self.allows(Action::Write, Resource::Topic(topic))
+    }
+
+    pub(crate) fn may_read(&self, topic: &[u8]) -> bool {
+        self.allows(Action::Read, Resource::Topic(topic))
+    }
+
+    fn may_subscribe(&self, filter: &[u8]) -> bool {
+        self.are_silent || self.allows(Action::Read, Resource::Filter(filter))
+    }
+}
+
 /// `z` stands in no rule, so it shows what a wildcard matches beside the names.
 const LEVELS: [&str; 5] = ["a", "n", "z", "", "$s"];
 const NAMES: [&str; 8] = ["a", "n", "", "+", "#", "a/n", "n+", "$s"];
@@ -18,9 +32,10 @@ impl Case {
         let some = random.u8(..4) > 0;
         let user = some.then(|| NAMES[random.usize(..NAMES.len())]);
         let client_id = NAMES[random.usize(..NAMES.len())];
-        let dollar = match random.bool() {
-            true => Dollar::Included,
-            false => Dollar::Named,
+        let dollar = if random.bool() {
+            Dollar::Included
+        } else {
+            Dollar::Named
         };
         let mut filters = |count_max| {
             let count = random.usize(..=count_max);
@@ -96,9 +111,10 @@ impl Case {
 /// Up to three levels, perhaps with `#` behind them.
 fn filter(random: &mut fastrand::Rng, is_rule: bool) -> String {
     loop {
-        let places: &[&str] = match is_rule {
-            true => &["a", "n", "", "+", "+", "%u", "%c", "$s"],
-            false => &["a", "n", "", "+", "+", "$s"],
+        let places: &[&str] = if is_rule {
+            &["a", "n", "", "+", "+", "%u", "%c", "$s"]
+        } else {
+            &["a", "n", "", "+", "+", "$s"]
         };
         let count = random.usize(..=3);
         let mut levels: Vec<&str> = (0..count)

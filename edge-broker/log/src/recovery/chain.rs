@@ -112,7 +112,7 @@ struct BackwardWalk {
 impl BackwardWalk {
     /// Arrives at a write or at the boundary of a slice. Records a gap if `sequence` is below the
     /// expected one.
-    fn reach(&mut self, sequence: u64, section: usize, index_before: u64) {
+    fn arrive_at(&mut self, sequence: u64, section: usize, index_before: u64) {
         if sequence < self.expected {
             self.gaps.push(Gap {
                 after: sequence,
@@ -126,7 +126,7 @@ impl BackwardWalk {
     }
 
     /// Steps back over a write with this Raft index, and expects `previous` next.
-    fn pass(&mut self, index: u64, previous: u64) {
+    fn step_back(&mut self, index: u64, previous: u64) {
         self.index_after = Some(index);
         self.void_from = Some(self.void_from.map_or(index, |lowest| lowest.min(index)));
         self.expected = previous;
@@ -138,8 +138,8 @@ impl BackwardWalk {
         for write in writes.iter().rev() {
             // Writes that the chain skips were abandoned by a later writer.
             if write.sequence <= self.expected {
-                self.reach(write.sequence, section, write.index);
-                self.pass(write.index, write.previous);
+                self.arrive_at(write.sequence, section, write.index);
+                self.step_back(write.index, write.previous);
                 accepted.push(write.sequence);
             }
         }
@@ -162,8 +162,8 @@ fn follow_back(sections: &[Section], durable: u64, verdict: &mut Verdict) {
                 last_sequence,
                 indexes,
             } => {
-                back.reach(*last_sequence, at, *indexes.end());
-                back.pass(*indexes.start(), *continues);
+                back.arrive_at(*last_sequence, at, *indexes.end());
+                back.step_back(*indexes.start(), *continues);
             }
             Section::Open { continues, writes } => {
                 let accepted = back.walk(writes, at);
@@ -173,14 +173,14 @@ fn follow_back(sections: &[Section], durable: u64, verdict: &mut Verdict) {
                 if let Some(continues) = predecessor.filter(|continues| *continues < back.expected)
                 {
                     let before = index_before(sections, at);
-                    back.reach(continues, at, before);
+                    back.arrive_at(continues, at, before);
                     back.expected = continues;
                 }
             }
         }
     }
     if back.expected > 0 {
-        back.reach(0, 0, 0);
+        back.arrive_at(0, 0, 0);
     }
     back.gaps.reverse();
     verdict.gaps = back.gaps;

@@ -190,12 +190,3 @@ pub fn warnings(own: &Accounts, site: &Accounts, adds_own: bool) -> Vec<JoinWarn
     let changed = warning("these clients will get other rights", &changed, RIGHTS_FIX);
     [stopped, changed, names].into_iter().flatten().collect()
 }
-
-/// The warning for a site that does not list its accounts, as versions before 0.6 do not.
-pub fn unverified(own: &Accounts) -> Vec<JoinWarning> {
-    let text = "the inviting gateway does not list its users, probably because it is older, so \
-                these logins may stop working or get other rights";
-    let names = Vec::from_iter(logins(own).map(|(id, _)| label(id)));
-    let fix = "update that gateway first, or look for these names there: edge-broker user list";
-    Vec::from_iter(warning(text, &names, fix))
-}

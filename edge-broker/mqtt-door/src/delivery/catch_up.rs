@@ -39,14 +39,32 @@ use crate::router::DecodedBatch;
 use crate::session::OpenClaim;
 use crate::subscription::mailbox::Mailbox;
 
-type Read = (FrameReader, Result<Arc<CommittedFrame>, FrameReadError>);
+type Read = (
+    Box<FrameReader>,
+    Result<Arc<CommittedFrame>, FrameReadError>,
+);
+
+/// The session's own reader of frames, which is created on demand.
+enum Reader {
+    Closed,
+    Idle(Box<FrameReader>),
+    /// A read is in progress, and gives the reader back with its result.
+    Busy(Boxed<Read>),
+}
+
+impl Reader {
+    fn idle(&self) -> Option<&FrameReader> {
+        match self {
+            Reader::Idle(reader) => Some(reader),
+            Reader::Closed | Reader::Busy(_) => None,
+        }
+    }
+}
 
 /// Reads missed messages from the log for one session.
 pub(crate) struct CatchUp {
-    read: Reading,
-    /// The frame reader, which is created on demand and moves into `reading` during a read.
-    reader: Option<FrameReader>,
-    reading: Option<Pin<Box<dyn Future<Output = Read> + Send>>>,
+    progress: Reading,
+    reader: Reader,
     /// A pending request to the shared walk for the next frames.
     request: Option<Boxed<Option<Share>>>,
     /// The messages that the shared walk has read for this session.
@@ -101,15 +119,32 @@ pub(crate) enum CatchUpStep {
     Failed(String),
 }
 
-fn reader_at(hub: &Hub, from: LogPosition, read_bytes: usize) -> FrameReader {
+fn reader_at(hub: &Hub, from: LogPosition, read_bytes: usize) -> Box<FrameReader> {
     let frames = hub.site.frames(Some(from.frame));
-    frames.reading(read_bytes).read_committed_from(from)
+    Box::new(frames.reading(read_bytes).read_committed_from(from))
+}
+
+fn read_next(hub: &Hub, mut reader: Box<FrameReader>) -> Boxed<Read> {
+    let read = hub.read_in_turn(async move {
+        let frame = reader.next_committed().await;
+        (reader, frame)
+    });
+    Box::pin(async move {
+        let (mut reader, frame) = read.await;
+        let frame = match frame.transpose() {
+            Some(frame) => frame,
+            // Waiting for the next commit takes no turn.
+            None => reader.next().await,
+        };
+        (reader, frame)
+    })
 }
 
 fn piece_bytes_max(mailbox: &Mailbox) -> usize {
-    match mailbox.is_memory_short() {
-        true => PIECE_BYTES_MIN,
-        false => PIECE_BYTES_MAX,
+    if mailbox.is_memory_short() {
+        PIECE_BYTES_MIN
+    } else {
+        PIECE_BYTES_MAX
     }
 }
 
@@ -129,9 +164,8 @@ fn count_deleted(hub: &Hub, mailbox: &Mailbox, delivery: &Delivery) {
 impl CatchUp {
     pub(crate) fn new(hub: &Hub, from: LogPosition) -> CatchUp {
         CatchUp {
-            read: Reading::new(from),
-            reader: Some(reader_at(hub, from, READ_BYTES)),
-            reading: None,
+            progress: Reading::new(from),
+            reader: Reader::Idle(reader_at(hub, from, READ_BYTES)),
             request: None,
             share: None,
             unshared_until: 0,
@@ -183,8 +217,9 @@ impl CatchUp {
             match std::task::ready!(self.poll_frame(hub, cx)) {
                 Ok(frame) if let Some(after) = missed_before(hub, &frame) => {
                     // The dispatcher delivers this frame, when it may.
-                    self.read.handle_passed(after.max(self.read.passed()));
-                    self.reader = None;
+                    self.progress
+                        .handle_passed(after.max(self.progress.passed()));
+                    self.reader = Reader::Closed;
                 }
                 Ok(frame) => self.take_piece(hub, mailbox, &may_want, &frame),
                 Err(FrameReadError::Gone { partitions }) => {
@@ -242,12 +277,13 @@ impl CatchUp {
         filters: impl ExactSizeIterator<Item = &'f Bytes>,
     ) {
         self.share
-            .take_if(|share| share.until <= self.read.passed());
-        let is_in_frame = self.read.from() > LogPosition::start_of(self.read.passed() + 1)
-            || self.reader.as_ref().is_some_and(FrameReader::is_midway);
-        let is_served = self.share.is_some() || self.request.is_some() || self.reading.is_some();
+            .take_if(|share| share.until <= self.progress.passed());
+        let is_in_frame = self.progress.from() > LogPosition::start_of(self.progress.passed() + 1)
+            || self.reader.idle().is_some_and(FrameReader::is_midway);
+        let is_reading = matches!(self.reader, Reader::Busy(_));
+        let is_served = self.share.is_some() || self.request.is_some() || is_reading;
         let may_request = (1..=REQUEST_FILTERS_MAX).contains(&filters.len());
-        let is_unshared = self.read.passed() < self.unshared_until || !may_request;
+        let is_unshared = self.progress.passed() < self.unshared_until || !may_request;
         if is_in_frame || is_served || is_unshared || mailbox.is_memory_short() {
             return;
         }
@@ -269,20 +305,20 @@ impl CatchUp {
         if let Some(request) = &mut self.request {
             let share = std::task::ready!(request.as_mut().poll(cx));
             self.request = None;
-            self.share = share.filter(|share| share.until > self.read.passed());
+            self.share = share.filter(|share| share.until > self.progress.passed());
             if self.share.is_none() {
-                self.unshared_until = self.read.passed() + UNSHARED_FRAMES;
+                self.unshared_until = self.progress.passed() + UNSHARED_FRAMES;
             }
         }
         let Some(mut share) = self.share.take() else {
             return Poll::Ready(false);
         };
-        let frame = self.read.passed() + 1;
+        let frame = self.progress.passed() + 1;
         let table = hub.site.topics();
         while let Some((at, delivery)) = share.pop_until(frame) {
             let topic = at.partition.topic;
             if at.frame == frame {
-                self.read.handle_message();
+                self.progress.handle_message();
             }
             if at.frame < frame {
                 // The backlog does not have that frame.
@@ -296,9 +332,9 @@ impl CatchUp {
         if self.found.is_empty() {
             passed = share.next_frame().map_or(share.until, |next| next - 1);
         }
-        self.read.handle_passed(passed);
+        self.progress.handle_passed(passed);
         self.share = Some(share);
-        self.reader = None;
+        self.reader = Reader::Closed;
         Poll::Ready(true)
     }
 
@@ -339,9 +375,9 @@ impl CatchUp {
             Some(known) => !known.is_internal(),
             None => !hub.sessions.has_counted(mailbox, topic),
         };
-        let proposal = self.reader.as_ref().map_or(0, FrameReader::own_proposal);
+        let proposal = self.reader.idle().map_or(0, FrameReader::own_proposal);
         let routes = hub.router.routes_at(frame.index);
-        for (first, batch) in frame.batches_from(self.read.from(), is_relevant) {
+        for (first, batch) in frame.batches_from(self.progress.from(), is_relevant) {
             let decoded = DecodedBatch::committed(&routes, &table, frame, first, batch);
             let decoded = decoded.of_proposal(proposal, &hub.spool);
             let is_deleted = table.by_id(first.partition.topic).is_none();
@@ -357,7 +393,7 @@ impl CatchUp {
                     return self.resume_at(hub, at);
                 }
                 if delivery.is_some() {
-                    self.read.handle_message();
+                    self.progress.handle_message();
                 }
                 match delivery {
                     Some(delivery) if is_deleted => count_deleted(hub, mailbox, &delivery),
@@ -372,16 +408,16 @@ impl CatchUp {
 
     /// Ends a piece before this record, so that its frame is read again.
     fn resume_at(&mut self, hub: &Hub, at: LogPosition) {
-        self.read.handle_piece(at);
-        self.reader = Some(reader_at(hub, at, READ_BYTES));
+        self.progress.handle_piece(at);
+        self.reader = Reader::Idle(reader_at(hub, at, READ_BYTES));
     }
 
     /// Advances past a frame, or past one piece of a frame that commits transactions.
     fn pass(&mut self, frame: &CommittedFrame) {
-        if !self.reader.as_ref().is_some_and(FrameReader::is_midway) {
-            self.read.handle_passed(frame.index);
+        if !self.reader.idle().is_some_and(FrameReader::is_midway) {
+            self.progress.handle_passed(frame.index);
         } else if let Some((partition, last)) = frame.batches.last() {
-            self.read.handle_piece(LogPosition {
+            self.progress.handle_piece(LogPosition {
                 frame: frame.index,
                 partition: *partition,
                 offset: last.next_offset(),
@@ -391,19 +427,20 @@ impl CatchUp {
 
     /// Everything up to this frame was given to the session.
     pub(crate) fn delivered(&self) -> u64 {
-        match self.found.is_empty() {
-            true => self.read.passed(),
-            false => self.read.passed().saturating_sub(1),
+        if self.found.is_empty() {
+            self.progress.passed()
+        } else {
+            self.progress.passed().saturating_sub(1)
         }
     }
 
     /// The memory that the catch-up holds, in bytes.
     pub(crate) fn held_bytes(&self) -> usize {
-        let read_ahead = match (&self.reader, &self.reading) {
-            (Some(reader), _) => reader.held_bytes(),
+        let read_ahead = match &self.reader {
+            Reader::Closed => 0,
+            Reader::Idle(reader) => reader.held_bytes(),
             // Assume the full size for a read in progress.
-            (None, Some(_)) => READ_BYTES,
-            (None, None) => 0,
+            Reader::Busy(_) => READ_BYTES,
         };
         self.found_bytes + read_ahead
     }
@@ -413,36 +450,26 @@ impl CatchUp {
         hub: &Hub,
         cx: &mut Context,
     ) -> Poll<Result<Arc<CommittedFrame>, FrameReadError>> {
-        if self.reader.is_none() && self.reading.is_none() {
-            self.reader = Some(reader_at(hub, self.unread_from(), SPARSE_BYTES));
+        loop {
+            self.reader = match std::mem::replace(&mut self.reader, Reader::Closed) {
+                Reader::Closed => Reader::Idle(reader_at(hub, self.unread_from(), SPARSE_BYTES)),
+                Reader::Idle(mut reader) => {
+                    if let Some(frame) = reader.try_next() {
+                        self.reader = Reader::Idle(reader);
+                        return Poll::Ready(Ok(frame));
+                    }
+                    Reader::Busy(read_next(hub, reader))
+                }
+                Reader::Busy(mut read) => {
+                    let Poll::Ready((reader, frame)) = read.as_mut().poll(cx) else {
+                        self.reader = Reader::Busy(read);
+                        return Poll::Pending;
+                    };
+                    self.reader = Reader::Idle(reader);
+                    return Poll::Ready(frame);
+                }
+            };
         }
-        if let Some(reader) = &mut self.reader
-            && let Some(frame) = reader.try_next()
-        {
-            return Poll::Ready(Ok(frame));
-        }
-        if let Some(mut reader) = self.reader.take() {
-            let read = hub.read_in_turn(async move {
-                let frame = reader.next_committed().await;
-                (reader, frame)
-            });
-            self.reading = Some(Box::pin(async move {
-                let (mut reader, frame) = read.await;
-                let frame = match frame.transpose() {
-                    Some(frame) => frame,
-                    // Waiting for the next commit takes no turn.
-                    None => reader.next().await,
-                };
-                (reader, frame)
-            }));
-        }
-        let Some(reading) = &mut self.reading else {
-            return Poll::Ready(Err(FrameReadError::Stopping));
-        };
-        let (reader, frame) = std::task::ready!(reading.as_mut().poll(cx));
-        self.reading = None;
-        self.reader = Some(reader);
-        Poll::Ready(frame)
     }
 
     /// Checks between two frames whether the session can go live, or whether a message in the
@@ -457,31 +484,28 @@ impl CatchUp {
         // Set this first, so that no position recorded from now on skips messages in flight.
         contents.log.handle_in_flight(cursor);
         let dispatching = hub.subscriptions.dispatching();
-        match mailbox.handle_read(&mut contents, &mut self.read, dispatching) {
+        match mailbox.handle_read(&mut contents, &mut self.progress, dispatching) {
             NextRead::Live => return Some(CatchUpStep::Live),
             NextRead::CheckRemovals { from } => {
                 drop(contents);
                 let removals = hub.sessions.uncounted_removals(mailbox, from);
                 return Some(self.gap(removals));
             }
-            NextRead::Seek => {
-                self.reader = None;
-                self.reading = None;
-            }
+            NextRead::Seek => self.reader = Reader::Closed,
             NextRead::Continue => {}
         }
-        let mail = contents.next_qos(Some(self.read.passed()));
+        let mail = contents.next_qos(Some(self.progress.passed()));
         mail.map(|_| CatchUpStep::MailFirst)
     }
 
     /// The first position that has not been searched.
     pub(crate) fn unread_from(&self) -> LogPosition {
-        self.read.unread_from()
+        self.progress.unread_from()
     }
 
     /// The last frame that has been searched completely.
     pub(crate) fn passed(&self) -> u64 {
-        self.read.passed()
+        self.progress.passed()
     }
 
     /// The frames with messages that were found but not yet returned, and any partly read frame.
@@ -493,7 +517,8 @@ impl CatchUp {
     pub(crate) fn frames_with(&self, is_wanted: impl Fn(LogPosition) -> bool) -> Vec<u64> {
         let found = self.found.iter().filter_map(|one| one.position);
         let found = found.filter(|at| is_wanted(*at)).map(|at| at.frame);
-        let begun = (self.read.from().frame > self.read.passed()).then_some(self.read.from().frame);
+        let begun = (self.progress.from().frame > self.progress.passed())
+            .then_some(self.progress.from().frame);
         found.chain(begun).collect()
     }
 }

@@ -28,7 +28,9 @@ fn stored(door: &Door, tp: TopicPartition, count: i64) {
 
 fn forward(door: &Door, tp: TopicPartition, count: i64) {
     stored(door, tp, count);
-    block_on(door.site.record_progress(vec![(tp, count)]));
+    door.site
+        .cursor(edge_site::CENTRAL)
+        .record_progress(vec![(tp, count)]);
 }
 
 fn expect_level(client: &mut Client, level: &str) {

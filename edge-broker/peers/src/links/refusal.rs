@@ -1,7 +1,7 @@
 //! Refusals that concern the caller's membership of the site, and their form on the wire.
 //!
-//! A refusal is the reason with which a connection is closed. It is a sentence, because version
-//! 0.2.0 writes it to its log as it is.
+//! A refusal is the reason with which a connection is closed. It is a sentence, which the
+//! caller can also write to its log.
 
 /// Orders the lists of members that a site has had: a later list has a higher revision.
 pub type Revision = u128;

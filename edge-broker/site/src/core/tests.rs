@@ -197,7 +197,8 @@ impl Driver {
     }
 
     fn progress(&mut self, progress: Vec<(TopicPartition, i64)>) {
-        self.core.handle_progress(self.now, progress);
+        self.core
+            .handle_note(self.now, Control::Forwarded { progress });
     }
 
     fn alarm(&self, code: &str) -> &Alarm {

@@ -45,7 +45,7 @@ use crate::core::{CoreConfig, SiteCore, SiteOp};
 use crate::model::clients::SpoolReceipt;
 use crate::model::memory::Memory;
 use crate::model::{
-    ClientChange, ClockTrust, Control, Correction, LinkMonth, LinkUse, LossCause, Marks, OpenError,
+    ClientChange, ClockTrust, Control, Correction, LinkMonth, LossCause, Marks, OpenError,
     OpenReport, ReadError, Refused, SiteConfig, SiteStatus, State, Topic, TopicError, TopicTable,
     Writer, Written,
 };
@@ -385,19 +385,6 @@ impl Site {
     ) -> Option<RecordBatch> {
         let is_own = !batch.is_of_client();
         is_own.then(|| self.shared().uncompressed.lock().take(tp, batch))?
-    }
-
-    /// Records central's progress, as the first offset that it lacks in each partition.
-    ///
-    /// The update is written with the next frame, and triggers a commit of its own at most once a
-    /// second.
-    pub async fn record_progress(&self, progress: Vec<(TopicPartition, i64)>) {
-        self.note(Control::Forwarded { progress });
-    }
-
-    /// Counts traffic on the link to central. The count is stored with one of the next frames.
-    pub async fn record_link(&self, used: LinkUse) {
-        self.note(Control::Link { used });
     }
 
     /// Counts records that were shed. The count is stored with one of the next frames.

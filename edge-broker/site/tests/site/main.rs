@@ -288,7 +288,8 @@ fn progress_and_shed_counts_are_kept() {
         let (site, _) = Site::open_on(disk.clone(), config()).unwrap();
         let tp = topic(&site, "a").await.partition(0);
         append(&site, tp, &["one", "two", "three"]).await;
-        site.record_progress(vec![(tp, 2)]).await;
+        site.cursor(edge_site::CENTRAL)
+            .record_progress(vec![(tp, 2)]);
         site.shed(edge_site::LossCause::QosZeroOverload, Some(tp), 7)
             .await;
         append(&site, tp, &["four"]).await;
@@ -492,9 +493,10 @@ fn a_status_has_what_was_answered_before() {
             let begun = std::time::Instant::now();
             let status = site.status().await;
             // A site thread that does not answer within 100 ms leaves the last figures.
-            match begun.elapsed().as_millis() < 100 {
-                true => assert_eq!(status.topics[0].records, count),
-                false => late += 1,
+            if begun.elapsed().as_millis() < 100 {
+                assert_eq!(status.topics[0].records, count)
+            } else {
+                late += 1
             }
         }
         assert!(late < 10, "{late} were late");

@@ -65,7 +65,9 @@ impl Stand {
             address: None,
         };
         let rights = smol::block_on(self.accounts.login(login));
-        let may_read = rights.as_ref().is_ok_and(|rights| rights.may_read(b"a"));
+        let topic = door::rights::Resource::Topic(b"a");
+        let may_read =
+            (rights.as_ref()).is_ok_and(|it| it.allows(door::rights::Action::Read, topic));
         (rights.is_ok(), may_read)
     }
 }

@@ -64,7 +64,9 @@ mod tests {
     fn a_topic_without_subscribers_is_soon_skipped_until_the_next_change() {
         let mut interest = Interest::default();
         let decoded = (0..1000).filter(|_| interest.wants(100, 20_000, || false));
-        assert_eq!(decoded.count(), 49);
+        // The batch with which decoding would have cost as much as a walk is already skipped.
+        let batches_for_a_walk = 20_000 / FILTERS_PER_RECORD / 100;
+        assert_eq!(decoded.count(), batches_for_a_walk - 1);
         interest.forget();
         assert!(interest.wants(1, 20_000, || unreachable!()));
     }

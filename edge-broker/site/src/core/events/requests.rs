@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use edge_log::TopicPartition;
-
 use crate::core::coordinator::Call;
 use crate::core::leader::{PendingTopics, Planned};
 use crate::core::rpc::{Requester, TopicRequester, UNAVAILABLE};
@@ -71,11 +69,6 @@ impl<T> SiteCore<T> {
             }
         }
         self.appender.add_note(now, entry);
-    }
-
-    /// Notes the first offset of each partition that central does not have.
-    pub fn handle_progress(&mut self, now: Now, progress: Vec<(TopicPartition, i64)>) {
-        self.handle_note(now, Control::Forwarded { progress });
     }
 
     /// Records that a time service or central has confirmed the wall clock. Call this before
