@@ -117,7 +117,7 @@ const CORES: &[&str] = &[
     "cloud-sync/src/commands/position",
     "cloud-sync/src/fetch/table",
     "cloud-sync/src/forwarder",
-    "cloud-sync/src/resend/batching",
+    "cloud-sync/src/driver/resend/batching",
     "cloud-sync/src/referee/value",
     "cloud-sync/src/verify/compare",
     "edge-broker/kafka-wire/src",

@@ -1,7 +1,8 @@
 //! Defines the settings of the `[central]` section.
 //!
-//! `edge-broker` reads and validates them, and passes them to [`crate::CloudSync`]. This module opens
-//! no file or socket. Secrets are read for each connection, so a rotated password needs no restart.
+//! `edge-broker` reads and validates them, and passes them to [`crate::CloudSync`]. This module
+//! opens no file or socket. Secrets are read for each connection, so a rotated password needs no
+//! restart.
 //!
 //! The defaults of the profile `azure-event-hubs` follow from that service's limits. It accepts
 //! only gzip compression, and only from the Premium tier on. It drops a connection after 240 idle

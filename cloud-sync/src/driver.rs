@@ -12,6 +12,7 @@
 mod handle;
 mod notes;
 mod perhaps_twice;
+mod resend;
 mod term;
 mod work;
 

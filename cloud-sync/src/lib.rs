@@ -35,7 +35,6 @@ mod packing;
 mod producer;
 mod referee;
 mod remote_topic;
-mod resend;
 mod status;
 mod status_topic;
 pub mod verify;

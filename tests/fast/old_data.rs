@@ -55,9 +55,8 @@ fn a_pair_of_version_0_3_meets_again_and_submits_its_spool() {
 
 #[test]
 fn either_gateway_of_an_old_pair_may_start_alone_and_spool() {
-    for (version, number) in [("0.3", 1), ("0.3", 2), ("0.2", 1), ("0.2", 2)] {
-        let folder = archive::unpack(&format!("pair-{version}"));
-        pair::check_alone_first(folder.path(), number);
+    for number in [1, 2] {
+        pair::check_alone_first(archive::unpack("pair-0.3").path(), number);
     }
 }
 

@@ -286,9 +286,9 @@ fn clients_that_hang_up_leave_no_will_and_do_not_pile_up() {
 }
 
 #[test]
-fn only_a_user_learns_which_users_there_are() {
+fn only_a_user_who_may_manage_the_cluster_learns_which_users_there_are() {
     needs_uptime!();
-    let plant = Plant::new("");
+    let plant = Plant::new("--publish $kafka/cluster");
     let request = kafka_wire::protocol::DescribeUserScramCredentialsRequest::default();
     let told = plant.kafka().ask(0, &request).results;
     assert_eq!(

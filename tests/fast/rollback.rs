@@ -37,7 +37,7 @@ fn has_a_way_back_for_an_hour(setup: &Setup, clocks: &Clocks) {
     );
     store_and_stop(gateway, "later");
     let older = setup.clone().one_level_less().start();
-    let alarm = raises(&older, "storage.read_only").to_string();
+    let alarm = raises(&older, "storage.readonly").to_string();
     assert_contains(&alarm, "run the newer program again");
 }
 
@@ -56,5 +56,5 @@ fn a_folder_of_version_0_1_gets_level_10_at_once_and_the_newest_after_an_hour() 
     needs_uptime!();
     let (folder, machine) = (unpack("data-0.1"), scratch());
     let clocks = Clocks::up_for(&machine.path().join("clocks"), DAY);
-    has_a_way_back_for_an_hour(&Setup::on(folder.path()).clock(&clocks), &clocks);
+    has_a_way_back_for_an_hour(&Setup::on(&folder.path().join("d")).clock(&clocks), &clocks);
 }

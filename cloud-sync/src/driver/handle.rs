@@ -7,11 +7,9 @@ use edge_site::{Cursor, CursorKind, Site, TopicConfig};
 use smol::channel::{Sender, bounded};
 use uplink::{Client, Ms, Shell, UplinkStatus, clock::ServerClock, resend::Resender};
 
+use super::resend::KafkaResender;
 use super::{drive, perhaps_twice::DuplicateCount, settings};
-use crate::{
-    config::CentralConfig, connection::Dialer, event::Event, forwarder::Forwarder,
-    resend::KafkaResender,
-};
+use crate::{config::CentralConfig, connection::Dialer, event::Event, forwarder::Forwarder};
 
 /// The capacity of the event queue to the main loop. Senders wait while it is full.
 const EVENTS_MAX: usize = 256;

@@ -33,8 +33,8 @@ impl Stamp {
     }
 }
 
-/// Reads text as an editor or PowerShell saved it. A byte order mark is removed, and UTF-16 that has
-/// one becomes UTF-8. All other bytes pass unchanged.
+/// Reads text as an editor or PowerShell saved it. A byte order mark is removed, and UTF-16 that
+/// has one becomes UTF-8. All other bytes pass unchanged.
 pub fn text_reader<R: Read>(from: R) -> DecodeReaderBytes<R, Vec<u8>> {
     let mut builder = DecodeReaderBytesBuilder::new();
     builder.strip_bom(true).utf8_passthru(true).build(from)

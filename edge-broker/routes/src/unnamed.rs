@@ -71,8 +71,8 @@ impl Routes {
             .then(|| self.decide_unnamed(decision.route, mqtt_topic))
     }
 
-    /// Whether the first route that leads to a topic has a placeholder and `forward = false`, and no
-    /// route names the topic.
+    /// Whether the first route that leads to a topic has a placeholder and `forward = false`, and
+    /// no route names the topic.
     pub fn has_local_template(&self, topic: &str) -> bool {
         let is_named = self.routes.iter().any(|it| it.topic.source() == topic);
         let settings = self.initial_settings(topic).unwrap_or_default();

@@ -69,7 +69,8 @@ fn import_config(common: &Common, file: &Path, secrets: &Path) -> Result<ExitCod
     if imported.unqueued_lines > 0 {
         tell(&format!(
             "note: bridge lines that drop messages in an outage, as in Mosquitto: {}\n  for store \
-             and forward, remove age_s_max and qos0_age_s_max from those that carry only readings\n",
+             and forward, remove age_s_max and qos0_age_s_max from those that carry only \
+             readings\n",
             imported.unqueued_lines
         ));
     }

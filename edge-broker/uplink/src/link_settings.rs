@@ -22,12 +22,12 @@ macro_rules! link_settings {
         }
 
         impl $name {
-            fn configured_backoff(&self, seed: u64) -> $crate::Backoff {
+            pub(crate) fn configured_backoff(&self, seed: u64) -> $crate::Backoff {
                 $crate::Backoff::new(self.retry_ms_min, self.retry_ms_max, seed)
                     .denied_up_to(self.refused_retry_ms_max)
             }
 
-            fn wrong_retry_key(&self) -> Option<$crate::WrongKey> {
+            pub(crate) fn wrong_retry_key(&self) -> Option<$crate::WrongKey> {
                 let (min, max) = (self.retry_ms_min, self.retry_ms_max);
                 let reason = format!("must not be below retry_ms_min, {min}: {max}");
                 (max < min).then(|| $crate::WrongKey::new("retry_ms_max", reason))
@@ -61,7 +61,7 @@ macro_rules! link_settings {
 
         impl $name {
             /// Returns the mistakes in the keys of the proxy and of TLS.
-            fn wrong_link_keys(&self) -> Vec<$crate::WrongKey> {
+            pub(crate) fn wrong_link_keys(&self) -> Vec<$crate::WrongKey> {
                 let proxy = $crate::Proxy::of(&self.proxy, &self.proxy_password_file).err();
                 let proxy = proxy.map(|(key, why)| $crate::WrongKey::new(key, why));
                 proxy.into_iter().chain(self.tls.for_dialer().contradiction()).collect()

@@ -128,8 +128,8 @@ impl Replica {
         self.table.clone()
     }
 
-    /// The cursors that this gateway writes to the log when it leads. Returns `None`, which leaves the
-    /// cursors unchanged, if the configuration has only `forwarding`.
+    /// The cursors that this gateway writes to the log when it leads. Returns `None`, which leaves
+    /// the cursors unchanged, if the configuration has only `forwarding`.
     pub fn declared_cursors(&self) -> Option<Cow<'_, [CursorConfig]>> {
         let site = &self.config.site;
         let own = match site.uplinks.is_empty() {

@@ -35,8 +35,8 @@ impl Site {
     }
 
     /// Sets the callback that sends requests to the referee. Answer each request by calling
-    /// `handle_referee_answer`. Only a site with [`SiteConfig::referee`](crate::SiteConfig::referee) makes
-    /// requests.
+    /// `handle_referee_answer`. Only a site with
+    /// [`SiteConfig::referee`](crate::SiteConfig::referee) makes requests.
     pub fn set_referee_sender(&self, ask: impl Fn(Option<RefereeRequest>) + Send + Sync + 'static) {
         *self.shared().ask_referee.write() = Some(Arc::new(ask));
     }

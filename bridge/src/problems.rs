@@ -7,8 +7,8 @@ use routes::TopicTemplate;
 use settings::{Piece, pieces};
 use uplink::WrongKey;
 
-use super::{InConfig, MqttVersion, OutConfig, Profile, UpstreamConfig, UpstreamTls};
 use crate::address::Address;
+use crate::config::{InConfig, MqttVersion, OutConfig, Profile, UpstreamConfig, UpstreamTls};
 use crate::mapping::Mapping;
 use crate::profile::Limits;
 
