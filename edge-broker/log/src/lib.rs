@@ -65,6 +65,7 @@ pub use frame::{
 pub use import::Import;
 pub use kept::{Kept, KeptBatches};
 pub use reader::{FramesLeft, Reader, Snapshot, SnapshotError};
+pub use reader::{Run, SalvagedBatch, SliceSpan, StoredLog};
 pub use report::{
     Durable, LostRange, Maintained, PartitionSpan, Recovery, Removal, Shortage, SliceInfo, Usage,
 };

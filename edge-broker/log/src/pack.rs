@@ -11,17 +11,19 @@
 //!
 //! A slice counts as full by the uncompressed size of its frames, so that its index stays small.
 
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Mutex;
 
-use bytes::{Buf, BufMut};
-use zstd::bulk::Compressor;
+use bytes::{Buf, BufMut, Bytes};
+use zstd::bulk::{Compressor, Decompressor};
 
 use crate::hold::lock;
 use crate::secret::Secret;
-use crate::value::{self, PACK, PAYLOAD_BYTES_MAX, VALUE_HEAD_BYTES, Value, ValueHead};
-use crate::{DiskError, Slice, VALUE_BYTES_MAX};
+use crate::value::{self, ENVELOPE_BYTES, PACK, PAYLOAD_BYTES_MAX, VALUE_HEAD_BYTES};
+use crate::value::{Envelope, Value, ValueHead};
+use crate::{DiskError, Entry, Slice, VALUE_BYTES_MAX};
 
 /// The maximum size of a pack before compression.
 const PLAIN_BYTES_MAX: usize = 32 << 10;
@@ -139,6 +141,13 @@ impl Packer {
     }
 }
 
+fn decompress(payload: &[u8]) -> Option<Vec<u8>> {
+    thread_local! {
+        static CONTEXT: RefCell<Decompressor<'static>> = RefCell::default();
+    }
+    CONTEXT.with_borrow_mut(|context| context.decompress(payload, PLAIN_BYTES_MAX).ok())
+}
+
 /// A pack that was read.
 #[derive(Debug)]
 pub struct Pack {
@@ -151,7 +160,7 @@ impl Pack {
     /// Decompresses the checked value at the start of `bytes`.
     pub fn decode(head: &ValueHead, bytes: &[u8]) -> Option<Pack> {
         let payload = bytes.get(VALUE_HEAD_BYTES..head.value_bytes())?;
-        let plain = zstd::bulk::decompress(payload, PLAIN_BYTES_MAX).ok()?;
+        let plain = decompress(payload)?;
         let mut frames = Vec::new();
         let mut sequence = head.sequence;
         let mut rest = &plain[..];
@@ -168,6 +177,21 @@ impl Pack {
     /// The write sequences of the frames in this pack.
     pub fn sequences(&self) -> impl Iterator<Item = u64> {
         self.frames.iter().map(|(sequence, _)| *sequence)
+    }
+
+    /// The frames as entries, which share the pack's memory.
+    pub fn into_entries(self) -> Option<Vec<Entry>> {
+        let plain = Bytes::from(self.plain);
+        let entry = |(sequence, payload): (u64, Range<usize>)| {
+            let envelope = Envelope::decode(sequence, &plain[payload.clone()]).ok()?;
+            Some(Entry {
+                index: envelope.index,
+                term: envelope.term,
+                kind: envelope.kind,
+                data: plain.slice(payload.start + ENVELOPE_BYTES..payload.end),
+            })
+        };
+        self.frames.into_iter().map(entry).collect()
     }
 
     fn get(&self, sequence: u64, part: u32) -> Option<Value> {

@@ -3,6 +3,8 @@
 //! A read looks up locations under the catalogue's lock, releases the lock, and then reads the
 //! disk. If retention has removed the slice in the meantime, the read is retried.
 
+mod lone;
+mod runs;
 mod snapshot;
 
 use std::collections::BTreeMap;
@@ -12,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_wire::{DECOMPRESSED_BYTES_MAX, RecordBatch};
 
+pub use self::runs::{Run, SalvagedBatch, SliceSpan, StoredLog};
 pub use self::snapshot::{Snapshot, SnapshotError};
 use crate::catalog::{Lookup, Part, SliceEntry};
 use crate::frame::FrameBuilder;
@@ -38,12 +41,14 @@ pub struct FramesLeft {
 /// Reads records and entries. Clones share everything. Calls block on the disk.
 pub struct Reader<D: Disk> {
     shared: Arc<Shared<D>>,
+    addresses: Arc<lone::AddressCache>,
 }
 
 impl<D: Disk> Clone for Reader<D> {
     fn clone(&self) -> Reader<D> {
         Reader {
             shared: Arc::clone(&self.shared),
+            addresses: Arc::clone(&self.addresses),
         }
     }
 }
@@ -57,7 +62,8 @@ const ATTEMPTS_MAX: usize = 3;
 
 impl<D: Disk> Reader<D> {
     pub(crate) fn new(shared: Arc<Shared<D>>) -> Reader<D> {
-        Reader { shared }
+        let addresses = Arc::default();
+        Reader { shared, addresses }
     }
 
     /// Reads whole batches of one partition in offset order, starting with the one that contains
@@ -71,6 +77,11 @@ impl<D: Disk> Reader<D> {
         from_offset: i64,
         bytes_max: usize,
     ) -> Result<Vec<RecordBatch>, ReadError> {
+        if bytes_max <= 1
+            && let Some(batch) = self.read_lone(partition, from_offset)
+        {
+            return Ok(vec![batch]);
+        }
         self.read_within(partition, from_offset..i64::MAX, bytes_max)
     }
 
@@ -230,11 +241,11 @@ impl<D: Disk> Reader<D> {
             let (left, space) = (offset..offsets.end, bytes_max.saturating_sub(bytes));
             let (locations, is_last) =
                 self.locations(&lookup, partition, left, space, batches.is_empty())?;
-            for (sequence, location) in locations {
+            for (_, location) in &locations {
                 bytes += location.len as usize;
                 offset = location.next_offset();
-                batches.push(self.batch(lookup.number, sequence, &location)?);
             }
+            batches.extend(self.batches(lookup.number, &locations)?);
             if is_last {
                 return Ok(batches);
             }
@@ -288,20 +299,23 @@ impl<D: Disk> Reader<D> {
         }
     }
 
-    fn batch(
+    fn batches(
         &self,
         number: u64,
-        sequence: u64,
-        location: &BatchLocation,
-    ) -> Result<RecordBatch, ReadError> {
-        let (start, len) = (location.start as usize, location.len as usize);
-        let bytes = self
-            .shared
-            .slice(number)
-            .and_then(|slice| value::read_range(&slice, sequence, start, len))
-            .map_err(|error| self.failed(number, error))?;
-        RecordBatch::parse_stored(Bytes::from(bytes))
-            .map_err(|error| ReadError::Damaged(format!("batch in slice {number}: {error}")))
+        located: &[LocatedBatch],
+    ) -> Result<Vec<RecordBatch>, ReadError> {
+        if located.is_empty() {
+            return Ok(Vec::new());
+        }
+        let failed = |error| self.failed(number, error);
+        let slice = self.shared.slice(number).map_err(failed)?;
+        let read = |(sequence, location): &LocatedBatch| {
+            let (start, len) = (location.start as usize, location.len as usize);
+            let bytes = value::read_range(&slice, *sequence, start, len).map_err(failed)?;
+            RecordBatch::parse_stored(Bytes::from(bytes))
+                .map_err(|error| ReadError::Damaged(format!("batch in slice {number}: {error}")))
+        };
+        located.iter().map(read).collect()
     }
 
     fn failed(&self, number: u64, error: DiskError) -> ReadError {
@@ -344,16 +358,27 @@ impl<D: Disk> Reader<D> {
             next_index: from_index,
             ..FramesLeft::default()
         };
-        let mut bytes = 0;
-        while let Some((number, frame)) = self.next_frame(left.next_index)?
-            && frame.index < to_index.min(tail_index)
+        let (mut bytes, mut from, end) = (0, from_index, to_index.min(tail_index));
+        while let Some(lookup) = self
+            .slice_from(from)
+            .filter(|it| it.first_index.max(from) < end)
         {
-            bytes += frame.data_bytes as usize;
-            if bytes > bytes_max && !left.entries.is_empty() {
+            let (frames, is_full) = self.with_index(&lookup, |index, _| {
+                let all = &index.frames[index.ordinals(from..end.min(lookup.last_index + 1))];
+                let fits = |(nth, frame): &(usize, &FrameLocation)| {
+                    bytes += frame.data_bytes as usize;
+                    bytes <= bytes_max || left.entries.len() + nth == 0
+                };
+                let count = all.iter().enumerate().take_while(fits).count();
+                (all[..count].to_vec(), count < all.len())
+            })?;
+            left.entries
+                .extend(self.read_entries(lookup.number, &frames)?);
+            if is_full {
+                left.next_index = left.entries.last().map_or(from, |entry| entry.index + 1);
                 return Ok(left);
             }
-            left.entries.push(self.entry(number, &frame)?);
-            left.next_index = frame.index + 1;
+            from = lookup.last_index + 1;
         }
         let tail = tail.into_iter().filter(|entry| entry.index < to_index);
         left.entries.extend(tail);
@@ -361,18 +386,9 @@ impl<D: Disk> Reader<D> {
         Ok(left)
     }
 
-    /// Returns the first remaining frame at or after `index`, with the number of its slice.
-    fn next_frame(&self, mut index: u64) -> Result<Option<(u64, FrameLocation)>, ReadError> {
-        loop {
-            let Some(lookup) = self.shared.catalog().lookup_frame(index) else {
-                return Ok(None);
-            };
-            let frame = self.with_index(&lookup, |found, _| found.frame_from(index).copied())?;
-            match frame.filter(|frame| frame.index <= lookup.last_index) {
-                Some(frame) => return Ok(Some((lookup.number, frame))),
-                None => index = lookup.last_index + 1,
-            }
-        }
+    /// Returns the slice with the first remaining frame at or after `index`.
+    fn slice_from(&self, index: u64) -> Option<Lookup> {
+        self.shared.catalog().lookup_frame(index)
     }
 
     /// Returns a placeholder for a lost entry. It has no data, and changes nothing.
@@ -386,12 +402,15 @@ impl<D: Disk> Reader<D> {
         }
     }
 
-    fn entry(&self, number: u64, frame: &FrameLocation) -> Result<Entry, ReadError> {
-        let slice = self.shared.slice(number);
-        let found = slice.and_then(|slice| value::read_frame(&slice, frame.sequence));
-        found
-            .map(Found::entry)
-            .map_err(|error| self.failed(number, error))
+    fn read_entries(&self, number: u64, frames: &[FrameLocation]) -> Result<Vec<Entry>, ReadError> {
+        if frames.is_empty() {
+            return Ok(Vec::new());
+        }
+        let failed = |error| self.failed(number, error);
+        let slice = self.shared.slice(number).map_err(failed)?;
+        let read = |frame: &FrameLocation| value::read_frame(&slice, frame.sequence);
+        let entries = frames.iter().map(|frame| read(frame).map(Found::entry));
+        entries.collect::<Result<_, _>>().map_err(failed)
     }
 
     fn offset_for_timestamp_once(
@@ -409,9 +428,8 @@ impl<D: Disk> Reader<D> {
                 let batch = batches.find(|batch| batch.max_timestamp_ms >= timestamp_ms)?;
                 Some((index.frames[batch.frame as usize].sequence, *batch))
             })?;
-            if let Some((sequence, location)) = found {
-                let batch = self.batch(lookup.number, sequence, &location)?;
-                return Ok(Some(first_record_at(&batch, timestamp_ms)));
+            if let Some(batch) = self.batches(lookup.number, found.as_slice())?.first() {
+                return Ok(Some(first_record_at(batch, timestamp_ms)));
             }
         }
         Ok(None)

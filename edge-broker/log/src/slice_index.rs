@@ -11,6 +11,7 @@ mod locations;
 mod summary;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use bytes::Buf;
 
@@ -140,10 +141,10 @@ impl SliceIndex {
         self.partitions.retain(|_, batches| !batches.is_empty());
     }
 
-    /// The first frame from an index on.
-    pub fn frame_from(&self, index: u64) -> Option<&FrameLocation> {
-        let at = self.frames.partition_point(|frame| frame.index < index);
-        self.frames.get(at)
+    /// The places in `frames` of those with these Raft indexes.
+    pub fn ordinals(&self, indexes: Range<u64>) -> Range<usize> {
+        let before = |index| self.frames.partition_point(|frame| frame.index < index);
+        before(indexes.start)..before(indexes.end.max(indexes.start))
     }
 
     /// Returns a partition's batches, starting with the one that holds `offset`, or else the first

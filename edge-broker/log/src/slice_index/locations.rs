@@ -102,6 +102,12 @@ impl Locations {
         (at != NOWHERE).then_some((u64::from(at), bytes))
     }
 
+    /// The file location of the first value of the frame at this place in the index.
+    pub fn of_frame(&self, ordinal: usize) -> Option<u32> {
+        let at = *self.at.get(*self.firsts.get(ordinal)? as usize)?;
+        (at != NOWHERE).then_some(at)
+    }
+
     /// Encodes each location as its distance from the end of the previous value, which is usually
     /// small.
     pub(super) fn packed(&self, frames: &[FrameLocation]) -> Vec<i64> {

@@ -297,6 +297,28 @@ fn a_sealed_slice_has_no_journal_and_a_damaged_pack_is_an_exact_loss() {
 }
 
 #[test]
+fn single_batches_are_read_from_many_packed_slices_without_their_indexes() {
+    let (disk, mut store) = journaled(1, 64);
+    for first in (65..641).step_by(64) {
+        store.sweep(Sweep::CloseSlice);
+        append(&mut store, first..first + 64, 64);
+        maintain(&mut store, &disk);
+    }
+    let reader = store.reader();
+    let all = reader.read(partition(0), 0, usize::MAX).unwrap();
+    let check = |offset: usize| {
+        let one = reader.read(partition(0), offset as i64, 1).unwrap();
+        assert_eq!(one, all[offset..=offset]);
+    };
+    (0..640).for_each(check);
+    // The first index has left the memory by now, and would have to be made by a scan.
+    disk.replace_file("slices/1/index", b"").unwrap();
+    let scans = disk.stats().looked_through;
+    check(20);
+    assert_eq!(disk.stats().looked_through, scans);
+}
+
+#[test]
 fn an_import_is_packed_and_follows_the_entries_of_the_journal() {
     let (disk, mut store) = journaled(1, 10);
     let mut import = store.import(10);
