@@ -91,6 +91,8 @@ struct Wanted {
 
 /// One read of the log fetches about this much.
 const READ_BYTES_MAX: usize = 64 << 10;
+/// A read goes beyond one batch if so many wanted messages follow, with at most as many others.
+const CLOSE_COUNT: usize = 16;
 /// The size of one lookup. The messages of a page are read in log order.
 const PAGE: PageLimits = PageLimits {
     count_max: 512,
@@ -265,7 +267,8 @@ impl RetainedStream {
             (Some(Source::Logged(offset)), None) => {
                 first.offset = Some(offset);
                 let admission = std::mem::take(&mut self.admission);
-                self.reading = Some(large::read(hub, session, offset, admission));
+                let wanted = (offset, self.bytes_to_read(offset));
+                self.reading = Some(large::read(hub, session, wanted, admission));
                 return None;
             }
             (Some(Source::Spooled(proposal)), None) => {
@@ -285,6 +288,17 @@ impl RetainedStream {
         }
         self.pop();
         delivery
+    }
+
+    /// Asks for a single batch unless the next messages follow closely. In a log with a commit for
+    /// each message, every further batch has to be taken out of a pack of its own.
+    fn bytes_to_read(&self, offset: i64) -> usize {
+        let ahead = self.wanted.get(CLOSE_COUNT).and_then(|it| it.offset);
+        if ahead.is_some_and(|ahead| ahead - offset <= 2 * CLOSE_COUNT as i64) {
+            READ_BYTES_MAX
+        } else {
+            1
+        }
     }
 
     fn pop(&mut self) {

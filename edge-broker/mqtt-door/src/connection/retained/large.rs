@@ -7,16 +7,21 @@ use std::sync::Arc;
 
 use edge_site::{RecordBatch, Unpacked};
 
-use super::{READ_BYTES_MAX, Read, Reading};
+use super::{Read, Reading};
 use crate::delivery::admission::Admission;
 use crate::hub::Hub;
 use crate::message::{Delivery, LARGE_PAYLOAD_BYTES, Message, MqttRecord};
 
 /// Starts reading at an offset of `_retained`. A large message needs the session's `admission`.
-pub(super) fn read(hub: &Hub, session: u64, offset: i64, mut admission: Admission) -> Reading {
+pub(super) fn read(
+    hub: &Hub,
+    session: u64,
+    (offset, bytes_max): (i64, usize),
+    mut admission: Admission,
+) -> Reading {
     let (retained, payloads) = (hub.retained.clone(), hub.sessions.payloads.clone());
     Box::pin(hub.read_in_turn(async move {
-        let read = retained.read(offset, READ_BYTES_MAX).await;
+        let read = retained.read(offset, bytes_max).await;
         let first = read.as_deref().ok().and_then(<[_]>::first);
         let Some(message) = first.and_then(|batch| large_message(batch, offset)) else {
             return Read::Log(read, admission);
