@@ -21,8 +21,8 @@ Examples:
 
 const IMPORT: &str = "\
 The whole file is checked before the first message is stored. The gateway remembers how far a file
-has come, so a second run stores only the rest. MQTT subscribers and uplinks get the messages as
-new ones, and the retention of their topic counts from now. The output of kcat -J and of
+has come, so a second run stores only the rest. The messages are history, which subscribers get
+only with --publish. The retention of their topic counts from now. The output of kcat -J and of
 mosquitto_sub -F %j is read, too, and so are the objects of an archive.
 
 Examples:
