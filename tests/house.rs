@@ -29,7 +29,7 @@ const ARROWS: &[(&str, &str)] = &[
     ("uplink", "alarm-codes door edge-site kafka-wire settings"),
     (
         "mqtt-door",
-        "door edge-site kafka-wire routes settings uplink",
+        "door edge-site history kafka-wire routes settings uplink",
     ),
     (
         "bridge",
@@ -45,6 +45,7 @@ const ARROWS: &[(&str, &str)] = &[
         "alarm-codes door durable edge-site host kafka-wire routes settings uplink",
     ),
     ("host", "door edge-site settings"),
+    ("history", "door edge-log edge-site host routes uplink"),
     ("users", "door edge-site"),
     (
         "membership",
@@ -62,8 +63,8 @@ const ARROWS: &[(&str, &str)] = &[
     ("backup", "door durable edge-log edge-site host membership"),
     (
         "admin",
-        "alarm-codes backup bridge cloud-sync device-door door edge-site host kafka-door \
-         kafka-wire membership mqtt-door routes rules settings sinks uplink users",
+        "alarm-codes backup bridge cloud-sync device-door door edge-site history host \
+         kafka-door kafka-wire membership mqtt-door routes rules settings sinks uplink users",
     ),
     (
         "doctor",
@@ -80,6 +81,13 @@ const ARROWS: &[(&str, &str)] = &[
 
 /// Modules that decide and never act: `now` and everything else is an argument.
 const CORES: &[&str] = &[
+    "edge-broker/history/src/answer/intervals",
+    "edge-broker/history/src/answer/question",
+    "edge-broker/history/src/answer/rows",
+    "edge-broker/history/src/index.rs",
+    "edge-broker/history/src/index/",
+    "edge-broker/history/src/last/table",
+    "edge-broker/history/src/recency",
     "edge-broker/mqtt-door/src/codec",
     "edge-broker/mqtt-door/src/listener/http/chunks",
     "edge-broker/mqtt-door/src/listener/http/packet",

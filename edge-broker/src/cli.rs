@@ -72,6 +72,9 @@ pub enum Command {
     /// Print the newest messages of a topic, then each new one.
     #[command(after_help = examples::TAIL)]
     Tail(TailArgs),
+    /// Print the last message of each MQTT topic.
+    #[command(after_help = examples::LAST)]
+    Last(LastArgs),
     /// Store one message, as a device would.
     #[command(after_help = examples::PUBLISH)]
     Publish(PublishArgs),
@@ -309,6 +312,16 @@ pub struct TailArgs {
     /// %T timestamp in ms, %h headers, %m MQTT topic, \n, \t
     #[arg(short, long, value_name = "FORMAT", conflicts_with = "json")]
     pub format: Option<String>,
+}
+
+/// Flags of `last`.
+#[derive(Debug, Clone, Args)]
+pub struct LastArgs {
+    #[command(flatten)]
+    pub common: Common,
+    /// An MQTT topic or filter, such as 'plant/#'
+    #[arg(default_value = "#")]
+    pub filter: String,
 }
 
 /// Flags of `publish`.

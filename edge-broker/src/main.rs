@@ -50,6 +50,7 @@ fn run(cli: Cli) -> Result<ExitCode, Failure> {
         Command::Demo(args) => Ok(demo::run(&args)),
         Command::CheckConfig(args) => commands::check_config::run(&args),
         Command::Topic(command) => commands::topic::run(&command),
+        Command::Last(args) => commands::last::run(&args),
         Command::Tail(args) => commands::tail::run(&args),
         Command::Publish(args) => commands::publish::run(&args),
         Command::Status(args) if args.alive => Ok(commands::alive::run(&args.common)),

@@ -34,6 +34,7 @@ mod first_screens;
 mod fleet;
 mod guesses;
 mod half_open;
+mod history;
 mod hostile;
 mod http_requests;
 mod idle;

@@ -18,6 +18,7 @@ mod fleet;
 mod follower;
 mod founding;
 mod hanging_disk;
+mod history;
 mod join_duplicates;
 mod joining;
 mod late_batches;

@@ -17,6 +17,7 @@ pub mod control;
 pub mod crowd;
 pub mod gateway;
 pub mod gateways;
+pub mod history;
 pub mod http_server;
 pub mod image;
 pub mod influx;

@@ -124,6 +124,7 @@ pub enum Packet {
         retain: bool,
         dup: bool,
         id: u16,
+        properties: Properties,
     },
     Puback {
         id: u16,
@@ -676,9 +677,11 @@ fn decode_publish(v5: bool, first: u8, body: &[u8]) -> Packet {
     } else {
         vec![0, 0]
     };
-    if v5 {
-        Properties::read(&mut rest);
-    }
+    let properties = if v5 {
+        Properties::read(&mut rest)
+    } else {
+        Properties::default()
+    };
     let (retain, dup) = (first & 1 == 1, first & 8 == 8);
     let id = u16::from_be_bytes([id[0], id[1]]);
     Packet::Publish {
@@ -688,6 +691,7 @@ fn decode_publish(v5: bool, first: u8, body: &[u8]) -> Packet {
         retain,
         dup,
         id,
+        properties,
     }
 }
 

@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use door::rights::is_history_name;
 use door::{filter_matches, lock, wall_ms};
 use edge_site::{LossCause, TopicError};
 use mqtt_door::cause_of;
@@ -143,7 +144,7 @@ fn topic_problem(bridge: &Bridge, topic: &[u8]) -> Option<&'static str> {
         Some("its topic has more levels than mqtt.topic_levels_max")
     } else if mqtt.refuse_control_characters && !is_accepted(topic) {
         Some("its topic has control characters, see mqtt.refuse_control_characters")
-    } else if topic.starts_with(b"$SYS") && !is_state() {
+    } else if topic.starts_with(b"$SYS") && !is_state() || is_history_name(topic) {
         Some("its topic is one of the gateway's own, so its in line needs a local_prefix")
     } else if bridge.local.is_presence_topic(topic) {
         Some("its topic is one of mqtt.presence_topic, so its in line needs a local_prefix")

@@ -76,12 +76,9 @@ class Search {
 		if (!this.oldest || answer.items.length === ROWS_FOLLOWED) [this.rows, this.oldest] = [[], answer]
 		else this.hasGap ||= !answer.complete
 		this.rows.unshift(...answer.items)
-		for (const dropped of this.rows.splice(ROWS_FOLLOWED).reverse()) {
-			const offsets = (this.oldest.before[dropped.topic] ??= [])
-			while (offsets.length < dropped.partition) offsets.push(0)
-			offsets[dropped.partition] = dropped.offset + 1
-			Object.assign(this.oldest, { complete: false, reached_ms: dropped.timestamp_ms })
-		}
+		if (!this.rows.splice(ROWS_FOLLOWED).length) return
+		const last = this.rows[ROWS_FOLLOWED - 1]
+		Object.assign(this.oldest, { complete: false, reached_ms: last.timestamp_ms, before: last.position })
 	}
 
 	async goBack() {

@@ -2,7 +2,7 @@
 
 import { link, shared, since } from './api.js'
 import { h } from './dom.js'
-import { age, count, counted, stamp, time } from './format.js'
+import { age, count, counted, stamp } from './format.js'
 import { Source, pager } from './list.js'
 import { button, empty, icon } from './parts.js'
 import { preview } from './payload.js'
@@ -13,9 +13,8 @@ let skip = 0
 let words = ''
 let isNarrowing = false
 
-/** @param {{ further?: boolean, at_once?: boolean }} how */
-export async function load(how = {}) {
-	await source.load({ open: [...open], skip, words, ...how })
+export async function load() {
+	await source.load({ open: [...open], skip, words })
 	shared.draw()
 }
 
@@ -29,7 +28,7 @@ export async function narrow(typed) {
 	let sent
 	while (sent !== words) {
 		sent = words
-		await load({ at_once: true })
+		await load()
 	}
 	isNarrowing = false
 }
@@ -86,13 +85,7 @@ export function view(showAll) {
 		source.view(answer => [
 			answer.total ? h('ul', answer.items.map(row)) : none,
 			pager(answer.total, skip, go),
-			answer.cut && h('p.note', 'Some topics are left out: the tree holds 10 000, with names of up to 256 bytes.'),
-			!answer.complete &&
-				h(
-					'div.pager',
-					h('span', answer.reached_ms ? `Heard since ${time(answer.reached_ms)}` : 'Heard lately'),
-					button('Look further', () => load({ further: true }))
-				)
+			answer.cut && h('p.note', 'Some topics are left out: the tree holds 10 000, with names of up to 256 bytes.')
 		])
 	)
 }

@@ -16,7 +16,9 @@ type Series = (number | null)[][]
 type TickLabels = (plot: uPlot, ticks: number[], axis: number, space: number, step: number) => string[]
 type AxisRange<Empty = never> = (plot: uPlot, min: number | Empty, max: number | null) => number[]
 
-type Bounds = { after?: Offsets; before?: Offsets }
+type Bounds = { after?: Offsets; before?: LogPosition }
+/** A place in the log, which only the gateway reads. */
+type LogPosition = object
 type ListChange = { filter?: string; sort?: string; skip?: number; open?: string | null }
 
 /** The options of a list. */
@@ -156,6 +158,7 @@ interface Status {
 }
 
 interface Message {
+  position: LogPosition
   topic: string
   partition: number
   offset: number
@@ -172,7 +175,7 @@ interface Message {
 
 interface Found<T> {
   items: T[]
-  before: Offsets
+  before: LogPosition
   after: Offsets
   complete: boolean
   reached_ms: number | null
@@ -281,7 +284,7 @@ type Routes = { [R in keyof Rows]: Page<Rows[R]> } & {
   'view/doctor': { time_ms: number; examination: { lines: Check[] } | null }
   'messages/search': Found<Message>
   'messages/series': Found<Point> & { step_ms: number }
-  'messages/tree': Page<Branch> & { complete: boolean; reached_ms: number | null; cut: boolean }
+  'messages/tree': Page<Branch> & { cut: boolean }
   'act/retry': { topic: string }
   'act/seen': object
   'act/kick': { clients: number; sessions: number }

@@ -52,6 +52,8 @@ pub mod path {
     pub const PUBLISH: &str = "/publish";
     /// [`crate::tail::Query`] → lines of [`crate::record::Streamed`].
     pub const TAIL: &str = "/tail";
+    /// [`super::ByName`] with an MQTT filter → the lines of a [`history::Answer`].
+    pub const LAST: &str = "/last";
     /// [`crate::messages::export::ExportRequest`] → lines of [`crate::messages::Message`] and of
     /// [`crate::messages::export::News`].
     pub const EXPORT: &str = "/messages/export";

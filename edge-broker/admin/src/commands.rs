@@ -211,6 +211,10 @@ async fn publish_mqtt(
         return Err(Refused::bad_request(text)
             .fix("leave --key and --partition out, or name a topic of the log"));
     }
+    if door::rights::is_history_name(message.topic.as_bytes()) {
+        let text = format!("only the gateway publishes to {:?}", message.topic);
+        return Err(Refused::bad_request(text).fix("choose a topic outside $history and $last"));
+    }
     if app.broker.is_presence_topic(&message.topic) {
         let text = format!("only the gateway publishes to {:?}", message.topic);
         return Err(Refused::bad_request(text).fix("choose a topic outside mqtt.presence_topic"));

@@ -25,7 +25,6 @@ mod secrets;
 mod tokens;
 mod tree;
 mod visitor;
-mod walk;
 mod words;
 
 use std::sync::{Arc, Mutex, OnceLock};
@@ -43,7 +42,6 @@ pub use self::files::{file, protect};
 use self::history::{Columns, History, HistoryRequest};
 use self::login::Logins;
 pub use self::secrets::{has_secrets, without_secrets};
-use self::tree::Tree;
 use self::visitor::Visitor;
 use crate::App;
 use crate::api::{Earlier, Setting, Ticket};
@@ -108,7 +106,6 @@ pub struct Dashboard {
     report: Mutex<Option<(Instant, Arc<Report>)>>,
     examination: Arc<AsyncMutex<Option<(Instant, Value)>>>,
     searches: Arc<Semaphore>,
-    tree: Arc<AsyncMutex<Tree>>,
 }
 
 impl Dashboard {
@@ -121,7 +118,6 @@ impl Dashboard {
             report: Mutex::default(),
             examination: Arc::default(),
             searches: Arc::new(Semaphore::new(SEARCHES_MAX)),
-            tree: Arc::default(),
         }
     }
 
@@ -136,9 +132,6 @@ impl Dashboard {
         lock(&self.history).handle_report(self.begun.elapsed().as_secs(), &report, delivered);
         *lock(&self.report) = Some((Instant::now(), Arc::new(report)));
         self.logins.sweep();
-        if let Some(mut tree) = self.tree.try_lock() {
-            tree.forget_if_unused();
-        }
     }
 
     /// Issues a ticket for `edge-broker dashboard`. The caller fills in the address.
@@ -354,19 +347,14 @@ impl Dashboard {
         name: &str,
         body: &[u8],
     ) -> Result<Value, Refused> {
-        let (app, tree) = (app.clone(), self.tree.clone());
+        let app = app.clone();
         let (name, body) = (name.to_owned(), body.to_vec());
         let search = Box::pin(async move {
             match name.as_str() {
-                "search" => messages::search(&app, &visitor, &parse(&body)?).await,
-                "series" => messages::series(&app, &visitor, &parse(&body)?).await,
+                "search" => messages::search(&app, &visitor, parse(&body)?).await,
+                "series" => messages::series(&app, &visitor, parse(&body)?).await,
                 "retained" => messages::retained(&app, &visitor, &parse(&body)?).await,
-                "tree" => {
-                    tree.lock()
-                        .await
-                        .answer(&app, &visitor, &parse(&body)?)
-                        .await
-                }
+                "tree" => tree::answer(&app, &visitor, parse(&body)?).await,
                 _ => Err(no_route(&name)),
             }
         });

@@ -1,33 +1,22 @@
 //! Streams records for `tail`: first the stored ones from a start position, then new ones as they
 //! commit.
 //!
-//! ```text
-//!  cursors (one per partition) ─▶ one piece  ─▶ records that fit the filter ─▶ lines of JSON
-//!        ▲                                                  nothing left: wait for a commit
-//!        └────────── new partitions and topics ◀────────────┘
-//! ```
-//! Each stream holds one chunk in memory. The next is read once the socket has accepted the
-//! previous one.
+//! Each round reads what the partitions have gained since the last one. A stream holds one chunk in
+//! memory, and the next is read once the socket has accepted it.
 //!
 //! Reads behave like Kafka's `read_committed`. Transaction markers and aborted records are skipped,
 //! and an open transaction holds up its partition.
 
-mod damage;
-mod newest;
-
-use std::collections::BTreeSet;
-use std::time::Instant;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use edge_site::{CommitWatch, ReadError, RecordBatch, Site, Topic, TopicPartition, Unpacked};
-use routes::{RoutesNow, View};
+use edge_site::{CommitWatch, ReadError, Topic, TopicPartition};
+use history::{Cause, Direction, Filter, Found, Gap, History, Reader, Selection, go_on_if};
 use serde::{Deserialize, Serialize};
 
 use super::record::{Line, Streamed, write_line};
-use damage::Damage;
-
-/// The size limit of one read from the log.
-const READ_BYTES_MAX: usize = 256 << 10;
 
 /// A chunk ends with the line that brings it to this size.
 const CHUNK_BYTES_MAX: usize = 256 << 10;
@@ -71,31 +60,18 @@ pub enum Start {
     Timestamp(i64),
 }
 
-/// The stream's position in one partition.
-struct Cursor {
-    topic: String,
-    partition: TopicPartition,
-    next: i64,
-    /// The exclusive end offset. Without `follow`, it is the partition's end when the stream began.
-    end: i64,
-    /// Set while the record at `next` cannot be read.
-    damage: Option<Damage>,
-}
-
 /// One running `tail`.
 pub(crate) struct Tail {
-    site: Site,
-    query: Query,
-    routes: RoutesNow,
-    cursors: Vec<Cursor>,
-    followed: BTreeSet<TopicPartition>,
+    history: History,
+    query: Arc<Query>,
+    /// The offset at which the next round begins in each partition. A new one is read whole.
+    next: BTreeMap<TopicPartition, i64>,
+    round: Option<Box<Reader>>,
     watch: CommitWatch,
     /// How many more records may be sent.
     left: u64,
-    /// Encoded notices about the start position, which are sent before any record.
+    /// The lines that the next chunk begins with.
     notes: Vec<u8>,
-    /// The index of the cursor to read next, in round-robin order.
-    next_cursor: usize,
 }
 
 /// Why a tail cannot begin.
@@ -113,29 +89,22 @@ pub(crate) enum TailError {
 
 impl Tail {
     /// Finds the partitions and where to begin in them.
-    pub async fn open(site: Site, routes: RoutesNow, query: Query) -> Result<Tail, TailError> {
+    pub async fn open(history: History, query: Query) -> Result<Tail, TailError> {
         if let Some(filter) = &query.mqtt {
             door::check_filter(filter).map_err(TailError::Filter)?;
         }
-        let watch = site.watch();
-        let left = query.count.unwrap_or(u64::MAX);
         let mut tail = Tail {
-            site,
-            query,
-            routes,
-            cursors: Vec::new(),
-            followed: BTreeSet::new(),
-            watch,
-            left,
+            watch: history.site().watch(),
+            left: query.count.unwrap_or(u64::MAX),
+            history,
+            query: Arc::new(query),
+            next: BTreeMap::new(),
+            round: None,
             notes: Vec::new(),
-            next_cursor: 0,
         };
         tail.check_names()?;
-        let start = tail.query.start;
-        tail.find_partitions(start).await.map_err(TailError::Read)?;
-        if let Start::Newest(count) = start {
-            tail.seek_newest(count).await;
-        }
+        tail.seek().await.map_err(TailError::Read)?;
+        tail.begin_round().await;
         Ok(tail)
     }
 
@@ -143,7 +112,7 @@ impl Tail {
         let Some(name) = &self.query.topic else {
             return Ok(());
         };
-        let topics = self.site.topics();
+        let topics = self.history.site().topics();
         let topic = topics
             .get(name)
             .ok_or_else(|| TailError::UnknownTopic(name.clone()))?;
@@ -153,233 +122,170 @@ impl Tail {
         }
     }
 
-    /// Returns the next chunk of lines, or `None` at the end.
-    pub async fn next_chunk(&mut self) -> Option<Bytes> {
-        if !self.notes.is_empty() {
-            return Some(Bytes::from(std::mem::take(&mut self.notes)));
-        }
-        loop {
-            if self.left == 0 {
-                return None;
-            }
-            let lines = self.read_round().await;
-            if !lines.is_empty() {
-                return Some(Bytes::from(lines));
-            }
-            let Some(retry_at) = self.next_read_at() else {
-                if !self.query.follow {
-                    return None;
-                }
-                self.wait(None).await;
-                continue;
-            };
-            if retry_at > Instant::now() {
-                self.wait(Some(retry_at)).await;
-            }
-        }
-    }
-
-    /// When the next read is due: now, or at the retry time of a damaged partition. `None` if
-    /// nothing is left to read.
-    fn next_read_at(&self) -> Option<Instant> {
-        let unread = self.cursors.iter().filter(|c| self.end_of(c).is_some());
-        let retry_at = |damage: Damage| damage.retry_at;
-        unread
-            .map(|cursor| cursor.damage.map_or_else(Instant::now, retry_at))
-            .min()
-    }
-
-    /// The offset up to which the cursor can read now, or `None` if it has caught up.
-    fn end_of(&self, cursor: &Cursor) -> Option<i64> {
-        let marks = self.site.marks(cursor.partition)?;
-        Some(marks.stable_end.min(cursor.end)).filter(|end| cursor.next < *end)
-    }
-
-    /// Waits for a commit, or until `until`. With `follow`, it then picks up any new partitions.
-    async fn wait(&mut self, until: Option<Instant>) {
-        let timer = async {
-            match until {
-                Some(at) => drop(smol::Timer::at(at).await),
-                None => smol::future::pending().await,
-            }
-        };
-        smol::future::or(self.watch.changed(), timer).await;
-        if self.query.follow
-            && let Err(error) = self.find_partitions(Start::Beginning).await
-        {
-            log::warn!("edge-broker tail cannot find new topics: {error}");
-        }
-    }
-
-    /// Reads once from each partition that has records left, until a chunk is full.
-    async fn read_round(&mut self) -> Vec<u8> {
-        let mut out = Vec::new();
-        for _ in 0..self.cursors.len() {
-            if out.len() >= CHUNK_BYTES_MAX || self.left == 0 {
-                break;
-            }
-            let position = self.next_cursor % self.cursors.len();
-            self.next_cursor = position + 1;
-            let cursor = &self.cursors[position];
-            let is_early = cursor.damage.is_some_and(|damage| damage.is_backing_off());
-            if let Some(end) = self.end_of(cursor).filter(|_| !is_early) {
-                self.read_some(position, end, &mut out).await;
-            }
-        }
-        out
-    }
-
-    async fn read_some(&mut self, position: usize, end: i64, out: &mut Vec<u8>) {
-        let cursor = &mut self.cursors[position];
-        let (partition, next, site) = (cursor.partition, cursor.next, &self.site);
-        let reader = site.partition_reader(partition, damage::policy(cursor.damage));
-        match reader.read(next..end, READ_BYTES_MAX).await {
-            Ok(piece) if piece.gap.is_none() || piece.is_damaged() => {
-                let read_end = piece.offsets.end;
-                let found = piece
-                    .batches
-                    .first()
-                    .map_or(read_end, RecordBatch::base_offset);
-                self.clear_damage(position, found, out);
-                self.take(position, &piece.batches, read_end, out);
-            }
-            Err(ReadError::Storage(_)) => {
-                cursor.damage = Some(Damage::after_failure(cursor.damage))
-            }
-            Ok(gap) => {
-                let start = gap.offsets.end;
-                let (name, last) = (cursor.name(), start - 1);
-                let why = "too old, or their space was needed";
-                note(out, format!("{name}@{next} to {last} are gone: {why}"));
-                cursor.next = start;
-            }
-            Err(error) => {
-                let name = cursor.name();
-                failure(out, format!("{name} cannot be read any further: {error}"));
-                cursor.end = next;
-            }
-        }
-    }
-
-    /// Writes the matching records to `out`, and advances the cursor to `read_end`. If the chunk
-    /// fills up first, the remaining records are read again later.
-    fn take(&mut self, position: usize, batches: &[RecordBatch], read_end: i64, out: &mut Vec<u8>) {
-        let routes = (self.routes)();
-        let topic = self.cursors[position].topic.clone();
-        for batch in batches {
-            let viewer = routes.viewer(&topic, batch.is_of_client());
-            let cursor = &mut self.cursors[position];
-            cursor.next = cursor.next.max(batch.base_offset());
-            let unpacked = Unpacked::new(batch, cursor.next);
-            for (offset, record) in unpacked.records() {
-                if out.len() >= CHUNK_BYTES_MAX || self.left == 0 {
-                    return;
-                }
-                let cursor = &mut self.cursors[position];
-                if offset >= cursor.end {
-                    break;
-                }
-                cursor.next = offset + 1;
-                match record {
-                    Ok(record) => {
-                        let view = viewer.view(record);
-                        if self.query.fits(&view) {
-                            write_line(out, &Streamed::Record(cursor.line(&view)));
-                            self.left -= 1;
-                        }
-                    }
-                    Err(error) => {
-                        failure(out, format!("{}@{offset}: {error}", cursor.name()));
-                        cursor.next = batch.next_offset();
-                    }
-                }
-            }
-        }
-        let cursor = &mut self.cursors[position];
-        cursor.next = cursor.next.max(read_end);
-    }
-
-    /// Adds cursors for partitions that are not followed yet.
-    async fn find_partitions(&mut self, start: Start) -> Result<(), ReadError> {
-        let topics = self.site.topics();
-        let wanted: Vec<_> = topics
-            .iter()
-            .filter(|topic| self.wants(topic))
-            .cloned()
-            .collect();
-        for topic in wanted {
+    /// Each wanted partition with its name and the offsets that can be read now.
+    fn partitions(&self) -> Vec<(TopicPartition, String, Range<i64>)> {
+        let (site, mut found) = (self.history.site(), Vec::new());
+        for topic in site.topics().iter().filter(|it| self.query.wants(it)) {
             for number in 0..topic.partitions {
-                let partition = topic.partition(number);
-                let chosen = self.query.partition.is_none_or(|only| only == number);
-                if chosen && self.followed.insert(partition) {
-                    self.follow(&topic, partition, start).await?;
+                let tp = topic.partition(number);
+                if self.query.partition.is_none_or(|only| only == number)
+                    && let Some(marks) = site.marks(tp)
+                {
+                    let name = format!("{}[{number}]", topic.name);
+                    found.push((tp, name, marks.start..marks.stable_end));
                 }
             }
+        }
+        found
+    }
+
+    async fn seek(&mut self) -> Result<(), ReadError> {
+        let mut whole = BTreeMap::new();
+        for (tp, name, Range { start, end }) in self.partitions() {
+            let next = match self.query.start {
+                Start::Beginning => start,
+                Start::End | Start::Newest(_) => end,
+                Start::Offset(offset) => offset,
+                Start::Back(count) => end.saturating_sub(count).max(start),
+                Start::Timestamp(ms) => {
+                    let found = self.history.site().offset_for_timestamp(tp, ms).await?;
+                    found.unwrap_or(end)
+                }
+            };
+            if next > end {
+                let text = format!("{name} ends at {end}, there is no {next} yet");
+                note(&mut self.notes, text);
+            }
+            self.next.insert(tp, next);
+            whole.insert(tp, start..end);
+        }
+        if let Start::Newest(count @ 1..) = self.query.start {
+            let selection = self.select(&whole).await.ok_or(ReadError::Stopping)?;
+            self.seek_back(selection, count).await;
         }
         Ok(())
     }
 
+    /// Moves back over `count` matching records. What cannot be read is reported on the way forth.
+    async fn seek_back(&mut self, selection: Selection, mut count: u64) {
+        let mut reader = Box::new(selection.read(Direction::Backwards, None));
+        while count > 0 && !reader.is_done() {
+            let (query, mut next) = (self.query.clone(), std::mem::take(&mut self.next));
+            let step = move || {
+                reader.step(&mut |found| {
+                    if query.fits(found) {
+                        next.insert(found.position.partition, found.position.offset);
+                        count -= 1;
+                    }
+                    go_on_if(count > 0)
+                });
+                (reader, next, count)
+            };
+            (reader, self.next, count) = self.history.work(step).await;
+        }
+    }
+
+    async fn select(&self, offsets: &BTreeMap<TopicPartition, Range<i64>>) -> Option<Selection> {
+        let snapshot = self.history.snapshot().await.ok()?;
+        let records = snapshot.records(|topic| self.query.wants(topic));
+        let records = records.at_offsets(|_, tp| offsets.get(&tp).cloned().unwrap_or_default());
+        Some(records.matching(self.query.mqtt.as_deref().map(Filter::of_search)))
+    }
+
+    /// Starts to read the records that no round has had, if there are any.
+    async fn begin_round(&mut self) {
+        let mut unread = BTreeMap::new();
+        for (tp, name, Range { start, end }) in self.partitions() {
+            let next = self.next.entry(tp).or_insert(start);
+            if *next < start {
+                note(&mut self.notes, gone(&name, &(*next..start)));
+                *next = start;
+            }
+            if *next < end {
+                unread.insert(tp, *next..end);
+                *next = end;
+            }
+        }
+        if !unread.is_empty() {
+            let selection = self.select(&unread).await;
+            self.round = selection.map(|it| Box::new(it.read(Direction::Forwards, None)));
+        }
+    }
+
+    /// Returns the next chunk of lines, or `None` at the end.
+    pub async fn next_chunk(&mut self) -> Option<Bytes> {
+        let mut out = std::mem::take(&mut self.notes);
+        while out.is_empty() {
+            if self.left == 0 || self.round.is_none() && !self.query.follow {
+                return None;
+            }
+            match self.round.take() {
+                Some(reader) => out = self.read(reader).await,
+                None => {
+                    self.watch.changed().await;
+                    self.begin_round().await;
+                    out = std::mem::take(&mut self.notes);
+                }
+            }
+        }
+        Some(out.into())
+    }
+
+    async fn read(&mut self, mut reader: Box<Reader>) -> Vec<u8> {
+        let (query, mut left) = (self.query.clone(), self.left);
+        let step = move || {
+            let mut out = Vec::new();
+            let gaps = reader.step(&mut |found| {
+                if query.fits(found) {
+                    write_line(&mut out, &Streamed::Record(line_of(found)));
+                    left -= 1;
+                }
+                go_on_if(left > 0 && out.len() < CHUNK_BYTES_MAX)
+            });
+            gaps.iter().for_each(|gap| report(&mut out, gap));
+            (reader, left, out)
+        };
+        let (reader, left, out) = self.history.work(step).await;
+        self.left = left;
+        self.round = (!reader.is_done()).then_some(reader);
+        out
+    }
+}
+
+impl Query {
     fn wants(&self, topic: &Topic) -> bool {
-        match &self.query.topic {
+        match &self.topic {
             Some(name) => *topic.name == **name,
             None => !topic.is_internal(),
         }
     }
 
-    async fn follow(
-        &mut self,
-        topic: &Topic,
-        partition: TopicPartition,
-        start: Start,
-    ) -> Result<(), ReadError> {
-        let Some(marks) = self.site.marks(partition) else {
-            return Ok(());
-        };
-        let end = marks.stable_end;
-        let next = match start {
-            Start::Beginning => marks.start,
-            Start::End | Start::Newest(_) => end,
-            Start::Offset(offset) => offset,
-            Start::Back(count) => end.saturating_sub(count).max(marks.start),
-            Start::Timestamp(ms) => {
-                let found = self.site.offset_for_timestamp(partition, ms).await?;
-                found.unwrap_or(end)
-            }
-        };
-        let cursor = Cursor {
-            topic: topic.name.to_string(),
-            partition,
-            next,
-            end: if self.query.follow { i64::MAX } else { end },
-            damage: None,
-        };
-        if next > end {
-            let text = format!("{} ends at {end}, there is no {next} yet", cursor.name());
-            note(&mut self.notes, text);
-        }
-        self.cursors.push(cursor);
-        Ok(())
-    }
-}
-
-impl Query {
     /// Whether a record's key and MQTT topic match the query.
-    fn fits(&self, view: &View<'_>) -> bool {
-        let fits_key = |key: &str| view.record.key == Some(key.as_bytes());
-        let fits_topic = |filter| view.fits(filter, self.topic.is_some());
+    fn fits(&self, found: &Found<'_>) -> bool {
+        let fits_key = |key: &str| found.view.record.key == Some(key.as_bytes());
+        let fits_topic = |filter| found.view.fits(filter, self.topic.is_some());
         self.key.as_deref().is_none_or(fits_key) && self.mqtt.as_deref().is_none_or(fits_topic)
     }
 }
 
-impl Cursor {
-    fn name(&self) -> String {
-        format!("{}[{}]", self.topic, self.partition.partition)
-    }
+fn line_of(found: &Found<'_>) -> Line {
+    let (record, partition) = (&found.view.record, found.position.partition.partition);
+    let location = (partition, record.offset);
+    let line = Line::new(&found.topic.name, location, found.time_ms, record.parts());
+    line.with_mqtt_topic(found.view)
+}
 
-    fn line(&self, view: &View<'_>) -> Line {
-        let record = &view.record;
-        let location = (self.partition.partition, record.offset);
-        Line::new(&self.topic, location, record.timestamp_ms, record.parts()).with_mqtt_topic(view)
+fn gone(partition: &str, offsets: &Range<i64>) -> String {
+    let (first, last) = (offsets.start, offsets.end - 1);
+    format!("{partition}@{first} to {last} are gone: too old, or their space was needed")
+}
+
+fn report(out: &mut Vec<u8>, gap: &Gap) {
+    match (&gap.place, gap.cause) {
+        (Some((topic, partition, offsets)), Cause::Deleted) => {
+            note(out, gone(&format!("{topic}[{partition}]"), offsets));
+        }
+        _ => failure(out, format!("left out {gap}")),
     }
 }
 

@@ -58,6 +58,21 @@ pub enum Resource<'a> {
     /// An access level of the dashboard, such as `$admin/view`. It is granted only to users, and
     /// only by a rule that begins with `$admin/`.
     Admin(&'a str),
+    /// A filter or a topic that begins with `$history/` or `$last/`. Only a rule that begins in the
+    /// same way grants it.
+    History(&'a [u8]),
+}
+
+/// The first level under which a subscriber gets the stored messages of a filter.
+pub const HISTORY: &str = "$history";
+/// The first level under which a subscriber gets the last message of each topic.
+pub const LAST: &str = "$last";
+
+/// Whether a topic or filter begins with the level `$history` or `$last`. Nobody publishes there.
+#[inline]
+pub fn is_history_name(name: &[u8]) -> bool {
+    let first_level = || name.split(|byte| *byte == b'/').next().unwrap_or_default();
+    name.starts_with(b"$") && [HISTORY, LAST].map(str::as_bytes).contains(&first_level())
 }
 
 /// The topic filters that a client is allowed and denied.
@@ -216,6 +231,7 @@ impl Rights {
             Resource::Everything => side.allows_all_topics(),
             Resource::KafkaCluster => !self.has_cluster_by_default && side.allows_name(CLUSTER),
             Resource::Admin(name) => self.user.is_some() && side.allows_admin(name),
+            Resource::History(name) => action == Action::Read && side.allows_history(name),
             _ => side.allows_all() || self.allows_kafka(action, resource),
         }
     }
@@ -248,6 +264,11 @@ impl Rights {
                 .into_iter()
                 .any(|action| self.allows(action, resource)),
         }
+    }
+
+    /// Whether a rule denies a name under `$history` or `$last`.
+    pub(crate) fn denies_history(&self, name: &[u8]) -> bool {
+        self.subscribe.denies_filter(name)
     }
 
     /// The memory that these rights use. Every client has its own copy of its rules.
@@ -292,12 +313,12 @@ fn add_to(sides: [&mut RuleSet; 2], rules: &Rules, names: Option<Names<'_>>, dol
 }
 
 /// Whether any client may do this with a topic. Under `$SYS`, clients write only the states of
-/// Mosquitto's bridges.
+/// Mosquitto's bridges. A message that claims to be history is neither taken nor delivered.
 #[inline]
 fn is_for_clients(action: Action, topic: &[u8]) -> bool {
     const BRIDGES: &[u8] = b"$SYS/broker/connection/+/state";
     let writes_sys = action == Action::Write && topic.starts_with(b"$SYS");
-    !writes_sys || filter_matches(BRIDGES, topic)
+    (!writes_sys || filter_matches(BRIDGES, topic)) && !is_history_name(topic)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! log, and formats errors, numbers and tables for people.
 
 pub mod bind_failure;
+pub mod cells;
 pub mod failure;
 pub mod logger;
 pub mod machine;

@@ -205,8 +205,11 @@ settings::listener! {
         websocket: bool = false, Bool,
             "With true, this listener speaks MQTT over WebSocket, which browsers need.";
         http: bool = false, Bool,
-            "With true, this listener speaks HTTP instead of MQTT, and serves /publish/TOPIC and \
-             /retained/TOPIC.";
+            "With true, this listener speaks HTTP instead of MQTT, and serves /publish/TOPIC, \
+             /retained/TOPIC, /history/FILTER and /last/FILTER.";
+        read_origins: Vec<String> = Vec::new(), Texts,
+            "The origins of the web pages that may read from this HTTP listener, such as \
+             \"https://panel.example.com\". Such a page still needs a login, and cannot publish.";
         cert_file: String = String::new(), Text,
             "The PEM file with this gateway's certificate, which edge-broker certificate can make. \
              If it is empty, the listener does not use TLS. A renewed file is picked up without a \

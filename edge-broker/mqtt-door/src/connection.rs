@@ -4,7 +4,7 @@
 //!   socket ─read─▶ frames ─▶ protocol ─▶ batcher ─▶ Site::append ─▶ tickets
 //!   socket ◀─write─ transmit ◀─ acks in order ◀──────────────────────────┘
 //!                      ▲
-//!                      └─ mailbox (live, committed), catch-up, spool, retained, owed
+//!                      └─ mailbox (live, committed), catch-up, spool, retained, owed, replay
 //! ```
 //!
 //! Everything is polled in one task, without an allocation or a lock per message. The socket is
@@ -27,6 +27,7 @@ mod owed;
 mod precedence;
 mod rate_limit;
 mod reload;
+mod replay;
 mod retained;
 mod takeover;
 mod throttle;
@@ -55,6 +56,7 @@ use self::owed::Repeater;
 use self::precedence::Precedence;
 use self::rate_limit::RateLimits;
 pub(crate) use self::reload::{ListenerPolicy, Origin};
+use self::replay::Replays;
 use self::retained::RetainedStream;
 use self::takeover::Takeover;
 use self::throttle::{Throttle, is_publish};
@@ -132,6 +134,8 @@ pub(crate) struct Connection<S> {
     ended: Option<Box<EndedFilters>>,
     /// Set while the client may be owed the newest message of some topic.
     repeater: Option<Box<Repeater>>,
+    /// The readers of its subscriptions to history and last values.
+    replays: Option<Box<Replays>>,
     rate_limits: Option<Box<RateLimits>>,
     /// The quota throttle, which is created when the client first publishes under a quota.
     throttle: Option<Box<Throttle>>,
@@ -227,6 +231,7 @@ impl<S: Transport> Connection<S> {
             precedence: None,
             ended: None,
             repeater: None,
+            replays: None,
             rate_limits: None,
             throttle: None,
             takeover: None,
@@ -245,6 +250,7 @@ impl<S: Transport> Connection<S> {
     pub(crate) async fn run(mut self: Box<Self>) {
         self.introduce();
         self.resume();
+        self.resume_replays();
         let close = std::future::poll_fn(|cx| self.poll(cx)).await;
         Box::pin(self.end(close)).await;
     }
@@ -461,6 +467,7 @@ impl<S: Transport> Connection<S> {
         }
         if matches!(packet, Packet::Subscribe(_)) {
             self.charge_session();
+            self.count_free_replays();
         }
         if matches!(packet, Packet::Subscribe(_) | Packet::Unsubscribe { .. }) {
             self.deliver_unstored();

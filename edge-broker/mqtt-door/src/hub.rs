@@ -14,6 +14,7 @@
 //! expiry          the clock by which messages expire
 //! sys             metrics as messages, under $SYS
 //! disk            whether the disk takes nothing
+//! history         stored messages and last values, for all readers of the gateway
 //! monitor         counters, and throttling of log messages
 //! ```
 //!
@@ -25,7 +26,8 @@ use std::task::{Wake, Waker};
 
 use door::Live;
 use door::accounts::Accounts;
-use edge_site::{AckLevel, AppendRequest, Site, Ticket, TryAppendError, Urgency};
+use edge_site::{AckLevel, AppendRequest, Gauge, Site, Ticket, TryAppendError, Urgency};
+use history::History;
 use routes::{Routes, RuleTriggers};
 use smol::lock::Semaphore;
 
@@ -51,6 +53,11 @@ use crate::subscription::sys::Sys;
 /// charged to the memory budget only afterwards.
 const READS_MAX: usize = 4;
 
+/// How many subscriptions to `$history` and `$last` run at once. Each reads the log by itself.
+pub(crate) const REPLAYS_MAX: usize = 128;
+/// How many HTTP requests for history or last values are answered at once.
+pub(crate) const ANSWERS_MAX: usize = 8;
+
 /// The state shared by all connections.
 pub(crate) struct Hub {
     pub(crate) site: Site,
@@ -70,6 +77,10 @@ pub(crate) struct Hub {
     pub(crate) relay: Arc<Relay>,
     pub(crate) sequencer: Sequencer,
     pub(crate) sys: Sys,
+    pub(crate) history: History,
+    /// The places for subscriptions to history or last values, and for such requests by HTTP.
+    pub(crate) replays: Arc<Gauge>,
+    pub(crate) answers: Semaphore,
     pub(crate) requests: ReadRequests,
     pub(crate) searches: SearchRequests,
     pub(crate) rule_triggers: OnceLock<Arc<dyn RuleTriggers>>,
@@ -125,10 +136,15 @@ impl Hub {
             retained.clone(),
             relay.clone(),
         );
+        let current = router.clone();
+        let routes_now = Arc::new(move || current.routes());
         let hub = Hub {
             presence: Arc::new(Presence::new(monitor.clone())),
             submit: Arc::new(Submit(site.clone())).into(),
             disk: DiskState::new(site.clone(), &config.mqtt),
+            history: History::new(site.clone(), routes_now),
+            replays: Arc::new(Gauge::new(REPLAYS_MAX)),
+            answers: Semaphore::new(ANSWERS_MAX),
             site,
             accounts: config.accounts.clone(),
             config: Live::new(config),

@@ -213,6 +213,7 @@ fn background(hub: &Arc<Hub>, committed: u64) -> Vec<Task<()>> {
             "housekeeping of the MQTT door",
             run_housekeeping(clone_hub()),
         ),
+        hub.spawn("upkeep of indexes", hub.history.clone().maintain()),
         hub.spawn("delivery of messages that waited", release),
         hub.spawn("upkeep of retained messages", maintain),
         hub.spawn(
@@ -394,6 +395,16 @@ impl Broker {
     pub fn routes_now(&self) -> routes::RoutesNow {
         let hub = self.hub.clone();
         Arc::new(move || hub.router.routes())
+    }
+
+    /// The reader of stored messages and last values.
+    pub fn history(&self) -> &history::History {
+        &self.hub.history
+    }
+
+    /// The retained messages that the log lacks. An empty one has cleared its topic.
+    pub fn retained_in_memory(&self) -> Vec<Arc<message::Message>> {
+        self.hub.retained.index().values_in_memory()
     }
 
     /// The routes whose messages went to the built-in route since the routes last changed.

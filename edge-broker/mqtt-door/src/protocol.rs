@@ -127,15 +127,23 @@ pub(crate) const RIGHTS: &str = "edge-broker user list";
 
 /// The setting or command to name when explaining why a client may not publish to a topic.
 pub(crate) fn denied_by(access: Option<&door::accounts::Access>, topic: &[u8]) -> &'static str {
-    match access.is_some_and(|access| access.is_reserved(topic)) {
-        true => "mqtt.presence_topic",
-        false => RIGHTS,
+    if access.is_some_and(|access| access.is_reserved(topic)) {
+        "mqtt.presence_topic"
+    } else if door::rights::is_history_name(topic) {
+        "docs/history.md, because nobody publishes under $history or $last"
+    } else {
+        RIGHTS
     }
 }
 /// The Topic Alias Maximum that is announced to each client.
 pub(crate) const TOPIC_ALIAS_MAX: u16 = 10;
 
 impl Protocol {
+    /// Sets whether the client is connected from this machine.
+    pub(crate) fn set_local(&mut self, is_local: bool) {
+        self.session.is_local = is_local;
+    }
+
     pub(crate) fn version(&self) -> Version {
         self.version
     }

@@ -20,6 +20,17 @@ impl Routes {
         self
     }
 
+    /// A checksum of all that decides about the MQTT topics of Kafka clients' records.
+    pub fn digest(&self) -> u32 {
+        let withholds = [self.withholds_misrouted, self.withholds_copies].map(u8::from);
+        let texts = self.routes.iter().flat_map(|route| {
+            let (topic, key) = (route.topic.source(), route.key.source());
+            [&route.filter[..], topic.as_bytes(), key.as_bytes()]
+        });
+        let append = |crc, text| crc32c::crc32c_append(crc32c::crc32c_append(crc, text), &[0]);
+        texts.chain([&self.site[..], &withholds]).fold(0, append)
+    }
+
     /// Looks up the routes into a topic once, for any number of its records.
     pub fn mqtt_topics<'t>(&'t self, topic: &'t str) -> MqttTopics<'t> {
         MqttTopics(self.reverse(topic), self)

@@ -24,7 +24,7 @@
 
 use std::borrow::Cow;
 
-use door::rights::Resource;
+use door::rights::{Resource, is_history_name};
 use edge_site::headers::{
     CLIENT_ID, CopyVerdict, IMPORTED, INPUT_TOPIC, ONLY_FOR, ORIGIN, READ_BY, RETAIN, RULE, TOPIC,
 };
@@ -272,7 +272,8 @@ impl<'r> View<'r> {
     #[inline]
     pub fn is_for_bridges(&self) -> bool {
         match self.kind {
-            Kind::Published => true,
+            // Earlier versions have stored messages under the prefixes of history.
+            Kind::Published => !self.topic().is_some_and(is_history_name),
             Kind::Other => false,
             _ if self.is_withheld_copy => false,
             _ => self.topic().is_some_and(|it| !it.starts_with(b"$")) && !self.is_history(),
@@ -283,6 +284,26 @@ impl<'r> View<'r> {
     #[inline]
     pub fn is_for_subscribers(&self) -> bool {
         matches!(self.kind, Kind::Published | Kind::Produced) && self.is_for_bridges()
+    }
+
+    /// Whether the record is a part of its MQTT topic's history. That has what subscribers get, and
+    /// also what was imported, or copied at a join.
+    #[inline]
+    pub fn is_remembered(&self) -> bool {
+        match self.kind {
+            Kind::Published => {
+                self.is_for_bridges() && self.only_for().is_none_or(<[u8]>::is_empty)
+            }
+            Kind::Produced | Kind::Copied => {
+                !self.is_withheld_copy && self.topic().is_some_and(|it| !it.starts_with(b"$"))
+            }
+            Kind::Output | Kind::Other => false,
+        }
+    }
+
+    /// Whether the message was imported, or copied at a join, and so is older than its frame.
+    pub fn is_backdated(&self) -> bool {
+        self.kind == Kind::Copied || self.only_for().is_some() || self.is_history()
     }
 
     /// Whether a search by MQTT filter matches the record. A rule's output could be mistaken for a

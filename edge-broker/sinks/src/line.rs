@@ -13,6 +13,7 @@ use std::io::{self, Write};
 use bytes::Bytes;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use edge_site::{Header, Record, RecordParts};
+use host::cells::printable;
 use serde::Deserialize;
 
 /// The fields of a line that are not part of its record.
@@ -45,20 +46,6 @@ pub struct Line {
     pub mqtt_topic: Option<String>,
     /// The record.
     pub record: Record,
-}
-
-/// Returns the bytes as text if they are UTF-8 with no control characters other than tabs and line
-/// breaks.
-pub fn printable(bytes: &[u8]) -> Option<&str> {
-    let is_control = |at: usize| match bytes[at..] {
-        [b'\t' | b'\n', ..] | [b'\r', b'\n', ..] => false,
-        [..0x20 | 0x7f, ..] | [0xc2, 0x80..=0x9f, ..] => true,
-        _ => false,
-    };
-    // This branch-free check for printable ASCII is enough for most payloads.
-    let is_plain = (bytes.iter()).fold(true, |all, byte| all & (b' '..=b'~').contains(byte));
-    let is_printable = is_plain || !(0..bytes.len()).any(is_control);
-    str::from_utf8(bytes).ok().filter(|_| is_printable)
 }
 
 /// Writes the line of a record, without a line end. `parts` is called twice.

@@ -187,6 +187,16 @@ Examples:
 
 In a line, mqtt[0]@18211 is offset 18211 in partition 0 of the topic mqtt, and q1 is QoS 1.";
 
+/// `edge-broker last --help`.
+pub const LAST: &str = "\
+Examples:
+  edge-broker last                                      # every topic
+  edge-broker last 'plant/+/temp'                       # time, topic and payload of each oven
+  edge-broker last 'plant/#' --json                     # one object on each line
+
+A message need not be retained to be shown. MQTT clients get the same by subscribing to
+$last/plant/#, and HTTP clients at /last/plant/%23.";
+
 /// `edge-broker publish --help`.
 pub const PUBLISH: &str = "\
 The answer says where the message is: `acked disk mqtt[0]@18212` is on disk, in partition 0 of the

@@ -17,6 +17,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 use std::os::fd::AsFd;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use admin::api::path;
 use admin::client::Lines;
@@ -24,6 +25,7 @@ use admin::messages::Message;
 use admin::messages::export::{ExportRequest, News, chunks};
 use door::{Syntax, escape, escape_as};
 use edge_site::Site;
+use history::History;
 use host::failure::{Exit, Failure};
 use host::table::counted;
 use host::times;
@@ -113,7 +115,9 @@ async fn read_folder(
     query: ExportRequest,
     output: &mut Output,
 ) -> Result<(), Failure> {
-    let mut chunks = Box::pin(chunks(site, routes_of(site, args)?.into(), query).await?);
+    let routes = Arc::new(routes_of(site, args)?);
+    let history = History::new(site.clone(), Arc::new(move || routes.clone()));
+    let mut chunks = Box::pin(chunks(history, query).await?);
     tell("no gateway is running, so the data folder is read\n");
     for lost in &site.open_report().lost {
         output.handle_notice(News::Missing(lost.clone()));

@@ -23,6 +23,7 @@ pub mod group;
 mod hosts;
 pub mod import;
 pub mod init;
+pub mod last;
 pub mod ledger;
 mod progress;
 pub mod publish;

@@ -64,8 +64,9 @@ fn pages_of_a_search_have_each_message_once_and_the_newest_first() {
     assert_eq!(series["items"][0], json!([begin_ms + 999, 999.0]));
     let (status, answer) = tab.ask("messages/search", &json!({ "mqtt": "a/#/b" }));
     assert_eq!(status, 400, "{answer}");
-    let wild =
-        json!({ "before": { "numbers": [i64::MAX, -5] }, "after": { "numbers": [i64::MIN] } });
+    let mut wild = json!({ "before": all[0]["before"], "after": { "numbers": [i64::MIN] } });
+    wild["before"]["frame"] = u64::MAX.into();
+    wild["before"]["offset"] = i64::MAX.into();
     tab.ok("messages/search", &wild);
 }
 
@@ -97,7 +98,7 @@ fn a_search_stops_after_32_megabytes_and_says_how_far_it_came() {
     assert!(read.sum::<u64>() < 60_000_000, "much was read twice");
     // The newer records do not keep a search from the time that it asks for.
     let early = search_all(&tab, json!({ "until_ms": old.timestamp_ms + 1 }));
-    assert!(numbers(&early[..1]) == [1] && numbers(&early) == [1] && early.len() > 1);
+    assert_eq!(numbers(&early), [1]);
     // MQTT-Explorer#724 and #836: a payload that is cut says so.
     let newest = &tab.ok("messages/search", &json!({}))["items"][0];
     let length = |line: &Value| line["value"].as_str().unwrap().len();
@@ -143,13 +144,12 @@ fn pictures_hide_no_value_that_came_before_them_from_the_tree() {
     device.publish_acked("door", b"shut");
     let tab = operator(&gateway);
     assert_eq!(last_value(&tab, "door"), "shut");
-    // The second burst takes several refreshes.
     for (state, pictures) in [("open", 3), ("ajar", 10)] {
         device.publish_acked("door", state.as_bytes());
         for _ in 0..pictures {
             device.publish_acked("camera", &picture(1_500_000));
         }
-        wait_until(state, 2 * SOON, || last_value(&tab, "door") == state);
+        assert_eq!(last_value(&tab, "door"), state);
     }
 }
 

@@ -4,25 +4,24 @@
 //! records that the user may not read.
 
 mod peaks;
-mod pointer;
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use door::rights::{Action, Resource};
-use edge_site::{LETTERS, Topic, TopicId};
+use edge_site::{LETTERS, LogPosition, OnDamage, Topic, TopicId, TopicPartition, Unpacked};
+use history::{Direction, Filter, Found, Pointer, Reader, go_on_if};
 use hyper::StatusCode;
 use routes::View;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use self::peaks::{Peaks, Point};
-use self::pointer::Pointer;
 use super::ROWS_MAX;
 use super::lists::PageRequest;
 use super::visitor::Visitor;
-use super::walk::{self, Positions, Progress, Span, Walk};
 use super::words::Words;
 use crate::App;
 use crate::api::ListRequest;
@@ -30,10 +29,14 @@ use crate::commands::{self, clients};
 use crate::http::Refused;
 use crate::record::Blob;
 
-/// The maximum number of bytes that one search reads.
-const SEARCH_BYTES_MAX: usize = 32_000_000;
+/// A search ends with the step in which it has read this much.
+const SEARCH_BYTES_MAX: usize = 30_000_000;
 /// The lower limit that applies while a page follows new messages, because it then polls often.
-pub const FOLLOW_BYTES_MAX: usize = 4_000_000;
+const FOLLOW_BYTES_MAX: usize = 4_000_000;
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(4);
+
+/// An offset for each partition of each topic.
+type Offsets = BTreeMap<String, Vec<i64>>;
 
 const TEXT_BYTES_MAX: usize = 256;
 
@@ -61,9 +64,9 @@ pub struct SearchRequest {
     pub since_ms: Option<i64>,
     pub until_ms: Option<i64>,
     /// The `before` of an earlier response, to continue with older messages.
-    pub before: Option<Positions>,
+    pub before: Option<LogPosition>,
     /// The `after` of an earlier response, to get only newer messages.
-    pub after: Option<Positions>,
+    pub after: Option<Offsets>,
     /// For a series, the JSON pointer to the number. Empty if the whole payload is a number.
     pub pointer: String,
     /// For a series, whether it shows withheld copies instead of the messages themselves.
@@ -87,14 +90,14 @@ pub struct Position {
 }
 
 /// Decides which records a visitor may read: those that an MQTT or a Kafka client would get.
-struct ReadRights<'a> {
-    visitor: &'a Visitor,
+struct ReadRights {
+    visitor: Visitor,
     /// The topics that the visitor could read in full as a Kafka client.
     whole: HashSet<TopicId>,
 }
 
-impl<'a> ReadRights<'a> {
-    fn new(app: &App, visitor: &'a Visitor, topics: &[Arc<Topic>]) -> ReadRights<'a> {
+impl ReadRights {
+    fn new(app: &App, visitor: &Visitor, topics: &[Arc<Topic>]) -> ReadRights {
         let reads_whole = |topic: &&Arc<Topic>| {
             let routed = || {
                 Vec::from_iter(
@@ -104,13 +107,15 @@ impl<'a> ReadRights<'a> {
                         .map(Vec::from),
                 )
             };
-            let resource = match topic.is_internal() {
-                true => Resource::Everything,
-                false => Resource::KafkaTopic(&topic.name, &routed),
+            let resource = if topic.is_internal() {
+                Resource::Everything
+            } else {
+                Resource::KafkaTopic(&topic.name, &routed)
             };
             visitor.allows(Action::Read, resource)
         };
         let whole = topics.iter().filter(reads_whole).map(|it| it.id).collect();
+        let visitor = visitor.clone();
         ReadRights { visitor, whole }
     }
 
@@ -122,7 +127,7 @@ impl<'a> ReadRights<'a> {
 }
 
 /// Returns the topic called `name`, or all non-internal topics if `name` is empty.
-pub fn topics(app: &App, name: &str) -> Result<Vec<Arc<Topic>>, Refused> {
+fn topics(app: &App, name: &str) -> Result<Vec<Arc<Topic>>, Refused> {
     let all = app.site.topics();
     if name.is_empty() {
         return Ok(all.iter().filter(|it| !it.is_internal()).cloned().collect());
@@ -137,65 +142,19 @@ pub fn topics(app: &App, name: &str) -> Result<Vec<Arc<Topic>>, Refused> {
     }
 }
 
-/// Returns the offset ranges that a request covers, and the positions at which newer records will
-/// begin.
-pub async fn spans(
-    app: &App,
-    topics: &[Arc<Topic>],
-    query: &SearchRequest,
-) -> (Vec<Span>, Positions) {
-    let (mut spans, mut ends) = (Vec::new(), Positions::new());
-    for topic in topics {
-        for partition in 0..topic.partitions {
-            let Some(marks) = app.site.marks(topic.partition(partition)) else {
-                continue;
-            };
-            let whole = Span {
-                topic: topic.clone(),
-                partition,
-                floor: marks.start,
-                next: marks.stable_end,
-                is_late: false,
-            };
-            walk::set_offset(&mut ends, &whole, whole.next);
-            narrow(app, whole, query, &mut spans).await;
-        }
-    }
-    if let Some(before) = &query.before {
-        for span in &mut spans {
-            span.next = span.next.min(walk::offset_in(before, span));
-        }
-    }
-    (spans, ends)
+/// The offsets at which the next records of these topics will be.
+fn ends(app: &App, topics: &[Arc<Topic>]) -> Offsets {
+    let of_topic = |topic: &Arc<Topic>| {
+        let marks = (0..topic.partitions).map(|number| app.site.marks(topic.partition(number)));
+        let ends = marks.map(|marks| marks.map_or(0, |it| it.stable_end));
+        (topic.name.to_string(), ends.collect())
+    };
+    topics.iter().map(of_topic).collect()
 }
 
-/// Narrows `span`, a whole partition, to the ranges that the request covers, and adds them to
-/// `spans`.
-async fn narrow(app: &App, mut span: Span, query: &SearchRequest, spans: &mut Vec<Span>) {
-    let partition = span.topic.partition(span.partition);
-    let end = span.next;
-    // If the time lookup fails, a wider range is read and filtered by each record's timestamp.
-    let at_time = async |ms: Option<i64>| {
-        let found = app.site.offset_for_timestamp(partition, ms?).await.ok()?;
-        Some(found.unwrap_or(end).min(end))
-    };
-    let floor = match &query.after {
-        Some(after) => Some(walk::offset_in(after, &span)),
-        None => at_time(query.since_ms).await,
-    };
-    span.floor = span.floor.max(floor.unwrap_or(0));
-    // Matches can also follow the first record that is too new, because Kafka clients choose their
-    // own timestamps and clocks can be set back.
-    if let Some(too_new) = at_time(query.until_ms).await {
-        spans.push(Span {
-            topic: span.topic.clone(),
-            floor: span.floor.max(too_new),
-            is_late: true,
-            ..span
-        });
-        span.next = too_new;
-    }
-    spans.push(span);
+fn offset_in(offsets: &Offsets, topic: &Topic, tp: TopicPartition) -> i64 {
+    let of_topic = offsets.get(&*topic.name).map_or(&[][..], Vec::as_slice);
+    of_topic.get(tp.partition as usize).copied().unwrap_or(0)
 }
 
 impl SearchRequest {
@@ -207,6 +166,15 @@ impl SearchRequest {
         check_filter(&self.mqtt)
     }
 
+    /// The MQTT topics that can match, so that the indexes skip the others.
+    fn filter(&self, words: &Words) -> Option<Filter> {
+        if !self.mqtt.is_empty() {
+            return Some(Filter::of_search(&self.mqtt));
+        }
+        let words = words.clone();
+        (!words.is_empty()).then(|| Filter::new(move |topic| words.are_in(topic)))
+    }
+
     /// Like a filter, words find a rule's output only if the search names its topic of the log.
     fn has_words(&self, words: &Words, view: &View<'_>) -> bool {
         let is_eligible = view.rule().is_none() || !self.topic.is_empty();
@@ -215,11 +183,9 @@ impl SearchRequest {
 
     fn matches(&self, view: &View<'_>) -> bool {
         let record = &view.record;
-        let times = self.since_ms.unwrap_or(i64::MIN)..self.until_ms.unwrap_or(i64::MAX);
         let (text, value) = (self.text.as_bytes(), record.value.unwrap_or_default());
         let equals_text = |part: &[u8]| part.eq_ignore_ascii_case(text);
-        times.contains(&record.timestamp_ms)
-            && (self.key.is_empty() || record.key == Some(self.key.as_bytes()))
+        (self.key.is_empty() || record.key == Some(self.key.as_bytes()))
             && (self.mqtt.is_empty() || view.fits(&self.mqtt, !self.topic.is_empty()))
             && (text.is_empty() || value.windows(text.len()).any(equals_text))
     }
@@ -233,64 +199,145 @@ pub fn check_filter(filter: &str) -> Result<(), Refused> {
     }
 }
 
-/// Searches from newest to oldest. Returns the items that `make` builds from the matches, and the
-/// progress of the search.
-async fn find(
+/// Takes the matches of a search, newest first.
+trait Matches: Send + 'static {
+    fn add(&mut self, found: &Found<'_>);
+
+    fn is_full(&self) -> bool {
+        false
+    }
+}
+
+impl Matches for Vec<Value> {
+    fn add(&mut self, found: &Found<'_>) {
+        self.push(record_json(found));
+    }
+
+    fn is_full(&self) -> bool {
+        self.len() >= ROWS_MAX
+    }
+}
+
+/// The numbers for a chart.
+struct Series {
+    pointer: Option<Pointer>,
+    is_of_withheld: bool,
+    peaks: Peaks,
+}
+
+impl Matches for Series {
+    fn add(&mut self, found: &Found<'_>) {
+        if found.view.is_withheld() == self.is_of_withheld
+            && let Some(value) =
+                (self.pointer.as_ref()).and_then(|it| it.number_in(found.payload()))
+        {
+            self.peaks.handle_point(Point {
+                timestamp_ms: found.time_ms,
+                position: (found.position.partition.partition, found.position.offset),
+                value,
+            });
+        }
+    }
+}
+
+/// A search on its way back through the log.
+struct Search<M> {
+    reader: Reader,
+    query: SearchRequest,
+    words: Words,
+    rights: ReadRights,
+    matches: M,
+    is_damaged: bool,
+}
+
+impl<M: Matches> Search<M> {
+    fn step(&mut self) {
+        let gaps = self.reader.step(&mut |found| {
+            let (query, view) = (&self.query, found.view);
+            if self.rights.may_read(found.topic, view)
+                && query.has_words(&self.words, view)
+                && query.matches(view)
+            {
+                self.matches.add(found);
+            }
+            go_on_if(!self.matches.is_full())
+        });
+        self.is_damaged |= !gaps.is_empty();
+    }
+}
+
+/// Searches from newest to oldest, within a budget. Returns the matches, and how far it came.
+async fn find<M: Matches>(
     app: &App,
     visitor: &Visitor,
-    query: &SearchRequest,
-    make: &mut (dyn FnMut(&Span, &View<'_>) -> Option<Value> + Send),
-) -> Result<Value, Refused> {
+    query: SearchRequest,
+    matches: M,
+) -> Result<(M, Value), Refused> {
     query.check()?;
     let words = Words::parse(&query.words)?;
     let topics = topics(app, &query.topic)?;
-    let reader = ReadRights::new(app, visitor, &topics);
-    let (spans, ends) = spans(app, &topics, query).await;
-    let pick = |span: &Span, view: &View<'_>| {
-        let is_found = reader.may_read(&span.topic, view)
-            && query.has_words(&words, view)
-            && query.matches(view);
-        is_found.then(|| make(span, view))?
+    let (history, ends) = (app.broker.history(), ends(app, &topics));
+    let snapshot = history.snapshot().await.map_err(Refused::unavailable)?;
+    let offsets = |topic: &Topic, tp| -> Range<i64> {
+        let start = query.after.as_ref().map(|it| offset_in(it, topic, tp));
+        start.unwrap_or(0)..offset_in(&ends, topic, tp)
     };
-    let follows = query.after.as_ref();
-    let bytes_max = follows.map_or(SEARCH_BYTES_MAX, |_| FOLLOW_BYTES_MAX);
-    let walk = Walk::new(app, bytes_max, pick);
-    let (items, progress): (_, Progress) = walk.run(spans, ROWS_MAX).await;
-    let mut answer = json!(progress);
-    (answer["items"], answer["after"]) = (items.into(), json!(ends));
-    Ok(answer)
+    let records = (snapshot.records(|topic| ends.contains_key(&*topic.name)))
+        .at_offsets(offsets)
+        .matching(query.filter(&words))
+        .within(query.since_ms, query.until_ms);
+    let bytes_max = (query.after.as_ref()).map_or(SEARCH_BYTES_MAX, |_| FOLLOW_BYTES_MAX);
+    let mut search = Box::new(Search {
+        reader: records.read(Direction::Backwards, query.before),
+        rights: ReadRights::new(app, visitor, &topics),
+        query,
+        words,
+        matches,
+        is_damaged: false,
+    });
+    let begun = Instant::now();
+    while !search.reader.is_done()
+        && !search.matches.is_full()
+        && search.reader.read_bytes() < bytes_max
+        && begun.elapsed() < SEARCH_TIME_MAX
+    {
+        let step = move || {
+            search.step();
+            search
+        };
+        search = history.work(step).await;
+    }
+    let reader = &search.reader;
+    let progress = json!({
+        "read_bytes": reader.read_bytes(),
+        "complete": reader.is_done(),
+        "reached_ms": reader.reached_ms().filter(|_| !reader.is_done()),
+        "before": reader.position(),
+        "after": ends,
+        "damaged": search.is_damaged,
+    });
+    Ok((search.matches, progress))
 }
 
-pub async fn search(app: &App, visitor: &Visitor, query: &SearchRequest) -> Result<Value, Refused> {
-    find(app, visitor, query, &mut |span, view| {
-        Some(record_json(span, view))
-    })
-    .await
+pub async fn search(app: &App, visitor: &Visitor, query: SearchRequest) -> Result<Value, Refused> {
+    let (items, mut answer) = find(app, visitor, query, Vec::new()).await?;
+    answer["items"] = items.into();
+    Ok(answer)
 }
 
 /// Returns downsampled pairs of a timestamp and a number, newest first, from as many records as one
 /// search may read.
-pub async fn series(app: &App, visitor: &Visitor, query: &SearchRequest) -> Result<Value, Refused> {
-    let (pointer, mut peaks) = (Pointer::parse(&query.pointer), Peaks::default());
-    let mut answer = find(app, visitor, query, &mut |span, view| {
-        if view.is_withheld() != query.withheld {
-            return None;
-        }
-        let record = &view.record;
-        peaks.handle_point(Point {
-            timestamp_ms: record.timestamp_ms,
-            position: (span.partition, record.offset),
-            value: pointer.as_ref()?.number_in(record.value?)?,
-        });
-        None
-    })
-    .await?;
-    let (points, step_ms) = peaks.finish();
-    let pairs = points
-        .iter()
-        .rev()
-        .map(|it| json!([it.timestamp_ms, it.value]));
-    (answer["items"], answer["step_ms"]) = (pairs.collect(), step_ms.into());
+pub async fn series(app: &App, visitor: &Visitor, query: SearchRequest) -> Result<Value, Refused> {
+    let series = Series {
+        pointer: Pointer::parse(&query.pointer),
+        is_of_withheld: query.withheld,
+        peaks: Peaks::default(),
+    };
+    let (series, mut answer) = find(app, visitor, query, series).await?;
+    let (points, step_ms) = series.peaks.finish();
+    let pairs = points.iter().rev();
+    answer["items"] = pairs.map(|it| json!([it.timestamp_ms, it.value])).collect();
+    answer["step_ms"] = step_ms.into();
     Ok(answer)
 }
 
@@ -320,19 +367,23 @@ async fn logged_payload(
     query: &Position,
 ) -> Result<Option<Vec<u8>>, Refused> {
     let topics = topics(app, &query.topic)?;
-    let reader = ReadRights::new(app, visitor, &topics);
-    let (mut spans, _) = spans(app, &topics, &SearchRequest::default()).await;
-    spans.retain_mut(|span| {
-        let in_range = (span.floor..span.next).contains(&query.offset);
-        (span.floor, span.next) = (query.offset, query.offset.saturating_add(1));
-        in_range && *span.topic.name == *query.topic && span.partition == query.partition
-    });
-    let pick = |span: &Span, view: &View<'_>| {
-        let may_read = reader.may_read(&span.topic, view);
-        may_read.then(|| view.record.value.unwrap_or_default().to_vec())
+    let Some(topic) = topics.iter().find(|topic| *topic.name == *query.topic) else {
+        return Ok(None);
     };
-    let walk = Walk::new(app, SEARCH_BYTES_MAX, pick);
-    Ok(walk.run(spans, 1).await.0.pop())
+    let reader = (app.site).partition_reader(topic.partition(query.partition), OnDamage::Skip);
+    let piece = reader.read(query.offset..query.offset.saturating_add(1), 1);
+    let Some(batch) = piece.await.ok().and_then(|mut it| it.batches.pop()) else {
+        return Ok(None);
+    };
+    let (routes, unpacked) = (
+        app.broker.routes_at(u64::MAX),
+        Unpacked::new(&batch, query.offset),
+    );
+    let viewer = routes.viewer_of(&topic.name, &batch);
+    let record = unpacked.records().next().filter(|it| it.0 == query.offset);
+    let view = record.and_then(|(_, record)| Some(viewer.view(record.ok()?)));
+    let view = view.filter(|it| ReadRights::new(app, visitor, &topics).may_read(topic, it));
+    Ok(view.map(|it| it.record.value.unwrap_or_default().to_vec()))
 }
 
 /// The retained messages of a filter that the visitor may subscribe to.
@@ -357,13 +408,14 @@ pub async fn retained(app: &App, visitor: &Visitor, query: &PageRequest) -> Resu
 }
 
 /// Formats a record as `tail --json` does, adding its MQTT topic and the full size of its payload.
-fn record_json(span: &Span, view: &View<'_>) -> Value {
-    let record = &view.record;
+fn record_json(found: &Found<'_>) -> Value {
+    let (view, record) = (found.view, &found.view.record);
     let headers = record.headers().take(HEADERS_MAX);
     let headers = headers.map(|(name, value)| (label(name), value.map(label)));
     json!({
-        "topic": &*span.topic.name,
-        "partition": span.partition,
+        "topic": &*found.topic.name,
+        "partition": found.position.partition.partition,
+        "position": found.position,
         "offset": record.offset,
         "timestamp_ms": record.timestamp_ms,
         "mqtt_topic": view.topic().map(label),

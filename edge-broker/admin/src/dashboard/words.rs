@@ -5,6 +5,7 @@ use crate::http::Refused;
 const BYTES_MAX: usize = 256;
 
 /// Words that a topic must all contain, in any order and without regard to case.
+#[derive(Clone)]
 pub struct Words(Vec<String>);
 
 impl Words {

@@ -1,18 +1,17 @@
-//! Reads the messages of an export, one partition after the other, as lines of JSON.
+//! Reads the messages of an export in the order of the log, as lines of JSON.
 //!
-//! The end offsets of all partitions are captured together when the export begins. Transactions
-//! that are aborted or still open at that time are left out. Unlike `tail`, an export never waits,
-//! so it also works on a log that nothing writes to. Only one read and one output chunk are held in
-//! memory.
+//! Transactions that are aborted or still open when the export begins are left out. Unlike `tail`,
+//! an export never waits, so it also works on a log that nothing writes to. Only one chunk is held
+//! in memory.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use door::background;
 use edge_site::state::State;
-use edge_site::{Committed, OnDamage, Piece, Site, TopicPartition, Unpacked, is_internal};
+use edge_site::{Site, TopicPartition, is_internal};
+use history::{Direction, Filter, Found, History, Reader, go_on_if};
 use host::failure::Failure;
-use routes::{Routes, View};
+use host::table::counted;
 use serde::{Deserialize, Serialize};
 use smol::stream::{self, Stream};
 
@@ -20,9 +19,6 @@ use super::Message;
 use crate::commands::{check_not_secret, no_topic_to_read};
 use crate::http::Refused;
 use crate::record::{Blob, write_line};
-
-/// The size limit of one read from the log.
-const READ_BYTES_MAX: usize = 256 << 10;
 
 /// A chunk ends after the line that makes it this long.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
@@ -47,7 +43,7 @@ pub struct ExportRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum News {
-    /// The percentage of records examined so far.
+    /// The percentage of the log that was examined so far.
     Percent(u64),
     /// A fact that explains the result.
     Remark(String),
@@ -57,62 +53,50 @@ pub enum News {
     End {},
 }
 
-/// The export state of one partition.
-struct Part {
-    topic: String,
-    tp: TopicPartition,
-    next: i64,
-    committed: Committed,
-    /// The approximate number of records to examine, as of the start of the export.
-    records: u64,
-    /// The number of records examined so far.
-    examined: u64,
-    /// The number of rule outputs in this topic that were left out although they match the filter.
-    omitted_outputs: u64,
-}
-
 struct Export {
-    site: Site,
-    routes: Arc<Routes>,
-    ask: Arc<ExportRequest>,
-    parts: VecDeque<Part>,
-    /// The number of records in all parts.
-    records: u64,
-    /// The number of records in the finished parts.
-    done: u64,
-    /// The lines that the next chunk begins with. `None` once the export has ended.
-    first: Option<Vec<u8>>,
+    reader: Reader,
+    /// A filter finds the output of rules only if the export names its topic (see `View::fits`).
+    omits_outputs: bool,
+    /// For each topic, the outputs of rules that were left out although they match the filter.
+    omitted_outputs: BTreeMap<Arc<str>, u64>,
+    /// The lines that the next chunk begins with.
+    out: Vec<u8>,
 }
 
 /// Streams the export in chunks of whole lines. Each chunk is read only after the previous one was
 /// consumed.
 pub async fn chunks(
-    site: &Site,
-    routes: Arc<Routes>,
+    history: History,
     request: ExportRequest,
 ) -> Result<impl Stream<Item = Vec<u8>> + Send + use<>, Failure> {
+    let site = history.site();
     check_not_secret(request.topic.as_deref()).map_err(failure)?;
     if let Some(name) = &request.topic
         && site.topics().get(name).is_none()
     {
         return Err(failure(no_topic_to_read(site, "export", name)));
     }
-    let request = Arc::new(request);
-    let shared = Arc::clone(&request);
-    let found = site.ask(move |state| (plan(state, &shared), state.applied_index));
-    let ((parts, mut first), applied_index) = found.await.map_err(Failure::refused)?;
-    report_unapplied(site, applied_index, &mut first).await;
-    let export = Export {
-        site: site.clone(),
-        routes,
-        ask: request,
-        records: parts.iter().map(|part| part.records).sum(),
-        parts,
-        done: 0,
-        first: Some(first),
-    };
-    Ok(stream::unfold(export, |mut export| async move {
-        Some((export.next_chunk().await?, export))
+    let planned = request.clone();
+    let found = history.snapshot_with(move |state| (plan(state, &planned), state.applied_index));
+    let (snapshot, ((starts, mut out), applied_index)) = found.await.map_err(Failure::refused)?;
+    report_unapplied(site, applied_index, &mut out).await;
+    let records = snapshot.records(|topic| request.includes_topic(&topic.name));
+    let records = records
+        .at_offsets(|_, tp| starts.get(&tp).map_or(0..0, |start| *start..i64::MAX))
+        .matching(request.mqtt.as_deref().map(Filter::of_search))
+        .within(request.since_ms, request.until_ms);
+    let export = Box::new(Export {
+        reader: records.read(Direction::Forwards, None),
+        omits_outputs: request.mqtt.is_some() && request.topic.is_none(),
+        omitted_outputs: BTreeMap::new(),
+        out,
+    });
+    Ok(stream::unfold(Some(export), move |export| {
+        let history = history.clone();
+        async move {
+            let export = export?;
+            Some(history.work(|| export.next_chunk()).await)
+        }
     }))
 }
 
@@ -124,21 +108,22 @@ fn failure(Refused(_, refusal): Refused) -> Failure {
     }
 }
 
-/// The partitions to read, and remarks about them.
-fn plan(state: &State, request: &ExportRequest) -> (VecDeque<Part>, Vec<u8>) {
-    let (mut parts, mut remarks) = (Vec::new(), Vec::new());
+/// The first offset to read in each partition, and remarks about them.
+fn plan(state: &State, request: &ExportRequest) -> (BTreeMap<TopicPartition, i64>, Vec<u8>) {
+    let (mut starts, mut remarks) = (BTreeMap::new(), Vec::new());
     let mut remark = |text| write_line(&mut remarks, &News::Remark(text));
     for (&topic, stored) in state
         .topics
         .iter()
         .filter(|(_, it)| request.includes_topic(&it.name))
     {
-        let name = stored.name.to_string();
+        let name = &stored.name;
         for (partition, marks) in (0..).zip(&stored.partitions) {
             let tp = TopicPartition { topic, partition };
-            let next = match request.unsent {
-                true => state.first_waiting(tp),
-                false => Some(marks.start),
+            let next = if request.unsent {
+                state.first_waiting(tp)
+            } else {
+                Some(marks.start)
             };
             let Some(next) = next.map(|next| next.clamp(marks.start, marks.end)) else {
                 remark(format!("{name} is not forwarded, so nothing of it waits"));
@@ -147,19 +132,10 @@ fn plan(state: &State, request: &ExportRequest) -> (VecDeque<Part>, Vec<u8>) {
             if state.stable_end(tp) < marks.end {
                 remark(format!("an open transaction in {name} is left out"));
             }
-            parts.push(Part {
-                topic: name.clone(),
-                tp,
-                next,
-                committed: Committed::for_good(state, tp),
-                records: marks.records_between(next, marks.end),
-                examined: 0,
-                omitted_outputs: 0,
-            });
+            starts.insert(tp, next);
         }
     }
-    parts.sort_by(|one, other| one.topic.cmp(&other.topic));
-    (parts.into(), remarks)
+    (starts, remarks)
 }
 
 /// Reports messages that are on this gateway's disk but not yet in any partition.
@@ -178,143 +154,47 @@ async fn report_unapplied(site: &Site, applied_index: u64, out: &mut Vec<u8>) {
 }
 
 impl Export {
-    async fn next_chunk(&mut self) -> Option<Vec<u8>> {
-        let mut out = self.first.take()?;
-        let Some(mut part) = self.parts.pop_front() else {
-            write_line(&mut out, &News::End {});
-            return Some(out);
-        };
-        if let Some(piece) = self.read(&mut part, &mut out).await {
-            let request = Arc::clone(&self.ask);
-            let routes = Arc::clone(&self.routes);
-            // Encoding takes milliseconds, which is too long to block the executor.
-            let written = background::unblock(move || {
-                part.write(&request, &routes, &piece, &mut out);
-                (part, out)
-            });
-            (part, out) = written.await;
-        }
-        let examined = self.done + part.examined.min(part.records);
-        write_line(
-            &mut out,
-            &News::Percent(examined * 100 / self.records.max(1)),
-        );
-        match part.next < part.committed.end {
-            true => self.parts.push_front(part),
-            false => self.finish(&part, &mut out),
-        }
-        self.first = Some(Vec::new());
-        Some(out)
-    }
-
-    fn finish(&mut self, part: &Part, out: &mut Vec<u8>) {
-        self.done += part.records;
-        match self
-            .parts
-            .front_mut()
-            .filter(|next| next.topic == part.topic)
-        {
-            Some(next) => next.omitted_outputs = part.omitted_outputs,
-            None if part.omitted_outputs > 0 => {
-                let omitted_outputs = host::table::counted(part.omitted_outputs, "message");
-                let topic = &part.topic;
-                let text = format!(
-                    "left out {omitted_outputs} that rules wrote; to get them: \
-                     edge-broker export {topic}"
-                );
-                write_line(out, &News::Remark(text));
+    /// Returns a chunk, and the export unless that was its last one.
+    fn next_chunk(mut self: Box<Self>) -> (Vec<u8>, Option<Box<Export>>) {
+        let mut out = std::mem::take(&mut self.out);
+        let gaps = self.reader.step(&mut |found| {
+            if self.omits_outputs && found.view.rule().is_some() {
+                let name = found.topic.name.clone();
+                *self.omitted_outputs.entry(name).or_default() += 1;
+            } else {
+                write_line(&mut out, &message_of(found));
             }
-            None => {}
+            go_on_if(out.len() < CHUNK_BYTES_MAX)
+        });
+        for gap in gaps {
+            write_line(&mut out, &News::Missing(gap.to_string()));
         }
-    }
-
-    /// Reads the next batches. `None` means that `part` was advanced instead, and that any
-    /// unreadable offsets were reported in `out`.
-    async fn read(&self, part: &mut Part, out: &mut Vec<u8>) -> Option<Piece> {
-        let (site, tp, end) = (&self.site, part.tp, part.committed.end);
-        // If the timestamp lookup fails, all records are examined.
-        if let Some(ms) = self.ask.since_ms.filter(|_| part.examined == 0)
-            && let Ok(found) = site.offset_for_timestamp(tp, ms).await
-        {
-            let skipped = (found.unwrap_or(end).min(end) - part.next).max(0);
-            (part.next, part.examined) = (part.next + skipped, skipped.max(1).cast_unsigned());
+        write_line(&mut out, &News::Percent(self.reader.percent()));
+        if !self.reader.is_done() {
+            return (out, Some(self));
         }
-        if part.next >= end {
-            return None;
+        for (topic, count) in &self.omitted_outputs {
+            let outputs = counted(*count, "message");
+            let text = format!(
+                "left out {outputs} that rules wrote; to get them: edge-broker export {topic}"
+            );
+            write_line(&mut out, &News::Remark(text));
         }
-        let reader = site
-            .partition_reader(tp, OnDamage::Skip)
-            .as_of(&part.committed);
-        let (next, why) = match reader.read(part.next..end, READ_BYTES_MAX).await {
-            Ok(piece) if piece.gap.is_none() => return Some(piece),
-            Ok(gap) if gap.is_damaged() => (gap.offsets.end, "damaged on the disk".to_owned()),
-            Ok(gap) => (gap.offsets.end, "deleted while the export ran".to_owned()),
-            Err(error) => (end, error.to_string()),
-        };
-        part.skip_to(next, &why, out);
-        None
+        write_line(&mut out, &News::End {});
+        (out, None)
     }
 }
 
-impl Part {
-    /// Writes the matching messages to `out`. Stops when the chunk is full, leaving the rest of
-    /// `piece` to be read again.
-    fn write(
-        &mut self,
-        request: &ExportRequest,
-        routes: &Routes,
-        piece: &Piece,
-        out: &mut Vec<u8>,
-    ) {
-        let topic = self.topic.clone();
-        for batch in &piece.batches {
-            let viewer = routes.viewer(&topic, batch.is_of_client());
-            for (offset, record) in Unpacked::new(batch, self.next).records() {
-                self.next = offset;
-                if out.len() >= CHUNK_BYTES_MAX {
-                    return;
-                }
-                let Ok(record) = record else {
-                    self.skip_to(batch.next_offset(), "their batch cannot be decoded", out);
-                    break;
-                };
-                (self.next, self.examined) = (offset + 1, self.examined + 1);
-                let view = viewer.view(record);
-                if request.matches(&view, request.topic.is_some()) {
-                    let (position, ms) = ((self.tp.partition, offset), record.timestamp_ms);
-                    let message =
-                        Message::exact(&self.topic, position, ms, record.parts(), Blob::new);
-                    write_line(out, &message.with_mqtt_topic(&view));
-                } else if view.rule().is_some() && request.matches(&view, true) {
-                    self.omitted_outputs += 1;
-                }
-            }
-        }
-        self.next = self.next.max(piece.offsets.end);
-    }
-
-    /// Skips to `next`, and reports the skipped offsets as missing.
-    fn skip_to(&mut self, next: i64, why: &str, out: &mut Vec<u8>) {
-        let (name, partition, first) = (&self.topic, self.tp.partition, self.next);
-        let text = format!("{name}[{partition}]@{first} to {}: {why}", next - 1);
-        write_line(out, &News::Missing(text));
-        self.next = next;
-    }
+fn message_of(found: &Found<'_>) -> Message {
+    let (record, name) = (&found.view.record, &found.topic.name);
+    let position = (found.position.partition.partition, record.offset);
+    let message = Message::exact(name, position, found.time_ms, record.parts(), Blob::new);
+    message.with_mqtt_topic(found.view)
 }
 
 impl ExportRequest {
     fn includes_topic(&self, topic: &str) -> bool {
         let named = self.topic.as_ref();
         named.map_or(!is_internal(topic), |named| named == topic)
-    }
-
-    /// Whether a record matches the request. Every timestamp is checked, because clients choose
-    /// timestamps, so they need not increase with the offsets.
-    fn matches(&self, view: &View<'_>, with_outputs: bool) -> bool {
-        let record = &view.record;
-        let fits = |filter: &String| view.fits(filter, with_outputs);
-        self.since_ms.is_none_or(|ms| record.timestamp_ms >= ms)
-            && self.until_ms.is_none_or(|ms| record.timestamp_ms < ms)
-            && self.mqtt.as_ref().is_none_or(fits)
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use door::background;
 use edge_site::ReadError;
+use history::{Answer, Question};
 use hyper::body::Incoming;
 use hyper::{Request, Response, StatusCode};
 use smol::stream::{self, Stream, StreamExt};
@@ -80,6 +81,7 @@ pub async fn command(
         path::PROMOTE => ok(&app.membership.promote().await?),
         path::RELOAD => ok(&app.reload(parse(&body)?).await?),
         path::TAIL => tail(app, parse(&body)?).await,
+        path::LAST => last(app, parse(&body)?).await,
         path::EXPORT => export(app, parse(&body)?).await,
         path::PREPARE_IMPORT => ok(&messages::import::prepare(app, parse(&body)?).await?),
         path::IMPORT => ok(&messages::import::store(&app.site, body).await?),
@@ -131,7 +133,18 @@ fn join(app: &App, request: JoinSite) -> Response<Body> {
 }
 
 async fn export(app: &App, query: ExportRequest) -> Result<Response<Body>, Refused> {
-    let chunks = messages::export::chunks(&app.site, app.broker.routes_at(u64::MAX), query).await?;
+    let chunks = messages::export::chunks(app.broker.history().clone(), query).await?;
+    Ok(respond(StatusCode::OK, JSON_LINES, streamed(chunks)))
+}
+
+async fn last(app: &App, filter: ByName) -> Result<Response<Body>, Refused> {
+    door::check_filter(&filter.name).map_err(Refused::bad_request)?;
+    let question = Question::for_all_last_values(filter.name);
+    let answer = Answer::open(app.broker.history(), question, Arc::new(|_| true)).await;
+    let chunks = stream::unfold(
+        answer.map_err(Refused::unavailable)?,
+        |mut answer| async move { Some((answer.next_chunk().await.ok()??, answer)) },
+    );
     Ok(respond(StatusCode::OK, JSON_LINES, streamed(chunks)))
 }
 
@@ -144,7 +157,7 @@ fn watch(app: &App, device: ByName) -> Response<Body> {
 /// Streams lines as they are read. The next read starts when the socket has taken the last one.
 async fn tail(app: &Arc<App>, query: Query) -> Result<Response<Body>, Refused> {
     commands::check_not_secret(query.topic.as_deref())?;
-    let tail = Tail::open(app.site.clone(), app.broker.routes_now(), query)
+    let tail = Tail::open(app.broker.history().clone(), query)
         .await
         .map_err(|error| match error {
             TailError::UnknownTopic(name) => commands::no_topic_to_read(&app.site, "tail", &name),

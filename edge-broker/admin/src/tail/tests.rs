@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use edge_site::{AckLevel, AppendRequest, Record, SiteConfig};
+use edge_site::{AckLevel, AppendRequest, Record, Site, SiteConfig};
 use test_support::transaction::transact;
 
 use super::*;
@@ -65,10 +65,13 @@ impl House {
         }
     }
 
+    fn history(&self) -> History {
+        let routes = Arc::new(routes::Routes::compile("", &[]).unwrap());
+        History::new(self.site.clone(), Arc::new(move || routes.clone()))
+    }
+
     async fn open(&self, query: Query) -> Tail {
-        Tail::open(self.site.clone(), no_routes(), query)
-            .await
-            .unwrap()
+        Tail::open(self.history(), query).await.unwrap()
     }
 
     /// Values of a tail that ends by itself.
@@ -166,7 +169,7 @@ fn count_and_key_hold_over_partitions() {
             key: Some("y".into()),
             ..from(Start::Beginning)
         };
-        assert_eq!(house.tail(keyed).await, ["c", "b"]);
+        assert_eq!(house.tail(keyed).await, ["b", "c"]);
         let two = Query {
             count: Some(2),
             ..from(Start::Beginning)
@@ -183,7 +186,7 @@ fn count_and_key_hold_over_partitions() {
 #[test]
 fn what_does_not_exist_is_refused_before_anything_is_read() {
     with_partitions(1, async |house| {
-        let open = |query| Tail::open(house.site.clone(), no_routes(), query);
+        let open = |query| Tail::open(house.history(), query);
         let unknown = Query {
             topic: Some("nope".into()),
             ..Query::default()
@@ -310,8 +313,8 @@ fn a_tail_goes_past_what_is_damaged_and_says_what_it_left_out() {
             seen.extend(shown(&tail.next_chunk().await.unwrap()));
         }
         seen.retain(|value| value.len() < 1000);
-        let note = "note: t[0]@2 is left out: damaged on the disk, it cannot be read";
-        assert_eq!(seen, ["a", "b", note, "c", "d"]);
+        let note = "note: left out t[0]@2: damaged on the disk";
+        assert_eq!(seen, ["a", "b", "c", note, "d"]);
         house.append(0, "k", "e").await;
         assert_eq!(shown(&tail.next_chunk().await.unwrap()), ["e"]);
         house.site.stop().await;
@@ -329,8 +332,4 @@ fn a_tail_shows_committed_records_and_neither_markers_nor_aborted_ones() {
         assert_eq!(house.tail(from(Start::Beginning)).await, ["a", "b", "c"]);
         assert_eq!(house.tail(from(Start::Newest(2))).await, ["b", "c"]);
     });
-}
-
-fn no_routes() -> RoutesNow {
-    std::sync::Arc::new(|| routes::Routes::compile("", &[]).unwrap().into())
 }

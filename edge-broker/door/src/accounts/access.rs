@@ -60,6 +60,14 @@ impl Access {
         renewed.is_some_and(|rights| rights.allows(action, resource))
     }
 
+    /// Whether the client may read a name under `$history` or `$last`. A gateway without any login
+    /// grants that to the clients on its own machine.
+    pub fn allows_history(&self, name: &[u8], is_local: bool) -> bool {
+        let is_open = || is_local && !self.accounts.lock().has_logins();
+        self.allows(Action::Read, Resource::History(name))
+            || is_open() && !self.rights.denies_history(name)
+    }
+
     /// Whether the accounts have not changed since the last [`Access::renew`].
     #[inline]
     pub fn is_current(&self) -> bool {

@@ -200,12 +200,15 @@ impl Tables {
     /// has given the group `anonymous` no rights. A removed user counts, because a removal must not
     /// let anybody in.
     pub(super) fn needs_logins(&self) -> bool {
-        let has_file = |files: &Files| files.passwords.is_some();
-        let has_logins = !self.users.is_empty()
-            || self.passwords.is_some()
-            || self.realms.values().any(has_file);
         let anonymous = self.groups.get(ANONYMOUS).map(|group| &group.rules);
-        has_logins && anonymous.is_none_or(|it| it.publish.is_empty() && it.subscribe.is_empty())
+        let has_no_rights = |it: &Rules| it.publish.is_empty() && it.subscribe.is_empty();
+        self.has_logins() && anonymous.is_none_or(has_no_rights)
+    }
+
+    /// Whether there is a user or a password file.
+    pub(super) fn has_logins(&self) -> bool {
+        let has_file = |files: &Files| files.passwords.is_some();
+        !self.users.is_empty() || self.passwords.is_some() || self.realms.values().any(has_file)
     }
 
     /// The password of a user. An added user takes precedence over an entry in the password file.

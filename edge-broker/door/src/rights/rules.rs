@@ -1,7 +1,7 @@
 //! Matches topics against one client's read or write rules, with its user name and client id
 //! substituted.
 
-use super::Dollar;
+use super::{Dollar, is_history_name};
 use crate::access::{covers, fits};
 use crate::trie::node::{Levels, first_level};
 use crate::{filters_overlap, stands_for};
@@ -102,9 +102,10 @@ impl RuleSet {
         self.allows_by_default && self.denied.is_empty()
     }
 
-    /// Whether the rules allow everything except some consumer groups.
+    /// Whether the rules allow everything except some consumer groups, or history.
     pub(super) fn allows_all_topics(&self) -> bool {
-        self.allows_by_default && self.denied.iter().all(|rule| rule.has_prefix(GROUP))
+        let is_no_topic = |rule: &Rule| rule.has_prefix(GROUP) || rule.is_of_history();
+        self.allows_by_default && self.denied.iter().all(is_no_topic)
     }
 
     #[inline]
@@ -121,14 +122,26 @@ impl RuleSet {
     pub(super) fn allows_part_of(&self, filter: &[u8]) -> bool {
         let is_allowed =
             self.allows_by_default || self.allowed.iter().any(|rule| rule.overlaps(filter));
-        is_allowed && !self.denied.iter().any(|rule| rule.covers(filter))
+        is_allowed && !self.denies_filter(filter)
+    }
+
+    /// Whether a rule denies all that a filter can match.
+    pub(super) fn denies_filter(&self, filter: &[u8]) -> bool {
+        self.denied.iter().any(|rule| rule.covers(filter))
+    }
+
+    /// Whether the rules allow a name such as `$last/plant/#`. No wildcard matches its first level.
+    pub(super) fn allows_history(&self, name: &[u8]) -> bool {
+        let allows = |rule: &Rule| rule.is_of_history() && rule.covers(name);
+        self.allowed.iter().any(allows) && !self.denies_filter(name)
     }
 
     /// Whether a rule denies some of the MQTT topics that a filter matches.
     pub(super) fn denies_part_of(&self, filter: &[u8]) -> bool {
         let denied = self.denied.iter();
-        let mut mqtt_rules =
-            denied.filter(|rule| !rule.has_prefix(KAFKA) && !rule.has_prefix(ADMIN));
+        let mut mqtt_rules = denied.filter(|rule| {
+            !rule.has_prefix(KAFKA) && !rule.has_prefix(ADMIN) && !rule.is_of_history()
+        });
         mqtt_rules.any(|rule| rule.overlaps(filter))
     }
 
@@ -202,6 +215,10 @@ fn continuing_with<'a>(rules: &'a [Rule], at: usize, text: &[u8]) -> &'a [Rule] 
 impl Rule {
     fn has_prefix(&self, prefix: &str) -> bool {
         self.filter.starts_with(prefix)
+    }
+
+    fn is_of_history(&self) -> bool {
+        is_history_name(self.filter.as_bytes())
     }
 
     fn may_match(&self, topic: &[u8]) -> bool {

@@ -99,6 +99,7 @@ impl<S: Transport> Connection<S> {
             + self.catch_up.as_deref().map_or(0, CatchUp::held_bytes)
             + self.spool.as_deref().map_or(0, SpoolReader::held_bytes)
             + self.retained.held_bytes()
+            + self.replays.as_ref().map_or(0, |it| it.held_bytes())
             + self.repeater.as_deref().map_or(0, Repeater::held_bytes)
             + self.ended.as_deref().map_or(0, EndedFilters::held_bytes)
             + protocol.alias_bytes()

@@ -42,6 +42,9 @@ impl<S: Transport> Connection<S> {
                 hub.sys.update(now_ms, connected, || hub.stats());
                 hub.sys.greet(&self.mailbox, subscription);
             }
+            if subscription.is_replay() {
+                self.begin_replay(&subscription.filter.filter, subscription.subscription_id);
+            }
             if subscription.wants_retained() {
                 self.send_retained(subscription, moment);
             }

@@ -44,6 +44,7 @@ impl<S: Transport> Connection<S> {
             progress |= self.poll_spool(cx);
             progress |= self.poll_retained(cx);
             progress |= self.poll_owed(cx);
+            progress |= self.poll_replays(cx);
         }
         Ok(progress)
     }

@@ -24,6 +24,7 @@ impl<S: Transport> Connection<S> {
         let mut ended = EndedFilters::remove(&hub.subscriptions, &self.mailbox, filters);
         hub.sessions.leave_groups(id, filters.iter());
         filters.iter().for_each(|it| self.retained.remove(it));
+        self.end_replays(filters);
         self.catch_up.iter_mut().for_each(|it| it.forget_share());
         if ended.filters.is_empty() {
             return;

@@ -27,6 +27,8 @@ pub struct ClientDoor {
     pub client_certificate: Option<ClientCertificate>,
     pub(super) layers: Layers,
     pub(crate) is_http: bool,
+    /// The origins of the web pages that may read.
+    pub(super) read_origins: Vec<String>,
     /// The password and ACL files that apply to this listener.
     pub(super) realm: Realm,
     identity: ClientIdentity,
@@ -68,6 +70,7 @@ impl ClientDoor {
             client_certificate: requests_certificate.then_some(config.client_certificate),
             layers,
             is_http: config.http,
+            read_origins: config.read_origins.clone(),
             realm: mqtt.realm_of(config),
             identity: config.client_identity,
             pending: before.map(|it| it.pending.clone()).unwrap_or_default(),

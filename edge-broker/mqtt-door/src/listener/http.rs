@@ -1,8 +1,9 @@
-//! A listener with `http = true`, where a request publishes one message or reads a retained one.
+//! A listener with `http = true`, where a request publishes one message or reads stored ones.
 //!
 //! ```text
 //!  head ─▶ login ─┬─ /publish/ ──▶ publisher ◀─ socket pair ─▶ Connection
-//!                 └─ /retained/ ─▶ Retained::lookup
+//!                 ├─ /retained/ ─▶ Retained::lookup
+//!                 └─ /history/, /last/ ─▶ history::Answer
 //! ```
 //! A message passes through an ordinary MQTT 5 connection without a client id, so rights, quotas
 //! and acknowledgement levels apply to it. The body is read only after the CONNACK.
@@ -13,6 +14,7 @@ mod publisher;
 mod query;
 mod request;
 mod response;
+mod stored;
 mod upload;
 
 use std::io;
@@ -26,7 +28,7 @@ use smol::future::{or, yield_now};
 use smol::io::AsyncWriteExt;
 
 use self::packet::PacketStart;
-use self::request::{Body, NO_LENGTH, Refusal, Request};
+use self::request::{Body, NO_LENGTH, Purpose, Refusal, Request};
 use self::response::Response;
 use self::upload::Upload;
 use super::session::lease_quota;
@@ -67,7 +69,11 @@ impl PendingConnection<Stream> {
                 return self.refuse_guest(response, &waiting).await;
             }
         };
-        let admitted = match self.log_in(&request, &waiting).await? {
+        let admitted = match request.purpose {
+            Purpose::Preflight => Err(Response::text(200, &"")),
+            _ => self.log_in(&request, &waiting).await?,
+        };
+        let admitted = match admitted.map_err(|response| response.for_origin(&request.origin)) {
             Ok(admitted) => admitted,
             Err(response) => return self.refuse_guest(response, &waiting).await,
         };
@@ -77,9 +83,12 @@ impl PendingConnection<Stream> {
             return self.refuse_guest(response, &waiting).await;
         }
         drop(waiting);
+        if let Purpose::Stored(subject) = request.purpose {
+            return Box::pin(self.send_stored(subject, &request, &admitted)).await;
+        }
         let violation = match check_name(request.topic.as_bytes()) {
             Err(violation) => violation,
-            Ok(()) if request.publishes => match self.begin_packet(&request) {
+            Ok(()) if request.purpose == Purpose::Publish => match self.begin_packet(&request) {
                 Ok(start) => return self.publish(&request, admitted, start).await,
                 Err(violation) => violation,
             },
@@ -89,7 +98,8 @@ impl PendingConnection<Stream> {
             },
         };
         self.log_refused(&admitted.sender?, &admitted.connect, &violation);
-        send(&self.hub, &mut self.stream, violation.into()).await
+        let response = Response::from(violation).for_origin(&request.origin);
+        send(&self.hub, &mut self.stream, response).await
     }
 
     async fn read_head(&mut self) -> Option<Result<Request, Refusal>> {
@@ -97,7 +107,9 @@ impl PendingConnection<Stream> {
         loop {
             let count = read_some(&mut self.stream, &mut self.received).await.ok();
             count.filter(|count| *count > 0)?;
-            if let Some(parsed) = request::parse(&self.received, is_certified).transpose() {
+            let origins = &self.listener.settings().read_origins;
+            if let Some(parsed) = request::parse(&self.received, is_certified, origins).transpose()
+            {
                 return Some(parsed);
             }
         }
@@ -256,13 +268,14 @@ impl PendingConnection<Stream> {
                     0 => door::wall_ms(),
                     stored_ms => stored_ms,
                 }),
+                origin: None,
             },
             Some(Ok(None)) => Response::text(404, &"this topic has no retained message"),
             _ => Response::text(503, &"the message cannot be read: see edge-broker status"),
         };
         let held = hub.site.memory().admit_connection(response.body.len());
         let held = (held.ok_or_else(no_memory)?, quota);
-        let sent = write_response(&mut self.stream, response).await;
+        let sent = write_response(&mut self.stream, response.for_origin(&request.origin)).await;
         drop(held);
         linger(&mut self.stream, b"").await;
         Ok(sent)

@@ -21,6 +21,8 @@ const UNRELEASED_MIN: usize = 256;
 pub(super) struct Quota {
     /// The free bytes in the memory budget for sessions.
     pub(super) bytes: usize,
+    /// How many more subscriptions to history or last values the gateway takes.
+    pub(super) replays: usize,
     /// The memory of the subscription changes since `pending_acks` was last empty.
     pending_bytes: usize,
 }
@@ -29,12 +31,18 @@ impl Default for Quota {
     fn default() -> Quota {
         Quota {
             bytes: usize::MAX,
+            replays: usize::MAX,
             pending_bytes: 0,
         }
     }
 }
 
 impl Protocol {
+    /// Sets how many more subscriptions to history or last values the gateway takes.
+    pub(crate) fn set_free_replays(&mut self, count: usize) {
+        self.budget.replays = count;
+    }
+
     /// Sets how many more bytes the gateway may hold.
     pub(crate) fn set_free_bytes(&mut self, bytes: usize) {
         self.budget.bytes = bytes;

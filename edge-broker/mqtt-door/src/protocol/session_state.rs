@@ -28,7 +28,7 @@ use std::collections::{HashMap, HashSet};
 use bytes::Bytes;
 use door::accounts::Access;
 use door::filter_matches;
-use door::rights::{Action, Resource, Rights};
+use door::rights::{Action, Resource, Rights, is_history_name};
 use edge_site::{LogPosition, LossCause};
 
 pub(crate) use self::memory::{text_bytes, will_bytes};
@@ -52,11 +52,16 @@ impl Subscription {
         self.filter.filter.starts_with(b"$share/")
     }
 
+    /// Whether the filter is under `$history` or `$last`.
+    pub(crate) fn is_replay(&self) -> bool {
+        is_history_name(&self.filter.filter)
+    }
+
     /// Whether its retained messages are sent.
     pub(crate) fn wants_retained(&self) -> bool {
         match self.filter.retain_handling {
             // Shared subscriptions get none (§4.8.2), as they would reach only one member.
-            _ if self.is_shared() => false,
+            _ if self.is_shared() || self.is_replay() => false,
             RetainHandling::Always => true,
             RetainHandling::IfNew => self.is_new,
             RetainHandling::Never => false,
@@ -95,6 +100,8 @@ pub(crate) struct Session {
     pub(crate) access: Option<Access>,
     /// Rights of the user whose session this was, if the client of another user has taken it.
     pub(crate) taken_from: Option<Box<Rights>>,
+    /// Whether its client is connected from this machine.
+    pub(crate) is_local: bool,
     /// Whether an operator deleted the session while its client was connected.
     pub(crate) is_deleted: bool,
     /// Whether the site's leader checks the session's QoS 2 messages and its will. The log may then
@@ -223,6 +230,17 @@ impl Session {
         let is_readable = |topic| self.allows(Action::Read, Resource::Records(topic));
         self.allows(Action::Read, Resource::Topic(&message.publish.topic))
             && (message.publish.properties.is_none() || message.input_topics().all(is_readable))
+    }
+
+    /// Whether its client may read a filter or a topic under `$history` or `$last`.
+    pub(crate) fn may_replay(&self, name: &[u8]) -> bool {
+        let access = self.access.as_ref();
+        access.is_none_or(|access| access.allows_history(name, self.is_local))
+    }
+
+    /// Whether its client may read any topic of a filter.
+    pub(crate) fn may_read_part_of(&self, filter: &[u8]) -> bool {
+        self.allows(Action::Read, Resource::PartOf(filter))
     }
 
     /// Whether its client may subscribe to a filter.

@@ -1,9 +1,11 @@
 //! SUBSCRIBE and UNSUBSCRIBE, within the client's limits.
 
 use bytes::Bytes;
+use door::rights::is_history_name;
+use history::Replay;
 
 use super::{Limits, MEMORY_BYTES_MAX, Protocol, RIGHTS, Step, TOPIC_LEVELS_MAX};
-use crate::codec::packet::{Limit, Reason, Subscribe, SubscribeFilter, Violation};
+use crate::codec::packet::{Limit, QoS, Reason, Subscribe, SubscribeFilter, Violation};
 use crate::codec::topic::{check_filter, level_count, shared};
 use crate::protocol::{GROUP_QOS, Subscription};
 
@@ -51,6 +53,9 @@ impl Protocol {
             if is_shared {
                 filter.qos = filter.qos.min(GROUP_QOS);
             }
+            if is_history_name(&filter.filter) {
+                filter.qos = QoS::AtMostOnce;
+            }
             filter.no_local |= self.is_bridge;
             filter.retain_as_published |= self.is_bridge;
             reasons.push(Reason(filter.qos as u8));
@@ -78,7 +83,9 @@ impl Protocol {
             return Err(Reason::TOPIC_FILTER_INVALID);
         }
         let topics = shared(text).map_or(text, |(_, topics)| topics);
-        if !self.session.may_subscribe(topics.as_bytes()) {
+        if is_history_name(topics.as_bytes()) {
+            self.check_replay(&filter.filter)?;
+        } else if !self.session.may_subscribe(topics.as_bytes()) {
             let what = "not authorized to subscribe to this filter";
             let limit = Limit::of(RIGHTS);
             self.refusals.add(what, &filter.filter, Some(limit));
@@ -99,6 +106,35 @@ impl Protocol {
         };
         self.budget.bytes = budget;
         Ok(())
+    }
+
+    /// Checks a subscription under `$history` or `$last`, and takes a place for its reader.
+    fn check_replay(&mut self, filter: &Bytes) -> Result<(), Reason> {
+        let session = &self.session;
+        let (what, reason, limit) = match Replay::parse(filter, 0) {
+            Err(_) if filter.starts_with(b"$share/") => {
+                let what = "a subscription is refused, $history and $last cannot be shared";
+                (what, Reason::TOPIC_FILTER_INVALID, None)
+            }
+            Err(usage) => (usage, Reason::TOPIC_FILTER_INVALID, None),
+            Ok(it) if !session.may_replay(filter) || !session.may_read_part_of(&it.filter) => {
+                let what = "not authorized to subscribe, which needs the right $history/# or \
+                            $last/# besides that to the topics";
+                (what, Reason::UNSPECIFIED, Some(Limit::of(RIGHTS)))
+            }
+            Ok(_) if session.filters().any(|known| known == filter) => return Ok(()),
+            Ok(_) if self.budget.replays > 0 => {
+                self.budget.replays -= 1;
+                return Ok(());
+            }
+            Ok(_) => {
+                let what = "a subscription is refused, the gateway has 128 to $history and $last \
+                            already: use fewer, with wildcards";
+                (what, Reason::QUOTA_EXCEEDED, None)
+            }
+        };
+        self.refusals.add(what, filter, limit);
+        Err(reason)
     }
 
     pub(super) fn handle_unsubscribe(&mut self, pkid: u16, filters: Vec<Bytes>) -> Step {

@@ -106,4 +106,13 @@ impl Subscriptions {
         tree.subscribers.insert(filter, session, subscriber);
         Some(since)
     }
+
+    /// The identifier that a session's subscription has, if any.
+    pub(crate) fn identifier_of(&self, session: u64, filter: &[u8]) -> Option<u32> {
+        let mut tree = self.tree_mut();
+        let subscriber = tree.subscribers.remove(filter, session)?;
+        let identifier = subscriber.subscription_id;
+        tree.subscribers.insert(filter, session, subscriber);
+        identifier
+    }
 }

@@ -12,10 +12,11 @@
 use std::fmt;
 use std::io::Write;
 
+use host::cells::printable;
 use serde::Serialize;
 use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 
-use crate::line::{Coordinates, printable};
+use crate::line::Coordinates;
 use crate::sort::sort;
 
 const FIELDS_MAX: usize = 256;

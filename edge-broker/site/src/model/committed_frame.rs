@@ -6,9 +6,6 @@
 //! ```
 //! The caller says which partitions it wants. Only their batches are unpacked, each of them once.
 //!
-//! `tail` does not walk over frames: it reads one partition after the other, and shares
-//! only [`Unpacked`], the records of one batch.
-//!
 //! Transaction markers yield no records. The records of a transaction appear in the frame that
 //! wrote them, unless the reader has moved them to the frame of their commit (see `commits`).
 
@@ -106,6 +103,12 @@ impl<'b> Unpacked<'b> {
             from_offset,
             records: is_wanted.then(|| batch.decompress(DECOMPRESSED_BYTES_MAX)),
         }
+    }
+
+    /// The size of the batch's records without compression.
+    pub fn bytes(&self) -> usize {
+        let records = self.records.iter().flatten();
+        records.map(|records| records.bytes().len()).sum()
     }
 
     /// The records, each with its offset. If the batch cannot be read, or not to its end, the last

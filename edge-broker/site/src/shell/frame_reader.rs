@@ -148,29 +148,43 @@ impl FrameReader {
 /// Decodes the frame in a log entry. Returns `None` if it holds no batches or was proposed in
 /// another term.
 fn frame_of(entry: &Entry, own_store_id: u64) -> Option<WithProposal> {
-    let frame = Frame::decode(entry.data.clone()).ok()?;
+    let (frame, proposal) = decode(entry.clone())?;
+    let is_own = frame.gateway == own_store_id;
+    Some((Arc::new(frame), if is_own { proposal } else { 0 }))
+}
+
+/// Returns an entry's frame and the number of its proposal.
+fn decode(entry: Entry) -> Option<(CommittedFrame, u64)> {
+    let frame = Frame::decode(entry.data).ok()?;
     let header = frame.header();
     if header.proposer_term != entry.term {
         return None;
     }
-    let batches = frame.items().filter_map(|item| match item {
-        Item::Batch { partition, batch } => RecordBatch::parse_stored(batch)
-            .ok()
-            .map(|batch| (partition, batch)),
-        Item::Control(_) => None,
-    });
+    let (mut batches, mut late) = (Vec::with_capacity(1), None);
+    for item in frame.items() {
+        late = late.or_else(|| late_of(&item));
+        if let Item::Batch { partition, batch } = item {
+            batches.extend(RecordBatch::parse_stored(batch).map(|batch| (partition, batch)));
+        }
+    }
     let frame = CommittedFrame {
         index: entry.index,
         term: entry.term,
         gateway: header.store_id,
         site_time_ms: header.site_time_ms,
         last_append: 0,
-        late: frame.items().find_map(|item| late_of(&item)),
-        batches: batches.collect(),
+        late,
+        batches,
     };
     // `first_intake` is the number of the frame's proposal.
-    let own_proposal = (header.store_id == own_store_id).then_some(header.first_intake);
-    (!frame.batches.is_empty()).then(|| (Arc::new(frame), own_proposal.unwrap_or(0)))
+    (!frame.batches.is_empty()).then_some((frame, header.first_intake))
+}
+
+impl CommittedFrame {
+    /// The frame in a committed entry, unless it has no records.
+    pub fn of_entry(entry: Entry) -> Option<CommittedFrame> {
+        Some(decode(entry)?.0)
+    }
 }
 
 /// The mark of a late frame, if this item is that. Entries of other levels are not decoded.

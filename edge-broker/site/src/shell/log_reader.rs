@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use edge_log::{Disk, Entry, FramesLeft, ReadError, Reader, Snapshot, TopicPartition};
+use edge_log::{Disk, Entry, FramesLeft, ReadError, Reader, Snapshot, StoredLog, TopicPartition};
 use kafka_wire::RecordBatch;
 
 use crate::core::copy::CopyAnswer;
@@ -13,7 +13,7 @@ use crate::core::copy::CopyAnswer;
 const FRAMES_BYTES: usize = 256 << 10;
 
 /// Reads the log, regardless of the type of the disk.
-pub(crate) trait LogReader: Send + Sync {
+pub(crate) trait LogReader: StoredLog {
     fn read(
         &self,
         tp: TopicPartition,

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use edge_log::{Disk, SledDisk, Store, TopicPartition};
+use edge_log::{Disk, SledDisk, Store, StoredLog, TopicPartition};
 use kafka_wire::RecordBatch;
 use smol::future::FutureExt;
 
@@ -375,6 +375,11 @@ impl Site {
     /// Committed frames from an index on. `None` means only what commits from now on.
     pub fn frames(&self, from_index: Option<u64>) -> FrameReader {
         FrameReader::new(self.shared().clone(), from_index)
+    }
+
+    /// The log on this gateway's disk, or `None` once the site has stopped.
+    pub fn stored_log(&self) -> Option<Arc<dyn StoredLog>> {
+        Some(self.shared().reader()?)
     }
 
     /// An uncompressed copy of a batch that was just committed, for the first reader that asks.

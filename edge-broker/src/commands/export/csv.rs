@@ -10,9 +10,9 @@ use admin::messages::Message;
 use admin::record::{Blob, hex};
 use door::{Syntax, escape_as};
 use edge_site::Record;
+use host::cells::{escape_formula, printable, quoted, unescape_formula};
 use host::units::show_time;
 use routes::TOPIC_HEADER;
-use sinks::line::printable;
 
 use super::json;
 use super::rows::{MESSAGE_BYTES_MAX, Mistake, Row, add_mqtt_topic, parse_integer};
@@ -71,38 +71,6 @@ fn encoded(blob: Option<&Blob>) -> (Cow<'_, str>, &'static str) {
         }
         Some(Blob::Text(text)) => (format!("0x{}", hex(text.as_bytes())).into(), "hex"),
         Some(Blob::Hex { hex }) => (format!("0x{hex}").into(), "hex"),
-    }
-}
-
-/// Prefixes text that looks like a formula with an apostrophe.
-fn escape_formula(text: &str) -> Cow<'_, str> {
-    match is_formula(text) {
-        true => format!("'{text}").into(),
-        false => text.into(),
-    }
-}
-
-/// Removes the apostrophe that `escape_formula` added, if any.
-fn unescape_formula(cell: &str) -> &str {
-    let text = cell.strip_prefix('\'');
-    text.filter(|text| is_formula(text)).unwrap_or(cell)
-}
-
-/// Whether a spreadsheet may evaluate the text as a formula, ignoring leading apostrophes.
-fn is_formula(text: &str) -> bool {
-    const SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
-    let text = text.trim_start_matches('\'');
-    let is_number = text.strip_prefix('-').is_some_and(|rest| {
-        let is_digit = |first: char| first.is_ascii_digit() || first == '.';
-        rest.starts_with(is_digit) && rest.trim_end().parse::<f64>().is_ok()
-    });
-    text.starts_with(['\t', '\r', '\n']) || text.trim_start().starts_with(SIGNS) && !is_number
-}
-
-fn quoted(cell: &str) -> Cow<'_, str> {
-    match cell.contains([',', ';', '"', '\t', '\r', '\n']) {
-        true => format!("\"{}\"", cell.replace('"', "\"\"")).into(),
-        false => cell.into(),
     }
 }
 

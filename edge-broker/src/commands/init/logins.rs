@@ -53,7 +53,9 @@ pub fn add(
     // Filters of its own would take it out of `default`, and so override an ACL file.
     device.rules.deny_publish = vec![KAFKA.to_owned()];
     device.rules.deny_subscribe = vec![KAFKA.to_owned()];
-    admin.rules.subscribe = vec!["$admin/#".to_owned(), "#".to_owned()];
+    admin.rules.subscribe = ["$admin/#", "$history/#", "$last/#", "#"]
+        .map(String::from)
+        .into();
     // The right to read a group is the right to reset and delete it.
     admin.rules.deny_subscribe = vec!["$kafka/group/#".to_owned()];
     if let Some(gateway) = gateway {

@@ -3,6 +3,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use history::Subject;
 use httparse::{EMPTY_HEADER, Status};
 
 use super::query::{Login, Query, decode, has_password};
@@ -15,7 +16,10 @@ const PROXY_HEADERS: [&str; 4] = ["Forwarded", "X-Forwarded-For", "X-Real-IP", "
 const MALFORMED: &str = "this is no valid HTTP/1 request: it needs a path, %20 for a space in the \
                          URL, and each header on one line; for MQTT use a listener without http = \
                          true, and for HTTPS set cert_file and key_file";
-const USAGE: &str = "use GET or POST with /publish/TOPIC, or GET with /retained/TOPIC";
+const USAGE: &str = "use GET or POST with /publish/TOPIC, or GET with /retained/TOPIC, \
+                     /history/FILTER or /last/FILTER";
+const OTHER_ORIGIN: &str = "a web page has sent this, and its origin is not in read_origins of \
+                            [[mqtt.listener]]";
 const WEB_PAGE: &str = "a web page may have sent this, because it has an Origin header or a \
                         User-Agent that begins with Mozilla/: use a POST with a body and without \
                         Origin";
@@ -50,28 +54,58 @@ impl Body {
     }
 }
 
+/// What a request asks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Publish,
+    Retained,
+    Stored(Subject),
+    /// A browser asks whether its page may read.
+    Preflight,
+}
+
+impl Purpose {
+    /// Returns the purpose of a path, and the topic or filter in it.
+    fn of(path: &str) -> Option<(Purpose, &str)> {
+        let stored = [Subject::History, Subject::Last].map(|it| (it.path(), Purpose::Stored(it)));
+        let own = [
+            ("/publish/", Purpose::Publish),
+            ("/retained/", Purpose::Retained),
+        ];
+        let mut all = own.into_iter().chain(stored);
+        all.find_map(|(prefix, purpose)| Some((purpose, path.strip_prefix(prefix)?)))
+    }
+}
+
 pub(super) struct Request {
     pub(super) head_bytes: usize,
     pub(super) body: Body,
     pub(super) topic: String,
     /// The query as JSON, if that is the payload. Otherwise it is empty.
     pub(super) payload: String,
-    /// The fields of the query, if the body is the payload.
+    /// The fields of the query, unless they are the payload.
     pub(super) properties: Vec<(String, String)>,
     /// Whether the query has anything but the retain flag and the login.
     pub(super) has_fields: bool,
     pub(super) login: Option<Login>,
     /// Whether the URL is the whole request. Any web page can make a browser send one of those.
     pub(super) is_only_url: bool,
-    pub(super) publishes: bool,
+    pub(super) purpose: Purpose,
+    /// The origin of the web page that has sent it, which is one that may read.
+    pub(super) origin: Option<String>,
+    pub(super) is_http_1_0: bool,
     pub(super) retain: bool,
     pub(super) is_proxied: bool,
     pub(super) expects_continue: bool,
 }
 
 /// Returns `None` until the head is complete. `is_certified` means that a client certificate has
-/// named the sender.
-pub(super) fn parse(received: &[u8], is_certified: bool) -> Result<Option<Request>, Refusal> {
+/// named the sender. Pages from `read_origins` may read.
+pub(super) fn parse(
+    received: &[u8],
+    is_certified: bool,
+    read_origins: &[String],
+) -> Result<Option<Request>, Refusal> {
     let mut headers = [EMPTY_HEADER; HEADERS_MAX];
     let mut head = httparse::Request::new(&mut headers);
     let head_bytes = match head.parse(&received[..received.len().min(HEAD_BYTES_MAX)]) {
@@ -82,7 +116,7 @@ pub(super) fn parse(received: &[u8], is_certified: bool) -> Result<Option<Reques
         }
         Err(_) => return Err((400, MALFORMED)),
     };
-    let request = Head(head).interpret(head_bytes, is_certified)?;
+    let request = Head(head).interpret(head_bytes, is_certified, read_origins)?;
     if matches!(request.body, Body::Undeclared { .. }) {
         let has_body = request.expects_continue || is_body(&received[head_bytes..]);
         if has_body || !request.has_fields {
@@ -100,33 +134,32 @@ pub(super) fn is_body(bytes: &[u8]) -> bool {
 struct Head<'a>(httparse::Request<'a, 'a>);
 
 impl Head<'_> {
-    fn interpret(&self, head_bytes: usize, is_certified: bool) -> Result<Request, Refusal> {
+    fn interpret(
+        &self,
+        head_bytes: usize,
+        is_certified: bool,
+        read_origins: &[String],
+    ) -> Result<Request, Refusal> {
         let target = without_host(self.0.path.unwrap_or_default())?;
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let (publishes, topic) = match path.strip_prefix("/publish/") {
-            Some(topic) => (true, topic),
-            None => (false, path.strip_prefix("/retained/").ok_or((404, USAGE))?),
-        };
-        let is_get = match self.0.method {
-            Some("GET") => true,
-            Some("POST") if publishes => false,
+        let (mut purpose, topic) = Purpose::of(path).ok_or((404, USAGE))?;
+        let publishes = purpose == Purpose::Publish;
+        match self.0.method {
+            Some("GET") => {}
+            Some("POST") if publishes => {}
+            Some("OPTIONS") if !publishes && self.has("Origin") => purpose = Purpose::Preflight,
             _ => return Err((405, USAGE)),
-        };
+        }
+        let is_get = self.0.method != Some("POST");
         let body = self.body(is_get)?;
         let mut query = match Query::parse(query) {
             Ok(query) => query,
-            Err(what) if publishes => return Err((400, what)),
+            Err(what) if purpose != Purpose::Retained => return Err((400, what)),
             Err(_) => Query::default(),
         };
         let has_body = matches!(body, Body::Chunked | Body::Length(1..));
         let is_only_url = is_get || !query.fields.is_empty() && !has_body;
-        // An image tag sends no Origin, but it may carry a login that the browser remembers.
-        let is_browser = self
-            .values("User-Agent")
-            .any(|it| it.starts_with(b"Mozilla/"));
-        if self.has("Origin") || is_browser && is_only_url && publishes {
-            return Err((403, WEB_PAGE));
-        }
+        let origin = self.check_page(publishes, is_only_url, read_origins)?;
         if !is_get && query.misspells_retain() {
             return Err((400, NOT_RETAIN));
         }
@@ -149,16 +182,43 @@ impl Head<'_> {
             has_fields,
             login,
             is_only_url,
-            publishes,
+            purpose,
+            origin,
+            is_http_1_0: self.0.version == Some(0),
             retain: query.retain,
             is_proxied: PROXY_HEADERS.into_iter().any(|name| self.has(name)),
             expects_continue: self.0.version == Some(1) && self.has("Expect"),
         };
-        match is_get || has_fields && !has_body {
-            true => request.payload = query.to_json(),
-            false => request.properties = query.fields,
+        if publishes && (is_get || has_fields && !has_body) {
+            request.payload = query.to_json()
+        } else {
+            request.properties = query.fields
         }
         Ok(request)
+    }
+
+    /// Refuses what a web page may have sent, except a read from one of `read_origins`. Returns the
+    /// origin of that.
+    fn check_page(
+        &self,
+        publishes: bool,
+        is_only_url: bool,
+        read_origins: &[String],
+    ) -> Result<Option<String>, Refusal> {
+        // An image tag sends no Origin, but it may carry a login that the browser remembers.
+        let is_browser = (self.values("User-Agent")).any(|it| it.starts_with(b"Mozilla/"));
+        let origin = self.values("Origin").next();
+        if publishes && (origin.is_some() || is_browser && is_only_url) {
+            return Err((403, WEB_PAGE));
+        }
+        let Some(origin) = origin else {
+            return Ok(None);
+        };
+        let mut named = read_origins.iter().map(|it| it.trim_end_matches('/'));
+        if !named.any(|it| it.as_bytes().eq_ignore_ascii_case(origin)) {
+            return Err((403, OTHER_ORIGIN));
+        }
+        Ok(Some(String::from_utf8_lossy(origin).into_owned()))
     }
 
     /// Follows RFC 9112, section 6.3. A head that a proxy could read in another way is refused.

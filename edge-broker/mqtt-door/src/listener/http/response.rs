@@ -14,6 +14,8 @@ pub(super) struct Response {
     pub(super) status: u16,
     pub(super) body: Bytes,
     pub(super) modified_ms: Option<i64>,
+    /// The origin of the web page that may read the response.
+    pub(super) origin: Option<String>,
 }
 
 impl Response {
@@ -22,7 +24,13 @@ impl Response {
             status,
             body: format!("{text}\n").into(),
             modified_ms: None,
+            origin: None,
         }
+    }
+
+    pub(super) fn for_origin(self, origin: &Option<String>) -> Response {
+        let origin = origin.clone();
+        Response { origin, ..self }
     }
 
     pub(super) fn refusal(reason: Reason, text: &dyn Display) -> Response {
@@ -37,7 +45,18 @@ impl Response {
     }
 
     pub(super) fn head(&self) -> String {
-        let (status, length) = (self.status, self.body.len());
+        // The publisher's own content type could make a browser run scripts.
+        let content_type = match str::from_utf8(&self.body) {
+            Ok(_) => "text/plain; charset=utf-8",
+            Err(_) => "application/octet-stream",
+        };
+        let length = format!("Content-Length: {}\r\n", self.body.len());
+        self.head_with(content_type, &length)
+    }
+
+    /// The head for a body of this type. `framing` has the header that says where the body ends.
+    pub(super) fn head_with(&self, content_type: &str, framing: &str) -> String {
+        let status = self.status;
         let phrase = match status {
             200 => "OK",
             400 => "Bad Request",
@@ -49,11 +68,12 @@ impl Response {
             413 => "Content Too Large",
             _ => "Service Unavailable",
         };
-        // The publisher's own content type could make a browser run scripts.
-        let content_type = match str::from_utf8(&self.body) {
-            Ok(_) => "text/plain; charset=utf-8",
-            Err(_) => "application/octet-stream",
-        };
+        let sharing = self.origin.as_ref().map_or_else(String::new, |origin| {
+            format!(
+                "Access-Control-Allow-Origin: {origin}\r\nVary: Origin\r\n\
+                 Access-Control-Allow-Headers: Authorization\r\nAccess-Control-Max-Age: 600\r\n"
+            )
+        });
         let modified = self.modified_ms.map_or_else(String::new, |ms| {
             let time = UNIX_EPOCH + Duration::from_millis(ms.clamp(0, DATE_MS_MAX) as u64);
             format!("Last-Modified: {}\r\n", httpdate::fmt_http_date(time))
@@ -61,7 +81,7 @@ impl Response {
         format!(
             "HTTP/1.1 {status} {phrase}\r\nConnection: close\r\nCache-Control: no-store\r\n\
              X-Content-Type-Options: nosniff\r\nContent-Type: {content_type}\r\n\
-             Content-Length: {length}\r\n{modified}\r\n"
+             {framing}{sharing}{modified}\r\n"
         )
     }
 }

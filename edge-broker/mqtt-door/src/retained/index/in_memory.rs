@@ -77,6 +77,11 @@ impl InMemory {
 }
 
 impl RetainedIndex {
+    pub(crate) fn values_in_memory(&self) -> Vec<Arc<Message>> {
+        let values = self.in_memory.values();
+        values.map(|value| value.message.clone()).collect()
+    }
+
     /// Makes a message its topic's value, unless a later publish has set one. Returns false if it
     /// does not fit, in which case the topic has no value any more.
     pub(crate) fn keep(

@@ -10,6 +10,7 @@ use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess,
 const STEPS_MAX: usize = 129;
 
 /// The names and indexes that lead to a value.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pointer(Vec<String>);
 
 impl Pointer {
@@ -19,6 +20,12 @@ impl Pointer {
         steps.next().filter(|first| first.is_empty())?;
         let unescaped = |step: &str| step.replace("~1", "/").replace("~0", "~");
         Some(Pointer(steps.take(STEPS_MAX).map(unescaped).collect()))
+    }
+
+    /// Parses a pointer, or else names with dots between them, such as `ENERGY.Power`.
+    pub fn of_field(text: &str) -> Pointer {
+        let by_dots = || Pointer(text.split('.').take(STEPS_MAX).map(String::from).collect());
+        Pointer::parse(text).unwrap_or_else(by_dots)
     }
 
     /// Returns the number at this pointer, or `None` if the payload is not JSON or has no number

@@ -1,0 +1,249 @@
+//! Parses a question from the parts of a URL, and writes the URL that continues its answer. This
+//! module does no I/O.
+
+use std::ops::Range;
+
+use data_encoding::BASE64URL_NOPAD;
+use edge_site::LogPosition;
+use host::nearest::nearest;
+use host::units::{parse_duration_ms, show_time};
+use uplink::url::percent_encode;
+
+use crate::Pointer;
+
+/// The number of rows in an answer, unless the question has a `limit`.
+const ROWS: u64 = 100_000;
+/// The period, unless the question has a `since`.
+const SINCE_MS: i64 = 3_600_000;
+
+/// Such a number is refused, because it is far more likely to be seconds than a day in 1970.
+const SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
+
+const TIME: &str = "an age such as 1h, milliseconds (not seconds) since 1970, or a time such as \
+                    2026-11-21T09:12, which is UTC unless it has a zone; in a URL, write + as %2B";
+
+/// What is asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subject {
+    /// The messages of a period.
+    History,
+    /// The last message of each topic.
+    Last,
+}
+
+impl Subject {
+    /// The levels before a topic in the name of the right that is needed for it.
+    pub fn prefix(self) -> &'static str {
+        match self {
+            Subject::History => "$history/+/",
+            Subject::Last => "$last/",
+        }
+    }
+
+    /// The beginning of the path in a URL.
+    pub fn path(self) -> &'static str {
+        match self {
+            Subject::History => "/history/",
+            Subject::Last => "/last/",
+        }
+    }
+
+    fn names(self) -> &'static [&'static str] {
+        match self {
+            Subject::History => &[
+                "since", "until", "field", "every", "format", "limit", "from",
+            ],
+            Subject::Last => &["field", "format", "limit", "after"],
+        }
+    }
+}
+
+/// The form of an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// A list of objects.
+    Json,
+    /// One object on each line.
+    Lines,
+    /// A table with a heading.
+    Csv,
+}
+
+impl Format {
+    /// Its media type.
+    pub fn content_type(self) -> &'static str {
+        match self {
+            Format::Json => "application/json",
+            Format::Lines => "application/x-ndjson",
+            Format::Csv => "text/csv; charset=utf-8",
+        }
+    }
+}
+
+/// Where the answer after a cut one begins.
+pub(super) enum Continuation {
+    From(LogPosition),
+    Since(i64),
+    After(Vec<u8>),
+}
+
+/// A question for history or last values.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Question {
+    pub(super) subject: Subject,
+    pub(super) filter: String,
+    pub(super) since_ms: i64,
+    pub(super) until_ms: Option<i64>,
+    /// Where a payload has the number that is asked for, if one is.
+    pub(super) field: Option<Pointer>,
+    pub(super) every_ms: Option<i64>,
+    pub(super) format: Format,
+    pub(super) limit: u64,
+    pub(super) from: Option<LogPosition>,
+    pub(super) after: String,
+    /// The parameters that a continuation repeats as they are.
+    repeated: Vec<(String, String)>,
+}
+
+/// Parses milliseconds since 1970, or any time that a command takes.
+pub(crate) fn parse_time(text: &str, now_ms: i64) -> Option<i64> {
+    match text.parse() {
+        Ok(ms) => (!SECONDS.contains(&ms)).then_some(ms),
+        Err(_) => host::times::parse(text, now_ms),
+    }
+}
+
+/// Writes a time so that `parse_time` takes it.
+fn write_time(ms: i64) -> String {
+    if SECONDS.contains(&ms) {
+        show_time(ms)
+    } else {
+        ms.to_string()
+    }
+}
+
+impl Question {
+    /// Asks for the last values of a valid filter, as lines and without a limit.
+    pub fn for_all_last_values(filter: String) -> Question {
+        Question {
+            subject: Subject::Last,
+            filter,
+            since_ms: i64::MIN,
+            until_ms: None,
+            field: None,
+            every_ms: None,
+            format: Format::Lines,
+            limit: u64::MAX,
+            from: None,
+            after: String::new(),
+            repeated: Vec::new(),
+        }
+    }
+
+    /// Parses a filter and the parameters of a query. The error says what to write instead.
+    pub fn parse(
+        subject: Subject,
+        filter: &str,
+        parameters: &[(String, String)],
+        now_ms: i64,
+    ) -> Result<Question, String> {
+        door::check_filter(filter).map_err(|error| format!("{error}; in a URL, write # as %23"))?;
+        let mut question = Question {
+            subject,
+            since_ms: now_ms - SINCE_MS,
+            format: Format::Json,
+            limit: ROWS,
+            ..Question::for_all_last_values(filter.to_owned())
+        };
+        for (name, value) in parameters {
+            let names = subject.names();
+            if !names.contains(&name.as_str()) {
+                let hint = nearest(name, names.iter().copied());
+                let hint = hint.map_or_else(|| names.join(", "), str::to_owned);
+                return Err(format!("unknown parameter {name:.64?}: use {hint}"));
+            }
+            let set = question.set(name, value, now_ms);
+            set.map_err(|takes| format!("{name} cannot be {value:.64?}: it takes {takes}"))?;
+        }
+        if question.until_ms.is_some_and(|ms| ms < question.since_ms) {
+            return Err("until lies before since, which is one hour ago unless you set it".into());
+        }
+        if question.every_ms.is_some() {
+            question.field.get_or_insert_default();
+        }
+        Ok(question)
+    }
+
+    /// Sets a parameter, or returns what it takes.
+    fn set(&mut self, name: &str, value: &str, now_ms: i64) -> Result<(), &'static str> {
+        match name {
+            "since" => self.since_ms = parse_time(value, now_ms).ok_or(TIME)?,
+            "until" => self.until_ms = Some(parse_time(value, now_ms).ok_or(TIME)?),
+            "field" => self.field = Some(Pointer::of_field(value)),
+            "every" => {
+                let ms = value.parse().ok().or_else(|| parse_duration_ms(value));
+                let ms = ms
+                    .and_then(|ms| i64::try_from(ms).ok())
+                    .filter(|ms| *ms > 0);
+                self.every_ms = Some(ms.ok_or("a length such as 5m, or milliseconds")?);
+            }
+            "format" => {
+                self.format = match value {
+                    "json" => Format::Json,
+                    "jsonl" => Format::Lines,
+                    "csv" => Format::Csv,
+                    _ => return Err("json, jsonl or csv"),
+                }
+            }
+            "limit" => {
+                let rows = value.parse().ok().filter(|rows| *rows > 0);
+                self.limit = rows.ok_or("a number of rows from 1 on")?;
+            }
+            "from" => {
+                let bytes = BASE64URL_NOPAD.decode(value.as_bytes()).unwrap_or_default();
+                let position = postcard::from_bytes(&bytes).ok();
+                self.from = Some(position.ok_or("what the end of a cut answer gives")?);
+            }
+            _ => self.after = value.to_owned(),
+        }
+        if ["field", "every", "format", "limit"].contains(&name) {
+            self.repeated.push((name.to_owned(), value.to_owned()));
+        }
+        Ok(())
+    }
+
+    /// The name of the right that the question needs.
+    pub fn right(&self) -> String {
+        format!("{}{}", self.subject.prefix(), self.filter)
+    }
+
+    /// The filter of the MQTT topics.
+    pub fn filter(&self) -> &str {
+        &self.filter
+    }
+
+    /// The form of the answer.
+    pub fn format(&self) -> Format {
+        self.format
+    }
+
+    /// The path and the query that ask for the rest.
+    pub(super) fn continued(&self, cut: &Continuation) -> String {
+        let mut parameters = match cut {
+            Continuation::From(position) => {
+                let bytes = postcard::to_allocvec(position).unwrap_or_default();
+                let (since, from) = (write_time(self.since_ms), BASE64URL_NOPAD.encode(&bytes));
+                vec![format!("since={since}&from={from}")]
+            }
+            Continuation::Since(ms) => vec![format!("since={}", write_time(*ms))],
+            Continuation::After(topic) => vec![format!("after={}", percent_encode(topic))],
+        };
+        parameters.extend(self.until_ms.map(|ms| format!("until={}", write_time(ms))));
+        for (name, value) in &self.repeated {
+            parameters.push(format!("{name}={}", percent_encode(value.as_bytes())));
+        }
+        let levels = self.filter.split('/').map(str::as_bytes);
+        let filter = Vec::from_iter(levels.map(percent_encode)).join("/");
+        format!("{}{filter}?{}", self.subject.path(), parameters.join("&"))
+    }
+}

@@ -1,0 +1,226 @@
+//! The index of one slice: which of its runs have which times and which MQTT topics.
+//!
+//! ```text
+//! runs         0        1        2        3         each with its earliest and latest timestamp
+//! oven/temp    ●        ●                 ●  last
+//! door/state            ● last
+//! ```
+//! This module does no I/O. An index describes all that its slice has stored. Readers leave out
+//! what retention has deleted since.
+
+pub(crate) mod file;
+
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range, RangeInclusive};
+
+use edge_log::Run;
+use edge_site::{CommittedFrame, LogPosition, RETAINED, Site, TopicPartition};
+use routes::Kind;
+use serde::{Deserialize, Serialize};
+
+use crate::recency::{Recency, replaces};
+use crate::selection::{Tally, everywhere};
+use crate::{Direction, Found, Selection};
+
+/// An index lists at most this many MQTT topics. Beyond them it has only the times.
+const TOPICS_MAX: usize = 20_000;
+const NAME_BYTES_MAX: usize = 2 << 20;
+
+/// The memory of a topic besides its name and its runs.
+const TOPIC_BYTES: usize = 160;
+
+/// The MQTT topics of one partition. The empty name stands for the records without one.
+type Topics = BTreeMap<Box<[u8]>, Occurrences>;
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Index {
+    /// The last frame that the index covers.
+    pub through: u64,
+    /// Whether the routes have decided about a record, as they do for those of Kafka clients.
+    pub uses_routes: bool,
+    runs: Vec<(Run, RangeInclusive<i64>)>,
+    /// This is `None` beyond the limit of topics.
+    partitions: Option<BTreeMap<TopicPartition, Topics>>,
+    topic_count: usize,
+    name_bytes: usize,
+    occurrence_count: usize,
+}
+
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Occurrences {
+    /// The numbers of the runs, each as the distance from the one before it.
+    distances: Vec<u32>,
+    newest_run: u32,
+    last: Option<(u32, Candidate)>,
+}
+
+/// A message that may be the last one of its topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Candidate {
+    pub frame: u64,
+    pub offset: i64,
+    pub recency: Recency,
+    pub payload_bytes: u32,
+    /// Whether it is an empty retained message, or the tombstone of a retained one.
+    pub clears: bool,
+}
+
+impl Candidate {
+    /// Returns the MQTT topic of which a record can be the last value, with its description.
+    pub fn of<'f>(found: &'f Found<'_>, site: &Site) -> Option<(&'f [u8], Candidate)> {
+        let (view, is_copy) = (found.view, &*found.topic.name == RETAINED);
+        let topic = if is_copy {
+            view.record.key?
+        } else if !found.topic.is_internal() && view.is_remembered() {
+            view.topic()?
+        } else {
+            return None;
+        };
+        let candidate = Candidate {
+            frame: found.position.frame,
+            offset: found.position.offset,
+            recency: found.recency(site),
+            payload_bytes: found.payload().len() as u32,
+            clears: found.payload().is_empty() && (is_copy || view.is_retained()),
+        };
+        Some((topic, candidate))
+    }
+
+    pub fn rank(&self, partition: TopicPartition) -> (LogPosition, Recency) {
+        let position = LogPosition {
+            frame: self.frame,
+            partition,
+            offset: self.offset,
+        };
+        (position, self.recency)
+    }
+}
+
+/// Takes an MQTT topic, and the last message that one partition has of it in some run.
+pub(crate) type EachLast<'a> = &'a mut dyn FnMut(&[u8], TopicPartition, &Run, &Candidate);
+
+impl Index {
+    /// An index that covers nothing of a slice which begins with this frame.
+    pub fn new(first_frame: u64) -> Index {
+        Index {
+            through: first_frame.saturating_sub(1),
+            uses_routes: false,
+            runs: Vec::new(),
+            partitions: Some(BTreeMap::new()),
+            topic_count: 0,
+            name_bytes: 0,
+            occurrence_count: 0,
+        }
+    }
+
+    /// Adds the next run. `all` selects every record of every topic.
+    pub fn add(&mut self, run: Run, frames: &[CommittedFrame], all: &Selection) {
+        if !(self.runs.last_mut()).is_some_and(|(last, _)| last.absorb(&run)) {
+            self.runs
+                .push((run, RangeInclusive::new(i64::MAX, i64::MIN)));
+        }
+        let (number, mut tally) = (self.runs.len() - 1, Tally::default());
+        let (mut earliest_ms, mut latest_ms) = self.runs[number].1.clone().into_inner();
+        for frame in frames {
+            let how = (&everywhere(), Direction::Forwards);
+            let _ = all.visit_frame(frame, how, &mut tally, &mut |found| {
+                earliest_ms = earliest_ms.min(found.time_ms);
+                latest_ms = latest_ms.max(found.time_ms);
+                self.add_record(number as u32, found, all.snapshot.site());
+                ControlFlow::Continue(())
+            });
+        }
+        if !tally.gaps.is_empty() {
+            // Every reader has to meet a batch that cannot be decoded, in order to report it.
+            self.partitions = None;
+            earliest_ms = i64::MIN;
+            latest_ms = i64::MAX;
+        }
+        self.runs[number].1 = earliest_ms..=latest_ms;
+        self.through = run.last;
+    }
+
+    fn add_record(&mut self, run: u32, found: &Found<'_>, site: &Site) {
+        self.uses_routes |= matches!(found.view.kind(), Kind::Produced | Kind::Copied);
+        let Some(partitions) = &mut self.partitions else {
+            return;
+        };
+        let (tp, last) = (found.position.partition, Candidate::of(found, site));
+        let name = last.map_or(found.mqtt_topic(), |(name, _)| name);
+        let topics = partitions.entry(tp).or_default();
+        let occurrences = match topics.get_mut(name) {
+            Some(known) => known,
+            None => {
+                self.topic_count += 1;
+                self.name_bytes += name.len();
+                topics.entry(name.into()).or_default()
+            }
+        };
+        if occurrences.distances.is_empty() || occurrences.newest_run < run {
+            occurrences.distances.push(run - occurrences.newest_run);
+            occurrences.newest_run = run;
+            self.occurrence_count += 1;
+        }
+        if let Some((_, new)) = last
+            && (occurrences.last).is_none_or(|(_, old)| replaces(new.rank(tp), old.rank(tp)))
+        {
+            occurrences.last = Some((run, new));
+        }
+        if self.topic_count > TOPICS_MAX || self.name_bytes > NAME_BYTES_MAX {
+            self.partitions = None;
+        }
+    }
+
+    /// The earliest and the latest timestamp.
+    pub fn times(&self) -> RangeInclusive<i64> {
+        let all = self.runs.iter().map(|(_, times)| times);
+        let earliest_ms = all.clone().map(|times| *times.start()).min();
+        let latest_ms = all.map(|times| *times.end()).max();
+        earliest_ms.unwrap_or(i64::MAX)..=latest_ms.unwrap_or(i64::MIN)
+    }
+
+    /// The runs that may have selected records with a timestamp in one of `periods`.
+    pub fn runs(&self, selection: &Selection, periods: &[Range<i64>]) -> Vec<Run> {
+        let mut is_wanted = vec![self.partitions.is_none(); self.runs.len()];
+        let partitions = self.partitions.iter().flatten();
+        let selected = partitions.filter(|(tp, _)| selection.parts.contains_key(tp));
+        for (name, occurrences) in selected.flat_map(|(_, topics)| topics) {
+            if (selection.filter.as_ref()).is_none_or(|filter| filter.matches(name)) {
+                let mut number = 0;
+                for distance in &occurrences.distances {
+                    number += *distance as usize;
+                    is_wanted[number] = true;
+                }
+            }
+        }
+        let runs = self.runs.iter().zip(is_wanted);
+        let wanted = runs.filter(|((_, times), is_wanted)| *is_wanted && overlaps(times, periods));
+        wanted.map(|((run, _), _)| *run).collect()
+    }
+
+    /// Calls `each` for every topic. Returns false if there were too many to list.
+    pub fn each_last(&self, each: EachLast<'_>) -> bool {
+        for (tp, topics) in self.partitions.iter().flatten() {
+            for (name, occurrences) in topics {
+                if let Some((run, last)) = &occurrences.last {
+                    each(name, *tp, &self.runs[*run as usize].0, last);
+                }
+            }
+        }
+        self.partitions.is_some()
+    }
+
+    /// Its memory, roughly.
+    pub fn bytes(&self) -> usize {
+        let topics = self.topic_count * TOPIC_BYTES + self.name_bytes + self.occurrence_count * 8;
+        size_of_val(&self.runs[..]) + self.partitions.as_ref().map_or(0, |_| topics)
+    }
+}
+
+/// Whether one of the periods has one of the times.
+pub(crate) fn overlaps(times: &RangeInclusive<i64>, periods: &[Range<i64>]) -> bool {
+    let has_some = |period: &Range<i64>| {
+        period.start <= *times.end() && (*times.start() < period.end || period.end == i64::MAX)
+    };
+    periods.iter().any(has_some)
+}

@@ -1,0 +1,319 @@
+//! The last message of each MQTT topic.
+//!
+//! ```text
+//! sealed slices ─▶ their indexes ─▶ a table that all readers share ─┐
+//! the newest slice ─▶ its index ────────────────────────────────────┴─▶ a page of positions
+//! ```
+//! A table has positions and no payloads. The shared one takes in each slice once, so a reader's
+//! work does not grow with the log. If there are too many topics for it, each page is collected
+//! from all slices.
+
+mod table;
+
+use std::collections::{HashSet, VecDeque};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use edge_log::{SliceSpan, StoredLog};
+use edge_site::{Held, LogPosition, RETAINED};
+
+pub use self::table::LastValue;
+use self::table::Table;
+use crate::index::Candidate;
+use crate::indexes::UNUSED_MAX;
+use crate::reader::frames_of;
+use crate::selection::{Tally, everywhere};
+use crate::{Cause, Direction, Filter, Found, Gap, Selection, Snapshot, Stopping};
+
+/// The most topics that a table has.
+const TOPICS_MAX: usize = 20_000;
+/// The most topics that a reader takes from the shared table at once.
+const PAGE_TOPICS_MAX: usize = 4096;
+
+/// The payloads that are read at once have about this size.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// What the readers share about the sealed slices.
+#[derive(Default)]
+pub(crate) struct Cache(Option<Known>);
+
+struct Known {
+    /// This is `None` if the topics are too many.
+    table: Option<Table>,
+    slices: HashSet<u64>,
+    routes: u32,
+    used: Instant,
+    held: Held,
+}
+
+impl Cache {
+    pub fn forget_if_unused(&mut self) {
+        self.0.take_if(|known| known.used.elapsed() > UNUSED_MAX);
+    }
+
+    /// Returns what is known, after dropping it if a value is gone or the routes have changed.
+    fn validate(&mut self, all: &Selection, slices: &[SliceSpan]) -> &mut Known {
+        let routes = all.snapshot.routes.digest();
+        let present: HashSet<u64> = slices.iter().map(|slice| slice.number).collect();
+        let is_there = |it: &LastValue| present.contains(&it.slice) && all.has(it.position());
+        self.0.take_if(|known| {
+            let is_valid = match &known.table {
+                Some(table) => table.all(is_there),
+                None => known.slices.is_subset(&present),
+            };
+            known.routes != routes || !is_valid
+        });
+        let known = self.0.get_or_insert_with(|| Known {
+            table: Some(Table::new(None, None, TOPICS_MAX)),
+            slices: HashSet::new(),
+            routes,
+            used: Instant::now(),
+            held: Held::of(all.snapshot.site().memory().kept()),
+        });
+        known.slices.retain(|number| present.contains(number));
+        known.used = Instant::now();
+        known
+    }
+}
+
+impl Known {
+    /// Takes a slice in, unless a part of it cannot be read.
+    fn add(&mut self, all: &Selection, slice: &SliceSpan) {
+        let Some(table) = &mut self.table else {
+            return;
+        };
+        if fold(table, all, slice).is_empty() {
+            self.slices.insert(slice.number);
+        }
+        self.held.set(0);
+        if table.is_cut() || table.bytes() > all.snapshot.site().memory().kept_room() / 2 {
+            self.table = None;
+        } else {
+            self.held.set(table.bytes());
+        }
+    }
+}
+
+/// Adds the messages of a slice to a table, and returns what could not be read.
+fn fold(table: &mut Table, all: &Selection, slice: &SliceSpan) -> Vec<Gap> {
+    let (snapshot, mut tally) = (&all.snapshot, Tally::default());
+    let Ok(log) = snapshot.log() else {
+        return vec![Gap::somewhere(Cause::Stopping)];
+    };
+    let mut add = |topic: &[u8], tp, run: &_, candidate: &Candidate| {
+        let value = LastValue::new(tp, (slice.number, *run), *candidate);
+        if let Some(part) = all.parts.get(&tp).filter(|_| all.has(value.position())) {
+            table.add(topic, value, part.topic.is_internal());
+        }
+    };
+    let mut next = *slice.frames.start();
+    let indexes = &snapshot.history.0.indexes;
+    indexes.inspect(&*log, slice, snapshot, &mut |index| {
+        if index.each_last(&mut add) {
+            next = index.through + 1;
+        }
+    });
+    let frames = next..=snapshot.frame.min(*slice.frames.end());
+    let Ok(runs) = log.runs(frames, &|tp| all.parts.contains_key(&tp)) else {
+        return vec![Gap::somewhere(Cause::Damaged)];
+    };
+    for run in runs {
+        let Ok(frames) = frames_of(&*log, &run) else {
+            tally.gaps.push(Gap::somewhere(Cause::Damaged));
+            continue;
+        };
+        for frame in &frames {
+            let how = (&everywhere(), Direction::Forwards);
+            let _ = all.visit_frame(frame, how, &mut tally, &mut |found| {
+                if let Some((topic, candidate)) = Candidate::of(found, snapshot.site()) {
+                    add(topic, found.position.partition, &run, &candidate);
+                }
+                ControlFlow::Continue(())
+            });
+        }
+    }
+    tally.gaps
+}
+
+/// The last values of the topics that match a filter, in the order of their names.
+pub struct LastValues {
+    /// The messages, and the copies of the retained ones.
+    all: Arc<Selection>,
+    filter: Filter,
+    page: VecDeque<(Bytes, LastValue)>,
+    /// The topic after which the next page begins, or `None` after the last page.
+    after: Option<Bytes>,
+    gaps: Vec<Gap>,
+    held: Held,
+}
+
+impl Snapshot {
+    /// The last values of the topics that match a filter and sort behind `after`. A value can be
+    /// newer than the snapshot.
+    pub fn last_values(&self, filter: Filter, after: Bytes) -> LastValues {
+        let all = self.records(|topic| !topic.is_internal() || &*topic.name == RETAINED);
+        LastValues {
+            all: Arc::new(all),
+            filter,
+            page: VecDeque::new(),
+            after: Some(after),
+            gaps: Vec::new(),
+            held: Held::of(self.site().memory().doors()),
+        }
+    }
+}
+
+impl LastValues {
+    /// Whether no topic is left.
+    pub fn is_done(&self) -> bool {
+        self.page.is_empty() && self.after.is_none()
+    }
+
+    /// Takes what had to be left out so far.
+    pub fn take_gaps(&mut self) -> Vec<Gap> {
+        std::mem::take(&mut self.gaps)
+    }
+
+    /// The next topics with the places of their values. The list can be empty before the end.
+    pub async fn next_places(&mut self) -> Result<Vec<(Bytes, LastValue)>, Stopping> {
+        if self.page.is_empty()
+            && let Some(after) = self.after.take()
+        {
+            let table = self.collect(after).await?;
+            self.held.set(table.bytes());
+            (self.page, self.after) = table.finish();
+        }
+        let mut bytes = 0;
+        let fits = |(topic, value): &&(Bytes, LastValue)| {
+            let had_room = bytes < CHUNK_BYTES;
+            bytes += topic.len() + value.payload_bytes() + size_of::<LastValue>();
+            had_room
+        };
+        let count = self.page.iter().take_while(fits).count();
+        Ok(self.page.drain(..count).collect())
+    }
+
+    /// Reads the messages at some places, and returns what `convert` makes of each.
+    pub async fn read<T: Send + 'static>(
+        &mut self,
+        places: Vec<LastValue>,
+        convert: impl FnMut(&Found<'_>) -> Option<T> + Send + 'static,
+    ) -> Result<Vec<Option<T>>, Stopping> {
+        let (all, log) = (Selection::clone(&self.all), self.all.snapshot.log()?);
+        let read = move || read(&all.for_subscribers(), &*log, &places, convert);
+        let (converted, gaps) = self.all.snapshot.history.work(read).await;
+        self.gaps.extend(gaps);
+        Ok(converted)
+    }
+
+    /// Reads the next values, and returns what `convert` makes of them.
+    pub async fn next<T: Send + 'static>(
+        &mut self,
+        convert: impl FnMut(&Found<'_>) -> Option<T> + Send + 'static,
+    ) -> Result<Vec<T>, Stopping> {
+        let places = self.next_places().await?.into_iter();
+        let read = self.read(places.map(|(_, value)| value).collect(), convert);
+        Ok(read.await?.into_iter().flatten().collect())
+    }
+
+    /// Collects a page. Each slice is a step of its own, so that a scan does not hold a turn.
+    async fn collect(&mut self, after: Bytes) -> Result<Table, Stopping> {
+        let (snapshot, history) = (&self.all.snapshot, &self.all.snapshot.history);
+        let (all, log) = (self.all.clone(), snapshot.log()?);
+        let mut cache = history.0.last_values.lock_arc().await;
+        let (mut slices, due);
+        (cache, slices, due) = history
+            .work(move || {
+                let (slices, stable) = (
+                    all.snapshot.slices(&*log, 0),
+                    all.snapshot.stable_frame(&*log),
+                );
+                let known = cache.validate(&all, &slices);
+                let is_due = |it: &&SliceSpan| {
+                    let is_final = it.sealed_at.is_some() && *it.frames.end() <= stable;
+                    is_final && known.table.is_some() && !known.slices.contains(&it.number)
+                };
+                let due = Vec::from_iter(slices.iter().filter(is_due).cloned());
+                (cache, slices, due)
+            })
+            .await;
+        for slice in due {
+            let all = self.all.clone();
+            let add = move || {
+                cache.0.iter_mut().for_each(|known| known.add(&all, &slice));
+                cache
+            };
+            cache = history.work(add).await;
+        }
+        let (filter, after) = (Some(self.filter.clone()), Some(after));
+        let mut table = match cache
+            .0
+            .as_ref()
+            .and_then(|it| Some((it.table.as_ref()?, it)))
+        {
+            Some((shared, known)) => {
+                slices.retain(|slice| !known.slices.contains(&slice.number));
+                Table::new(filter, after, PAGE_TOPICS_MAX).filled_from(shared)
+            }
+            None => Table::new(filter, after, TOPICS_MAX),
+        };
+        drop(cache);
+        for slice in slices {
+            let (all, gaps);
+            all = self.all.clone();
+            let step = move || {
+                let gaps = fold(&mut table, &all, &slice);
+                (table, gaps)
+            };
+            (table, gaps) = history.work(step).await;
+            self.gaps.extend(gaps.into_iter().take(1));
+        }
+        Ok(table)
+    }
+}
+
+/// Reads each run once, however many of the places it has.
+fn read<T>(
+    all: &Selection,
+    log: &dyn StoredLog,
+    places: &[LastValue],
+    mut convert: impl FnMut(&Found<'_>) -> Option<T>,
+) -> (Vec<Option<T>>, Vec<Gap>) {
+    let mut converted = Vec::from_iter(places.iter().map(|_| None));
+    let mut in_log_order = Vec::from_iter(places.iter().enumerate());
+    in_log_order.sort_unstable_by_key(|(_, place)| place.position());
+    let mut tally = Tally::default();
+    for group in in_log_order.chunk_by(|one, other| one.1.run == other.1.run) {
+        let Ok(frames) = frames_of(log, &group[0].1.run) else {
+            tally.gaps.push(Gap::somewhere(Cause::Damaged));
+            continue;
+        };
+        for of_frame in
+            group.chunk_by(|one, other| one.1.position().frame == other.1.position().frame)
+        {
+            let (first, last) = (
+                of_frame[0].1.position(),
+                of_frame[of_frame.len() - 1].1.position(),
+            );
+            let Ok(at) = frames.binary_search_by_key(&first.frame, |frame| frame.index) else {
+                continue;
+            };
+            let offset = last.offset + 1;
+            let how = (
+                &(first..LogPosition { offset, ..last }),
+                Direction::Forwards,
+            );
+            let _ = all.visit_frame(&frames[at], how, &mut tally, &mut |found| {
+                if let Ok(nth) =
+                    of_frame.binary_search_by_key(&found.position, |it| it.1.position())
+                {
+                    converted[of_frame[nth].0] = convert(found);
+                }
+                ControlFlow::Continue(())
+            });
+        }
+    }
+    (converted, tally.gaps)
+}

@@ -1,0 +1,126 @@
+//! Internal to edge-broker: the one reader of what the log remembers.
+//!
+//! ```text
+//! $history, $last ─▶ Feed ───┐
+//! HTTP, last ──────▶ Answer ─┼─▶ Reader ─────┬─▶ an index for each slice ─▶ runs of frames
+//! tail, export, dashboard ───┴─▶ LastValues ─┘
+//! ```
+//! A [`Reader`] finds the messages of a filter and a period, forwards or backwards. [`LastValues`]
+//! has the last message of each MQTT topic. Both see the log as of one [`Snapshot`], and in its
+//! order, also across partitions. The indexes only save reading: each record is checked when it is
+//! read, and a slice without an index is scanned.
+
+mod answer;
+mod feed;
+mod gap;
+mod index;
+mod indexes;
+mod last;
+mod pointer;
+mod reader;
+mod recency;
+mod selection;
+mod snapshot;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use door::background;
+use edge_site::{Pressure, Site};
+use routes::RoutesNow;
+use smol::lock::Semaphore;
+
+pub use answer::{Answer, Format, MayRead, Question, Subject};
+pub use feed::{Chunk, Feed, Replay};
+pub use gap::{Cause, Gap};
+use indexes::Indexes;
+pub use last::{LastValue, LastValues};
+pub use pointer::Pointer;
+pub use reader::Reader;
+pub use selection::{Direction, Filter, Found, Selection, Visit, go_on_if};
+pub use snapshot::{Snapshot, Stopping};
+
+/// How many steps of reading run at once. All others wait for their turn.
+const TURNS_MAX: usize = 2;
+
+/// While messages arrive, a step is followed by a pause of this multiple of its length.
+const PAUSE_FACTOR: u32 = 3;
+/// A step that is shorter than this needs no pause.
+const WORK_MIN: Duration = Duration::from_millis(1);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The pause after each step while the doors are short of memory.
+const PRESSURE_PAUSE: Duration = Duration::from_millis(100);
+
+/// The history of one gateway. It is cheap to clone.
+#[derive(Clone)]
+pub struct History(Arc<Shared>);
+
+struct Shared {
+    site: Site,
+    routes: RoutesNow,
+    indexes: Indexes,
+    last_values: Arc<smol::lock::Mutex<last::Cache>>,
+    turns: Arc<Semaphore>,
+}
+
+impl History {
+    /// Creates the reader of a site's log. Nothing is written unless [`History::maintain`] runs.
+    pub fn new(site: Site, routes: RoutesNow) -> History {
+        History(Arc::new(Shared {
+            indexes: Indexes::new(site.memory()),
+            last_values: Arc::default(),
+            turns: Arc::new(Semaphore::new(TURNS_MAX)),
+            site,
+            routes,
+        }))
+    }
+
+    /// The site whose log this is.
+    pub fn site(&self) -> &Site {
+        &self.0.site
+    }
+
+    /// Runs a step of reading on a blocking thread, when it is its turn.
+    pub async fn work<T: Send + 'static>(&self, step: impl FnOnce() -> T + Send + 'static) -> T {
+        let (turn, site) = (self.0.turns.acquire_arc().await, self.0.site.clone());
+        let work = background::unblock(move || {
+            let (result, pause) = timed(&site, step);
+            (result, pause, turn)
+        });
+        let (result, pause, _turn) = work.await;
+        if !pause.is_zero() {
+            smol::Timer::after(pause).await;
+        }
+        result
+    }
+
+    /// Writes the missing indexes in idle time, and frees what no reader has needed for a while.
+    pub async fn maintain(self) {
+        let mut upkeep = indexes::Upkeep::default();
+        loop {
+            door::tick::next().await;
+            if let Some(mut cache) = self.0.last_values.try_lock() {
+                cache.forget_if_unused();
+            }
+            upkeep.tick(&self).await;
+        }
+    }
+}
+
+/// Runs a step, and returns how long to pause after it, so that publishers come first.
+fn timed<T>(site: &Site, step: impl FnOnce() -> T) -> (T, Duration) {
+    let (begun, committed) = (Instant::now(), site.committed_index());
+    let result = step();
+    let worked = begun.elapsed();
+    let pause = if site.memory().pressure() >= Pressure::ShedQos0 {
+        PRESSURE_PAUSE
+    } else if worked >= WORK_MIN && site.committed_index() != committed {
+        (worked * PAUSE_FACTOR).min(PAUSE_MAX)
+    } else {
+        Duration::ZERO
+    };
+    (result, pause)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,232 @@
+//! Serves the subscriptions under `$history` and `$last`, each from a reader of its own.
+//!
+//! ```text
+//! plant/oven/temp in the log ─▶ Feed ─▶ one chunk ─▶ $history/1h/plant/oven/temp, at QoS 0
+//! ```
+//! The next chunk is read when the last one has gone into the transmit buffer, so the socket sets
+//! the pace and nothing is dropped. It uses no mailbox, and the session stores no position.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use door::background;
+use door::rights::is_history_name;
+use edge_site::Held;
+use history::{Chunk, Feed, Found, Replay, Stopping};
+use smol::Task;
+
+use super::{Connection, Transport};
+use crate::codec::packet::{QoS, Version};
+use crate::hub::{Hub, REPLAYS_MAX};
+use crate::message::{Delivery, ENTRY_BYTES, Message, MqttRecord};
+
+/// The user property with a message's time, in milliseconds since 1970.
+const TIME: Bytes = Bytes::from_static(b"edge-time-ms");
+/// The user property that says `stored` or `live`.
+const SOURCE: Bytes = Bytes::from_static(b"edge-source");
+
+/// The memory of a feed besides its frames.
+const FEED_BYTES: usize = 32 << 10;
+
+type Read = Result<(Box<Feed>, Chunk<Message>), Stopping>;
+
+/// The readers of one connection, in the order of their next turns.
+#[derive(Default)]
+pub(super) struct Replays(VecDeque<Reader>);
+
+struct Reader {
+    filter: Bytes,
+    prefix: Bytes,
+    subscription_id: Option<u32>,
+    state: State,
+    /// Its place among the gateway's readers.
+    _place: Held,
+}
+
+enum State {
+    Reading(Task<Read>),
+    Sending {
+        feed: Box<Feed>,
+        messages: VecDeque<Message>,
+        is_live: bool,
+        bytes: usize,
+    },
+    Stopped,
+}
+
+impl Replays {
+    pub(super) fn held_bytes(&self) -> usize {
+        let bytes = |reader: &Reader| match &reader.state {
+            State::Sending { bytes, .. } => FEED_BYTES + bytes,
+            State::Reading(_) | State::Stopped => FEED_BYTES,
+        };
+        self.0.iter().map(bytes).sum()
+    }
+}
+
+fn message_of(found: &Found<'_>) -> Option<Message> {
+    let mut message = MqttRecord::of(found.view.clone())?.message()?;
+    message.stored_ms = found.time_ms;
+    Some(message)
+}
+
+async fn read(mut feed: Box<Feed>) -> Read {
+    loop {
+        let chunk = feed.next(message_of).await?;
+        if !chunk.messages.is_empty() {
+            return Ok((feed, chunk));
+        }
+    }
+}
+
+impl Reader {
+    fn open(hub: &Hub, filter: &Bytes, subscription_id: Option<u32>) -> Option<Reader> {
+        let replay = Replay::parse(filter, door::wall_ms()).ok()?;
+        let (history, prefix) = (hub.history.clone(), replay.prefix.clone());
+        let first = async move { read(Box::new(Feed::open(&history, &replay).await?)).await };
+        let mut place = Held::of(&hub.replays);
+        place.set(1);
+        Some(Reader {
+            filter: filter.clone(),
+            prefix,
+            subscription_id,
+            state: State::Reading(background::spawn(first)),
+            _place: place,
+        })
+    }
+
+    /// Returns the next message, and whether it is a live one.
+    fn poll_next(&mut self, cx: &mut Context) -> Option<(Message, bool)> {
+        loop {
+            match &mut self.state {
+                State::Reading(task) => {
+                    let Poll::Ready(outcome) = Pin::new(task).poll(cx) else {
+                        return None;
+                    };
+                    self.state = outcome.map_or(State::Stopped, State::sending);
+                }
+                State::Sending {
+                    messages, is_live, ..
+                } if !messages.is_empty() => return Some((messages.pop_front()?, *is_live)),
+                State::Sending { .. } => {
+                    if let State::Sending { feed, .. } =
+                        std::mem::replace(&mut self.state, State::Stopped)
+                    {
+                        self.state = State::Reading(background::spawn(read(feed)));
+                    }
+                }
+                State::Stopped => return None,
+            }
+        }
+    }
+}
+
+impl State {
+    fn sending((feed, chunk): (Box<Feed>, Chunk<Message>)) -> State {
+        let sizes = chunk.messages.iter().map(|it| ENTRY_BYTES + it.bytes());
+        State::Sending {
+            bytes: feed.held_bytes() + sizes.sum::<usize>(),
+            feed,
+            messages: chunk.messages.into(),
+            is_live: chunk.is_live,
+        }
+    }
+}
+
+impl<S: Transport> Connection<S> {
+    /// Begins anew with the filters that the session has kept.
+    pub(super) fn resume_replays(&mut self) {
+        let is_local = self.origin.as_ref().is_some_and(|it| it.is_local);
+        self.protocol.set_local(is_local);
+        let session = self.protocol.session();
+        let filters = session.filters().filter(|it| is_history_name(it));
+        for filter in Vec::from_iter(filters.cloned()) {
+            let identifier = (self.hub.subscriptions).identifier_of(self.mailbox.id, &filter);
+            self.begin_replay(&filter, identifier);
+        }
+    }
+
+    pub(super) fn count_free_replays(&mut self) {
+        let free = REPLAYS_MAX.saturating_sub(self.hub.replays.bytes());
+        self.protocol.set_free_replays(free);
+    }
+
+    /// Starts the reader of a subscription. One that the client repeats begins again.
+    pub(super) fn begin_replay(&mut self, filter: &Bytes, subscription_id: Option<u32>) {
+        self.end_replays(std::slice::from_ref(filter));
+        // Sessions that return were granted their filters before, so they get some more places.
+        if self.hub.replays.bytes() >= 2 * REPLAYS_MAX {
+            if self.should_log("replays") {
+                log::warn!(
+                    "client {} gets no history or last values, because the gateway has {} such \
+                     subscriptions already; use fewer, with wildcards",
+                    self.name(),
+                    2 * REPLAYS_MAX
+                );
+            }
+        } else if let Some(reader) = Reader::open(&self.hub, filter, subscription_id) {
+            self.replays.get_or_insert_default().0.push_back(reader);
+        }
+    }
+
+    pub(super) fn end_replays(&mut self, filters: &[Bytes]) {
+        if let Some(replays) = &mut self.replays {
+            replays.0.retain(|reader| !filters.contains(&reader.filter));
+        }
+        self.replays.take_if(|replays| replays.0.is_empty());
+    }
+
+    /// Writes messages while the transmit buffer takes them. The readers take turns.
+    #[inline]
+    pub(super) fn poll_replays(&mut self, cx: &mut Context) -> bool {
+        let Some(mut replays) = self.replays.take() else {
+            return false;
+        };
+        let mut progress = false;
+        for _ in 0..replays.0.len() {
+            if !self.protocol.has_capacity() {
+                break;
+            }
+            while self.protocol.has_capacity()
+                && let Some((message, is_live)) = replays.0[0].poll_next(cx)
+            {
+                self.send_replayed(&replays.0[0], message, is_live);
+                progress = true;
+            }
+            replays.0.rotate_left(1);
+        }
+        self.replays = Some(replays);
+        progress
+    }
+
+    /// Sends a message under the reader's prefix, if the client may read it now.
+    fn send_replayed(&mut self, reader: &Reader, mut message: Message, is_live: bool) {
+        let session = self.protocol.session();
+        let topic = [&reader.prefix[..], &message.publish.topic].concat();
+        let fits = topic.len() <= usize::from(u16::MAX);
+        if !fits || !session.may_read(&message) || !session.may_replay(&topic) {
+            return;
+        }
+        message.publish.topic = topic.into();
+        if self.protocol.version() == Version::V5 {
+            let source = Bytes::from_static(if is_live { b"live" } else { b"stored" });
+            let time = message.stored_ms.to_string().into();
+            let properties = message.publish.properties.get_or_insert_default();
+            properties.expiry_s = None;
+            // The publisher must not be able to forge these two.
+            (properties.user).retain(|(name, _)| *name != TIME && *name != SOURCE);
+            properties.user.extend([(TIME, time), (SOURCE, source)]);
+        }
+        let mut delivery = Delivery {
+            message: Arc::new(message),
+            qos: QoS::AtMostOnce,
+            subscription_ids: reader.subscription_id.into_iter().collect(),
+            ..Delivery::default()
+        };
+        // The message stays in the log, so one that this client cannot take is not lost.
+        let _ = self.send(&mut delivery);
+    }
+}
