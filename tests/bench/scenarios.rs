@@ -10,6 +10,7 @@ mod drain;
 mod firmware;
 mod fleet;
 mod growth;
+mod history;
 mod idle;
 mod instructions;
 mod kafka_door;
@@ -198,6 +199,16 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "chart",
         about: "the dashboard's chart of one MQTT topic among a week's million messages",
         run: chart::run,
+    },
+    Scenario {
+        name: "history",
+        about: "the CPU to read a log with a commit for each message, beside NATS and Mosquitto",
+        run: history::run,
+    },
+    Scenario {
+        name: "topics",
+        about: "the CPU for a search and a drain of such a log with 100 topics, and with one",
+        run: history::topics::run,
     },
     Scenario {
         name: "presence",

@@ -18,7 +18,14 @@ const REPLICAS: u8 = 3;
 
 /// Starts one with `sync_interval: always`.
 pub fn start(options: &Options, syncs: &Syncs) -> io::Result<Peer> {
-    start_one(options, "nats", Ipv4Addr::LOCALHOST, "", syncs)?.ready()
+    let (peer, _) = start_one(options, ("nats", Ipv4Addr::LOCALHOST), "", Some(syncs))?;
+    peer.ready()
+}
+
+/// Starts one with its default of a sync every two minutes. Returns the address for NATS clients.
+pub fn start_unsynced(options: &Options) -> io::Result<(Peer, SocketAddr)> {
+    let (peer, address) = start_one(options, ("nats", Ipv4Addr::LOCALHOST), "", None)?;
+    Ok((peer.ready()?, address))
 }
 
 /// Three of them, on machines 1 to 3. Each message is on all three, and synced by all three.
@@ -29,38 +36,36 @@ pub fn cluster(options: &Options, lan: &Lan, syncs: &Syncs) -> io::Result<Vec<Pe
         let (name, ip) = (format!("nats-{number}"), Lan::address(number));
         let cluster =
             format!("cluster {{ name: bench, listen: \"{ip}:6222\", routes: [{routes}] }}\n");
-        lan.run_at(number, || start_one(options, &name, ip, &cluster, syncs))
+        lan.run_at(number, || {
+            start_one(options, (&name, ip), &cluster, Some(syncs))
+        })
     };
     let servers = (1..=REPLICAS).map(start).collect::<io::Result<Vec<_>>>()?;
-    servers.into_iter().map(Peer::ready).collect()
+    servers.into_iter().map(|(peer, _)| peer.ready()).collect()
 }
 
 /// With a name for itself and its folder, and more lines in its configuration.
 fn start_one(
     options: &Options,
-    name: &str,
-    ip: Ipv4Addr,
+    (name, ip): (&str, Ipv4Addr),
     more: &str,
-    syncs: &Syncs,
-) -> io::Result<Peer> {
+    syncs: Option<&Syncs>,
+) -> io::Result<(Peer, SocketAddr)> {
     let folder = super::folder(options, name)?;
     let [port, mqtt] = [(); 2].map(|()| reserved_address().port());
     let store = folder.path().join("store");
     let replicas = if more.is_empty() { 1 } else { REPLICAS };
+    let interval = syncs.map_or("2m", |_| "always");
     let text = format!(
         "server_name: {name}\nlisten: \"{ip}:{port}\"\n\
-         jetstream {{ store_dir: \"{}\", sync_interval: always }}\n\
+         jetstream {{ store_dir: \"{}\", sync_interval: {interval} }}\n\
          mqtt {{ listen: \"{ip}:{mqtt}\", stream_replicas: {replicas} }}\n{more}",
         store.display()
     );
     let address = SocketAddr::from((ip, mqtt));
-    Ok(Peer::start(
-        &install(options),
-        &text,
-        folder,
-        address,
-        &syncs.wrapper(),
-    ))
+    let wrapper = syncs.map(Syncs::wrapper).unwrap_or_default();
+    let peer = Peer::start(&install(options), &text, folder, address, &wrapper);
+    Ok((peer, SocketAddr::from((ip, port))))
 }
 
 /// The program, installed if it is missing.

@@ -164,7 +164,7 @@ pub fn outage(options: &Options) -> io::Result<Table> {
     Ok(table)
 }
 
-fn folder_bytes(folder: &Path) -> u64 {
+pub fn folder_bytes(folder: &Path) -> u64 {
     let size = |entry: std::fs::DirEntry| match entry.metadata() {
         Ok(found) if found.is_dir() => folder_bytes(&entry.path()),
         found => found.map_or(0, |found| found.len()),
