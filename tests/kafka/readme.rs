@@ -92,7 +92,9 @@ fn the_commands_work_as_they_are_printed() {
                 check_comment(line, &printed);
                 if let ["edge-broker", "publish", ..] | ["mosquitto_pub", ..] = words[..] {
                     payloads.extend(words.last().copied());
-                } else if let ["edge-broker", "tail", ..] | ["kcat", ..] = words[..] {
+                } else if let ["edge-broker", "tail", ..] | ["kcat" | "mosquitto_sub", ..] =
+                    words[..]
+                {
                     assert!(
                         payloads.iter().all(|it| printed.contains(it)),
                         "{line}\n{printed}"
