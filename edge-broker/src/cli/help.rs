@@ -14,7 +14,7 @@ pub(super) const GROUPS: [(&str, &str); 6] = [
         "Setup",
         "service check-config reload certificate group device completions demo",
     ),
-    ("MQTT", "sessions subscriptions retained kick"),
+    ("MQTT", "sessions subscriptions retained last kick"),
     ("Storage", "topic ledger export import backup restore"),
     ("Forwarding", "uplink central verify rule"),
     ("Multi-gateway", "site referee fleet"),

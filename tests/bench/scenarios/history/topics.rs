@@ -31,7 +31,8 @@ pub fn run(options: &Options) -> io::Result<Table> {
 
 fn costs(options: &Options, topics: i64) -> io::Result<[Duration; 2]> {
     let folder = peers::folder(options, "topics")?;
-    let setup = gateway::starter(options, &folder).config(&drain::config(1, "site"));
+    let config = drain::config(1, "site") + "include = [\"line*\"]\n";
+    let setup = gateway::starter(options, &folder).config(&config);
     let gateway = setup.start();
     let mut kafka = gateway.kafka();
     for number in 0..topics {
