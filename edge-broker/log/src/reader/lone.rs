@@ -22,9 +22,11 @@ const ADDRESSES_MAX: usize = 1 << 15;
 /// The runs of a slice that have batches of one partition, each with its first offset.
 type Addresses = Arc<[(i64, Run)]>;
 
-/// The addresses that single reads have needed, by slice and partition.
+type BySliceAndPartition = HashMap<(u64, TopicPartition), Addresses>;
+
+/// The addresses that single reads have needed, and their number.
 #[derive(Default)]
-pub(super) struct AddressCache(Mutex<(HashMap<(u64, TopicPartition), Addresses>, usize)>);
+pub(super) struct AddressCache(Mutex<(BySliceAndPartition, usize)>);
 
 impl<D: Disk> Reader<D> {
     /// Returns the batch with an offset, if it is in a pack of a sealed slice and can be read.
