@@ -19,7 +19,8 @@ async function watchCharts() {
  */
 function pretendEndlessLog() {
   const { fetch } = window
-  const endless = { items: [], before: { mqtt: [1e9] }, after: { mqtt: [1e9] }, step_ms: 0 }
+  const before = { frame: 1e9, partition: { topic: '0'.repeat(32), partition: 0 }, offset: 0 }
+  const endless = { items: [], before, after: { mqtt: [1e9] }, step_ms: 0 }
   window.fetch = async (url, options) => {
     if (!url.endsWith('/series')) return fetch(url, options)
     await new Promise((resume) => setTimeout(resume))

@@ -75,6 +75,7 @@ fn candidates(name: &str, value: &Value, plant: &Plant) -> Vec<Value> {
             .into(),
         ("bootstrap" | "kafka", _) => vec![json!([server()])],
         ("mqtt", _) => vec![json!([format!("mqtts://{}", server())])],
+        ("read_origins", _) => vec![json!(["https://panel.example.com"])],
         ("addresses", _) => vec![json!([1]), json!([server()])],
         ("deadband", _) => vec![json!({ "payload": 1 })],
         ("extensions" | "token_parameters", _) => vec![json!(["a=b"])],
@@ -129,6 +130,7 @@ fn make_way(name: &str, table: &mut Value, is_enabled: bool, secret: Value) {
     let mut clear = |names: &[&str]| names.iter().for_each(|name| table[name] = json!(""));
     match name {
         "pinned_cert_file" => clear(&["ca_file"]),
+        "read_origins" => table["http"] = json!(true),
         "enabled" => clear(&["ca_file", "cert_file", "key_file"]),
         "socket" if is_enabled => *table = json!({ "socket": table["socket"] }),
         "sas_key_file" => {
