@@ -9,7 +9,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 120
     # The tests install Debian's packages, mount file systems and create network namespaces.
-    container: { image: "rust:1.95-bookworm", options: --privileged --init }
+    container: { image: "rust:1.100-bookworm", options: --privileged --init }
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { fetch-depth: 0 } # Some checks compare with the last release.

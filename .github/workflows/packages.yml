@@ -9,7 +9,7 @@ jobs:
       matrix: { target: [amd64, aarch64, armv7, armv6] }
     runs-on: ubuntu-latest
     timeout-minutes: 120
-    container: { image: "rust:1.95-bookworm", options: --init }
+    container: { image: "rust:1.100-bookworm", options: --init }
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { persist-credentials: false }
@@ -26,7 +26,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     # buildah needs the privileges.
-    container: { image: "rust:1.95-bookworm", options: --privileged --init }
+    container: { image: "rust:1.100-bookworm", options: --privileged --init }
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { persist-credentials: false }

@@ -11,7 +11,7 @@ jobs:
       matrix: { step: [upgrade, tests] }
     runs-on: ubuntu-latest
     timeout-minutes: 360
-    container: { image: "rust:1.95-bookworm", options: --privileged --init }
+    container: { image: "rust:1.100-bookworm", options: --privileged --init }
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { fetch-depth: 0, persist-credentials: false }
@@ -25,7 +25,7 @@ jobs:
       matrix: { step: [amd64, aarch64, armv7, armv6] }
     runs-on: ubuntu-latest
     timeout-minutes: 240
-    container: { image: "rust:1.95-bookworm", options: --init }
+    container: { image: "rust:1.100-bookworm", options: --init }
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { fetch-depth: 0, persist-credentials: false }
@@ -37,7 +37,7 @@ jobs:
     needs: [test, program]
     runs-on: ubuntu-latest
     timeout-minutes: 120
-    container: { image: "rust:1.95-bookworm", options: --privileged --init }
+    container: { image: "rust:1.100-bookworm", options: --privileged --init }
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with: { fetch-depth: 0, persist-credentials: false }

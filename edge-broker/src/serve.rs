@@ -184,7 +184,7 @@ async fn stop(app: &App, parts: Parts, restarts: bool) {
             STOP_MAX.as_secs()
         );
         if restarts {
-            restart().report();
+            let _ = restart().report();
         }
         std::process::exit(0);
     });

@@ -57,7 +57,7 @@ impl Hash {
         }
         bits.to_be_bytes().iter().for_each(|byte| self.add(*byte));
         let mut hash = [0; 32];
-        for (to, word) in hash.chunks_exact_mut(4).zip(self.state) {
+        for (to, word) in hash.as_chunks_mut::<4>().0.iter_mut().zip(self.state) {
             to.iter_mut()
                 .zip(word.to_be_bytes())
                 .for_each(|(to, from)| *to = from);

@@ -161,7 +161,7 @@ impl Shared {
         let order = Ordering::Relaxed;
         let total = self.bytes.fetch_add(bytes, order) + bytes;
         let spend = |at: u64| (1..=total).contains(&at).then_some(0);
-        self.silent_at.fetch_update(order, order, spend).is_ok()
+        self.silent_at.try_update(order, order, spend).is_ok()
     }
 }
 

@@ -122,7 +122,7 @@ impl Forwarder {
             match answer.error_code {
                 outcome::NONE => {
                     self.outputs.push_back(Output::Note(Note::Created {
-                        central_topic: answer.name.clone(),
+                        central_topic: answer.name,
                     }));
                     self.await_metadata(id);
                 }

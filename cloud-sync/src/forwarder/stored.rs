@@ -106,7 +106,7 @@ enum Format<P> {
 impl Plan {
     pub fn to_bytes(&self) -> Vec<u8> {
         let stamps: Vec<_> = self.entries.iter().map(|entry| entry.stamps).collect();
-        postcard::to_stdvec(&(Format::First(self), &self.history, stamps))
+        postcard::to_vec(&(Format::First(self), &self.history, stamps))
             .expect("a plan has only numbers and lists")
     }
 

@@ -260,7 +260,7 @@ impl Comparison {
         if is_first {
             let unread = self.local_next..self.scope.local.end;
             self.tally.has_unknown_past |= self.pass.read_before > self.scope.central.start;
-            (self.tally).end_first_round(Some(unread).filter(|_| !self.has_all_local));
+            (self.tally).end_first_round((!self.has_all_local).then_some(unread));
         }
         let has_moved = self.sought >= 2 * self.scope.reach;
         let may_find_more = match is_first {

@@ -235,7 +235,7 @@ impl Scenario for Single {
 async fn first_start(folder: &Folder, central: &Central) -> io::Result<(GatewaySpec, Process)> {
     let mut spec = GatewaySpec {
         folder: folder.path().to_owned(),
-        central: Some(central.address).filter(|_| central.destination == Destination::Central),
+        central: (central.destination == Destination::Central).then_some(central.address),
         mqtt: ANY_PORT,
         kafka: None,
     };

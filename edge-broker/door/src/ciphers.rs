@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::{cipher_suite, default_provider};
+use rustls::crypto::ring::cipher_suite;
 
 /// Whether the processor has instructions for AES. Raspberry Pi 1 to 4 have none.
 pub fn has_aes() -> bool {
@@ -15,6 +15,15 @@ pub fn has_aes() -> bool {
     return std::arch::is_x86_feature_detected!("aes");
     #[cfg(not(any(target_arch = "aarch64", target_arch = "x86_64")))]
     false
+}
+
+/// The algorithms of ring, in the order of rustls.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange; see docs/architecture.md"
+)]
+pub fn default_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }
 
 /// All suites of rustls. On a processor without AES, the fastest one comes first.

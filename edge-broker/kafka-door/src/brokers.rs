@@ -138,7 +138,7 @@ impl Brokers {
                 let listeners = listeners.settings();
                 let listeners = listeners.iter().map(|one| (one.address, &one.config));
                 let own = Announcement::new(&stack, listeners, &networks);
-                let message = postcard::to_allocvec(&own).unwrap_or_default();
+                let message = postcard::to_vec(&own).unwrap_or_default();
                 others.iter().for_each(|gateway| send(*gateway, &message));
                 lock(&self.directory).handle_own(own, networks);
                 self.probe(started.elapsed()).await;

@@ -10,11 +10,10 @@ const SHIFT: u32 = 24;
 #[must_use]
 pub fn murmur2(key: &[u8]) -> i32 {
     let mut hash = SEED ^ key.len() as u32;
-    let mut words = key.chunks_exact(4);
-    for word in &mut words {
-        hash = hash.wrapping_mul(MULTIPLIER) ^ mix(word);
+    let (words, rest) = key.as_chunks::<4>();
+    for word in words {
+        hash = hash.wrapping_mul(MULTIPLIER) ^ mix(*word);
     }
-    let rest = words.remainder();
     if !rest.is_empty() {
         for (at, byte) in rest.iter().enumerate() {
             hash ^= u32::from(*byte) << (8 * at);
@@ -26,12 +25,8 @@ pub fn murmur2(key: &[u8]) -> i32 {
     (hash ^ (hash >> 15)).cast_signed()
 }
 
-fn mix(word: &[u8]) -> u32 {
-    let little_endian = word
-        .iter()
-        .rev()
-        .fold(0_u32, |acc, byte| acc << 8 | u32::from(*byte));
-    let word = little_endian.wrapping_mul(MULTIPLIER);
+fn mix(word: [u8; 4]) -> u32 {
+    let word = u32::from_le_bytes(word).wrapping_mul(MULTIPLIER);
     (word ^ (word >> SHIFT)).wrapping_mul(MULTIPLIER)
 }
 

@@ -44,7 +44,7 @@ impl Holds {
     /// Adds a hold on all frames.
     pub fn add(&self) -> Arc<Mutex<Hold>> {
         let hold = Arc::new(Mutex::new(Hold {
-            frames: [0..=u64::MAX].into(),
+            frames: std::iter::once(0..=u64::MAX).collect(),
             is_in_force: false,
             removed: BTreeSet::new(),
         }));

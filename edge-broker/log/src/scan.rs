@@ -41,7 +41,7 @@ impl SliceHeader {
     /// The value to store.
     pub fn encode(&self, secret: Secret) -> Vec<u8> {
         // A struct of numbers always encodes.
-        let payload = postcard::to_allocvec(self).unwrap_or_default();
+        let payload = postcard::to_vec(self).unwrap_or_default();
         value::encode_single(secret, 0, 0, &payload)
     }
 

@@ -185,7 +185,7 @@ impl<D: Disk> Store<D> {
         self.note_had_checkpoint();
         if index >= self.checkpoint_index {
             self.checkpoint_index = index;
-            self.uncovered = Some(checkpoint).filter(|_| index > self.covered_index);
+            self.uncovered = (index > self.covered_index).then_some(checkpoint);
         }
         self.space.grow(bytes);
         self.upkeep.check_again();

@@ -65,7 +65,7 @@ pub struct Welcome {
 /// Encodes a message.
 pub fn encode<T: Serialize>(message: &T) -> Vec<u8> {
     // Encoding plain data fails only on a bug. The receiver then cannot decode the empty message.
-    postcard::to_stdvec(message).unwrap_or_default()
+    postcard::to_vec(message).unwrap_or_default()
 }
 
 /// Decodes a message. Returns `None` if it is truncated or from an incompatible version.

@@ -293,7 +293,7 @@ async fn run_housekeeping(hub: Arc<Hub>) {
     let accounts = &hub.accounts;
     let mut version = accounts.version();
     let mut detector = cluster::FailureDetector::default();
-    for second in 0_u64.. {
+    for second in 0..=u64::MAX {
         let interval_s = hub.config.get().mqtt.sys_interval_s;
         if interval_s > 0 && second.is_multiple_of(interval_s) {
             let (now_ms, stats) = (hub.monitor.now_ms(), hub.stats());

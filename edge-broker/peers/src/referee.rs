@@ -110,7 +110,7 @@ fn answer(lines: &Mutex<Lines>, from: SocketAddr, request: &[u8]) -> Bytes {
     if let Err(why) = &answer {
         log::error!("no line for {}: {why}", from.ip());
     }
-    let answer = postcard::to_stdvec(&answer);
+    let answer = postcard::to_vec(&answer);
     answer.map(Bytes::from).unwrap_or_default()
 }
 
@@ -125,7 +125,7 @@ pub async fn ask(
     change: Option<RefereeRequest>,
 ) -> Result<(Key, Line), RequestError> {
     let request: Request = (site_id, change);
-    let request = postcard::to_stdvec(&request);
+    let request = postcard::to_vec(&request);
     let request = request.map_err(|error| RequestError::Refused(error.to_string()))?;
     let response = requests::ask(
         address,

@@ -32,7 +32,7 @@ pub fn run(args: &CheckArgs) -> Result<ExitCode, Failure> {
     let all = check_all(args, &config, &print_text)?;
     let ok = all.iter().all(|it| it.ok);
     if args.common.json {
-        print_json(&serde_json::json!({ "ok": ok, "uplinks": all }))?;
+        let _ = print_json(&serde_json::json!({ "ok": ok, "uplinks": all }))?;
     }
     Ok(ExitCode::from(if ok { 0 } else { Exit::REFUSED }))
 }

@@ -64,7 +64,7 @@ fn watch(common: &Common, name: &str) -> Result<ExitCode, Failure> {
     smol::block_on(async {
         let mut lines = gateway.lines(path::WATCH, &request).await?;
         while let Some(line) = lines.next().await? {
-            print(&format!("{}\n", String::from_utf8_lossy(&line)))?;
+            let _ = print(&format!("{}\n", String::from_utf8_lossy(&line)))?;
         }
         Ok(ExitCode::SUCCESS)
     })

@@ -43,7 +43,7 @@ pub fn run(args: &DoctorArgs) -> Result<ExitCode, Failure> {
         .as_ref()
         .map(|file| (file, gather(&target, settings.clone())));
     let found = examine(target, seen, begun + CHECKS_DEADLINE);
-    match material {
+    let _ = match material {
         Some((file, material)) => {
             let material = material.wait(begun + CHECKS_DEADLINE);
             let material = material.unwrap_or_else(|| Material::of(settings));

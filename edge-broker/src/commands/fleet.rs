@@ -48,7 +48,7 @@ pub fn run(args: &FleetArgs) -> Result<ExitCode, Failure> {
             |rows| render(rows, &reader),
         );
     }
-    args.common.answer(&rows, |rows| render(rows, &reader))?;
+    let _ = args.common.answer(&rows, |rows| render(rows, &reader))?;
     if let Some(warning) = reader.warning().filter(|_| args.common.json) {
         tell(&format!("warning: {warning}\n"));
     }
@@ -104,7 +104,7 @@ fn current_rows(reader: &Reader) -> Result<Vec<Row>, Failure> {
 
 fn listen(reader: Reader, address: &str, config: &Config) -> Result<ExitCode, Failure> {
     for address in fleet::serve(reader, address, &config.admin.hosts)? {
-        print(&format!(
+        let _ = print(&format!(
             "the fleet is at http://{address}/, with /fleet.json and /metrics\n"
         ))?;
     }

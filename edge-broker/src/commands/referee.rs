@@ -48,7 +48,7 @@ pub fn run(args: &RefereeArgs) -> Result<ExitCode, Failure> {
     };
     print_banner(&facts, &folder);
     if args.common.json {
-        print_json(&facts)?;
+        let _ = print_json(&facts)?;
     }
     smol::block_on(async {
         while signals.next().await != Request::Stop {}

@@ -23,7 +23,7 @@ pub fn run(args: &ReloadArgs) -> Result<ExitCode, Failure> {
     };
     let mut answer: Reloaded = args.common.gateway()?.ask(path::RELOAD, &request)?;
     answer.notes.extend(other_file_note(args, &answer.source));
-    args.common.answer(&answer, |it| render(it, args.dry_run))?;
+    let _ = args.common.answer(&answer, |it| render(it, args.dry_run))?;
     match (answer.outcome, answer.refusal) {
         (_, Some(_)) if args.common.json => Ok(Exit::CONFIG.into()),
         (_, Some(refusal)) => Err(Failure {

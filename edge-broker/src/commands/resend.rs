@@ -42,7 +42,7 @@ pub fn run(args: &ResendArgs) -> Result<ExitCode, Failure> {
         let fix = format!("try the connection: edge-broker uplink check {}", args.name);
         return Err(Failure::new(Exit::UNAVAILABLE, text).fix(fix));
     }
-    args.common.answer(&done, result)?;
+    let _ = args.common.answer(&done, result)?;
     let is_complete = done.refused + done.gone + done.unchecked == 0 && !done.cancelled;
     Ok(match is_complete || args.cancel {
         true => ExitCode::SUCCESS,

@@ -46,7 +46,7 @@ pub fn run(args: &StatusArgs) -> Result<ExitCode, Failure> {
         );
     }
     let report: Report = gateway.get(path::STATUS)?;
-    args.common.answer(&report, shown)?;
+    let _ = args.common.answer(&report, shown)?;
     Ok(ExitCode::from(report.verdict.degree.code()))
 }
 

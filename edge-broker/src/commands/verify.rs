@@ -33,7 +33,7 @@ pub fn run(args: &VerifyArgs) -> Result<ExitCode, Failure> {
     };
     display.clear();
     let done = done?;
-    args.common.answer(&done, text::findings)?;
+    let _ = args.common.answer(&done, text::findings)?;
     Ok(ExitCode::from(
         match done.counts.missing + done.counts.twice {
             _ if done.ok => 0,

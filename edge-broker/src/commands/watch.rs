@@ -31,7 +31,7 @@ pub fn run<T: Serialize>(
             }
             // Report the error on stderr, so that stdout contains only the JSON results.
             Err(failure) if json => {
-                failure.report();
+                let _ = failure.report();
                 String::new()
             }
             Err(failure) => failure.to_string(),

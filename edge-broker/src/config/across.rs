@@ -140,12 +140,11 @@ impl Config {
                 format!(
                     "{key} and address are two places: give each a [[mqtt.listener]] of its own"
                 )
-            } else if let Some(earlier) = listeners[..at].iter().position(is_same) {
+            } else {
+                let earlier = listeners[..at].iter().position(is_same)?;
                 format!(
                     "{key} is the socket of mqtt.listener[{earlier}]: give it a path of its own"
                 )
-            } else {
-                return None;
             };
             Some(locator.problem(&key, text))
         };

@@ -5,6 +5,7 @@
 
 use core::fmt;
 
+use postcard::{DeserializerError, SerializerError};
 use serde::{Deserialize, Serialize};
 
 use super::{Client, Command, Number, PublishError, Topic};
@@ -37,9 +38,7 @@ impl<O: Outbox, const FRAME: usize, const TOPICS: usize> Client<'_, O, FRAME, TO
     ) -> Result<Number, ValueError> {
         let mut buffer = [0; FRAME];
         let payload = postcard::to_slice(value, &mut buffer).map_err(|error| match error {
-            postcard::Error::SerializeBufferFull => ValueError::Publish(PublishError::TooLarge),
-            // postcard reports a full buffer in this way for a value that is written as text.
-            postcard::Error::CollectStrError => ValueError::Publish(PublishError::TooLarge),
+            SerializerError::PushError(_) => ValueError::Publish(PublishError::TooLarge),
             _ => ValueError::Unsupported,
         })?;
         let queued = self.publish(topic, key, payload, level, now_ms);
@@ -55,7 +54,11 @@ impl<'c> Command<'c> {
         match postcard::take_from_bytes(self.payload) {
             Ok((value, [])) => Ok(value),
             Ok((_, rest)) => Err(ValueError::TrailingBytes(rest.len())),
-            Err(postcard::Error::WontImplement) => Err(ValueError::Unsupported),
+            Err(
+                DeserializerError::UnsupportedDeserAny
+                | DeserializerError::UnsupportedDeserIdent
+                | DeserializerError::UnsupportedDeserIgnoredAny,
+            ) => Err(ValueError::Unsupported),
             Err(_) => Err(ValueError::OtherType),
         }
     }

@@ -202,9 +202,9 @@ fn fields_have_the_form_of_postcard() {
     };
     let frame = decoded(&line(|frame| Up::Hello(hello).write(frame))).unwrap();
     let body = checked(&frame, 7).unwrap();
-    assert_eq!(body[1..], postcard::to_stdvec(&packets).unwrap());
+    assert_eq!(body[1..], postcard::to_vec(&packets).unwrap());
     for number in [0, 127, 128, 300, u64::from(u32::MAX), u64::MAX] {
-        let bytes = postcard::to_stdvec(&number).unwrap();
+        let bytes = postcard::to_vec(&number).unwrap();
         let mut fields = Reader::new(&bytes);
         let read = fields.number();
         assert_eq!((read, fields.is_whole()), (number, true));

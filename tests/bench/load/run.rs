@@ -156,7 +156,7 @@ impl Run {
         let (publisher, outcome) = (&mut self.publishers[number], &mut self.outcome);
         self.connections[number].read(&mut self.scratch, |bytes, _| {
             let now = Instant::now();
-            for packet in bytes.chunks_exact(4) {
+            for packet in bytes.as_chunks::<4>().0 {
                 let took = now.duration_since(publisher.acked(packet)?);
                 outcome.latency.add(took.as_micros() as u64);
                 outcome.acked += 1;

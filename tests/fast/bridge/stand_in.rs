@@ -174,9 +174,13 @@ fn server_config(folder: &Path) -> Arc<ServerConfig> {
     let certificate = |name: &str| CertificateDer::from_pem_file(folder.join(name)).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(certificate("ca.crt")).unwrap();
-    let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).allow_unauthenticated();
+    let provider = door::ciphers::provider();
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone());
+    let verifier = verifier.allow_unauthenticated().build().unwrap();
     let key = PrivateKeyDer::from_pem_file(folder.join("server.key")).unwrap();
-    let config = ServerConfig::builder().with_client_cert_verifier(verifier.build().unwrap());
+    let config =
+        ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let config = config.unwrap().with_client_cert_verifier(verifier);
     let mut config = (config.with_single_cert(vec![certificate("server.crt")], key)).unwrap();
     config.alpn_protocols = vec![b"x-amzn-mqtt-ca".to_vec()];
     Arc::new(config)

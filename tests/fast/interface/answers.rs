@@ -146,7 +146,9 @@ pub fn add_status(facts: &mut Facts, gateway: &Gateway) {
             let name = line.split(['{', ' ']).next().unwrap();
             let parts: Vec<&str> = line[name.len()..].split('"').collect();
             let labels = parts
-                .chunks_exact(2)
+                .as_chunks::<2>()
+                .0
+                .iter()
                 .map(|pair| pair[0].trim_matches(['{', ',', '=']));
             facts.insert(format!(
                 "metric {name}{{{}}}",

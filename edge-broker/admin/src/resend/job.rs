@@ -74,7 +74,7 @@ impl Job {
         StoredJob {
             uplink: self.report.uplink.clone(),
             revision: self.revision + 1,
-            bytes: postcard::to_stdvec(self).unwrap_or_default().into(),
+            bytes: postcard::to_vec(self).unwrap_or_default().into(),
         }
     }
 

@@ -11,7 +11,6 @@
 use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::ring::default_provider;
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
@@ -19,6 +18,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 
 use super::Trust;
 use super::version_1::readable;
+use crate::ciphers::default_provider;
 
 /// Verifies certificates as webpki does, but accepts those that are not valid yet.
 #[derive(Debug)]

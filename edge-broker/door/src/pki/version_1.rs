@@ -9,12 +9,12 @@
 use std::sync::LazyLock;
 
 use rustls::crypto::WebPkiSupportedAlgorithms;
-use rustls::crypto::ring::default_provider;
 use rustls_pki_types::{
     AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm,
 };
 
 use crate::certificate::{body_without_version, with_version};
+use crate::ciphers::default_provider;
 
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 

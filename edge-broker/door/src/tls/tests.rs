@@ -118,7 +118,7 @@ fn connector(
     own: Option<&Issued>,
     version: &'static SupportedProtocolVersion,
 ) -> TlsConnector {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crate::ciphers::provider();
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[version])
         .unwrap()

@@ -243,14 +243,15 @@ pub(super) fn masked_frame(opcode: u8, payload: &[u8], mask: [u8; 4]) -> Vec<u8>
 }
 
 fn apply_mask(bytes: &mut [u8], mask: [u8; 4]) {
-    let mut fours = bytes.chunks_exact_mut(4);
-    for four in &mut fours {
+    let (fours, rest) = bytes.as_chunks_mut::<4>();
+    for four in fours {
         four.iter_mut()
             .zip(mask)
             .for_each(|(byte, mask)| *byte ^= mask);
     }
-    let rest = fours.into_remainder().iter_mut();
-    rest.zip(mask).for_each(|(byte, mask)| *byte ^= mask);
+    rest.iter_mut()
+        .zip(mask)
+        .for_each(|(byte, mask)| *byte ^= mask);
 }
 
 #[cfg(test)]

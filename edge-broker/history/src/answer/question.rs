@@ -231,7 +231,7 @@ impl Question {
     pub(super) fn continued(&self, cut: &Continuation) -> String {
         let mut parameters = match cut {
             Continuation::From(position) => {
-                let bytes = postcard::to_allocvec(position).unwrap_or_default();
+                let bytes = postcard::to_vec(position).unwrap_or_default();
                 let (since, from) = (write_time(self.since_ms), BASE64URL_NOPAD.encode(&bytes));
                 vec![format!("since={since}&from={from}")]
             }

@@ -30,14 +30,14 @@ pub(crate) struct Head {
 }
 
 pub(crate) fn encode(index: &Index, slice: &SliceSpan, routes: u32) -> Option<Vec<u8>> {
-    let body = zstd::bulk::compress(&postcard::to_allocvec(index).ok()?, ZSTD_LEVEL).ok()?;
+    let body = zstd::bulk::compress(&postcard::to_vec(index).ok()?, ZSTD_LEVEL).ok()?;
     let head = Head {
         slice: slice.clone(),
         routes: index.uses_routes.then_some(routes),
         times: index.times(),
         body_crc: crc32c::crc32c(&body),
     };
-    let head = postcard::to_allocvec(&head).ok()?;
+    let head = postcard::to_vec(&head).ok()?;
     Some(
         [
             &MAGIC[..],

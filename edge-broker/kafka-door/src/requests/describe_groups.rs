@@ -41,7 +41,7 @@ pub async fn answer(
 /// Converts a group's description. The protocol, metadata and assignments are included only while
 /// the group is stable.
 fn described(Description { phase, generation }: Description) -> DescribedGroup {
-    let protocol = Some(&generation.protocol).filter(|_| phase == GroupPhase::Stable);
+    let protocol = (phase == GroupPhase::Stable).then_some(&generation.protocol);
     let members = generation.members.iter().map(|(id, member)| {
         let metadata = protocol.and_then(|protocol| member.metadata(protocol));
         DescribedGroupMember {

@@ -66,7 +66,7 @@ impl Consumer {
     /// in which case the Fetch must not wait.
     fn take(&mut self, version: i16, request: &FetchRequest) -> Result<bool, ErrorCode> {
         let by_id = version >= IDS_VERSION;
-        let keys = |name, id| Key::of(Some(name).filter(|_| !by_id), id);
+        let keys = |name, id| Key::of((!by_id).then_some(name), id);
         let changed = request.topics.iter().flat_map(|topic| {
             let key = keys(&topic.topic, topic.topic_id);
             topic.partitions.iter().map(move |one| Wanted {

@@ -30,9 +30,9 @@ pub fn store<D: Disk>(
     index: &SliceIndex,
     locations: &Locations,
 ) -> Result<(), DiskError> {
-    let to_io_error = |cause: postcard::Error| DiskError::Io(format!("index of {number}: {cause}"));
-    let summary = postcard::to_allocvec(summary).map_err(to_io_error)?;
-    let body = postcard::to_allocvec(&index.packed(locations)).map_err(to_io_error)?;
+    let to_io_error = |cause| DiskError::Io(format!("index of {number}: {cause}"));
+    let summary = postcard::to_vec(summary).map_err(to_io_error)?;
+    let body = postcard::to_vec(&index.packed(locations)).map_err(to_io_error)?;
     let mut to = Vec::with_capacity(HEAD_BYTES + summary.len() + body.len());
     to.put_slice(&MAGIC);
     to.put_u32_le(summary.len() as u32);

@@ -274,10 +274,7 @@ fn records_without_a_key_and_other_partitions_stay() {
         let one = record(round, Some("a"), Some(&noise(round)));
         let none = record(round, None, Some("kept"));
         world.append(vec![
-            (
-                partition(0),
-                vec![one.clone(), one.clone(), none, one.clone()],
-            ),
+            (partition(0), vec![one.clone(), one.clone(), none, one]),
             (partition(1), vec![record(round, Some("a"), Some("other"))]),
         ]);
         world.store().maintain();

@@ -440,7 +440,7 @@ impl Group {
             // End the spool's lease first, because the distributor checks it when woken.
             let from_spool = delivery.lease.iter().filter(|_| is_done);
             from_spool.for_each(|lease| lease.done());
-            let returned = Some(delivery).filter(|_| !is_done);
+            let returned = (!is_done).then_some(delivery);
             if let Some(group) = group.upgrade() {
                 lock(&group.members).end_lease(number, returned, outcome.packet_id());
             }

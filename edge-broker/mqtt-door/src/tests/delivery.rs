@@ -165,7 +165,7 @@ fn a_topic_comes_once_and_then_as_its_alias() {
     client.expect(&[0x30, 8, 0, 1, b'a', 3, 35, 0, 1, b'x']);
     client.expect(&[0x30, 7, 0, 0, 3, 35, 0, 1, b'x']);
     client.expect(&[0x30, 5, 0, 1, b'b', 0, b'x']);
-    for topic in [b'a', b'a', b'b'] {
+    for topic in *b"aab" {
         without.expect(&[0x30, 5, 0, 1, topic, 0, b'x']);
     }
 }

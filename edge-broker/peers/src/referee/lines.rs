@@ -104,7 +104,7 @@ const LEVEL: u8 = 1;
 
 /// Encodes the format version, the site id and the line, followed by their SHA-256.
 fn encode(site_id: u128, line: Line) -> Vec<u8> {
-    let bytes = postcard::to_stdvec(&(LEVEL, site_id, line));
+    let bytes = postcard::to_vec(&(LEVEL, site_id, line));
     let mut bytes = bytes.expect("there is memory for a few numbers");
     bytes.extend_from_slice(digest(&SHA256, &bytes).as_ref());
     bytes

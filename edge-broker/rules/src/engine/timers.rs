@@ -90,7 +90,7 @@ impl Timers {
         if is_full || pending.0.iter().map(|it| it.len()).sum::<usize>() > CONTENT_BYTES_MAX {
             return None;
         }
-        let mut pending = postcard::to_stdvec(&pending).ok()?;
+        let mut pending = postcard::to_vec(&pending).ok()?;
         let has_topic = (1..=CONTENT_BYTES_MAX).contains(&input_topic.len());
         // Any stored topic will do. Otherwise two topics of one key would cause constant writes.
         let is_stored = |it: &Timer| {

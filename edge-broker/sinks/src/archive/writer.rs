@@ -129,7 +129,7 @@ pub(crate) struct Writer {
 impl Plan {
     pub fn stored(&self) -> PartitionPlan {
         let FileName { from, next, .. } = self.name.file;
-        let bytes = postcard::to_stdvec(self).unwrap_or_default();
+        let bytes = postcard::to_vec(self).unwrap_or_default();
         PartitionPlan::new(vec![(from, next)], bytes.into())
     }
 

@@ -78,7 +78,7 @@ impl PeerMessage {
             }
         };
         // Serialising plain data into memory fails only on a bug of ours.
-        let out = postcard::to_stdvec(&form).unwrap_or_default();
+        let out = postcard::to_vec(&form).unwrap_or_default();
         assert!(!out.is_empty(), "a message can be encoded");
         out.into()
     }

@@ -40,8 +40,7 @@ pub struct TransactionSpan {
 impl TransactionSpan {
     /// Encodes the span for storing in a marker.
     pub fn encode(&self) -> Bytes {
-        let bytes = postcard::to_extend(self, Vec::new());
-        bytes.unwrap_or_default().into()
+        postcard::to_vec(self).unwrap_or_default().into()
     }
 
     /// The span in a marker. Version 0.2 wrote none.

@@ -476,8 +476,7 @@ impl Control {
 
     /// Length of the stored form.
     pub(crate) fn encoded_bytes(&self) -> usize {
-        let size = postcard::serialize_with_flavor(self, postcard::ser_flavors::Size::default());
-        1 + size.unwrap_or(0)
+        1 + postcard::serialized_size(self).unwrap_or(0)
     }
 
     /// Encodes the entry in its stored form.
@@ -485,8 +484,7 @@ impl Control {
         let mut out = Vec::with_capacity(self.encoded_bytes());
         out.push(self.level().0);
         // Serialising plain data into memory fails only on a bug of ours.
-        let out = postcard::to_extend(self, out).unwrap_or_default();
-        assert!(!out.is_empty(), "a control entry can be encoded");
+        postcard::to_extend(self, &mut out).expect("a control entry can be encoded");
         Bytes::from(out)
     }
 

@@ -82,7 +82,7 @@ impl Proposal {
         let mut frame = FrameBuilder::with_capacity(&header, bytes + 4096);
         if let Some(arrival) = &self.arrival {
             // Serialising plain data into memory fails only on a bug of ours.
-            frame.push_control(&postcard::to_extend(arrival, vec![ARRIVAL]).unwrap_or_default());
+            frame.push_control(&postcard::to_vec(&(ARRIVAL, arrival)).unwrap_or_default());
         }
         let notes = self.notes.iter();
         notes.for_each(|note| frame.push_control(&note.encode()));
@@ -186,9 +186,7 @@ fn pack(request: &AppendRequest) -> Vec<u8> {
         changes: changes.collect(),
     };
     // Serialising plain data into memory fails only on a bug of ours.
-    let out = postcard::to_extend(&packed, vec![REQUEST]).unwrap_or_default();
-    assert!(!out.is_empty(), "a request can be encoded");
-    out
+    postcard::to_vec(&(REQUEST, packed)).expect("a request can be encoded")
 }
 
 fn unpack(bytes: &Bytes) -> Result<AppendRequest, ApplyError> {

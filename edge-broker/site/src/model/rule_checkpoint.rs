@@ -40,7 +40,7 @@ impl RulePlace {
 
     /// Encodes the stored form.
     pub fn encode(&self) -> Bytes {
-        postcard::to_stdvec(self).unwrap_or_default().into()
+        postcard::to_vec(self).unwrap_or_default().into()
     }
 
     /// Records the first offset of a partition's open window. `None` means that the window is

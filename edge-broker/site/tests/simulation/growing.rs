@@ -376,9 +376,9 @@ impl Growing {
         let Some(&other) = self.rng.choice(&up) else {
             return CopyAnswer::NotNow;
         };
-        let request = postcard::to_stdvec(request).unwrap();
+        let request = postcard::to_vec(request).unwrap();
         let answer = self.serve(other, &postcard::from_bytes(&request).unwrap());
-        let answer = postcard::to_stdvec(&answer.unwrap_or(CopyAnswer::NotNow)).unwrap();
+        let answer = postcard::to_vec(&answer.unwrap_or(CopyAnswer::NotNow)).unwrap();
         assert!(answer.len() <= 1 << 20);
         postcard::from_bytes(&answer).unwrap()
     }

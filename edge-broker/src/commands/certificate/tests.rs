@@ -30,9 +30,9 @@ fn a_renewed_certificate_keeps_names_key_and_authority() {
     let data = tempfile::tempdir().unwrap();
     let read = |file: &str| fs::read_to_string(data.path().join("tls").join(file)).unwrap();
     let files = ["ca.crt", "ca.key", "server.key", "server.crt"];
-    run(&args(data.path(), &["mqtt.plant.example", "203.0.113.7"])).unwrap();
+    let _ = run(&args(data.path(), &["mqtt.plant.example", "203.0.113.7"])).unwrap();
     let first = files.map(read);
-    run(&args(data.path(), &[])).unwrap();
+    let _ = run(&args(data.path(), &[])).unwrap();
     let second = files.map(read);
     assert_eq!(first[..3], second[..3]);
     assert_ne!(first[3], second[3]);
@@ -59,14 +59,14 @@ fn a_renewed_certificate_keeps_names_key_and_authority() {
 fn an_authority_is_never_replaced_by_another() {
     let data = tempfile::tempdir().unwrap();
     let file = |name: &str| data.path().join("tls").join(name);
-    run(&args(data.path(), &[])).unwrap();
+    let _ = run(&args(data.path(), &[])).unwrap();
     let name = || {
         let certificates = door::certificates(file("ca.crt").to_str().unwrap(), "").unwrap();
         door::common_name(&certificates[0]).unwrap()
     };
     let first = name();
     fs::remove_file(file("ca.crt")).unwrap();
-    run(&args(data.path(), &[])).unwrap();
+    let _ = run(&args(data.path(), &[])).unwrap();
     assert_eq!(name(), first);
 
     let refused = |text: &str| {
@@ -83,7 +83,7 @@ fn an_authority_is_never_replaced_by_another() {
 #[test]
 fn a_client_has_its_name_in_its_certificate() {
     let data = tempfile::tempdir().unwrap();
-    client(&common(data.path()), None, "press-7", Kind::Any).unwrap();
+    let _ = client(&common(data.path()), None, "press-7", Kind::Any).unwrap();
     let path = data.path().join("tls/press-7.crt");
     let certificates = door::certificates(path.to_str().unwrap(), "").unwrap();
     assert_eq!(

@@ -27,7 +27,7 @@ pub fn run(
         let fix = suggest(name, names, advice);
         return Err(Failure::refused(format!("no such gateway: {name}")).fix(fix));
     };
-    args.common.answer(row, |row| render(row, rows))?;
+    let _ = args.common.answer(row, |row| render(row, rows))?;
     let is_ok = row.state == State::Ok;
     Ok(ExitCode::from(if is_ok { 0 } else { Exit::DEGRADED }))
 }

@@ -136,7 +136,7 @@ impl StatusPart {
             last: None,
         };
         if let Some(rejection) = &choice.rejected {
-            rejection.failure.report();
+            let _ = rejection.failure.report();
             state.reject(rejection);
         }
         StatusPart {

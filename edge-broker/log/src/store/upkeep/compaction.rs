@@ -350,7 +350,7 @@ impl<D: Disk> Store<D> {
 
 fn encode(scanned_to: &BTreeMap<TopicPartition, i64>) -> Vec<u8> {
     // A map of numbers always encodes.
-    let mut bytes = postcard::to_allocvec(scanned_to).unwrap_or_default();
+    let mut bytes = postcard::to_vec(scanned_to).unwrap_or_default();
     bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
     bytes
 }

@@ -225,7 +225,7 @@ impl Contents {
             // Earlier failed deliveries have since been repeated from the log.
             let forget = |failed: u64| (failed <= logged).then_some(NONE_FAILED);
             let failed = &spooled.in_flight.failed;
-            let _ = failed.fetch_update(Ordering::SeqCst, Ordering::SeqCst, forget);
+            let _ = failed.try_update(Ordering::SeqCst, Ordering::SeqCst, forget);
         }
         spooled.in_flight.clone()
     }

@@ -120,7 +120,7 @@ impl Group {
 
     pub fn encode(&self, extent: Extent, key: &[u8]) -> Vec<u8> {
         let sources = self.sources.to_bytes();
-        postcard::to_stdvec(&(extent, key, &sources[..], &self.content)).unwrap_or_default()
+        postcard::to_vec(&(extent, key, &sources[..], &self.content)).unwrap_or_default()
     }
 
     /// The window, the key and the group in a stored state.

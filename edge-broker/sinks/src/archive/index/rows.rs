@@ -117,8 +117,8 @@ pub(crate) type Expired = (String, TopicPartition, Range<i64>);
 impl Entry {
     fn new(key: &Key<'_>, value: Option<&impl Serialize>) -> Entry {
         Entry {
-            key: postcard::to_stdvec(key).unwrap_or_default(),
-            value: value.and_then(|value| postcard::to_stdvec(value).ok()),
+            key: postcard::to_vec(key).unwrap_or_default(),
+            value: value.and_then(|value| postcard::to_vec(value).ok()),
         }
     }
 
@@ -138,7 +138,7 @@ impl Entry {
             ..row.clone()
         };
         let key = Key::Objects(uplink, tp, row.day, row.run);
-        Entry::new(&key, Some(&updated).filter(|_| objects > 0))
+        Entry::new(&key, (objects > 0).then_some(&updated))
     }
 
     pub fn gone(uplink: &str, tp: TopicPartition, below: i64) -> Entry {

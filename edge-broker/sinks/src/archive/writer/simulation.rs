@@ -162,7 +162,7 @@ impl World {
             ..Part::of(span)
         };
         offsets.truncate(room);
-        let body = postcard::to_stdvec(&offsets).unwrap().into();
+        let body = postcard::to_vec(&offsets).unwrap().into();
         let latest_ms = self.date_ms;
         Built {
             part,

@@ -109,9 +109,7 @@ impl World {
         }
         batch.is_full = ids.len() == room;
         let padding = vec![0; ids.len() * self.record_bytes];
-        batch.body.bytes = [postcard::to_stdvec(&ids).unwrap(), padding]
-            .concat()
-            .into();
+        batch.body.bytes = [postcard::to_vec(&ids).unwrap(), padding].concat().into();
         batch
     }
 

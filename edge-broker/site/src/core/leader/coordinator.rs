@@ -192,7 +192,10 @@ impl<T> Leader<T> {
         if !coordination.decided.is_empty() {
             coordination.since_ms.get_or_insert(now.mono_ms);
         }
-        let index = Some(coordination.index).filter(|_| coordination.decided.is_empty());
+        let index = coordination
+            .decided
+            .is_empty()
+            .then_some(coordination.index);
         for (number, outcome) in outputs.replies {
             match self.coordination.callers.get(&number) {
                 Some((_, true)) => self.reply_to(number, outcome, replica, out),

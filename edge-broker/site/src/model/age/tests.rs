@@ -101,6 +101,6 @@ fn after_a_week_of_frames_those_that_expired_a_minute_ago_are_known() {
     assert_eq!(ages.newest_older_than(9 * 24 * HOUR_MS, now), None);
     let later = at(7, 1, count * STEP_MS + 2);
     assert_eq!(ages.newest_older_than(1, later), Some(count));
-    let bytes = postcard::to_allocvec(&ages).unwrap().len();
+    let bytes = postcard::to_vec(&ages).unwrap().len();
     assert!(bytes < 200_000, "{bytes}");
 }

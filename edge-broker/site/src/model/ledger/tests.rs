@@ -58,6 +58,6 @@ fn causes_keep_their_stored_numbers() {
         (LossCause::NoFields, 22),
     ];
     for (cause, number) in numbers {
-        assert_eq!(postcard::to_allocvec(&cause).ok(), Some(vec![number]));
+        assert_eq!(postcard::to_vec(&cause).ok(), Some(vec![number]));
     }
 }

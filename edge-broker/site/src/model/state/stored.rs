@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use postcard::ser_flavors::Size;
 use serde::de::DeserializeOwned;
 use serde::ser::{Serialize, SerializeTuple, Serializer};
 
@@ -92,10 +91,8 @@ impl State {
     /// Encodes the state for a checkpoint.
     pub fn encode(&self) -> Bytes {
         // Compute the size first, because a growing buffer needs up to three times as much memory.
-        let bytes = postcard::serialize_with_flavor(&Parts(self), Size::default());
-        let out = Vec::with_capacity(bytes.unwrap_or(0));
-        let out = postcard::to_extend(&Parts(self), out).unwrap_or_default();
-        assert!(!out.is_empty(), "the state can be encoded");
+        let mut out = Vec::with_capacity(postcard::serialized_size(&Parts(self)).unwrap_or(0));
+        postcard::to_extend(&Parts(self), &mut out).expect("the state can be encoded");
         Bytes::from(out)
     }
 

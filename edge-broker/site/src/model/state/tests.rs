@@ -313,7 +313,7 @@ fn waiting_since_is_about_the_oldest_not_forwarded() {
 fn a_checkpoint_of_an_older_program_is_read_and_one_cut_short_is_not() {
     let mut world = World::new();
     world.batch(1, 0, 3);
-    let older = [vec![VERSION], postcard::to_stdvec(&world.state).unwrap()].concat();
+    let older = [vec![VERSION], postcard::to_vec(&world.state).unwrap()].concat();
     let known = State {
         ages: Ages::default(),
         ..world.state.clone()
