@@ -65,7 +65,7 @@ def main():
             client.connect(timeout=TIMEOUT_S)
             publish(client, "status", "online", retain=True)
             while True:
-                reading = reading or "%.1f" % temperature()
+                reading = reading or f"{temperature():.1f}"
                 publish(client, "temp", reading)
                 print("sent", reading)
                 reading = None

@@ -14,7 +14,7 @@ const ICONS = {
 	chevron: 'M9.5 6.5L15 12l-5.5 5.5'
 }
 
-/** @param {keyof ICONS} name */
+/** @param {keyof typeof ICONS} name */
 export const icon = name =>
 	h('svg.icon', { class: name, viewBox: '0 0 24 24', 'aria-hidden': true }, h('path', { d: ICONS[name] }))
 

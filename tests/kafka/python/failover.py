@@ -27,7 +27,7 @@ def produce(send):
             try:
                 send(str(number).encode())
                 break
-            except Exception as error:
+            except Exception as error:  # noqa: BLE001 - each client library has its own errors
                 say("failed", repr(error))
         say("acked", number)
 

@@ -6,7 +6,7 @@
   <dependencies>
     <dependency>
       <groupId>org.springframework.kafka</groupId><artifactId>spring-kafka</artifactId>
-      <version>3.3.10</version>
+      <version>4.2.0</version>
     </dependency>
   </dependencies>
 </project>
