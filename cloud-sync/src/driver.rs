@@ -12,6 +12,7 @@
 mod handle;
 mod notes;
 mod perhaps_twice;
+mod read_ahead;
 mod resend;
 mod term;
 mod work;
@@ -75,6 +76,7 @@ pub(crate) struct Driver {
     topics: Option<Arc<TopicTable>>,
     progress: HashMap<TopicPartition, i64>,
     lost: Vec<(TopicPartition, u64)>,
+    read_ahead: Arc<AsyncMutex<read_ahead::ReadAhead>>,
     packer: Option<PackThread>,
     tasks: Vec<Task<()>>,
 }
@@ -181,6 +183,9 @@ impl Driver {
         self.execute_outputs();
         let held_bytes = self.shared.core().held_bytes();
         self.memory.set(held_bytes);
+        if let Some(mut read_ahead) = self.read_ahead.try_lock() {
+            read_ahead.drop_outdated();
+        }
         self.store_progress();
     }
 

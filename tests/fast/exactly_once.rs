@@ -2,6 +2,7 @@
 
 mod held_up;
 mod replaced;
+mod scattered;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -76,7 +76,7 @@ impl Case<'_> {
         let is_slip_named = self.slip.is_some_and(|words| made.contains(words));
         let is_named = is_slip_named || made.contains(OVERRULES);
         let _gateway = Setup::on(&dir.path().join("data")).listeners(&made).start();
-        let expected = Some(&there).filter(|_| !is_named);
+        let expected = (!is_named).then_some(&there);
         let here = visit(self.addresses, &self.visitors, expected);
         let (more, less) = (&here - &there, &there - &here);
         assert!(

@@ -6,6 +6,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use edge_site::{CommittedPlans, CursorWatch, Held, PartitionPlan, PlanError, TopicPartition};
 use smol::{channel::Sender, lock::Mutex as AsyncMutex};
 
+use super::read_ahead::ReadAhead;
 use super::{CloudSync, Driver, settings};
 use crate::{
     control::ControlLink,
@@ -39,6 +40,7 @@ impl Driver {
             topics: None,
             progress: HashMap::new(),
             lost: Vec::new(),
+            read_ahead: Arc::new(AsyncMutex::new(ReadAhead::new(site))),
             packer: PackThread::start(config.compression).ok(),
             tasks: Vec::new(),
             shared,

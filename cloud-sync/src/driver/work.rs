@@ -129,11 +129,21 @@ impl Driver {
         };
         let (site, events) = (self.site.clone(), self.shared.events.clone());
         let packer = self.packer.clone();
-        let shared = self.shared.clone();
+        let (shared, read_ahead) = (self.shared.clone(), self.read_ahead.clone());
+        let waiting = self.shared.core().backlogs_beside(&request);
         self.spawn(async move {
             shared.clock.compared().await;
             let (tp, number) = (request.tp, request.number);
-            let outcome = read_and_pack(&site, packer.as_ref(), request, packing).await;
+            let mut piece = None;
+            if let Some(waiting) = waiting {
+                let (mut ahead, start) = (read_ahead.lock().await, (tp, request.from));
+                piece = ahead.take(&site, start, waiting, request.bytes_max).await;
+            }
+            let read = match piece {
+                Some(piece) => Ok((piece.batches, piece.offsets.end)),
+                None => read_batches(&site, &request).await,
+            };
+            let outcome = pack(&site, packer.as_ref(), (request, read), packing).await;
             shared.shell.gate.pass(tp).await;
             let _ = events
                 .send(Event::Read {
@@ -190,12 +200,11 @@ impl Driver {
     }
 }
 
-/// Reads the stored batches for a request, and returns them with the next offset. The range of a
-/// planned batch is always read in full.
-async fn read_batches(
-    site: &Site,
-    request: &ReadRequest,
-) -> Result<(Vec<RecordBatch>, i64), ReadError> {
+/// Stored batches, and the offset after them.
+type Read = Result<(Vec<RecordBatch>, i64), ReadError>;
+
+/// Reads the batches for a request. The range of a planned batch is always read in full.
+async fn read_batches(site: &Site, request: &ReadRequest) -> Read {
     let (mut batches, mut from) = (Vec::new(), request.from);
     let reader = site.partition_reader(request.tp, OnDamage::AwaitCopy);
     loop {
@@ -210,13 +219,13 @@ async fn read_batches(
     }
 }
 
-async fn read_and_pack(
+async fn pack(
     site: &Site,
     packer: Option<&PackThread>,
-    request: ReadRequest,
+    (request, read): (ReadRequest, Read),
     mut packing: Packing,
 ) -> ReadOutcome {
-    let (batches, read_to) = match read_batches(site, &request).await {
+    let (batches, read_to) = match read {
         Ok(read) => read,
         Err(ReadError::OffsetOutOfRange { start, end }) => {
             return ReadOutcome::OutOfRange { start, end };

@@ -22,6 +22,10 @@ const READS_MAX: usize = 3;
 /// to be merged.
 const READ_BYTES_MIN: usize = 64 << 10;
 const READ_BYTES_MAX: usize = 2 << 20;
+/// A partition with fewer unread records is not worth reading together with others.
+const BACKLOG_RECORDS_MIN: u64 = 64;
+/// How many of the next partitions are considered for that.
+const BESIDE_MAX: usize = 128;
 /// How long a request waits for reads of other partitions, so that their batches can be included.
 const GATHER_MS: Ms = 20;
 /// The longest idle time that is credited to the token bucket.
@@ -163,6 +167,20 @@ impl Forwarder {
             }
             link_bytes += self.read_partition(tp, now).unwrap_or(0);
         }
+    }
+
+    /// The partitions with a backlog that are read next, each with its offset. Returns `None` if
+    /// the request is not itself for the next piece of a backlog.
+    pub fn backlogs_beside(&self, request: &ReadRequest) -> Option<Vec<(TopicPartition, i64)>> {
+        let backlog = |tp| {
+            let partition = self.partitions.get(&tp)?;
+            (partition.unread() >= BACKLOG_RECORDS_MIN).then_some((tp, partition.read_pos))
+        };
+        backlog(request.tp).filter(|_| request.planned_next.is_none())?;
+        let lanes = self.scheduler.lanes().into_iter();
+        let waiting = lanes.flat_map(|id| self.scheduler.queue(Some(id), Need::Read));
+        let next = self.scheduler.queue(None, Need::Reading).chain(waiting);
+        Some(next.take(BESIDE_MAX).filter_map(backlog).collect())
     }
 
     /// Requests a read for a partition if it needs one. Returns the read's size limit in bytes.

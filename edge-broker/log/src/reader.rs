@@ -6,6 +6,7 @@
 mod lone;
 mod runs;
 mod snapshot;
+mod together;
 
 use std::collections::BTreeMap;
 use std::ops::Range;

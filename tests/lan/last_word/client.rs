@@ -284,6 +284,7 @@ impl Connector {
                 retain,
                 dup,
                 id,
+                ..
             } => {
                 let payload = String::from_utf8_lossy(&payload).into_owned();
                 journal.ends.insert(topic.clone(), payload.clone());

@@ -12,3 +12,4 @@ mod rescue;
 mod retention;
 mod starts;
 mod support;
+mod together;

@@ -94,10 +94,20 @@ struct Span {
     bytes: u64,
 }
 
-/// The maximum number of spans per session. Each takes 32 bytes.
+/// The usual limit on the spans of one session. Each takes 32 bytes.
 pub(crate) const SPANS_MAX: usize = 256;
+/// The limit while the door has little in memory. Merged spans include all the frames between their
+/// messages, and only a queue that is longer than this makes up for reading those.
+pub(crate) const SPANS_AMPLE: usize = 4096;
+/// The door has little in memory below this.
+pub(crate) const AMPLE_BYTES: usize = 4 << 20;
 /// The limit on the spans of one session while memory is short.
 pub(crate) const SPANS_MIN: usize = 16;
+
+/// The limit for each of some backlogs that are made together, before they count as memory.
+pub(crate) fn spans_max_among(backlogs: usize) -> usize {
+    (AMPLE_BYTES / size_of::<Span>() / backlogs.max(1)).clamp(SPANS_MAX, SPANS_AMPLE)
+}
 
 /// Limits on the messages that may be queued for one session.
 #[derive(Clone, Copy, Debug)]

@@ -22,7 +22,7 @@ use edge_site::{CommittedFrame, FrameReadError, LogPosition, TopicPartition, Top
 
 use super::{Basis, Fetched, SessionEntry, SessionStore};
 use crate::codec::packet::{QoS, RetainHandling, SubscribeFilter};
-use crate::position::backlog::{Backlog, SPANS_MAX};
+use crate::position::backlog::{Backlog, spans_max_among};
 use crate::position::mark::{Recorded, first_frame};
 use crate::protocol::{Mark, Session, Subscription, WantedRetained};
 use crate::router::DecodedBatch;
@@ -324,6 +324,7 @@ impl SessionStore {
         let is_ordinary = |partition: TopicPartition| topics.is_ordinary(partition.topic);
         let start = LogPosition::start_of(frame.index);
         let routes = self.router.routes_at(frame.index);
+        let spans_max = spans_max_among(found.len());
         for (first, batch) in frame.batches_from(start, is_ordinary) {
             let decoded = DecodedBatch::committed(&routes, topics, frame, first, batch);
             for (position, record) in decoded.messages(false) {
@@ -333,7 +334,7 @@ impl SessionStore {
                 for receiver in receivers {
                     if let Some(backlog) = found.get_mut(&receiver.mailbox.id) {
                         let bytes = record.delivery_bytes() as u64;
-                        backlog.note(frame.index, bytes, SPANS_MAX);
+                        backlog.note(frame.index, bytes, spans_max);
                     }
                 }
             }

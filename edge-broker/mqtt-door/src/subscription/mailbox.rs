@@ -47,7 +47,9 @@ pub(crate) use self::spooled::{InFlight, Spooled};
 use crate::codec::packet::QoS;
 use crate::message::{Delivery, Message};
 use crate::payloads::{Payloads, Shortage};
-use crate::position::backlog::{Backlog, BacklogLimits, SPANS_MAX, SPANS_MIN};
+use crate::position::backlog::{
+    AMPLE_BYTES, Backlog, BacklogLimits, SPANS_AMPLE, SPANS_MAX, SPANS_MIN,
+};
 use crate::position::log_cursor::{LogCursor, NextRead, Reading};
 
 /// How a message comes into a mailbox.
@@ -431,6 +433,7 @@ impl Mailbox {
     fn spans_max(&self) -> usize {
         // Offline clients never free memory, so their backlogs must not use up the budget.
         match self.all_bytes.bytes() / (self.all_bytes.bytes_max() / 8).max(1) {
+            0 if self.all_bytes.bytes() < AMPLE_BYTES => SPANS_AMPLE,
             0 => SPANS_MAX,
             1 => SPANS_MIN,
             _ => SPANS_MIN / 4,

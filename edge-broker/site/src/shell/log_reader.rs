@@ -26,6 +26,11 @@ pub(crate) trait LogReader: StoredLog {
         offsets: Range<i64>,
         bytes_max: usize,
     ) -> Result<Vec<RecordBatch>, ReadError>;
+    fn read_together(
+        &self,
+        starts: &[(TopicPartition, i64)],
+        bytes_max: usize,
+    ) -> Result<Vec<Vec<RecordBatch>>, ReadError>;
     fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError>;
     fn frames_left(&self, from: u64, to: u64, bytes_max: usize) -> Result<FramesLeft, ReadError>;
     fn removals(&self) -> Arc<BTreeMap<TopicPartition, edge_log::Removal>>;
@@ -66,6 +71,14 @@ impl<D: Disk> LogReader for Reader<D> {
         bytes_max: usize,
     ) -> Result<Vec<RecordBatch>, ReadError> {
         Reader::read_within(self, tp, offsets, bytes_max)
+    }
+
+    fn read_together(
+        &self,
+        starts: &[(TopicPartition, i64)],
+        bytes_max: usize,
+    ) -> Result<Vec<Vec<RecordBatch>>, ReadError> {
+        Reader::read_together(self, starts, bytes_max)
     }
 
     fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<Entry>, ReadError> {

@@ -73,6 +73,34 @@ impl Site {
             isolation: Isolation::Committed,
         }
     }
+
+    /// Reads the next piece of several partitions in one pass, if the first one shares its packs
+    /// with others. A partition gets no piece where its own reader is needed, as at a gap.
+    pub async fn read_together(
+        &self,
+        starts: Vec<(TopicPartition, i64)>,
+        bytes_max: usize,
+    ) -> Vec<(TopicPartition, Piece)> {
+        let view = |&(tp, from): &_| (tp, from, self.committed(tp, from));
+        let views = Vec::from_iter(starts.iter().map(view));
+        let _permit = self.inner.reads.acquire().await;
+        let reader = self.shared().reader();
+        let read = smol::unblock(move || reader?.read_together(&starts, bytes_max).ok()).await;
+        let piece =
+            |((tp, from, committed), mut batches): ((_, _, Committed), Vec<RecordBatch>)| {
+                let read_bytes = batches.iter().map(|it| it.bytes().len()).sum();
+                let next = committed.sift(&mut batches).filter(|next| *next > from)?;
+                let piece = Piece {
+                    offsets: from..next,
+                    batches,
+                    read_bytes,
+                    gap: None,
+                };
+                Some((tp, piece))
+            };
+        let all = views.into_iter().zip(read.unwrap_or_default());
+        all.filter_map(piece).collect()
+    }
 }
 
 impl<'r> PartitionReader<'r> {
