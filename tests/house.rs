@@ -75,7 +75,7 @@ const ARROWS: &[(&str, &str)] = &[
     // The tests of the doors use it, so it depends on none of them.
     (
         "test-support",
-        "edge-log edge-site firmware-client kafka-wire load-generator",
+        "door edge-log edge-site firmware-client kafka-wire load-generator",
     ),
 ];
 

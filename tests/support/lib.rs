@@ -96,10 +96,10 @@ pub fn assert_contains_all(text: &str, parts: &[&str]) {
     }
 }
 
-/// The folder `target/PROFILE`, found from the running test, which is in its folder `deps`.
+/// The folder `target/PROFILE`, found from the running test. That is in `build/PACKAGE/HASH/out`.
 fn profile_folder() -> PathBuf {
     let test = std::env::current_exe().expect("the path of this program");
-    test.ancestors().nth(2).expect("a build folder").into()
+    test.ancestors().nth(5).expect("a build folder").into()
 }
 
 /// The folder for compiled helpers and scratch folders: inside cargo's build folder.

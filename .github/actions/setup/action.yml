@@ -22,6 +22,5 @@ runs:
         path: |
           target/test-tools
           target/checks
-          target/debug/.fingerprint
           target/debug/build
-          target/debug/deps/lib*
+          !target/debug/build/edge-broker

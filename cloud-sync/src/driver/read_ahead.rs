@@ -47,7 +47,7 @@ impl ReadAhead {
         }
         let piece = self.pieces.remove(&tp);
         self.charge();
-        // Records that retention has removed meanwhile are counted as lost, so they must not be sent.
+        // Records that retention has removed meanwhile count as lost, so they must not be sent.
         let is_kept = site.marks(tp).is_some_and(|marks| marks.start <= from);
         piece.filter(|piece| piece.offsets.start == from && is_kept)
     }
