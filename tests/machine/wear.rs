@@ -57,7 +57,10 @@ fn status_counts_what_the_device_gets_and_leaves_out_other_programs() {
     };
     let setup = Setup::on(&disk.at.join("data"));
     let gateway = start(&setup, &disk);
-    assert_counted("alone", &disk, &gateway, |_| 0);
+    // The estimate is learnt while the gateway is alone, and these have to outweigh the start.
+    for _ in 0..5 {
+        assert_counted("alone", &disk, &gateway, |_| 0);
+    }
     let file = File::create(disk.at.join("video")).unwrap();
     assert_counted("beside another writer", &disk, &gateway, |number| {
         let bytes = vec![1; usize::from(number % 75 == 0) << 22];

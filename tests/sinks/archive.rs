@@ -292,7 +292,7 @@ fn a_limit_on_the_size_of_requests_makes_objects_smaller() {
 #[test]
 fn a_denial_of_everything_does_not_show_that_the_keys_are_accepted() {
     for (message, passes) in [("Forbidden: Invalid signature", false), ("Denied", true)] {
-        let body = format!("<Code>AccessDenied</Code><Message>{message}</Message>");
+        let body = format!("<Error><Code>AccessDenied</Code><Message>{message}</Message></Error>");
         let address = serve(move |_| Response(403, "", body.clone().into()));
         let folder = scratch();
         let gateway = with_bucket_at(address, folder.path()).start();
