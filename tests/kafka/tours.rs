@@ -29,7 +29,8 @@ const TIME_MS: u64 = 1_700_000_000_000;
 /// Runs a tour, checks what all clients can do, and gives the printed lines.
 fn tour(mut client: Command, mechanism: &str) -> Vec<String> {
     let broker = Broker::start();
-    let password = broker.gateway.add_user("tourist", "");
+    let rights = "--group default --publish $kafka/cluster";
+    let password = broker.gateway.add_user("tourist", rights);
     let lines = run(client.args([&broker.address, mechanism, "tourist", &password]));
     let placed = each(0..33, |n| format!("{} {} v{n}", n % 3, n / 3));
     assert_eq!(facts(&lines, "acked"), placed);

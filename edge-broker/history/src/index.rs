@@ -29,6 +29,14 @@ const NAME_BYTES_MAX: usize = 2 << 20;
 /// The memory of a topic besides its name and its runs.
 const TOPIC_BYTES: usize = 160;
 
+/// Decoding the frames of a pack takes ten times as long as unpacking it. So the index also knows
+/// which stretch of this many frames has a topic, if only one has.
+const STRETCH_FRAMES: u64 = 8;
+const ANYWHERE: u8 = u8::MAX;
+
+/// A run, and those of its frames that may have selected records.
+pub(crate) type Wanted = (Run, RangeInclusive<u64>);
+
 /// The MQTT topics of one partition. The empty name stands for the records without one.
 type Topics = BTreeMap<Box<[u8]>, Occurrences>;
 
@@ -50,8 +58,26 @@ pub(crate) struct Index {
 struct Occurrences {
     /// The numbers of the runs, each as the distance from the one before it.
     distances: Vec<u32>,
+    /// For each of these runs, the stretch that has the topic, or `ANYWHERE`.
+    stretches: Vec<u8>,
     newest_run: u32,
     last: Option<(u32, Candidate)>,
+}
+
+impl Occurrences {
+    /// Returns whether the run is new among them.
+    fn add(&mut self, run: u32, stretch: u8) -> bool {
+        if let Some(known) = self.stretches.last_mut().filter(|_| self.newest_run == run) {
+            if *known != stretch {
+                *known = ANYWHERE;
+            }
+            return false;
+        }
+        self.distances.push(run - self.newest_run);
+        self.stretches.push(stretch);
+        self.newest_run = run;
+        true
+    }
 }
 
 /// A message that may be the last one of its topic.
@@ -156,11 +182,9 @@ impl Index {
                 topics.entry(name.into()).or_default()
             }
         };
-        if occurrences.distances.is_empty() || occurrences.newest_run < run {
-            occurrences.distances.push(run - occurrences.newest_run);
-            occurrences.newest_run = run;
-            self.occurrence_count += 1;
-        }
+        let stretch = (found.position.frame - self.runs[run as usize].0.first) / STRETCH_FRAMES;
+        let stretch = u8::try_from(stretch).unwrap_or(ANYWHERE);
+        self.occurrence_count += usize::from(occurrences.add(run, stretch));
         if let Some((_, new)) = last
             && (occurrences.last).is_none_or(|(_, old)| replaces(new.rank(tp), old.rank(tp)))
         {
@@ -180,22 +204,26 @@ impl Index {
     }
 
     /// The runs that may have selected records with a timestamp in one of `periods`.
-    pub fn runs(&self, selection: &Selection, periods: &[Range<i64>]) -> Vec<Run> {
-        let mut is_wanted = vec![self.partitions.is_none(); self.runs.len()];
+    pub fn runs(&self, selection: &Selection, periods: &[Range<i64>]) -> Vec<Wanted> {
+        let mut stretches = vec![self.partitions.is_none().then_some(ANYWHERE); self.runs.len()];
         let partitions = self.partitions.iter().flatten();
         let selected = partitions.filter(|(tp, _)| selection.parts.contains_key(tp));
         for (name, occurrences) in selected.flat_map(|(_, topics)| topics) {
             if (selection.filter.as_ref()).is_none_or(|filter| filter.matches(name)) {
                 let mut number = 0;
-                for distance in &occurrences.distances {
+                for (distance, stretch) in occurrences.distances.iter().zip(&occurrences.stretches)
+                {
                     number += *distance as usize;
-                    is_wanted[number] = true;
+                    let is_only = stretches[number].is_none_or(|known| known == *stretch);
+                    stretches[number] = Some(if is_only { *stretch } else { ANYWHERE });
                 }
             }
         }
-        let runs = self.runs.iter().zip(is_wanted);
-        let wanted = runs.filter(|((_, times), is_wanted)| *is_wanted && overlaps(times, periods));
-        wanted.map(|((run, _), _)| *run).collect()
+        let wanted = |((run, times), stretch): (&(Run, _), Option<u8>)| {
+            let frames = frames_in(run, stretch?);
+            overlaps(times, periods).then_some((*run, frames))
+        };
+        self.runs.iter().zip(stretches).filter_map(wanted).collect()
     }
 
     /// Calls `each` for every topic. Returns false if there were too many to list.
@@ -212,7 +240,7 @@ impl Index {
 
     /// Its memory, roughly.
     pub fn bytes(&self) -> usize {
-        let topics = self.topic_count * TOPIC_BYTES + self.name_bytes + self.occurrence_count * 8;
+        let topics = self.topic_count * TOPIC_BYTES + self.name_bytes + self.occurrence_count * 10;
         size_of_val(&self.runs[..]) + self.partitions.as_ref().map_or(0, |_| topics)
     }
 }
@@ -223,4 +251,12 @@ pub(crate) fn overlaps(times: &RangeInclusive<i64>, periods: &[Range<i64>]) -> b
         period.start <= *times.end() && (*times.start() < period.end || period.end == i64::MAX)
     };
     periods.iter().any(has_some)
+}
+
+fn frames_in(run: &Run, stretch: u8) -> RangeInclusive<u64> {
+    if stretch == ANYWHERE {
+        return run.first..=run.last;
+    }
+    let first = run.first + u64::from(stretch) * STRETCH_FRAMES;
+    first..=first + STRETCH_FRAMES - 1
 }

@@ -9,10 +9,10 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use door::{background, lock};
-use edge_log::{ReadError, Run, SliceSpan, StoredLog};
+use edge_log::{ReadError, SliceSpan, StoredLog};
 use edge_site::{Held, Memory};
 
-use crate::index::{Index, file, overlaps};
+use crate::index::{Index, Wanted, file, overlaps};
 use crate::reader::frames_of;
 use crate::{History, Selection, Snapshot, timed};
 
@@ -56,7 +56,7 @@ impl Indexes {
         slice: &SliceSpan,
         frames: RangeInclusive<u64>,
         (selection, periods): (&Selection, &[Range<i64>]),
-    ) -> Result<Vec<Run>, ReadError> {
+    ) -> Result<Vec<Wanted>, ReadError> {
         let snapshot = &selection.snapshot;
         if read_head(log, slice, snapshot).is_some_and(|head| !overlaps(&head.times, periods)) {
             return Ok(Vec::new());
@@ -70,9 +70,10 @@ impl Indexes {
                 next = next.max(index.through + 1);
             });
         }
-        runs.retain(|run| run.first <= last && run.last >= first);
+        runs.retain(|(run, _)| run.first <= last && run.last >= first);
         if next <= last {
-            runs.extend(log.runs(next..=last, &|tp| selection.parts.contains_key(&tp))?);
+            let rest = log.runs(next..=last, &|tp| selection.parts.contains_key(&tp))?;
+            runs.extend(rest.into_iter().map(|run| (run, run.first..=run.last)));
         }
         Ok(runs)
     }
@@ -161,7 +162,7 @@ fn extend(
     }
     let all = snapshot.records(|_| true);
     for run in log.runs(index.through + 1..=last, &|tp| all.parts.contains_key(&tp))? {
-        index.add(run, &frames_of(log, &run)?, &all);
+        index.add(run, &frames_of(log, &run, &|_| true)?, &all);
     }
     index.through = last;
     Ok(())

@@ -120,7 +120,7 @@ fn fold(table: &mut Table, all: &Selection, slice: &SliceSpan) -> Vec<Gap> {
         return vec![Gap::somewhere(Cause::Damaged)];
     };
     for run in runs {
-        let Ok(frames) = frames_of(&*log, &run) else {
+        let Ok(frames) = frames_of(&*log, &run, &|_| true) else {
             tally.gaps.push(Gap::somewhere(Cause::Damaged));
             continue;
         };
@@ -286,7 +286,9 @@ fn read<T>(
     in_log_order.sort_unstable_by_key(|(_, place)| place.position());
     let mut tally = Tally::default();
     for group in in_log_order.chunk_by(|one, other| one.1.run == other.1.run) {
-        let Ok(frames) = frames_of(log, &group[0].1.run) else {
+        let frame_of = |(_, place): &(usize, &LastValue)| place.position().frame;
+        let is_wanted = |index| group.binary_search_by_key(&index, frame_of).is_ok();
+        let Ok(frames) = frames_of(log, &group[0].1.run, &is_wanted) else {
             tally.gaps.push(Gap::somewhere(Cause::Damaged));
             continue;
         };

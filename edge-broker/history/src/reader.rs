@@ -14,6 +14,7 @@ use std::time::Duration;
 use edge_log::{ReadError, Run, SliceSpan, StoredLog};
 use edge_site::{CommittedFrame, LogPosition};
 
+use crate::index::Wanted;
 use crate::selection::{Tally, everywhere};
 use crate::{Cause, Direction, Found, Gap, Selection, Visit, go_on_if};
 
@@ -43,7 +44,7 @@ pub struct Reader {
     stored_periods: Vec<Range<i64>>,
     /// The slices after the present one, and the rest of its runs, both in the order of reading.
     slices: VecDeque<SliceSpan>,
-    runs: VecDeque<Run>,
+    runs: VecDeque<Wanted>,
     tally: Tally,
     reached_ms: Option<i64>,
     retries: u32,
@@ -130,7 +131,7 @@ impl Reader {
                 visit(found)?;
                 go_on_if(found_bytes < FOUND_BYTES_MAX)
             };
-            let flow = match self.runs.front().copied() {
+            let flow = match self.runs.front().cloned() {
                 Some(run) => self.read_run(&*log, &run, &mut counting),
                 None => {
                     planned_bytes += PLAN_BYTES;
@@ -224,8 +225,13 @@ impl Reader {
         ControlFlow::Break(())
     }
 
-    fn read_run(&mut self, log: &dyn StoredLog, run: &Run, visit: Visit<'_>) -> ControlFlow<()> {
-        let frames = match frames_of(log, run) {
+    fn read_run(
+        &mut self,
+        log: &dyn StoredLog,
+        (run, wanted): &Wanted,
+        visit: Visit<'_>,
+    ) -> ControlFlow<()> {
+        let frames = match frames_of(log, run, &|index| wanted.contains(&index)) {
             Ok(frames) => frames,
             Err(error) => {
                 self.retry_later(&error)?;
@@ -316,9 +322,16 @@ impl Reader {
     }
 }
 
-/// Reads the frames of a run, each with its batches in the order of their positions.
-pub(crate) fn frames_of(log: &dyn StoredLog, run: &Run) -> Result<Vec<CommittedFrame>, ReadError> {
-    let entries = log.read_run(run)?.into_iter();
+/// Reads some frames of a run, each with its batches in the order of their positions.
+pub(crate) fn frames_of(
+    log: &dyn StoredLog,
+    run: &Run,
+    is_wanted: &dyn Fn(u64) -> bool,
+) -> Result<Vec<CommittedFrame>, ReadError> {
+    let entries = log
+        .read_run(run)?
+        .into_iter()
+        .filter(|entry| is_wanted(entry.index));
     let mut frames = Vec::from_iter(entries.filter_map(CommittedFrame::of_entry));
     for frame in &mut frames {
         frame.batches.sort_by_key(|(tp, _)| *tp);

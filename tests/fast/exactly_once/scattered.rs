@@ -15,7 +15,7 @@ fn topics_that_are_read_together_arrive_whole_and_in_order_without_aborted_recor
     let (folder, topics) = (scratch(), ["a", "b", "c", "d", "e", "f"]);
     let gateway = Gateway::start(folder.path());
     let (mut kafka, mut job) = (gateway.kafka(), Job::new(&gateway, "job"));
-    for topic in topics.into_iter().chain(["mqtt"]) {
+    for topic in topics {
         kafka.create(topic, 1, &[]);
     }
     let value = |topic: &str, round: usize| format!("{topic}{round}");
