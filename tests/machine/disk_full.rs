@@ -36,6 +36,23 @@ fn has(gateway: &Gateway, numbers: impl Iterator<Item = u32>, when: &str) {
     load::check(&log, acked, &Default::default(), PAYLOAD_BYTES).insist(when);
 }
 
+/// An MQTT client gets so many numbered messages as history, and the newest as the last value.
+fn has_history(gateway: &Gateway, count: u32) {
+    for (filter, numbers) in [
+        ("$history/1h/fill", 0..count),
+        ("$last/fill", count - 1..count),
+    ] {
+        let mut chart = gateway.subscriber(&Hello::v3("chart"), filter, 0);
+        for number in numbers {
+            let expected = load::value(1, number, PAYLOAD_BYTES);
+            assert!(
+                chart.receive().1 == expected.as_bytes(),
+                "{filter}: {number}"
+            );
+        }
+    }
+}
+
 /// With `refuse`, the gateway does not reuse the space of its history.
 const STORAGE: &str = "[storage]\nwhen_full = \"refuse\"\n\
                        slice_bytes = \"1MiB\"\nslices_open_max = 2\n\
@@ -62,12 +79,14 @@ fn a_full_filesystem_refuses_serves_and_resumes() {
     device.publish("live", b"x", 0, false);
     assert_eq!(live.receive().1, b"x", "QoS 0 stays live");
     has(&gateway, 0..stored, "while full");
+    has_history(&gateway, stored);
     assert_contains(&gateway.status().to_string(), "storage.full");
     assert!(gateway.is_running());
 
     gateway.kill9();
     let mut gateway = start(&dir);
     has(&gateway, 0..stored, "restarted while full");
+    has_history(&gateway, stored);
 
     fs::remove_file(foreign).unwrap();
     let mut device = gateway.connect(&Hello::v5("device"));
