@@ -184,7 +184,7 @@ impl Driver {
         let held_bytes = self.shared.core().held_bytes();
         self.memory.set(held_bytes);
         if let Some(mut read_ahead) = self.read_ahead.try_lock() {
-            read_ahead.drop_outdated();
+            read_ahead.forget_if_unused();
         }
         self.store_progress();
     }

@@ -8,72 +8,68 @@ use std::time::{Duration, Instant};
 
 use edge_site::{Held, Piece, Site, TopicPartition};
 
-/// The most that is read of each partition. It still makes a batch that compresses well.
-const PIECE_BYTES_MAX: usize = 128 << 10;
-/// The most memory for all pieces. They also take at most a quarter of the forwarder's budget.
-const BYTES_MAX: usize = 12 << 20;
+/// About so much is read of each partition, which is some hundred small messages.
+const PIECE_BYTES: usize = 64 << 10;
 /// The memory of a small batch is about this multiple of its stored size.
 const MEMORY_FACTOR: usize = 2;
-/// Pieces that nobody has taken by then are dropped, as when the link is down.
+/// All is forgotten when nothing was taken for this long, as when the link is down.
 const KEPT: Duration = Duration::from_secs(60);
+
+/// A partition, and the offset from which it is read.
+type Start = (TopicPartition, i64);
 
 pub(super) struct ReadAhead {
     pieces: HashMap<TopicPartition, Piece>,
+    /// The offset of each partition's last read. The core names it until that read has ended.
+    begun: HashMap<TopicPartition, i64>,
     memory: Held,
-    filled_at: Instant,
+    used_at: Instant,
 }
 
 impl ReadAhead {
     pub fn new(site: &Site) -> ReadAhead {
         ReadAhead {
             pieces: HashMap::new(),
+            begun: HashMap::new(),
             memory: Held::of(site.memory().forwarder()),
-            filled_at: Instant::now(),
+            used_at: Instant::now(),
         }
     }
 
     /// Returns a partition's piece from an offset on, if it has been or can be read together with
     /// those of the `waiting` partitions.
-    pub async fn take(
-        &mut self,
-        site: &Site,
-        (tp, from): (TopicPartition, i64),
-        waiting: Vec<(TopicPartition, i64)>,
-        bytes_max: usize,
-    ) -> Option<Piece> {
+    pub async fn take(&mut self, site: &Site, start: Start, waiting: Vec<Start>) -> Option<Piece> {
+        let (tp, from) = start;
+        self.begun.insert(tp, from);
         if !self.pieces.contains_key(&tp) {
-            self.fill(site, (tp, from), waiting, bytes_max.min(PIECE_BYTES_MAX))
-                .await;
+            self.fill(site, start, waiting).await;
         }
         let piece = self.pieces.remove(&tp);
+        self.used_at = Instant::now();
         self.charge();
         // Records that retention has removed meanwhile count as lost, so they must not be sent.
         let is_kept = site.marks(tp).is_some_and(|marks| marks.start <= from);
         piece.filter(|piece| piece.offsets.start == from && is_kept)
     }
 
-    async fn fill(
-        &mut self,
-        site: &Site,
-        first: (TopicPartition, i64),
-        mut waiting: Vec<(TopicPartition, i64)>,
-        piece_bytes: usize,
-    ) {
-        let bytes_max = BYTES_MAX.min(site.memory().forwarder().bytes_max() / 4);
-        let count = bytes_max.saturating_sub(self.memory.bytes()) / (MEMORY_FACTOR * piece_bytes);
-        waiting.retain(|(tp, _)| *tp != first.0 && !self.pieces.contains_key(tp));
-        waiting.insert(0, first);
-        waiting.truncate(count);
-        if waiting.len() > 1 {
+    /// The pieces take at most half of the forwarder's memory.
+    async fn fill(&mut self, site: &Site, first: Start, mut starts: Vec<Start>) {
+        let bytes_max = site.memory().forwarder().bytes_max() / 2;
+        let count = bytes_max.saturating_sub(self.memory.bytes()) / (MEMORY_FACTOR * PIECE_BYTES);
+        starts
+            .retain(|(tp, from)| !self.pieces.contains_key(tp) && self.begun.get(tp) < Some(from));
+        starts.insert(0, first);
+        starts.truncate(count);
+        if starts.len() > 1 {
             self.pieces
-                .extend(site.read_together(waiting, piece_bytes).await);
-            self.filled_at = Instant::now();
+                .extend(site.read_together(starts, PIECE_BYTES).await);
         }
     }
 
-    pub fn drop_outdated(&mut self) {
-        if !self.pieces.is_empty() && self.filled_at.elapsed() > KEPT {
+    pub fn forget_if_unused(&mut self) {
+        if self.used_at.elapsed() > KEPT {
             self.pieces.clear();
+            self.begun.clear();
             self.charge();
         }
     }

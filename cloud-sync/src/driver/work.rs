@@ -137,7 +137,7 @@ impl Driver {
             let mut piece = None;
             if let Some(waiting) = waiting {
                 let (mut ahead, start) = (read_ahead.lock().await, (tp, request.from));
-                piece = ahead.take(&site, start, waiting, request.bytes_max).await;
+                piece = ahead.take(&site, start, waiting).await;
             }
             let read = match piece {
                 Some(piece) => Ok((piece.batches, piece.offsets.end)),
