@@ -110,8 +110,13 @@ impl Plant {
         for file in self.index_files() {
             std::fs::remove_file(file).unwrap();
         }
-        let gateway = self.start();
-        let cpu = super::cost(&gateway, || await_idle(&gateway, Duration::from_secs(10)));
+        // Indexing can begin before a start has ended, so a second start is subtracted.
+        let [with, without] = [(); 2].map(|()| {
+            let gateway = self.start();
+            await_idle(&gateway, Duration::from_secs(10));
+            threads::cpu(&gateway)
+        });
+        let cpu = with.saturating_sub(without);
         let each_us = cpu.as_secs_f64() * 1e6 / self.messages as f64;
         let more = format!("{cpu:.1?} in all");
         table.row("indexing, for each message", each_us, "µs", more);
