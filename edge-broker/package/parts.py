@@ -105,10 +105,6 @@ def licence_texts(package: Json, licence: str) -> list[str]:
     ]
     if files:
         return [read(file) for file in files]
-    # This crate comes from the repository of the C library, whose crate has their common licence.
-    if package["name"] == "mimalloc":
-        library = folder.with_name(f"libmimalloc-sys-{package['version']}")
-        return [read(library / "mimalloc/LICENSE")]
     # Apache's licence names no holder, so the text is the same for everybody.
     if "Apache-2.0" in licence.split(" OR "):
         return [read(PROJECT / "LICENSE-APACHE")]
@@ -124,7 +120,7 @@ def c_library(package: Json) -> Part | None:
         version = package["version"].partition("+zstd.")[2]
         return Part("libzstd", version, "BSD-3-Clause", [read(folder / "zstd/LICENSE")])
     if package["name"] == "libmimalloc-sys":
-        source = folder / "mimalloc"
+        source = folder / "c_src/mimalloc/v3"
         header = read(source / "include/mimalloc.h")
         digits = re.findall(r"#define MI_MALLOC_VERSION (\d+)(\d\d)(\d\d)", header)[0]
         version = ".".join(str(int(number)) for number in digits)

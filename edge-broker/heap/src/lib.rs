@@ -6,8 +6,6 @@
 
 mod by_size;
 
-use libmimalloc_sys::{mi_option_arena_eager_commit, mi_option_purge_delay, mi_option_set};
-
 #[global_allocator]
 static HEAP: by_size::BySize = by_size::BySize;
 
@@ -27,8 +25,12 @@ pub fn limit_retained_memory() {
         // other thread runs yet. It may refuse: then memory is used as before.
         unsafe { libc::mallopt(option, value) };
     }
-    // SAFETY: the same holds for mimalloc.
-    unsafe { mi_option_set(mi_option_purge_delay, 100) };
+    // SAFETY: the same holds for mimalloc, which ignores numbers that it does not know.
+    unsafe {
+        /// `mi_option_purge_delay` in mimalloc.h.
+        const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
+        libmimalloc_sys::mi_option_set(PURGE_DELAY, 100);
+    }
 }
 
 /// Turns transparent huge pages off for this process. Where the kernel uses them everywhere, an
@@ -56,7 +58,9 @@ static NO_HUGE_PAGES: extern "C" fn() = {
 #[unsafe(link_section = ".init_array.00100")]
 static COMMIT_ON_DEMAND: extern "C" fn() = {
     extern "C" fn enable() {
-        unsafe { mi_option_set(mi_option_arena_eager_commit, 0) };
+        /// `mi_option_arena_eager_commit` in mimalloc.h.
+        const ARENA_EAGER_COMMIT: libmimalloc_sys::mi_option_t = 4;
+        unsafe { libmimalloc_sys::mi_option_set(ARENA_EAGER_COMMIT, 0) };
     }
     enable
 };

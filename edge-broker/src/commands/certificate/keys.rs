@@ -59,7 +59,7 @@ pub(super) fn read_or_make(folder: &Folder, file: &str, kind: Kind) -> Result<Ke
         old_key => old_key,
     };
     let key = match kind {
-        Kind::Any => KeyPair::generate().map_err(|_| {
+        Kind::Any => KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(|_| {
             Failure::new(
                 Exit::UNAVAILABLE,
                 "the system gives no random numbers for a key",
