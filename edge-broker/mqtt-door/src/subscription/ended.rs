@@ -166,7 +166,8 @@ impl Subscriptions {
     /// Ends subscriptions that a client has given up, and returns them. Shared ones are left out.
     pub(crate) fn end(&self, mailbox: &Mailbox, filters: &[Bytes]) -> Vec<Ended> {
         let mut tree = self.tree_mut();
-        let dispatched = self.spool.is_ahead().then_some(self.spool.dispatched());
+        let dispatched = self.spool.dispatched();
+        let dispatched = self.spool.is_ahead().then_some(dispatched);
         let until = Since {
             frame: self.site.committed_index(),
             proposal: dispatched.unwrap_or(0),
