@@ -93,55 +93,9 @@ pub(super) fn saved(counts: &Counts, review: &Review) -> String {
 
 /// Describes the messages that a rule passed on unchanged or dropped, followed by its warnings.
 pub(super) fn notes(counts: &Counts, review: &Review) -> impl Iterator<Item = String> {
-    let with_cause =
-        counts.skipped_unparsed + counts.skipped_incomplete + counts.skipped_over_limit;
-    let causes = [
-        (
-            counts.unreadable,
-            "passed unchanged: not JSON (see plain_text), too deep, too large, or without the \
-             fields of deadband, key or each",
-        ),
-        (
-            counts.without_room,
-            "passed unchanged: more keys than keys_max",
-        ),
-        (
-            counts.skipped_unparsed,
-            "skipped: not JSON (see plain_text), too deep or too large",
-        ),
-        (
-            counts.skipped_incomplete,
-            "skipped: without the fields of deadband, key or each",
-        ),
-        (
-            counts.skipped_over_limit,
-            "skipped: more keys than keys_max, too long a list, or too large a value for a window",
-        ),
-        (
-            counts.skipped.saturating_sub(with_cause),
-            "skipped: not JSON (see plain_text), too large, a NULL result, a forbidden MQTT \
-             topic, or more keys than keys_max",
-        ),
-        (
-            counts.expired,
-            "expired: older than expiry_s, or dated by a wrong clock",
-        ),
-        (
-            counts.superseded,
-            "skipped: late from a gateway's spool, after a newer reading",
-        ),
-    ];
-    let none_passed = counts.read > 0 && counts.excluded == counts.read;
-    let occurred = causes.into_iter().filter(|(count, _)| *count > 0);
-    occurred
-        .map(|(count, cause)| format!("{} {cause}", counted(count, "message")))
-        .chain(none_passed.then(|| "no message has passed where".to_owned()))
-        .chain(
-            review
-                .warnings
-                .iter()
-                .map(|it| format!("warning: {}", escape(it))),
-        )
+    let warning = |text: &String| format!("warning: {}", escape(text));
+    let reasons = admin::rule_reasons(counts).into_iter();
+    reasons.chain(review.warnings.iter().map(warning))
 }
 
 async fn try_rule(args: &TryArgs, progress: &Progress) -> Result<Trial, Failure> {

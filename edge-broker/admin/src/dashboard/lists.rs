@@ -15,6 +15,7 @@ use crate::api::{List, ListRequest, Named, Setting, SettingSource};
 use crate::commands::{self, clients, devices, users};
 use crate::http::Refused;
 use crate::report::{Report, Topic, Uplink, UplinkTopic};
+use crate::rule_reasons::rule_reasons;
 
 /// The body of a route that answers with a list.
 #[derive(Default, Deserialize)]
@@ -105,6 +106,10 @@ pub fn overview(report: &Report) -> Value {
         uplink.topics.truncate(ROWS_MAX);
     }
     let mut short = json!(short);
+    let rules = short.get_mut("rules").and_then(Value::as_array_mut);
+    for (row, rule) in rules.into_iter().flatten().zip(&report.rules) {
+        row["reasons"] = rule_reasons(&rule.counts).into();
+    }
     short["title"] = report.title().into();
     short["totals"] = json!({
         "in_per_s": in_per_s,
