@@ -3,7 +3,6 @@
 use edge_log::sim::MemDisk;
 use edge_site::SiteConfig;
 use mqtt_door::BrokerConfig;
-use smol::future::{poll_once, yield_now};
 
 use super::*;
 
@@ -28,9 +27,6 @@ fn a_command_is_not_lost_if_its_mailbox_is_replaced_while_the_log_is_read() {
             published.await.unwrap();
         };
         publish("cmd", b"start".to_vec()).await;
-        for _ in 0..5000 {
-            publish("readings", vec![7; 100]).await;
-        }
         publish("cmd", b"stop".to_vec()).await;
         broker.stop().await;
         site.stop().await;
@@ -40,13 +36,21 @@ fn a_command_is_not_lost_if_its_mailbox_is_replaced_while_the_log_is_read() {
         lock(&commands.mailboxes).note_scanned(site.committed_index(), false);
         let replace = || commands.open_mailbox("pump", session.clone(), from, Vec::new());
         replace();
-        let mut next = Box::pin(commands.next("pump"));
+        let MailboxState::Behind(refill) = commands.mailbox_state("pump") else {
+            panic!("the commands are only in the log");
+        };
+        let mut frames = commands.reader_at(refill.from);
+        let mut read_frame = async || {
+            let frame = frames.next_committed().await.unwrap()?;
+            Some(commands.fill("pump", &frame, refill, false))
+        };
         while !matches!(commands.mailbox_state("pump"), MailboxState::Command(_)) {
-            assert!(poll_once(&mut next).await.is_none());
-            yield_now().await;
+            assert_eq!(read_frame().await, Some(true));
         }
         replace();
-        let Delivery::Queued(command) = next.await else {
+        while read_frame().await.is_some() {}
+        assert!(!commands.is_behind("pump", refill, u64::MAX));
+        let Delivery::Queued(command) = commands.next("pump").await else {
             panic!("nothing is retained");
         };
         assert_eq!(command.payload, b"start");
