@@ -242,6 +242,7 @@ impl<D: Disk> Reader<D> {
             let (left, space) = (offset..offsets.end, bytes_max.saturating_sub(bytes));
             let (locations, is_last) =
                 self.locations(&lookup, partition, left, space, batches.is_empty())?;
+            self.note_addresses(&lookup, partition);
             for (_, location) in &locations {
                 bytes += location.len as usize;
                 offset = location.next_offset();

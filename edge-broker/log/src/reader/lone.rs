@@ -2,7 +2,8 @@
 //!
 //! Retained messages are read one by one, from slices all over the log. Only a few indexes fit into
 //! memory, and loading one takes a hundred times as long as the read. So this keeps, for a
-//! partition in a sealed slice, one address for each pack.
+//! partition in a sealed slice, one address for each pack. A start reads all retained messages in
+//! order, and notes their addresses on the way.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -24,9 +25,13 @@ type Addresses = Arc<[(i64, Run)]>;
 
 type BySliceAndPartition = HashMap<(u64, TopicPartition), Addresses>;
 
-/// The addresses that single reads have needed, and their number.
 #[derive(Default)]
-pub(super) struct AddressCache(Mutex<(BySliceAndPartition, usize)>);
+pub(super) struct AddressCache {
+    /// The addresses, and their number.
+    known: Mutex<(BySliceAndPartition, usize)>,
+    /// The partition whose addresses every read notes.
+    pub expected: Mutex<Option<TopicPartition>>,
+}
 
 impl<D: Disk> Reader<D> {
     /// Returns the batch with an offset, if it is in a pack of a sealed slice and can be read.
@@ -34,9 +39,8 @@ impl<D: Disk> Reader<D> {
         let catalog = self.shared.catalog();
         let reaches = |part: &Part| part.next_offset() > offset;
         let lookup = catalog.lookup(partition, 0, reaches).next()?;
-        let is_sealed = catalog.get(lookup.number).is_some_and(SliceEntry::sealed);
         drop(catalog);
-        let addresses = is_sealed.then(|| self.addresses(&lookup, partition))??;
+        let addresses = self.addresses(&lookup, partition)?;
         let after = addresses.partition_point(|(first, _)| *first <= offset);
         let entries = self.read_pack(&addresses[after.checked_sub(1)?].1)?;
         let index = index_of(&entries);
@@ -47,8 +51,19 @@ impl<D: Disk> Reader<D> {
         RecordBatch::parse_stored(bytes.into()).ok()
     }
 
+    /// Notes the addresses of the expected partition, while the slice's index is in memory anyway.
+    pub(super) fn note_addresses(&self, lookup: &Lookup, partition: TopicPartition) {
+        if *lock(&self.addresses.expected) == Some(partition) {
+            self.addresses(lookup, partition);
+        }
+    }
+
     fn addresses(&self, lookup: &Lookup, partition: TopicPartition) -> Option<Addresses> {
-        let (cache, key) = (&self.addresses.0, (lookup.number, partition));
+        let is_sealed = (self.shared.catalog().get(lookup.number)).is_some_and(SliceEntry::sealed);
+        if !is_sealed {
+            return None;
+        }
+        let (cache, key) = (&self.addresses.known, (lookup.number, partition));
         if let Some(known) = lock(cache).0.get(&key) {
             return Some(known.clone());
         }

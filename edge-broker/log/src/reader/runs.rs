@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Reader;
 use crate::catalog::{Lookup, Part};
+use crate::hold::lock;
 use crate::pack::Pack;
 use crate::slice_index::{BatchLocation, FrameLocation, SliceIndex};
 use crate::{ClosedSlice, Disk, DiskError, Entry, ReadError, TopicPartition, Unreadable};
@@ -102,6 +103,9 @@ pub trait StoredLog: Send + Sync {
 
     /// The partitions of which retention has deleted records in the frames from `index` on.
     fn taken_from(&self, index: u64) -> Vec<TopicPartition>;
+
+    /// Announces that single batches of a partition will be read from all over the log.
+    fn expect_lone_reads(&self, partition: TopicPartition);
 
     /// Reads the beginning of the file that `write_derived` has put beside a slice.
     fn read_derived(&self, slice: u64, bytes_max: usize) -> Option<Vec<u8>>;
@@ -193,6 +197,10 @@ impl<D: Disk> StoredLog for Reader<D> {
 
     fn taken_from(&self, index: u64) -> Vec<TopicPartition> {
         self.shared.catalog().taken(index..u64::MAX)
+    }
+
+    fn expect_lone_reads(&self, partition: TopicPartition) {
+        *lock(&self.addresses.expected) = Some(partition);
     }
 
     fn read_derived(&self, slice: u64, bytes_max: usize) -> Option<Vec<u8>> {

@@ -35,6 +35,9 @@ impl Retained {
             return;
         };
         self.index().follow(partition.topic);
+        if let Some(log) = self.site.stored_log() {
+            log.expect_lone_reads(partition);
+        }
         let all = marks.start..marks.committed_end;
         self.index().set_missing(vec![all]);
         self.read_missing().await;

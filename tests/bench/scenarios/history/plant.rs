@@ -23,6 +23,8 @@ pub const HOURLY: &str = "plant/door";
 pub const QUEUES: [(&str, i64); 2] = [("orders/few", 200), ("orders/many", 1000)];
 
 const GAP_MS: i64 = 100;
+/// The MQTT messages in every slice have the time of the run, which must not be the last hour.
+const AHEAD_MS: i64 = 3 * 3_600_000;
 const LISTENERS: &str = "[[mqtt.listener]]\naddress = '127.0.0.1:0'\n\
                          [[mqtt.listener]]\naddress = '127.0.0.1:0'\nhttp = true";
 
@@ -55,7 +57,7 @@ impl Plant {
         let setup = gateway::starter(options, &folder).config(NEVER_WAIT);
         let plant = Plant {
             messages,
-            end_ms: door::wall_ms(),
+            end_ms: door::wall_ms() + AHEAD_MS,
             setup: setup.listeners(LISTENERS),
             folder,
         };
