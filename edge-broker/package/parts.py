@@ -171,6 +171,15 @@ def root_certificates() -> Part:
     return part
 
 
+def time_zones() -> Part:
+    version = output("dpkg-query", "--show", "--showformat=${Version}", "tzdata")
+    text = "The time zone database of IANA is in the public domain."
+    purl = f"pkg:deb/debian/tzdata@{quote(version)}"
+    part = Part("tzdata", version, "LicenseRef-public-domain", [text], purl, kind="data")
+    part.description = "the time zones, in the images only"
+    return part
+
+
 def runtime(programs: list[Path]) -> list[Part]:
     """The libraries that the compilers add. Each program names the rustc that made it."""
     named = (re.findall(rb"rustc version (\d[\d.]+)", file.read_bytes()) for file in programs)
@@ -193,7 +202,7 @@ def runtime(programs: list[Path]) -> list[Part]:
 def all_parts(programs: list[Path]) -> list[Part]:
     """The program, and then all its parts by name."""
     program, *parts = crates(PROGRAM)
-    others = [uplot(), root_certificates(), *runtime(programs)]
+    others = [uplot(), root_certificates(), time_zones(), *runtime(programs)]
     program.needs.update(part.title for part in others)
     return [program, *sorted(parts + others, key=lambda part: part.title.lower())]
 

@@ -251,8 +251,15 @@ fn check_images(ask: &impl Fn(&str) -> String) {
         assert_eq!(config["config"]["Healthcheck"]["Test"][3], "--alive");
         let layer = part(manifest[0]["Layers"][0].as_str().unwrap());
         assert_eq!(
-            ask(&format!("{layer} | tar --list | grep -v /$")),
+            ask(&format!(
+                "{layer} | tar --list | grep -v -e /$ -e zoneinfo/"
+            )),
             "etc/ssl/certs/ca-certificates.crt\nusr/bin/edge-broker\n"
+        );
+        let zone = "usr/share/zoneinfo/Europe/Berlin";
+        assert_eq!(
+            ask(&format!("{layer} | tar -xO {zone} | head -c 4")),
+            "TZif"
         );
     }
 }
